@@ -14,8 +14,7 @@ use crate::Notice;
 use crate::effective::is_ignored_protocol;
 use crate::opaque::Opaque;
 
-/// The supported keys of the `Config` map in a proxy's registration and in `proxy-defaults`: first the keys that `plan`
-/// reads, then those of `weft connect envoy`.
+/// The supported keys of the `Config` map of a sidecar.
 const PROXY_CONFIG: &[&str] = &[
     "protocol",
     "bind_address",
@@ -28,6 +27,21 @@ const PROXY_CONFIG: &[&str] = &[
     "balance_inbound_connections",
     "envoy_public_listener_json",
     "envoy_local_cluster_json",
+];
+
+/// The supported keys of the `Config` map of a gateway.
+const GATEWAY_CONFIG: &[&str] = &[
+    "connect_timeout_ms",
+    "envoy_gateway_no_default_bind",
+    "envoy_gateway_bind_tagged_addresses",
+    "envoy_gateway_bind_addresses",
+    "envoy_mesh_gateway_no_default_bind",
+    "envoy_mesh_gateway_bind_tagged_addresses",
+    "envoy_mesh_gateway_bind_addresses",
+];
+
+/// The keys of the `Config` map of sidecars and gateways that `weft connect envoy` reads.
+const BOOTSTRAP_CONFIG: &[&str] = &[
     "envoy_dogstatsd_url",
     "envoy_extra_static_clusters_json",
     "envoy_extra_static_listeners_json",
@@ -192,8 +206,14 @@ pub(crate) fn proxy(about: &str, proxy: &Proxy, notices: &mut Vec<Notice>) {
     unlisted(about, proxy, PROXY, notices);
     extensions(about, &proxy.envoy_extensions, notices);
     let config = Opaque::new(about, [&proxy.config]);
-    config.report_unknown(PROXY_CONFIG, notices);
+    config.report_unknown(&[PROXY_CONFIG, BOOTSTRAP_CONFIG].concat(), notices);
     protocol(about, config.text("protocol", &mut Vec::new()).unwrap_or_default(), notices);
+}
+
+/// Reports unsupported settings of a gateway's registration.
+pub(crate) fn gateway(about: &str, proxy: &Proxy, notices: &mut Vec<Notice>) {
+    unlisted(about, proxy, &["Config"], notices);
+    Opaque::new(about, [&proxy.config]).report_unknown(&[GATEWAY_CONFIG, BOOTSTRAP_CONFIG].concat(), notices);
 }
 
 /// Reports unsupported settings in the registration of an upstream.
@@ -227,7 +247,7 @@ pub(crate) fn entry(entry: &ConfigEntry) -> Vec<Notice> {
             unlisted(&about, defaults, PROXY_DEFAULTS, &mut notices);
             extensions(&about, &defaults.envoy_extensions, &mut notices);
             let config = Opaque::new(&about, [&defaults.config]);
-            config.report_unknown(PROXY_CONFIG, &mut notices);
+            config.report_unknown(&[PROXY_CONFIG, GATEWAY_CONFIG, BOOTSTRAP_CONFIG].concat(), &mut notices);
             let ignored = defaults.config.keys().filter(|key| is_ignored_protocol(key));
             let reason = |key: &String| format!("Config {key} has no effect: this key must be written \"protocol\"");
             notices.extend(ignored.map(|key| Notice::new(&about, reason(key))));

@@ -37,6 +37,10 @@ impl<'a> Opaque<'a> {
         self.read(key, notices, "a string", Value::as_str).filter(|text| !text.is_empty())
     }
 
+    pub(crate) fn flag(&self, key: &str, notices: &mut Vec<Notice>) -> Option<bool> {
+        self.read(key, notices, "true or false", |value| value.as_bool().or_else(|| value.as_str()?.parse().ok()))
+    }
+
     pub(crate) fn number(&self, key: &str, notices: &mut Vec<Notice>) -> Option<u64> {
         self.read(key, notices, "a number of 0 or more", as_whole_number)
     }

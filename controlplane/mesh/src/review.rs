@@ -56,12 +56,16 @@ fn instance(
     may_see: &dyn Fn(&ServiceName) -> bool,
 ) -> Vec<Notice> {
     let Some(service) = view.own_service(node, id).map(|found| found.value) else { return Vec::new() };
-    let mut notices = match service.kind {
+    let mut notices: Vec<Notice> = match service.kind {
         ServiceKind::Typical => {
             let destination = service.mesh_destination();
             destination.and_then(|destination| plan::identity(destination, mesh)).into_iter().collect()
         }
-        ServiceKind::ConnectProxy => {
+        ServiceKind::ConnectProxy
+        | ServiceKind::MeshGateway
+        | ServiceKind::TerminatingGateway
+        | ServiceKind::IngressGateway
+        | ServiceKind::ApiGateway => {
             let proxy = ProxyId { node: node.clone(), id: id.clone() };
             let plan = plan(mesh, view, &proxy, ListenerForm::default());
             plan.map(|plan| plan.notices)
@@ -69,13 +73,6 @@ fn instance(
                 .flatten()
                 .chain(neighbours(view, node, &service, may_see))
                 .collect()
-        }
-        ServiceKind::MeshGateway
-        | ServiceKind::TerminatingGateway
-        | ServiceKind::IngressGateway
-        | ServiceKind::ApiGateway => {
-            let reason = "gateways are not supported yet; an Envoy started for this gateway gets no configuration";
-            vec![Notice::new(format!("{} {id}", service.kind.as_str()), reason)]
         }
     };
     if let (Some(_), Some(node)) = (service.mesh_destination(), view.node(node)) {

@@ -10,6 +10,7 @@ mod authorizer;
 mod cluster;
 mod exposed;
 mod extensions;
+mod gateway;
 mod health_check;
 mod inbound;
 mod listener_form;
@@ -24,7 +25,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use serde_json::Value;
-use weft_model::catalog::ServiceKind;
+use weft_model::catalog::Service;
 use weft_model::config_entry::Kind;
 use weft_model::{NodeName, ServiceId, ServiceName};
 use weft_state::StateView;
@@ -39,6 +40,7 @@ pub use authorizer::{AuthorizationService, Authorizer};
 pub use cluster::{AggregateCluster, Cluster, ClusterId, ConnectionPool, Limits, OutlierDetection, RetryBudget};
 pub use exposed::ExposedPath;
 pub use extensions::{Extension, ExtensionFilterRef, ExtensionKind, ExtensionSettings, HeaderProcessor, PatchedPart};
+pub use gateway::*;
 pub use health_check::{HealthCheck, HealthRequest};
 pub use inbound::{Inbound, LocalApp};
 pub use listener_form::ListenerForm;
@@ -124,44 +126,53 @@ struct Listeners {
     extensions: Extensions,
 }
 
-/// Plans the configuration of a sidecar with listeners of this form. `None` if the instance does not exist or is
-/// not a sidecar.
+/// Plans the configuration of a sidecar or gateway with listeners of this form. `None` if the instance does not exist or
+/// is neither.
 #[must_use]
 pub fn plan(mesh: &Mesh, view: &StateView<'_>, proxy: &ProxyId, form: ListenerForm) -> Option<Plan> {
     let service = view.own_service(&proxy.node, &proxy.id)?.value;
-    let config = service.proxy.as_ref().filter(|_| service.kind == ServiceKind::ConnectProxy)?;
     let mut plan = Plan {
         proxy: proxy.clone(),
-        service: config.destination_service_name.clone(),
+        service: service.proxy_identity()?.clone(),
         parts: BTreeSet::from([Part::Roots]),
         notices: Vec::new(),
         of_entries: Vec::new(),
     };
-    no_effect::proxy(&format!("proxy {}", proxy.id), config, &mut plan.notices);
+    if service.kind.is_gateway() {
+        gateway::add(&mut plan, mesh, view, &service, form);
+        return Some(plan);
+    }
+    sidecar(plan, mesh, view, &service, form)
+}
+
+/// Adds the parts of a sidecar to its plan.
+fn sidecar(mut plan: Plan, mesh: &Mesh, view: &StateView<'_>, service: &Service, form: ListenerForm) -> Option<Plan> {
+    let (config, id) = (service.proxy.as_ref()?, &service.id);
+    no_effect::proxy(&format!("proxy {id}"), config, &mut plan.notices);
     plan.notices.extend(identity(&plan.service, mesh));
     if let Some(defaults) = view.config_entry(Kind::ServiceDefaults, plan.service.as_str()) {
         plan.of_entries.extend(no_effect::entry(&defaults.value));
     }
-    let effective = effective::proxy(view, &service);
+    let effective = effective::proxy(view, service);
     let listeners = Listeners {
         form,
         is_traced: is_traced(&Opaque::new("proxy", [&effective.config])),
-        extensions: extensions::add(&mut plan, mesh, view, &service, &effective),
+        extensions: extensions::add(&mut plan, mesh, view, service, &effective),
     };
-    inbound::add(&mut plan, view, &service, &effective, &listeners);
+    inbound::add(&mut plan, view, service, &effective, &listeners);
     for (registered, upstream) in config.upstreams.iter().zip(&effective.upstreams) {
         if effective.is_transparent() && upstream.local_bind_port == 0 && upstream.local_bind_socket_path.is_empty() {
             continue;
         }
-        let about = format!("upstream {} of {}", names::upstream(registered), proxy.id);
+        let about = format!("upstream {} of {id}", names::upstream(registered));
         no_effect::upstream(&about, registered, &mut plan.notices);
         let add = if upstream.server_names().is_empty() { outbound::add } else { server_names::add };
         add(&mut plan, mesh, view, &about, &listeners, upstream);
     }
     if effective.is_transparent() {
-        transparent::add(&mut plan, mesh, view, &service, &effective, &listeners);
+        transparent::add(&mut plan, mesh, view, service, &effective, &listeners);
     }
-    authorizer::add(&mut plan, mesh, view, &service);
+    authorizer::add(&mut plan, mesh, view, service);
     exposed::add(&mut plan, &effective);
     let patches = &listeners.extensions.patches;
     if !patches.is_empty() {

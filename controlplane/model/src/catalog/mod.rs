@@ -69,6 +69,12 @@ pub enum ServiceKind {
 }
 
 impl ServiceKind {
+    /// Whether this is one of the kinds of gateways.
+    #[must_use]
+    pub const fn is_gateway(self) -> bool {
+        !matches!(self, Self::Typical | Self::ConnectProxy)
+    }
+
     /// The service kind's name in Consul; empty for an ordinary service.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
@@ -154,6 +160,20 @@ impl Service {
         match (self.kind, &self.proxy) {
             (ServiceKind::ConnectProxy, Some(proxy)) => Some(&proxy.destination_service_name),
             _ => self.native.then_some(&self.name),
+        }
+    }
+
+    /// The service whose identity the proxy of this instance has: the destination of a sidecar, or a gateway's own name.
+    /// `None` if the instance is neither.
+    #[must_use]
+    pub fn proxy_identity(&self) -> Option<&ServiceName> {
+        match self.kind {
+            ServiceKind::Typical => None,
+            ServiceKind::ConnectProxy => self.proxy.as_ref().map(|proxy| &proxy.destination_service_name),
+            ServiceKind::MeshGateway
+            | ServiceKind::TerminatingGateway
+            | ServiceKind::IngressGateway
+            | ServiceKind::ApiGateway => Some(&self.name),
         }
     }
 

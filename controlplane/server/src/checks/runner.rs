@@ -175,7 +175,7 @@ impl Runner {
         let view = StateView::new(&state);
         let is_sidecar = |service: &ServiceId| {
             let service = view.own_service(&self.node, service);
-            service.is_some_and(|service| service.value.kind == ServiceKind::ConnectProxy)
+            service.is_some_and(|service| service.value.kind != ServiceKind::Typical)
         };
         for Running { seen, work, .. } in self.running.values() {
             if let Work::Probe { soon, .. } = work

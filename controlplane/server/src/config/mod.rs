@@ -55,6 +55,7 @@ pub use flags::{FileFormat, FlagValue, Flags};
 pub use http::Http;
 pub use log::{KeptFiles, Log, LogFile};
 pub use resolve::is_fixable_by_flag;
+pub use sockaddr::expand as expand_addresses;
 pub use tls::{TlsSettings, TlsVersion};
 pub use toml::parse as parse_toml;
 pub use unix_sockets::{Owner, Socket};

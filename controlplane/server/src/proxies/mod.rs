@@ -7,7 +7,7 @@
 //! A proxy may have had a newer configuration from another server. So a stream begins only when the leader has confirmed
 //! that this server's state is current.
 //!
-//! The xDS node ID is the service ID of the sidecar. Its catalog node is the one in the xDS node metadata, or else that
+//! The xDS node ID is the service ID of the sidecar or gateway. Its catalog node is the one in the xDS node metadata, or else that
 //! of the client agent that forwards the stream, or of this agent. When a proxy is deregistered, its stream ends with
 //! an error that says so; the proxy keeps its configuration, as Envoy does without a control plane.
 //!
@@ -31,7 +31,7 @@ use weft_api::access::{AccessControl as _, UnknownToken};
 use weft_mesh::plan::ListenerForm;
 use weft_mesh::{Mesh, Notice, ProxyId};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
-use weft_model::catalog::{Node, ServiceKind};
+use weft_model::catalog::Node;
 use weft_model::envoy::LISTENER_FORM;
 use weft_model::secret::Secret;
 use weft_model::{NodeName, ServiceName};
@@ -143,7 +143,7 @@ impl Shared {
     fn admit(&self, state: &State, token: &Secret, proxy: &ProxyId) -> Result<ServiceName, StreamRefused> {
         let bearer = self.acl.enabled().then(|| self.acl.bearer(token, state)).transpose();
         let bearer = bearer.map_err(|UnknownToken| StreamRefused::Unauthenticated(with_remedy("ACL not found")))?;
-        let service = match destination_service(state, proxy) {
+        let service = match identity(state, proxy) {
             Ok(service) => service,
             // Without any `service:write` permission, do not reveal which proxies exist.
             Err(refusal) => {
@@ -192,11 +192,21 @@ fn proxy_id(id: &str, node_name: &str, own: &NodeName) -> ProxyId {
     ProxyId { node, id: id.into() }
 }
 
-/// The service that a sidecar proxies, and whose identity it has.
-fn destination_service(state: &State, proxy: &ProxyId) -> Result<ServiceName, StreamRefused> {
-    let view = StateView::new(state);
-    let registered = view.own_service(&proxy.node, &proxy.id).map(|service| service.value);
-    let sidecar = registered.as_ref().filter(|service| service.kind == ServiceKind::ConnectProxy);
-    let service = sidecar.and_then(|sidecar| sidecar.mesh_destination());
-    service.cloned().ok_or_else(|| StreamRefused::UnknownProxy(proxy.id.as_str().to_owned()))
+/// The service whose identity a proxy has: the destination of a sidecar, or a gateway's own name.
+fn identity(state: &State, proxy: &ProxyId) -> Result<ServiceName, StreamRefused> {
+    let registered = StateView::new(state).own_service(&proxy.node, &proxy.id);
+    let service = registered.and_then(|service| service.value.proxy_identity().cloned());
+    service.ok_or_else(|| StreamRefused::UnknownProxy(proxy.id.as_str().to_owned()))
+}
+
+/// Refuses to configure weft's own proxy as a gateway, whose listeners it does not support.
+fn require_sidecar(state: &State, proxy: &ProxyId) -> Result<(), StreamRefused> {
+    let registered = StateView::new(state).own_service(&proxy.node, &proxy.id);
+    match registered.filter(|service| service.value.kind.is_gateway()) {
+        Some(_) => Err(StreamRefused::Denied(format!(
+            "{} is a gateway, which weft's own proxy cannot run: use \"weft connect envoy\"",
+            proxy.id
+        ))),
+        None => Ok(()),
+    }
 }

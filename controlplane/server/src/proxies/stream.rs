@@ -16,9 +16,9 @@ use weft_xds::resources::{ProxyCompiler, Readiness};
 use weft_xds::session::Offer;
 use weft_xds::source::{self, StreamRefused};
 
-use super::Shared;
 use super::freshness::Freshness;
 use super::notices::Notices;
+use super::{Shared, require_sidecar};
 use crate::authority::LeafWatch;
 
 /// During a burst of changes, the pause between two compilations of an xDS stream's resources is at least
@@ -102,6 +102,9 @@ impl ProxyStream {
         // Authorize the xDS stream again: the token may be deleted or have fewer permissions, and the proxy may have
         // another service.
         self.shared.admit(&state, &self.token, &self.proxy)?;
+        if self.leaf.is_none() {
+            require_sidecar(&state, &self.proxy)?;
+        }
         let is_new = update.resources | self.update_leaf()?;
         self.rested = Instant::now() + (started.elapsed() * COMPILE_PAUSE_FACTOR).max(COMPILE_PAUSE_MIN);
         if update.topics {

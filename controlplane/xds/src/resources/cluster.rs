@@ -240,7 +240,7 @@ fn verified(spec: &Spec, rules: &TlsRules, trust_domain: &str) -> Cluster {
     }
 }
 
-fn balancer(balance: Balance) -> (LbPolicy, Option<LbConfig>) {
+pub(super) fn balancer(balance: Balance) -> (LbPolicy, Option<LbConfig>) {
     let size = |value| UInt64Value { value };
     match balance {
         Balance::LeastRequest { choices, slow_start } => {
@@ -270,7 +270,7 @@ fn balancer(balance: Balance) -> (LbPolicy, Option<LbConfig>) {
 }
 
 /// Detects by default within 90 seconds that the machine of an endpoint is gone.
-fn keepalive(pool: &ConnectionPool) -> TcpKeepalive {
+pub(super) fn keepalive(pool: &ConnectionPool) -> TcpKeepalive {
     // Envoy counts in whole seconds.
     let seconds = |ms: u64| u32::try_from(ms.div_ceil(1000)).unwrap_or(u32::MAX);
     TcpKeepalive {
@@ -295,7 +295,7 @@ fn percent(share: u32) -> Percent {
 
 /// Only the number of waiting requests has a default limit. Envoy's default of 1024 active requests would refuse the
 /// requests of a slow but healthy service.
-fn circuit_breakers(limits: &Limits, retries: RetryBudget) -> CircuitBreakers {
+pub(super) fn circuit_breakers(limits: &Limits, retries: RetryBudget) -> CircuitBreakers {
     let thresholds = Thresholds {
         max_connections: Some(uint(limits.max_connections.unwrap_or(u32::MAX))),
         max_pending_requests: limits.max_pending_requests.map(uint),
@@ -311,7 +311,7 @@ fn circuit_breakers(limits: &Limits, retries: RetryBudget) -> CircuitBreakers {
 }
 
 /// By default, all endpoints may be ejected: if too few are left, requests go to all of them.
-fn outlier_detection(outliers: &plan::OutlierDetection) -> OutlierDetection {
+pub(super) fn outlier_detection(outliers: &plan::OutlierDetection) -> OutlierDetection {
     OutlierDetection {
         interval: outliers.interval_ms.map(millis),
         consecutive_5xx: outliers.max_failures.map(uint),
@@ -327,7 +327,11 @@ fn outlier_detection(outliers: &plan::OutlierDetection) -> OutlierDetection {
     }
 }
 
-fn protocol_options(protocol: Protocol, keeps_header_case: bool, pool: &ConnectionPool) -> HashMap<String, Any> {
+pub(super) fn protocol_options(
+    protocol: Protocol,
+    keeps_header_case: bool,
+    pool: &ConnectionPool,
+) -> HashMap<String, Any> {
     let config = match protocol {
         Protocol::Tcp => return HashMap::new(),
         Protocol::Http => ProtocolConfig::HttpProtocolOptions(http1_protocol_options(keeps_header_case)),

@@ -50,7 +50,7 @@ pub struct ProxyCompiler {
 pub enum Readiness {
     /// The proxy is registered, and the certificate authority exists.
     Ready,
-    /// The catalog has no sidecar proxy with this ID.
+    /// The catalog has no sidecar or gateway with this ID.
     Unregistered,
     /// The certificate authority does not exist yet.
     NoAuthority,

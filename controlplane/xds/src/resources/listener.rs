@@ -49,7 +49,7 @@ fn add_plain_text(listener: &mut Listener, filters: Vec<Filter>) {
 }
 
 /// The listener filter that reads the beginning of a TLS handshake.
-fn tls_inspector() -> ListenerFilter {
+pub(super) fn tls_inspector() -> ListenerFilter {
     ListenerFilter {
         name: "envoy.filters.listener.tls_inspector".to_owned(),
         config_type: Some(listener_filter::ConfigType::TypedConfig(any(&TlsInspector::default()))),

@@ -1,6 +1,7 @@
 //! Queries the agent for a proxy's registration and for the agent's xDS ports.
 
 use serde_json::{Map, Value};
+use weft_model::catalog::ServiceKind;
 
 use crate::client::{Client, ClientError, encode_segment};
 use crate::envoy_bootstrap::Proxy;
@@ -35,6 +36,25 @@ fn sidecars(services: &Value, service: &str) -> Vec<String> {
     ids
 }
 
+/// Finds the ID of the agent's only gateway of this kind, or of the only one with the service name `name`.
+pub(super) async fn gateway(client: &Client, kind: ServiceKind, name: Option<&str>) -> Result<String, Failure> {
+    let kind = kind.as_str();
+    let services = client.get("/v1/agent/services").fetch().await.context(format!("Failed looking up the {kind}"))?;
+    let fits = |service: &Value| service["Kind"] == kind && name.is_none_or(|name| service["Service"] == name);
+    let services = services.as_object().into_iter().flatten();
+    let mut ids: Vec<_> = services.filter(|(_, service)| fits(service)).map(|(id, _)| id.as_str()).collect();
+    ids.sort_unstable();
+    let named = name.map(|name| format!(" named {name}")).unwrap_or_default();
+    match ids.as_slice() {
+        [one] => Ok((*one).to_owned()),
+        [] => Err(Failure::new(format!("No {kind}{named} is registered with this agent: add --register"))),
+        several => Err(Failure::new(format!(
+            "More than one {kind}{named} is registered with this agent: give --proxy-id with one of {}",
+            several.join(", ")
+        ))),
+    }
+}
+
 /// The agent's node and its xDS ports; null if the token may not read them.
 pub(super) async fn agent(client: &Client) -> Result<Value, Failure> {
     let answer = match client.get("/v1/agent/xds").fetch().await {
@@ -50,11 +70,18 @@ pub(super) async fn agent(client: &Client) -> Result<Value, Failure> {
     }
 }
 
-/// Queries the agent for a proxy's registration. With `central`, its config is merged over that of the proxy-defaults.
-pub(super) async fn proxy(client: &Client, id: &str, agent: &Value, central: bool) -> Result<Proxy, Failure> {
+/// Queries the agent for the kind and the registration of a sidecar or gateway. With `central`, its config is merged over
+/// that of the proxy-defaults.
+pub(super) async fn proxy(
+    client: &Client,
+    id: &str,
+    agent: &Value,
+    central: bool,
+) -> Result<(ServiceKind, Proxy), Failure> {
     let found = client.get(format!("/v1/agent/service/{}", encode_segment(id))).fetch().await;
     let found = found.context("failed fetch proxy config from local agent")?;
-    if found["Kind"] != "connect-proxy" {
+    let kind: ServiceKind = serde_json::from_value(found["Kind"].clone()).unwrap_or_default();
+    if kind == ServiceKind::Typical {
         return Err(Failure::new(format!(
             "service is not a Connect proxy or gateway\n    \
              Give the proxy's ID, or --sidecar-for {id} if {id} has a sidecar."
@@ -63,13 +90,14 @@ pub(super) async fn proxy(client: &Client, id: &str, agent: &Value, central: boo
     let own = &found["Proxy"];
     let defaults = if central { proxy_defaults(client).await? } else { Map::new() };
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    Ok(Proxy {
+    let proxy = Proxy {
         id: id.to_owned(),
-        service: text(&own["DestinationServiceName"]),
+        service: text(if kind.is_gateway() { &found["Service"] } else { &own["DestinationServiceName"] }),
         node: text(&agent["Config"]["NodeName"]),
         datacenter: text(&agent["Config"]["Datacenter"]),
         config: defaults.into_iter().chain(own["Config"].as_object().cloned().unwrap_or_default()).collect(),
-    })
+    };
+    Ok((kind, proxy))
 }
 
 async fn proxy_defaults(client: &Client) -> Result<Map<String, Value>, Failure> {

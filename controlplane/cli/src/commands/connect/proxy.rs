@@ -157,6 +157,12 @@ impl Proxy {
 
     async fn query_agent(&self, env: &Env) -> Result<ResolvedProxy, Failure> {
         let resolved = self.sidecar.resolve(env, false).await?;
+        if resolved.kind.is_gateway() {
+            let id = &resolved.proxy.id;
+            return Err(Failure::new(format!(
+                "{id} is a gateway, and weft's own proxy runs only sidecars: use \"weft connect envoy --proxy-id {id}\""
+            )));
+        }
         control_plane::warn_if_unreachable(&resolved.control_plane, resolved.tls(env)?.as_ref()).await;
         Ok(resolved)
     }

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use serde_json::{Map, Value};
+use weft_model::catalog::ServiceKind;
 
 use super::saved_config::SavedConfig;
 use super::{control_plane, lookup};
@@ -39,6 +40,7 @@ pub(super) struct SidecarFlags {
 /// A registered proxy, with the addresses and the TLS settings of its control plane.
 pub(super) struct ResolvedProxy {
     pub(super) client: Client,
+    pub(super) kind: ServiceKind,
     pub(super) proxy: Proxy,
     pub(super) control_plane: Vec<Address>,
     /// The TLS settings for connections to the control plane.
@@ -72,6 +74,14 @@ impl SidecarFlags {
         self.selector(env).map(|(ProxySelector::Proxy(id) | ProxySelector::SidecarOf(id))| id)
     }
 
+    /// The ID of a gateway, if the user gave one.
+    pub(super) fn gateway_id<'a>(&'a self, env: &'a Env) -> Result<Option<&'a str>, Failure> {
+        if non_empty(&self.sidecar_for).is_some() {
+            return Err(Failure::new("--sidecar-for selects a sidecar, and --gateway a gateway: give one of them"));
+        }
+        Ok(non_empty(&self.proxy_id).or_else(|| env.plain("CONNECT_PROXY_ID")))
+    }
+
     /// Builds the HTTP client for requests to the agent.
     pub(super) fn client(&self, env: &Env) -> Result<Client, Failure> {
         self.http.client(env)
@@ -95,7 +105,8 @@ impl SidecarFlags {
         let client = self.http.client(env)?;
         let control_plane = control_plane::addresses(Some(&addresses), client.address(), &Value::Null, false)?;
         let proxy = Proxy { id, service, node, datacenter, config: Map::new() };
-        Ok(ResolvedProxy { client, proxy, control_plane, tls_settings: self.tls_settings(env)? })
+        let (kind, tls_settings) = (ServiceKind::ConnectProxy, self.tls_settings(env)?);
+        Ok(ResolvedProxy { client, kind, proxy, control_plane, tls_settings })
     }
 
     fn tls_settings(&self, env: &Env) -> Result<TlsSettings, Failure> {
@@ -109,8 +120,19 @@ impl SidecarFlags {
             ProxySelector::Proxy(id) => id.to_owned(),
             ProxySelector::SidecarOf(service) => lookup::sidecar_of(&client, service).await?,
         };
+        self.resolve_id(env, client, &id, central).await
+    }
+
+    /// Like [`Self::resolve`], for the sidecar or gateway with this ID.
+    pub(super) async fn resolve_id(
+        &self,
+        env: &Env,
+        client: Client,
+        id: &str,
+        central: bool,
+    ) -> Result<ResolvedProxy, Failure> {
         let agent = lookup::agent(&client).await?;
-        let proxy = lookup::proxy(&client, &id, &agent, central).await?;
+        let (kind, proxy) = lookup::proxy(&client, id, &agent, central).await?;
         let addresses = non_empty(&self.grpc_addr).or_else(|| env.get("GRPC_ADDR"));
         if agent.is_null() && addresses.is_none() {
             eprintln!(
@@ -121,7 +143,7 @@ impl SidecarFlags {
         }
         let tls_settings = self.tls_settings(env)?;
         let control_plane = control_plane::addresses(addresses, client.address(), &agent, tls_settings.ca.is_some())?;
-        Ok(ResolvedProxy { client, proxy, control_plane, tls_settings })
+        Ok(ResolvedProxy { client, kind, proxy, control_plane, tls_settings })
     }
 
     /// The file or directory of CA certificates that verify the control plane's certificate.

@@ -4,63 +4,23 @@ use std::ffi::OsString;
 
 use crate::failure::{CommandResult, Failure};
 
-const GATEWAYS: &str = "\
-weft does not support gateways, only sidecars. For calls from outside the mesh, run a proxy or load balancer of your
-own with a sidecar. Reach services outside the mesh by their address";
+const EXPOSE: &str = "\
+weft does not edit config entries for you: add the service to a listener of the ingress-gateway entry with
+\"weft config write\", and allow the calls with \"weft intention create GATEWAY SERVICE\".";
 
 const UNREGISTERED: &str =
     "a proxy is configured by its registration: register the service with a sidecar, and give --sidecar-for ID";
 
 const INSTEAD: &str = "\
 Examples:
-  weft connect envoy --sidecar-for web-1   # run Envoy as a sidecar";
+  weft config write ingress-gateway.hcl
+  weft intention create ingress-gateway web";
 
 /// Returns an error with the reason `why` if one of the unsupported `flags` is given.
 fn refuse(flags: &[(&str, bool)], why: &str) -> Result<(), Failure> {
     match flags.iter().find(|(_, is_given)| *is_given) {
         Some((flag, _)) => Err(Failure::new(format!("{flag}: {why}"))),
         None => Ok(()),
-    }
-}
-
-/// Consul's flags for gateways.
-#[derive(Debug, clap::Args)]
-pub(super) struct GatewayFlags {
-    #[arg(long, hide = true)]
-    gateway: Option<String>,
-    #[arg(long, hide = true)]
-    mesh_gateway: bool,
-    #[arg(long, hide = true)]
-    register: bool,
-    #[arg(long, hide = true)]
-    service: Option<String>,
-    #[arg(long, hide = true)]
-    address: Option<String>,
-    #[arg(long, hide = true)]
-    wan_address: Option<String>,
-    #[arg(long, hide = true)]
-    bind_address: Vec<String>,
-    #[arg(long, hide = true)]
-    expose_servers: bool,
-    #[arg(long, hide = true)]
-    deregister_after_critical: Option<String>,
-}
-
-impl GatewayFlags {
-    /// Returns an error if a gateway flag is given.
-    pub(super) fn refuse(&self) -> Result<(), Failure> {
-        let given = [
-            ("--gateway", self.gateway.is_some()),
-            ("--mesh-gateway", self.mesh_gateway),
-            ("--register", self.register),
-            ("--service", self.service.is_some()),
-            ("--address", self.address.is_some()),
-            ("--wan-address", self.wan_address.is_some()),
-            ("--bind-address", !self.bind_address.is_empty()),
-            ("--expose-servers", self.expose_servers),
-            ("--deregister-after-critical", self.deregister_after_critical.is_some()),
-        ];
-        refuse(&given, &format!("{GATEWAYS}."))
     }
 }
 
@@ -96,7 +56,7 @@ impl UnregisteredFlags {
     }
 }
 
-/// Explain why services cannot be exposed through a gateway, and what to do instead
+/// Explain how to expose a service through an ingress gateway
 #[derive(Debug, clap::Args)]
 #[command(hide = true, after_help = INSTEAD)]
 pub(crate) struct Expose {
@@ -106,6 +66,6 @@ pub(crate) struct Expose {
 
 impl Expose {
     pub(super) fn run(&self) -> CommandResult {
-        Err(Failure::new(format!("{GATEWAYS}.")))
+        Err(Failure::new(EXPOSE))
     }
 }

@@ -20,7 +20,7 @@ pub(super) fn is_template(text: &str) -> bool {
 ///
 /// # Errors
 /// A template is invalid or matches no address, or the interfaces cannot be listed.
-pub(super) fn expand(text: &str) -> Result<String, String> {
+pub fn expand(text: &str) -> Result<String, String> {
     if is_template(text) { expand_for(text, &interface::all()?) } else { Ok(text.to_owned()) }
 }
 

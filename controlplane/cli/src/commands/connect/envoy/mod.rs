@@ -1,5 +1,6 @@
-//! `weft connect envoy`: runs Envoy as a sidecar, or prints its bootstrap configuration.
+//! `weft connect envoy`: runs Envoy as a sidecar or gateway, or prints its bootstrap configuration.
 
+mod gateway;
 mod start;
 mod version;
 
@@ -7,16 +8,17 @@ use std::ffi::OsString;
 
 use super::control_plane;
 use super::sidecar::{ResolvedProxy, SidecarFlags, admin_address};
-use super::unsupported_flags::GatewayFlags;
 use crate::client::{Address, non_empty};
 use crate::env::Env;
 use crate::envoy_bootstrap::{self, ControlPlaneTls, EnvoySettings};
 use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::output;
+use gateway::GatewayFlags;
 
-/// Run Envoy as the sidecar of a service, or print its bootstrap configuration
+/// Run Envoy as the sidecar of a service or as a gateway, or print its bootstrap configuration
 ///
-/// The sidecar must be registered. Envoy replaces this process. Arguments after "--" are passed to Envoy.
+/// A sidecar must be registered; --register registers a gateway. Envoy replaces this process. Arguments after "--" are
+/// passed to Envoy.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -25,6 +27,8 @@ Examples:
   weft connect envoy --proxy-id web-sidecar-proxy --bootstrap > bootstrap.json
   weft connect envoy --sidecar-for web --grpc-addr 10.0.0.1:8502,10.0.0.2:8502,10.0.0.3:8502
   weft connect envoy --sidecar-for web --grpc-addr https://10.0.0.1:8503 --grpc-ca-file ca.pem
+  weft connect envoy --gateway api --register --service edge
+  weft connect envoy --gateway mesh --register --address 10.0.0.5:8443 --wan-address 203.0.113.7:443
 
 The registration's Proxy.Config (or the proxy-defaults) may have envoy_prometheus_bind_addr,
 envoy_stats_bind_addr, envoy_ready_bind_addr, envoy_statsd_url, envoy_dogstatsd_url, envoy_stats_tags,
@@ -54,11 +58,11 @@ pub(crate) struct Envoy {
     /// Ignore the config entry proxy-defaults
     #[arg(long)]
     no_central_config: bool,
-    #[command(flatten)]
-    gateway: GatewayFlags,
     /// Arguments for Envoy
     #[arg(last = true, value_name = "ENVOY ARGUMENTS")]
     extra: Vec<OsString>,
+    #[command(flatten)]
+    gateway: GatewayFlags,
 }
 
 impl Envoy {
@@ -75,11 +79,24 @@ impl Envoy {
         Err(start::replace_process(binary, &bootstrap, &self.extra))
     }
 
+    /// Queries the agent for the sidecar or gateway that the flags select, after registering the gateway if they say so.
+    async fn resolve(&self, env: &Env) -> Result<ResolvedProxy, Failure> {
+        let central = !self.no_central_config;
+        let Some(kind) = self.gateway.kind()? else { return self.sidecar.resolve(env, central).await };
+        let client = self.sidecar.client(env)?;
+        let id = self.gateway.select(&client, kind, self.sidecar.gateway_id(env)?).await?;
+        let resolved = self.sidecar.resolve_id(env, client, &id, central).await?;
+        if resolved.kind != kind {
+            let (found, expected) = (resolved.kind.as_str(), kind.as_str());
+            return Err(Failure::new(format!("--gateway: {id} is registered as {found}, not as {expected}")));
+        }
+        Ok(resolved)
+    }
+
     async fn build(&self, env: &Env) -> Result<String, Failure> {
-        self.gateway.refuse()?;
         let admin = admin_address(&self.admin_bind)?;
-        let resolved = self.sidecar.resolve(env, !self.no_central_config).await?;
-        let ResolvedProxy { client, proxy, control_plane, tls_settings } = &resolved;
+        let resolved = self.resolve(env).await?;
+        let ResolvedProxy { client, proxy, control_plane, tls_settings, .. } = &resolved;
         let tls = match control_plane.iter().any(Address::is_secure) {
             true => ControlPlaneTls {
                 ca_certificates: control_plane::ca_certificates(tls_settings.ca.as_deref())?,
