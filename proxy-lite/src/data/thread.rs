@@ -264,9 +264,12 @@ async fn apply(update: Update, listeners: &mut HashMap<String, Listener>, shared
     }
     let gone = listeners.extract_if(|name, listener| {
         let live = config.listeners.get(name);
+        // A connection gets its maximum age when it begins, so those from before a new limit are replaced now.
+        let has_new_age =
+            live.zip(listener.current.get()).is_some_and(|(new, old)| is_shorter(age_max(new), age_max(&old)));
         listener.current.set(live.cloned());
         let is_leaving = live.is_some_and(|live| config.leaving.include(live));
-        if is_leaving && !listener.is_leaving {
+        if has_new_age || (is_leaving && !listener.is_leaving) {
             listener.current.drain();
         }
         listener.is_leaving = is_leaving;
@@ -442,9 +445,8 @@ async fn serve_tcp(stream: TcpStream, called: Option<SocketAddr>, current: Liste
         return serve(conn, None, current, pools).await;
     };
     let (identity, known) = (Arc::clone(identity), Rc::clone(&peer));
-    let age_max = if let Service::Http(http) = &live.service { http.settings.age_max } else { None };
     let lasts = identity.lasts(&peer);
-    let lasting = current.lasting(age_max.map_or(lasts, |most| lasts.min(most)));
+    let lasting = current.lasting(age_max(&live).map_or(lasts, |most| lasts.min(most)));
     drop(live);
     tokio::select! {
         () = serve(conn, Some(peer), lasting, pools) => {}
@@ -452,6 +454,16 @@ async fn serve_tcp(stream: TcpStream, called: Option<SocketAddr>, current: Liste
             tracing::debug!(caller = known.id, "closing a connection: its root certificate is no longer trusted");
         }
     }
+}
+
+/// The time after which a client connection of the listener takes no new requests.
+fn age_max(live: &ActiveListener) -> Option<Duration> {
+    if let Service::Http(http) = &live.service { http.settings.age_max } else { None }
+}
+
+/// Whether a limit is below another one; `None` is no limit.
+fn is_shorter(new: Option<Duration>, old: Option<Duration>) -> bool {
+    new.is_some_and(|new| old.is_none_or(|old| new < old))
 }
 
 /// Whether a client begins a TLS handshake. A client that sends nothing for a while has none: with some protocols, the

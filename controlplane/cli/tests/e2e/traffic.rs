@@ -316,12 +316,16 @@ async fn wefts_proxy_keeps_the_case_of_headers() {
 /// The connections of callers are replaced after a while, without a failed call.
 async fn connections_have_a_maximum_age(own: OwnProxy) {
     let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+    let count =
+        async |name: &str| mesh.web.stats(&format!("^cluster\\.api\\..*{name}$")).await.into_values().sum::<u64>();
+    // The limit also applies to the connections that are open when it is set.
+    let calls = BackgroundCalls::http(mesh.upstream);
+    until("calls have begun", SECOND, async || count("upstream_rq_total").await >= 20).await;
     let defaults =
         json!({ "Kind": "service-defaults", "Name": "api", "Protocol": "http", "MaxConnectionAge": "100ms" });
     mesh.agent.write_config(&defaults).await;
-    let opened = async || mesh.web.stats("^cluster\\.api\\..*upstream_cx_total$").await.into_values().sum::<u64>();
+    let opened = async || count("upstream_cx_total").await;
     let before = opened().await;
-    let calls = BackgroundCalls::http(mesh.upstream);
     until("connections are replaced", 3 * SECOND, async || opened().await >= before + 10).await;
     calls.end().await.assert_none_failed(10);
 }
