@@ -5,6 +5,7 @@ use std::io;
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::header::{AGE, CONTENT_TYPE, HeaderName, HeaderValue};
 use http::{HeaderMap, StatusCode};
 use serde::Serialize;
@@ -37,6 +38,10 @@ enum Content {
     Json(Box<dyn Render>),
     Ready(HeaderValue, Bytes),
     Stream(HeaderValue, Body),
+    /// The whole response of another datacenter.
+    Forwarded(Box<Response>),
+    /// A body that has to wait for other datacenters.
+    Later(BoxFuture<'static, Answer>),
 }
 
 /// The layout of a JSON response body.
@@ -60,6 +65,21 @@ impl Answer {
     /// A response with status 200 and this value as JSON.
     pub(crate) fn json(value: impl Serialize + Send + 'static) -> Self {
         Self::of(Content::Json(Box::new(value)))
+    }
+
+    /// The response of another datacenter.
+    pub(crate) fn forwarded(response: Response) -> Self {
+        Self { status: response.status(), ..Self::of(Content::Forwarded(Box::new(response))) }
+    }
+
+    /// The response of a read whose body has to wait. [`Answer::completed`] waits for it.
+    pub(crate) fn later(body: impl Future<Output = Self> + Send + 'static) -> Self {
+        Self::of(Content::Later(Box::pin(body)))
+    }
+
+    /// The response with the body of an [`Answer::later`].
+    pub(crate) async fn completed(self) -> Self {
+        if let Content::Later(body) = self.content { Self { content: body.await.content, ..self } } else { self }
     }
 
     /// A response with status 200 and a plain text.
@@ -128,7 +148,7 @@ impl Answer {
             Content::Empty => None,
             Content::Ready(content_type, bytes) => Some((content_type, bytes)),
             Content::Json(value) => Some((JSON, value.render(layout).ok()?.into())),
-            Content::Stream(..) => return None,
+            Content::Stream(..) | Content::Forwarded(_) | Content::Later(_) => return None,
         };
         Some(EncodedAnswer { status: self.status, headers: self.headers, body })
     }
@@ -139,6 +159,8 @@ impl Answer {
             Content::Empty => (None, Body::empty()),
             Content::Ready(content_type, bytes) => (Some(content_type), Body::from(bytes)),
             Content::Stream(content_type, body) => (Some(content_type), body),
+            Content::Forwarded(response) => return *response,
+            Content::Later(_) => return ApiError::failed("internal error: the response is not complete").into(),
             Content::Json(value) => match value.render(layout) {
                 Ok(bytes) => (Some(JSON), Body::from(bytes)),
                 Err(error) => {

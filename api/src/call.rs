@@ -8,6 +8,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use uuid::Uuid;
+use weft_model::mutant::{self, Mutant};
 use weft_model::secret::Secret;
 use weft_model::{Command, Datacenter, NodeName, Reply, go_text};
 use weft_state::{ProposeError, State};
@@ -16,6 +17,7 @@ use crate::accept::Accept;
 use crate::access::AuthorizationState;
 use crate::answer::Layout;
 use crate::body;
+use crate::datacenter;
 use crate::error::ApiError;
 use crate::filter::{Filter, Schema};
 use crate::host::Host;
@@ -143,8 +145,23 @@ impl Call {
         Ok(self.host.store.current())
     }
 
-    /// Proposes a command and waits until this agent has applied it.
+    /// In a secondary datacenter, lets the primary answer the request.
+    pub(crate) fn require_primary(&self) -> Result<(), ApiError> {
+        match self.host.store.current().place().filter(|place| place.is_secondary()) {
+            Some(place) => Err(ApiError::for_primary(&place.primary)),
+            None => Ok(()),
+        }
+    }
+
+    /// Proposes a command and waits until this agent has applied it. If the primary datacenter owns what the command
+    /// writes, that answers the request instead.
     pub(crate) async fn propose(&self, command: Command) -> Result<Reply, ApiError> {
+        if self.host.store.current().is_for_primary(&command)
+            && !mutant::active(Mutant::CopyAcceptsWrites)
+            && !datacenter::is_never_forwarded(&command)
+        {
+            self.require_primary()?;
+        }
         let (area, begun) = (metrics::area(&command), Instant::now());
         let subjects = notice::subjects(&command);
         let outcome = self.host.store.propose_as(self.author(), self.note.clone(), command).await;

@@ -1,24 +1,35 @@
-//! The query parameter `dc`: which requests another datacenter answers.
+//! Which requests another datacenter answers: those that name it in the query parameter `dc` or in their body, and the
+//! writes of a secondary for its primary.
 
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::Response;
+use bytes::Bytes;
 use http::Extensions;
-use weft_model::Datacenter;
+use http::header::{ACCEPT_ENCODING, HeaderName, HeaderValue};
+use http::request::Parts;
+use weft_model::acl::{AclOp, TokenForm};
+use weft_model::{Command, Datacenter};
 use weft_state::StateView;
 
+use crate::answer::{Answer, Layout, Outcome};
+use crate::call::Call;
 use crate::error::ApiError;
 use crate::forwarded::FromDatacenter;
 use crate::host::Host;
 use crate::query::Query;
 use crate::route::{Options, Route};
+use crate::translate;
 
-/// The endpoints with the parameters of a datacenter that this one always answers: the first three are about all
-/// datacenters, and the body of the others names the datacenter.
-const ALWAYS_HERE: [&str; 5] = [
-    "/v1/catalog/datacenters",
-    "/v1/coordinate/datacenters",
-    "/v1/event/list",
-    "/v1/catalog/register",
-    "/v1/catalog/deregister",
-];
+/// The header of a write that a secondary has forwarded to its primary.
+pub const FOR_PRIMARY: HeaderName = HeaderName::from_static("x-weft-for-primary");
+
+/// The endpoints with the parameters of a datacenter that this one always answers, because they are about all
+/// datacenters or about the agent.
+const ALWAYS_HERE: [&str; 3] = ["/v1/catalog/datacenters", "/v1/coordinate/datacenters", "/v1/event/list"];
+
+/// The endpoints whose body names the datacenter.
+const BY_BODY: [&str; 2] = ["/v1/catalog/register", "/v1/catalog/deregister"];
 
 /// The endpoints of the agent that another datacenter can answer.
 const CERTIFICATES: &str = "/v1/agent/connect/ca/";
@@ -26,7 +37,7 @@ const CERTIFICATES: &str = "/v1/agent/connect/ca/";
 /// Whether `dc` has a meaning for an endpoint.
 pub(crate) fn applies(route: &Route) -> bool {
     let is_about_agent = route.options == Options::Agent && !route.path.starts_with(CERTIFICATES);
-    !is_about_agent && !ALWAYS_HERE.contains(&route.path)
+    !is_about_agent && !ALWAYS_HERE.contains(&route.path) && !BY_BODY.contains(&route.path)
 }
 
 /// The other datacenter that must answer a request. `None`: this one does, or no datacenter has this name.
@@ -41,9 +52,55 @@ pub(crate) fn elsewhere(host: &Host, route: &Route, query: &Query, extensions: &
     is_known.then(|| wanted.to_owned())
 }
 
+/// The known other datacenter that the body of a request names.
+pub(crate) fn in_body(route: &Route, call: &Call, extensions: &Extensions) -> Option<Datacenter> {
+    if !BY_BODY.contains(&route.path) || extensions.get::<FromDatacenter>().is_some() {
+        return None;
+    }
+    let others = Some(StateView::new(&call.host.store.current()).datacenters()).filter(|others| !others.is_empty())?;
+    let body = call.json("").ok()?;
+    let (_, wanted) = body.as_object()?.iter().find(|(key, _)| key.eq_ignore_ascii_case("datacenter"))?;
+    Some(others.get(wanted.as_str()?)?.name.clone())
+}
+
+/// Whether a secondary refuses a write of its primary instead of forwarding it. These two need no token, so only the
+/// clients of the primary itself may send them.
+pub(crate) fn is_never_forwarded(command: &Command) -> bool {
+    let Command::Acl(op) = command else { return false };
+    matches!(**op, AclOp::Bootstrap { .. } | AclOp::TokenSet { form: TokenForm::Login, .. })
+}
+
+/// Lets another datacenter answer a request.
+pub(crate) async fn forward(host: &Host, datacenter: &str, mut request: Request, layout: Layout) -> Response {
+    if !host.agent.translates_addresses || !translate::applies(request.uri().path()) {
+        return host.datacenters.pass_on(datacenter, request).await;
+    }
+    request.headers_mut().remove(ACCEPT_ENCODING);
+    translate::response(host.datacenters.pass_on(datacenter, request).await, layout).await
+}
+
+/// Lets another datacenter answer a request whose body has been read. The parameter `dc` is removed.
+pub(crate) async fn forward_again(host: &Host, datacenter: &str, mut head: Parts, body: Bytes) -> Answer {
+    let pairs = head.uri.query().unwrap_or_default().split('&');
+    let pairs: Vec<_> = pairs.filter(|pair| pair.split('=').next() != Some("dc")).collect();
+    if let Ok(uri) = format!("{}?{}", head.uri.path(), pairs.join("&")).parse() {
+        head.uri = uri;
+    }
+    Answer::forwarded(host.datacenters.pass_on(datacenter, Request::from_parts(head, Body::from(body))).await)
+}
+
+/// Lets the primary answer a write.
+pub(crate) async fn forward_to_primary(host: &Host, primary: &str, mut head: Parts, body: Bytes) -> Outcome {
+    // During a promotion, two datacenters can name each other for a moment.
+    if head.headers.insert(FOR_PRIMARY, HeaderValue::from_static("true")).is_some() {
+        return Err(ApiError::failed(format!("The primary datacenter is {primary} now: try again")));
+    }
+    Ok(forward_again(host, primary, head, body).await)
+}
+
 /// Refuses requests of other datacenters that are about this agent.
 pub(crate) fn check_caller(route: &Route, extensions: &Extensions) -> Result<(), ApiError> {
-    let is_refused = extensions.get::<FromDatacenter>().is_some() && !applies(route);
+    let is_refused = extensions.get::<FromDatacenter>().is_some() && !applies(route) && !BY_BODY.contains(&route.path);
     if is_refused { Err(ApiError::failed("Other datacenters cannot use this endpoint")) } else { Ok(()) }
 }
 

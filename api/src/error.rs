@@ -3,7 +3,7 @@
 use std::fmt;
 
 use http::StatusCode;
-use weft_model::ApplyError;
+use weft_model::{ApplyError, Datacenter};
 use weft_state::ProposeError;
 
 use crate::host::{AuthorityError, ClusterError, HeartbeatError};
@@ -55,6 +55,16 @@ impl ApiError {
 
     pub(crate) fn no_leader() -> Self {
         Self::failed("No cluster leader")
+    }
+
+    /// The request must be answered by this other datacenter. The router forwards it, so clients never see this error.
+    pub(crate) fn for_primary(primary: &Datacenter) -> Self {
+        Self::new(StatusCode::MISDIRECTED_REQUEST, primary.as_str())
+    }
+
+    /// The datacenter of an [`ApiError::for_primary`].
+    pub(crate) fn primary(&self) -> Option<&str> {
+        (self.status == StatusCode::MISDIRECTED_REQUEST).then_some(&self.text)
     }
 
     pub(crate) fn no_path_to_datacenter() -> Self {

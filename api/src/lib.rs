@@ -39,10 +39,12 @@ mod route;
 mod router;
 mod routes;
 mod serve;
+mod translate;
 
 mod v1;
 mod wire;
 
+pub use datacenter::FOR_PRIMARY;
 pub use forward::{Forward, client_router};
 pub use forwarded::{FromDatacenter, OnBehalf};
 pub use gauges::gauges;

@@ -84,8 +84,7 @@ pub(crate) fn area(command: &Command) -> Option<usize> {
         Command::CaUpdate { .. }
         | Command::CaIssue { .. }
         | Command::JwtKeysSet { .. }
-        | Command::DatacenterSet(_)
-        | Command::DatacenterForget(_)
+        | Command::Federation(_)
         | Command::LockDelayOver { .. }
         | Command::Timekeeper(_)
         | Command::KvReap { .. }

@@ -51,8 +51,7 @@ pub(crate) fn subjects(command: &Command) -> Vec<Written> {
         | Command::CaUpdate { .. }
         | Command::CaIssue { .. }
         | Command::JwtKeysSet { .. }
-        | Command::DatacenterSet(_)
-        | Command::DatacenterForget(_)
+        | Command::Federation(_)
         | Command::Kv(_)
         | Command::SessionCreate(_)
         | Command::SessionDestroy(_)

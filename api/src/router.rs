@@ -52,6 +52,7 @@ const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader")
 const LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
 const CONSISTENCY: HeaderName = HeaderName::from_static("x-consul-effective-consistency");
 const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
+const TRANSLATES: HeaderName = HeaderName::from_static("x-consul-translate-addresses");
 const BODY_PATIENCE: Duration = Duration::from_secs(30);
 
 /// The REST API of an agent.
@@ -88,6 +89,9 @@ async fn serve_request(mut routes: Router, host: Arc<Host>, request: Request) ->
     headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(DEFAULT_POLICY, default_policy(&host));
+    if host.agent.translates_addresses {
+        headers.insert(TRANSLATES, HeaderValue::from_static("true"));
+    }
     Ok(response)
 }
 
@@ -162,7 +166,7 @@ async fn handle(host: Arc<Host>, pattern: Arc<Pattern>, request: Request) -> Res
     };
     let begun = Instant::now();
     if let Some(datacenter) = datacenter::elsewhere(&host, route, &query, request.extensions()) {
-        let response = host.datacenters.pass_on(&datacenter, request).await;
+        let response = datacenter::forward(&host, &datacenter, request, layout).await;
         pattern.record(route, begun.elapsed());
         return response;
     }
@@ -278,9 +282,16 @@ async fn run(
     if datacenter::applies(route) {
         call.check_datacenter(call.query.text("dc"))?;
     }
+    if let Some(datacenter) = datacenter::in_body(route, &call, &head.extensions) {
+        return Ok(datacenter::forward_again(&call.host, datacenter.as_str(), head, call.body).await);
+    }
     access::await_current_state(route, &call).await?;
     let (enabled, authorization) = (call.host.access.enabled(), Arc::clone(&call.authorization));
+    let (host, body) = (Arc::clone(&call.host), call.body.clone());
     let outcome = answer(route, &pattern.shared, call).await;
+    if let Some(primary) = outcome.as_ref().err().and_then(ApiError::primary).map(str::to_owned) {
+        return datacenter::forward_to_primary(&host, &primary, head, body).await;
+    }
     access::verify_authorized(enabled, &authorization, outcome).map(|answer| collected.add_headers(answer))
 }
 
@@ -350,6 +361,8 @@ async fn read(
     };
     let contact = fresh.contact(cluster, asked != 0);
     let answer = answer
+        .completed()
+        .await
         .number(INDEX, reads.index)
         .constant(KNOWN_LEADER, if contact.known_leader { "true" } else { "false" })
         .number(LAST_CONTACT, u64::try_from(contact.last_contact.as_millis()).unwrap_or(u64::MAX))

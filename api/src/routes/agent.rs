@@ -9,7 +9,7 @@ use crate::v1::agent;
 const NOTE: Param = param("note", Form::Text, "The check's new output.");
 const ENABLE: Param = param("enable", Form::RequiredBool, "`true` starts maintenance mode, `false` ends it.");
 const REASON: Param = param("reason", Form::Text, "The reason, stored in the notes of the maintenance check.");
-const WAN: Param = param("wan", Form::Bool, "`true` is refused: WAN federation is not supported yet.");
+const WAN: Param = param("wan", Form::Bool, "`true`: the request is about a server of another datacenter.");
 const TEXT: Param = param("format", Form::OneOf(&["text"]), "Return the aggregated status as plain text.");
 
 pub(super) const ROUTES: &[Route] = &[
@@ -28,7 +28,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route::look("/v1/agent/members", agent::members)
         .access(Access::NodeRead)
         .params(&[
-            param("wan", Form::Text, "Any value: list only the servers, each as `node.datacenter`."),
+            param("wan", Form::Text, "Any value: list the servers of all datacenters, each as `node.datacenter`."),
             param("segment", Form::OneOf(&["", "_all"]), "The only network segment has an empty name."),
             FILTER,
         ])

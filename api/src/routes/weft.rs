@@ -1,7 +1,7 @@
 //! Routes: weft's own endpoints.
 
 use super::{param, task};
-use crate::route::Verb::{Delete, Put};
+use crate::route::Verb::Put;
 use crate::route::{Access, Form, Route};
 use crate::v1::{explain, weft};
 
@@ -34,11 +34,6 @@ pub(super) const ROUTES: &[Route] = &[
         .body("DefaultPolicy")
         .answers("Bool")
         .about("Change the default intention policy of the cluster"),
-    Route::act(Delete, "/v1/weft/datacenters/{datacenter}", task!(weft::forget_datacenter))
-        .of_datacenter()
-        .access(Access::OperatorWrite)
-        .answers("Bool")
-        .about("Forget another datacenter that is gone or has a new cluster"),
     Route::look("/v1/weft/debug/raft", weft::debug_raft)
         .access(Access::OperatorRead)
         .answers("Anything")

@@ -1,9 +1,10 @@
 //! `/v1/coordinate`: network coordinates, which estimate round-trip times between nodes.
 
-use weft_model::Command;
 use weft_model::acl::AccessLevel;
-use weft_model::coordinate::NodeCoordinate;
+use weft_model::coordinate::{Coordinate, NodeCoordinate};
+use weft_model::datacenter::WanServer;
 use weft_model::names::SERVERS;
+use weft_model::{Command, Datacenter};
 use weft_state::StateView;
 
 use crate::access;
@@ -12,15 +13,34 @@ use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::coordinate::{DatacenterRow, NodeCoordinateRows};
 
-/// Lists the coordinates of the servers by datacenter.
+/// Lists the coordinates of the servers by datacenter. Those of other datacenters lie at the measured round-trip time
+/// from this server.
 pub(crate) fn datacenters(call: &Call, view: &StateView<'_>) -> Outcome {
-    let servers = view.instances(&SERVERS.into());
-    let places = servers.iter().filter_map(|server| view.coordinate(&server.node.value.name));
-    Ok(Answer::json([DatacenterRow {
-        datacenter: call.host.agent.node.datacenter.clone(),
+    let row = |datacenter: &Datacenter, places| DatacenterRow {
+        datacenter: datacenter.clone(),
         area_id: "wan",
-        coordinates: NodeCoordinateRows(places.collect()),
-    }]))
+        coordinates: NodeCoordinateRows(places),
+    };
+    let (own, links) = (&call.host.agent.node, call.host.datacenters.links());
+    let servers = view.instances(&SERVERS.into());
+    let mut rows = vec![row(
+        &own.datacenter,
+        servers.iter().filter_map(|server| view.coordinate(&server.node.value.name)).collect(),
+    )];
+    let here = view.coordinate(&own.name).map(|place| place.coord).unwrap_or_default();
+    for other in view.datacenters().values() {
+        let round_trip = links.get(&other.name).and_then(|link| link.round_trip);
+        let there = round_trip.map(|time| Coordinate {
+            height: (time.as_secs_f64() - here.height).max(0.0),
+            adjustment: -here.adjustment,
+            ..here.clone()
+        });
+        let place = |server: &WanServer| {
+            Some(NodeCoordinate { node: server.name.clone(), segment: String::new(), coord: there.clone()? })
+        };
+        rows.push(row(&other.name, other.servers.iter().filter_map(place).collect()));
+    }
+    Ok(Answer::json(rows))
 }
 
 /// Lists the coordinates of all nodes.

@@ -1,39 +1,52 @@
-//! `/v1/internal/federation-state`: the datacenters with their mesh gateways. There is one datacenter.
+//! `/v1/internal/federation-state`: the datacenters with their mesh gateways.
+
+use std::collections::BTreeMap;
 
 use http::StatusCode;
+use weft_model::Datacenter;
 use weft_model::catalog::ServiceKind;
-use weft_state::StateView;
+use weft_model::replication::{Listing, Origin};
+use weft_state::{Instance, StateView};
 
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
-use crate::wire::federation::{FederationState, Gateways, GatewaysByDatacenter, WholeState};
+use crate::wire::federation::{FederationState, Gateways, WholeState};
 
 /// Lists all datacenters.
 pub(crate) fn states(call: &Call, view: &StateView<'_>) -> Outcome {
-    Ok(Answer::json([own(call, view)]))
+    let all = all_gateways(call, view);
+    let index = view.reads().index;
+    let state = |(datacenter, gateways)| FederationState::new(datacenter, Gateways(gateways), index);
+    Ok(Answer::json(all.into_iter().map(state).collect::<Vec<_>>()))
 }
 
 /// Returns one datacenter.
 pub(crate) fn state(call: &Call, view: &StateView<'_>) -> Outcome {
     let name = call.path_name("Bad request: Missing datacenter name")?;
-    let state = own(call, view);
-    if state.datacenter.as_str() != name {
+    let Some((datacenter, gateways)) = all_gateways(call, view).remove_entry(name) else {
         return Ok(Answer::empty().status(StatusCode::NOT_FOUND));
-    }
-    let index = state.modify_index;
+    };
+    let index = view.reads().index;
+    let state = FederationState::new(datacenter, Gateways(gateways), index);
     Ok(Answer::json(WholeState { state, index, last_contact: 0, known_leader: true, consistency_level: "" }))
 }
 
-/// Lists the mesh gateways that the token may read, by datacenter.
+/// Lists the mesh gateways that the token may read, by datacenter. A datacenter without any is omitted.
 pub(crate) fn gateways(call: &Call, view: &StateView<'_>) -> Outcome {
-    let mut gateways = view.instances_of(ServiceKind::MeshGateway);
-    call.acl_filter(view.state())?.instances(&mut gateways);
-    let datacenter = call.host.agent.node.datacenter.clone();
-    Ok(Answer::json(GatewaysByDatacenter { datacenter, gateways: Gateways(gateways) }))
+    let acl_filter = call.acl_filter(view.state())?;
+    let readable = all_gateways(call, view).into_iter().filter_map(|(datacenter, mut gateways)| {
+        acl_filter.instances(&mut gateways);
+        (!gateways.is_empty()).then_some((datacenter, Gateways(gateways)))
+    });
+    Ok(Answer::json(readable.collect::<BTreeMap<_, _>>()))
 }
 
-fn own(call: &Call, view: &StateView<'_>) -> FederationState {
-    let mesh_gateways = Gateways(view.instances_of(ServiceKind::MeshGateway));
-    let datacenter = call.host.agent.node.datacenter.clone();
-    FederationState::new(datacenter, mesh_gateways, view.reads().index)
+/// The mesh gateways of this datacenter and of the others in its federation.
+fn all_gateways(call: &Call, view: &StateView<'_>) -> BTreeMap<Datacenter, Vec<Instance>> {
+    let own = (call.host.agent.node.datacenter.clone(), view.instances_of(ServiceKind::MeshGateway));
+    let others = view.datacenters();
+    let members = others.values().filter(|other| !other.primary.is_empty()).map(|other| {
+        (other.name.clone(), view.imported(&Origin::Datacenter(other.name.clone()), &Listing::MeshGateways))
+    });
+    members.chain([own]).collect()
 }

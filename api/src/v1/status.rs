@@ -4,6 +4,7 @@ use weft_state::StateView;
 
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
+use crate::host::nearest_first;
 
 /// Returns the leader's address; empty if there is no leader.
 pub(crate) async fn leader(call: Call) -> Outcome {
@@ -15,10 +16,10 @@ pub(crate) async fn peers(call: Call) -> Outcome {
     Ok(Answer::json(call.host.cluster.peers()))
 }
 
-/// Lists the known datacenters, this one first.
-pub(crate) fn datacenters(call: &Call, view: &StateView<'_>) -> Outcome {
+/// Lists the known datacenters, this one first and the others by distance.
+pub(crate) fn datacenters(call: &Call, _: &StateView<'_>) -> Outcome {
     let own = call.host.agent.node.datacenter.clone();
-    let names: Vec<_> = std::iter::once(own).chain(view.datacenters().keys().cloned()).collect();
+    let names: Vec<_> = std::iter::once(own).chain(nearest_first(&call.host.datacenters.links())).collect();
     let answer = Answer::json(names);
     Ok(if call.query.has("cached") { answer.cache_hit() } else { answer })
 }

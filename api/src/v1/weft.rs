@@ -28,13 +28,6 @@ pub(crate) fn default_policy(call: &Call, view: &StateView<'_>) -> Outcome {
     Ok(Answer::json(DefaultPolicyDocument { default_policy: call.host.mesh.default_policy(view) }))
 }
 
-/// Removes another datacenter from the registry.
-pub(crate) async fn forget_datacenter(call: Call) -> Outcome {
-    let name = call.path_name("Missing datacenter name")?;
-    call.propose(Command::DatacenterForget(name.into())).await?;
-    Ok(Answer::json(true))
-}
-
 /// Changes the default intention policy of the cluster.
 pub(crate) async fn set_default_policy(call: Call) -> Outcome {
     let DefaultPolicyDocument { default_policy: policy } = call.decode()?;

@@ -352,25 +352,27 @@ pub(crate) struct Allowed {
     pub(crate) allow: bool,
 }
 
-/// The status of ACL replication, which is always disabled.
-#[derive(Serialize)]
+/// The status of ACL replication.
+#[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Replication {
     pub(crate) enabled: bool,
     pub(crate) running: bool,
-    pub(crate) source_datacenter: &'static str,
+    pub(crate) source_datacenter: weft_model::Datacenter,
     pub(crate) replication_type: &'static str,
     pub(crate) replicated_index: u64,
     pub(crate) replicated_role_index: u64,
     pub(crate) replicated_token_index: u64,
-    #[serde(serialize_with = "never")]
-    pub(crate) last_success: (),
-    #[serde(serialize_with = "never")]
-    pub(crate) last_error: (),
+    #[serde(serialize_with = "time_or_never")]
+    pub(crate) last_success: Option<weft_model::Timestamp>,
+    #[serde(serialize_with = "time_or_never")]
+    pub(crate) last_error: Option<weft_model::Timestamp>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) last_error_message: String,
 }
 
-// serde requires a reference here, even to an empty value.
-#[allow(clippy::trivially_copy_pass_by_ref)]
-fn never<S: Serializer>((): &(), serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str("0001-01-01T00:00:00Z")
+// serde requires a reference to the field.
+#[allow(clippy::ref_option)]
+fn time_or_never<S: Serializer>(time: &Option<weft_model::Timestamp>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&time.map_or_else(|| "0001-01-01T00:00:00Z".to_owned(), super::rfc3339))
 }

@@ -1,6 +1,5 @@
 //! The JSON of federation states: datacenters with their mesh gateways.
 
-use serde::ser::SerializeMap as _;
 use serde::{Serialize, Serializer};
 use weft_model::Datacenter;
 use weft_state::Instance;
@@ -14,13 +13,13 @@ const NEVER: &str = "0001-01-01T00:00:00Z";
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct FederationState {
-    pub(crate) datacenter: Datacenter,
+    datacenter: Datacenter,
     #[serde(skip_serializing_if = "Gateways::is_empty")]
     mesh_gateways: Gateways,
     updated_at: &'static str,
     primary_modify_index: u64,
     create_index: u64,
-    pub(crate) modify_index: u64,
+    modify_index: u64,
 }
 
 impl FederationState {
@@ -53,21 +52,5 @@ impl Gateways {
 impl Serialize for Gateways {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(self.0.iter().map(|gateway| HealthRow::from(gateway).with_nulls()))
-    }
-}
-
-/// The mesh gateways by datacenter. A datacenter without gateways is omitted.
-pub(crate) struct GatewaysByDatacenter {
-    pub(crate) datacenter: Datacenter,
-    pub(crate) gateways: Gateways,
-}
-
-impl Serialize for GatewaysByDatacenter {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut map = serializer.serialize_map(None)?;
-        if !self.gateways.is_empty() {
-            map.serialize_entry(&self.datacenter, &self.gateways)?;
-        }
-        map.end()
     }
 }

@@ -7,6 +7,7 @@ pub(crate) mod ca;
 pub(crate) mod catalog;
 pub(crate) mod config_entry;
 pub(crate) mod coordinate;
+pub(crate) mod datacenters;
 pub(crate) mod event;
 pub(crate) mod explain;
 pub(crate) mod federation;

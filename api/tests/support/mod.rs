@@ -195,6 +195,8 @@ impl Logs for TwoLines {
 fn info(default_policy: DefaultPolicy) -> AgentInfo {
     AgentInfo {
         node: own_node(),
+        primary_datacenter: own_node().datacenter,
+        translates_addresses: false,
         version: "1.8.7".into(),
         weft_version: "0.1.0".into(),
         revision: String::new(),

@@ -79,6 +79,11 @@ pub fn check(config: &CaConfig) -> Result<CheckedConfig, CaError> {
     Ok(CheckedConfig { config: CaConfig { config: stored, ..config.clone() }, settings })
 }
 
+/// Whether a configuration key gives the CA an operator's root, however it is spelled.
+pub(crate) fn is_root_key(key: &str) -> bool {
+    matches!(keys::canonical(key), Some("PrivateKey" | "RootCert"))
+}
+
 /// The settings of a stored CA configuration.
 ///
 /// # Errors

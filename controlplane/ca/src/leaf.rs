@@ -63,7 +63,9 @@ impl SignedLeaf {
 #[derive(Debug)]
 pub struct Signer {
     key: CaKey,
+    /// The certificate that belongs to `key`: the root, or in a secondary datacenter its intermediate.
     info: CertificateInfo,
+    root_id: String,
     intermediates: Vec<(String, CertificateInfo)>,
 }
 
@@ -76,9 +78,11 @@ impl Signer {
         let read =
             |text: &String| CertificateInfo::from_pem(text).map(|info| (text.clone(), info)).map_err(CaError::Internal);
         let intermediates = root.intermediate_certs.iter().map(read).collect::<Result<_, _>>()?;
+        let own = CertificateInfo::from_pem(&root.root_cert).map_err(CaError::Internal)?;
         Ok(Self {
+            root_id: own.id.clone(),
             key: CaKey::from_pem(&root.signing_key).map_err(CaError::Internal)?,
-            info: CertificateInfo::from_pem(&root.root_cert).map_err(CaError::Internal)?,
+            info: crate::intermediate::of_root(root).unwrap_or(own),
             intermediates,
         })
     }
@@ -86,7 +90,7 @@ impl Signer {
     /// The id of the CA root that signs the leaves.
     #[must_use]
     pub fn root_id(&self) -> &str {
-        &self.info.id
+        &self.root_id
     }
 
     /// Signs a leaf that carries the names granted to the CSR's author. The leaf expires no later than its root.
@@ -138,7 +142,7 @@ impl Signer {
             uri,
             valid_after: leaf.not_before,
             valid_before: leaf.not_after,
-            root_id: self.info.id.clone(),
+            root_id: self.root_id.clone(),
         })
     }
 }

@@ -18,6 +18,7 @@ pub mod csr;
 mod der;
 mod error;
 pub mod id;
+pub mod intermediate;
 mod issue;
 pub mod key;
 pub mod leaf;

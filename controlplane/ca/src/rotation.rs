@@ -214,7 +214,9 @@ fn add_root(
     if successor.id == active.id {
         return Ok(CaState { trust_domain: state.trust_domain.clone(), config, roots });
     }
-    if !config.force_without_cross_signing && !mutant::active(Mutant::RootWithoutCrossSigning) {
+    // A promoted secondary has only an intermediate of the active root, which cannot sign another CA.
+    let can_cross_sign = crate::intermediate::of_root(active).is_none();
+    if can_cross_sign && !config.force_without_cross_signing && !mutant::active(Mutant::RootWithoutCrossSigning) {
         let ttl = settings.intermediate_cert_ttl.0;
         let params = CrossSignParams { serial_number: inputs.cross_serial, now: inputs.now, ttl };
         successor.intermediate_certs = vec![cross_sign(&successor, active, &trust_domain, params)?];

@@ -7,8 +7,9 @@ use common::{DAY, End, HOUR, LEAF_TTL, domain, handshake, inputs, leaf, new_root
 use serde_json::{Value, json};
 use weft_ca::cert::CertificateInfo;
 use weft_ca::config::{self, PROVIDER};
+use weft_ca::cross_sign::CrossSignParams;
 use weft_ca::rotation::{self, Activation, Plan};
-use weft_ca::{CaError, CaKey, KeySpec};
+use weft_ca::{CaError, CaKey, KeySpec, intermediate};
 use weft_model::Timestamp;
 use weft_model::ca::{CaConfig, CaRoot, CaState};
 
@@ -315,4 +316,54 @@ fn random_values_differ_and_are_valid() {
     assert_ne!(one, two);
     assert!(one.tag.len() == 8 && one.tag.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit()));
     assert!(one.root_serial > 0 && one.cross_serial > 0);
+}
+
+/// The CA of a secondary after it has got an intermediate from the active root of `primary`.
+fn with_intermediate(own: &CaState, primary: &CaState) -> CaState {
+    let (key, params) = (common::p256(), CrossSignParams { serial_number: 5, now: now(), ttl: 365 * DAY });
+    let root = primary.active_root().unwrap();
+    let certificate = intermediate::sign(root, &domain(), &"dc2".into(), &key.public_key(), params).unwrap();
+    assert!(intermediate::install(own, primary, &common::p256(), &certificate).is_err(), "it is for another key");
+    intermediate::install(own, primary, &key, &certificate).unwrap()
+}
+
+/// Checks that a leaf of this CA has a chain of `length` certificates in order, which `trusted` alone verifies.
+fn assert_chain(ca: &CaState, length: usize, trusted: &CaRoot) {
+    let leaf = leaf(ca.active_root().unwrap(), "web", now());
+    let chain = common::certificates(&leaf.cert_pem);
+    let chain: Vec<_> = chain.iter().map(|der| CertificateInfo::from_der(der).unwrap()).collect();
+    assert_eq!((chain.len(), &leaf.root_id), (length, &ca.active_root().unwrap().id));
+    assert!(chain.windows(2).all(|pair| pair[0].is_issued_by(&pair[1])));
+    let end = End { leaf: &leaf, trusts: &[trusted] };
+    handshake(end, end, now()).unwrap();
+}
+
+#[test]
+fn a_secondary_signs_with_its_intermediate_through_a_rotation_and_a_promotion() {
+    let primary = started();
+    let new = CaState { config: config::default_config(), ..CaState::default() };
+    assert!(intermediate::is_wanted(&intermediate::follow(&new, &primary).unwrap(), &primary, now()));
+    let secondary = with_intermediate(&new, &primary);
+    assert_chain(&secondary, 2, &primary.roots[0]);
+    assert_eq!(intermediate::follow(&secondary, &primary).unwrap(), secondary);
+    let is_wanted = |after| intermediate::is_wanted(&secondary, &primary, now().plus(after));
+    assert_eq!([180 * DAY, 185 * DAY].map(is_wanted), [false, true]);
+
+    // The old intermediate signs until the secondary has one of the new root.
+    let rotated = rotation::rotate(&primary, Activation::AtOnce, &inputs(now()), &mut CaKey::generate).unwrap();
+    let secondary = intermediate::follow(&secondary, &rotated).unwrap();
+    assert!(secondary.roots.len() == 2 && intermediate::is_wanted(&secondary, &rotated, now()));
+    assert_chain(&secondary, 2, &primary.roots[0]);
+    let secondary = with_intermediate(&secondary, &rotated);
+    rotated.roots.iter().for_each(|root| assert_chain(&secondary, 3, root));
+    assert_eq!(secondary.roots.iter().filter(|root| !root.signing_key.0.is_empty()).count(), 1);
+
+    // A promoted secondary makes a root of its own. Its intermediate stays out of the chains of others.
+    let staged = rotation::rotate(&secondary, Activation::Later, &inputs(now()), &mut CaKey::generate).unwrap();
+    let former_primary = intermediate::follow(&rotated, &staged).unwrap();
+    assert!(!intermediate::is_wanted(&former_primary, &staged, now()));
+    assert_chain(&former_primary, 2, &primary.roots[0]);
+    let promoted = rotation::activate(&staged, now()).unwrap();
+    assert_chain(&promoted, 1, promoted.active_root().unwrap());
+    assert_chain(&with_intermediate(&former_primary, &promoted), 2, promoted.active_root().unwrap());
 }

@@ -3,9 +3,9 @@
 use clap::{Parser, Subcommand};
 
 use crate::commands::{
-    acl, agent, catalog, completion, config, connect, container, debug, event, exec, explain, force_leave, info,
-    intention, join, keygen, keyring, kv, leave, lock, login, logout, maint, man, members, monitor, operator, proxies,
-    reload, rtt, services, session, snapshot, tls, validate, version, watch,
+    acl, agent, catalog, completion, config, connect, container, datacenter, debug, event, exec, explain, force_leave,
+    info, intention, join, keygen, keyring, kv, leave, lock, login, logout, maint, man, members, monitor, operator,
+    proxies, reload, rtt, services, session, snapshot, tls, validate, version, watch,
 };
 use crate::env::Env;
 use crate::failure::{CommandResult, Context};
@@ -49,6 +49,8 @@ enum Command {
     Connect(connect::Connect),
     #[command(hide = true)]
     Container(container::Container),
+    #[command(subcommand)]
+    Datacenter(datacenter::Datacenter),
     Debug(debug::Debug),
     Event(event::Event),
     Exec(exec::Exec),
@@ -100,6 +102,7 @@ impl Cli {
             Command::Config(config) => run_async(config.run(env)),
             Command::Connect(connect) => run_async(connect.run(env)),
             Command::Container(container) => container.run(env),
+            Command::Datacenter(datacenter) => run_async(datacenter.run(env)),
             Command::Debug(debug) => run_async(debug.run(env)),
             Command::Event(event) => run_async(event.run(env)),
             Command::Exec(exec) => exec.run(),

@@ -9,10 +9,13 @@ use std::time::{Duration, Instant};
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::opt::{ClientSubnet, EdnsCode, EdnsOption};
 use hickory_proto::rr::{DNSClass, Name, RData, RecordType};
-use weft_state::{State, StateView};
+use weft_model::Datacenter;
+use weft_model::prepared_query::ServiceQuery;
+use weft_state::{FailoverResult, State, StateView};
 
 use crate::answer::Question;
-use crate::question::{ParsedName, parse_name};
+use crate::elsewhere::OtherDatacenters;
+use crate::question::{ParsedName, parse_name, parse_name_in};
 use crate::record;
 use crate::recursor;
 use crate::relay::Relay;
@@ -33,6 +36,7 @@ pub struct Handler {
     backend: Backend,
     settings: Arc<ArcSwap<Settings>>,
     metrics: Option<Arc<dyn Metrics>>,
+    datacenters: Option<Arc<dyn OtherDatacenters>>,
 }
 
 /// Records the response times for names in weft's domain and for reverse lookups.
@@ -91,6 +95,8 @@ struct Response {
     lists_instances: bool,
     /// What the DNS answer depends on; `None` if it must not be cached.
     basis: Option<Basis>,
+    /// A prepared query that must be run in its failover datacenters first.
+    failover: Option<ServiceQuery>,
 }
 
 enum Reason {
@@ -98,6 +104,10 @@ enum Reason {
     StaleState(Source, Option<IpAddr>),
     /// This client agent has to ask the servers. The other fields are the request to forward and the client's address.
     Relay(Arc<dyn Relay>, Vec<u8>, Option<IpAddr>),
+    /// The named datacenter has to answer. The other fields are the request to forward and the client's address.
+    Datacenter(Datacenter, Source, Vec<u8>, Option<IpAddr>),
+    /// A prepared query has to be run in its failover datacenters. The last field is the client's address.
+    Failover(Box<ServiceQuery>, Source, Option<IpAddr>),
     /// A recursor has to answer. The field is the request to forward.
     Recurse(Vec<u8>),
     /// The answer ends with a CNAME record whose target a recursor has to resolve.
@@ -119,7 +129,13 @@ impl Handler {
     }
 
     fn with(backend: Backend, settings: Settings) -> Self {
-        Self { backend, settings: Arc::new(ArcSwap::from_pointee(settings)), metrics: None }
+        Self { backend, settings: Arc::new(ArcSwap::from_pointee(settings)), metrics: None, datacenters: None }
+    }
+
+    /// Lets other datacenters answer their own names, and the failover of prepared queries.
+    #[must_use]
+    pub fn with_datacenters(self, datacenters: Arc<dyn OtherDatacenters>) -> Self {
+        Self { datacenters: Some(datacenters), ..self }
     }
 
     /// Records the response times of DNS requests in `metrics`.
@@ -214,8 +230,13 @@ impl Handler {
         let reason = match (asked, &self.backend) {
             (Some(ParsedName::OutsideDomain), _) => Reason::Recurse(request.to_vec()),
             (_, Backend::Servers(relay)) => Reason::Relay(Arc::clone(relay), request.to_vec(), from),
+            (Some(ParsedName::Unknown), Backend::State(source))
+                if let Some(name) = self.datacenter_of(source, &message) =>
+            {
+                Reason::Datacenter(name, source.clone(), request.to_vec(), from)
+            }
             (_, Backend::State(source)) if self.is_too_old(source) => Reason::StaleState(source.clone(), from),
-            (_, Backend::State(source)) => return self.answer(source, message, request, transport, from),
+            (_, Backend::State(source)) => return self.answer(source, message, request, transport, (from, None)),
         };
         self.defer(message, transport, reason)
     }
@@ -237,7 +258,7 @@ impl Handler {
             Reason::StaleState(source, from) if source.freshness.catch_up().await => {
                 let bytes = pending.request.to_vec().ok()?;
                 // This server's state is current now, so only a recursor can delay the answer further.
-                self.end(self.answer(&source, pending.request, &bytes, pending.transport, from)).await
+                self.end(self.answer(&source, pending.request, &bytes, pending.transport, (from, None))).await
             }
             Reason::StaleState(..) => self.failure(&pending.request, pending.transport),
             Reason::Relay(relay, bytes, from) => {
@@ -249,6 +270,21 @@ impl Handler {
                     }
                     None => self.failure(&pending.request, pending.transport),
                 }
+            }
+            Reason::Datacenter(name, source, bytes, from) => {
+                let settings = Settings { datacenter: name.to_string(), ..Settings::clone(&self.settings.load()) };
+                let (datacenters, token) = (self.datacenters.as_ref()?, source.access.token());
+                match datacenters.ask(bytes.clone(), pending.transport, from, settings, token).await {
+                    Some(response) => {
+                        self.end(self.complete(pending.request, &bytes, pending.transport, response)).await
+                    }
+                    None => self.failure(&pending.request, pending.transport),
+                }
+            }
+            Reason::Failover(query, source, from) => {
+                let found = self.datacenters.as_ref()?.fail_over(*query, source.access.token()).await;
+                let bytes = pending.request.to_vec().ok()?;
+                self.end(self.answer(&source, pending.request, &bytes, pending.transport, (from, Some(&found)))).await
             }
             Reason::Recurse(bytes) => {
                 let size_limit = self.size_limit(&pending.request, pending.transport).length;
@@ -286,6 +322,13 @@ impl Handler {
         Next::Pending(Box::new(Pending { request, transport, reason, timing: None }))
     }
 
+    /// The other datacenter to which the name in a request belongs.
+    fn datacenter_of(&self, source: &Source, request: &Message) -> Option<Datacenter> {
+        let (query, settings) = (request.queries.first().filter(|_| self.datacenters.is_some())?, self.settings.load());
+        let others = StateView::new(&source.store.current()).datacenters();
+        others.keys().find(|name| parse_name_in(&query.name, &settings, name.as_str()) != ParsedName::Unknown).cloned()
+    }
+
     fn is_too_old(&self, source: &Source) -> bool {
         match self.settings.load().staleness {
             Staleness::Refused => true,
@@ -300,10 +343,14 @@ impl Handler {
         request: Message,
         bytes: &[u8],
         transport: Transport,
-        from: Option<IpAddr>,
+        (from, found): (Option<IpAddr>, Option<&FailoverResult>),
     ) -> Next {
         let Some(query) = request.queries.first() else { return Next::Done(None) };
-        let Response { message, lists_instances, basis } = self.reply_to(source, &request, query, from);
+        let Response { message, lists_instances, basis, failover } =
+            self.reply_to(source, &request, query, from, found);
+        if let Some(query) = failover.filter(|_| self.datacenters.is_some()) {
+            return self.defer(request, transport, Reason::Failover(Box::new(query), source.clone(), from));
+        }
         if let Some(reason) = self.needs_recursion(&message, bytes) {
             return self.defer(request, transport, reason);
         }
@@ -340,7 +387,14 @@ impl Handler {
     }
 
     /// Answers a DNS question from the current state.
-    fn reply_to(&self, source: &Source, request: &Message, query: &Query, from: Option<IpAddr>) -> Response {
+    fn reply_to(
+        &self,
+        source: &Source,
+        request: &Message,
+        query: &Query,
+        from: Option<IpAddr>,
+        failover: Option<&FailoverResult>,
+    ) -> Response {
         let state = source.store.current();
         let context = self.context(source, &state);
         let question = Question {
@@ -352,6 +406,7 @@ impl Handler {
             readable: Readable(context.authorizer.as_deref()),
             client: subnet(request).map(ClientSubnet::addr).or(from),
             aliases: ALIASES_MAX,
+            failover,
         };
         let reply = question.answer(&parse_name(&query.name, &context.settings));
         let mut message = self.empty(request, reply.code());
@@ -372,7 +427,7 @@ impl Handler {
             let changed = state.touched_at(&topic);
             Basis { context, topic, changed, is_random }
         });
-        Response { message, lists_instances: reply.lists_instances, basis }
+        Response { message, lists_instances: reply.lists_instances, basis, failover: reply.failover }
     }
 
     /// The target of the last CNAME record, if it is outside weft's domain and has to be resolved.

@@ -9,6 +9,7 @@
 //! that it has applied, also without a leader. The settings can require a newer state ([`Source`]).
 
 mod answer;
+mod elsewhere;
 mod handle;
 mod question;
 mod record;
@@ -23,6 +24,7 @@ mod source;
 mod tests;
 mod truncate;
 
+pub use elsewhere::OtherDatacenters;
 pub use handle::{Handler, Metrics};
 pub use hickory_proto::rr::Name;
 pub use relay::Relay;

@@ -41,6 +41,11 @@ pub(crate) enum ParsedName {
 
 /// Parses a DNS name, ignoring case.
 pub(crate) fn parse_name(name: &Name, settings: &Settings) -> ParsedName {
+    parse_name_in(name, settings, &settings.datacenter)
+}
+
+/// Parses a DNS name as the servers of `datacenter` do.
+pub(crate) fn parse_name_in(name: &Name, settings: &Settings, datacenter: &str) -> ParsedName {
     let domains = std::iter::once(&settings.domain).chain(&settings.alt_domain);
     let Some(domain) = domains.into_iter().find(|domain| domain.zone_of(name)) else {
         return reverse(name).map_or(ParsedName::OutsideDomain, ParsedName::Reverse);
@@ -48,7 +53,7 @@ pub(crate) fn parse_name(name: &Name, settings: &Settings) -> ParsedName {
     let depth = usize::from(name.num_labels() - domain.num_labels());
     let labels: Vec<_> = name.iter().take(depth).map(String::from_utf8_lossy).collect();
     let labels: Vec<&str> = labels.iter().map(|label| &**label).collect();
-    if labels.is_empty() { ParsedName::Apex } else { below(&labels, &settings.datacenter) }
+    if labels.is_empty() { ParsedName::Apex } else { below(&labels, datacenter) }
 }
 
 fn reverse(name: &Name) -> Option<IpAddr> {

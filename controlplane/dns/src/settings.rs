@@ -40,6 +40,8 @@ pub struct Settings {
     pub disable_compression: bool,
     /// Whether DNS answers that contain a node also contain its metadata.
     pub node_meta_txt: bool,
+    /// Whether DNS answers have the WAN addresses of nodes and instances, for a client in another datacenter.
+    pub has_wan_addresses: bool,
     /// The servers that resolve names outside weft's domain.
     #[serde(skip)]
     pub recursors: Vec<SocketAddr>,
@@ -73,6 +75,7 @@ impl Settings {
             a_record_limit: 0,
             enable_truncate: false,
             disable_compression: false,
+            has_wan_addresses: false,
             node_meta_txt: true,
             recursors: Vec::new(),
             recursor_timeout: Duration::from_secs(2),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use weft_model::acl::{AccessLevel, Authorizer, NamedResource, Permission};
+use weft_model::secret::Secret;
 use weft_state::{Instance, State, Store};
 
 /// The replicated state from which a handler answers DNS requests, information on how current it is, and the read
@@ -32,6 +33,11 @@ pub trait Freshness: Send + Sync {
 pub trait AccessControl: Send + Sync {
     /// The read permissions according to the ACL tables of `state`; `None` if there are no restrictions.
     fn authorizer(&self, state: &State) -> Option<Arc<Authorizer>>;
+
+    /// The token with these permissions, with which other datacenters are asked; empty: the anonymous token.
+    fn token(&self) -> Secret {
+        Secret::default()
+    }
 }
 
 /// Read permission for all nodes and services in DNS answers, for agents without ACLs.

@@ -26,6 +26,7 @@ pub mod request;
 mod review;
 pub mod routing;
 pub mod settings;
+mod subscriptions;
 pub mod text;
 pub mod trust;
 
@@ -33,3 +34,4 @@ pub use mesh::{Mesh, Scope};
 pub use notice::Notice;
 pub use plan::{Part, Plan, ProxyId};
 pub use review::{Written, review};
+pub use subscriptions::subscriptions;

@@ -17,12 +17,12 @@ use crate::ca::CaState;
 use crate::catalog::Node;
 use crate::config_entry::{ConfigEntry, FetchedKeys, Kind};
 use crate::coordinate::NodeCoordinate;
-use crate::datacenter::OtherDatacenter;
+use crate::datacenter::FederationOp;
 use crate::event::UserEvent;
 use crate::health::CheckStatus;
 use crate::intention::{Action, DefaultPolicy, Permission};
 use crate::kv::{Key, KvOp};
-use crate::names::{CheckId, Datacenter, NodeName, ServiceId, ServiceName};
+use crate::names::{CheckId, NodeName, ServiceId, ServiceName};
 use crate::prepared_query::PreparedQuery;
 use crate::registration::Registration;
 use crate::session::{Session, SessionId};
@@ -157,10 +157,8 @@ pub enum Command {
     DefaultPolicySet { policy: DefaultPolicy, cas: Option<u64> },
     /// Stores the keys that were fetched for a `jwt-provider`. Ignored if the provider does not exist.
     JwtKeysSet { provider: String, fetched: Box<FetchedKeys> },
-    /// Stores how another datacenter describes itself.
-    DatacenterSet(Box<OtherDatacenter>),
-    /// Removes another datacenter.
-    DatacenterForget(Datacenter),
+    /// Changes what this datacenter knows of other datacenters, or its copies of their rows.
+    Federation(Box<FederationOp>),
 }
 
 /// What a [`Command::Deregister`] removes.
@@ -243,6 +241,12 @@ impl fmt::Display for ApplyError {
 
 impl std::error::Error for ApplyError {}
 
+impl From<FederationOp> for Command {
+    fn from(op: FederationOp) -> Self {
+        Self::Federation(Box::new(op))
+    }
+}
+
 impl Command {
     /// The name of the command's variant, for log messages. [`Command::Once`] has the name of the command that it
     /// holds.
@@ -283,8 +287,7 @@ impl Command {
             Self::Level(_) => "Level",
             Self::DefaultPolicySet { .. } => "DefaultPolicySet",
             Self::JwtKeysSet { .. } => "JwtKeysSet",
-            Self::DatacenterSet(_) => "DatacenterSet",
-            Self::DatacenterForget(_) => "DatacenterForget",
+            Self::Federation(_) => "Federation",
         }
     }
 

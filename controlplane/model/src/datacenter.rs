@@ -1,16 +1,36 @@
-//! The other datacenters that the servers of this one know.
+//! The other datacenters that the servers of this one know, and the federation to which this one belongs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::Datacenter;
+use crate::acl::SecretHash;
+use crate::replication::Replication;
+use crate::{Datacenter, NodeName, Timestamp};
 
 /// The largest number of other datacenters.
 pub const OTHERS_MAX: usize = 64;
 
+/// The largest number of join tokens that are neither used nor expired.
+pub const JOIN_TOKENS_MAX: usize = 100;
+
 /// The other datacenters by name.
 pub type OtherDatacenters = BTreeMap<Datacenter, OtherDatacenter>;
+
+impl Datacenter {
+    /// Parses the name of a datacenter, which becomes a DNS label and a segment of SPIFFE IDs. Upper case becomes lower
+    /// case.
+    ///
+    /// # Errors
+    /// The name is empty, or has other characters than letters, digits, `-` and `_`.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let name = text.to_ascii_lowercase();
+        if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_') {
+            return Err(format!("{name:?} is invalid: use only letters, digits, - and _"));
+        }
+        Ok(name.into())
+    }
+}
 
 /// Another datacenter, as its own servers describe it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,8 +39,92 @@ pub struct OtherDatacenter {
     pub name: Datacenter,
     /// The ID of its cluster. Another cluster under a known name is refused.
     pub cluster: String,
-    /// The addresses of its servers for other datacenters, `HOST:PORT`.
-    pub servers: BTreeSet<String>,
-    /// The log index at which its servers changed last. An older description never replaces a newer one.
+    pub servers: BTreeSet<WanServer>,
+    /// The addresses of the mesh gateways behind which its servers are, `HOST:PORT`. Empty: they are called directly.
+    pub gateways: BTreeSet<String>,
+    /// The CAs of its servers, each as its subject and public key in base64.
+    pub roots: BTreeSet<String>,
+    /// The primary of its federation; empty if it belongs to none.
+    pub primary: Datacenter,
+    /// Its log index at the time of the description. An older description never replaces a newer one.
     pub index: u64,
+}
+
+/// A server, as other datacenters see it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct WanServer {
+    pub name: NodeName,
+    /// The server's node ID.
+    pub id: String,
+    /// The server's address for other datacenters, `HOST:PORT`.
+    pub address: String,
+}
+
+impl OtherDatacenter {
+    /// The addresses at which servers of other datacenters call this datacenter.
+    #[must_use]
+    pub fn addresses(&self) -> BTreeSet<String> {
+        match self.gateways.is_empty() {
+            true => self.servers.iter().map(|server| server.address.clone()).collect(),
+            false => self.gateways.clone(),
+        }
+    }
+
+    /// Whether this description of a datacenter differs from the `former` one, and is not older.
+    #[must_use]
+    pub fn replaces(&self, former: &Self) -> bool {
+        self.index >= former.index && *former != Self { index: former.index, ..self.clone() }
+    }
+}
+
+/// The place of this datacenter in a federation: a primary and the secondaries that copy its config entries, ACLs and
+/// root certificates.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Federation {
+    /// The name of this datacenter.
+    pub own: Datacenter,
+    pub primary: Datacenter,
+    /// The number of promotions so far. If two datacenters name different primaries, the higher epoch holds.
+    pub epoch: u64,
+    /// The secondary that is being promoted. Meanwhile the primary accepts no write that secondaries copy.
+    pub successor: Option<Datacenter>,
+}
+
+impl Federation {
+    /// Whether another datacenter is the primary.
+    #[must_use]
+    pub fn is_secondary(&self) -> bool {
+        self.own != self.primary
+    }
+}
+
+/// The permission of one datacenter to join as a secondary. It is stored under the hash of the join token's secret.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct JoinGrant {
+    pub datacenter: Datacenter,
+    pub expires: Timestamp,
+}
+
+/// A write to what this datacenter knows of other datacenters and cluster peers.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum FederationOp {
+    /// Stores how a datacenter describes itself.
+    Add(OtherDatacenter),
+    /// Stores how a datacenter describes itself, unless it was forgotten.
+    Update(OtherDatacenter),
+    /// Removes a datacenter with the copies of its instances.
+    Forget(Datacenter),
+    /// Replaces the place of this datacenter in its federation, if that is still `expected`.
+    Set { federation: Federation, expected: Option<Federation> },
+    /// Stores a join token.
+    Invite { secret: SecretHash, grant: JoinGrant },
+    /// Uses up a join token, and stores the datacenter that has presented it.
+    Redeem { secret: SecretHash, datacenter: OtherDatacenter },
+    /// Removes the rows that the first copy from a primary has replaced.
+    DropSetAside,
+    /// Writes copies of rows, together with the cursor of their feed.
+    Replicate(Replication),
 }

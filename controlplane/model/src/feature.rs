@@ -65,7 +65,7 @@ pub const FEATURES: &[Feature] = &[
     Feature {
         level: DATACENTERS,
         name: "other datacenters",
-        is_written_by: |command| matches!(command, Command::DatacenterSet(_) | Command::DatacenterForget(_)),
+        is_written_by: |command| matches!(command, Command::Federation(_)),
     },
 ];
 
@@ -123,7 +123,7 @@ mod tests {
         `IntentionDelete`, `CaUpdate`, `CaIssue`, `Kv`, `SessionCreate`, `SessionDestroy`, `SessionExpire`, \
         `LockDelayOver`, `Timekeeper`, `Txn`, `KvReap`, `AutopilotSet`, `QueryCreate`, `QueryUpdate`, `QueryDelete`, \
         `CoordinatesUpdate`, `VirtualIpsAssign`, `EventFire`, `Acl`, `Retire`, `RestoreChunk`, `RestoreCommit`, \
-        `Once`, `Mark`, `Verify`, `Level`, `DefaultPolicySet`, `JwtKeysSet`, `DatacenterSet`, `DatacenterForget`";
+        `Once`, `Mark`, `Verify`, `Level`, `DefaultPolicySet`, `JwtKeysSet`, `Federation`";
 
     #[test]
     fn every_command_is_known_to_all_servers_or_belongs_to_a_feature() {

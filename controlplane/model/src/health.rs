@@ -80,6 +80,15 @@ pub struct Check {
     pub definition_public: bool,
 }
 
+impl Check {
+    /// The check without its output, notes and definition, which can contain secrets and change often.
+    #[must_use]
+    pub fn status_only(&self) -> Self {
+        let (notes, output, definition) = (String::new(), String::new(), Definition::default());
+        Self { notes, output, definition, definition_public: false, ..self.clone() }
+    }
+}
+
 /// A [`CheckDefinition`] that takes no memory when it is the default. Checks that no agent runs have the default one.
 #[derive(Clone, Default, Deserialize)]
 #[serde(from = "CheckDefinition")]

@@ -35,6 +35,7 @@ pub mod prepared_query;
 pub mod re2;
 pub mod regexp;
 pub mod registration;
+pub mod replication;
 pub mod secret;
 pub mod session;
 pub mod time;

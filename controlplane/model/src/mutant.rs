@@ -3,7 +3,7 @@
 //! With the feature `mutants`, `WEFT_MUTANT=M3` activates mutant M3 in this process, and its test must fail. Release
 //! builds refuse the feature; without it, [`active`] is a constant and the binary contains no mutants.
 
-/// The mutants, in the order of their numbers M1 to M21.
+/// The mutants, in the order of their numbers M1 to M24.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
     /// Bug: a log append is acknowledged before it is synced to disk.
@@ -48,11 +48,17 @@ pub enum Mutant {
     TaskLeakOnReconnect,
     /// Bug: the feature level is raised before all servers support it.
     EarlyFeatureLevel,
+    /// Bug: a secondary datacenter writes the cursor of its copy apart from the rows, and loses rows.
+    CursorWithoutRows,
+    /// Bug: a secondary datacenter keeps the rows that the primary has deleted while the two were apart.
+    CopyKeepsDeletedRows,
+    /// Bug: a secondary datacenter applies a write that belongs to the primary to its own copy.
+    CopyAcceptsWrites,
 }
 
 /// The mutants by number, as `WEFT_MUTANT` names them.
 #[cfg(feature = "mutants")]
-const NUMBERS: [(&str, Mutant); 21] = [
+const NUMBERS: [(&str, Mutant); 24] = [
     ("M1", Mutant::AckAppendBeforeSync),
     ("M2", Mutant::AckVoteBeforeSync),
     ("M3", Mutant::AckWriteBeforeCommit),
@@ -74,6 +80,9 @@ const NUMBERS: [(&str, Mutant); 21] = [
     ("M19", Mutant::OpenDamagedLog),
     ("M20", Mutant::TaskLeakOnReconnect),
     ("M21", Mutant::EarlyFeatureLevel),
+    ("M22", Mutant::CursorWithoutRows),
+    ("M23", Mutant::CopyKeepsDeletedRows),
+    ("M24", Mutant::CopyAcceptsWrites),
 ];
 
 /// Whether the mutant is active in this process: never without the feature `mutants`.

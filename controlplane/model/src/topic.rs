@@ -8,6 +8,7 @@ use crate::acl::AclTable;
 use crate::config_entry::Kind;
 use crate::kv::Key;
 use crate::names::{NodeName, ServiceId, ServiceName};
+use crate::replication::{Listing, Origin};
 use crate::session::SessionId;
 
 /// A part of the replicated state that readers can wait for.
@@ -67,8 +68,22 @@ pub enum Topic {
     DefaultPolicy,
     /// The keys that were fetched for `jwt-provider` entries.
     JwtKeys,
-    /// The other datacenters.
+    /// The other datacenters, and the place of this one in its federation.
     Datacenters,
+    /// The progress of the copy from the primary datacenter.
+    Replication,
+    /// The copies of one list of instances of another datacenter or of a cluster peer.
+    Imported(Origin, Listing),
+    /// The copies of all instances of another datacenter or of a cluster peer.
+    Imports(Origin),
     /// The whole state, which changes when a snapshot is restored.
     Everything,
+}
+
+impl Topic {
+    /// Whether the topic is about other datacenters or cluster peers.
+    #[must_use]
+    pub fn is_about_other_clusters(&self) -> bool {
+        matches!(self, Self::Datacenters | Self::Replication | Self::Imported(..) | Self::Imports(_))
+    }
 }

@@ -29,7 +29,7 @@ use std::time::Duration;
 
 pub use accept::serve;
 pub use identity::PeerIdentity;
-pub use other_agents::{ALPN_CLIENT, ALPN_DATACENTER, OtherAgents, connect_stream};
+pub use other_agents::{ALPN_CLIENT, ALPN_DATACENTER, ALPN_TOKEN, OtherAgents, connect_stream};
 pub use tls::{CertificateOwner, Tls};
 pub use transport::GrpcTransport;
 

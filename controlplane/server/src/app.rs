@@ -20,7 +20,7 @@ use weft_mesh::{Mesh, Scope};
 use weft_metrics::Metrics;
 use weft_model::CONSUL_VERSION;
 use weft_model::catalog::Node;
-use weft_raft::peer::{self, GrpcTransport, PeerIdentity, Tls};
+use weft_raft::peer::{self, GrpcTransport, PeerIdentity};
 use weft_raft::{Raft, ReadError, Server, Transport};
 use weft_state::{State, Store};
 use weft_xds::ads::{self, Ads};
@@ -34,11 +34,12 @@ use crate::checks::{Checks, Scripts};
 use crate::cluster::{self, LocalCluster};
 use crate::config::{Config, Endpoint, Port};
 use crate::coordinates::{CatalogCoordinates, CoordinateUpdater};
-use crate::datacenters::{Datacenters, Registry};
+use crate::datacenters::{self, Datacenters, Registry};
 use crate::duties::timers::{LeaderTerm, Timers};
 use crate::formation::{self, Bootstrap, Opened, OutboundFence, Rejoin};
 use crate::listeners::{self, Addresses, Listeners};
 use crate::log::Logging;
+use crate::peer_tls::DatacenterTls;
 use crate::proxies::rollout::Rollouts;
 use crate::proxies::{CatchUp, LedgerView, Proxies};
 use crate::rate_limits::{self, Grants};
@@ -106,11 +107,13 @@ impl Agent {
         cluster::serve_members(&raft, ledger.clone());
         let datacenter = node.datacenter.clone();
         let (data_dir, seal_keys) = (config.data_dir.clone(), config.ca_seal_keys.clone());
-        let authority =
-            LocalAuthority::new(Arc::clone(&store), Rollouts::new(&raft), datacenter, data_dir, seal_keys.clone());
         let (checks, runner) = Checks::new(node.name.clone(), Arc::clone(&store), config.checks.clone());
         let acl = Acl::new(&config)?;
         let mesh = mesh(&config, &node);
+        let datacenters = datacenters(&config, &cluster, to_datacenters, &acl, &mesh);
+        let authority =
+            LocalAuthority::new(Arc::clone(&store), Rollouts::new(&raft), datacenter, data_dir, seal_keys.clone())
+                .with_datacenters(datacenters.clone());
         let proxies = Proxies::new(
             Arc::clone(&store),
             &node,
@@ -132,7 +135,8 @@ impl Agent {
         let watches = Watches::default();
         let own = node::OwnNode::new(Arc::clone(&node));
         let metrics = Arc::<Metrics>::default();
-        let names = dns::handler(config.dns.clone(), Arc::clone(&store), Arc::clone(&raft), acl.clone());
+        let names = dns::handler(config.dns.clone(), Arc::clone(&store), Arc::clone(&raft), acl.clone())
+            .with_datacenters(Arc::new(datacenters.clone()));
         let parts = reload::Parts {
             store: Arc::clone(&store),
             node: own.clone(),
@@ -147,13 +151,6 @@ impl Agent {
             watches: watches.clone(),
         };
         let (reloads, reloader) = Reloader::new(&config, parts);
-        let registry = Registry {
-            store: Arc::clone(&store),
-            raft: Arc::clone(&raft),
-            formation: formation.clone(),
-            datacenter: node.datacenter.clone(),
-        };
-        let datacenters = Datacenters::new(registry, to_datacenters, Arc::clone(&node), acl.clone());
         let host = Host {
             store: Arc::clone(&store),
             mesh,
@@ -185,7 +182,7 @@ impl Agent {
             datacenters: datacenters.clone(),
             stop: stop.clone(),
         });
-        tasks.push(spawn(datacenters.run(config.cluster.retry_join_wan.clone())));
+        tasks.push(spawn(datacenters.run()));
 
         let self_registration = SelfRegistration {
             store: Arc::clone(&store),
@@ -196,6 +193,7 @@ impl Agent {
             sidecar_ports: config.listen.sidecar_ports,
             definitions,
             default_policy: config.default_policy,
+            primary: config.federation.primary.clone(),
             ca: config.ca.clone(),
             ca_seal_keys: seal_keys.clone(),
             data_dir: config.data_dir.clone(),
@@ -347,6 +345,25 @@ impl Agent {
     }
 }
 
+fn datacenters(
+    config: &Config,
+    cluster: &LocalCluster,
+    tls: DatacenterTls,
+    acl: &Acl,
+    mesh: &Arc<Mesh>,
+) -> Datacenters {
+    let LocalCluster { raft, store, node, formation, .. } = cluster.clone();
+    let (rollouts, federation) = (Rollouts::new(&raft), Arc::new(config.federation.clone()));
+    Datacenters::new(datacenters::Parts {
+        registry: Registry { store, raft, formation, node, tls, config: federation, has_acls: config.acl.enabled },
+        acl: acl.clone(),
+        mesh: Arc::clone(mesh),
+        rollouts,
+        ca: config.ca.clone(),
+        ca_seal_keys: config.ca_seal_keys.clone(),
+    })
+}
+
 /// Whether this server forms a cluster alone, without waiting for others.
 fn is_alone(config: &Config) -> bool {
     config.cluster.expect == 1 && config.cluster.retry_join.is_empty()
@@ -360,7 +377,7 @@ struct ClusterMember {
     /// The task that accepts connections of other agents; `None` with `--dev`.
     peers: Option<AbortOnDropHandle<()>>,
     /// The TLS configuration for connections to other datacenters.
-    to_datacenters: Tls,
+    to_datacenters: DatacenterTls,
     health: Health,
     timers: Arc<Timers>,
     last_seen: LastSeen,
@@ -397,10 +414,9 @@ impl ClusterMember {
                 stop_peers.clone(),
             ))
         });
-        let to_datacenters = link.to_datacenters(&config.node.datacenter)?;
-        let mut tasks = vec![spawn(link.keep_fresh(stop.clone()))];
-
         let (store, proposals) = Store::new(State::default());
+        let to_datacenters = link.to_datacenters(&store);
+        let mut tasks = vec![spawn(link.keep_fresh(stop.clone()))];
         let outbound = Arc::new(OutboundFence::new(Arc::clone(&transport), bootstrap_parts.participation()));
         let raft_config = raft_config(config, raft_id, addresses, is_alone);
         let raft = Arc::new(Raft::start(raft_config, Arc::clone(&store), proposals, outbound).await?);
@@ -563,6 +579,8 @@ pub(crate) fn describe(config: &Config, node: &Node, addresses: &Addresses) -> A
     let port = |address: Option<SocketAddr>| address.map_or(0, |address| address.port());
     AgentInfo {
         node: node.clone(),
+        primary_datacenter: config.federation.primary.clone().unwrap_or_else(|| node.datacenter.clone()),
+        translates_addresses: config.federation.translates_addresses,
         version: CONSUL_VERSION.to_owned(),
         weft_version: VERSION.to_owned(),
         revision: REVISION.to_owned(),

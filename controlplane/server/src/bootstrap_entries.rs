@@ -1,5 +1,5 @@
 //! `config_entries.bootstrap`: the leader writes these config entries if they do not exist. Existing entries stay
-//! unchanged.
+//! unchanged. A secondary datacenter writes none: it has those of its primary.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +38,9 @@ pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>, entries: Vec<ConfigE
 /// Writes the config entries that do not exist yet. An entry may depend on a later one in the list, so refused entries
 /// are retried as long as other entries succeed.
 pub(crate) async fn write(store: &Store, entries: &[ConfigEntry]) -> anyhow::Result<()> {
+    if store.current().is_secondary() {
+        return Ok(());
+    }
     let mut left: Vec<&ConfigEntry> = entries.iter().collect();
     loop {
         let (mut refused, mut reasons) = (Vec::new(), Vec::new());

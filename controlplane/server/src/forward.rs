@@ -106,7 +106,11 @@ impl Forwarder {
         }
         let mut until = Instant::now() + self.to.hold();
         for _ in 0..TRIES_MAX {
-            let connection = match self.servers.connection().await {
+            let connection = match self.to {
+                Destination::OwnServers => self.servers.connection().await,
+                Destination::OtherDatacenter => self.servers.connection_if_reachable().await,
+            };
+            let connection = match connection {
                 Ok(connection) => connection,
                 Err(RequestError::Unreachable(_) | RequestError::ConnectionLost(_)) if Instant::now() < until => {
                     sleep(RETRY).await;
@@ -161,22 +165,11 @@ impl Forwarder {
             let node = self.servers.node().name.as_str();
             head.headers.insert(NODE, HeaderValue::from_str(node).map_err(|error| error.to_string())?);
         }
-        // The default token belongs to this datacenter: another one would refuse it, and must not learn it.
-        let is_elsewhere = self.to == Destination::OtherDatacenter || self.is_for_another_datacenter(head);
         let token = self.acl.default_token();
-        if !token.is_empty() && !is_elsewhere && !has_token(head) {
+        if !token.is_empty() && !has_token(head) {
             head.headers.insert(TOKEN, header(&token)?);
         }
         Ok(())
-    }
-}
-
-impl Forwarder {
-    /// Whether the query parameter `dc` names another datacenter.
-    fn is_for_another_datacenter(&self, head: &Parts) -> bool {
-        let own = self.servers.node().datacenter.as_str();
-        let mut pairs = head.uri.query().unwrap_or_default().split('&');
-        pairs.find_map(|pair| pair.strip_prefix("dc=")).is_some_and(|wanted| !wanted.is_empty() && wanted != own)
     }
 }
 

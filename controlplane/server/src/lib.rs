@@ -41,6 +41,7 @@ mod pid_file;
 mod proxies;
 mod rate_limits;
 mod reload;
+mod replication;
 mod self_registration;
 mod servers;
 mod systemd;

@@ -14,11 +14,12 @@ use weft_ca::seal::Keyring;
 use weft_model::ca::CaConfig;
 use weft_model::health::SERF_HEALTH;
 use weft_model::intention::DefaultPolicy;
-use weft_model::{Command, Topic};
+use weft_model::{Command, Datacenter, Topic};
 use weft_raft::Raft;
 use weft_state::{StateView, Store};
 
 use crate::config::Definitions;
+use crate::datacenters::follow_configuration;
 use crate::formation::Formation;
 use crate::node::SERVER_SERVICE;
 use crate::{authority, definitions, duties, node};
@@ -42,6 +43,8 @@ pub(crate) struct SelfRegistration {
     pub(crate) definitions: Arc<RwLock<Definitions>>,
     /// The cluster's default intention policy if this server is the first leader.
     pub(crate) default_policy: DefaultPolicy,
+    /// The primary datacenter of a new cluster.
+    pub(crate) primary: Option<Datacenter>,
     pub(crate) ca: CaConfig,
     pub(crate) ca_seal_keys: Keyring,
     pub(crate) data_dir: Option<PathBuf>,
@@ -109,26 +112,34 @@ impl SelfRegistration {
         while self.raft.read_index().await.is_err() {
             sleep(RETRY).await;
         }
-        while StateView::new(&self.store.current()).ca().is_none() {
-            // The leader creates the CA; the other servers wait for it.
-            match self.raft.leads() {
-                true => {
-                    // A new cluster has no older servers, so its feature level can be raised without waiting for the
-                    // leader duty.
-                    let level = self.formation.common_level(&self.raft);
-                    if level > self.raft.level() {
-                        self.store.propose(Command::Level(level)).await?;
-                    }
-                    // Write the default intention policy before the first CA root: proxies get no rules until that
-                    // exists, so the policies configured on other servers never apply in a new cluster.
-                    let policy = duties::default_policy::initial(&self.store.current(), self.default_policy);
-                    if let Some(command) = policy {
-                        self.store.propose(command).await?;
-                    }
-                    authority::create_first_root(&self.store, &self.ca, &self.ca_seal_keys).await?;
-                }
-                false => sleep(CA_CHECK_INTERVAL).await,
+        let own = self.node.get().datacenter.clone();
+        loop {
+            let state = self.store.current();
+            let place = follow_configuration(&state, &own, self.primary.as_ref());
+            // A secondary datacenter gets its CA later, from the primary.
+            if StateView::new(&state).ca().is_some() || (state.is_secondary() && place.is_none()) {
+                break;
             }
+            // The leader creates the CA; the other servers wait for it.
+            if !self.raft.leads() {
+                sleep(CA_CHECK_INTERVAL).await;
+                continue;
+            }
+            // A new cluster has no older servers, so its feature level can be raised without waiting for the leader duty.
+            let level = self.formation.common_level(&self.raft);
+            if level > self.raft.level() {
+                self.store.propose(Command::Level(level)).await?;
+            }
+            if let Some(place) = place {
+                self.store.propose(place.into()).await?;
+                continue;
+            }
+            // Write the default intention policy before the first CA root: proxies get no rules until that exists, so the
+            // policies configured on other servers never apply in a new cluster.
+            if let Some(command) = duties::default_policy::initial(&self.store.current(), self.default_policy) {
+                self.store.propose(command).await?;
+            }
+            authority::create_first_root(&self.store, &self.ca, &self.ca_seal_keys).await?;
         }
         node::register(&self.store, &self.node.get(), self.server_port).await?;
         let Self { store, node, sidecar_ports, data_dir, .. } = self;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -36,6 +37,9 @@ const CONNECTION_WINDOW: u32 = 8 << 20;
 
 /// The time limit for a server's answer to the first message on a connection.
 pub(crate) const GREETING_MAX: Duration = Duration::from_secs(3);
+
+/// How long a request waits for a connection to another cluster.
+const REACH_MAX: Duration = Duration::from_secs(3);
 
 /// The time limit for resolving an ACL token on a server. Requests with the token wait for this.
 const RESOLVE_MAX: Duration = Duration::from_secs(3);
@@ -75,6 +79,10 @@ struct Inner {
     last_server: Mutex<Option<String>>,
     /// Locked while a connection to a server is opened. Contains the last failure to open one, and when it happened.
     opening: tokio::sync::Mutex<Option<(Instant, RequestError)>>,
+    /// Why the last attempt to connect has failed; `None` if it has succeeded.
+    failure: Mutex<Option<RequestError>>,
+    /// Whether failures to connect are logged.
+    warns: AtomicBool,
     state: watch::Sender<ConnectionState>,
     /// The last failure to connect to a server that was logged, and when.
     last_logged: Mutex<Option<(Instant, RequestError)>>,
@@ -128,9 +136,38 @@ impl Servers {
             current: Mutex::default(),
             last_server: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
+            failure: Mutex::default(),
+            warns: AtomicBool::new(true),
             state: watch::Sender::default(),
             last_logged: Mutex::default(),
         }))
+    }
+
+    /// For a caller that reports failures to connect itself.
+    pub(crate) fn without_warnings(self) -> Self {
+        self.0.warns.store(false, Ordering::Relaxed);
+        self
+    }
+
+    pub(crate) fn is_connected(&self) -> bool {
+        self.open().is_some()
+    }
+
+    /// Why the last attempt to connect has failed; `None` if it has succeeded.
+    pub(crate) fn failure(&self) -> Option<RequestError> {
+        self.0.failure.lock().clone()
+    }
+
+    /// As [`Servers::connection`], but waits only briefly, and not at all after a failure: another task must keep
+    /// connecting.
+    pub(crate) async fn connection_if_reachable(&self) -> Result<Arc<Connection>, RequestError> {
+        if let Some(failure) = self.failure().filter(|_| !self.is_connected()) {
+            return Err(failure);
+        }
+        timeout(REACH_MAX, self.connection()).await.unwrap_or_else(|_| {
+            let failure = RequestError::Unreachable(format!("no connection within {REACH_MAX:?}"));
+            Err(self.0.failure.lock().get_or_insert(failure).clone())
+        })
     }
 
     pub(crate) fn node(&self) -> &Node {
@@ -171,6 +208,7 @@ impl Servers {
                     let connection = Arc::new(connection);
                     *self.0.current.lock() = Some(Arc::clone(&connection));
                     *last = None;
+                    *self.0.failure.lock() = None;
                     tracing::info!(server = address, "connected to a server");
                     self.0.state.send_replace(ConnectionState::Connected(address));
                     return Ok(connection);
@@ -182,6 +220,7 @@ impl Servers {
             }
         }
         self.report_failure(&error);
+        *self.0.failure.lock() = Some(error.clone());
         *last = Some((Instant::now(), error.clone()));
         Err(error)
     }
@@ -246,7 +285,7 @@ impl Servers {
             let pause = if last == error { REMINDER } else { NEWS };
             at.elapsed() >= pause
         });
-        if said != state || is_due {
+        if (said != state || is_due) && self.0.warns.load(Ordering::Relaxed) {
             *last_logged = Some((Instant::now(), error.clone()));
             tracing::warn!("not connected to {}: {error}", self.0.greeting.sought());
         }
@@ -317,6 +356,14 @@ fn more_informative(former: RequestError, new: RequestError) -> RequestError {
         (RequestError::Unreachable(_) | RequestError::ConnectionLost(_), _)
         | (RequestError::Refused(..), RequestError::Refused(..)) => new,
     }
+}
+
+/// The text of a response with an error status.
+pub(crate) async fn refusal(response: http::Response<hyper::body::Incoming>) -> String {
+    const BYTES_MAX: usize = 4096;
+    let status = response.status();
+    let body = Limited::new(response.into_body(), BYTES_MAX).collect().await;
+    body.map_or_else(|_| status.to_string(), |body| String::from_utf8_lossy(&body.to_bytes()).into_owned())
 }
 
 /// Why a request to a server got no response.

@@ -22,10 +22,13 @@ impl State {
     /// All topics that differ from the state `older`, to wake their readers.
     #[must_use]
     pub fn changes_since(&self, older: &Self) -> Changes {
-        let topics = older.touched.diff(&self.touched).map(|item| match item {
-            DiffItem::Add(topic, _) | DiffItem::Remove(topic, _) => topic.clone(),
-            DiffItem::Update { new: (topic, _), .. } => topic.clone(),
-        });
+        let topics =
+            older.touched.diff(&self.touched).chain(older.federation.touched.diff(&self.federation.touched)).map(
+                |item| match item {
+                    DiffItem::Add(topic, _) | DiffItem::Remove(topic, _) => topic.clone(),
+                    DiffItem::Update { new: (topic, _), .. } => topic.clone(),
+                },
+            );
         let keys = older.kv.entries.diff(&self.kv.entries).map(|item| match item {
             DiffItem::Add(key, _) | DiffItem::Remove(key, _) => Topic::Kv(key.clone()),
             DiffItem::Update { new: (key, _), .. } => Topic::Kv(key.clone()),
@@ -34,17 +37,7 @@ impl State {
         let sessions = self.session_changes(older).map(|(id, _)| Topic::Session(id));
         let policy = (self.default_policy != older.default_policy).then_some(Topic::DefaultPolicy);
         let jwt_keys = (self.jwt_keys != older.jwt_keys).then_some(Topic::JwtKeys);
-        let datacenters = (self.datacenters != older.datacenters).then_some(Topic::Datacenters);
-        Changes(
-            topics
-                .chain(keys)
-                .chain(instances)
-                .chain(sessions)
-                .chain(policy)
-                .chain(jwt_keys)
-                .chain(datacenters)
-                .collect(),
-        )
+        Changes(topics.chain(keys).chain(instances).chain(sessions).chain(policy).chain(jwt_keys).collect())
     }
 
     /// The sessions that were added or changed (`Some`) or removed (`None`) since the state `older`.

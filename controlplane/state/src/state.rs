@@ -10,7 +10,6 @@ use weft_model::ca::CaState;
 use weft_model::catalog::{Indexed, Node, Service};
 use weft_model::config_entry::{ConfigEntry, FetchedKeys, Kind};
 use weft_model::coordinate::NodeCoordinate;
-use weft_model::datacenter::OtherDatacenters;
 use weft_model::event::UserEvent;
 use weft_model::health::Check;
 use weft_model::intention::DefaultPolicy;
@@ -19,6 +18,7 @@ use weft_model::{CheckId, Key, NodeName, ServiceId, ServiceName, Session, Sessio
 
 use crate::acl::AclTables;
 use crate::derived::Derived;
+use crate::federation::FederationTables;
 use crate::kv::KvTable;
 use crate::lock_delay::LockDelay;
 use crate::pending_restore::PendingRestore;
@@ -72,9 +72,9 @@ pub struct State {
     /// older servers must get the same bytes and hashes.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub(crate) jwt_keys: OrdMap<String, Indexed<FetchedKeys>>,
-    /// The other datacenters. `None` is not encoded, because older servers must get the same bytes and hashes.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) datacenters: Option<Indexed<OtherDatacenters>>,
+    /// Unused tables are not encoded, because older servers must get the same bytes and hashes.
+    #[serde(skip_serializing_if = "FederationTables::is_unused")]
+    pub(crate) federation: FederationTables,
     #[serde(skip)]
     pub(crate) derived: Derived,
 }
@@ -115,8 +115,8 @@ impl State {
             self.default_policy.as_ref().map_or(0, |policy| policy.modify_index)
         } else if *topic == Topic::JwtKeys {
             self.jwt_keys.values().map(|keys| keys.modify_index).max().unwrap_or(0)
-        } else if *topic == Topic::Datacenters {
-            self.datacenters.as_ref().map_or(0, |datacenters| datacenters.modify_index)
+        } else if topic.is_about_other_clusters() {
+            self.federation.touched.get(topic).copied().unwrap_or(0)
         } else if let Topic::Instance(node, id) = topic
             && let Some(service) = self.services.get(&(node.clone(), id.clone()))
         {
@@ -132,16 +132,16 @@ impl State {
         if let Topic::Instance(node, id) = topic {
             return !self.services.contains_key(&(node.clone(), id.clone()));
         }
-        !matches!(
-            topic,
-            Topic::Kv(_)
-                | Topic::KvPrefix(_)
-                | Topic::Session(_)
-                | Topic::DefaultPolicy
-                | Topic::JwtKeys
-                | Topic::Datacenters
-                | Topic::Everything
-        )
+        !topic.is_about_other_clusters()
+            && !matches!(
+                topic,
+                Topic::Kv(_)
+                    | Topic::KvPrefix(_)
+                    | Topic::Session(_)
+                    | Topic::DefaultPolicy
+                    | Topic::JwtKeys
+                    | Topic::Everything
+            )
     }
 
     /// The index at which `topic` last changed, and the index that blocking queries on it report; 0 if `topic` has

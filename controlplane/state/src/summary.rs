@@ -33,6 +33,8 @@ pub fn summary(state: &State) -> Vec<Table> {
         table("ACLRoles", state.acl.roles.len(), &state.acl.roles),
         table("ACLAuthMethods", state.acl.methods.len(), &state.acl.methods),
         table("ACLBindingRules", state.acl.rules.len(), &state.acl.rules),
+        table("Datacenters", state.federation.datacenters.len(), &state.federation.datacenters),
+        table("ImportedInstances", state.federation.imported.len(), &state.federation.imported),
         table("RetiredServers", state.retired.len(), &state.retired),
         table("Indexes", state.touched.len(), &state.touched),
         table("Requests", state.requests.len(), &state.requests),
@@ -44,7 +46,8 @@ pub fn summary(state: &State) -> Vec<Table> {
 /// count.
 #[must_use]
 pub fn rows(state: &State) -> usize {
-    state.nodes.len() + state.services.len() + state.checks.len() + state.kv.entries.len() + state.touched.len()
+    let catalog = state.nodes.len() + state.services.len() + state.checks.len() + state.federation.imported.len();
+    catalog + state.kv.entries.len() + state.touched.len()
 }
 
 fn table(name: &'static str, count: usize, rows: &impl serde::Serialize) -> Table {

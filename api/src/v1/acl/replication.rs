@@ -1,22 +1,36 @@
 //! The status of ACL replication between datacenters.
 
+use std::time::Duration;
+
+use weft_model::replication::Feed;
 use weft_state::StateView;
 
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::wire::acl::Replication;
 
-/// Returns the status of ACL replication: always disabled, as there is one datacenter.
-pub(crate) fn replication(_: &Call, _: &StateView<'_>) -> Outcome {
+/// Replication counts as running if the copy was complete at most this long ago.
+const LAG_MAX: Duration = Duration::from_secs(10);
+
+/// Returns the status of ACL replication, which is enabled in secondary datacenters.
+pub(crate) fn replication(call: &Call, view: &StateView<'_>) -> Outcome {
+    let Some(place) = view.federation().filter(|place| place.is_secondary()) else {
+        return Ok(Answer::json(Replication::default()));
+    };
+    let (link, now) = (call.host.datacenters.links().remove(&place.primary).unwrap_or_default(), weft_clock::now());
+    let running = link.is_reachable && link.in_step_at.is_some_and(|at| now.since(at) <= LAG_MAX);
+    let reasons = std::iter::once(link.error).chain(call.host.datacenters.problems());
+    let index = view.state().cursor(&Feed::Primary(place.primary.clone())).source_index;
     Ok(Answer::json(Replication {
-        enabled: false,
-        running: false,
-        source_datacenter: "",
-        replication_type: "",
-        replicated_index: 0,
-        replicated_role_index: 0,
-        replicated_token_index: 0,
-        last_success: (),
-        last_error: (),
+        enabled: true,
+        running,
+        source_datacenter: place.primary,
+        replication_type: "tokens",
+        replicated_index: index,
+        replicated_role_index: index,
+        replicated_token_index: index,
+        last_success: link.in_step_at,
+        last_error: (!running).then_some(now),
+        last_error_message: reasons.filter(|_| !running).find(|reason| !reason.is_empty()).unwrap_or_default(),
     }))
 }

@@ -22,7 +22,10 @@ pub(crate) fn itself(call: &Call, view: &StateView<'_>) -> Outcome {
     Ok(Answer::json(SelfRow {
         config: Config {
             datacenter: node.datacenter.as_str().to_owned(),
-            primary_datacenter: node.datacenter.as_str().to_owned(),
+            primary_datacenter: view
+                .federation()
+                .map_or_else(|| agent.primary_datacenter.clone(), |place| place.primary)
+                .to_string(),
             node_name: node.name.as_str().to_owned(),
             node_id: node.id.clone(),
             revision: agent.revision.clone(),
@@ -94,7 +97,7 @@ fn debug_config(call: &Call) -> Value {
         "HTTPSPort": port(agent.https_port),
         "NodeID": node.id,
         "NodeName": node.name,
-        "PrimaryDatacenter": node.datacenter,
+        "PrimaryDatacenter": agent.primary_datacenter,
         "ServerMode": call.host.cluster.is_server(),
         "TaggedAddresses": node.tagged_addresses,
         "Version": agent.version,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use weft_model::NodeName;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::Node;
+use weft_model::datacenter::FederationOp;
 use weft_state::StateView;
 
 use super::local::SERVERS;
@@ -16,7 +17,7 @@ use crate::filter::{MEMBER, retain};
 use crate::host::{self, MemberStatus};
 use crate::wire::agent::Member;
 
-/// Lists all members of the cluster. `wan` lists only the servers, as `node.datacenter`.
+/// Lists all members of the cluster. `wan` lists the servers of all datacenters, as `node.datacenter`.
 pub(crate) fn members(call: &Call, view: &StateView<'_>) -> Outcome {
     if !matches!(call.query.text("segment"), "" | "_all") {
         return Err(ApiError::failed("Network segments are not supported in this version of Consul"));
@@ -26,16 +27,47 @@ pub(crate) fn members(call: &Call, view: &StateView<'_>) -> Outcome {
     if members.iter().all(|member| call.own_node() != member.name.as_str()) {
         members.push(own_member(call));
     }
+    let is_wan = !call.query.text("wan").is_empty();
+    if is_wan {
+        members.retain(|member| member.tags.get("role").is_some_and(|role| role == SERVERS));
+        members.extend(servers_elsewhere(call, view));
+    }
     let acl_filter = call.acl_filter(view.state())?;
     acl_filter.retain(&mut members, |member| access::node(&member.name, AccessLevel::Read));
-    if !call.query.text("wan").is_empty() {
-        members.retain(|member| member.tags.get("role").is_some_and(|role| role == SERVERS));
-        for member in &mut members {
-            member.name = format!("{}.{}", member.name, call.host.agent.node.datacenter);
-        }
+    for member in members.iter_mut().filter(|_| is_wan) {
+        member.name = format!("{}.{}", member.name, member.tags.get("dc").map_or("", String::as_str));
     }
     retain(filter.as_ref(), &mut members, |member| serde_json::to_value(member));
     Ok(Answer::json(members))
+}
+
+/// The servers of the other datacenters. They count as failed if none of their datacenter answers.
+fn servers_elsewhere(call: &Call, view: &StateView<'_>) -> Vec<Member> {
+    let (links, mut members) = (call.host.datacenters.links(), Vec::new());
+    for other in view.datacenters().values() {
+        let is_reachable = links.get(&other.name).is_some_and(|link| link.is_reachable);
+        for server in &other.servers {
+            let (host, port) = server.address.rsplit_once(':').unwrap_or_default();
+            let build = format!("{}:", call.host.agent.version);
+            let tags = [
+                ("build", &*build),
+                ("dc", other.name.as_str()),
+                ("id", &server.id),
+                ("port", port),
+                ("role", SERVERS),
+                ("segment", ""),
+                ("vsn", "2"),
+            ];
+            members.push(Member::from(host::Member {
+                name: server.name.clone(),
+                address: host.trim_matches(['[', ']']).to_owned(),
+                port: port.parse().unwrap_or(0),
+                tags: tags.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+                status: if is_reachable { MemberStatus::Alive } else { MemberStatus::Failed },
+            }));
+        }
+    }
+    members
 }
 
 /// This agent as a member of the cluster.
@@ -79,11 +111,15 @@ fn describe(call: &Call) -> Member {
     })
 }
 
-/// Joins the cluster of the agent at an address.
+/// Joins the cluster of the agent at an address. With `wan`, meets its datacenter.
 pub(crate) async fn join(call: Call) -> Outcome {
     let address = call.path_name("Missing address")?.to_owned();
-    refuse_wan(&call)?;
-    call.host.cluster.join(address).await?;
+    if call.flag("wan")? {
+        let failed = |why| ApiError::failed(format!("1 error occurred:\n\t* Failed to join {address}: {why}\n\n"));
+        call.host.datacenters.join(address.clone()).await.map_err(failed)?;
+    } else {
+        call.host.cluster.join(address).await?;
+    }
     Ok(Answer::empty())
 }
 
@@ -95,15 +131,35 @@ pub(crate) async fn leave(call: Call) -> Outcome {
 
 /// Marks a failed cluster member as left.
 pub(crate) async fn force_leave(call: Call) -> Outcome {
-    refuse_wan(&call)?;
+    if call.flag("wan")? {
+        return force_leave_wan(&call).await;
+    }
     let node = NodeName::from(call.rest.as_str());
     call.host.cluster.force_leave(node, call.query.has("prune")).await?;
     Ok(Answer::empty())
 }
 
-fn refuse_wan(call: &Call) -> Result<(), ApiError> {
-    match call.flag("wan")? {
-        true => Err(ApiError::failed("WAN federation is not supported yet")),
-        false => Ok(()),
+/// Removes a server of a datacenter that does not answer, and with its last server the datacenter.
+async fn force_leave_wan(call: &Call) -> Outcome {
+    let unknown = || ApiError::failed(format!("agent: No node found with name '{}'", call.rest));
+    let (node, datacenter) = call.rest.rsplit_once('.').ok_or_else(unknown)?;
+    let mut other =
+        StateView::new(&call.host.store.current()).datacenters().get(datacenter).cloned().ok_or_else(unknown)?;
+    let count = other.servers.len();
+    other.servers.retain(|server| server.name != *node);
+    if other.servers.len() == count {
+        return Err(unknown());
     }
+    if call.host.datacenters.links().get(datacenter).is_some_and(|link| link.is_reachable) {
+        return Err(ApiError::failed(format!("Datacenter {datacenter} lists its servers itself: remove {node} there")));
+    }
+    if other.servers.is_empty()
+        && call.host.store.current().is_for_primary(&FederationOp::Forget(other.name.clone()).into())
+        && call.require_primary().is_err()
+    {
+        return Err(ApiError::failed(format!("{node} is the last server: run `weft datacenter forget {datacenter}`")));
+    }
+    let op = if other.servers.is_empty() { FederationOp::Forget(other.name) } else { FederationOp::Update(other) };
+    call.propose(op.into()).await?;
+    Ok(Answer::empty())
 }

@@ -1,10 +1,12 @@
-//! Executes prepared queries. There is no failover, as there is no other datacenter.
+//! Executes prepared queries.
+
+use std::sync::Arc;
 
 use rand::seq::SliceRandom as _;
 use weft_model::catalog::Indexed;
 use weft_model::go_text;
-use weft_model::prepared_query::PreparedQuery;
-use weft_state::StateView;
+use weft_model::prepared_query::{PreparedQuery, ServiceQuery};
+use weft_state::{FailoverResult, StateView};
 
 use super::authorize;
 use crate::answer::{Answer, Outcome};
@@ -24,6 +26,9 @@ pub(crate) fn execute(call: &Call, view: &StateView<'_>) -> Outcome {
     let Some(query) = resolve(call, view)? else { return Ok(ApiError::not_found("Query not found").into()) };
     let mut instances = view.query_instances(&query.value.service, connect);
     acl_filter.instances(&mut instances);
+    if instances.is_empty() && query.value.service.failover.is_set() {
+        return Ok(fail_over(call, query, connect, limit));
+    }
     instances.shuffle(&mut rand::rng());
     // The `near` parameter of the request takes precedence over that of the prepared query.
     let near = Some(call.query.text("near")).filter(|near| !near.is_empty());
@@ -35,6 +40,19 @@ pub(crate) fn execute(call: &Call, view: &StateView<'_>) -> Outcome {
     tagged::add_virtual(view, instances.iter_mut().map(|instance| &mut instance.service));
     let datacenter = call.host.agent.node.datacenter.clone();
     Ok(Answer::json(Execution { query, instances, datacenter, failovers: 0, meta: meta(call) }))
+}
+
+/// The result of a prepared query in the first of its failover datacenters that has instances.
+fn fail_over(call: &Call, query: Indexed<PreparedQuery>, connect: bool, limit: Option<usize>) -> Answer {
+    let (host, token, meta) = (Arc::clone(&call.host), call.token.clone(), meta(call));
+    let service = ServiceQuery { connect: connect || query.value.service.connect, ..query.value.service.clone() };
+    Answer::later(async move {
+        let FailoverResult { datacenter, mut instances, attempts } = host.datacenters.fail_over(service, token).await;
+        instances.shuffle(&mut rand::rng());
+        instances.truncate(limit.unwrap_or(usize::MAX));
+        let datacenter = datacenter.unwrap_or_else(|| host.agent.node.datacenter.clone());
+        Answer::json(Execution { query, instances, datacenter, failovers: attempts, meta })
+    })
 }
 
 /// Returns a prepared query as it would be executed, with its template rendered.

@@ -79,6 +79,17 @@ impl Client {
         self.token_source.token.as_ref()
     }
 
+    /// The client with all requests going to this datacenter.
+    pub(crate) fn in_datacenter(self, datacenter: &str) -> Self {
+        Self { datacenter: Some(datacenter.to_owned()), ..self }
+    }
+
+    /// The client with the ACL token from another flag, if that flag was given.
+    pub(crate) fn with_token(self, flag: &str, token: Option<&str>) -> Self {
+        let Some(token) = token else { return self };
+        Self { token_source: TokenSource { token: Some(token.into()), source: flag.to_owned() }, ..self }
+    }
+
     /// The agent's address.
     pub(crate) fn address(&self) -> &Address {
         &self.address

@@ -14,6 +14,9 @@ pub(crate) struct ForceLeave {
     /// Also remove the member from the list of members
     #[arg(long)]
     prune: bool,
+    /// Remove a server of another datacenter that does not answer; its name is NODE.DATACENTER
+    #[arg(long)]
+    wan: bool,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -25,7 +28,7 @@ impl ForceLeave {
         if self.prune {
             request = request.param("prune", "");
         }
-        request.send().await.context("Error force leaving")?;
+        request.param_if("wan", self.wan.then_some("1")).send().await.context("Error force leaving")?;
         Ok(DONE)
     }
 }

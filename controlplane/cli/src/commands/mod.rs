@@ -9,6 +9,7 @@ pub(crate) mod completion;
 pub(crate) mod config;
 pub(crate) mod connect;
 pub(crate) mod container;
+pub(crate) mod datacenter;
 pub(crate) mod debug;
 pub(crate) mod event;
 pub(crate) mod exec;

@@ -5,7 +5,7 @@
 mod harness;
 
 mod agents;
-mod datacenters;
+mod federation;
 mod forming;
 mod join_secret;
 mod leaving;

@@ -99,6 +99,9 @@ impl Question<'_> {
         if instances.is_empty() {
             return Reply::missing();
         }
+        let translated = || instances.iter().cloned().map(Instance::at_wan_address).collect::<Vec<_>>();
+        let translated = self.settings.has_wan_addresses.then(translated);
+        let instances = translated.as_deref().unwrap_or(instances);
         let reply =
             if self.kind == RecordType::SRV { self.srv(instances, ttl) } else { self.addresses(instances, ttl) };
         Reply { lists_instances: true, ..reply }

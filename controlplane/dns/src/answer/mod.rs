@@ -14,7 +14,8 @@ use std::net::IpAddr;
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::{Name, Record, RecordType};
 use weft_model::Topic;
-use weft_state::StateView;
+use weft_model::prepared_query::ServiceQuery;
+use weft_state::{FailoverResult, StateView};
 
 use crate::question::{ParsedName, parse_name};
 use crate::settings::Settings;
@@ -32,6 +33,8 @@ pub(crate) struct Reply {
     /// The part of the state ([`Topic`]) on which the DNS answer depends, and whether its records are in random order.
     /// `None` if the answer may depend on several parts, and is therefore not cached.
     pub(crate) source: Option<(Topic, bool)>,
+    /// A prepared query that has found no instance here, and must be run in its failover datacenters.
+    pub(crate) failover: Option<ServiceQuery>,
     pub(crate) answers: Vec<Record>,
     pub(crate) additionals: Vec<Record>,
     /// NS records, for the apex of weft's domain.
@@ -64,6 +67,8 @@ pub(crate) struct Question<'a> {
     pub(crate) client: Option<IpAddr>,
     /// How many more CNAME records within weft's domain the answer may follow.
     pub(crate) aliases: u8,
+    /// What the prepared query has found in its failover datacenters; `None` before they were asked.
+    pub(crate) failover: Option<&'a FailoverResult>,
 }
 
 impl<'a> Question<'a> {

@@ -1,5 +1,7 @@
 //! `NAME.query`: the service instances that a prepared query selects.
 
+use std::borrow::Cow;
+
 use rand::seq::SliceRandom;
 use weft_state::NEAR_IP;
 
@@ -11,6 +13,15 @@ impl Question<'_> {
         let Ok(Some(query)) = self.view.resolve_query(name, "") else { return Reply::missing() };
         let mut instances = self.view.query_instances(&query.value.service, false);
         instances.retain(|instance| self.readable.instance(instance));
+        let mut settings = Cow::Borrowed(self.settings);
+        match self.failover {
+            _ if !instances.is_empty() || !query.value.service.failover.is_set() => {}
+            None => return Reply { failover: Some(query.value.service.clone()), ..Reply::missing() },
+            Some(found) => {
+                instances.clone_from(&found.instances);
+                settings.to_mut().datacenter = found.datacenter.clone().unwrap_or_default().to_string();
+            }
+        }
         instances.shuffle(&mut rand::rng());
         let near = query.value.service.near.as_str();
         if let Some(node) = self.view.query_origin(near, &self.settings.node, self.client) {
@@ -19,6 +30,9 @@ impl Question<'_> {
         let own = query.value.dns.ttl().map(|ttl| u32::try_from(ttl.0.as_secs()).unwrap_or(u32::MAX));
         let service = query.value.service.service.as_str().to_ascii_lowercase();
         let ttl = own.unwrap_or_else(|| self.settings.service_ttl.of(&service));
-        Reply { depends_on_client: near == NEAR_IP, ..self.locations(&instances, ttl) }
+        Reply {
+            depends_on_client: near == NEAR_IP,
+            ..Question { settings: &settings, ..*self }.locations(&instances, ttl)
+        }
     }
 }

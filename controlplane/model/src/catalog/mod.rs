@@ -7,6 +7,7 @@ mod locality;
 mod ports;
 mod proxy;
 mod settings;
+mod wan;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -7,6 +7,7 @@ mod template;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::Datacenter;
 use crate::catalog::Meta;
 use crate::names::{CheckId, ServiceName};
 use crate::secret::Secret;
@@ -81,6 +82,27 @@ pub struct Failover {
     pub datacenters: Vec<String>,
     /// An alternative to `nearest_n` and `datacenters`: datacenters and peers in the order in which they are tried.
     pub targets: Vec<FailoverTarget>,
+}
+
+impl Failover {
+    /// Whether the prepared query looks anywhere else.
+    #[must_use]
+    pub fn is_set(&self) -> bool {
+        *self != Self::default()
+    }
+
+    /// The datacenters to try, each once. `nearest` are the known ones, by distance.
+    #[must_use]
+    pub fn order(&self, nearest: &[Datacenter]) -> Vec<Datacenter> {
+        let near = nearest.iter().take(usize::try_from(self.nearest_n).unwrap_or(0)).map(Datacenter::as_str);
+        let targets = self.targets.iter().map(|target| target.datacenter.as_str());
+        let mut order = Vec::new();
+        for name in near.chain(self.datacenters.iter().map(String::as_str)).chain(targets) {
+            let known = nearest.iter().find(|known| **known == name).filter(|known| !order.contains(*known));
+            order.extend(known.cloned());
+        }
+        order
+    }
 }
 
 /// A datacenter or cluster peer in which a prepared query looks for instances after a failover.

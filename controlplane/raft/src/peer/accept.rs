@@ -22,7 +22,7 @@ use weft_proto::peer::peer_server::PeerServer;
 use super::connection_limit::ConnectionLimit;
 use super::handshake_error::explain;
 use super::log_throttle::LogThrottle;
-use super::other_agents::{ALPN_CLIENT, ALPN_DATACENTER, OtherAgents};
+use super::other_agents::{ALPN_CLIENT, ALPN_DATACENTER, ALPN_TOKEN, OtherAgents};
 use super::service::{Service, ServiceContext};
 use super::{CONNECTION_WINDOW, GREETING, HTTP_FRAME, MESSAGE_MAX, PeerIdentity, Tls, WINDOW};
 use crate::transport::Inbound;
@@ -55,8 +55,11 @@ pub async fn serve(
 ) {
     let context = Arc::new(ServiceContext { inbound, identity, log_throttle: LogThrottle::default() });
     let (tls, connection_limit) = (Arc::new(tls), Arc::new(ConnectionLimit::for_servers()));
-    let agents = Arc::new(ConnectionLimit::for_clients());
-    let datacenters = Arc::new(ConnectionLimit::for_datacenters());
+    let limits = [
+        (ALPN_CLIENT, Arc::new(ConnectionLimit::for_clients())),
+        (ALPN_DATACENTER, Arc::new(ConnectionLimit::for_datacenters())),
+        (ALPN_TOKEN, Arc::new(ConnectionLimit::for_datacenters())),
+    ];
     let mut connections = JoinSet::new();
     loop {
         let accepted = tokio::select! {
@@ -77,25 +80,25 @@ pub async fn serve(
             continue;
         };
         let (tls, context, stop) = (Arc::clone(&tls), Arc::clone(&context), stop.clone());
-        let (agents, datacenters, others) = (Arc::clone(&agents), Arc::clone(&datacenters), others.clone());
+        let (limits, others) = (limits.clone(), others.clone());
         connections.spawn(async move {
             let permit = permit;
             let Some(stream) = accept_tls(socket, remote, &tls, &context.log_throttle).await else { return };
             let session = stream.get_ref().1;
-            let is_agent = session.alpn_protocol() == Some(ALPN_CLIENT);
-            if !is_agent && session.alpn_protocol() != Some(ALPN_DATACENTER) {
+            let protocol = session.alpn_protocol().unwrap_or_default();
+            // Each other protocol has a limit of its own: there may be many more client agents than servers.
+            let Some((protocol, limit)) = limits.iter().find(|(name, _)| *name == protocol) else {
                 let owner = session.peer_certificates().and_then(|chain| chain.first()).and_then(tls.owner);
                 return serve_connection(stream, Service { context, remote, owner }, &stop).await;
-            }
-            // Client agents have a limit of their own, because there may be many more of them than servers.
-            let (limit, whose) =
-                if is_agent { (agents, "too many client agents") } else { (datacenters, "too many other servers") };
+            };
             let other_permit = limit.try_acquire(remote.ip());
             drop(permit);
-            match other_permit.zip(others) {
-                Some((_permit, others)) if is_agent => others.serve_client(stream, remote, stop).await,
-                Some((_permit, others)) => others.serve_datacenter(stream, remote, stop).await,
-                None => context.log_throttle.warn(remote.ip(), whose),
+            match (other_permit.zip(others), *protocol) {
+                (Some((_permit, others)), ALPN_CLIENT) => others.serve_client(stream, remote, stop).await,
+                (Some((_permit, others)), ALPN_DATACENTER) => others.serve_datacenter(stream, remote, stop).await,
+                (Some((_permit, others)), _) => others.serve_token(stream, remote, stop).await,
+                (None, ALPN_CLIENT) => context.log_throttle.warn(remote.ip(), "too many client agents"),
+                (None, _) => context.log_throttle.warn(remote.ip(), "too many other servers"),
             }
         });
     }
@@ -129,6 +132,7 @@ async fn handshake(socket: TcpStream, tls: &Tls) -> io::Result<TlsStream<TcpStre
     let config = match () {
         () if wants(ALPN_CLIENT) => &tls.agents,
         () if wants(ALPN_DATACENTER) => &tls.datacenters,
+        () if wants(ALPN_TOKEN) => &tls.tokens,
         () => &tls.server,
     };
     let mut stream = start.into_stream(Arc::clone(config)).await?;

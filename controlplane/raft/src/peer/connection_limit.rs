@@ -17,8 +17,8 @@ const CLIENTS_PER_ADDRESS_MAX: usize = 4096;
 const CLIENTS_MAX: usize = 16_384;
 
 /// The maximum number of connections of servers of other datacenters. All servers of a datacenter may come from one
-/// address.
-const DATACENTERS_PER_ADDRESS_MAX: usize = 16;
+/// address, and those of all datacenters from one mesh gateway. Callers with a token have the same limits apart.
+const DATACENTERS_PER_ADDRESS_MAX: usize = 128;
 const DATACENTERS_MAX: usize = 512;
 
 #[derive(Debug)]

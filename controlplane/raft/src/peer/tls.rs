@@ -10,8 +10,8 @@ use rustls::{ClientConfig, ServerConfig};
 pub type CertificateOwner = fn(&CertificateDer<'_>) -> Option<u64>;
 
 /// The certificates that this server presents and accepts. `client` and `server` must require a certificate
-/// of the server role, `agents` one of the client agent role, `datacenters` one of a server of another datacenter. Beyond that, connections check only the server
-/// id in the certificate.
+/// of the server role, `agents` one of the client agent role, `datacenters` one of a server of another datacenter.
+/// Beyond that, connections check only the server id in the certificate.
 #[derive(Clone)]
 pub struct Tls {
     pub client: Arc<ClientConfig>,
@@ -20,6 +20,8 @@ pub struct Tls {
     pub agents: Arc<ServerConfig>,
     /// The TLS configuration for connections of servers of other datacenters.
     pub datacenters: Arc<ServerConfig>,
+    /// The TLS configuration for connections of other clusters that present a secret instead of a certificate.
+    pub tokens: Arc<ServerConfig>,
     /// The name that every server's certificate carries.
     pub name: ServerName<'static>,
     pub owner: CertificateOwner,

@@ -293,4 +293,34 @@ impl weft_dns::AccessControl for Acl {
         let nothing = || Arc::new(Authorizer::new(Rules::default(), Fallback::Deny));
         Some(bearer.map_or_else(|UnknownToken| nothing(), |bearer| bearer.authorizer))
     }
+
+    fn token(&self) -> Secret {
+        self.dns_token()
+    }
+}
+
+impl Acl {
+    /// The permissions for the DNS requests that another agent has forwarded with its token.
+    pub(crate) fn for_dns(&self, token: Secret) -> Arc<dyn weft_dns::AccessControl> {
+        Arc::new(TokenAuthorizer { acl: self.clone(), token })
+    }
+}
+
+/// Restricts DNS answers to what a token may read.
+struct TokenAuthorizer {
+    acl: Acl,
+    token: Secret,
+}
+
+impl weft_dns::AccessControl for TokenAuthorizer {
+    fn authorizer(&self, state: &State) -> Option<Arc<Authorizer>> {
+        self.acl.enabled().then(|| match self.acl.bearer(&self.token, state) {
+            Ok(bearer) => bearer.authorizer,
+            Err(UnknownToken) => Arc::new(Authorizer::new(Rules::default(), Fallback::Deny)),
+        })
+    }
+
+    fn token(&self) -> Secret {
+        self.token.clone()
+    }
 }

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -24,13 +25,10 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tower::{Service as _, ServiceExt as _};
 use weft_api::OnBehalf;
-use weft_api::access::{AccessControl as _, UnknownToken};
-use weft_dns::{AccessControl, Handler, Transport};
+use weft_dns::{Handler, Transport};
 use weft_model::NodeName;
-use weft_model::acl::{Authorizer, Fallback, Rules};
 use weft_model::secret::Secret;
 use weft_raft::peer::OtherAgents;
-use weft_state::State;
 use weft_xds::ads::Ads;
 
 use super::handler::{AgentError, AgentHandler};
@@ -38,8 +36,7 @@ use super::message::{
     ALIAS_HEALTH, APPLY, COORDINATES, DNS, DNS_CLIENT, DNS_SETTINGS, DNS_TRANSPORT, HEADERS_MAX, HEARTBEAT, HELLO,
     LEAVE, NODE, NODE_ENTRIES, RESOLVE_TOKEN, TOKEN,
 };
-use crate::acl::Acl;
-use crate::datacenters::Datacenters;
+use crate::datacenters::{Datacenters, Inside};
 use crate::grpc;
 use crate::proxies::Proxies;
 
@@ -64,6 +61,11 @@ const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_
 /// The maximum number of HTTP/2 streams per connection: all blocking queries and xDS streams of a client agent share
 /// one connection.
 const STREAMS_MAX: u32 = 10_000;
+
+/// The same for a caller without a certificate, and the time in which one of its requests must succeed.
+const TOKEN_STREAMS_MAX: u32 = 8;
+const ADMISSION_MAX: Duration = Duration::from_secs(10);
+
 const WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 16 << 20;
 
@@ -106,7 +108,7 @@ impl OtherAgents for AgentListener {
         let Some(inside) = self.0.get().cloned() else { return std::future::ready(()).boxed() };
         let ip = remote.ip();
         let stop = inside.stop.clone();
-        converse(stream, ip, (stop, cut), move |request| inside.clone().answer(request, ip)).boxed()
+        converse(stream, (ip, STREAMS_MAX), (stop, cut), move |request| inside.clone().answer(request, ip)).boxed()
     }
 
     fn serve_datacenter(
@@ -115,24 +117,52 @@ impl OtherAgents for AgentListener {
         remote: SocketAddr,
         cut: CancellationToken,
     ) -> BoxFuture<'static, ()> {
-        let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).cloned();
-        let Some((inside, certificate)) = self.0.get().cloned().zip(certificate) else {
+        let chain: Arc<[_]> = stream.get_ref().1.peer_certificates().unwrap_or_default().into();
+        let caller = |inside: &Services| inside.datacenters.caller(chain.first()?);
+        let Some((inside, caller)) = self.0.get().and_then(|inside| Some((inside.clone(), caller(inside)?))) else {
             return std::future::ready(()).boxed();
         };
         let ip = remote.ip();
         let stop = inside.stop.clone();
-        let answer = move |request| {
-            let (inside, certificate) = (inside.clone(), certificate.clone());
-            async move { inside.datacenters.answer(request, inside.rest, &certificate, ip).await }
+        let answer = move |request: Request<Incoming>| {
+            let (Services { datacenters, rest, names, .. }, caller, chain) =
+                (inside.clone(), caller.clone(), Arc::clone(&chain));
+            async move { datacenters.answer(request.map(Body::new), Inside { rest, names }, (&caller, &chain), ip).await }
         };
-        converse(stream, ip, (stop, cut), answer).boxed()
+        converse(stream, (ip, STREAMS_MAX), (stop, cut), answer).boxed()
+    }
+
+    fn serve_token(
+        &self,
+        stream: TlsStream<TcpStream>,
+        remote: SocketAddr,
+        cut: CancellationToken,
+    ) -> BoxFuture<'static, ()> {
+        let Some(inside) = self.0.get().cloned() else { return std::future::ready(()).boxed() };
+        let (stop, is_admitted) = (inside.stop.clone(), Arc::new(AtomicBool::new(false)));
+        let admitted = Arc::clone(&is_admitted);
+        let answer = move |request: Request<Incoming>| {
+            let (inside, admitted) = (inside.clone(), Arc::clone(&admitted));
+            async move {
+                let response = inside.datacenters.answer_token(request.map(Body::new)).await;
+                admitted.fetch_or(response.status().is_success(), Ordering::Relaxed);
+                response
+            }
+        };
+        async move {
+            let mut serving = pin!(converse(stream, (remote.ip(), TOKEN_STREAMS_MAX), (stop, cut), answer));
+            if timeout(ADMISSION_MAX, serving.as_mut()).await.is_err() && is_admitted.load(Ordering::Relaxed) {
+                serving.await;
+            }
+        }
+        .boxed()
     }
 }
 
 /// Serves the requests on a connection. After `stop`, running requests may finish; `cut` ends the connection at once.
 async fn converse<A>(
     stream: TlsStream<TcpStream>,
-    remote: IpAddr,
+    (remote, streams_max): (IpAddr, u32),
     (stop, cut): (CancellationToken, CancellationToken),
     answer: impl Fn(Request<Incoming>) -> A,
 ) where
@@ -144,7 +174,7 @@ async fn converse<A>(
         .timer(TokioTimer::new())
         .initial_stream_window_size(WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
-        .max_concurrent_streams(STREAMS_MAX)
+        .max_concurrent_streams(streams_max)
         .max_header_list_size(HEADERS_MAX)
         .keep_alive_interval(KEEPALIVE.0)
         .keep_alive_timeout(KEEPALIVE.1);
@@ -197,7 +227,7 @@ impl Services {
     ) -> Result<Response<Body>, AgentError> {
         let way = if header(headers, DNS_TRANSPORT) == Some("tcp") { Transport::Tcp } else { Transport::Udp };
         let from = header(headers, DNS_CLIENT).and_then(|from| from.parse().ok());
-        let mut names = self.names.with_access(Arc::new(TokenAuthorizer { acl: self.handler.acl.clone(), token }));
+        let mut names = self.names.with_access(self.handler.acl.for_dns(token));
         if let Some(settings) = headers.get(DNS_SETTINGS) {
             names = names.with_settings(read(settings.as_bytes())?);
         }
@@ -227,21 +257,6 @@ impl Services {
                 format!("this server does not support {other}: upgrade the server"),
             )),
         }
-    }
-}
-
-/// Restricts DNS answers to what a token may read.
-struct TokenAuthorizer {
-    acl: Acl,
-    token: Secret,
-}
-
-impl AccessControl for TokenAuthorizer {
-    fn authorizer(&self, state: &State) -> Option<Arc<Authorizer>> {
-        self.acl.enabled().then(|| match self.acl.bearer(&self.token, state) {
-            Ok(bearer) => bearer.authorizer,
-            Err(UnknownToken) => Arc::new(Authorizer::new(Rules::default(), Fallback::Deny)),
-        })
     }
 }
 

@@ -21,11 +21,12 @@ use weft_model::{ApplyError, Command};
 use weft_state::{ProposeError, StateView, Store};
 
 use super::unavailable;
+use crate::datacenters::Datacenters;
 use crate::proxies::rollout::Rollouts;
 use weft_clock::now;
 
 /// How long connected proxies may take to acknowledge a new root.
-const DISTRIBUTE_MAX: Duration = Duration::from_secs(5);
+pub(crate) const DISTRIBUTE_MAX: Duration = Duration::from_secs(5);
 
 /// The maximum number of attempts if the CA changes concurrently.
 const TRIES: usize = 8;
@@ -40,6 +41,7 @@ enum Written {
 pub(super) async fn configure(
     store: Arc<Store>,
     rollouts: Rollouts,
+    datacenters: Option<Datacenters>,
     keys: Keyring,
     wanted: CaConfig,
 ) -> Result<(), AuthorityError> {
@@ -47,15 +49,31 @@ pub(super) async fn configure(
     let wanted = Arc::new(Decrypted::new(wanted));
     for _ in 0..TRIES {
         let ca = current(&store)?;
+        if store.current().is_secondary() {
+            match write(&store, &ca, without_rotation(&ca.value, &wanted)?).await? {
+                Written::At(_) => return Ok(()),
+                Written::Stale => continue,
+            }
+        }
         let next = match plan(&ca, &keys, &wanted).await? {
-            Plan::Unchanged => return activate(&store, &rollouts, ca.modify_index).await,
+            Plan::Unchanged => return activate(&store, &rollouts, datacenters.as_ref(), ca.modify_index).await,
             Plan::Reconfigure(next) | Plan::Rotate(next) => next,
         };
         if let Written::At(index) = write(&store, &ca, next).await? {
-            return activate(&store, &rollouts, index).await;
+            return activate(&store, &rollouts, datacenters.as_ref(), index).await;
         }
     }
     Err(contended())
+}
+
+/// The CA of a secondary datacenter with new settings. Its roots are those of the primary.
+fn without_rotation(ca: &CaState, wanted: &CaConfig) -> Result<CaState, AuthorityError> {
+    let checked = weft_ca::config::check(wanted).map_err(|error| refused(&error))?;
+    if checked.settings.private_key.is_some() {
+        let why = "PrivateKey: a secondary datacenter has the roots of its primary: set the root there";
+        return Err(AuthorityError::Invalid(why.to_owned()));
+    }
+    Ok(CaState { config: checked.config, ..ca.clone() })
 }
 
 async fn plan(
@@ -79,25 +97,37 @@ fn sealed_plan(state: &CaState, keys: &Keyring, wanted: &CaConfig) -> Result<Pla
     })
 }
 
-/// Activates the staged root, if there is one, once the proxies of all servers have acknowledged it.
-async fn activate(store: &Store, rollouts: &Rollouts, staged_at: u64) -> Result<(), AuthorityError> {
-    if rotation::activate(&current(store)?.value, now()).is_none() {
-        return Ok(());
-    }
-    let rollout = rollouts.of_change(staged_at, DISTRIBUTE_MAX).await;
-    if !rollout.is_complete() {
+/// Activates the staged root, if there is one, once the proxies of all servers and secondaries have acknowledged it.
+pub(crate) async fn activate(
+    store: &Store,
+    rollouts: &Rollouts,
+    datacenters: Option<&Datacenters>,
+    staged_at: u64,
+) -> Result<(), AuthorityError> {
+    let Some(activated) = rotation::activate(&current(store)?.value, now()) else { return Ok(()) };
+    let elsewhere = async {
+        match datacenters.zip(activated.active_root()) {
+            Some((datacenters, root)) => datacenters.distribute_root(&root.id).await,
+            None => Vec::new(),
+        }
+    };
+    let (rollout, unreported_datacenters) = tokio::join!(rollouts.of_change(staged_at, DISTRIBUTE_MAX), elsewhere);
+    if !rollout.is_complete() || !unreported_datacenters.is_empty() {
         let proxies: Vec<_> = rollout.pending.iter().map(|late| format!("{}/{}", late.node, late.proxy)).collect();
         tracing::warn!(
             enforcing = rollout.enforcing,
             ?proxies,
             unnamed = rollout.unnamed,
             unreported_servers = ?rollout.unreported,
+            ?unreported_datacenters,
             "activating the new CA root although not all proxies have acknowledged it"
         );
     }
     for _ in 0..TRIES {
         let ca = current(store)?;
-        let Some(next) = rotation::activate(&ca.value, now()) else { return Ok(()) };
+        // A datacenter that has become a secondary meanwhile follows the rotation of its primary.
+        let next = rotation::activate(&ca.value, now()).filter(|_| !store.current().is_secondary());
+        let Some(next) = next else { return Ok(()) };
         if let Written::At(index) = write(store, &ca, next).await? {
             tracing::info!(index, "a new CA root is active");
             return Ok(());

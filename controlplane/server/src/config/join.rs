@@ -18,6 +18,7 @@ pub(super) struct JoinKey {
 
 pub(super) const LAN: JoinKey = JoinKey { name: "retry_join", gossip_port: 8301 };
 pub(super) const WAN: JoinKey = JoinKey { name: "retry_join_wan", gossip_port: 8302 };
+pub(super) const GATEWAYS: JoinKey = JoinKey { name: "primary_gateways", gossip_port: 8302 };
 
 /// The addresses in one of these keys, each `HOST:PORT`.
 pub(super) fn servers(key: JoinKey, written: Vec<String>, notes: &mut Vec<String>, faults: &mut Faults) -> Vec<String> {

@@ -45,7 +45,7 @@ const KEYS: &[(&str, Read)] = &[
     ("acl.down_policy", |draft, value| read::into(&mut draft.acl.down_policy, read::down_policy(value))),
     ("acl.enable_key_list_policy", |draft, value| read::into(&mut draft.acl.key_list_policy, read::boolean(value))),
     ("acl.enable_token_persistence", |draft, value| read::into(&mut draft.acl.token_persistence, read::boolean(value))),
-    // `enable_token_replication` has no effect: ACL tokens are replicated between datacenters, and weft has only one.
+    // `enable_token_replication` has no effect: secondary datacenters always copy the global tokens.
     ("acl.enable_token_replication", |_, value| read::boolean(value).map(drop)),
     ("acl.enabled", |draft, value| set(&mut draft.acl_enabled, read::boolean(value))),
     // `acl.policy_ttl` and `acl.role_ttl` have no effect: policies and roles are cached with the token.
@@ -116,6 +116,9 @@ const KEYS: &[(&str, Read)] = &[
     ("connect.ca_config", |draft, value| set(&mut draft.ca_config, read::map(value))),
     ("connect.ca_provider", |draft, value| set(&mut draft.ca_provider, read::text(value))),
     ("connect.ca_seal_key_file", |draft, value| set(&mut draft.ca_seal_key_file, read::text(value).map(Into::into))),
+    ("connect.enable_mesh_gateway_wan_federation", |draft, value| {
+        read::into(&mut draft.wan_federation_by_gateways, read::boolean(value))
+    }),
     ("data_dir", |draft, value| set(&mut draft.data_dir, read::text(value).map(Into::into))),
     ("datacenter", |draft, value| set(&mut draft.datacenter, read::text(value))),
     ("default_intention_policy", |draft, value| set(&mut draft.default_intention_policy, read::policy(value))),
@@ -193,6 +196,8 @@ const KEYS: &[(&str, Read)] = &[
     ("ports.sidecar_max_port", |draft, value| set(&mut draft.ports.sidecar_max, read::port_number(value))),
     ("ports.sidecar_min_port", |draft, value| set(&mut draft.ports.sidecar_min, read::port_number(value))),
     ("primary_datacenter", |draft, value| set(&mut draft.primary_datacenter, read::text(value))),
+    ("primary_gateways", |draft, value| add(&mut draft.primary_gateways, read::texts(value))),
+    ("primary_token_file", |draft, value| set(&mut draft.primary_token_file, read::text(value).map(Into::into))),
     // `protocol` has no effect: the protocol between agents has only one version.
     ("protocol", |_, value| read::integer(value).map(drop)),
     ("raft_snapshot_threshold", |draft, value| set(&mut draft.raft_snapshot_threshold, read::integer(value))),
@@ -256,6 +261,7 @@ const KEYS: &[(&str, Read)] = &[
     ("tls.internal_rpc.tls_min_version", |_, value| tls::version(value).map(drop)),
     ("tls_cipher_suites", |draft, value| suites(draft, |draft| &mut draft.tls, value)),
     ("tls_min_version", |draft, value| least_version(draft, |draft| &mut draft.tls, value)),
+    ("translate_wan_addrs", |draft, value| read::into(&mut draft.translate_wan_addrs, read::boolean(value))),
     ("unix_sockets.group", |draft, value| set(&mut draft.http.owner.group, read::text(value))),
     ("unix_sockets.mode", |draft, value| set(&mut draft.http.owner.mode, unix_sockets::mode(value))),
     ("unix_sockets.user", |draft, value| set(&mut draft.http.owner.user, read::text(value))),

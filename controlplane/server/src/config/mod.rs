@@ -15,6 +15,7 @@ mod diff;
 mod dns;
 mod documents;
 mod draft;
+mod federation;
 mod file;
 mod flags;
 mod http;
@@ -51,6 +52,7 @@ use crate::watches::Watch;
 
 pub use acl::{AclConfig, DownPolicy};
 pub(crate) use diff::SetKeys;
+pub(crate) use federation::FederationConfig;
 pub use flags::{FileFormat, FlagValue, Flags};
 pub use http::Http;
 pub use log::{KeptFiles, Log, LogFile};
@@ -97,6 +99,7 @@ pub struct Config {
     pub pid_file: Option<PathBuf>,
     pub telemetry: weft_metrics::Telemetry,
     pub cluster: ClusterConfig,
+    pub(crate) federation: FederationConfig,
     pub security: ServerSecurity,
     /// Whether the agent measures and publishes network coordinates.
     pub tells_coordinates: bool,
@@ -114,8 +117,6 @@ pub struct ClusterConfig {
     pub expect: u32,
     /// Servers to join, as `HOST:PORT`.
     pub retry_join: Vec<String>,
-    /// Servers of other datacenters to meet, as `HOST:PORT`.
-    pub retry_join_wan: Vec<String>,
     /// The longest pause between two attempts to join.
     pub retry_interval: Duration,
     /// Multiplies the election timeouts, for slow disks and networks.

@@ -41,7 +41,6 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
     let dev = draft.dev == Some(true);
     // Ignore empty addresses in `retry_join`: scripts with unset variables pass them.
     draft.retry_join.retain(|address| !address.trim().is_empty());
-    draft.retry_join_wan.retain(|address| !address.trim().is_empty());
     validate_role(&draft, dev, faults);
     let any = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
     let bind = draft.bind.unwrap_or(if dev { LOOPBACK } else { any });
@@ -59,12 +58,10 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
     node::validate_meta(&draft.node_meta, faults);
     let log = log::settings(&mut draft);
     let checks = checks(&draft);
-    for (key, addresses) in [(join::LAN, &mut draft.retry_join), (join::WAN, &mut draft.retry_join_wan)] {
-        *addresses = join::servers(key, std::mem::take(addresses), &mut draft.notes, faults);
-    }
+    draft.retry_join = join::servers(join::LAN, std::mem::take(&mut draft.retry_join), &mut draft.notes, faults);
     let cluster = cluster(&draft, dev, faults);
     let (name, datacenter) = (node_name(&draft, faults), datacenter(&draft, faults));
-    validate_primary(&draft, &datacenter, faults);
+    let federation = super::federation::settings(&mut draft, &datacenter, faults);
     let http = http::settings(std::mem::take(&mut draft.http), faults);
     let dns = dns::settings(std::mem::take(&mut draft.dns), &datacenter, &name, faults);
     Some(Config {
@@ -105,6 +102,7 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
             ..draft.telemetry
         },
         cluster,
+        federation,
         security: ServerSecurity { encrypt: draft.encrypt, certificates, auto_encrypt },
         source: source.clone(),
         tells_coordinates: !draft.disable_coordinates,
@@ -221,7 +219,6 @@ fn cluster(draft: &Draft, dev: bool, faults: &mut Faults) -> ClusterConfig {
     ClusterConfig {
         expect,
         retry_join: draft.retry_join.clone(),
-        retry_join_wan: draft.retry_join_wan.clone(),
         retry_interval: draft.retry_interval.unwrap_or(RETRY_INTERVAL).max(RETRY_MIN),
         raft_multiplier: raft_multiplier.unwrap_or(1),
         snapshot_after: if snapshot_after == 0 { SNAPSHOT_AFTER } else { snapshot_after },
@@ -250,24 +247,12 @@ fn hostname() -> Option<String> {
     name.ok().map(|name| name.trim().to_owned())
 }
 
-/// Without federation, the only datacenter is also the primary one.
-fn validate_primary(draft: &Draft, datacenter: &Datacenter, faults: &mut Faults) {
-    for (key, name) in [("primary_datacenter", &draft.primary_datacenter), ("acl_datacenter", &draft.acl_datacenter)] {
-        let name = name.as_deref().unwrap_or_default();
-        if !name.is_empty() && !name.eq_ignore_ascii_case(datacenter.as_str()) {
-            faults.say(format!("{key}: {name:?}: federation is not supported: use {datacenter}, or remove this key"));
-        }
-    }
-}
-
-/// The datacenter's name becomes a DNS label and a segment of SPIFFE IDs.
 fn datacenter(draft: &Draft, faults: &mut Faults) -> Datacenter {
-    let name = draft.datacenter.clone().unwrap_or_else(|| "dc1".to_owned()).to_ascii_lowercase();
-    let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-    if name.is_empty() || !name.chars().all(plain) {
-        faults.say(format!("datacenter: {name:?} is invalid: use only letters, digits, - and _"));
-    }
-    name.into()
+    let name = draft.datacenter.as_deref().unwrap_or("dc1");
+    Datacenter::parse(name).unwrap_or_else(|fault| {
+        faults.say(format!("datacenter: {fault}"));
+        name.into()
+    })
 }
 
 /// The address to advertise for `bind`. For an unspecified address it is the source address of the default route: a

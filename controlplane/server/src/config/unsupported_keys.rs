@@ -29,9 +29,6 @@ type Row = (&'static str, fn(&Value) -> bool, Action);
 const NO_GOSSIP_ADDRESS: &str =
     "has no effect: there is no gossip; agents connect to each other on bind_addr and ports.server";
 const NO_GOSSIP: &str = "has no effect: there is no gossip; agents detect failures on their connections";
-const ONE_DATACENTER: &str =
-    "nothing is replicated between datacenters, and there are no mesh gateways; remove this key";
-const NO_FEDERATION: &str = "has no effect: datacenter federation is not supported";
 const ENTERPRISE: &str = "is a key of Consul Enterprise, which weft does not support; remove this key";
 const NO_EXPOSED: &str = "has no effect: health checks bypass sidecars and connect to the service itself";
 const NO_UI: &str = "has no effect: there is no web UI; use the CLI or the HTTP API";
@@ -69,7 +66,6 @@ const ROWS: &[Row] = &[
     // `cache` has no effect: reads come directly from the state in memory.
     ("cache", any, Accept),
     ("cloud", empty, Note("has no effect: weft sends no reports")),
-    ("connect.enable_mesh_gateway_wan_federation", empty, Refusal(ONE_DATACENTER)),
     ("connect.enable_serverless_plugin", empty, Refusal("serverless functions are not supported; remove this key")),
     (
         "connect.enabled",
@@ -119,8 +115,7 @@ const ROWS: &[Row] = &[
     ("ports.proxy_min_port", empty, Note("has no effect: sidecars use ports.sidecar_min_port to sidecar_max_port")),
     // `ports.rpc` has no effect: Consul 0.8 removed the protocol of this port.
     ("ports.rpc", any, Accept),
-    ("primary_gateways", empty, Refusal(ONE_DATACENTER)),
-    ("primary_gateways_interval", empty, Note(NO_FEDERATION)),
+    ("primary_gateways_interval", empty, Note("has no effect: the gateways are tried every five seconds")),
     ("raft_boltdb", empty, Note("has no effect: the Raft log is stored in RocksDB")),
     ("raft_logstore", empty, Note("has no effect: the Raft log is stored in RocksDB")),
     ("raft_prevote_disabled", empty, Note("has no effect: pre-vote is always enabled")),
@@ -133,7 +128,7 @@ const ROWS: &[Row] = &[
     // `reap` has no effect: reaping zombie processes is left to the container's init process since Consul 0.7.1.
     ("reap", any, Accept),
     ("reconnect_timeout", empty, Note(FIXED_RECONNECT_TIMEOUT)),
-    ("reconnect_timeout_wan", empty, Note(NO_FEDERATION)),
+    ("reconnect_timeout_wan", empty, Note("has no effect: a datacenter stays known until `weft datacenter forget`")),
     // `rejoin_after_leave` has no effect: a starting agent always joins the servers in retry_join, even if it left the
     // cluster before.
     ("rejoin_after_leave", any, Accept),
@@ -186,8 +181,6 @@ const ROWS: &[Row] = &[
     ("tls.internal_rpc.verify_outgoing", yes, Note(ALWAYS_VERIFIED)),
     ("tls.internal_rpc.verify_server_hostname", yes, Note(ALWAYS_VERIFIED)),
     ("tls_prefer_server_cipher_suites", any, Accept),
-    // `translate_wan_addrs` has no effect: without federation, addresses are never translated.
-    ("translate_wan_addrs", empty, Note(NO_FEDERATION)),
     ("ui", empty, Note(NO_UI)),
     ("ui_config", is_switched_off, Note(NO_UI)),
     // `ui_content_path` matters only for the web UI, which weft does not have.

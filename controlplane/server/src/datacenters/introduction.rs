@@ -1,101 +1,244 @@
-//! The first message between servers of different datacenters: each end says who it is, and stores who the other one is.
+//! The first message between servers of different datacenters, which they repeat while they are connected: each end says
+//! who it is and which datacenter is the primary, and stores what the other one says.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use http::{Request, StatusCode};
-use http_body_util::{BodyExt as _, Limited};
-use hyper::body::Incoming;
-use rustls::pki_types::CertificateDer;
-use weft_model::Datacenter;
-use weft_model::datacenter::OtherDatacenter;
+use http::StatusCode;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+use weft_model::datacenter::{Federation, OtherDatacenter};
 use weft_model::secret::Secret;
+use weft_model::{Datacenter, GoDuration, Timestamp};
 
 use super::registry::Registry;
 use crate::config::join;
-use crate::peer_tls;
 use crate::servers::{Connection, GREETING_MAX, Greeting, RequestError};
 
-/// The HTTP path of the message. Its body and the answer are an [`OtherDatacenter`].
+/// The HTTP path of the message. Its body and the answer are an [`Introduction`].
 pub(super) const INTRODUCTION: &str = "/weft/datacenter/introduction";
 
-/// The size limit of the message, in bytes.
-const BYTES_MAX: usize = 64 << 10;
+/// The largest number of servers, gateways or CAs of a datacenter, and the largest length of its names.
+const COUNT_MAX: usize = 256;
+const LENGTH_MAX: usize = 255;
 
-/// The largest number of servers of a datacenter, and the largest length of a cluster's ID.
-const SERVERS_MAX: usize = 64;
-const CLUSTER_MAX: usize = 64;
+/// How far the clocks of two datacenters may differ when they meet.
+const SKEW_MAX: Duration = Duration::from_secs(30);
 
-const NOT_READY: &str = "this server's cluster cannot store other datacenters yet: it is being formed or upgraded";
+/// How long an introduction of a known datacenter waits until its news are stored. Its servers can be called also
+/// without a leader here.
+const STORING_MAX: Duration = Duration::from_secs(1);
+
+/// What a server says about its datacenter.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Introduction {
+    pub(super) datacenter: OtherDatacenter,
+    /// [`Federation::epoch`].
+    pub(super) epoch: u64,
+    /// The trust domain, which identifies a federation; empty until a new secondary has copied it.
+    pub(super) trust_domain: String,
+    /// The log index at which a row that secondaries copy has changed last.
+    pub(super) primary_index: u64,
+    /// The time by the server's clock.
+    pub(super) at: Timestamp,
+}
+
+impl Introduction {
+    /// Checks the form of an introduction from a server of the datacenter `certified`.
+    pub(super) fn check(&self, certified: &Datacenter) -> Result<(), String> {
+        let OtherDatacenter { name, cluster, servers, gateways, roots, primary, index: _ } = &self.datacenter;
+        if name != certified {
+            return Err(format!("a server of datacenter {certified} cannot speak for datacenter {name}"));
+        }
+        let is_address = |address: &String| join::address(address).as_ref() == Ok(address);
+        let names = servers.iter().flat_map(|server| [server.name.as_str(), &server.id]);
+        let is_valid = !cluster.is_empty()
+            && !servers.is_empty()
+            && [servers.len(), gateways.len(), roots.len()].iter().all(|count| *count <= COUNT_MAX)
+            && names.chain([cluster.as_str(), primary.as_str()]).all(|name| name.len() <= LENGTH_MAX)
+            && servers.iter().map(|server| &server.address).chain(gateways).all(is_address);
+        match is_valid {
+            true => Ok(()),
+            false => Err(format!("datacenter {name} does not describe its cluster and its servers correctly")),
+        }
+    }
+}
+
+/// Decides whether this datacenter accepts another one, of which the registry has `former`. Returns the new place of this
+/// datacenter, if it changes. `may_lead`: this datacenter may become a primary because another one names it.
+///
+/// # Errors
+/// The two do not fit together. The text says what to do.
+pub(super) fn judge(
+    own: &Introduction,
+    place: Option<&Federation>,
+    former: Option<&OtherDatacenter>,
+    other: &Introduction,
+    may_lead: bool,
+) -> Result<Option<Federation>, String> {
+    let (here, there) = (&own.datacenter.name, &other.datacenter.name);
+    let (ours, theirs) = (&own.datacenter.primary, &other.datacenter.primary);
+    if here == there {
+        return Err(format!("{there} is the name of this datacenter, and each datacenter needs its own"));
+    }
+    if former.is_some_and(|former| former.cluster != other.datacenter.cluster) {
+        return Err(format!(
+            "datacenter {there} is already known with another cluster: give the new one another name, or remove the old \
+             one with `weft datacenter forget {there}` in {here}"
+        ));
+    }
+    let skew = own.at.since(other.at).max(other.at.since(own.at));
+    if former.is_none() && skew > SKEW_MAX {
+        return Err(format!(
+            "the clocks of datacenters {here} and {there} differ by more than {}, so that certificates and tokens would \
+             be refused: synchronize the clocks",
+            GoDuration(SKEW_MAX)
+        ));
+    }
+    let adopted = Federation { own: here.clone(), primary: theirs.clone(), epoch: other.epoch, successor: None };
+    if theirs.is_empty() || (ours.is_empty() && theirs != here) {
+        return Ok(None);
+    }
+    if ours.is_empty() && !may_lead {
+        return Err(format!(
+            "datacenter {there} names {here} as its primary, but {here} does not: set primary_datacenter = \"{here}\" on \
+             the servers of {here}"
+        ));
+    }
+    if ours.is_empty() || ours == theirs {
+        return Ok(place.is_none_or(|place| place.epoch < other.epoch).then_some(adopted));
+    }
+    let is_same_federation = !own.trust_domain.is_empty() && own.trust_domain == other.trust_domain;
+    match is_same_federation {
+        true if own.epoch > other.epoch => Ok(None),
+        true if own.epoch < other.epoch && theirs != here => Ok(Some(adopted)),
+        true => Err(format!(
+            "datacenters {ours} and {theirs} were both promoted: run `weft datacenter promote --force` in the one that \
+             stays the primary"
+        )),
+        false => Err(format!(
+            "datacenter {here} has the primary {ours}, but {there} has {theirs}: a federation has one primary, so set \
+             the same primary_datacenter in both"
+        )),
+    }
+}
 
 /// Introduces this datacenter to the servers of another one.
 pub(super) struct IntroductionGreeting {
     pub(super) registry: Registry,
-    /// The other datacenter, if it is known.
+    /// The other datacenter, if the registry has it.
     pub(super) expected: Option<Datacenter>,
+}
+
+impl IntroductionGreeting {
+    /// Exchanges introductions, and returns that of the other datacenter.
+    pub(super) async fn exchange(&self, connection: &Connection) -> Result<Introduction, RequestError> {
+        let refused = |why| RequestError::Refused(StatusCode::CONFLICT, why);
+        let certificate = connection.certificate.as_ref().ok_or_else(|| refused("no certificate".to_owned()))?;
+        let name = self.registry.tls.datacenter_of(certificate).map_err(refused)?;
+        if let Some(expected) = self.expected.as_ref().filter(|expected| **expected != name) {
+            return Err(refused(format!("{} belongs to datacenter {name}, not to {expected}", connection.address)));
+        }
+        let own = self.registry.own().map_err(refused)?;
+        let other: Introduction = connection.ask(INTRODUCTION, &own, &Secret::default(), GREETING_MAX).await?;
+        other.check(&name).map_err(refused)?;
+        store(&self.registry, &other, self.expected.is_none()).await.map_err(refused)?;
+        Ok(other)
+    }
 }
 
 impl Greeting for IntroductionGreeting {
     fn sought(&self) -> String {
         match &self.expected {
             Some(datacenter) => format!("any server of datacenter {datacenter}"),
-            None => "a server of retry_join_wan".to_owned(),
+            None => "a server of another datacenter".to_owned(),
         }
     }
 
     fn pause(&self) -> Duration {
-        Duration::from_secs(5)
+        Duration::from_millis(50)
     }
 
     fn greet<'a>(&'a self, connection: &'a Connection) -> BoxFuture<'a, Result<BTreeSet<String>, RequestError>> {
         async move {
-            let refused = |why| RequestError::Refused(StatusCode::CONFLICT, why);
-            let own = self.registry.own();
-            let own = own.ok_or_else(|| refused(NOT_READY.to_owned()))?;
-            let other: OtherDatacenter = connection.ask(INTRODUCTION, &own, &Secret::default(), GREETING_MAX).await?;
-            if let Some(expected) = self.expected.as_ref().filter(|expected| **expected != other.name) {
-                let why = format!("{} belongs to datacenter {}, not to {expected}", connection.address, other.name);
-                return Err(refused(why));
-            }
-            let certificate = connection.certificate.as_ref();
-            check(&other, certificate).map_err(refused)?;
-            let servers = other.servers.clone();
-            match self.registry.record(other).await {
-                // The servers of a known datacenter can be called also without a leader that stores their news.
-                Err(why) if self.expected.is_some() => tracing::warn!("{why}"),
-                recorded => recorded.map_err(refused)?,
-            }
-            Ok(servers)
+            let other = self.exchange(connection).await?;
+            // A datacenter that is not expected gets a link of its own, which uses these addresses.
+            Ok(if self.expected.is_some() { other.datacenter.addresses() } else { BTreeSet::new() })
         }
         .boxed()
     }
 }
 
-/// Answers the message of a server with this certificate.
-pub(super) async fn answer(
-    registry: &Registry,
-    request: Request<Incoming>,
-    certificate: &CertificateDer<'_>,
-) -> Result<Vec<u8>, String> {
-    let body = Limited::new(request.into_body(), BYTES_MAX).collect().await.map_err(|error| error.to_string())?;
-    let other: OtherDatacenter = serde_json::from_slice(&body.to_bytes()).map_err(|error| error.to_string())?;
-    check(&other, Some(certificate))?;
-    let own = registry.own().ok_or(NOT_READY)?;
-    registry.record(other).await?;
-    serde_json::to_vec(&own).map_err(|error| error.to_string())
+/// Records an introduction. With `adds`, an unknown datacenter is added.
+pub(super) async fn store(registry: &Registry, other: &Introduction, adds: bool) -> Result<(), String> {
+    let others = registry.others();
+    let Some(former) = others.get(&other.datacenter.name) else { return registry.record(other, adds).await };
+    judge(&registry.own()?, registry.store.current().place(), Some(former), other, true)?;
+    let may_fail = registry.raft.contact().known_leader;
+    match timeout(STORING_MAX, registry.record(other, false)).await {
+        Ok(Err(why)) if may_fail => Err(why),
+        Ok(_) | Err(_) => Ok(()),
+    }
 }
 
-/// Checks what a server says about its datacenter, and that its certificate allows it.
-fn check(other: &OtherDatacenter, certificate: Option<&CertificateDer<'_>>) -> Result<(), String> {
-    let is_address = |address: &String| join::address(address).as_ref() == Ok(address);
-    let is_valid = (1..=SERVERS_MAX).contains(&other.servers.len()) && other.servers.iter().all(is_address);
-    if !is_valid || other.cluster.is_empty() || other.cluster.len() > CLUSTER_MAX {
-        return Err(format!("datacenter {} does not describe its cluster and its servers correctly", other.name));
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    fn of(name: &str, primary: &str, epoch: u64, trust_domain: &str) -> Introduction {
+        let datacenter =
+            OtherDatacenter { name: name.into(), cluster: name.into(), primary: primary.into(), ..Default::default() };
+        Introduction { datacenter, epoch, trust_domain: trust_domain.into(), ..Introduction::default() }
     }
-    match certificate.is_some_and(|certificate| peer_tls::is_server_of(certificate, other.name.as_str())) {
-        true => Ok(()),
-        false => Err(format!("the certificate does not belong to a server of datacenter {}", other.name)),
+
+    /// The primary and the epoch that a datacenter stores after it has met another one.
+    fn met(own: &Introduction, other: &Introduction) -> Result<Option<(String, u64)>, String> {
+        let OtherDatacenter { name, primary, .. } = own.datacenter.clone();
+        let place = Federation { own: name, primary, epoch: own.epoch, successor: None };
+        let next = judge(own, Some(&place).filter(|place| !place.primary.is_empty()), None, other, true)?;
+        Ok(next.map(|next| (next.primary.to_string(), next.epoch)))
+    }
+
+    #[test]
+    fn the_higher_epoch_names_the_primary() {
+        let (old, promoted) = (of("dc1", "dc1", 0, "a"), of("dc2", "dc2", 1, "a"));
+        assert_eq!(met(&old, &promoted), Ok(Some(("dc2".into(), 1))));
+        assert_eq!(met(&promoted, &old), Ok(None));
+        assert_eq!(met(&of("dc3", "dc1", 0, "a"), &promoted), Ok(Some(("dc2".into(), 1))));
+        assert_eq!(met(&of("dc4", "dc2", 0, ""), &promoted), Ok(Some(("dc2".into(), 1))));
+        assert!(met(&of("dc3", "dc3", 1, "a"), &promoted).unwrap_err().contains("promote --force"));
+        assert!(met(&of("dc1", "dc1", 0, "b"), &promoted).is_err(), "another federation cannot take this one over");
+    }
+
+    #[test]
+    fn independent_datacenters_meet_everybody() {
+        let independent = of("dc1", "", 0, "a");
+        assert_eq!(met(&independent, &of("dc2", "", 0, "b")), Ok(None));
+        assert_eq!(met(&independent, &of("dc2", "dc3", 4, "b")), Ok(None));
+        let secondary = of("dc2", "dc1", 0, "");
+        assert_eq!(met(&independent, &secondary), Ok(Some(("dc1".into(), 0))));
+        assert!(judge(&independent, None, None, &secondary, false).unwrap_err().contains("set primary_datacenter"));
+    }
+
+    #[test]
+    fn refusals_say_what_to_do() {
+        let own = of("dc1", "dc1", 0, "a");
+        let late = Introduction { at: Timestamp::default().plus(2 * SKEW_MAX), ..of("dc2", "dc1", 0, "") };
+        for (other, cure) in [
+            (of("dc1", "dc1", 0, "a"), "needs its own"),
+            (of("dc2", "dc2", 0, "b"), "set the same primary_datacenter"),
+            (late.clone(), "synchronize the clocks"),
+        ] {
+            assert!(met(&own, &other).unwrap_err().contains(cure), "{cure}");
+        }
+        let through_secondary = met(&of("dc3", "dc2", 0, ""), &of("dc2", "dc1", 0, "a"));
+        assert!(through_secondary.unwrap_err().contains("dc2 has dc1"));
+        assert!(judge(&own, None, Some(&late.datacenter), &late, true).is_ok(), "a clock cuts no federation");
+        let former = OtherDatacenter { cluster: "old".into(), ..late.datacenter.clone() };
+        assert!(judge(&own, None, Some(&former), &late, true).unwrap_err().contains("weft datacenter forget dc2"));
     }
 }

@@ -1,14 +1,26 @@
 //! What this datacenter knows of the others, and what it tells them.
 
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use weft_model::datacenter::{OtherDatacenter, OtherDatacenters};
+use weft_model::catalog::{Node, ServiceKind};
+use weft_model::datacenter::{Federation, FederationOp, OtherDatacenter, OtherDatacenters, WanServer};
 use weft_model::feature::DATACENTERS;
-use weft_model::{Author, Command, Datacenter};
-use weft_raft::Raft;
-use weft_state::{StateView, Store};
+use weft_model::health::CheckStatus;
+use weft_model::{Author, Datacenter, NodeName};
+use weft_raft::{Member, Raft};
+use weft_state::{Instance, OwnData, State, StateView, Store};
 
+use super::introduction::{self, Introduction};
+use crate::config::FederationConfig;
 use crate::formation::Formation;
+use crate::peer_tls::DatacenterTls;
+
+/// The service metadata of mesh gateways that pass connections on to the servers.
+const EXPOSES_SERVERS: &str = "consul-wan-federation";
+
+const NOT_READY: &str = "this server's cluster cannot store other datacenters yet: it is being formed or upgraded";
 
 /// The registry of datacenters in the replicated state. Cheap to clone.
 #[derive(Clone)]
@@ -16,52 +28,147 @@ pub(crate) struct Registry {
     pub(crate) store: Arc<Store>,
     pub(crate) raft: Arc<Raft>,
     pub(crate) formation: Formation,
-    pub(crate) datacenter: Datacenter,
+    pub(crate) node: Arc<Node>,
+    pub(crate) tls: DatacenterTls,
+    pub(crate) config: Arc<FederationConfig>,
+    /// Whether access control is on.
+    pub(crate) has_acls: bool,
 }
 
 impl Registry {
-    pub(super) fn leads(&self) -> bool {
-        self.raft.leads()
-    }
-
-    /// This datacenter, as others see it. `None` until this server belongs to a cluster of the feature level that can store others.
-    pub(super) fn own(&self) -> Option<OtherDatacenter> {
-        let cluster = self.formation.status().cluster?;
-        let state = self.raft.cluster_state();
-        let members = state.members.into_iter().map(|member| member.server.address);
-        let servers = members.filter(|address| !address.is_empty()).collect();
-        let own = OtherDatacenter { name: self.datacenter.clone(), cluster, servers, index: state.config_index };
-        (self.store.current().level() >= DATACENTERS).then_some(own)
+    pub(super) fn name(&self) -> &Datacenter {
+        &self.node.datacenter
     }
 
     pub(super) fn others(&self) -> Arc<OtherDatacenters> {
         StateView::new(&self.store.current()).datacenters()
     }
 
-    /// Stores how another datacenter describes itself, unless the state already has this or a newer description.
+    /// The primary that the configuration names, if that is another datacenter.
+    pub(super) fn configured_primary(&self) -> Option<&Datacenter> {
+        self.config.primary.as_ref().filter(|primary| *primary != self.name())
+    }
+
+    /// How this datacenter introduces itself to others.
     ///
     /// # Errors
-    /// Another cluster is known under this name, there are too many datacenters, or no leader has answered.
-    pub(super) async fn record(&self, other: OtherDatacenter) -> Result<(), String> {
-        let name = other.name.clone();
-        if name == self.datacenter {
-            return Err(format!("{name} is the name of this datacenter, and each datacenter needs its own"));
+    /// This server does not belong to a cluster of the feature level that can store other datacenters.
+    pub(super) fn own(&self) -> Result<Introduction, String> {
+        let state = self.store.current();
+        let cluster = self.formation.status().cluster.filter(|_| state.level() >= DATACENTERS).ok_or(NOT_READY)?;
+        let (view, place) = (StateView::new(&state), state.place());
+        let primary = match (place, self.configured_primary()) {
+            (Some(place), _) => place.primary.clone(),
+            // The first leader is about to make this datacenter a secondary.
+            (None, Some(_)) if view.ca().is_none() => return Err(NOT_READY.to_owned()),
+            (None, Some(_)) => Datacenter::default(),
+            (None, None) => self.config.primary.clone().unwrap_or_default(),
+        };
+        let members = self.raft.cluster_state().members;
+        let gateways = match self.config.uses_gateways {
+            true => view.instances_of(ServiceKind::MeshGateway).iter().filter_map(gateway_address).collect(),
+            false => BTreeSet::new(),
+        };
+        let datacenter = OtherDatacenter {
+            name: self.name().clone(),
+            cluster,
+            servers: members.iter().filter_map(|member| self.wan_server(&view, member)).collect(),
+            gateways,
+            roots: self.tls.roots(),
+            primary,
+            index: state.index(),
+        };
+        Ok(Introduction {
+            datacenter,
+            epoch: place.map_or(0, |place| place.epoch),
+            trust_domain: view.ca().map(|ca| ca.value.trust_domain.clone()).unwrap_or_default(),
+            primary_index: state.primary_index(),
+            at: weft_clock::now(),
+        })
+    }
+
+    /// A server with its WAN address. `None` until the catalog has that: other addresses never leave the datacenter.
+    fn wan_server(&self, view: &StateView<'_>, member: &Member) -> Option<WanServer> {
+        let name = NodeName::from(&member.server.name);
+        let node = if name == self.node.name { Arc::clone(&self.node) } else { view.node(&name)?.value };
+        let port = member.server.address.rsplit_once(':')?.1.parse().ok()?;
+        let address = host_and_port(node.wan_address(), port);
+        Some(WanServer { name, id: member.server.server_id.clone(), address })
+    }
+
+    /// Stores what another datacenter says about itself and about the federation. With `adds`, an unknown datacenter is
+    /// added.
+    ///
+    /// # Errors
+    /// The two datacenters do not fit together, or no leader has answered. The text says what to do.
+    pub(super) async fn record(&self, other: &Introduction, adds: bool) -> Result<(), String> {
+        let (state, described) = (self.store.current(), &other.datacenter);
+        let others = StateView::new(&state).datacenters();
+        let former = others.get(&described.name);
+        let may_lead = self.config.primary.as_ref().map_or(!self.has_acls, |primary| primary == self.name());
+        let next = introduction::judge(&self.own()?, state.place(), former, other, may_lead)?;
+        let is_news = former.map_or(adds, |former| described.replaces(former));
+        if is_news {
+            let op = if adds { FederationOp::Add } else { FederationOp::Update };
+            self.propose(op(described.clone())).await?;
+            tracing::info!(datacenter = %described.name, "stored the servers of another datacenter");
         }
-        match self.others().get(&name) {
-            Some(former) if former.cluster != other.cluster => {
-                return Err(format!(
-                    "datacenter {name} is already known with another cluster: give the new one another name, or forget \
-                     the old one with DELETE /v1/weft/datacenters/{name}"
-                ));
-            }
-            Some(former) if *former == other || former.index > other.index => return Ok(()),
-            Some(_) | None => {}
+        if let Some(federation) = next {
+            // Several servers may store the same place at the same time.
+            let stored = self.set_place(&state, federation.clone()).await;
+            return stored
+                .or_else(|why| if self.store.current().place() == Some(&federation) { Ok(()) } else { Err(why) });
         }
-        let author = Author { accessor: String::new(), name: "introduction of a datacenter".to_owned() };
-        let command = Command::DatacenterSet(Box::new(other));
-        let stored = self.store.propose_as(author, String::new(), command).await;
-        stored.map_err(|error| format!("cannot store datacenter {name}: {error}"))?;
-        tracing::info!(datacenter = %name, "stored the servers of another datacenter");
         Ok(())
     }
+
+    /// Replaces the place that this datacenter has in `state`.
+    pub(super) async fn set_place(&self, state: &State, federation: Federation) -> Result<(), String> {
+        let (primary, epoch) = (federation.primary.clone(), federation.epoch);
+        self.propose(FederationOp::Set { federation, expected: state.place().cloned() }).await?;
+        tracing::info!(%primary, epoch, "stored the primary datacenter of the federation");
+        Ok(())
+    }
+
+    pub(super) async fn propose(&self, op: FederationOp) -> Result<(), String> {
+        let author = Author { accessor: String::new(), name: "federation of datacenters".to_owned() };
+        self.store.propose_as(author, String::new(), op.into()).await.map(drop).map_err(|error| error.to_string())
+    }
+}
+
+/// Whether a datacenter can become a secondary: it has no primary, has no secondaries, and was never promoted.
+pub(super) fn is_independent(state: &State) -> bool {
+    let others = StateView::new(state).datacenters();
+    let is_unused = |place: &Federation| {
+        !place.is_secondary() && place.epoch == 0 && others.values().all(|other| other.primary != place.own)
+    };
+    state.place().is_none_or(is_unused)
+}
+
+/// The write that gives a datacenter the primary of its configuration; `None` if none is needed, or if the datacenter would
+/// lose data. Once a secondary has copied its primary, only a promotion changes the primary.
+pub(crate) fn follow_configuration(
+    state: &State,
+    own: &Datacenter,
+    configured: Option<&Datacenter>,
+) -> Option<FederationOp> {
+    let (view, primary) = (StateView::new(state), configured.unwrap_or(own));
+    let is_new = view.ca().is_none() && view.primary_roots().is_none();
+    let is_free = is_new || (is_independent(state) && view.own_data() == OwnData::default());
+    let differs = state.place().map_or(own, |place| &place.primary) != primary;
+    let federation = Federation { own: own.clone(), primary: primary.clone(), ..Federation::default() };
+    (is_free && differs).then(|| FederationOp::Set { federation, expected: state.place().cloned() })
+}
+
+/// The WAN address of a mesh gateway that passes connections on to the servers, unless it is critical.
+fn gateway_address(gateway: &Instance) -> Option<String> {
+    let service = &gateway.service.value;
+    let is_healthy = gateway.checks.iter().all(|check| check.value.status != CheckStatus::Critical);
+    let (host, port) = service.wan_address(&gateway.node.value);
+    (is_healthy && service.meta.get(EXPOSES_SERVERS).is_some_and(|value| value == "1"))
+        .then(|| host_and_port(host, port))
+}
+
+fn host_and_port(host: &str, port: u16) -> String {
+    host.parse::<IpAddr>().map_or_else(|_| format!("{host}:{port}"), |ip| SocketAddr::new(ip, port).to_string())
 }

@@ -42,7 +42,7 @@ pub(crate) async fn create_initial_tokens(store: &Store, initial: Option<&Secret
 }
 
 fn plan(state: &State, initial: Option<&Secret>) -> Option<AclOp> {
-    if StateView::new(state).token(Token::ANONYMOUS).is_none() {
+    if StateView::new(state).token(Token::ANONYMOUS).is_none() && !state.is_secondary() {
         let created = now();
         let anonymous = Token {
             accessor: Token::ANONYMOUS,

@@ -22,13 +22,13 @@ pub(super) fn seal_keys(state: &State, context: PlanContext<'_>) -> anyhow::Resu
 }
 
 pub(super) fn activate_staged(state: &State, context: PlanContext<'_>) -> anyhow::Result<Option<Command>> {
-    let Some(ca) = StateView::new(state).ca().filter(|_| context.ca_unchanged >= STAGED_MAX) else { return Ok(None) };
+    let Some(ca) = own_roots(state).filter(|_| context.ca_unchanged >= STAGED_MAX) else { return Ok(None) };
     Ok(rotation::activate(&ca.value, context.now).map(|next| update(&ca, next)))
 }
 
 /// Replaces a generated root before it expires. Operators replace their own roots.
 pub(super) fn replace_ageing(state: &State, context: PlanContext<'_>) -> anyhow::Result<Option<Command>> {
-    let Some(ca) = StateView::new(state).ca() else { return Ok(None) };
+    let Some(ca) = own_roots(state) else { return Ok(None) };
     let is_staged = rotation::activate(&ca.value, context.now).is_some();
     if is_staged || rotation::has_operator_root(&ca.value) || !rotation::is_root_ageing(&ca.value, context.now)? {
         return Ok(None);
@@ -39,8 +39,13 @@ pub(super) fn replace_ageing(state: &State, context: PlanContext<'_>) -> anyhow:
 }
 
 pub(super) fn prune(state: &State, context: PlanContext<'_>) -> anyhow::Result<Option<Command>> {
-    let Some(ca) = StateView::new(state).ca() else { return Ok(None) };
+    let Some(ca) = own_roots(state) else { return Ok(None) };
     Ok(rotation::prune(&ca.value, context.now)?.map(|next| update(&ca, next)))
+}
+
+/// The CA, unless its roots are those of a primary datacenter.
+fn own_roots(state: &State) -> Option<Indexed<CaState>> {
+    StateView::new(state).ca().filter(|_| !state.is_secondary())
 }
 
 fn update(planned_on: &Indexed<CaState>, next: CaState) -> Command {

@@ -14,11 +14,11 @@ pub(super) fn write(state: &State, context: PlanContext<'_>) -> anyhow::Result<O
     Ok(initial(state, context.default_policy))
 }
 
-/// The command that writes the first default intention policy. `None` if the state has one, or if older servers could
-/// not read it.
+/// The command that writes the first default intention policy. `None` if the state has one, if it comes from a
+/// primary datacenter, or if older servers could not read it.
 pub(crate) fn initial(state: &State, configured: DefaultPolicy) -> Option<Command> {
     let command = Command::DefaultPolicySet { policy: configured, cas: Some(0) };
-    let is_needed = StateView::new(state).default_policy().is_none();
+    let is_needed = StateView::new(state).default_policy().is_none() && !state.is_secondary();
     (is_needed && feature::missing(&command, state.level()).is_none()).then_some(command)
 }
 

@@ -14,13 +14,14 @@ use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, OtherError, RootCertStore, SignatureScheme};
 
-use super::role::{self, Role};
+use super::role::Role;
 
 /// This agent's certificate with its key, and the verifiers for the certificates of other agents.
 #[derive(Debug)]
 pub(super) struct Credentials {
     leaf: Arc<CertifiedKey>,
-    servers: Arc<WebPkiServerVerifier>,
+    pub(super) roots: Arc<RootCertStore>,
+    pub(super) servers: Arc<WebPkiServerVerifier>,
     clients: Arc<dyn ClientCertVerifier>,
     /// Client agents may have certificates of another CA than servers.
     agents: Arc<dyn ClientCertVerifier>,
@@ -30,8 +31,8 @@ impl Credentials {
     pub(super) fn new(leaf: Arc<CertifiedKey>, roots: RootCertStore) -> anyhow::Result<Self> {
         let (roots, provider) = (Arc::new(roots), Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
         let servers = WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider)).build()?;
-        let clients = WebPkiClientVerifier::builder_with_provider(roots, provider).build()?;
-        Ok(Self { leaf, servers, agents: clients.clone(), clients })
+        let clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider).build()?;
+        Ok(Self { leaf, roots, servers, agents: clients.clone(), clients })
     }
 
     /// Accepts client agents with certificates of any of these CAs.
@@ -142,50 +143,6 @@ impl ServerCertVerifier for CredentialStore {
     }
 }
 
-/// Verifies servers of other datacenters. Their names are not known before the first contact.
-#[derive(Debug)]
-pub(super) struct DatacenterVerifier {
-    pub(super) credentials: Arc<CredentialStore>,
-    pub(super) own: String,
-}
-
-impl ServerCertVerifier for DatacenterVerifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        let name = role::name_elsewhere(end_entity, &self.own).and_then(|name| ServerName::try_from(name).ok());
-        let name = name.ok_or_else(|| refused(format!("it belongs to no other datacenter than {:?}", self.own)))?;
-        self.credentials.current().servers.verify_server_cert(end_entity, intermediates, &name, ocsp_response, now)
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(only_tls13())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.credentials.current().servers.verify_tls13_signature(message, cert, dss)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.credentials.current().servers.supported_verify_schemes()
-    }
-}
-
 /// Verifies that the client certificates of agents that connect to this server are valid and have the required role.
 #[derive(Debug)]
 pub(super) struct CallerVerifier {
@@ -235,7 +192,7 @@ impl ClientCertVerifier for CallerVerifier {
     }
 }
 
-fn only_tls13() -> rustls::Error {
+pub(super) fn only_tls13() -> rustls::Error {
     rustls::Error::PeerIncompatible(rustls::PeerIncompatible::Tls13RequiredForQuic)
 }
 
@@ -251,6 +208,6 @@ impl fmt::Display for WrongRole {
 
 impl Error for WrongRole {}
 
-fn refused(why: String) -> rustls::Error {
+pub(super) fn refused(why: String) -> rustls::Error {
     rustls::Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(WrongRole(why)))))
 }

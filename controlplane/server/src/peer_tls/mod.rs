@@ -11,6 +11,7 @@
 //! have certificates of the operator.
 
 mod credentials;
+mod datacenters;
 mod files;
 mod issuer;
 mod join_secret;
@@ -27,21 +28,24 @@ use anyhow::{Context, bail};
 use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::ServerName;
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ServerConfig};
 use tokio_util::sync::CancellationToken;
-use weft_model::Datacenter;
 use weft_raft::peer::{self, Tls};
+use weft_state::Store;
 
 use crate::config::{CertificateFiles, Config};
-use credentials::{CallerVerifier, CredentialStore, Credentials, DatacenterVerifier};
+use credentials::{CallerVerifier, CredentialStore, Credentials};
+use datacenters::DatacenterVerifier;
 use files::Files;
 use issuer::Issuer;
 use role::Role;
 
+pub(crate) use datacenters::DatacenterTls;
 pub use join_secret::generate;
 pub(crate) use join_secret::{JoinSecret, lines as secret_lines};
-pub(crate) use role::is_server_of;
 
 /// The domain in the names of agents' certificates.
 const DOMAIN: &str = "consul";
@@ -62,7 +66,10 @@ enum Source {
 pub(crate) struct PeerTls {
     tls: Tls,
     credentials: Arc<CredentialStore>,
+    datacenters: Arc<DatacenterVerifier>,
     source: Source,
+    /// Whether the CA is the same after a restart.
+    is_lasting: bool,
 }
 
 /// The TLS configuration of a server: from certificate files, else from the join secret. Without either, a single
@@ -76,7 +83,7 @@ pub(crate) fn server_tls(config: &Config, raft_id: u64, alone: bool) -> anyhow::
         Source::Given(files) => (Source::Given(files), role),
         Source::Issued(issuer) => (Source::Issued(issuer), role.with_any_raft_id()),
     };
-    PeerTls::new(source, others, config, ALPN)
+    Ok(PeerTls { is_lasting: !is_random(config, alone), ..PeerTls::new(source, others, config, ALPN)? })
 }
 
 /// The TLS configuration of a client agent, whose certificate has the role of client agents.
@@ -117,7 +124,7 @@ fn source(config: &Config, alone: bool, given: &Role, issued: &Role) -> anyhow::
     }
     let secrets = match &config.security.encrypt {
         Some(text) => JoinSecret::read_all(text.reveal()).map_err(anyhow::Error::msg).context("encrypt")?,
-        None if alone && config.cluster.retry_join_wan.is_empty() => vec![JoinSecret::random()],
+        None if is_random(config, alone) => vec![JoinSecret::random()],
         None if is_loopback(config) => {
             tracing::warn!(
                 "the server port is protected only by a publicly known secret, because all addresses are loopback; \
@@ -135,6 +142,13 @@ fn source(config: &Config, alone: bool, given: &Role, issued: &Role) -> anyhow::
     Ok(Source::Issued(Box::new(Issuer::new(&secrets, issued.clone())?.with_server_cas(servers_of))))
 }
 
+/// Whether a server has a random join secret, because nothing says that another agent will connect to it.
+fn is_random(config: &Config, alone: bool) -> bool {
+    let is_secondary = config.federation.primary.as_ref().is_some_and(|primary| *primary != config.node.datacenter);
+    let has_trust = config.security.encrypt.is_some() || config.security.certificates.is_some();
+    alone && !has_trust && !is_secondary && config.federation.addresses().next().is_none()
+}
+
 /// Whether this server and all servers that it joins have loopback addresses.
 fn is_loopback(config: &Config) -> bool {
     let local = |address: &String| {
@@ -142,13 +156,16 @@ fn is_loopback(config: &Config) -> bool {
         let host = host.trim_start_matches('[').trim_end_matches(']');
         host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
     };
-    let mut others = config.cluster.retry_join.iter().chain(&config.cluster.retry_join_wan);
+    let mut others = config.cluster.retry_join.iter().chain(config.federation.addresses());
     config.bind.is_loopback() && config.node.address.is_loopback() && others.all(local)
 }
 
-/// The TLS configuration for agents that connect to this server with one role and one ALPN protocol.
-fn server_config(role: Role, credentials: &Arc<CredentialStore>, protocol: &[u8]) -> anyhow::Result<ServerConfig> {
-    let who = Arc::new(CallerVerifier { credentials: Arc::clone(credentials), role });
+/// The TLS configuration for agents that connect to this server with one ALPN protocol.
+fn server_config(
+    who: Arc<dyn ClientCertVerifier>,
+    credentials: &Arc<CredentialStore>,
+    protocol: &[u8],
+) -> anyhow::Result<ServerConfig> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut server = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])?
@@ -192,17 +209,20 @@ impl PeerTls {
         let name = ServerName::try_from(role.name().to_owned()).context("datacenter")?;
         let credentials = Arc::new(CredentialStore::new(source.credentials()?, role.clone()));
         let client = client_config(credentials.clone(), &credentials, protocol)?;
-        let own = config.node.datacenter.as_str();
-        let (agents, datacenters) = (Role::client(own, DOMAIN), Role::of_other_datacenters(own, DOMAIN));
+        let own = &config.node.datacenter;
+        let with_role = |role| Arc::new(CallerVerifier { credentials: Arc::clone(&credentials), role });
+        let (role, agents) = (with_role(role), with_role(Role::client(own.as_str(), DOMAIN)));
+        let datacenters = Arc::new(DatacenterVerifier::new(Arc::clone(&credentials), own.clone()));
         let tls = Tls {
             client: Arc::new(client),
             server: Arc::new(server_config(role, &credentials, ALPN)?),
             agents: Arc::new(server_config(agents, &credentials, peer::ALPN_CLIENT)?),
-            datacenters: Arc::new(server_config(datacenters, &credentials, peer::ALPN_DATACENTER)?),
+            datacenters: Arc::new(server_config(datacenters.clone(), &credentials, peer::ALPN_DATACENTER)?),
+            tokens: Arc::new(server_config(WebPkiClientVerifier::no_client_auth(), &credentials, peer::ALPN_TOKEN)?),
             name,
             owner: role::owner,
         };
-        Ok(Self { tls, credentials, source })
+        Ok(Self { tls, credentials, datacenters, source, is_lasting: true })
     }
 
     /// The TLS configuration for connections to other agents and for the server port.
@@ -210,15 +230,11 @@ impl PeerTls {
         self.tls.clone()
     }
 
-    /// The TLS configuration for connections to the servers of other datacenters. `own` is this server's datacenter.
-    ///
-    /// # Errors
-    /// There is no usable version of TLS.
-    pub(crate) fn to_datacenters(&self, own: &Datacenter) -> anyhow::Result<Tls> {
-        let credentials = &self.credentials;
-        let verifier = DatacenterVerifier { credentials: Arc::clone(credentials), own: own.as_str().to_owned() };
-        let client = client_config(Arc::new(verifier), credentials, peer::ALPN_DATACENTER)?;
-        Ok(Tls { client: Arc::new(client), ..self.tls() })
+    /// The TLS configurations for connections to other clusters. From now on, the CAs in the registry of `store` are
+    /// trusted for their datacenters.
+    pub(crate) fn to_datacenters(&self, store: &Arc<Store>) -> DatacenterTls {
+        self.datacenters.read_from(store);
+        DatacenterTls { tls: self.tls(), verifier: Arc::clone(&self.datacenters), is_lasting: self.is_lasting }
     }
 
     /// Renews this agent's certificate before it expires, or reloads changed files. Open connections stay unchanged.

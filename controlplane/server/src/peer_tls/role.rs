@@ -1,6 +1,7 @@
 //! The names that the certificates of servers and client agents must contain, and those that are not allowed.
 
 use rustls::pki_types::CertificateDer;
+use weft_model::Datacenter;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer;
@@ -18,8 +19,6 @@ pub(super) struct Role {
     /// `client.<datacenter>.<domain>`.
     name: String,
     number: Number,
-    /// Whether the certificate must belong to a server of any *other* datacenter.
-    is_elsewhere: bool,
 }
 
 /// The kind of agent that a certificate is for.
@@ -60,12 +59,7 @@ impl Role {
 
     fn of(kind: AgentKind, datacenter: &str, domain: &str) -> Self {
         let name = format!("{}.{datacenter}.{domain}", kind.as_str());
-        Self { datacenter: datacenter.to_owned(), kind, name, number: Number::Optional, is_elsewhere: false }
-    }
-
-    /// The role of the servers of all other datacenters.
-    pub(super) fn of_other_datacenters(datacenter: &str, domain: &str) -> Self {
-        Self { is_elsewhere: true, ..Self::new(datacenter, domain) }
+        Self { datacenter: datacenter.to_owned(), kind, name, number: Number::Optional }
     }
 
     /// The role that the certificate of the server with this Raft ID must have.
@@ -101,16 +95,6 @@ impl Role {
         if let Some(spiffe) = uris.iter().find(|uri| uri.starts_with("spiffe://")) {
             return Err(format!("it belongs to the mesh ({spiffe}), not to a {}", self.kind.as_str()));
         }
-        if self.is_elsewhere {
-            return match datacenters(&dns).any(|name| name != self.datacenter) {
-                true => Ok(()),
-                false => Err(format!(
-                    "it does not belong to a server of another datacenter than {:?} (each datacenter needs a name of its \
-                     own)",
-                    self.datacenter
-                )),
-            };
-        }
         if !dns.iter().any(|name| name.eq_ignore_ascii_case(&self.name)) {
             let found = if dns.is_empty() { "none".to_owned() } else { dns.join(", ") };
             return Err(format!(
@@ -140,20 +124,19 @@ pub(super) fn owner(certificate: &CertificateDer<'_>) -> Option<u64> {
     names.uris.iter().find_map(|uri| number(uri)).map(|(_, id)| id)
 }
 
-/// Whether a certificate belongs to a server of this datacenter.
-pub(crate) fn is_server_of(certificate: &CertificateDer<'_>, datacenter: &str) -> bool {
-    Names::read(certificate).is_some_and(|names| datacenters(&names.dns).any(|name| name == datacenter))
-}
-
-/// The name under which a certificate belongs to a server of another datacenter than this one.
-pub(super) fn name_elsewhere(certificate: &CertificateDer<'_>, datacenter: &str) -> Option<String> {
-    let names = Names::read(certificate)?;
-    datacenters(&names.dns).find(|name| *name != datacenter).map(|name| format!("server.{name}.{DOMAIN}"))
-}
-
-/// The datacenters in the names of a server's certificate.
-fn datacenters(dns: &[String]) -> impl Iterator<Item = &str> {
-    dns.iter().filter_map(|name| name.strip_suffix(DOMAIN)?.strip_suffix('.')?.strip_prefix("server."))
+/// The one datacenter, other than `own`, for which a certificate can stand: the first that it names.
+///
+/// # Errors
+/// The certificate belongs to the mesh, to a client agent, or to a server of `own`.
+pub(super) fn other_datacenter(certificate: &CertificateDer<'_>, own: &Datacenter) -> Result<Datacenter, String> {
+    let Names { dns, uris } = Names::read(certificate).ok_or("it cannot be parsed")?;
+    let names = dns.iter().filter_map(|name| name.strip_suffix(DOMAIN)?.strip_suffix('.')?.strip_prefix("server."));
+    let mut names = names.filter_map(|name| Datacenter::parse(name).ok()).peekable();
+    if names.peek().is_none() || uris.iter().any(|uri| uri.starts_with("spiffe://")) {
+        return Err("it does not belong to a server".to_owned());
+    }
+    let same = || format!("it belongs to a server of {own}, like this one: each datacenter needs a name of its own");
+    names.find(|name| name != own).ok_or_else(same)
 }
 
 fn number(uri: &str) -> Option<(&str, u64)> {

@@ -14,7 +14,10 @@ impl Txn {
         if former.map_or(0, |former| former.modify_index) != expected_modify_index {
             return Err(ApplyError::Stale);
         }
-        if let Some(former) = former.filter(|former| former.value.trust_domain != ca.trust_domain) {
+        // A datacenter that becomes a secondary takes the trust domain of its primary.
+        let of_primary = self.state.federation.primary_roots.as_ref().map(|roots| &roots.trust_domain);
+        let is_joining = of_primary == Some(&ca.trust_domain);
+        if let Some(former) = former.filter(|former| former.value.trust_domain != ca.trust_domain && !is_joining) {
             return Err(ApplyError::Refused(format!(
                 "the trust domain cannot be changed from {} to {}",
                 former.value.trust_domain, ca.trust_domain

@@ -1,49 +1,151 @@
-//! Stores and removes other datacenters.
+//! Stores and removes other datacenters, join tokens, and the place of this datacenter in its federation.
 
 use std::sync::Arc;
 
-use weft_model::catalog::Indexed;
-use weft_model::datacenter::{OTHERS_MAX, OtherDatacenter, OtherDatacenters};
-use weft_model::{ApplyError, Datacenter, Reply, Topic};
+use weft_model::acl::{SecretHash, Token};
+use weft_model::datacenter::{Federation, FederationOp, JOIN_TOKENS_MAX, JoinGrant, OTHERS_MAX, OtherDatacenter};
+use weft_model::mutant::{self, Mutant};
+use weft_model::replication::{Feed, Origin};
+use weft_model::{ApplyError, Command, Datacenter, Reply, Topic};
 
 use super::Txn;
 
 impl Txn {
-    pub(super) fn datacenter_set(&mut self, other: &OtherDatacenter) -> Result<Reply, ApplyError> {
-        let known = self.state.datacenters.as_ref().map(|known| Arc::clone(&known.value)).unwrap_or_default();
-        match known.get(&other.name) {
-            Some(former) if former.cluster != other.cluster => {
-                return Err(ApplyError::Refused(format!(
-                    "another cluster is known as datacenter {}: give the new one another name",
-                    other.name
-                )));
+    pub(super) fn federation(&mut self, op: &FederationOp) -> Result<Reply, ApplyError> {
+        match op {
+            FederationOp::Add(other) => self.datacenter_set(other)?,
+            FederationOp::Update(other) if self.state.federation.datacenters.contains_key(&other.name) => {
+                self.datacenter_set(other)?;
             }
-            Some(former) if former == other || former.index > other.index => return Ok(Reply::Done),
-            None if known.len() >= OTHERS_MAX => {
-                return Err(ApplyError::Refused(format!("there are {OTHERS_MAX} other datacenters already")));
+            FederationOp::Update(_) => {}
+            FederationOp::Forget(name) => self.datacenter_forget(name),
+            FederationOp::Set { federation, expected } => self.federation_set(federation, expected.as_ref())?,
+            FederationOp::Invite { secret, grant } => self.invite(*secret, grant)?,
+            FederationOp::Redeem { secret, datacenter } => self.redeem(secret, datacenter)?,
+            FederationOp::DropSetAside => {
+                self.state.federation.set_aside.clear();
+                self.touch(Topic::Replication);
             }
-            Some(_) | None => {}
+            FederationOp::Replicate(replication) => self.replicate(replication)?,
         }
-        let mut known = OtherDatacenters::clone(&known);
-        known.insert(other.name.clone(), other.clone());
-        self.replace_datacenters(known);
         Ok(Reply::Done)
     }
 
-    pub(super) fn datacenter_forget(&mut self, name: &Datacenter) -> Reply {
-        let known = self.state.datacenters.as_ref().filter(|known| known.value.contains_key(name));
-        if let Some(known) = known {
-            let mut known = OtherDatacenters::clone(&known.value);
-            known.remove(name);
-            self.replace_datacenters(known);
+    /// Refuses a write to a row that another datacenter owns, or is about to own.
+    pub(super) fn check_owner(&self, command: &Command) -> Result<(), ApplyError> {
+        let Some(place) = self.state.place().filter(|_| self.state.is_for_primary(command)) else { return Ok(()) };
+        if place.is_secondary() && !mutant::active(Mutant::CopyAcceptsWrites) {
+            return Err(ApplyError::Refused(format!(
+                "datacenter {} has only a copy of this data: write it in the primary datacenter, {}",
+                place.own, place.primary
+            )));
         }
-        Reply::Done
+        match &place.successor {
+            Some(successor) => Err(ApplyError::Refused(format!(
+                "datacenter {successor} is becoming the primary: try again, or cancel the promotion with `weft \
+                 datacenter promote {}`",
+                place.own
+            ))),
+            None => Ok(()),
+        }
     }
 
-    fn replace_datacenters(&mut self, datacenters: OtherDatacenters) {
-        let create_index = self.state.datacenters.as_ref().map_or(self.index, |former| former.create_index);
-        let value = Arc::new(datacenters);
-        self.state.datacenters = Some(Indexed { value, create_index, modify_index: self.index });
+    fn datacenter_set(&mut self, other: &OtherDatacenter) -> Result<(), ApplyError> {
+        let known = &self.state.federation.datacenters;
+        match known.get(&other.name) {
+            Some(former) if former.cluster != other.cluster => Err(ApplyError::Refused(format!(
+                "datacenter {0} is already known with another cluster: give the new one another name, or remove the old \
+                 one with `weft datacenter forget {0}`",
+                other.name
+            ))),
+            None if known.len() >= OTHERS_MAX => {
+                Err(ApplyError::Refused(format!("there are {OTHERS_MAX} other datacenters already")))
+            }
+            Some(_) | None => {
+                self.put_datacenter(other);
+                Ok(())
+            }
+        }
+    }
+
+    /// Stores a datacenter, unless the state has this or a newer description of the same cluster.
+    pub(super) fn put_datacenter(&mut self, other: &OtherDatacenter) {
+        let known = &mut self.state.federation.datacenters;
+        if known.get(&other.name).is_none_or(|former| former.cluster != other.cluster || other.replaces(former)) {
+            Arc::make_mut(known).insert(other.name.clone(), other.clone());
+            self.touch(Topic::Datacenters);
+        }
+    }
+
+    pub(super) fn datacenter_forget(&mut self, name: &Datacenter) {
+        if self.state.federation.datacenters.contains_key(name) {
+            Arc::make_mut(&mut self.state.federation.datacenters).remove(name);
+            self.state.federation.cursors.remove(&Feed::Primary(name.clone()));
+            self.remove_imported(&Origin::Datacenter(name.clone()));
+            self.touch(Topic::Datacenters);
+        }
+    }
+
+    fn federation_set(&mut self, federation: &Federation, expected: Option<&Federation>) -> Result<(), ApplyError> {
+        if self.state.place() != expected {
+            return Err(ApplyError::Stale);
+        }
+        // The ACLs of a promoted secondary were bootstrapped elsewhere, and must not be bootstrapped again here.
+        let is_promoted = self.state.is_secondary() && !federation.is_secondary();
+        let acl = &mut self.state.acl;
+        if is_promoted && acl.bootstrapped_at == 0 && acl.tokens.keys().any(|accessor| *accessor != Token::ANONYMOUS) {
+            acl.bootstrapped_at = self.index;
+        }
+        let tables = &mut self.state.federation;
+        if let Some(former) = expected.filter(|former| former.primary != federation.primary) {
+            tables.cursors.remove(&Feed::Primary(former.primary.clone()));
+            tables.primary_roots = None;
+            tables.join_tokens.clear();
+        }
+        tables.place = Some(federation.clone());
         self.touch(Topic::Datacenters);
+        self.touch(Topic::Replication);
+        Ok(())
+    }
+
+    fn invite(&mut self, secret: SecretHash, grant: &JoinGrant) -> Result<(), ApplyError> {
+        let tokens = &mut self.state.federation.join_tokens;
+        *tokens = tokens.clone().into_iter().filter(|(_, known)| known.expires > self.at).collect();
+        if tokens.len() >= JOIN_TOKENS_MAX {
+            return Err(ApplyError::Refused(format!(
+                "there are {JOIN_TOKENS_MAX} unused join tokens already: use one, or wait until one has expired"
+            )));
+        }
+        tokens.insert(secret, grant.clone());
+        self.touch(Topic::Replication);
+        Ok(())
+    }
+
+    fn redeem(&mut self, secret: &SecretHash, other: &OtherDatacenter) -> Result<(), ApplyError> {
+        self.state.check_join_token(secret, &other.name, self.at).map_err(ApplyError::Refused)?;
+        self.state.federation.join_tokens.remove(secret);
+        self.touch(Topic::Replication);
+        self.datacenter_set(other)
+    }
+}
+
+impl crate::State {
+    /// Checks that the join token with this secret lets a datacenter join.
+    ///
+    /// # Errors
+    /// The token is unknown, used, expired, or for another datacenter. The text says what to do.
+    pub fn check_join_token(
+        &self,
+        secret: &SecretHash,
+        datacenter: &Datacenter,
+        now: weft_model::Timestamp,
+    ) -> Result<(), String> {
+        let fault = match self.federation.join_tokens.get(secret) {
+            Some(grant) if grant.expires <= now => "has expired".to_owned(),
+            Some(grant) if grant.datacenter != *datacenter => format!("is for datacenter {}", grant.datacenter),
+            Some(_) => return Ok(()),
+            None => "was used already, or has expired".to_owned(),
+        };
+        Err(format!("the join token {fault}: create a new one with `weft datacenter token --for {datacenter}`"))
     }
 }

@@ -15,6 +15,7 @@ mod intention;
 mod jwt_keys;
 mod kv;
 mod prepared_query;
+mod replication;
 mod restore;
 mod retire;
 mod session;
@@ -59,6 +60,8 @@ pub fn apply(state: &State, index: u64, envelope: &Envelope) -> Applied {
     for topic in &changed.0 {
         if after.has_row(topic) {
             after.touched.insert(topic.clone(), index);
+        } else if topic.is_about_other_clusters() {
+            after.federation.touched.insert(topic.clone(), index);
         } else if matches!(topic, Topic::Instance(..)) && after.touched.contains_key(topic) {
             after.touched.remove(topic);
         }
@@ -77,6 +80,7 @@ struct Txn {
 
 impl Txn {
     fn run(&mut self, command: &Command) -> Result<Reply, ApplyError> {
+        self.check_owner(command)?;
         match command {
             Command::Register(registration) => self.register(registration),
             Command::Deregister { node, target } => Ok(self.deregister(node, target)),
@@ -120,8 +124,7 @@ impl Txn {
             }
             Command::DefaultPolicySet { policy, cas } => Ok(self.default_policy_set(*policy, *cas)),
             Command::JwtKeysSet { provider, fetched } => Ok(self.jwt_keys_set(provider, fetched)),
-            Command::DatacenterSet(other) => self.datacenter_set(other),
-            Command::DatacenterForget(name) => Ok(self.datacenter_forget(name)),
+            Command::Federation(op) => self.federation(op),
         }
     }
 

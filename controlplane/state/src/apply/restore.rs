@@ -14,6 +14,7 @@ use weft_model::{ApplyError, Reply, Topic};
 use super::Txn;
 use crate::lock_delay::LockDelay;
 use crate::pending_restore::PendingRestore;
+use crate::replication::reconcile;
 use crate::state::State;
 
 impl Txn {
@@ -36,11 +37,30 @@ impl Txn {
                 restored.level, self.state.level
             )));
         }
-        self.replace_with(restored);
+        self.check_trust_domain(&restored)?;
+        self.replace_with(restored)?;
         Ok(Reply::Done)
     }
 
-    fn replace_with(&mut self, mut restored: State) {
+    /// Refuses a snapshot that would give all datacenters of a federation another trust domain.
+    fn check_trust_domain(&self, restored: &State) -> Result<(), ApplyError> {
+        let domain = |state: &State| state.ca.as_ref().map(|ca| ca.value.trust_domain.clone());
+        let has_secondaries = self.state.federation.datacenters.values().any(|other| !other.primary.is_empty());
+        if self.state.place().is_none()
+            || self.state.is_secondary()
+            || !has_secondaries
+            || domain(restored) == domain(&self.state)
+        {
+            return Ok(());
+        }
+        Err(ApplyError::Refused(
+            "the snapshot has another trust domain than the secondaries of this datacenter: restore a snapshot of this \
+             federation, or remove the secondaries with `weft datacenter forget`"
+                .into(),
+        ))
+    }
+
+    fn replace_with(&mut self, mut restored: State) -> Result<(), ApplyError> {
         let (index, former) = (self.index, &self.state);
         if !mutant::active(Mutant::RestoreResetsIndex) {
             restored.move_to(index, former);
@@ -62,11 +82,21 @@ impl Txn {
             // Older servers drop the keys of JWT providers. The leader fetches them again.
             restored.jwt_keys.clear();
         }
-        // A snapshot restore keeps the other datacenters and the user events of the cluster, and their Lamport times continue.
+        // A snapshot restore keeps the user events of the cluster, and their Lamport times continue.
         restored.events = former.events.clone();
-        restored.datacenters = former.datacenters.clone();
-        self.state = restored;
+        restored.federation = former.federation.clone();
+        let former = std::mem::replace(&mut self.state, restored);
         self.touch(Topic::Everything);
+        self.keep_copies(&former)
+    }
+
+    /// Keeps what a secondary datacenter has from its primary, so that no deleted row returns with a snapshot.
+    fn keep_copies(&mut self, former: &State) -> Result<(), ApplyError> {
+        let Some(place) = former.place().filter(|place| place.is_secondary()) else { return Ok(()) };
+        self.state.ca = former.ca.as_ref().map(|ca| at(ca, self.index));
+        self.state.default_policy = former.default_policy.as_ref().map(|policy| at(policy, self.index));
+        let changes = reconcile(self.state.table_rows(), former.table_rows());
+        changes.iter().try_for_each(|change| self.copy(&place.primary, change))
     }
 }
 

@@ -25,9 +25,10 @@ use weft_model::Topic;
 use crate::state::State;
 
 pub use catalog::Instance;
+pub use datacenter::OwnData;
 pub use gateway::IngressRoute;
 pub use permissions::CatalogPermissions;
-pub use prepared_query::NEAR_IP;
+pub use prepared_query::{FailoverResult, NEAR_IP};
 
 /// A view of the replicated state that notes the topics that queries depend on.
 pub struct StateView<'a> {
@@ -96,6 +97,7 @@ fn table(topic: &Topic) -> Option<Topic> {
         Topic::ConfigEntry(kind, _) => Some(Topic::ConfigKind(*kind)),
         Topic::Intentions(_) => Some(Topic::AllIntentions),
         Topic::NodeSessions(_) => Some(Topic::Sessions),
+        Topic::Imported(origin, _) => Some(Topic::Imports(origin.clone())),
         Topic::Nodes
         | Topic::Services
         | Topic::Checks
@@ -116,6 +118,8 @@ fn table(topic: &Topic) -> Option<Topic> {
         | Topic::DefaultPolicy
         | Topic::JwtKeys
         | Topic::Datacenters
+        | Topic::Replication
+        | Topic::Imports(_)
         | Topic::Everything => None,
     }
 }

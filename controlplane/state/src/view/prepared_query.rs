@@ -9,13 +9,23 @@ use weft_model::catalog::{Indexed, Meta};
 use weft_model::health::CheckStatus;
 use weft_model::names::parse_uuid;
 use weft_model::prepared_query::{PreparedQuery, ServiceQuery};
-use weft_model::{NodeName, Topic};
+use weft_model::{Datacenter, NodeName, Topic};
 
 use super::{Instance, StateView};
 use crate::derived::folded;
 
 /// The value of `Near` that sorts by distance from the node with the client's IP address.
 pub const NEAR_IP: &str = "_ip";
+
+/// What a prepared query has found in its failover datacenters.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct FailoverResult {
+    /// The first datacenter that has instances.
+    pub datacenter: Option<Datacenter>,
+    pub instances: Vec<Instance>,
+    /// The number of datacenters that were asked.
+    pub attempts: u32,
+}
 
 impl StateView<'_> {
     /// One prepared query.

@@ -1,12 +1,11 @@
-//! Two datacenters, each a cluster of its own, whose servers answer requests for each other.
+//! Two independent datacenters, whose servers answer requests for each other.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use serde_json::json;
 
+use super::{SECOND, ok, weft};
 use crate::harness::{Cluster, Server, Setup, run, until_ok};
-
-const SECOND: Duration = Duration::from_secs(1);
 
 /// The setup of the only server of a datacenter, which meets the server at `127.0.104.1`.
 fn other(cluster: &Cluster, number: u8, datacenter: &str, secret: &str) -> Setup {
@@ -47,6 +46,20 @@ async fn a_datacenter_answers_requests_from_another_one() {
     assert_eq!(dc2.get("/v1/health/service/here").await, json!([]));
     assert_eq!(dc2.get("/v1/health/service/here?dc=dc1").await[0]["Node"]["Datacenter"], "dc1");
 
+    // The body of a registration with the catalog names its datacenter.
+    let node = json!({ "Datacenter": "dc2", "Node": "far", "Address": "10.0.0.9" });
+    ok(dc1, "PUT", "/v1/catalog/register?dc=dc1", &node).await;
+    assert_eq!(dc2.get("/v1/catalog/node/far").await["Node"]["Datacenter"], "dc2");
+    ok(dc1, "PUT", "/v1/catalog/deregister", &node).await;
+    assert_eq!(dc2.get("/v1/catalog/node/far").await, json!(null));
+
+    let members = weft(dc1, "members --wan").await.unwrap();
+    assert!(members.contains("n1.dc1") && members.contains("n2.dc2  127.0.104.2:8300  alive"), "{members}");
+    let joined = weft(dc1, "join --wan 127.0.104.2").await.unwrap();
+    assert!(joined.contains("Successfully joined"), "{joined}");
+    assert!(weft(dc1, "join --wan 127.0.104.99").await.unwrap_err().contains("Failed to join 127.0.104.99"));
+    assert!(weft(dc1, "force-leave --wan n2.dc2").await.unwrap_err().contains("lists its servers itself"));
+
     // A blocking query waits there.
     let path = "/v1/kv/later?dc=dc2&index=1&wait=20s";
     let waiting = dc1.api();
@@ -76,4 +89,10 @@ async fn a_datacenter_answers_requests_from_another_one() {
     })
     .await;
     assert_eq!(cluster.servers[0].get("/v1/kv/place?dc=dc2").await[0]["Value"], "dGhlcmU=");
+
+    // After its last server has been removed, the name is free.
+    cluster.servers[1].kill();
+    let dc1 = &cluster.servers[0];
+    until_ok("the server is removed", 10 * SECOND, async || weft(dc1, "force-leave --wan n2.dc2").await).await;
+    until_ok("the new cluster is dc2", 20 * SECOND, async || dc1.ask("/v1/catalog/node/n3?dc=dc2").await).await;
 }

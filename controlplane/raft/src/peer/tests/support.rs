@@ -72,6 +72,7 @@ impl Authority {
             client: Arc::new(client),
             agents: Arc::clone(&server),
             datacenters: Arc::clone(&server),
+            tokens: Arc::clone(&server),
             server,
             name,
             owner: |_| None,

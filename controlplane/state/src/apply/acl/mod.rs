@@ -1,5 +1,6 @@
 //! Applies changes to the ACL tables. Error messages are Consul's.
 
+mod copy;
 mod method;
 mod policy;
 mod role;
@@ -101,6 +102,13 @@ fn no_such(noun: &str, link: &Link) -> String {
         format!("No such ACL {noun} with name {:?}", link.name)
     } else {
         format!("No such ACL {noun} with ID \"{}\"", link.id)
+    }
+}
+
+/// Removes a name from an index, unless it belongs to another row by now: copies arrive in the order of their IDs.
+fn release_name(names: &mut OrdMap<String, uuid::Uuid>, name: &str, id: uuid::Uuid) {
+    if names.get(name) == Some(&id) {
+        names.remove(name);
     }
 }
 

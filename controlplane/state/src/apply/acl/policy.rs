@@ -3,7 +3,7 @@
 use uuid::Uuid;
 use weft_model::acl::{AclTable, Policy, Rules};
 
-use super::{Changed, put};
+use super::{Changed, put, release_name};
 use crate::apply::Txn;
 
 impl Txn {
@@ -47,10 +47,14 @@ impl Txn {
         if let Some(builtin) = Policy::builtin_by_id(id) {
             return Err(format!("Delete operation not permitted on the builtin {} policy", builtin.name));
         }
+        self.remove_policy(id);
+        Ok(())
+    }
+
+    pub(in crate::apply) fn remove_policy(&mut self, id: Uuid) {
         if let Some(former) = self.state.acl.policies.remove(&id) {
-            self.state.derived.policy_names.remove(&former.value.name);
+            release_name(&mut self.state.derived.policy_names, &former.value.name, id);
             self.touch_acl(AclTable::Policies);
         }
-        Ok(())
     }
 }

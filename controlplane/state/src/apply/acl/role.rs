@@ -3,7 +3,7 @@
 use uuid::Uuid;
 use weft_model::acl::{AclTable, Role};
 
-use super::{Changed, no_such, put};
+use super::{Changed, no_such, put, release_name};
 use crate::apply::Txn;
 
 impl Txn {
@@ -37,9 +37,9 @@ impl Txn {
     }
 
     /// Deletes an ACL role. Links to it stay and grant nothing.
-    pub(super) fn role_delete(&mut self, id: Uuid) {
+    pub(in crate::apply) fn role_delete(&mut self, id: Uuid) {
         if let Some(former) = self.state.acl.roles.remove(&id) {
-            self.state.derived.role_names.remove(&former.value.name);
+            release_name(&mut self.state.derived.role_names, &former.value.name, id);
             self.touch_acl(AclTable::Roles);
         }
     }

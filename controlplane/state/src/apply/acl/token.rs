@@ -136,7 +136,7 @@ impl Txn {
         Ok(())
     }
 
-    pub(super) fn remove_token(&mut self, accessor: Uuid) {
+    pub(in crate::apply) fn remove_token(&mut self, accessor: Uuid) {
         if let Some(former) = self.state.acl.tokens.remove(&accessor) {
             self.state.derived.remove_token(&former.value);
             self.touch_acl(AclTable::Tokens);

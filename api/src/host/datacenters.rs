@@ -1,0 +1,81 @@
+//! The part of the agent that calls other datacenters.
+
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::time::Duration;
+
+use axum::body::Body;
+use futures::future::BoxFuture;
+use http::{Request, Response};
+use weft_model::prepared_query::ServiceQuery;
+use weft_model::secret::Secret;
+use weft_model::{Datacenter, Timestamp};
+use weft_state::FailoverResult;
+
+/// The servers of other datacenters. The default methods are those of an agent that cannot call any. Errors are texts for
+/// users.
+pub trait Datacenters: Send + Sync {
+    /// Lets a known datacenter answer a request.
+    fn pass_on(&self, datacenter: &str, request: Request<Body>) -> BoxFuture<'static, Response<Body>>;
+
+    /// This server's connections to the known datacenters.
+    fn links(&self) -> BTreeMap<Datacenter, DatacenterLink> {
+        BTreeMap::new()
+    }
+
+    /// What fails at the moment on this server: joining, replication, or the intermediate CA.
+    fn problems(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Runs a prepared query in its failover datacenters until one has instances that the token may read.
+    fn fail_over(&self, _query: ServiceQuery, _token: Secret) -> BoxFuture<'_, FailoverResult> {
+        Box::pin(ready(FailoverResult::default()))
+    }
+
+    /// Meets the datacenter of the server at this address.
+    fn join(&self, _address: String) -> BoxFuture<'_, Result<(), String>> {
+        only_servers()
+    }
+
+    /// Creates a token with which a datacenter can join this one as a secondary, once and for a limited time.
+    fn join_token(&self, _secondary: Datacenter, _ttl: Duration) -> BoxFuture<'_, Result<String, String>> {
+        only_servers()
+    }
+
+    /// Makes this datacenter a secondary of its configured primary, although it has data of its own.
+    fn become_secondary(&self) -> BoxFuture<'_, Result<(), String>> {
+        only_servers()
+    }
+
+    /// Makes this datacenter the primary; with `is_forced`, also if the primary does not answer.
+    fn promote(&self, _is_forced: bool) -> BoxFuture<'_, Result<(), String>> {
+        only_servers()
+    }
+}
+
+fn only_servers<T: Send + 'static>() -> BoxFuture<'static, Result<T, String>> {
+    Box::pin(ready(Err("Must be a server to join WAN cluster".to_owned())))
+}
+
+/// A server's connection to another datacenter.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DatacenterLink {
+    pub is_reachable: bool,
+    /// Why the last attempt to connect has failed; empty if it has not.
+    pub error: String,
+    pub round_trip: Option<Duration>,
+    /// When the datacenter has answered last.
+    pub last_contact: Option<Timestamp>,
+    /// For the primary: the latest time at which the copy here is known to have had all of its rows.
+    pub in_step_at: Option<Timestamp>,
+}
+
+/// The datacenters by their distance, and those that do not answer last. Distances within the same ten milliseconds count
+/// as equal, so that the order is stable.
+#[must_use]
+pub fn nearest_first(links: &BTreeMap<Datacenter, DatacenterLink>) -> Vec<Datacenter> {
+    let mut all: Vec<_> = links.iter().collect();
+    all.sort_by_key(|(_, link)| (!link.is_reachable, link.round_trip.map_or(0, |time| time.as_millis() / 10)));
+    all.into_iter().map(|(name, _)| name.clone()).collect()
+}

@@ -1,0 +1,85 @@
+//! `/v1/weft/datacenters` and `/v1/weft/federation`: the other datacenters, and the place of this one among them.
+
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde_json::json;
+use weft_model::acl::{AccessLevel, GlobalResource, Permission};
+use weft_model::datacenter::FederationOp;
+use weft_model::{Datacenter, GoDuration};
+use weft_state::StateView;
+
+use crate::answer::{Answer, Outcome};
+use crate::call::Call;
+use crate::error::ApiError;
+use crate::wire::datacenters::{Overview, SetAsideRows};
+
+/// The default and the longest time for which a join token is valid.
+const TOKEN_TTL: GoDuration = GoDuration(Duration::from_secs(24 * 3600));
+
+/// Describes this datacenter and all others that it knows.
+pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
+    Ok(Answer::json(Overview::new(&call.host, view)))
+}
+
+/// Removes another datacenter from the registry.
+pub(crate) async fn forget(call: Call) -> Outcome {
+    let name = Datacenter::from(call.path_name("Missing datacenter name")?);
+    if !StateView::new(&*call.caught_up().await?).datacenters().contains_key(&name) {
+        return Err(ApiError::not_found(format!("No other datacenter has the name {name:?}")));
+    }
+    call.propose(FederationOp::Forget(name).into()).await?;
+    Ok(Answer::json(true))
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct TokenRequest {
+    datacenter: String,
+    #[serde(rename = "TTL")]
+    ttl: String,
+}
+
+/// Creates a join token. Its owner can copy all ACLs and sign certificates, so this needs `acl:write` too.
+pub(crate) async fn token(call: Call) -> Outcome {
+    require_acl_write(&call)?;
+    call.require_primary()?;
+    let TokenRequest { datacenter, ttl } = call.decode()?;
+    let secondary =
+        Datacenter::parse(&datacenter).map_err(|fault| ApiError::bad_request(format!("Datacenter: {fault}")))?;
+    let parsed = if ttl.is_empty() { Some(TOKEN_TTL) } else { GoDuration::parse(&ttl).ok() };
+    let Some(valid) = parsed.filter(|valid| !valid.is_zero() && *valid <= TOKEN_TTL) else {
+        return Err(ApiError::bad_request(format!("TTL: expected a duration of at most 24h, found {ttl:?}")));
+    };
+    let token = call.host.datacenters.join_token(secondary, valid.0).await.map_err(ApiError::failed)?;
+    Ok(Answer::json(json!({ "Token": token })))
+}
+
+/// Makes this datacenter a secondary. The primary's ACLs replace its own, so this needs `acl:write` too.
+pub(crate) async fn join(call: Call) -> Outcome {
+    require_acl_write(&call)?;
+    call.host.datacenters.become_secondary().await.map_err(ApiError::failed)?;
+    Ok(Answer::json(true))
+}
+
+/// Makes this datacenter the primary. It then owns the ACLs of all datacenters, so this needs `acl:write` too.
+pub(crate) async fn promote(call: Call) -> Outcome {
+    require_acl_write(&call)?;
+    call.host.datacenters.promote(call.flag("force")?).await.map_err(ApiError::failed)?;
+    Ok(Answer::json(true))
+}
+
+/// Lists the rows of this datacenter that the first copy from a primary has replaced or removed.
+pub(crate) fn set_aside(_: &Call, view: &StateView<'_>) -> Outcome {
+    Ok(Answer::json(SetAsideRows::new(view.set_aside())))
+}
+
+/// Removes the rows that were set aside.
+pub(crate) async fn drop_set_aside(call: Call) -> Outcome {
+    call.propose(FederationOp::DropSetAside.into()).await?;
+    Ok(Answer::json(true))
+}
+
+fn require_acl_write(call: &Call) -> Result<(), ApiError> {
+    call.require_now(&Permission::Global(GlobalResource::Acl, AccessLevel::Write))
+}

@@ -1,0 +1,38 @@
+//! `weft datacenter`.
+
+mod forget;
+mod join;
+mod list;
+mod promote;
+mod set_aside;
+mod token;
+
+use crate::env::Env;
+use crate::failure::CommandResult;
+
+/// The description of the agent's datacenter and of all others.
+const OVERVIEW: &str = "/v1/weft/datacenters";
+
+/// Manage the federation of datacenters
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Datacenter {
+    List(list::List),
+    Token(token::Token),
+    Join(join::Join),
+    Promote(promote::Promote),
+    Forget(forget::Forget),
+    SetAside(set_aside::SetAside),
+}
+
+impl Datacenter {
+    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
+        match self {
+            Self::List(list) => list.run(env).await,
+            Self::Token(token) => token.run(env).await,
+            Self::Join(join) => join.run(env).await,
+            Self::Promote(promote) => promote.run(env).await,
+            Self::Forget(forget) => forget.run(env).await,
+            Self::SetAside(set_aside) => set_aside.run(env).await,
+        }
+    }
+}

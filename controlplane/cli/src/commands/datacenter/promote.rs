@@ -1,0 +1,44 @@
+//! `weft datacenter promote`.
+
+use std::time::Duration;
+
+use super::OVERVIEW;
+use super::list::copy_age;
+use crate::client::HttpFlags;
+use crate::env::Env;
+use crate::failure::{CommandResult, Context, DONE};
+use crate::output;
+
+/// How long the datacenters may take to hand over.
+const PROMOTION_MAX: Duration = Duration::from_secs(30);
+
+/// Make a secondary datacenter the primary
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  weft datacenter promote dc2\n  weft datacenter promote --force dc2   # the primary is lost"
+)]
+pub(crate) struct Promote {
+    /// Name of the datacenter. With the primary's name, a promotion that has not finished is cancelled
+    #[arg(value_name = "NAME")]
+    name: String,
+    /// Do not ask the primary. Its changes that were not copied yet are missing afterwards
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+impl Promote {
+    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
+        let client = self.http.client(env)?.in_datacenter(&self.name);
+        let context = format!("Error promoting datacenter {}", self.name);
+        let before = client.get(OVERVIEW).param("stale", "").fetch().await.context(&context)?;
+        let request = client.post("/v1/weft/federation/promote").param_if("force", self.force.then_some("true"));
+        request.timeout(PROMOTION_MAX).send().await.context(&context)?;
+        if self.force && before["Role"] == "secondary" {
+            output::print(&copy_age(&before))?;
+        }
+        output::print(&format!("Datacenter {} is the primary", self.name))?;
+        Ok(DONE)
+    }
+}

@@ -1,0 +1,34 @@
+//! `weft datacenter set-aside`.
+
+use crate::client::HttpFlags;
+use crate::env::Env;
+use crate::failure::{CommandResult, Context, DONE};
+use crate::output;
+
+const SET_ASIDE: &str = "/v1/weft/federation/set-aside";
+
+/// Show the config entries and ACLs of this datacenter that a new primary has replaced
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  weft datacenter set-aside > replaced.json\n  weft datacenter set-aside --delete")]
+pub(crate) struct SetAside {
+    /// Delete them for good
+    #[arg(long)]
+    delete: bool,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+impl SetAside {
+    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
+        let client = self.http.client(env)?;
+        if self.delete {
+            client.delete(SET_ASIDE).send().await.context("Error deleting the rows that were set aside")?;
+            output::print("Deleted the rows that were set aside")?;
+        } else {
+            output::print_json(
+                &client.get(SET_ASIDE).fetch().await.context("Error reading the rows that were set aside")?,
+            )?;
+        }
+        Ok(DONE)
+    }
+}

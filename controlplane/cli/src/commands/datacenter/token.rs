@@ -1,0 +1,34 @@
+//! `weft datacenter token`.
+
+use serde_json::json;
+
+use crate::client::HttpFlags;
+use crate::env::Env;
+use crate::failure::{CommandResult, Context, DONE};
+use crate::output::{self, plain};
+
+/// Create a token with which a new datacenter joins the primary once
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  weft datacenter token --for dc2 > dc2.token\n  weft datacenter token --for dc3 --ttl 15m"
+)]
+pub(crate) struct Token {
+    /// Name of the datacenter that may join
+    #[arg(long = "for", value_name = "NAME")]
+    secondary: String,
+    /// Time for which the token is valid, at most 24h
+    #[arg(long, value_name = "DURATION", default_value = "24h")]
+    ttl: String,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+impl Token {
+    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
+        let client = self.http.client(env)?;
+        let request =
+            client.post("/v1/weft/federation/token").json(json!({"Datacenter": self.secondary, "TTL": self.ttl}));
+        output::print(&plain(&request.fetch().await.context("Error creating a join token")?["Token"]))?;
+        Ok(DONE)
+    }
+}

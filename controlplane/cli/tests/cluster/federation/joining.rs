@@ -1,0 +1,123 @@
+//! How datacenters join a primary, and what is refused.
+
+use std::os::unix::fs::OpenOptionsExt as _;
+
+use serde_json::{Value, json};
+
+use super::{DEFAULTS, datacenter, defaults, federation, names, ok, reachable, until, until_problem, weft};
+use crate::harness::{Cluster, Setup, clock_offset, run};
+
+/// The setup of a datacenter with a join secret of its own, and with a join token unless that is empty.
+async fn with_token(cluster: &Cluster, number: u8, name: &str, token: &str) -> Setup {
+    let mut setup = cluster.alone(number);
+    let secret = run(&["keygen"]).await.stdout;
+    setup.more.extend(["--datacenter", name, "--encrypt", secret.trim()].map(str::to_owned));
+    if !token.is_empty() {
+        let path = cluster.path().join(format!("token{number}"));
+        let mut file = std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path).unwrap();
+        // A file as Windows saves it.
+        std::io::Write::write_all(&mut file, format!("\u{feff}{}\r\n", token.trim()).as_bytes()).unwrap();
+        setup.more.extend(["--primary-token".to_owned(), path.to_str().unwrap().to_owned()]);
+    }
+    setup
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_token_lets_one_datacenter_join_once() {
+    let mut cluster = Cluster::start(125, 0);
+    cluster.add(with_token(&cluster, 1, "dc1", "").await);
+    cluster.servers[0].put("/v1/config", &defaults("web", "http").to_string()).await;
+    let token = async |cluster: &Cluster, more: &str| {
+        weft(&cluster.servers[0], &format!("datacenter token --for {more}")).await
+    };
+    let (for_dc2, for_dc3) = (token(&cluster, "dc2").await.unwrap(), token(&cluster, "dc3").await.unwrap());
+    let outdated = token(&cluster, "dc4 --ttl 1ms").await.unwrap();
+    assert!(token(&cluster, "dc1").await.unwrap_err().contains("each datacenter needs its own"));
+    assert!(token(&cluster, "a.b").await.unwrap_err().contains("Datacenter: \"a.b\" is invalid"));
+    cluster.add(with_token(&cluster, 2, "dc2", &for_dc2).await);
+    cluster.add(with_token(&cluster, 3, "dc3", &for_dc3).await);
+    // The secondaries trust each other through the primary, although each has its own CA.
+    for server in &cluster.servers {
+        until(server, "/v1/weft/datacenters", |overview| reachable(overview) == 2).await;
+        until(server, DEFAULTS, |entries| names(entries) == ["web"]).await;
+    }
+    cluster.servers[1].get("/v1/agent/connect/ca/leaf/web?dc=dc3").await;
+
+    let used = cluster.add(with_token(&cluster, 4, "dc2", &for_dc2).await);
+    until_problem(&cluster.servers[used], "the join token was used already").await;
+    let late = cluster.add(with_token(&cluster, 5, "dc4", &outdated).await);
+    until_problem(&cluster.servers[late], "weft datacenter token --for dc4").await;
+    let refusal = cluster.refusal(with_token(&cluster, 6, "dc5", &for_dc2).await).await;
+    assert!(refusal.contains("the token is for datacenter dc2, but this one is dc5"), "{refusal}");
+
+    // The join secret of dc2 does not make a server of dc3.
+    let secret = cluster.servers[1].setup.more.iter().skip_while(|word| *word != "--encrypt").nth(1).unwrap();
+    let other_ca = cluster.add(datacenter(&cluster, 7, "dc3", &format!("encrypt = {secret:?}")));
+    until_problem(&cluster.servers[other_ca], "retry_join_wan 127.0.125.1").await;
+    let known = cluster.servers[0].get("/v1/weft/datacenters").await;
+    let addresses: Vec<_> =
+        known["Others"].as_array().unwrap().iter().map(|other| &other["Servers"][0]["Address"]).collect();
+    assert_eq!(addresses, ["127.0.125.2:8300", "127.0.125.3:8300"]);
+
+    // After a restart, the registry is enough.
+    cluster.servers[1].kill();
+    cluster.servers[1].restart();
+    cluster.servers[1].put("/v1/config", &defaults("api", "http").to_string()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn datacenters_that_do_not_fit_are_refused() {
+    let mut cluster = federation(126, 2, "").await;
+    let two_primaries = cluster.add(datacenter(&cluster, 3, "dc3", "primary_datacenter = \"dc3\""));
+    until_problem(&cluster.servers[two_primaries], "a federation has one primary").await;
+    let environment = clock_offset(cluster.path(), 3600);
+    let late = cluster.add(Setup { environment, ..datacenter(&cluster, 4, "dc4", "primary_datacenter = \"dc1\"") });
+    until_problem(&cluster.servers[late], "synchronize the clocks").await;
+    let same_name = cluster.add(datacenter(&cluster, 5, "dc1", ""));
+    cluster.servers[same_name].leader().await;
+    let refusal = weft(&cluster.servers[same_name], "join --wan 127.0.126.1").await.unwrap_err();
+    assert!(refusal.contains("each datacenter needs a name of its own"), "{refusal}");
+    assert_eq!(cluster.servers[0].get("/v1/catalog/datacenters").await, json!(["dc1", "dc2"]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn joining_destroys_no_entry_of_a_datacenter() {
+    let mut cluster = Cluster::start(127, 0);
+    cluster.add(datacenter(&cluster, 1, "dc1", ""));
+    cluster.add(datacenter(&cluster, 2, "dc2", ""));
+    let [dc1, dc2] = &mut cluster.servers[..] else { panic!("two servers") };
+    let splitter = json!({ "Kind": "service-splitter", "Name": "own", "Splits": [{ "Weight": 100 }] });
+    dc1.put("/v1/config", &defaults("both", "grpc").to_string()).await;
+    for entry in [defaults("own", "http"), defaults("both", "http"), splitter] {
+        dc2.put("/v1/config", &entry.to_string()).await;
+    }
+    weft(dc2, "intention create --allow web own").await.unwrap();
+    let before = dc2.get("/v1/agent/connect/ca/leaf/web").await;
+    dc2.terminate().await;
+    dc2.setup.more.extend(["--hcl", "primary_datacenter = \"dc1\""].map(str::to_owned));
+    dc2.restart();
+
+    until_problem(dc2, "would replace its own: 4 config entries, 0 ACL policies").await;
+    until(dc2, "/v1/weft/datacenters", |overview| reachable(overview) == 1).await;
+    let listed = weft(dc2, "datacenter join --dry-run").await.unwrap();
+    assert!(listed.contains("service-splitter/own") && listed.contains("trust domain"), "{listed}");
+    let refusal = weft(dc2, "datacenter join --import").await.unwrap_err();
+    assert!(refusal.contains("service-defaults/both: the primary has another entry"), "{refusal}");
+    assert_eq!(dc2.get(&format!("{DEFAULTS}/both")).await["Protocol"], "http");
+    assert_eq!(dc2.get("/v1/agent/connect/ca/leaf/web").await["ServiceURI"], before["ServiceURI"]);
+
+    weft(dc2, "datacenter join --import --discard").await.unwrap();
+    until(dc2, &format!("{DEFAULTS}/both"), |entry| entry["Protocol"] == "grpc").await;
+    assert_eq!(dc2.get("/v1/config/service-splitter/own").await, dc1.get("/v1/config/service-splitter/own").await);
+    assert_eq!(dc2.get("/v1/connect/intentions").await[0]["DestinationName"], "own");
+    let domain = dc1.get("/v1/connect/ca/roots").await["TrustDomain"].as_str().unwrap().to_owned();
+    until(dc2, "/v1/agent/connect/ca/leaf/web", |leaf| leaf["ServiceURI"].as_str().unwrap().contains(&domain)).await;
+    // The imported intention is listed too, because it has lost its ID of the deprecated API.
+    let replaced: Value = serde_json::from_str(&weft(dc2, "datacenter set-aside").await.unwrap()).unwrap();
+    assert_eq!(
+        (names(&replaced["ConfigEntries"]), &replaced["ConfigEntries"][0]["Protocol"]),
+        (vec!["both", "own"], &json!("http"))
+    );
+    weft(dc2, "datacenter set-aside --delete").await.unwrap();
+    assert_eq!(ok(dc2, "GET", "/v1/weft/datacenters", &Value::Null).await["SetAside"], 0);
+}

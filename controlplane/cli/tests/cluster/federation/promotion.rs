@@ -1,0 +1,56 @@
+//! A secondary becomes the primary: planned, and after the loss of the primary.
+
+use serde_json::Value;
+
+use super::{ACLS, DEFAULTS, SECOND, defaults, federation, names, ok, send, until, weft};
+use crate::harness::{Server, until_ok};
+
+async fn active_root(server: &Server) -> Value {
+    ok(server, "GET", "/v1/connect/ca/roots", &Value::Null).await["ActiveRootID"].clone()
+}
+
+/// Waits until the datacenters have this primary, and sign with a root other than `former`. Returns that root.
+async fn until_following(servers: &[&Server], primary: &str, former: &Value) -> Value {
+    let roots = until(servers[0], "/v1/connect/ca/roots", |roots| roots["ActiveRootID"] != *former).await;
+    for server in servers {
+        until(server, "/v1/weft/datacenters", |overview| overview["Primary"] == primary).await;
+        until(server, "/v1/connect/ca/roots", |own| own["ActiveRootID"] == roots["ActiveRootID"]).await;
+        until(server, &format!("/v1/agent/connect/ca/leaf/under-{primary}"), |leaf| leaf["CertPEM"].is_string()).await;
+    }
+    roots["ActiveRootID"].clone()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operator_promotes_a_secondary() {
+    let mut cluster = federation(128, 3, ACLS).await;
+    let [dc1, dc2, dc3] = &mut cluster.servers[..] else { panic!("three servers") };
+    let first = active_root(dc1).await;
+    ok(dc1, "PUT", "/v1/config", &defaults("before", "http")).await;
+    assert_eq!(weft(dc3, "datacenter promote dc2").await.unwrap(), "Datacenter dc2 is the primary\n");
+    assert_eq!(names(&ok(dc2, "GET", DEFAULTS, &Value::Null).await), ["before"]);
+    let second = until_following(&[dc2, dc1, dc3], "dc2", &first).await;
+    ok(dc1, "PUT", "/v1/config", &defaults("planned", "http")).await;
+    until(dc3, DEFAULTS, |entries| names(entries) == ["before", "planned"]).await;
+    assert_eq!(ok(dc1, "GET", "/v1/weft/datacenters", &Value::Null).await["SetAside"], 0);
+    assert_eq!(send(dc2, "PUT", "/v1/acl/bootstrap", &Value::Null).await.0, 403, "the ACLs are bootstrapped already");
+
+    // The primary accepts a write that nobody copies, and is lost.
+    dc1.kill();
+    dc3.kill();
+    ok(dc2, "PUT", "/v1/config", &defaults("uncopied", "http")).await;
+    dc2.kill();
+    dc1.restart();
+    dc3.restart();
+    until(dc3, "/v1/weft/datacenters", |overview| super::reachable(overview) == 1).await;
+    let refusal = weft(dc3, "datacenter promote dc3").await.unwrap_err();
+    assert!(refusal.contains("promote with --force"), "{refusal}");
+    assert!(weft(dc3, "datacenter promote --force dc3").await.unwrap().contains("The copy of dc2"));
+    until_following(&[dc3, dc1], "dc3", &second).await;
+    ok(dc1, "PUT", "/v1/config", &defaults("forced", "http")).await;
+
+    dc2.restart();
+    until(dc2, DEFAULTS, |entries| names(entries) == ["before", "forced", "planned"]).await;
+    until_following(&[dc3, dc2], "dc3", &second).await;
+    let (listed, _) = until_ok("the list is shown", SECOND, async || weft(dc2, "datacenter set-aside").await).await;
+    assert_eq!(names(&serde_json::from_str::<Value>(&listed).unwrap()["ConfigEntries"]), ["uncopied"]);
+}

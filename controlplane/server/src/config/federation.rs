@@ -1,0 +1,86 @@
+//! The settings about other datacenters.
+
+use std::path::Path;
+
+use weft_model::{Datacenter, Faults};
+
+use super::draft::Draft;
+use super::{join, secret_file};
+use crate::datacenters::JoinToken;
+
+/// How a server finds other datacenters, and which one is the primary.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct FederationConfig {
+    /// `primary_datacenter`, or the primary of the join token. After the first copy, the replicated state decides.
+    pub(crate) primary: Option<Datacenter>,
+    /// Servers of other datacenters to meet, as `HOST:PORT`.
+    pub(crate) retry_join_wan: Vec<String>,
+    /// Mesh gateways of the primary that pass connections on to its servers, as `HOST:PORT`.
+    pub(crate) primary_gateways: Vec<String>,
+    /// Whether other datacenters call the servers of this one through its mesh gateways.
+    pub(crate) uses_gateways: bool,
+    pub(crate) token: Option<JoinToken>,
+    /// Whether answers about nodes and services of other datacenters have their WAN addresses.
+    pub(crate) translates_addresses: bool,
+}
+
+impl FederationConfig {
+    /// The addresses in other datacenters that the configuration names.
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = &String> {
+        let of_token = self.token.iter().flat_map(|token| &token.addresses);
+        self.retry_join_wan.iter().chain(&self.primary_gateways).chain(of_token)
+    }
+}
+
+pub(super) fn settings(draft: &mut Draft, own: &Datacenter, faults: &mut Faults) -> FederationConfig {
+    let [retry_join_wan, primary_gateways] =
+        [(join::WAN, &mut draft.retry_join_wan), (join::GATEWAYS, &mut draft.primary_gateways)].map(
+            |(key, written)| {
+                written.retain(|address| !address.trim().is_empty());
+                join::servers(key, std::mem::take(written), &mut draft.notes, faults)
+            },
+        );
+    let token = draft.primary_token_file.as_deref().and_then(|file| {
+        read_token(file, own)
+            .map_err(|fault| faults.say(format!("primary_token_file: {}: {fault}", file.display())))
+            .ok()
+    });
+    let names = [("primary_datacenter", &draft.primary_datacenter), ("acl_datacenter", &draft.acl_datacenter)];
+    let named = names.into_iter().find_map(|(key, name)| Some((key, name.as_deref().filter(|name| !name.is_empty())?)));
+    let mut primary = token.as_ref().map(|token| token.primary.clone());
+    if let Some((key, name)) = named {
+        match (Datacenter::parse(name), &primary) {
+            (Ok(name), Some(of_token)) if name != *of_token => {
+                faults.say(format!("{key}: \"{name}\": the join token comes from {of_token}: remove one of the two"));
+            }
+            (Ok(name), _) if name != *own && draft.dev == Some(true) => {
+                faults.say(format!(
+                    "{key}: \"{name}\": a server with --dev cannot be a secondary: use --server and --data-dir"
+                ));
+            }
+            (Ok(name), _) => primary = Some(name),
+            (Err(fault), _) => faults.say(format!("{key}: {fault}")),
+        }
+    }
+    if !primary_gateways.is_empty() && primary.as_ref().is_none_or(|primary| primary == own) {
+        faults.say(
+            "primary_gateways: only a secondary datacenter needs them: set primary_datacenter, or remove this key",
+        );
+    }
+    FederationConfig {
+        primary,
+        retry_join_wan,
+        primary_gateways,
+        uses_gateways: draft.wan_federation_by_gateways,
+        token,
+        translates_addresses: draft.translate_wan_addrs,
+    }
+}
+
+fn read_token(file: &Path, own: &Datacenter) -> Result<JoinToken, String> {
+    let token = JoinToken::decode(&secret_file::read(file)?)?;
+    match token.secondary == *own {
+        true => Ok(token),
+        false => Err(format!("the token is for datacenter {}, but this one is {own}", token.secondary)),
+    }
+}

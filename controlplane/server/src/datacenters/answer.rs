@@ -1,0 +1,150 @@
+//! Answers the requests of servers of other datacenters.
+
+use std::net::IpAddr;
+
+use axum::Router;
+use axum::body::Body;
+use bytes::Bytes;
+use http::{Request, Response, StatusCode};
+use http_body_util::{BodyExt as _, Limited};
+use rustls::pki_types::CertificateDer;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use weft_dns::Handler;
+use weft_model::Datacenter;
+use weft_model::datacenter::FederationOp;
+use weft_model::secret::Secret;
+use weft_state::secret_hash;
+
+use super::Datacenters;
+use super::certificates::{INTERMEDIATE, ROOT_ROLLOUT};
+use super::feeds::{INSTANCE_FEED, PRIMARY_FEED};
+use super::introduction::{self, INTRODUCTION, Introduction};
+use super::join_token::{JOIN, JoinRequest};
+use super::lookup::{DNS, QUERY};
+use super::promotion::HANDOVER;
+use crate::agent_sessions::message::TOKEN;
+
+/// The HTTP path prefix of the messages between datacenters. Other paths belong to the REST API.
+const MESSAGES: &str = "/weft/datacenter/";
+
+/// The size limits of an introduction and of any other message, in bytes.
+const INTRODUCTION_MAX: usize = 256 << 10;
+const MESSAGE_MAX: usize = 4 << 20;
+
+/// The services of this server that other datacenters can reach.
+pub(crate) struct Inside {
+    pub(crate) rest: Router,
+    pub(crate) names: Handler,
+}
+
+impl Datacenters {
+    /// The datacenter of a server with this certificate.
+    pub(crate) fn caller(&self, certificate: &CertificateDer<'_>) -> Option<Datacenter> {
+        self.registry().tls.datacenter_of(certificate).ok()
+    }
+
+    /// Answers a request of a server of the datacenter `caller`, which has presented the certificates `chain`.
+    pub(crate) async fn answer(
+        &self,
+        request: Request<Body>,
+        inside: Inside,
+        (caller, chain): (&Datacenter, &[CertificateDer<'static>]),
+        remote: IpAddr,
+    ) -> Response<Body> {
+        let path = request.uri().path();
+        let answer = if path == INTRODUCTION {
+            self.answer_introduction(request, chain).await
+        } else if !self.registry().others().contains_key(caller) {
+            return text(StatusCode::INTERNAL_SERVER_ERROR, "No path to datacenter");
+        } else if path.starts_with(MESSAGES) {
+            self.answer_message(request, &inside.names, caller).await
+        } else {
+            return self.answer_rest(inside.rest, request, remote).await;
+        };
+        answer.map_or_else(|why| text(StatusCode::CONFLICT, &why), Response::new)
+    }
+
+    async fn answer_introduction(
+        &self,
+        request: Request<Body>,
+        chain: &[CertificateDer<'static>],
+    ) -> Result<Body, String> {
+        let other: Introduction = read(&bytes(request, INTRODUCTION_MAX).await?)?;
+        // The registry may have lost the datacenter, and with it its CAs, since the connection was opened.
+        other.check(&self.registry().tls.verify(chain)?)?;
+        introduction::store(self.registry(), &other, true).await?;
+        if let Some(link) = self.link(&other.datacenter.name).filter(|link| !link.servers.is_connected()) {
+            link.introduce_again();
+        }
+        json(&self.registry().own()?)
+    }
+
+    async fn answer_message(
+        &self,
+        request: Request<Body>,
+        names: &Handler,
+        caller: &Datacenter,
+    ) -> Result<Body, String> {
+        let path = request.uri().path().to_owned();
+        let token =
+            Secret::from(request.headers().get(TOKEN).and_then(|token| token.to_str().ok()).unwrap_or_default());
+        let body = bytes(request, MESSAGE_MAX).await?;
+        match path.as_str() {
+            PRIMARY_FEED => self.send_primary(caller.clone()),
+            INSTANCE_FEED => self.send_instances(caller.clone(), read(&body)?),
+            INTERMEDIATE => json(&self.sign_intermediate(caller, &read::<Vec<u8>>(&body)?).await?),
+            ROOT_ROLLOUT => json(&self.root_rollout(&read::<String>(&body)?).await),
+            HANDOVER => json(&self.hand_over(caller, read(&body)?).await?),
+            QUERY => json(&self.answer_query(&read(&body)?, &token)?),
+            DNS => json(&self.answer_dns(names.with_access(self.0.parts.acl.for_dns(token)), read(&body)?).await?),
+            other => {
+                Err(format!("datacenter {} does not support {other}: upgrade its servers", self.registry().name()))
+            }
+        }
+    }
+
+    /// Answers a request of a server that has presented no certificate: only one with a join token succeeds.
+    pub(crate) async fn answer_token(&self, request: Request<Body>) -> Response<Body> {
+        if request.uri().path() != JOIN {
+            return text(StatusCode::NOT_FOUND, "no such message");
+        }
+        let answer = async { self.redeem(read(&bytes(request, INTRODUCTION_MAX).await?)?).await };
+        answer.await.map_or_else(|why| text(StatusCode::CONFLICT, &why), Response::new)
+    }
+
+    async fn redeem(&self, JoinRequest { secret, introduction: other }: JoinRequest) -> Result<Body, String> {
+        let (registry, described, secret) = (self.registry(), &other.datacenter, secret_hash(&secret));
+        other.check(&described.name)?;
+        registry.raft.read_index().await.map_err(|error| error.to_string())?;
+        let (state, own, others) = (registry.store.current(), registry.own()?, registry.others());
+        let former = others.get(&described.name);
+        // A server whose answer was lost asks again.
+        if !former.is_some_and(|former| former.cluster == described.cluster && former.roots == described.roots) {
+            state.check_join_token(&secret, &described.name, own.at)?;
+            introduction::judge(&own, state.place(), former, &other, true)?;
+            registry.propose(FederationOp::Redeem { secret, datacenter: described.clone() }).await?;
+            tracing::info!(datacenter = %described.name, "a datacenter has joined with a token");
+        }
+        json(&own)
+    }
+}
+
+async fn bytes(request: Request<Body>, limit: usize) -> Result<Bytes, String> {
+    let body = Limited::new(request.into_body(), limit).collect().await;
+    Ok(body.map_err(|error| error.to_string())?.to_bytes())
+}
+
+fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
+    serde_json::from_slice(body).map_err(|error| format!("cannot parse the message: {error}"))
+}
+
+fn json(value: &impl Serialize) -> Result<Body, String> {
+    serde_json::to_vec(value).map(Body::from).map_err(|error| error.to_string())
+}
+
+pub(super) fn text(status: StatusCode, text: &str) -> Response<Body> {
+    let mut response = Response::new(Body::from(text.to_owned()));
+    *response.status_mut() = status;
+    response
+}

@@ -1,0 +1,207 @@
+//! The replication streams between the datacenters of a federation. The leader of the datacenter that copies opens each
+//! stream, and any server of the source sends it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use axum::body::Body;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+use weft_model::catalog::ServiceKind;
+use weft_model::replication::{Feed, ImportedInstance, Listing, Origin};
+use weft_model::{Datacenter, ServiceName};
+use weft_state::{Instance, State, StateView, primary_topics};
+
+use super::{Backoff, Datacenters, LEADER_CHECK};
+use crate::replication::{self, Export, InstanceExport, Selection, Update};
+
+/// The HTTP path of the stream of the rows that the primary owns.
+pub(super) const PRIMARY_FEED: &str = "/weft/datacenter/primary";
+
+/// The HTTP path of the stream of mesh gateways and mesh endpoints. The body names the services.
+pub(super) const INSTANCE_FEED: &str = "/weft/datacenter/instances";
+
+/// The largest number of services whose instances one datacenter copies from another one.
+const SERVICES_MAX: usize = 10_000;
+
+/// The longest pause before a stream is opened again.
+const RETRY_MAX: Duration = Duration::from_secs(1);
+
+/// A stream that this datacenter needs.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Stream {
+    Primary(Datacenter),
+    Instances(Datacenter, BTreeSet<ServiceName>),
+}
+
+impl Stream {
+    /// The stream as problems name it.
+    fn subject(&self) -> String {
+        match self {
+            Self::Primary(name) => format!("replication from {name}"),
+            Self::Instances(name, _) => format!("instances of {name}"),
+        }
+    }
+}
+
+impl Datacenters {
+    /// On the leader: keeps the streams open that the state asks for. Runs forever.
+    pub(super) async fn keep_feeds(&self) {
+        let (store, raft) = (&self.registry().store, &self.registry().raft);
+        let mut changes = store.subscribe(BTreeSet::new());
+        let mut tasks: BTreeMap<Stream, AbortOnDropHandle<()>> = BTreeMap::new();
+        loop {
+            let (state, leads, begun) = (store.current(), raft.leads(), Instant::now());
+            let view = StateView::new(&state);
+            let is_federated = view.federation().is_some();
+            let wanted = if leads { self.streams(&view) } else { BTreeSet::new() };
+            for (stream, _) in tasks.extract_if(.., |stream, _| !wanted.contains(stream)) {
+                self.report(&stream.subject(), Ok(()));
+            }
+            for stream in wanted {
+                let task = || AbortOnDropHandle::new(tokio::spawn(self.clone().follow(stream.clone())));
+                tasks.entry(stream.clone()).or_insert_with(task);
+            }
+            let topics = view.reads().topics;
+            changes.watch(topics.clone());
+            // Planning reads all proxies, so it gets at most a tenth of a core.
+            sleep(begun.elapsed() * 9).await;
+            let current = store.current();
+            if topics.iter().any(|topic| current.touched_at(topic) > state.index()) {
+                continue;
+            }
+            if !is_federated {
+                changes.changed().await;
+                continue;
+            }
+            while timeout(LEADER_CHECK, changes.changed()).await.is_err() && raft.leads() == leads {}
+        }
+    }
+
+    fn streams(&self, view: &StateView<'_>) -> BTreeSet<Stream> {
+        let Some(place) = view.federation() else { return BTreeSet::new() };
+        let mut services = weft_mesh::subscriptions(&self.0.parts.mesh, view);
+        let others = view.datacenters();
+        let members = others.values().filter(|other| !other.primary.is_empty());
+        let instances = members.map(|other| {
+            let names = services.remove(&other.name).unwrap_or_default();
+            Stream::Instances(other.name.clone(), names.into_iter().take(SERVICES_MAX).collect())
+        });
+        let is_copied = place.is_secondary() && others.contains_key(&place.primary);
+        instances.chain(is_copied.then(|| Stream::Primary(place.primary.clone()))).collect()
+    }
+
+    /// Copies the rows of a stream, and opens it again whenever it ends. Runs forever.
+    async fn follow(self, stream: Stream) {
+        let (subject, mut backoff) = (stream.subject(), Backoff::up_to(RETRY_MAX));
+        let mut worked_at = Instant::now();
+        loop {
+            let has_worked = AtomicBool::new(false);
+            let in_step = || {
+                if !has_worked.swap(true, Ordering::Relaxed) {
+                    self.report(&subject, Ok(()));
+                }
+            };
+            let why = self.copy(&stream, in_step).await;
+            // A stream ends with each change of servers. Only one that cannot be opened again is a problem.
+            if has_worked.into_inner() {
+                worked_at = Instant::now();
+                backoff.reset();
+            } else if worked_at.elapsed() > RETRY_MAX {
+                self.report(&subject, Err(why));
+            }
+            sleep(backoff.pause()).await;
+        }
+    }
+
+    /// Copies the rows of a stream until it ends, and returns the reason.
+    async fn copy(&self, stream: &Stream, in_step: impl Fn()) -> String {
+        let (Stream::Primary(name) | Stream::Instances(name, _)) = stream;
+        let Some(link) = self.link(name) else { return "the datacenter is not known".to_owned() };
+        let (feed, opened) = match stream {
+            Stream::Primary(_) => (Feed::Primary(name.clone()), link.open(PRIMARY_FEED, &()).await),
+            Stream::Instances(_, services) => {
+                (Feed::Instances(Origin::Datacenter(name.clone())), link.open(INSTANCE_FEED, services).await)
+            }
+        };
+        let (body, connection) = match opened {
+            Ok(opened) => opened,
+            Err(why) => return why,
+        };
+        let why = replication::receive(&self.registry().store, feed, body, in_step).await;
+        // The server may be cut off from its leader, so the next stream goes to another one.
+        link.servers.retire(&connection);
+        why
+    }
+
+    pub(super) fn send_primary(&self, secondary: Datacenter) -> Result<Body, String> {
+        let registry = self.registry();
+        check_secondary(&registry.store.current(), &secondary)?;
+        let export = PrimaryExport { secondary, sent: Arc::default() };
+        Ok(replication::send(Arc::clone(&registry.store), &registry.raft, export))
+    }
+
+    pub(super) fn send_instances(&self, to: Datacenter, services: BTreeSet<ServiceName>) -> Result<Body, String> {
+        if services.len() > SERVICES_MAX {
+            return Err(format!("a datacenter can copy the instances of at most {SERVICES_MAX} services"));
+        }
+        let (registry, selection) = (self.registry(), MeshEndpoints { to, services });
+        selection.listings(&StateView::new(&registry.store.current()))?;
+        Ok(replication::send(Arc::clone(&registry.store), &registry.raft, InstanceExport::new(selection)))
+    }
+}
+
+/// Checks that this datacenter is the primary of another one.
+pub(super) fn check_secondary(state: &State, secondary: &Datacenter) -> Result<(), String> {
+    let others = StateView::new(state).datacenters();
+    match state.place() {
+        Some(place) if place.is_secondary() => Err(format!("the primary datacenter is {}", place.primary)),
+        Some(place) if others.get(secondary).is_some_and(|other| other.primary == place.own) => Ok(()),
+        Some(_) | None => Err(format!("datacenter {secondary} is not known as a secondary of this one")),
+    }
+}
+
+/// The rows that the primary owns.
+struct PrimaryExport {
+    secondary: Datacenter,
+    /// The state whose rows the secondary has.
+    sent: Arc<State>,
+}
+
+impl Export for PrimaryExport {
+    const PAUSE: Duration = Duration::ZERO;
+
+    fn update(&mut self, state: &Arc<State>) -> Result<Update, String> {
+        check_secondary(state, &self.secondary)?;
+        let changes = state.primary_changes(&self.sent);
+        self.sent = Arc::clone(state);
+        Ok(Update { changes, index: state.primary_index(), topics: primary_topics().collect() })
+    }
+}
+
+/// The mesh gateways, and the mesh endpoints of the services that another datacenter of the federation calls.
+struct MeshEndpoints {
+    to: Datacenter,
+    services: BTreeSet<ServiceName>,
+}
+
+impl Selection for MeshEndpoints {
+    fn listings(&self, view: &StateView<'_>) -> Result<BTreeSet<Listing>, String> {
+        let is_member = view.datacenters().get(&self.to).is_some_and(|other| !other.primary.is_empty());
+        if !is_member || view.federation().is_none() {
+            return Err(format!("datacenter {} does not belong to a federation with this one", self.to));
+        }
+        Ok(self.services.iter().cloned().map(Listing::Connect).chain([Listing::MeshGateways]).collect())
+    }
+
+    fn instances(&self, view: &StateView<'_>, listing: &Listing) -> Vec<ImportedInstance> {
+        let instances = match listing {
+            Listing::MeshGateways => view.instances_of(ServiceKind::MeshGateway),
+            Listing::Connect(name) => view.connect_instances(name),
+            Listing::Service(name) => view.instances(name),
+        };
+        instances.iter().map(Instance::exported).collect()
+    }
+}

@@ -1,0 +1,165 @@
+//! How this datacenter first meets others: at the addresses of its configuration, or with a join token.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, join_all};
+use http::StatusCode;
+use tokio::time::sleep;
+use weft_model::Datacenter;
+use weft_model::secret::Secret;
+use weft_state::{OwnData, StateView};
+
+use super::introduction::{Introduction, IntroductionGreeting};
+use super::join_token::{JOIN, JoinRequest, JoinToken};
+use super::registry::{Registry, follow_configuration, is_independent};
+use super::{Backoff, Datacenters, LEADER_CHECK};
+use crate::servers::{Connection, Greeting, RequestError, Servers};
+
+/// The longest pause between two attempts to join, and between two checks whether one is needed.
+const RETRY_MAX: Duration = Duration::from_secs(5);
+
+/// The time limit for the primary to use up a join token.
+const JOIN_MAX: Duration = Duration::from_secs(10);
+
+impl Datacenters {
+    /// Runs forever.
+    pub(super) async fn keep_joining(&self) {
+        let registry = self.registry();
+        let config = &registry.config;
+        // An address with Consul's gossip port comes with a second one; one answer of a host is enough.
+        let mut by_host: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+        for address in &config.retry_join_wan {
+            let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
+            let is_pair = config.retry_join_wan.contains(&format!("{host}:8302"));
+            by_host.entry(if is_pair { host } else { address }).or_default().insert(address.clone());
+        }
+        let servers = by_host.into_iter().map(|(host, all)| (format!("retry_join_wan {host}"), all, None));
+        let gateways = Some(config.primary_gateways.iter().cloned().collect::<BTreeSet<_>>());
+        let gateways = gateways.filter(|all| !all.is_empty() && config.token.is_none());
+        let gateways = gateways.map(|all| ("primary_gateways".to_owned(), all, registry.configured_primary()));
+        let meeting =
+            servers.chain(gateways).map(|(subject, addresses, name)| self.keep_meeting(subject, addresses, name));
+        tokio::join!(join_all(meeting), self.keep_primary());
+    }
+
+    /// Meets the datacenter at these addresses, and again whenever its servers cannot be reached at the addresses that it
+    /// has told.
+    async fn keep_meeting(&self, subject: String, addresses: BTreeSet<String>, name: Option<&Datacenter>) {
+        let servers = match self.unmet(addresses.clone(), name) {
+            Ok(servers) => servers,
+            Err(why) => return self.report(&subject, Err(why)),
+        };
+        let (mut met, mut backoff) = (None, Backoff::up_to(RETRY_MAX));
+        loop {
+            let Ok(own) = self.registry().own() else {
+                sleep(LEADER_CHECK).await;
+                continue;
+            };
+            // All datacenters may have the same list, which then names this one too.
+            let members = self.registry().raft.cluster_state().members.into_iter().map(|member| member.server.address);
+            let mut own = own.datacenter.servers.into_iter().map(|server| server.address).chain(members);
+            let is_own = own.any(|address| addresses.contains(&address));
+            let is_connected =
+                met.as_ref().and_then(|name| self.link(name)).is_some_and(|link| link.servers.is_connected());
+            let mut outcome = Ok(());
+            if !is_own && !is_connected {
+                outcome = self.meet(&servers).await.map(|name| met = Some(name));
+            }
+            self.report(&subject, outcome);
+            sleep(backoff.pause()).await;
+        }
+    }
+
+    /// The servers at these addresses, whose datacenter is not in the registry, or is not known.
+    pub(super) fn unmet(&self, addresses: BTreeSet<String>, name: Option<&Datacenter>) -> Result<Servers, String> {
+        let registry = self.registry();
+        let greeting = Arc::new(IntroductionGreeting { registry: registry.clone(), expected: None });
+        let tls = registry.tls.of_datacenter(name).map_err(|error| format!("{error:#}"))?;
+        Ok(Servers::new(tls, greeting, Arc::clone(&registry.node), addresses).without_warnings())
+    }
+
+    /// Exchanges introductions with one of these servers, and returns its datacenter.
+    pub(super) async fn meet(&self, servers: &Servers) -> Result<Datacenter, String> {
+        let connection = servers.connection().await.map_err(|error| error.to_string())?;
+        servers.close(&connection);
+        self.registry().tls.datacenter_of(connection.certificate.as_ref().ok_or("the server has no certificate")?)
+    }
+
+    /// On the leader: makes this datacenter a secondary of the configured primary, and presents the join token.
+    async fn keep_primary(&self) {
+        let registry = self.registry();
+        let Some(primary) = registry.configured_primary() else { return };
+        let mut backoff = Backoff::up_to(RETRY_MAX);
+        loop {
+            if !registry.raft.leads() || registry.own().is_err() {
+                sleep(LEADER_CHECK).await;
+                continue;
+            }
+            let state = registry.store.current();
+            let joined = match follow_configuration(&state, registry.name(), Some(primary)) {
+                Some(op) => registry.propose(op).await,
+                None if is_independent(&state) => Err(refusal(primary, StateView::new(&state).own_data())),
+                None => Ok(()),
+            };
+            self.report("primary_datacenter", joined);
+            let is_wanted = is_independent(&state) || state.place().is_some_and(|place| place.primary == *primary);
+            if let Some(token) = &registry.config.token {
+                let is_needed = is_wanted && !registry.others().contains_key(primary);
+                self.report("primary_token_file", if is_needed { present(registry, token).await } else { Ok(()) });
+            }
+            sleep(backoff.pause()).await;
+        }
+    }
+}
+
+/// Why a datacenter with data of its own does not become a secondary by itself.
+fn refusal(primary: &Datacenter, own: OwnData) -> String {
+    let OwnData { config_entries, policies, roles, tokens, has_issued_certificates } = own;
+    let certificates = if has_issued_certificates { ", and a CA that has issued certificates" } else { "" };
+    format!(
+        "this datacenter stays independent, because the data of {primary} would replace its own: {config_entries} config \
+         entries, {policies} ACL policies, {roles} roles, {tokens} global tokens{certificates}. `weft datacenter join \
+         --dry-run` lists them; join with --import or --discard"
+    )
+}
+
+async fn present(registry: &Registry, token: &JoinToken) -> Result<(), String> {
+    let sni = format!("server.{}.consul", token.primary);
+    let tls = registry.tls.with_token(&token.primary, &token.roots, &sni).map_err(|error| format!("{error:#}"))?;
+    let addresses = token.addresses.iter().chain(&registry.config.primary_gateways).cloned().collect();
+    let greeting = Arc::new(TokenGreeting { registry: registry.clone(), token: token.clone() });
+    let servers = Servers::new(tls, greeting, Arc::clone(&registry.node), addresses).without_warnings();
+    servers.connection().await.map(drop).map_err(|error| error.to_string())
+}
+
+/// Presents a join token to the primary, and stores the primary with its CAs.
+struct TokenGreeting {
+    registry: Registry,
+    token: JoinToken,
+}
+
+impl Greeting for TokenGreeting {
+    fn sought(&self) -> String {
+        format!("any server of datacenter {}", self.token.primary)
+    }
+
+    fn pause(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn greet<'a>(&'a self, connection: &'a Connection) -> BoxFuture<'a, Result<BTreeSet<String>, RequestError>> {
+        async move {
+            let refused = |why| RequestError::Refused(StatusCode::CONFLICT, why);
+            let introduction = self.registry.own().map_err(refused)?;
+            let request = JoinRequest { secret: self.token.secret.clone(), introduction };
+            let primary: Introduction = connection.ask(JOIN, &request, &Secret::default(), JOIN_MAX).await?;
+            primary.check(&self.token.primary).map_err(refused)?;
+            self.registry.record(&primary, true).await.map_err(refused)?;
+            Ok(BTreeSet::new())
+        }
+        .boxed()
+    }
+}

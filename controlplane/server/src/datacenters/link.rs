@@ -1,0 +1,160 @@
+//! This server's connection to one other datacenter. A task keeps it open, so that requests for a datacenter that does
+//! not answer fail at once.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use http::{Request, StatusCode};
+use parking_lot::Mutex;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::{Instant, timeout};
+use weft_api::host::DatacenterLink;
+use weft_model::datacenter::OtherDatacenter;
+use weft_model::replication::Feed;
+use weft_model::secret::Secret;
+use weft_model::{Datacenter, Timestamp};
+
+use super::Backoff;
+use super::introduction::IntroductionGreeting;
+use super::registry::Registry;
+use crate::acl::Acl;
+use crate::forward::{Destination, Forwarder};
+use crate::servers::{Connection, RequestError, SendError, Servers, refusal};
+
+/// How often connected servers introduce themselves again. This is also the longest pause between attempts to connect.
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// The largest numbers of forwarded requests that are under way to one datacenter: those that block, and the others.
+const BLOCKING_MAX: usize = 4096;
+const REQUESTS_MAX: usize = 512;
+
+pub(super) struct Link {
+    name: Datacenter,
+    pub(super) cluster: String,
+    pub(super) servers: Servers,
+    pub(super) forwarder: Forwarder,
+    pub(super) blocking: Semaphore,
+    pub(super) requests: Semaphore,
+    greeting: Arc<IntroductionGreeting>,
+    again: Notify,
+    measured: Mutex<Measured>,
+}
+
+/// What the last introductions have shown.
+#[derive(Default)]
+struct Measured {
+    round_trip: Option<Duration>,
+    /// When the datacenter answered last, and its index of the rows that secondaries copy.
+    answered: Option<(Timestamp, u64)>,
+    /// The latest time at which the copy here is known to have had all of these rows.
+    in_step_at: Option<Timestamp>,
+}
+
+impl Link {
+    pub(super) fn new(registry: &Registry, acl: &Acl, other: &OtherDatacenter) -> anyhow::Result<Self> {
+        let name = other.name.clone();
+        let greeting = Arc::new(IntroductionGreeting { registry: registry.clone(), expected: Some(name.clone()) });
+        // Configured gateways are tried after the learned addresses, also if all of those are gone.
+        let is_primary = registry.config.primary.as_ref() == Some(&name);
+        let seeds = registry.config.primary_gateways.iter().filter(|_| is_primary).cloned().collect();
+        let tls = registry.tls.of_datacenter(Some(&name))?;
+        let servers = Servers::new(tls, greeting.clone(), Arc::clone(&registry.node), seeds);
+        servers.update_known(&other.addresses());
+        Ok(Self {
+            name,
+            cluster: other.cluster.clone(),
+            forwarder: Forwarder { servers: servers.clone(), acl: acl.clone(), to: Destination::OtherDatacenter },
+            servers,
+            blocking: Semaphore::new(BLOCKING_MAX),
+            requests: Semaphore::new(REQUESTS_MAX),
+            greeting,
+            again: Notify::new(),
+            measured: Mutex::default(),
+        })
+    }
+
+    /// Connects or exchanges introductions without waiting for the next interval.
+    pub(super) fn introduce_again(&self) {
+        self.again.notify_one();
+    }
+
+    /// Stays connected. Runs forever.
+    pub(super) async fn keep(self: Arc<Self>) {
+        let mut backoff = Backoff::up_to(INTERVAL);
+        loop {
+            let pause = match self.introduce().await {
+                Ok(()) => {
+                    backoff.reset();
+                    INTERVAL
+                }
+                Err(_) => backoff.pause(),
+            };
+            drop(timeout(pause, self.again.notified()).await);
+        }
+    }
+
+    async fn introduce(&self) -> Result<(), RequestError> {
+        let connection = self.servers.connection().await?;
+        let (begun, at) = (Instant::now(), weft_clock::now());
+        let other = self.greeting.exchange(&connection).await.inspect_err(|error| {
+            if matches!(error, RequestError::Refused(..)) {
+                self.servers.close(&connection);
+            }
+        })?;
+        let (took, in_step_at) = (begun.elapsed(), self.status().in_step_at);
+        let mut measured = self.measured.lock();
+        // A slow answer says more about the load of the servers than about the distance, so the estimate grows slowly.
+        let round_trip = measured.round_trip.map_or(took, |former| took.min(former + former / 8));
+        *measured = Measured { round_trip: Some(round_trip), answered: Some((at, other.primary_index)), in_step_at };
+        Ok(())
+    }
+
+    pub(super) fn status(&self) -> DatacenterLink {
+        let copied = self.greeting.registry.store.current().cursor(&Feed::Primary(self.name.clone())).source_index;
+        let measured = self.measured.lock();
+        let in_step_at = measured.answered.filter(|(_, index)| *index <= copied).map(|(at, _)| at);
+        DatacenterLink {
+            is_reachable: self.servers.is_connected(),
+            error: self.servers.failure().map(|error| error.to_string()).unwrap_or_default(),
+            round_trip: measured.round_trip,
+            last_contact: measured.answered.map(|(at, _)| at),
+            in_step_at: in_step_at.or(measured.in_step_at),
+        }
+    }
+
+    /// Sends a message to the datacenter, and reads the answer.
+    pub(super) async fn ask<T: DeserializeOwned>(
+        &self,
+        path: &'static str,
+        question: &impl Serialize,
+        token: &Secret,
+        within: Duration,
+    ) -> Result<T, String> {
+        let asking = async { self.servers.connection_if_reachable().await?.ask(path, question, token, within).await };
+        let answer = timeout(within, asking).await.map_err(|_| format!("no answer within {within:?}"))?;
+        answer.map_err(|error| error.to_string())
+    }
+
+    /// Opens a replication stream. Returns its body, and the connection that carries it.
+    pub(super) async fn open(
+        &self,
+        path: &'static str,
+        question: &impl Serialize,
+    ) -> Result<(Body, Arc<Connection>), String> {
+        let connection = self.servers.connection_if_reachable().await.map_err(|error| error.to_string())?;
+        let body = serde_json::to_vec(question).map_err(|error| error.to_string())?;
+        let request = Request::post(format!("https://server{path}")).body(Body::from(body));
+        let response = match connection.send(request.map_err(|error| error.to_string())?).await {
+            Ok(response) => response,
+            Err(SendError::NotSent(_)) => return Err("the connection is closed".to_owned()),
+            Err(SendError::ConnectionLost(why)) => return Err(why),
+        };
+        match response.status() {
+            StatusCode::OK => Ok((Body::new(response.into_body()), connection)),
+            _ => Err(refusal(response).await),
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! What the REST API asks of the other datacenters.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use axum::body::Body;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use http::{Request, Response};
+use weft_api::host::{self, DatacenterLink};
+use weft_model::Datacenter;
+use weft_model::datacenter::{Federation, FederationOp, JoinGrant};
+use weft_model::prepared_query::ServiceQuery;
+use weft_model::secret::Secret;
+use weft_state::{FailoverResult, secret_hash};
+
+use super::Datacenters;
+use super::join_token::JoinToken;
+use super::registry::is_independent;
+use crate::config::join;
+use crate::peer_tls;
+
+impl host::Datacenters for Datacenters {
+    fn pass_on(&self, datacenter: &str, request: Request<Body>) -> BoxFuture<'static, Response<Body>> {
+        self.clone().forward(datacenter.into(), request).boxed()
+    }
+
+    fn links(&self) -> BTreeMap<Datacenter, DatacenterLink> {
+        let others = self.registry().others();
+        others.keys().filter_map(|name| Some((name.clone(), self.link(name)?.status()))).collect()
+    }
+
+    fn problems(&self) -> Vec<String> {
+        self.0.problems.lock().iter().map(|(subject, why)| format!("{subject}: {why}")).collect()
+    }
+
+    fn fail_over(&self, query: ServiceQuery, token: Secret) -> BoxFuture<'_, FailoverResult> {
+        let token = if token.is_empty() { self.0.parts.acl.default_token() } else { token };
+        self.try_others(query, token).boxed()
+    }
+
+    fn join(&self, address: String) -> BoxFuture<'_, Result<(), String>> {
+        async move {
+            let address = join::address(&address)?;
+            let servers = self.unmet(BTreeSet::from([address.clone()]), None)?;
+            let hint = join::gossip_port(&address).map(|hint| format!("; {hint}")).unwrap_or_default();
+            self.meet(&servers).await.map(drop).map_err(|why| format!("{why}{hint}"))
+        }
+        .boxed()
+    }
+
+    fn join_token(&self, secondary: Datacenter, ttl: Duration) -> BoxFuture<'_, Result<String, String>> {
+        self.create_token(secondary, ttl).boxed()
+    }
+
+    fn become_secondary(&self) -> BoxFuture<'_, Result<(), String>> {
+        self.follow_primary().boxed()
+    }
+
+    fn promote(&self, is_forced: bool) -> BoxFuture<'_, Result<(), String>> {
+        self.promote_this(is_forced).boxed()
+    }
+}
+
+impl Datacenters {
+    async fn create_token(&self, secondary: Datacenter, ttl: Duration) -> Result<String, String> {
+        let registry = self.registry();
+        let (state, own) = (registry.store.current(), registry.name());
+        if !registry.tls.is_lasting {
+            return Err(
+                "this server has no join secret, so other datacenters could not verify it after a restart: run \
+                        `weft keygen` and start it with --encrypt"
+                    .to_owned(),
+            );
+        }
+        if secondary == *own {
+            return Err(format!("{own} is the name of this datacenter, and each datacenter needs its own"));
+        }
+        if registry.others().contains_key(&secondary) {
+            return Err(format!(
+                "datacenter {secondary} is already known: choose another name, or remove it first with `weft datacenter \
+                 forget {secondary}`"
+            ));
+        }
+        if state.place().is_none() {
+            if let Some(primary) = registry.configured_primary() {
+                return Err(format!("the configuration names {primary} as the primary: create the token there"));
+            }
+            let place = Federation { own: own.clone(), primary: own.clone(), ..Federation::default() };
+            registry.set_place(&state, place).await?;
+        }
+        let (secret, described) = (Secret::from(peer_tls::generate().as_str()), registry.own()?.datacenter);
+        let grant = JoinGrant { datacenter: secondary.clone(), expires: weft_clock::now().plus(ttl) };
+        registry.propose(FederationOp::Invite { secret: secret_hash(&secret), grant }).await?;
+        let addresses = described.addresses();
+        Ok(JoinToken { primary: own.clone(), secondary, addresses, roots: described.roots, secret }.encode())
+    }
+
+    /// Makes this datacenter a secondary of the configured primary, although it has data of its own.
+    async fn follow_primary(&self) -> Result<(), String> {
+        let registry = self.registry();
+        let state = registry.store.current();
+        let primary = registry.configured_primary().ok_or("set primary_datacenter to the name of the primary first")?;
+        if state.place().is_some_and(|place| place.primary == *primary) {
+            return Ok(());
+        }
+        if !is_independent(&state) {
+            return Err("this datacenter already belongs to another federation".to_owned());
+        }
+        let link = self.link(primary).filter(|link| link.servers.is_connected());
+        link.ok_or_else(|| format!("no server of {primary} can be reached: see `weft datacenter list`"))?;
+        let theirs = registry.others().get(primary).map(|other| other.primary.clone()).unwrap_or_default();
+        if !theirs.is_empty() && theirs != *primary {
+            return Err(format!("datacenter {primary} is a secondary itself: set primary_datacenter = \"{theirs}\""));
+        }
+        let place = Federation { own: registry.name().clone(), primary: primary.clone(), ..Federation::default() };
+        registry.set_place(&state, place).await
+    }
+}

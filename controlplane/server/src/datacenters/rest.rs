@@ -1,0 +1,57 @@
+//! REST requests for other datacenters: those with the parameter `dc`, and the writes of a secondary for its primary.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use http::header::HeaderName;
+use http::{HeaderValue, Request, Response, StatusCode};
+use tower::ServiceExt as _;
+use weft_api::{FOR_PRIMARY, Forward as _, FromDatacenter};
+use weft_model::Datacenter;
+
+use super::Datacenters;
+use super::answer::text;
+
+/// The header in which the primary says which index a secondary must copy to have a write.
+const PRIMARY_INDEX: HeaderName = HeaderName::from_static("x-weft-primary-index");
+
+/// The header that tells a client whether its write can be read in this datacenter.
+const REPLICATED: HeaderName = HeaderName::from_static("x-weft-replicated");
+
+/// How long the answer to a write waits for the copy.
+const COPY_MAX: Duration = Duration::from_secs(2);
+
+impl Datacenters {
+    pub(super) async fn forward(self, name: Datacenter, request: Request<Body>) -> Response<Body> {
+        let Some(link) = self.link(&name) else {
+            return text(StatusCode::INTERNAL_SERVER_ERROR, "No path to datacenter");
+        };
+        let blocks = request.uri().query().is_some_and(|query| query.split('&').any(|pair| pair.starts_with("index=")));
+        let Ok(_permit) = if blocks { &link.blocking } else { &link.requests }.try_acquire() else {
+            return text(
+                StatusCode::TOO_MANY_REQUESTS,
+                &format!("Too many requests are waiting for datacenter {name}"),
+            );
+        };
+        let mut response = link.forwarder.pass_on(request).await;
+        let index = response.headers_mut().remove(PRIMARY_INDEX);
+        if let Some(index) = index.and_then(|index| index.to_str().ok()?.parse().ok()) {
+            let is_copied = if self.is_copied(&name, index, COPY_MAX).await { "true" } else { "false" };
+            response.headers_mut().insert(REPLICATED, HeaderValue::from_static(is_copied));
+        }
+        response
+    }
+
+    /// Answers a REST request that a server of another datacenter has forwarded.
+    pub(super) async fn answer_rest(&self, rest: Router, mut request: Request<Body>, remote: IpAddr) -> Response<Body> {
+        let is_copied = request.headers().contains_key(FOR_PRIMARY);
+        FromDatacenter.mark(remote, &mut request);
+        let Ok(mut response) = rest.oneshot(request).await;
+        if is_copied && response.status().is_success() {
+            response.headers_mut().insert(PRIMARY_INDEX, self.registry().store.current().primary_index().into());
+        }
+        response
+    }
+}

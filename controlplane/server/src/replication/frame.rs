@@ -1,0 +1,84 @@
+//! The frames of a replication stream: a length of four bytes, then MessagePack with field names.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use bytes::{Buf as _, Bytes, BytesMut};
+use http_body_util::BodyExt as _;
+use serde::{Deserialize, Serialize};
+use weft_model::replication::Change;
+
+/// The longest time between two frames of a stream.
+pub(super) const BEAT: Duration = Duration::from_secs(2);
+
+/// The size in bytes from which the changes of a frame or of a command continue in the next one.
+const BATCH: usize = 512 << 10;
+
+/// The size limit of a frame in bytes. It allows for a full batch and the largest config entry.
+const FRAME_MAX: usize = 8 << 20;
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(super) enum Frame {
+    /// Changes of rows. `index` is the source's log index in the last frame of an update, and `None` in those before.
+    Changes { changes: Vec<Change>, index: Option<u64> },
+    /// The source has a leader, and has sent all changes.
+    Beat,
+    /// The source ends the stream, for this reason.
+    End(String),
+}
+
+impl Frame {
+    pub(super) fn encode(&self) -> Bytes {
+        let mut bytes = vec![0; 4];
+        rmp_serde::encode::write_named(&mut bytes, self).expect("a frame is plain data");
+        let length = u32::try_from(bytes.len() - 4).unwrap_or(u32::MAX);
+        bytes[..4].copy_from_slice(&length.to_be_bytes());
+        bytes.into()
+    }
+}
+
+/// Splits changes into at least one batch, each with `index` if it is the last one.
+pub(super) fn batches(changes: Vec<Change>, index: u64) -> Vec<(Vec<Change>, Option<u64>)> {
+    let (mut batches, mut batch, mut size) = (Vec::new(), Vec::new(), 0);
+    for change in changes {
+        if size >= BATCH {
+            batches.push((std::mem::take(&mut batch), None));
+            size = 0;
+        }
+        size += rmp_serde::to_vec_named(&change).map_or(0, |bytes| bytes.len());
+        batch.push(change);
+    }
+    batches.push((batch, Some(index)));
+    batches
+}
+
+/// Reads the frames of a stream.
+pub(super) struct FrameReader {
+    body: Body,
+    buffer: BytesMut,
+}
+
+impl FrameReader {
+    pub(super) fn new(body: Body) -> Self {
+        Self { body, buffer: BytesMut::new() }
+    }
+
+    /// The next frame with its size in bytes. Dropping the future loses nothing.
+    pub(super) async fn next(&mut self) -> Result<(Frame, usize), String> {
+        loop {
+            if let Some(length) = self.buffer.first_chunk().map(|length| u32::from_be_bytes(*length) as usize) {
+                if length > FRAME_MAX {
+                    return Err(format!("a frame has {length} bytes, but at most {FRAME_MAX} are allowed"));
+                }
+                if self.buffer.len() >= 4 + length {
+                    self.buffer.advance(4);
+                    let frame = rmp_serde::from_slice(&self.buffer.split_to(length));
+                    let why = |error| format!("a frame cannot be decoded, perhaps its source is a newer weft: {error}");
+                    return Ok((frame.map_err(why)?, length));
+                }
+            }
+            let more = self.body.frame().await.ok_or("the stream has ended")?.map_err(|error| error.to_string())?;
+            self.buffer.extend_from_slice(more.data_ref().map_or(&[], |data| data));
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! The receiver of a replication stream: writes what arrives to the own cluster.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::body::Body;
+use futures::FutureExt as _;
+use tokio::time::timeout;
+use weft_model::datacenter::FederationOp;
+use weft_model::replication::{Change, Feed, Replication};
+use weft_state::{Store, reconcile};
+
+use super::frame::{BEAT, Frame, FrameReader, batches};
+
+/// A stream without a frame for this long is cut, even if its connection answers pings.
+const SILENCE_MAX: Duration = BEAT.saturating_mul(3);
+
+/// The size limit of the changes that wait in memory until their update is complete, in bytes.
+const UPDATE_MAX: usize = 256 << 20;
+
+/// Copies the rows of a stream until it ends, and returns the reason for the end. `in_step` is called whenever the copy
+/// has all changes that have arrived.
+pub(crate) async fn receive(store: &Store, feed: Feed, body: Body, in_step: impl Fn()) -> String {
+    let Err(why) = copy(store, &feed, FrameReader::new(body), in_step).await;
+    why
+}
+
+async fn copy(store: &Store, feed: &Feed, mut frames: FrameReader, in_step: impl Fn()) -> Result<Infallible, String> {
+    // The value of `Cursor::written_at` after the last command of this stream; `None` until all rows have arrived.
+    let mut written_at = None;
+    loop {
+        if let Some((mut changes, index)) = next_update(&mut frames, written_at.is_some()).await? {
+            let state = store.current();
+            let cursor = state.cursor(feed);
+            if written_at.is_none() {
+                let rows = changes.into_iter().filter_map(Change::into_row);
+                changes = reconcile(state.copies(feed), rows);
+            }
+            let mut after = written_at.unwrap_or(cursor.written_at);
+            // Clients wait for the cursor of the primary's feed only.
+            let moves_cursor = matches!(feed, Feed::Primary(_)) && cursor.source_index != index;
+            if moves_cursor || !changes.is_empty() {
+                for (changes, source_index) in batches(changes, index) {
+                    let op = FederationOp::Replicate(Replication { feed: feed.clone(), after, source_index, changes });
+                    (after, _) = store.propose(op.into()).await.map_err(|error| error.to_string())?;
+                }
+            }
+            written_at = Some(after);
+        }
+        in_step();
+    }
+}
+
+/// The next changes with the source's index; `None` after a beat. With `merges`, updates that have arrived meanwhile
+/// become one, so that a receiver with a slower disk than its source keeps up.
+async fn next_update(frames: &mut FrameReader, merges: bool) -> Result<Option<(Vec<Change>, u64)>, String> {
+    let (mut all, mut size, mut complete) = (Vec::new(), 0, None);
+    loop {
+        let (frame, length) = match complete {
+            Some(index) => match merges.then(|| frames.next().now_or_never()).flatten() {
+                Some(next) => next?,
+                None => return Ok(Some((all, index))),
+            },
+            None => {
+                timeout(SILENCE_MAX, frames.next()).await.map_err(|_| format!("no frame within {SILENCE_MAX:?}"))??
+            }
+        };
+        size += length;
+        if size > UPDATE_MAX {
+            return Err(format!("an update has more than {UPDATE_MAX} bytes"));
+        }
+        match frame {
+            Frame::Changes { changes, index } => {
+                all.extend(changes);
+                complete = index;
+            }
+            Frame::Beat if merges && all.is_empty() && complete.is_none() => return Ok(None),
+            Frame::Beat => {}
+            Frame::End(why) => return Err(why),
+        }
+    }
+}

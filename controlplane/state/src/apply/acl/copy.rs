@@ -1,0 +1,34 @@
+//! Writes the copies of the primary datacenter's policies, roles and tokens.
+
+use weft_model::acl::{AclTable, Policy, Role, Token};
+use weft_model::catalog::Indexed;
+
+use crate::apply::Txn;
+
+impl Txn {
+    pub(in crate::apply) fn copy_policy(&mut self, policy: &Indexed<Policy>) {
+        let id = policy.value.id;
+        self.remove_policy(id);
+        self.state.derived.policy_names.insert(policy.value.name.clone(), id);
+        self.state.acl.policies.insert(id, policy.clone());
+        self.touch_acl(AclTable::Policies);
+    }
+
+    pub(in crate::apply) fn copy_role(&mut self, role: &Indexed<Role>) {
+        let id = role.value.id;
+        self.role_delete(id);
+        self.state.derived.role_names.insert(role.value.name.clone(), id);
+        self.state.acl.roles.insert(id, role.clone());
+        self.touch_acl(AclTable::Roles);
+    }
+
+    /// Stores the copy of a token. It replaces a token of this datacenter that has the same accessor ID or secret.
+    pub(in crate::apply) fn copy_token(&mut self, token: &Indexed<Token>) {
+        let accessor = token.value.accessor;
+        let same_secret = self.state.derived.tokens.get(&token.value.secret).copied();
+        same_secret.into_iter().chain([accessor]).for_each(|former| self.remove_token(former));
+        self.state.derived.add_token(&token.value);
+        self.state.acl.tokens.insert(accessor, token.clone());
+        self.touch_acl(AclTable::Tokens);
+    }
+}

@@ -1,0 +1,144 @@
+//! Writes copies of the rows of other clusters. Copies are not validated again: their source has validated its own
+//! state, and half of a change must not be refused.
+
+use std::sync::Arc;
+
+use weft_model::catalog::Indexed;
+use weft_model::config_entry::ConfigEntry;
+use weft_model::mutant::{self, Mutant};
+use weft_model::replication::{Change, Cursor, Feed, ImportedInstance, Listing, Origin, Replication, Row, RowKey};
+use weft_model::{ApplyError, Datacenter, Topic};
+
+use super::Txn;
+use crate::federation::ImportedKey;
+
+impl Txn {
+    pub(super) fn replicate(&mut self, replication: &Replication) -> Result<(), ApplyError> {
+        let Replication { feed, after, source_index, changes } = replication;
+        let cursor = self.state.cursor(feed);
+        if cursor.written_at != *after || !self.has_feed(feed) {
+            return Err(ApplyError::Stale);
+        }
+        // Mutant M22, a deliberate bug for tests: the rows of every eighth command are lost, and its cursor is written.
+        let is_lost =
+            mutant::active(Mutant::CursorWithoutRows) && cursor.source_index > 0 && self.index.is_multiple_of(8);
+        for change in changes.iter().filter(|_| !is_lost) {
+            match feed {
+                Feed::Primary(primary) => {
+                    if cursor.source_index == 0 {
+                        self.set_aside(change);
+                    }
+                    self.copy(primary, change)?;
+                }
+                Feed::Instances(origin) => self.import(origin, change)?,
+            }
+        }
+        let source_index = source_index.unwrap_or(cursor.source_index);
+        self.state.federation.cursors.insert(feed.clone(), Cursor { written_at: self.index, source_index });
+        if matches!(feed, Feed::Primary(_)) {
+            self.touch(Topic::Replication);
+        }
+        Ok(())
+    }
+
+    /// Whether this cluster still copies a feed. A command can arrive after its source was removed.
+    fn has_feed(&self, feed: &Feed) -> bool {
+        match feed {
+            Feed::Primary(primary) => {
+                self.state.place().is_some_and(|place| place.is_secondary() && place.primary == *primary)
+            }
+            Feed::Instances(Origin::Datacenter(name)) => self.state.federation.datacenters.contains_key(name),
+            Feed::Instances(Origin::Peer(_)) => true,
+        }
+    }
+
+    /// Keeps the row of this datacenter that a change of the first copy replaces or removes.
+    fn set_aside(&mut self, change: &Change) {
+        let (key, state) = (change.key(), &self.state);
+        let own = match &key {
+            RowKey::Entry(kind, name) => state.config.get(&(*kind, name.clone())).cloned().map(Row::Entry),
+            RowKey::Policy(id) => state.acl.policies.get(id).cloned().map(Row::Policy),
+            RowKey::Role(id) => state.acl.roles.get(id).cloned().map(Row::Role),
+            RowKey::Token(accessor) => state.acl.tokens.get(accessor).cloned().map(Row::Token),
+            RowKey::DefaultPolicy | RowKey::Roots | RowKey::Datacenter(_) | RowKey::Instance(..) => None,
+        };
+        let is_same = |own: &Row| match (own, change) {
+            (Row::Entry(own), Change::Set(Row::Entry(new))) => own.value == new.value,
+            (Row::Policy(own), Change::Set(Row::Policy(new))) => own.value == new.value,
+            (Row::Role(own), Change::Set(Row::Role(new))) => own.value == new.value,
+            (Row::Token(own), Change::Set(Row::Token(new))) => own.value == new.value,
+            _ => false,
+        };
+        if let Some(own) = own.filter(|own| !is_same(own)) {
+            self.state.federation.set_aside.insert(key, own);
+        }
+    }
+
+    pub(super) fn copy(&mut self, primary: &Datacenter, change: &Change) -> Result<(), ApplyError> {
+        // The primary's list of secondaries contains this datacenter, and says nothing about the primary itself.
+        let own = self.state.place().map(|place| place.own.clone());
+        let is_other = |name: &Datacenter| name != primary && Some(name) != own.as_ref();
+        match change {
+            Change::Set(Row::Entry(entry)) => self.copy_config(entry),
+            Change::Remove(RowKey::Entry(kind, name)) => self.remove_config(*kind, name),
+            Change::Set(Row::Policy(policy)) => self.copy_policy(policy),
+            Change::Remove(RowKey::Policy(id)) => self.remove_policy(*id),
+            Change::Set(Row::Role(role)) => self.copy_role(role),
+            Change::Remove(RowKey::Role(id)) => self.role_delete(*id),
+            Change::Set(Row::Token(token)) => self.copy_token(token),
+            Change::Remove(RowKey::Token(accessor)) => self.remove_token(*accessor),
+            Change::Set(Row::DefaultPolicy(policy)) => {
+                self.default_policy_set(*policy, None);
+            }
+            Change::Set(Row::Roots(roots)) => self.state.federation.primary_roots = Some(Arc::clone(roots)),
+            Change::Set(Row::Datacenter(other)) if is_other(&other.name) => self.put_datacenter(other),
+            Change::Remove(RowKey::Datacenter(name)) if is_other(name) => self.datacenter_forget(name),
+            // Without a default policy or without roots, the last ones stay.
+            Change::Set(Row::Datacenter(_))
+            | Change::Remove(RowKey::Datacenter(_) | RowKey::DefaultPolicy | RowKey::Roots) => {}
+            Change::Set(Row::Instance(..)) | Change::Remove(RowKey::Instance(..)) => return Err(foreign(change)),
+        }
+        Ok(())
+    }
+
+    fn copy_config(&mut self, entry: &Indexed<ConfigEntry>) {
+        self.put_config((*entry.value).clone());
+        self.state.config.insert((entry.value.kind(), entry.value.name().to_owned()), entry.clone());
+    }
+
+    fn import(&mut self, origin: &Origin, change: &Change) -> Result<(), ApplyError> {
+        let RowKey::Instance(listing, node, id) = change.key() else { return Err(foreign(change)) };
+        let instance = if let Change::Set(Row::Instance(_, instance)) = change { Some(instance) } else { None };
+        self.put_imported((origin.clone(), listing, node, id), instance);
+        Ok(())
+    }
+
+    fn put_imported(&mut self, key: ImportedKey, instance: Option<&ImportedInstance>) {
+        let imported = &mut self.state.federation.imported;
+        let former = imported.get(&key);
+        if former.map(|former| &*former.value) == instance {
+            return;
+        }
+        let create_index = former.map_or(self.index, |former| former.create_index);
+        let (origin, listing) = (key.0.clone(), key.1.clone());
+        match instance.cloned().map(Arc::new) {
+            Some(value) => imported.insert(key, Indexed { value, create_index, modify_index: self.index }),
+            None => imported.remove(&key),
+        };
+        self.touch(Topic::Imported(origin.clone(), listing));
+        self.touch(Topic::Imports(origin));
+    }
+
+    /// Removes the copies of all instances of another cluster, with their cursor.
+    pub(super) fn remove_imported(&mut self, origin: &Origin) {
+        let rows = self.state.federation.imported_from(origin, &Listing::MeshGateways);
+        for key in rows.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+            self.put_imported(key, None);
+        }
+        self.state.federation.cursors.remove(&Feed::Instances(origin.clone()));
+    }
+}
+
+fn foreign(change: &Change) -> ApplyError {
+    ApplyError::Refused(format!("the row {:?} does not belong to its feed", change.key()))
+}
