@@ -25,6 +25,21 @@ fn a_changed_secret_is_sent_without_a_request() {
 }
 
 #[test]
+fn the_secrets_of_a_rejected_response_are_sent_again_one_by_one() {
+    script(
+        "delta
+        offer 1 | sds/bad=1 sds/leaf=1
+        > sds +bad +leaf
+        < n1 sds bad=1 leaf=1
+        > sds nack=n1:unreadable
+        < n2 sds bad=1
+        > sds nack=n2:unreadable
+        < n3 sds leaf=1
+        > sds ack=n3",
+    );
+}
+
+#[test]
 fn resources_have_no_ttl() {
     let mut session = Session::new(Protocol::Delta, 1, Limits::default());
     session.offer(Offer { index: 1, set: set("cds/a=1") });

@@ -40,10 +40,12 @@ impl TypeState {
         names.truncate(nack::KEPT_NAMES);
         let kept = error_detail.message.floor_char_boundary(nack::KEPT_BYTES);
         error_detail.message.truncate(kept);
+        // Envoy drops the secrets after an invalid one in a response, and has listeners that wait for them.
+        let retries_at_once = of == ResourceType::Secret && pending.items.len() > 1;
         self.nack(pending, &named_resources, &error_detail.message.as_str().into());
         let whole = of.kind().wildcard && matches!(request.change, Change::Sotw { .. });
-        self.isolate = named_resources.is_empty() && !whole;
-        if self.changed_since_sent {
+        self.isolate = retries_at_once || (named_resources.is_empty() && !whole);
+        if self.changed_since_sent || retries_at_once {
             self.retry_deferred();
         }
         Some(Acknowledgement::Nack(Nack { of, nonce, error_detail, names }))
