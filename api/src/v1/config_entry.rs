@@ -2,10 +2,12 @@
 
 use serde_json::Value;
 use weft_model::acl::AccessLevel;
-use weft_model::config_entry::{ConfigEntry, ENTERPRISE_KINDS, Kind, ServiceIntentions};
+use weft_model::catalog::Indexed;
+use weft_model::config_entry::{ConfigEntry, ENTERPRISE_KINDS, InlineCertificate, Kind, ServiceIntentions};
 use weft_model::{Command, Reply};
 use weft_state::StateView;
 
+use super::api_gateway::{self, BOUND};
 use crate::answer::{Answer, Outcome};
 use crate::body;
 use crate::call::Call;
@@ -13,7 +15,7 @@ use crate::error::ApiError;
 use crate::filter::{self, retain};
 use crate::query::go_uint;
 use crate::wire::Nothing;
-use crate::wire::config_entry::{Entries, Entry, entry_value};
+use crate::wire::config_entry::{Entry, entry_value};
 
 const DECODE_FAILED: &str = "Bad request: Request decoding failed";
 
@@ -26,7 +28,7 @@ pub(crate) async fn put(call: Call) -> Outcome {
         return Err(refuse("the document is not an object".into()));
     };
     drop_read_only(fields);
-    refuse_enterprise(fields)?;
+    refuse_unwritable(fields)?;
     let entry = ConfigEntry::decode(document).map_err(|error| {
         let place = body::place(&error, &call.body);
         refuse(format!("{error}{place}"))
@@ -35,6 +37,9 @@ pub(crate) async fn put(call: Call) -> Outcome {
     entry.validate().map_err(|faults| ApiError::failed(faults.to_string()))?;
     if let Some(need) = entry.kind().permission(entry.name(), AccessLevel::Write) {
         call.require_now(&need)?;
+    }
+    if let Some(certificate) = entry.document::<InlineCertificate>() {
+        api_gateway::check_certificate(certificate).map_err(ApiError::failed)?;
     }
     let reply = call.propose(Command::ConfigUpsert { entry: Box::new(entry), cas }).await?;
     Ok(Answer::json(swapped(&reply)))
@@ -57,12 +62,22 @@ fn drop_read_only(fields: &mut serde_json::Map<String, Value>) {
     }
 }
 
-fn refuse_enterprise(fields: &serde_json::Map<String, Value>) -> Result<(), ApiError> {
+/// Refuses the kinds of Consul that cannot be stored.
+fn refuse_unwritable(fields: &serde_json::Map<String, Value>) -> Result<(), ApiError> {
     let kind = fields.iter().find(|(key, _)| key.eq_ignore_ascii_case("kind")).and_then(|(_, kind)| kind.as_str());
+    if kind == Some(BOUND) {
+        return Err(computed());
+    }
     match ENTERPRISE_KINDS.iter().find(|(name, _)| Some(*name) == kind) {
         Some((_, text)) => Err(ApiError::failed(*text)),
         None => Ok(()),
     }
+}
+
+fn computed() -> ApiError {
+    ApiError::bad_request(format!(
+        "{BOUND} is computed from the api-gateway and its routes: change these entries instead"
+    ))
 }
 
 /// Whether only Consul Enterprise has entries of this kind.
@@ -85,9 +100,9 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
     if name.is_empty() || is_enterprise(name) {
         call.bearer(view.state())?;
         call.mark_authorized();
-        return Ok(Answer::json(Entries(Vec::new())));
+        return Ok(Answer::json(Vec::<Entry>::new()));
     }
-    let kind = kind(name).map_err(ApiError::failed)?;
+    let kind = read_kind(name)?;
     let filter = call.filter(filter::entry(kind))?;
     let mut entries = view.config_entries(kind);
     let acl_filter = call.acl_filter(view.state())?;
@@ -96,7 +111,21 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
         need.is_none_or(|need| acl_filter.shows(&need))
     });
     retain(filter.as_ref(), &mut entries, entry_value);
-    Ok(Answer::json(Entries(entries)))
+    if name == BOUND {
+        let bound = entries.iter().map(|entry| api_gateway::bound(&call.host.mesh, view, entry));
+        return Ok(Answer::json(bound.collect::<Vec<_>>()));
+    }
+    Ok(Answer::json(entries.into_iter().map(|entry| with_status(call, view, entry)).collect::<Vec<_>>()))
+}
+
+/// The kind of the stored entries that a read needs.
+fn read_kind(name: &str) -> Result<Kind, ApiError> {
+    if name == BOUND { Ok(Kind::ApiGateway) } else { kind(name).map_err(ApiError::failed) }
+}
+
+fn with_status(call: &Call, view: &StateView<'_>, entry: Indexed<ConfigEntry>) -> Entry {
+    let status = api_gateway::status(&call.host.mesh, view, &entry.value);
+    Entry(entry, status)
 }
 
 /// Returns one entry.
@@ -107,10 +136,11 @@ pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
         call.mark_authorized();
         return Ok(ApiError::not_found(format!("Config entry not found for {kind_name:?} / {name:?}")).into());
     }
-    let kind = kind(kind_name).map_err(ApiError::failed)?;
+    let kind = read_kind(kind_name)?;
     ask(call, view, kind, name, AccessLevel::Read)?;
     match view.config_entry(kind, name) {
-        Some(entry) => Ok(Answer::json(Entry(entry))),
+        Some(entry) if kind_name == BOUND => Ok(Answer::json(api_gateway::bound(&call.host.mesh, view, &entry))),
+        Some(entry) => Ok(Answer::json(with_status(call, view, entry))),
         // A missing config entry is an `Ok` response with status 404, so that the response carries the index and a
         // blocking query can wait for the entry.
         None => Ok(ApiError::not_found(format!("Config entry not found for {kind_name:?} / {name:?}")).into()),
@@ -122,6 +152,9 @@ pub(crate) async fn delete(call: Call) -> Outcome {
     let (kind_name, name) = call.path_pair();
     if !call.rest.contains('/') {
         return Err(ApiError::not_found("Must provide both a kind and name to delete"));
+    }
+    if kind_name == BOUND {
+        return Err(computed());
     }
     let kind = kind(kind_name).map_err(ApiError::bad_request)?;
     let cas = cas(&call)?;

@@ -2,6 +2,7 @@
 
 pub(crate) mod acl;
 pub(crate) mod agent;
+mod api_gateway;
 pub(crate) mod catalog;
 pub(crate) mod config_entry;
 pub(crate) mod connect;

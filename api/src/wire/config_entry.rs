@@ -3,10 +3,10 @@
 use serde::{Serialize, Serializer};
 use weft_model::ServiceName;
 use weft_model::catalog::{Indexed, Meta};
-use weft_model::config_entry::{ConfigEntry, ServiceIntentions, Source};
+use weft_model::config_entry::{ConfigEntry, InlineCertificate, ServiceIntentions, Source};
 use weft_model::intention::{Action, JwtRequirement, Permission};
 
-use super::{rfc3339, row_list};
+use super::rfc3339;
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -14,6 +14,8 @@ pub(crate) struct EntryRow<'a> {
     kind: &'static str,
     #[serde(flatten)]
     document: Document<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status: Option<&'a serde_json::Value>,
     create_index: u64,
     modify_index: u64,
 }
@@ -22,6 +24,8 @@ pub(crate) struct EntryRow<'a> {
 #[serde(untagged)]
 enum Document<'a> {
     ServiceIntentions(Intentions<'a>),
+    /// The private key goes to gateways only.
+    InlineCertificate(InlineCertificate),
     AsWritten(#[serde(serialize_with = "document")] &'a ConfigEntry),
 }
 
@@ -31,21 +35,24 @@ fn document<S: Serializer>(entry: &ConfigEntry, serializer: S) -> Result<S::Ok, 
 
 impl<'a> From<&'a Indexed<ConfigEntry>> for EntryRow<'a> {
     fn from(entry: &'a Indexed<ConfigEntry>) -> Self {
-        let document = match entry.value.document::<ServiceIntentions>() {
-            Some(intentions) => Document::ServiceIntentions(intentions.into()),
-            None => Document::AsWritten(&entry.value),
+        let document = if let Some(intentions) = entry.value.document::<ServiceIntentions>() {
+            Document::ServiceIntentions(intentions.into())
+        } else if let Some(certificate) = entry.value.document::<InlineCertificate>() {
+            Document::InlineCertificate(InlineCertificate { private_key: "hidden".into(), ..certificate.clone() })
+        } else {
+            Document::AsWritten(&entry.value)
         };
         let kind = entry.value.kind().as_str();
-        Self { kind, document, create_index: entry.create_index, modify_index: entry.modify_index }
+        Self { kind, document, status: None, create_index: entry.create_index, modify_index: entry.modify_index }
     }
 }
 
-/// One config entry.
-pub(crate) struct Entry(pub(crate) Indexed<ConfigEntry>);
+/// One config entry, with its `Status` if its kind has one.
+pub(crate) struct Entry(pub(crate) Indexed<ConfigEntry>, pub(crate) Option<serde_json::Value>);
 
 impl Serialize for Entry {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        EntryRow::from(&self.0).serialize(serializer)
+        EntryRow { status: self.1.as_ref(), ..EntryRow::from(&self.0) }.serialize(serializer)
     }
 }
 
@@ -53,8 +60,6 @@ impl Serialize for Entry {
 pub(crate) fn entry_value(entry: &Indexed<ConfigEntry>) -> serde_json::Result<serde_json::Value> {
     serde_json::to_value(EntryRow::from(entry))
 }
-
-row_list!(pub(crate) Entries of Indexed<ConfigEntry> as EntryRow);
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]

@@ -153,7 +153,7 @@ impl SetAsideRows {
         let mut all = Self::default();
         for row in rows {
             match row {
-                Row::Entry(entry) => all.config_entries.push(Entry(entry)),
+                Row::Entry(entry) => all.config_entries.push(Entry(entry, None)),
                 Row::Policy(row) => {
                     all.policies.push(acl(row.value.id, &row.value.name, &row.value.description, &row.value.rules));
                 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use weft_model::catalog::{Locality, Node, Service};
+use weft_model::catalog::{Locality, Node, Service, ServiceKind};
 use weft_model::config_entry::{Kind, ServiceResolver};
 use weft_model::discovery_chain::Target;
 use weft_model::filter::{Filter, HEALTH_ROW};
@@ -67,16 +67,28 @@ pub fn count(view: &StateView<'_>, target: &Target) -> InstanceCount {
     InstanceCount { healthy: instances.iter().filter(is_called).count(), all: instances.len() }
 }
 
-/// The endpoints of `target`: sidecars and Connect-native instances that have no critical check.
+/// The endpoints of `target`: sidecars, Connect-native instances and terminating gateways that have no critical check.
 #[must_use]
 pub fn endpoints(view: &StateView<'_>, target: &Target) -> Endpoints {
-    let mut by_address = BTreeMap::new();
-    let mut by_name = BTreeMap::new();
     let mut notices = Vec::new();
     let instances = instances(view, target);
     if instances.is_empty() && !target.port.is_empty() {
         notices.extend(unknown_port(view, target));
     }
+    collect(instances, target, notices)
+}
+
+/// The endpoints that a terminating gateway calls for `target`: the healthy instances of the service itself.
+#[must_use]
+pub fn outside_mesh(view: &StateView<'_>, target: &Target) -> Endpoints {
+    let mut found = view.instances(&target.service);
+    found.retain(|instance| instance.service.value.kind == ServiceKind::Typical);
+    collect(select(view, target, found), target, Vec::new())
+}
+
+fn collect(instances: Vec<(Instance, Option<u32>)>, target: &Target, mut notices: Vec<Notice>) -> Endpoints {
+    let mut by_address = BTreeMap::new();
+    let mut by_name = BTreeMap::new();
     for (instance, weight) in instances {
         let Some(weight) = weight else { continue };
         let (service, node) = (&instance.service.value, &instance.node.value);
@@ -123,7 +135,11 @@ pub(crate) fn locality(service: &Service, node: &Node) -> Option<Locality> {
 /// The mesh instances of a discovery chain target, each with its load balancing weight; `None` if proxies must not call
 /// it. A subset that the service's resolver does not define, or whose filter is invalid, has no instances.
 fn instances(view: &StateView<'_>, target: &Target) -> Vec<(Instance, Option<u32>)> {
-    let mut found = view.connect_instances(&target.service);
+    select(view, target, view.connect_instances(&target.service))
+}
+
+/// Those of the instances `found` that belong to the target, with their weights.
+fn select(view: &StateView<'_>, target: &Target, mut found: Vec<Instance>) -> Vec<(Instance, Option<u32>)> {
     found.retain(|instance| {
         let datacenter = &instance.node.value.datacenter;
         *datacenter == target.datacenter || datacenter.is_empty()
@@ -139,7 +155,9 @@ fn instances(view: &StateView<'_>, target: &Target) -> Vec<(Instance, Option<u32
         let Some(subset) = subset else { return Vec::new() };
         if !subset.filter.is_empty() {
             let Ok(filter) = Filter::parse(&subset.filter, &HEALTH_ROW) else { return Vec::new() };
-            found.retain(|instance| health_value(instance).is_ok_and(|row| filter.keep(&row)));
+            // A terminating gateway applies the filter to the instances behind it.
+            let is_gateway = |instance: &Instance| instance.service.value.kind == ServiceKind::TerminatingGateway;
+            found.retain(|instance| is_gateway(instance) || health_value(instance).is_ok_and(|row| filter.keep(&row)));
         }
         only_passing = subset.only_passing;
     }

@@ -15,6 +15,7 @@ pub mod chain;
 pub mod effective;
 pub mod endpoints;
 pub mod explain;
+pub mod gateway;
 pub mod memo;
 mod mesh;
 pub mod names;

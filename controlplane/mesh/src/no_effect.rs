@@ -262,9 +262,7 @@ pub(crate) fn entry(entry: &ConfigEntry) -> Vec<Notice> {
         | ConfigEntry::HttpRoute(_)
         | ConfigEntry::TcpRoute(_)
         | ConfigEntry::InlineCertificate(_)
-        | ConfigEntry::FileSystemCertificate(_) => {
-            notices.push(Notice::new(about, "gateways are not supported yet; the entry is stored but has no effect"));
-        }
+        | ConfigEntry::FileSystemCertificate(_) => {}
         ConfigEntry::ExportedServices(_) => {
             notices.push(Notice::new(
                 about,

@@ -11,7 +11,7 @@ use weft_state::StateView;
 use crate::authz::{self, Terms};
 use crate::endpoints::Place;
 use crate::plan::{self, ListenerForm, ProxyId, plan};
-use crate::{Mesh, Notice, endpoints, no_effect, settings};
+use crate::{Mesh, Notice, endpoints, gateway, no_effect, settings};
 
 /// The object that a write in the REST API has created or changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,6 +127,7 @@ fn entry(mesh: &Mesh, view: &StateView<'_>, kind: Kind, name: &str) -> Vec<Notic
         return notices;
     }
     let mut notices = no_effect::entry(&entry.value);
+    notices.extend(gateway::notices(mesh, view, &entry.value));
     // Intentions with permissions need an HTTP protocol, which `service-defaults` can change.
     if matches!(kind, Kind::ServiceIntentions | Kind::ServiceDefaults) {
         notices.extend(intentions(mesh, view, &name.into()));

@@ -1,11 +1,13 @@
-//! The services of ingress and terminating gateways.
+//! The services of ingress, terminating and API gateways.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
+use weft_mesh::Mesh;
+use weft_mesh::gateway::{bind, route_services};
 use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
-use weft_model::config_entry::{IngressGateway, Kind, LinkedService, TerminatingGateway};
+use weft_model::config_entry::{ApiGateway, IngressGateway, Kind, LinkedService, TerminatingGateway};
 use weft_state::{IngressRoute, StateView};
 
 use crate::access;
@@ -20,7 +22,7 @@ struct Name {
     name: String,
 }
 
-/// A service to which an ingress or terminating gateway gives access.
+/// A service to which a gateway gives access.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Link {
@@ -52,6 +54,7 @@ pub(crate) fn gateway_services(call: &Call, view: &StateView<'_>) -> Outcome {
     let gateway = call.path_name("Missing gateway name")?;
     call.require(view.state(), &access::service(gateway, AccessLevel::Read))?;
     let mut links = links(view, gateway);
+    links.extend(api_links(&call.host.mesh, view, gateway));
     call.acl_filter(view.state())?.retain(&mut links, |link| access::service(&link.service.name, AccessLevel::Read));
     Ok(Answer::json(links))
 }
@@ -106,6 +109,23 @@ fn ingress_links(view: &StateView<'_>, gateway: &IngressGateway, indexes: (u64, 
     links
 }
 
+/// The services of the routes that are bound to an API gateway.
+fn api_links(mesh: &Mesh, view: &StateView<'_>, gateway: &str) -> Vec<Link> {
+    let Some(entry) = view.config_entry(Kind::ApiGateway, gateway) else { return Vec::new() };
+    let mut found = BTreeSet::new();
+    for bound in entry.value.document::<ApiGateway>().into_iter().flat_map(|document| bind(mesh, view, document)) {
+        let services = bound.routes.iter().flat_map(|route| route_services(route));
+        found.extend(services.map(|service| (service, bound.listener.port, bound.listener.protocol.clone())));
+    }
+    let link = |(service, port, protocol)| Link {
+        port,
+        protocol,
+        ..Link::new(gateway, Kind::ApiGateway, &service, (entry.create_index, entry.modify_index))
+    };
+    found.into_iter().map(link).collect()
+}
+
+/// As in Consul, the wildcard is listed for all ordinary services, also for those that have sidecars.
 fn terminating_links(view: &StateView<'_>, gateway: &TerminatingGateway, indexes: (u64, u64)) -> Vec<Link> {
     let mut found = BTreeMap::<ServiceName, (&LinkedService, bool)>::new();
     for linked in &gateway.services {

@@ -12,6 +12,7 @@ mod bad_registration;
 mod demo;
 mod extensions;
 mod failing_instances;
+mod gateways;
 mod h2spec;
 mod health;
 mod intentions_agree;

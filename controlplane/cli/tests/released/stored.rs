@@ -14,7 +14,11 @@ const INDEXES: &[&str] = &["CreateIndex", "ModifyIndex"];
 
 /// Compares the server's responses with those recorded from a released version, for the API paths that satisfy `asked`.
 async fn compare(server: &Server, release: &Path, passed_over: &[&str], asked: impl Fn(&str) -> bool) {
-    let answers = json(&release.join("answers.json"));
+    let mut answers = json(&release.join("answers.json"));
+    // Version 0.1.0 returned the private keys of inline certificates.
+    for certificate in answers["/v1/config/inline-certificate"].as_array_mut().into_iter().flatten() {
+        certificate["PrivateKey"] = "hidden".into();
+    }
     let mut wrong = Vec::new();
     for (path, kept) in answers.as_object().unwrap().iter().filter(|(path, _)| asked(path)) {
         wrong.extend(differences(path, kept, &server.get(path).await, passed_over));

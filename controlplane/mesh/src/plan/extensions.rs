@@ -134,6 +134,7 @@ pub(super) fn patched(part: Part, patches: &[PropertyPatch]) -> Part {
         Part::Roots
         | Part::ServerNames(_)
         | Part::Transparent(_)
+        | Part::Gateway(_)
         | Part::Passthrough(_)
         | Part::Exposed(_)
         | Part::RateLimits(_)

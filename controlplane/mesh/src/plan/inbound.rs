@@ -12,15 +12,15 @@ use super::{
     ExtensionFilterRef, ListenerForm, Listeners, Part, Plan, RateLimits, SharedLimit, Tokens, extensions,
     keeps_header_case,
 };
-use crate::Notice;
 use crate::address::{Bind, Local};
 use crate::no_effect::EXACT;
 use crate::opaque::Opaque;
-use crate::routing::millis;
+use crate::routing::{HashPolicy, millis};
+use crate::{Notice, effective, names};
 
-const CONNECT_TIMEOUT_MS: u64 = 5000;
+pub(super) const CONNECT_TIMEOUT_MS: u64 = 5000;
 
-/// The public listener of a sidecar, or that of a named port.
+/// The public listener of a sidecar or of a named port, or a filter chain of a terminating gateway.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Inbound {
     /// The name of the port. Empty for the default port.
@@ -53,6 +53,29 @@ pub struct Inbound {
     pub extensions: Vec<ExtensionFilterRef>,
     /// Whether the proxy sends traces of inbound requests.
     pub traced: bool,
+    /// `None` for a sidecar.
+    pub linked: Option<Linked>,
+}
+
+/// How a terminating gateway selects and calls a service outside the mesh.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Linked {
+    /// The server name with which proxies call the service.
+    pub server_name: String,
+    /// The name of the service's cluster, and of its route table.
+    pub cluster: String,
+    /// Whether an instance with a host name receives that name as the host of requests.
+    pub rewrites_host: bool,
+    /// The parts of a request that a consistent hash is computed from.
+    pub hash: Vec<HashPolicy>,
+}
+
+impl Inbound {
+    /// The name of the cluster that gets the allowed calls.
+    #[must_use]
+    pub fn cluster(&self) -> String {
+        self.linked.as_ref().map_or_else(|| names::local_app(&self.port), |linked| linked.cluster.clone())
+    }
 }
 
 /// The application behind a sidecar.
@@ -132,6 +155,23 @@ fn add_listener(
     }
 }
 
+/// The listener that a sidecar of a service behind a terminating gateway would have by the config entries, and the limit
+/// of the connections to the service.
+pub(super) fn of_linked(
+    view: &StateView<'_>,
+    service: &ServiceName,
+    bind: Bind,
+    about: &str,
+    notices: &mut Vec<Notice>,
+) -> (Inbound, Option<u32>) {
+    let proxy = effective::proxy(view, &Service { name: service.clone(), ..Service::default() });
+    let config = Opaque::new(about, [&proxy.config]);
+    let inbound = listener((service.clone(), keeps_header_case(view, service)), bind, &config, notices);
+    let defaults = view.service_defaults(service.as_str()).unwrap_or_default();
+    let max_age_ms = Some(millis(defaults.max_connection_age)).filter(|ms| *ms > 0);
+    (Inbound { max_age_ms, ..inbound }, max_connections(&config, notices))
+}
+
 /// Adds the settings of the filters to the plan, and returns the listener with these filters.
 fn with_filters(plan: &mut Plan, view: &StateView<'_>, about: &str, inbound: Inbound) -> Inbound {
     let mut notices = Vec::new();
@@ -199,19 +239,32 @@ fn parts(
     config: &Opaque<'_>,
     notices: &mut Vec<Notice>,
 ) -> (Inbound, LocalApp) {
-    let small = |value: Option<u64>| value.and_then(|value| u32::try_from(value).ok());
-    let protocol = config.text("protocol", notices).map_or(Protocol::Tcp, Protocol::parse);
+    let inbound = listener((service, keeps_header_case), bind, config, notices);
     let connect_timeout_ms = config.number("local_connect_timeout_ms", notices).filter(|ms| *ms > 0);
     let app = LocalApp {
         port: String::new(),
         local,
-        protocol,
+        protocol: inbound.protocol,
         connect_timeout_ms: connect_timeout_ms.unwrap_or(CONNECT_TIMEOUT_MS),
-        max_connections: small(config.number("max_inbound_connections", notices)).filter(|max| *max > 0),
+        max_connections: max_connections(config, notices),
         keeps_header_case,
     };
-    let max_request_headers_kb = small(config.number("max_request_headers_kb", notices));
-    let inbound = Inbound {
+    (inbound, app)
+}
+
+fn max_connections(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> Option<u32> {
+    config.number("max_inbound_connections", notices).and_then(|max| u32::try_from(max).ok()).filter(|max| *max > 0)
+}
+
+fn listener(
+    (service, keeps_header_case): (ServiceName, bool),
+    bind: Bind,
+    config: &Opaque<'_>,
+    notices: &mut Vec<Notice>,
+) -> Inbound {
+    let protocol = config.text("protocol", notices).map_or(Protocol::Tcp, Protocol::parse);
+    let max_request_headers_kb = config.number("max_request_headers_kb", notices).and_then(|kb| u32::try_from(kb).ok());
+    Inbound {
         port: String::new(),
         service,
         protocol,
@@ -230,8 +283,8 @@ fn parts(
         has_authorizer: false,
         extensions: Vec::new(),
         traced: false,
-    };
-    (inbound, app)
+        linked: None,
+    }
 }
 
 fn bind(service: &Service, config: &Opaque<'_>, notices: &mut Vec<Notice>) -> Result<Bind, String> {

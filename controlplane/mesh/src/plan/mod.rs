@@ -42,7 +42,7 @@ pub use exposed::ExposedPath;
 pub use extensions::{Extension, ExtensionFilterRef, ExtensionKind, ExtensionSettings, HeaderProcessor, PatchedPart};
 pub use gateway::*;
 pub use health_check::{HealthCheck, HealthRequest};
-pub use inbound::{Inbound, LocalApp};
+pub use inbound::{Inbound, Linked, LocalApp};
 pub use listener_form::ListenerForm;
 pub use outbound::{Outbound, RouteTable};
 pub use rate_limits::{Limited, RateLimit, RateLimits, SharedLimit};
@@ -70,6 +70,8 @@ pub struct Plan {
     /// The service that the proxy represents. Its certificate has the identity of this service.
     pub service: ServiceName,
     pub parts: BTreeSet<Part>,
+    /// The certificates that a gateway needs besides that of its service, also those that are withheld.
+    pub leaves: BTreeSet<LeafRequest>,
     /// Settings of the proxy's registration that are ignored or replaced.
     pub notices: Vec<Notice>,
     /// Settings that are ignored or replaced in the config entries of the proxy's service and its upstreams.
@@ -114,6 +116,8 @@ pub enum Part {
     Aggregate(Arc<AggregateCluster>),
     /// The endpoints of a cluster.
     Endpoints(ClusterId),
+    /// A part that only ingress, API and terminating gateways have.
+    Gateway(Arc<GatewayPart>),
     /// A part whose resources the user changes.
     Patched(Arc<PatchedPart>),
 }
@@ -130,16 +134,29 @@ struct Listeners {
 /// is neither.
 #[must_use]
 pub fn plan(mesh: &Mesh, view: &StateView<'_>, proxy: &ProxyId, form: ListenerForm) -> Option<Plan> {
+    plan_without(mesh, view, proxy, form, &BTreeSet::new())
+}
+
+/// Like [`plan`], for a terminating gateway that does not get the leaves of the services in `withheld`.
+#[must_use]
+pub fn plan_without(
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    proxy: &ProxyId,
+    form: ListenerForm,
+    withheld: &BTreeSet<ServiceName>,
+) -> Option<Plan> {
     let service = view.own_service(&proxy.node, &proxy.id)?.value;
     let mut plan = Plan {
         proxy: proxy.clone(),
         service: service.proxy_identity()?.clone(),
         parts: BTreeSet::from([Part::Roots]),
+        leaves: BTreeSet::new(),
         notices: Vec::new(),
         of_entries: Vec::new(),
     };
     if service.kind.is_gateway() {
-        gateway::add(&mut plan, mesh, view, &service, form);
+        gateway::add(&mut plan, mesh, view, &service, form, withheld);
         return Some(plan);
     }
     sidecar(plan, mesh, view, &service, form)

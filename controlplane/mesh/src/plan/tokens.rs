@@ -56,7 +56,21 @@ const NO_KEYS: &str = r#"{"keys":[]}"#;
 impl Tokens {
     /// The providers that the intentions of a service name.
     pub(super) fn of(view: &StateView<'_>, service: &ServiceName, notices: &mut Vec<Notice>) -> Self {
-        let enforced = view.enforced_intentions_to(service);
+        Self::named(view, jwt_providers(&view.enforced_intentions_to(service)), notices)
+    }
+
+    /// The providers that have keys. Envoy rejects the settings of all providers if one has none.
+    pub(super) fn with_keys(mut self) -> Self {
+        self.0.retain(|provider| !matches!(&provider.keys, VerificationKeys::Set(keys) if keys == NO_KEYS));
+        self
+    }
+
+    /// The providers with these names, which are sorted.
+    pub(super) fn named<'a>(
+        view: &StateView<'_>,
+        names: impl IntoIterator<Item = &'a str>,
+        notices: &mut Vec<Notice>,
+    ) -> Self {
         let provider = |name: &str| {
             let mut report = |reason: String| notices.push(Notice::new(format!("jwt-provider {name}"), reason));
             let Some(provider) = view.jwt_provider(name) else {
@@ -75,7 +89,7 @@ impl Tokens {
                 }
             }
         };
-        Self(jwt_providers(&enforced).into_iter().filter_map(provider).collect())
+        Self(names.into_iter().filter_map(provider).collect())
     }
 }
 

@@ -58,7 +58,7 @@ impl Balance {
     const CHOICES: u32 = 2;
     const DEFAULT: Self = Self::LeastRequest { choices: Self::CHOICES, slow_start: None };
 
-    pub(super) fn of(settings: Option<&LoadBalancer>) -> Self {
+    pub(crate) fn of(settings: Option<&LoadBalancer>) -> Self {
         let Some(settings) = settings else { return Self::DEFAULT };
         let size = |size: u64| Some(size).filter(|size| *size > 0);
         let slow_start = settings.slow_start.as_ref().map(SlowStart::of);

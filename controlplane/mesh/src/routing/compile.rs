@@ -228,7 +228,7 @@ fn common_timeout<'a>(mut resolvers: impl Iterator<Item = &'a CompiledResolver>)
 
 /// Converts weights into shares that add up to [`SHARES`], by the method of the largest remainder.
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
-fn shares(weights: &[f64]) -> Vec<u32> {
+pub(super) fn shares(weights: &[f64]) -> Vec<u32> {
     let total: f64 = weights.iter().sum();
     if total <= 0.0 {
         return vec![0; weights.len()];

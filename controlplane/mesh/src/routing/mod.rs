@@ -12,6 +12,7 @@ mod condition;
 mod criteria;
 mod decide;
 mod forward;
+pub(crate) mod http_route;
 mod reply;
 mod sticky;
 

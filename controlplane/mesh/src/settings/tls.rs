@@ -13,7 +13,7 @@ pub enum TlsVersion {
 }
 
 /// The TLS versions and cipher suites that proxies may negotiate.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TlsRules {
     pub min: TlsVersion,
     pub max: TlsVersion,

@@ -7,6 +7,7 @@ use super::Entry;
 use super::shared::{not_one_of, validate_name, validate_tls_versions};
 use crate::catalog::Meta;
 use crate::faults::Faults;
+use crate::feature::DATACENTERS;
 use crate::intention::JwtRequirement;
 
 /// The `api-gateway` config entry. Its name is the service name of the gateway.
@@ -66,7 +67,10 @@ pub struct ApiGatewayPolicy {
     pub jwt: Option<JwtRequirement>,
 }
 
-const CERTIFICATES: [&str; 2] = ["inline-certificate", "file-system-certificate"];
+/// The kind of a listener's certificate that the mesh's CA issues. Not part of Consul.
+pub const BUILTIN_CA: &str = "builtin-ca";
+
+const CERTIFICATES: [&str; 3] = ["inline-certificate", "file-system-certificate", BUILTIN_CA];
 
 impl Entry for ApiGateway {
     fn name(&self) -> &str {
@@ -84,6 +88,11 @@ impl Entry for ApiGateway {
                 "inline-certificate".clone_into(&mut certificate.kind);
             }
         }
+    }
+
+    fn level(&self) -> u32 {
+        let mut certificates = self.listeners.iter().flat_map(|listener| &listener.tls.certificates);
+        if certificates.any(|certificate| certificate.kind == BUILTIN_CA) { DATACENTERS } else { 0 }
     }
 
     fn validate(&self, faults: &mut Faults) {
@@ -133,7 +142,7 @@ impl ApiGatewayListener {
             if !CERTIFICATES.contains(&certificate.kind.as_str()) {
                 faults.add(format!("{place}.Kind"), not_one_of(&certificate.kind, &CERTIFICATES));
             }
-            if certificate.name.is_empty() {
+            if certificate.name.is_empty() && certificate.kind != BUILTIN_CA {
                 faults.say("certificate reference must have a name");
             }
         }

@@ -35,7 +35,7 @@ use crate::decode::{DecodeError, spelling_hint};
 use crate::faults::Faults;
 use crate::feature::ENTRY_ADDITIONS;
 
-pub use api_gateway::{ApiGateway, ApiGatewayListener, ApiGatewayPolicy, ApiGatewayTls, ResourceReference};
+pub use api_gateway::{ApiGateway, ApiGatewayListener, ApiGatewayPolicy, ApiGatewayTls, BUILTIN_CA, ResourceReference};
 pub use envoy_extension::{EnvoyExtension, ExtensionSettings, ExternalProcessor, WasmPlugin};
 pub use exported_services::{Consumer, ExportedService, ExportedServices};
 pub use external_authorization::ExternalAuthorization;

@@ -27,7 +27,7 @@ const SPREAD_EACH: Duration = Duration::from_millis(10);
 
 /// Watches the leaf certificate of a service.
 pub(crate) struct LeafWatch {
-    leaf_state: watch::Receiver<LeafState>,
+    pub(super) leaf_state: watch::Receiver<LeafState>,
 }
 
 impl LeafWatch {

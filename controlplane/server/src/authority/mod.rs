@@ -9,6 +9,7 @@
 
 mod bootstrap;
 mod csr;
+mod host_leaf;
 mod issue;
 mod leaf_files;
 mod leaf_renewal;

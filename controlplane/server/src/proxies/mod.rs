@@ -16,6 +16,7 @@
 mod certificate_quota;
 mod certificates;
 mod freshness;
+mod gateway_leaves;
 mod ledger;
 mod notices;
 pub(crate) mod rollout;

@@ -17,6 +17,7 @@ use weft_xds::session::Offer;
 use weft_xds::source::{self, StreamRefused};
 
 use super::freshness::Freshness;
+use super::gateway_leaves::GatewayLeaves;
 use super::notices::Notices;
 use super::{Shared, require_sidecar};
 use crate::authority::LeafWatch;
@@ -48,6 +49,7 @@ pub(crate) struct ProxyStream {
     leaf: Option<LeafWatch>,
     /// The service whose leaf is watched, and the index of the leaf that the compiler of xDS resources has.
     current_leaf: (ServiceName, u64),
+    gateway_leaves: GatewayLeaves,
     /// When to compile the xDS resources next; `None`: no change is pending.
     due: Option<Instant>,
     /// The earliest time at which the xDS resources may be compiled again.
@@ -78,6 +80,7 @@ impl ProxyStream {
             changed_topics: BTreeSet::new(),
             leaf,
             current_leaf: (service, 0),
+            gateway_leaves: GatewayLeaves::default(),
             due: Some(Instant::now()),
             rested: Instant::now(),
             freshness: Freshness::default(),
@@ -105,9 +108,11 @@ impl ProxyStream {
         if self.leaf.is_none() {
             require_sidecar(&state, &self.proxy)?;
         }
-        let is_new = update.resources | self.update_leaf()?;
+        let has_new_leaf = self.update_leaf()?;
+        let of_gateway = self.gateway_leaves.update(&self.shared, &state, &self.token, &mut self.compiler);
+        let is_new = update.resources || has_new_leaf || of_gateway.resources;
         self.rested = Instant::now() + (started.elapsed() * COMPILE_PAUSE_FACTOR).max(COMPILE_PAUSE_MIN);
-        if update.topics {
+        if update.topics || of_gateway.topics {
             self.watch_topics(state.index());
         }
         self.update_notices(&state);
@@ -124,7 +129,8 @@ impl ProxyStream {
     }
 
     fn update_notices(&self, state: &State) {
-        let notices = self.compiler.notices();
+        let mut notices = self.compiler.notices();
+        notices.extend(self.gateway_leaves.notices(self.proxy.id.as_str()));
         if self.notices.replace(notices.clone()) {
             self.shared.log_notices(state, &self.proxy, notices);
         }
@@ -188,6 +194,7 @@ impl source::Subscription for ProxyStream {
             tokio::select! {
                 changed_topics = self.changes.changed() => self.changed_topics.extend(changed_topics),
                 () = leaf_changed(&mut self.leaf) => {}
+                () = self.gateway_leaves.changed() => {}
             }
             self.due = Some(self.rested);
         }

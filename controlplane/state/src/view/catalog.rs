@@ -135,9 +135,16 @@ impl StateView<'_> {
         found.collect()
     }
 
-    /// The mesh endpoints of a service: its proxies and its Connect-native instances.
+    /// The mesh endpoints of a service: its proxies and its Connect-native instances, then its terminating gateways.
     #[must_use]
     pub fn connect_instances(&self, destination: &ServiceName) -> Vec<Instance> {
+        let mut found = self.own_mesh_instances(destination);
+        found.extend(self.terminating_gateways_to(destination, !found.is_empty()));
+        found
+    }
+
+    /// The proxies and the Connect-native instances of a service.
+    pub(super) fn own_mesh_instances(&self, destination: &ServiceName) -> Vec<Instance> {
         self.note(Topic::Connect(destination.clone()));
         self.collect(&self.state.derived.by_destination, destination)
     }

@@ -1,14 +1,14 @@
-//! The services that ingress gateways expose.
+//! The services that ingress gateways expose, and those that terminating gateways stand for.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::ServiceName;
 use weft_model::catalog::ServiceKind;
-use weft_model::config_entry::{IngressGateway, IngressListener, Kind};
+use weft_model::config_entry::{IngressGateway, IngressListener, Kind, LinkedService, TerminatingGateway};
 use weft_model::discovery_chain::protocol;
 use weft_model::names::SERVERS;
 
-use super::StateView;
+use super::{Instance, StateView};
 
 /// The service name in an ingress listener that stands for all services with the listener's protocol, except proxies
 /// and gateways.
@@ -31,7 +31,7 @@ impl StateView<'_> {
     }
 
     fn is_ordinary(&self, service: &ServiceName) -> bool {
-        let is_typical = |found: &super::Instance| found.service.value.kind == ServiceKind::Typical;
+        let is_typical = |found: &Instance| found.service.value.kind == ServiceKind::Typical;
         *service != SERVERS && self.instances(service).iter().any(is_typical)
     }
 
@@ -60,6 +60,33 @@ impl StateView<'_> {
         let documents = entries.iter().filter_map(|entry| entry.value.document::<IngressGateway>());
         let exposing = documents.filter(|gateway| gateway.listeners.iter().any(|one| self.exposes(one, service)));
         exposing.map(|gateway| ServiceName::from(&gateway.name)).collect()
+    }
+
+    /// The services that a terminating gateway stands for, each with its item in the entry. The wildcard stands for the
+    /// ordinary services that have neither a sidecar nor a Connect-native instance.
+    #[must_use]
+    pub fn linked_services<'e>(&self, gateway: &'e TerminatingGateway) -> BTreeMap<ServiceName, &'e LinkedService> {
+        let (all, named): (Vec<_>, Vec<_>) = gateway.services.iter().partition(|linked| linked.name == WILDCARD);
+        let mut found = BTreeMap::new();
+        for linked in all {
+            let outside = self.ordinary_services().into_iter().filter(|name| self.own_mesh_instances(name).is_empty());
+            found.extend(outside.map(|name| (name, linked)));
+        }
+        found.extend(named.into_iter().map(|linked| (ServiceName::from(&linked.name), linked)));
+        found
+    }
+
+    /// The instances of the terminating gateways that stand for a service. `is_in_mesh` says whether the service has mesh
+    /// endpoints of its own.
+    pub(super) fn terminating_gateways_to(&self, service: &ServiceName, is_in_mesh: bool) -> Vec<Instance> {
+        let links = |gateway: &&TerminatingGateway| {
+            let names = |name: &str| gateway.services.iter().any(|linked| linked.name == name);
+            names(service.as_str()) || (!is_in_mesh && names(WILDCARD) && self.is_ordinary(service))
+        };
+        let entries = self.config_entries(Kind::TerminatingGateway);
+        let gateways = entries.iter().filter_map(|entry| entry.value.document::<TerminatingGateway>()).filter(links);
+        let instances = gateways.flat_map(|gateway| self.instances(&ServiceName::from(&gateway.name)));
+        instances.filter(|found| found.service.value.kind == ServiceKind::TerminatingGateway).collect()
     }
 
     fn exposes(&self, listener: &IngressListener, service: &ServiceName) -> bool {

@@ -13,15 +13,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use weft_mesh::memo::Derived;
-use weft_mesh::plan::{ClusterId, ListenerForm};
+use weft_mesh::plan::{ClusterId, LeafRequest, ListenerForm};
 use weft_mesh::{Notice, Part, Plan, ProxyId};
 use weft_model::ca::Leaf;
 use weft_model::{ServiceName, Topic};
 use weft_state::{State, StateView};
 
 use super::shared::{Compiled, SharedResources};
-use super::{property_override, secret};
-use crate::set::{Resource, ResourceSet};
+use super::{gateway, property_override, secret};
+use crate::set::{Resource, ResourceSet, ResourceType};
 
 /// The compiler for the xDS resources of one proxy.
 #[derive(Debug)]
@@ -41,6 +41,10 @@ pub struct ProxyCompiler {
     leaf: Option<(ServiceName, Arc<Resource>)>,
     /// Whether the resource set is complete only with a certificate for the proxy.
     needs_leaf: bool,
+    /// The names of the secrets in the set with leaves that a gateway's plan has asked for.
+    requested_leaves: BTreeSet<String>,
+    /// The linked services that a terminating gateway is planned without, because it does not have their leaves.
+    withheld: BTreeSet<ServiceName>,
     set: ResourceSet,
     offered: Option<ResourceSet>,
 }
@@ -82,6 +86,8 @@ impl ProxyCompiler {
             topics_changed: true,
             leaf: None,
             needs_leaf: true,
+            requested_leaves: BTreeSet::new(),
+            withheld: BTreeSet::new(),
             set: ResourceSet::default(),
             offered: None,
         }
@@ -106,7 +112,7 @@ impl ProxyCompiler {
         let mut stale: BTreeSet<Part> =
             fired.iter().filter_map(|topic| self.readers.get(topic)).flatten().cloned().collect();
         if self.plan.as_ref().is_none_or(|plan| depends(&plan.reads.topics)) {
-            let plan = self.shared.plan(state, &self.proxy, self.listeners);
+            let plan = self.shared.plan(state, &self.proxy, self.listeners, &self.withheld);
             stale.extend(self.apply_plan(&plan));
             self.topics_changed = true;
             self.plan = Some(plan);
@@ -138,6 +144,46 @@ impl ProxyCompiler {
         self.set.insert(Arc::clone(&resource));
         self.leaf = Some((leaf.service.clone(), resource));
         self.offer()
+    }
+
+    /// The leaves that a gateway needs besides its own. Pass them to [`set_requested_leaf`](Self::set_requested_leaf),
+    /// and then call [`settle_leaves`](Self::settle_leaves).
+    #[must_use]
+    pub fn leaf_requests(&self) -> Vec<LeafRequest> {
+        self.current().into_iter().flat_map(|plan| &plan.leaves).cloned().collect()
+    }
+
+    /// Sets or renews a leaf that a gateway needs besides its own.
+    pub fn set_requested_leaf(&mut self, request: &LeafRequest, leaf: &Leaf) {
+        self.set.insert(Arc::new(gateway::leaf(request.secret(), leaf)));
+        self.requested_leaves.insert(request.secret());
+    }
+
+    /// Removes the leaves that a gateway no longer needs, and the linked services in `refused` with their leaves.
+    ///
+    /// The first resource set waits for the leaves of all other services, because a running gateway that changes servers
+    /// must not lose any. Later sets leave a service out until it has a leaf, so that no other change waits for the CA.
+    pub fn settle_leaves(&mut self, state: &State, refused: BTreeSet<ServiceName>) -> Update {
+        let (mut needed, mut withheld) = (BTreeSet::new(), refused);
+        for request in self.leaf_requests() {
+            if let LeafRequest::Linked(service) = &request {
+                if self.offered.is_some() && !self.requested_leaves.contains(&request.secret()) {
+                    withheld.insert(service.clone());
+                }
+                if withheld.contains(service) {
+                    continue;
+                }
+            }
+            needed.insert(request.secret());
+        }
+        for name in self.requested_leaves.extract_if(.., |name| !needed.contains(name)) {
+            self.set.remove(ResourceType::Secret, &name);
+        }
+        if withheld == self.withheld {
+            return self.offer();
+        }
+        (self.withheld, self.plan) = (withheld, None);
+        self.update(state, &BTreeSet::new())
     }
 
     /// The proxy whose xDS resources are compiled.
@@ -214,6 +260,7 @@ impl ProxyCompiler {
             | Part::ServerNames(_)
             | Part::Transparent(_)
             | Part::Passthrough(_)
+            | Part::Gateway(_)
             | Part::Routes(_)
             | Part::Aggregate(_)
             | Part::Endpoints(_) => self.shared.part(state, part),
@@ -288,7 +335,12 @@ impl ProxyCompiler {
     fn offer(&mut self) -> Update {
         let topics = std::mem::take(&mut self.topics_changed) && self.update_topics();
         let own_leaf = self.leaf.as_ref().is_some_and(|(service, _)| Some(service) == self.service());
-        let complete = (own_leaf || !self.needs_leaf) && self.readiness() == Readiness::Ready;
+        let is_withheld =
+            |request: &LeafRequest| matches!(request, LeafRequest::Linked(it) if self.withheld.contains(it));
+        let mut requests = self.current().into_iter().flat_map(|plan| &plan.leaves);
+        let has_leaves =
+            requests.all(|request| is_withheld(request) || self.requested_leaves.contains(&request.secret()));
+        let complete = (own_leaf || !self.needs_leaf) && has_leaves && self.readiness() == Readiness::Ready;
         let resources = complete && self.offered.as_ref() != Some(&self.set);
         if resources {
             self.offered = Some(self.set.clone());

@@ -21,17 +21,30 @@ const INSPECTION_MS: u64 = 200;
 
 /// The public listener, to which other proxies connect.
 pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorization, settings: &Settings) -> Resource {
-    let callers = authorization.callers(inbound.protocol);
-    let socket = tls::downstream(&settings.incoming, inbound, &callers);
-    let filters = filter::inbound(name, inbound, authorization, settings);
+    let FilterChain { filters, transport_socket, .. } = inbound_chain(name, inbound, authorization, settings);
     let mut listener = Listener {
         traffic_direction: TrafficDirection::Inbound.into(),
-        ..listener(name, &inbound.bind, inbound.balance, filters, Some(socket))
+        ..listener(name, &inbound.bind, inbound.balance, filters, transport_socket)
     };
     if inbound.is_permissive {
         add_plain_text(&mut listener, filter::plain_text(inbound, settings));
     }
     Resource::of(&Listener { access_log: access_log::of_listener(settings.access_log.as_ref()), ..listener })
+}
+
+/// The filter chain that authorizes other proxies and forwards their calls. `routes` is the name of its route table.
+pub(super) fn inbound_chain(
+    routes: &str,
+    inbound: &Inbound,
+    authorization: &Authorization,
+    settings: &Settings,
+) -> FilterChain {
+    let callers = authorization.callers(inbound.protocol);
+    FilterChain {
+        transport_socket: Some(tls::downstream(&settings.incoming, inbound, &callers)),
+        filters: filter::inbound(routes, inbound, authorization, settings),
+        ..FilterChain::default()
+    }
 }
 
 /// Lets a listener also accept connections without TLS, which get these filters.

@@ -16,6 +16,7 @@ mod compiler;
 mod custom_json;
 mod endpoint;
 mod filter;
+mod gateway;
 mod listener;
 mod part;
 mod property_override;

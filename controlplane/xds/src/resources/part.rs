@@ -7,7 +7,7 @@ use weft_mesh::{Mesh, Notice, Part, names};
 use weft_state::StateView;
 
 use super::filter::{ext_authz, extension, jwt_authn, local_ratelimit, ratelimit};
-use super::{cluster, endpoint, listener, property_override, route, runtime, secret, transparent};
+use super::{cluster, endpoint, gateway, listener, property_override, route, runtime, secret, transparent};
 use crate::set::Resource;
 
 /// The xDS resources for a part of a proxy's configuration, and the notices about its settings.
@@ -79,6 +79,7 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
             let settings = mesh.settings(view);
             Built::of([cluster::target(spec, &settings.value.outgoing, &trust.domain)])
         }
+        Part::Gateway(part) => gateway::build(mesh, view, part, &trust.domain),
         Part::Patched(patched) => property_override::apply(&build(mesh, view, &patched.part), patched),
         Part::Endpoints(cluster) => {
             let endpoints = mesh.endpoints(view, &cluster.target);
@@ -103,7 +104,7 @@ pub fn build_by_name(mesh: &Mesh, view: &StateView<'_>, spec: &Cluster) -> Built
 }
 
 impl Built {
-    fn of(resources: impl IntoIterator<Item = Resource>) -> Self {
+    pub(super) fn of(resources: impl IntoIterator<Item = Resource>) -> Self {
         Self { resources: resources.into_iter().map(Arc::new).collect(), ..Self::default() }
     }
 }

@@ -1,11 +1,13 @@
 //! Caches the parts of proxy configurations that all streams share, such as clusters. Each part is built once per
 //! change, by the first stream that needs it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use weft_mesh::memo::{Derived, Memo};
-use weft_mesh::plan::{Cluster, ListenerForm, Plan, ProxyId, plan};
+use weft_mesh::plan::{Cluster, ListenerForm, Plan, ProxyId, plan_without};
 use weft_mesh::{Mesh, Part};
+use weft_model::ServiceName;
 use weft_state::{State, StateView};
 
 use super::part::{self, Built};
@@ -44,9 +46,15 @@ impl SharedResources {
         self.parts.computed()
     }
 
-    pub(super) fn plan(&self, state: &State, proxy: &ProxyId, form: ListenerForm) -> Derived<Option<Plan>> {
+    pub(super) fn plan(
+        &self,
+        state: &State,
+        proxy: &ProxyId,
+        form: ListenerForm,
+        withheld: &BTreeSet<ServiceName>,
+    ) -> Derived<Option<Plan>> {
         let view = StateView::new(state);
-        let value = plan(&self.mesh, &view, proxy, form);
+        let value = plan_without(&self.mesh, &view, proxy, form, withheld);
         Derived { value, reads: view.reads() }
     }
 

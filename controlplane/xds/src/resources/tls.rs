@@ -1,10 +1,15 @@
 //! Envoy transport sockets for mutual TLS, with the certificate and the roots from SDS secrets.
 
-use weft_mesh::plan::{Inbound, ListenerForm};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use weft_mesh::plan::{EdgeTls, Inbound, LeafRequest, ListenerForm, Origination, SecretRef};
 use weft_mesh::settings::{TlsRules, TlsVersion};
 use weft_model::config_entry::Protocol;
 use weft_proto::any;
-use weft_proto::envoy::core::{TransportSocket, transport_socket};
+use weft_proto::envoy::core::{
+    ApiConfigSource, ApiVersion, ConfigSource, TransportSocket, api_config_source, config_source, transport_socket,
+};
 use weft_proto::envoy::extension::tls::common_tls_context::{
     CombinedCertificateValidationContext, ValidationContextType,
 };
@@ -15,7 +20,7 @@ use weft_proto::envoy::extension::tls::{
 };
 use weft_proto::envoy::matcher::StringMatcher;
 
-use super::common::{ads, boolean, exact, matching};
+use super::common::{ads, boolean, exact, grpc_service, matching, millis};
 use super::secret::{LEAF, ROOTS};
 
 /// The TLS transport socket of a public listener. Clients need a certificate with a SPIFFE ID that matches one of
@@ -30,8 +35,13 @@ pub(super) fn downstream(rules: &TlsRules, inbound: &Inbound, callers: &[String]
         (Protocol::Http2 | Protocol::Grpc, ListenerForm::AsNeeded) => &["h2", "http/1.1"],
     };
     let callers = callers.iter().map(|pattern| matching(pattern)).collect();
+    let mut common = common(rules, alpn, callers);
+    if inbound.linked.is_some() {
+        common.tls_certificate_sds_secret_configs =
+            vec![secret(&LeafRequest::Linked(inbound.service.clone()).secret())];
+    }
     let context = DownstreamTlsContext {
-        common_tls_context: Some(common(rules, alpn, callers)),
+        common_tls_context: Some(common),
         require_client_certificate: Some(boolean(true)),
         // Disable TLS session resumption: a resumed session would still be accepted after its certificate or root has
         // expired.
@@ -58,6 +68,71 @@ pub(super) fn upstream(rules: &TlsRules, protocol: Protocol, sni: &str, spiffe_i
         ..UpstreamTlsContext::default()
     };
     socket(any(&context))
+}
+
+/// The TLS transport socket of a gateway's listener for clients outside the mesh, which need no certificate.
+pub(super) fn edge(spec: &EdgeTls, is_http: bool) -> TransportSocket {
+    let common = CommonTlsContext {
+        tls_params: Some(parameters(&spec.rules)),
+        tls_certificate_sds_secret_configs: spec.certificates.iter().map(referenced).collect(),
+        alpn_protocols: if is_http { vec!["h2".to_owned(), "http/1.1".to_owned()] } else { Vec::new() },
+        ..CommonTlsContext::default()
+    };
+    socket(any(&DownstreamTlsContext { common_tls_context: Some(common), ..DownstreamTlsContext::default() }))
+}
+
+/// The TLS transport socket from a terminating gateway to a service, whose certificate must have one of `names`.
+pub(super) fn origination(spec: &Origination, protocol: Protocol, names: &BTreeSet<String>) -> TransportSocket {
+    use subject_alt_name_matcher::SanType;
+    let is_ip = |name: &String| name.parse::<IpAddr>().is_ok();
+    let matcher = |name: &String| SubjectAltNameMatcher {
+        san_type: if is_ip(name) { SanType::IpAddress } else { SanType::Dns }.into(),
+        matcher: Some(exact(name)),
+        ..SubjectAltNameMatcher::default()
+    };
+    let validation = CombinedCertificateValidationContext {
+        default_validation_context: Some(CertificateValidationContext {
+            match_typed_subject_alt_names: names.iter().map(matcher).collect(),
+            ..CertificateValidationContext::default()
+        }),
+        validation_context_sds_secret_config: Some(secret(&spec.roots)),
+        ..CombinedCertificateValidationContext::default()
+    };
+    let is_http2 = matches!(protocol, Protocol::Http2 | Protocol::Grpc);
+    let common = CommonTlsContext {
+        tls_params: Some(parameters(&TlsRules { min: TlsVersion::V1_2, ..TlsRules::default() })),
+        tls_certificate_sds_secret_configs: spec.certificate.iter().map(|name| secret(name)).collect(),
+        alpn_protocols: is_http2.then(|| "h2".to_owned()).into_iter().collect(),
+        validation_context_type: Some(ValidationContextType::CombinedValidationContext(validation)),
+        ..CommonTlsContext::default()
+    };
+    let only = names.first().filter(|name| names.len() == 1 && !is_ip(name));
+    socket(any(&UpstreamTlsContext {
+        common_tls_context: Some(common),
+        sni: only.cloned().unwrap_or_default(),
+        // With several host names, Envoy asks each instance for its own.
+        auto_host_sni: only.is_none() && !names.iter().any(is_ip),
+        ..UpstreamTlsContext::default()
+    }))
+}
+
+/// A secret from the agent, or from the SDS server of the user.
+fn referenced(reference: &SecretRef) -> SdsSecretConfig {
+    let Some(cluster) = &reference.server else { return secret(&reference.name) };
+    let server = ApiConfigSource {
+        api_type: api_config_source::ApiType::Grpc.into(),
+        transport_api_version: ApiVersion::V3.into(),
+        grpc_services: vec![grpc_service(cluster.clone())],
+        ..ApiConfigSource::default()
+    };
+    let source = ConfigSource {
+        config_source_specifier: Some(config_source::ConfigSourceSpecifier::ApiConfigSource(server)),
+        resource_api_version: ApiVersion::V3.into(),
+        // Envoy starts its other listeners after this time; this one refuses connections until it has the secret.
+        initial_fetch_timeout: Some(millis(5000)),
+        ..ConfigSource::default()
+    };
+    SdsSecretConfig { name: reference.name.clone(), sds_config: Some(source) }
 }
 
 fn common(rules: &TlsRules, alpn: &[&str], peers: Vec<StringMatcher>) -> CommonTlsContext {

@@ -10,7 +10,7 @@ use weft_xds::set::{Resource, ResourceSet, ResourceType};
 
 use crate::authority;
 use crate::proxy::Envoy;
-use crate::world::Case;
+use crate::world::{Case, set_leaves};
 
 #[tokio::test]
 async fn envoy_accepts_the_resources_of_every_golden_case() {
@@ -27,7 +27,7 @@ async fn envoy_accepts_the_resources_of_every_golden_case() {
             let mut compiler = case.compiler(&case.shared(), proxy);
             let _ = compiler.update(&state, &BTreeSet::new());
             let service = compiler.service().unwrap().clone();
-            let _ = compiler.set_leaf(&authority::real_leaf(&ca, service.as_str()));
+            set_leaves(&mut compiler, &state, &authority::real_leaf(&ca, service.as_str()));
             if let Err(reason) = envoy.take(unbound(compiler.resources().unwrap())).await {
                 refused.push(format!("{} of {}: {reason}", compiler.proxy(), folder.display()));
             }

@@ -10,7 +10,7 @@ use weft_xds::resources::{ProxyCompiler, Readiness};
 
 use crate::authority;
 use crate::render;
-use crate::world::Case;
+use crate::world::{Case, set_leaves};
 
 #[test]
 fn every_case_compiles_to_the_expected_resources() {
@@ -54,7 +54,7 @@ fn compile(case: &Case, state: &State) -> Vec<ProxyCompiler> {
         let mut compiler = case.compiler(&shared, proxy);
         let _ = compiler.update(state, &BTreeSet::new());
         if let Some(service) = compiler.service().cloned() {
-            let _ = compiler.set_leaf(&authority::fixed_leaf(service.as_str()));
+            set_leaves(&mut compiler, state, &authority::fixed_leaf(service.as_str()));
         }
         compiler
     });

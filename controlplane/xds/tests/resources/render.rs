@@ -54,6 +54,7 @@ fn message(url: &str, body: &[u8]) -> String {
         debug::<filter::http::grpc_http1_bridge::Config>,
         debug::<filter::http::local_ratelimit::LocalRateLimit>,
         debug::<filter::http::jwt_authn::JwtAuthentication>,
+        debug::<filter::http::jwt_authn::PerRouteConfig>,
         debug::<filter::http::ext_authz::ExtAuthz>,
         debug::<filter::http::ext_proc::ExternalProcessor>,
         debug::<filter::http::lua::Lua>,

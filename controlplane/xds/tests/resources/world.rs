@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use weft_mesh::plan::ListenerForm;
 use weft_mesh::{Mesh, ProxyId, Scope};
-use weft_model::ca::CaState;
+use weft_model::ca::{CaState, Leaf};
 use weft_model::catalog::Node;
 use weft_model::config_entry::{ConfigEntry, Protocol};
 use weft_model::intention::DefaultPolicy;
@@ -135,6 +135,15 @@ impl Single {
         let _ = compiler.set_leaf(&authority::real_leaf(ca, "api"));
         compiler.resources().unwrap().clone()
     }
+}
+
+/// Gives a proxy this certificate as its own leaf, and as each further leaf that a gateway needs.
+pub(crate) fn set_leaves(compiler: &mut ProxyCompiler, state: &State, leaf: &Leaf) {
+    let _ = compiler.set_leaf(leaf);
+    for request in compiler.leaf_requests() {
+        compiler.set_requested_leaf(&request, leaf);
+    }
+    let _ = compiler.settle_leaves(state, BTreeSet::new());
 }
 
 pub(crate) fn shared(default_policy: DefaultPolicy) -> Arc<SharedResources> {

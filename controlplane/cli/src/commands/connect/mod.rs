@@ -1,8 +1,9 @@
-//! `weft connect`: sidecar proxies, and the certificate authority that issues their certificates.
+//! `weft connect`: sidecar proxies, gateways, and the certificate authority that issues their certificates.
 
 mod ca;
 mod control_plane;
 mod envoy;
+mod expose;
 mod lookup;
 mod proxy;
 mod redirect_traffic;
@@ -16,13 +17,13 @@ use clap::Subcommand;
 use crate::env::Env;
 use crate::failure::CommandResult;
 
-/// Run sidecar proxies, and configure the mesh's certificate authority
+/// Run sidecar proxies and gateways, and configure the mesh's certificate authority
 #[derive(Debug, Subcommand)]
 pub(crate) enum Connect {
     Envoy(Box<envoy::Envoy>),
     #[command(subcommand)]
     Ca(ca::Ca),
-    Expose(unsupported_flags::Expose),
+    Expose(Box<expose::Expose>),
     Proxy(Box<proxy::Proxy>),
     RedirectTraffic(redirect_traffic::RedirectTraffic),
 }
@@ -32,7 +33,7 @@ impl Connect {
         match self {
             Self::Envoy(envoy) => envoy.run(env).await,
             Self::Ca(ca) => ca.run(env).await,
-            Self::Expose(expose) => expose.run(),
+            Self::Expose(expose) => expose.run(env).await,
             Self::Proxy(proxy) => proxy.run(env).await,
             Self::RedirectTraffic(redirect) => redirect.run(env).await,
         }

@@ -1,20 +1,9 @@
-//! The flags and commands of Consul's `connect` that weft does not support, and the reasons.
+//! The flags of Consul's `connect` that weft does not support, and the reasons.
 
-use std::ffi::OsString;
-
-use crate::failure::{CommandResult, Failure};
-
-const EXPOSE: &str = "\
-weft does not edit config entries for you: add the service to a listener of the ingress-gateway entry with
-\"weft config write\", and allow the calls with \"weft intention create GATEWAY SERVICE\".";
+use crate::failure::Failure;
 
 const UNREGISTERED: &str =
     "a proxy is configured by its registration: register the service with a sidecar, and give --sidecar-for ID";
-
-const INSTEAD: &str = "\
-Examples:
-  weft config write ingress-gateway.hcl
-  weft intention create ingress-gateway web";
 
 /// Returns an error with the reason `why` if one of the unsupported `flags` is given.
 fn refuse(flags: &[(&str, bool)], why: &str) -> Result<(), Failure> {
@@ -53,19 +42,5 @@ impl UnregisteredFlags {
             ("--register-id", self.register_id.is_some()),
         ];
         refuse(&given, UNREGISTERED)
-    }
-}
-
-/// Explain how to expose a service through an ingress gateway
-#[derive(Debug, clap::Args)]
-#[command(hide = true, after_help = INSTEAD)]
-pub(crate) struct Expose {
-    #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]
-    _arguments: Vec<OsString>,
-}
-
-impl Expose {
-    pub(super) fn run(&self) -> CommandResult {
-        Err(Failure::new(EXPOSE))
     }
 }

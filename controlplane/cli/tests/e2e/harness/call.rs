@@ -163,10 +163,17 @@ pub(crate) async fn grpc(port: u16, method: &str) -> Result<Reply, String> {
 
 /// Sends the bytes of an HTTP request unmodified on a new connection, and returns the HTTP response.
 pub(crate) async fn raw(port: u16, request: &[u8]) -> Result<String, String> {
+    exchange(&mut with_timeout(connect(port)).await?, request).await
+}
+
+/// Sends the bytes of an HTTP request on a connection, and returns the HTTP response.
+pub(crate) async fn exchange(
+    stream: &mut (impl AsyncReadExt + AsyncWriteExt + Unpin),
+    request: &[u8],
+) -> Result<String, String> {
     with_timeout(async {
-        let mut stream = connect(port).await?;
         stream.write_all(request).await.map_err(|error| format!("writing: {error}"))?;
-        read_answer(&mut stream).await
+        read_answer(stream).await
     })
     .await
 }

@@ -104,6 +104,22 @@ impl Envoy {
         Self { process: by_command(scratch, agent, id, admin, flags), admin: Api::of(admin) }
     }
 
+    /// Registers and starts a gateway with this kind, service name and port, and waits until it is live.
+    pub(crate) async fn gateway(
+        scratch: &Scratch,
+        agent: &Agent,
+        kind: &str,
+        name: &str,
+        port: u16,
+        more: &[&str],
+    ) -> Self {
+        let (admin, address) = (free_port(), format!("127.0.0.1:{port}"));
+        let flags = [&["--gateway", kind, "--register", "--service", name, "--address", &address], more].concat();
+        let envoy = Self { process: connect_envoy(scratch, agent, name, admin, &flags), admin: Api::of(admin) };
+        envoy.wait_live().await;
+        envoy
+    }
+
     /// The value of an Envoy counter, or `None` if Envoy does not answer yet.
     pub(crate) async fn try_stat(&self, name: &str) -> Option<u64> {
         let reply = self.admin.send("GET", &format!("/stats?format=json&filter=^{name}$"), "").await.ok()?;
@@ -170,8 +186,13 @@ fn binary() -> PathBuf {
 }
 
 fn by_command(scratch: &Scratch, agent: &Agent, id: &str, admin: u16, flags: &[String]) -> Process {
+    let flags: Vec<&str> = ["--sidecar-for", id].into_iter().chain(flags.iter().map(String::as_str)).collect();
+    connect_envoy(scratch, agent, id, admin, &flags)
+}
+
+fn connect_envoy(scratch: &Scratch, agent: &Agent, id: &str, admin: u16, flags: &[&str]) -> Process {
     let mut command = Command::new(env!("CARGO_BIN_EXE_weft"));
-    command.args(["connect", "envoy", "--sidecar-for", id, "--http-addr", &agent.address()]);
+    command.args(["connect", "envoy", "--http-addr", &agent.address()]);
     command.args(["--admin-bind", &format!("127.0.0.1:{admin}"), "--envoy-binary"]).arg(binary());
     command.args(flags).arg("--").args(SMALL);
     Process::start(&format!("envoy-{id}"), &mut command, scratch.path())

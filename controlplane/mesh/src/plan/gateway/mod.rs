@@ -6,16 +6,27 @@
 //! ```
 
 mod addresses;
+mod api;
+mod edge;
+mod ingress;
+mod parts;
+mod terminating;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use serde_json::{Map, Value};
+use weft_model::ServiceName;
 use weft_model::catalog::{Service, ServiceKind};
+use weft_model::config_entry::Document;
 use weft_state::StateView;
 
-use super::{ListenerForm, Plan};
+use super::{ListenerForm, Part, Plan};
 use crate::opaque::Opaque;
 use crate::{Mesh, effective, no_effect};
 
 pub use addresses::GatewayAddress;
+pub use parts::*;
 
 /// An instance of a gateway, with the settings that all kinds have.
 #[derive(Debug)]
@@ -31,7 +42,14 @@ pub struct Gateway<'a> {
 }
 
 /// Adds the parts of a gateway to its plan.
-pub(super) fn add(plan: &mut Plan, _mesh: &Mesh, view: &StateView<'_>, service: &Service, form: ListenerForm) {
+pub(super) fn add(
+    plan: &mut Plan,
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    service: &Service,
+    form: ListenerForm,
+    withheld: &BTreeSet<ServiceName>,
+) {
     let about = format!("{} {}", service.kind.as_str(), service.id);
     if let Some(registered) = &service.proxy {
         no_effect::gateway(&about, registered, &mut plan.notices);
@@ -42,8 +60,28 @@ pub(super) fn add(plan: &mut Plan, _mesh: &Mesh, view: &StateView<'_>, service: 
     match service.kind {
         ServiceKind::MeshGateway => plan.notice(&gateway.about, "mesh gateways are not supported yet"),
         ServiceKind::Typical | ServiceKind::ConnectProxy => {}
-        ServiceKind::IngressGateway | ServiceKind::TerminatingGateway | ServiceKind::ApiGateway => {
-            plan.notice(&gateway.about, "this kind of gateway is not supported yet");
-        }
+        ServiceKind::IngressGateway => ingress::add(plan, mesh, view, &gateway),
+        ServiceKind::TerminatingGateway => terminating::add(plan, mesh, view, &gateway, withheld),
+        ServiceKind::ApiGateway => api::add(plan, mesh, view, &gateway),
+    }
+}
+
+impl Gateway<'_> {
+    /// The gateway's config entry, or an empty one. Adds the notices about the entry to the plan.
+    fn entry<T: Document + Clone + Default>(&self, plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>) -> T {
+        let (kind, name) = (T::KIND.as_str(), &self.service.name);
+        let Some(entry) = view.config_entry(T::KIND, name.as_str()) else {
+            let reason = format!("the config entry {kind} {name} does not exist, so the gateway has no services");
+            plan.of_entries.push(crate::Notice::new(&self.about, reason));
+            return T::default();
+        };
+        plan.of_entries.extend(crate::gateway::notices(mesh, view, &entry.value));
+        entry.value.document().cloned().unwrap_or_default()
+    }
+}
+
+impl Plan {
+    fn add_gateway_part(&mut self, part: GatewayPart) {
+        self.parts.insert(Part::Gateway(Arc::new(part)));
     }
 }

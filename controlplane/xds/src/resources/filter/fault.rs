@@ -1,6 +1,7 @@
-//! The filter that injects delays and errors. Only listeners of upstreams with such a route have it. Each route has its
-//! own settings, so that a change of them closes no connection.
+//! The filter that injects delays and errors. Listeners of gateways, and of upstreams with such a route, have it. Each
+//! route has its own settings, so that a change of them closes no connection.
 
+use weft_mesh::plan::Outbound;
 use weft_mesh::routing::Fault;
 use weft_proto::envoy::filter::http::fault::fault_abort::ErrorType;
 use weft_proto::envoy::filter::http::fault::{FaultAbort, HttpFault};
@@ -14,7 +15,7 @@ use crate::resources::common::{millionths, millis};
 pub(in crate::resources) const NAME: &str = "envoy.filters.http.fault";
 
 pub(super) fn config(listener: &Listener<'_>) -> Option<FilterSettings> {
-    matches!(listener, Listener::Outbound(spec) if spec.has_faults)
+    matches!(listener, Listener::Outbound(Outbound { has_faults: true, .. }) | Listener::Edge(_))
         .then(|| FilterSettings::Fixed(any(&HttpFault::default())))
 }
 

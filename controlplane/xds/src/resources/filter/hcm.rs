@@ -1,7 +1,7 @@
 //! The HTTP connection manager of public listeners and of upstreams.
 
 use weft_mesh::authz::Authorization;
-use weft_mesh::plan::{ExposedPath, Inbound, ListenerForm, Outbound};
+use weft_mesh::plan::{EdgeHttp, ExposedPath, Inbound, ListenerForm, Outbound};
 use weft_mesh::settings::{EscapedSlashes, HttpRules, Settings, Underscores};
 use weft_model::config_entry::Protocol;
 use weft_proto::envoy::accesslog::AccessLog;
@@ -17,11 +17,14 @@ use weft_proto::envoy::kind::Percent;
 use weft_proto::envoy::mutation_rules::{HeaderMutation, header_mutation};
 use weft_proto::{Any, any};
 
-use super::{Listener, http_filters, upstream_stat_prefix};
+use super::{Listener, http_filters, inbound_stat_prefix, upstream_stat_prefix};
 use crate::resources::access_log;
 use crate::resources::common::{ads, boolean, http1_protocol_options, millis, uint};
 
 pub(super) const NAME: &str = "envoy.filters.network.http_connection_manager";
+
+/// How long a client outside the mesh may take to send the headers of a request.
+const HEADERS_TIMEOUT_MS: u64 = 60_000;
 
 /// Headers that Envoy removes from callers' requests: with them, a client could control the proxy of the called
 /// service, or pretend to be a proxy.
@@ -51,7 +54,7 @@ const NOT_FROM_CALLERS: [&str; 19] = [
 pub(super) fn inbound(name: &str, spec: &Inbound, authorization: &Authorization, settings: &Settings) -> Any {
     let rules = &settings.http;
     any(&HttpConnectionManager {
-        stat_prefix: "public_listener".to_owned(),
+        stat_prefix: inbound_stat_prefix(spec),
         max_request_headers_kb: spec.max_request_headers_kb.map(uint),
         common_http_protocol_options: Some(HttpProtocolOptions {
             headers_with_underscores_action: underscores(rules, authorization).into(),
@@ -88,6 +91,24 @@ pub(super) fn exposed(name: &str, spec: &ExposedPath, settings: &Settings) -> An
     })
 }
 
+/// The HTTP connection manager of an ingress or API gateway. Its clients are outside the mesh: it normalizes their paths
+/// before it routes, and trusts none of their headers.
+pub(super) fn edge(spec: &EdgeHttp, settings: &Settings) -> Any {
+    let rules = &settings.http;
+    any(&HttpConnectionManager {
+        stat_prefix: format!("ingress_upstream_{}", spec.routes),
+        // Appends the client's address to `x-forwarded-for`, and sets `x-forwarded-proto`.
+        use_remote_address: Some(boolean(true)),
+        request_headers_timeout: Some(millis(HEADERS_TIMEOUT_MS)),
+        normalize_path: Some(boolean(rules.normalize_path)),
+        merge_slashes: rules.merge_slashes,
+        path_with_escaped_slashes_action: escaped_slashes(rules.escaped_slashes).into(),
+        early_header_mutation_extensions: vec![drop_headers()],
+        tracing: spec.traced.then(tracing),
+        ..common(Listener::Edge(spec), &spec.routes, settings)
+    })
+}
+
 fn common(listener: Listener<'_>, routes: &str, settings: &Settings) -> HttpConnectionManager {
     let websocket = UpgradeConfig { upgrade_type: "websocket".to_owned(), ..UpgradeConfig::default() };
     HttpConnectionManager {
@@ -115,7 +136,7 @@ fn access_logs_on_demand(listener: &Listener<'_>) -> Vec<AccessLog> {
             vec![access_log::of_refusals(), access_log::of_tap()]
         }
         Listener::Outbound(spec) if spec.form == ListenerForm::Uniform => vec![access_log::of_tap()],
-        Listener::Inbound(_) | Listener::Outbound(_) | Listener::Exposed(_) => Vec::new(),
+        Listener::Inbound(_) | Listener::Outbound(_) | Listener::Exposed(_) | Listener::Edge(_) => Vec::new(),
     }
 }
 

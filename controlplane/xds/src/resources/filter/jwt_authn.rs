@@ -1,21 +1,21 @@
 //! The filter that verifies JSON Web Tokens. A request without a token passes; the intentions decide whether it needs
 //! one. The settings are a resource of their own, because new keys must not close connections.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
-use weft_mesh::plan::{TokenLocation, TokenProvider, Tokens, VerificationKeys};
+use weft_mesh::plan::{EdgeHttp, EdgeTokens, Inbound, TokenLocation, TokenProvider, Tokens, VerificationKeys};
 use weft_proto::envoy::core::{DataSource, TypedExtensionConfig, data_source};
 use weft_proto::envoy::filter::http::jwt_authn::jwt_provider::JwksSourceSpecifier;
 use weft_proto::envoy::filter::http::jwt_authn::jwt_requirement::RequiresType;
 use weft_proto::envoy::filter::http::jwt_authn::requirement_rule::RequirementType;
 use weft_proto::envoy::filter::http::jwt_authn::{
     JwtAuthentication, JwtCacheConfig, JwtClaimToHeader, JwtHeader, JwtProvider, JwtRequirement, JwtRequirementAndList,
-    JwtRequirementOrList, RequirementRule,
+    JwtRequirementOrList, PerRouteConfig, RequirementRule, per_route_config,
 };
 use weft_proto::envoy::route::RouteMatch;
 use weft_proto::envoy::route::route_match::PathSpecifier;
 use weft_proto::google::protobuf::Empty;
-use weft_proto::{Name, any};
+use weft_proto::{Any, Name, any};
 
 use super::{FilterSettings, Listener};
 use crate::set::Resource;
@@ -23,8 +23,11 @@ use crate::set::Resource;
 pub(in crate::resources) const NAME: &str = "envoy.filters.http.jwt_authn";
 
 pub(super) fn config(listener: &Listener<'_>) -> Option<FilterSettings> {
-    matches!(listener, Listener::Inbound(spec) if spec.has_tokens)
-        .then(|| FilterSettings::Separate { type_urls: vec![JwtAuthentication::type_url()] })
+    matches!(
+        listener,
+        Listener::Inbound(Inbound { has_tokens: true, .. }) | Listener::Edge(EdgeHttp { has_tokens: true, .. })
+    )
+    .then(|| FilterSettings::Separate { type_urls: vec![JwtAuthentication::type_url()] })
 }
 
 /// The key under which the filter offers the claims of a provider's token to the intentions.
@@ -54,6 +57,34 @@ pub(in crate::resources) fn settings(tokens: &Tokens) -> Resource {
     let rules = if providers.is_empty() { Vec::new() } else { vec![rule] };
     let filter = JwtAuthentication { providers, rules, ..JwtAuthentication::default() };
     Resource::of(&TypedExtensionConfig { name: NAME.to_owned(), typed_config: Some(any(&filter)) })
+}
+
+/// The settings of the filter on an API gateway. It verifies only the requests of routes that name a requirement.
+pub(in crate::resources) fn of_gateway(tokens: &EdgeTokens) -> Resource {
+    let providers: HashMap<_, _> = tokens.providers.0.iter().map(|one| (one.name.clone(), provider(one))).collect();
+    let of = |requirement| JwtRequirement { requires_type: Some(requirement) };
+    let any_of = |names: &BTreeSet<String>| {
+        let known = names.iter().filter(|name| providers.contains_key(*name));
+        let mut requirements: Vec<_> = known.map(|name| of(RequiresType::ProviderName(name.clone()))).collect();
+        match requirements.len() {
+            // Without a provider nothing is verified, so the route's RBAC rule refuses every request.
+            0 | 1 => requirements.pop().unwrap_or_default(),
+            _ => of(RequiresType::RequiresAny(JwtRequirementOrList { requirements })),
+        }
+    };
+    let requirement_map = tokens.choices.iter().map(|names| (requirement_name(names), any_of(names))).collect();
+    let filter = JwtAuthentication { providers, requirement_map, ..JwtAuthentication::default() };
+    Resource::of(&TypedExtensionConfig { name: NAME.to_owned(), typed_config: Some(any(&filter)) })
+}
+
+/// The settings of an API gateway's route that needs a JWT of one of these providers.
+pub(in crate::resources) fn of_route(providers: &BTreeSet<String>) -> Any {
+    let name = per_route_config::RequirementSpecifier::RequirementName(requirement_name(providers));
+    any(&PerRouteConfig { requirement_specifier: Some(name) })
+}
+
+fn requirement_name(providers: &BTreeSet<String>) -> String {
+    format!("any of {providers:?}")
 }
 
 fn provider(spec: &TokenProvider) -> JwtProvider {

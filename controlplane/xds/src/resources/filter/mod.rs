@@ -15,7 +15,7 @@ mod router;
 mod tcp_proxy;
 
 use weft_mesh::authz::Authorization;
-use weft_mesh::plan::{ExposedPath, ExtensionFilterRef, Inbound, Outbound};
+use weft_mesh::plan::{EdgeHttp, ExposedPath, ExtensionFilterRef, Inbound, Outbound};
 use weft_mesh::settings::Settings;
 use weft_model::config_entry::Protocol;
 use weft_proto::Any;
@@ -31,6 +31,8 @@ enum Listener<'a> {
     Inbound(&'a Inbound),
     Outbound(&'a Outbound),
     Exposed(&'a ExposedPath),
+    /// A listener of an ingress or API gateway.
+    Edge(&'a EdgeHttp),
 }
 
 impl Listener<'_> {
@@ -40,6 +42,8 @@ impl Listener<'_> {
             Self::Inbound(spec) => spec.form.protocol(spec.protocol),
             Self::Outbound(spec) => spec.form.protocol(spec.protocol),
             Self::Exposed(spec) => spec.protocol,
+            // Without the filters for gRPC, whose metrics would grow with each method name that a client invents.
+            Self::Edge(_) => Protocol::Http2,
         }
     }
 
@@ -48,7 +52,7 @@ impl Listener<'_> {
         match self {
             Self::Inbound(spec) => &spec.extensions,
             Self::Outbound(spec) => &spec.extensions,
-            Self::Exposed(_) => &[],
+            Self::Exposed(_) | Self::Edge(_) => &[],
         }
     }
 
@@ -56,6 +60,7 @@ impl Listener<'_> {
         match self {
             Self::Inbound(spec) => spec.keeps_header_case,
             Self::Outbound(spec) => spec.keeps_header_case,
+            Self::Edge(spec) => spec.keeps_header_case,
             Self::Exposed(_) => false,
         }
     }
@@ -137,6 +142,11 @@ pub(super) fn exposed(name: &str, spec: &ExposedPath, settings: &Settings) -> Ve
     vec![network(hcm::NAME, hcm::exposed(name, spec, settings))]
 }
 
+/// The network filters of an HTTP listener of an ingress or API gateway.
+pub(super) fn edge(spec: &EdgeHttp, settings: &Settings) -> Vec<Filter> {
+    vec![network(hcm::NAME, hcm::edge(spec, settings))]
+}
+
 /// The HTTP filters of a listener, in the order in which they process requests.
 fn http_filters(listener: &Listener<'_>) -> Vec<HttpFilter> {
     let configured = |(name, configure): &(&str, Configure)| {
@@ -148,11 +158,18 @@ fn http_filters(listener: &Listener<'_>) -> Vec<HttpFilter> {
                 ..ExtensionConfigSource::default()
             }),
         };
-        Some(HttpFilter { name: (*name).to_owned(), config_type: Some(config_type), ..HttpFilter::default() })
+        // Routes of an API gateway turn this filter on, so that settings which Envoy rejects affect no other route.
+        let disabled = matches!(listener, Listener::Edge(_)) && *name == jwt_authn::NAME;
+        Some(HttpFilter { name: (*name).to_owned(), config_type: Some(config_type), disabled, ..HttpFilter::default() })
     };
     let (first, last) = (BEFORE_EXTENSIONS.iter(), AFTER_EXTENSIONS.iter());
     let extensions = listener.extensions().iter().map(extension::filter);
     first.filter_map(configured).chain(extensions).chain(last.filter_map(configured)).collect()
+}
+
+/// The statistics prefix of a public listener. A terminating gateway has one for each service.
+fn inbound_stat_prefix(spec: &Inbound) -> String {
+    if spec.linked.is_some() { format!("terminating_gateway.{}", spec.service) } else { "public_listener".to_owned() }
 }
 
 /// The statistics prefix of an upstream, `upstream.<service>.default.default.<dc>`, from which metric tags are

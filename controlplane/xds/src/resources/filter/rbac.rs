@@ -31,6 +31,10 @@ const LAYER7: &str = "consul-intentions-layer7";
 
 /// The RBAC filter for HTTP, which denies requests whose route has no authorization rules.
 pub(super) fn http(listener: &Listener<'_>) -> Option<FilterSettings> {
+    if matches!(listener, Listener::Edge(spec) if spec.has_tokens) {
+        // On an API gateway, only routes that require a JWT have rules.
+        return Some(FilterSettings::Fixed(any(&http::rbac::Rbac::default())));
+    }
     let nobody = Rbac { action: Action::Allow.into(), ..Rbac::default() };
     let config = http::rbac::Rbac { rules: Some(nobody), ..http::rbac::Rbac::default() };
     matches!(listener, Listener::Inbound(_)).then(|| FilterSettings::Fixed(any(&config)))
@@ -50,6 +54,17 @@ pub(in crate::resources) fn http_rules(authorization: &Authorization) -> Any {
         ..http::rbac::Rbac::default()
     };
     any(&http::rbac::RbacPerRoute { rbac: Some(rbac) })
+}
+
+/// The rule of an API gateway's route: it allows the requests that meet the condition, from any client.
+pub(in crate::resources) fn of_route(condition: &Expr) -> Any {
+    let principals = vec![identified(principal::Identifier::Any(true))];
+    let policy = Policy { principals, permissions: vec![permission(condition)], ..Policy::default() };
+    let rules =
+        Rbac { action: Action::Allow.into(), policies: HashMap::from([("jwt".to_owned(), policy)]), ..Rbac::default() };
+    any(&http::rbac::RbacPerRoute {
+        rbac: Some(http::rbac::Rbac { rules: Some(rules), ..http::rbac::Rbac::default() }),
+    })
 }
 
 /// The RBAC filter for connections to a service whose protocol is TCP.

@@ -1,13 +1,12 @@
 //! The TCP proxy filter, which forwards connections to a cluster.
 
-use weft_mesh::names;
 use weft_mesh::plan::{Inbound, Outbound};
 use weft_mesh::settings::Settings;
 use weft_proto::envoy::filter::network::tcp_proxy::TcpProxy;
 use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::ClusterSpecifier;
 use weft_proto::{Any, any};
 
-use super::upstream_stat_prefix;
+use super::{inbound_stat_prefix, upstream_stat_prefix};
 use crate::resources::access_log;
 use crate::resources::common::millis;
 
@@ -16,7 +15,7 @@ pub(super) const NAME: &str = "envoy.filters.network.tcp_proxy";
 /// The TCP proxy filter of a public listener, which forwards to the local application.
 pub(super) fn inbound(spec: &Inbound, settings: &Settings) -> Any {
     let idle_timeout = spec.idle_timeout_ms.map(millis);
-    any(&TcpProxy { idle_timeout, ..proxy("public_listener".to_owned(), names::local_app(&spec.port), settings) })
+    any(&TcpProxy { idle_timeout, ..proxy(inbound_stat_prefix(spec), spec.cluster(), settings) })
 }
 
 /// The filter of an upstream. Connections are not matched, so that all go to one cluster.

@@ -1,11 +1,11 @@
 //! The action of a route: clusters, rewrites, header changes, timeouts, retries and hash policies.
 
-use weft_mesh::plan::RouteTable;
 use weft_mesh::routing::{
     self, Forward, HashPolicy, Hashed, HeaderEdits, Leg, Mirror, Redirect, RedirectPath, Retries, Rewrite,
     Route as Spec,
 };
 use weft_model::config_entry::Protocol;
+use weft_model::discovery_chain::Target;
 use weft_proto::any;
 use weft_proto::envoy::core::header_value_option::HeaderAppendAction;
 use weft_proto::envoy::core::{DataSource, HeaderValue, HeaderValueOption, RuntimeFractionalPercent, data_source};
@@ -31,10 +31,17 @@ const IDEMPOTENT: [&str; 5] = ["GET", "HEAD", "OPTIONS", "PUT", "DELETE"];
 /// How often a retry selects another endpoint if it gets one that the request was sent to before.
 const RESELECT_MAX: i64 = 5;
 
+/// The clusters to which routes send requests.
+pub(in crate::resources) struct Clusters<'a> {
+    pub(in crate::resources) protocol: Protocol,
+    /// Returns the name of a target's cluster.
+    pub(in crate::resources) name: &'a dyn Fn(&Target) -> String,
+}
+
 /// The Envoy routes for one route. Envoy repeats each request after `HedgeAfter`, whatever its method. So only the first of
 /// two routes has this setting, and matches the methods whose requests may be sent again.
-pub(super) fn routes(spec: &Spec, table: &RouteTable, trust_domain: &str) -> Vec<Route> {
-    let all = route(spec, table, trust_domain);
+pub(in crate::resources) fn routes(spec: &Spec, to: &Clusters<'_>) -> Vec<Route> {
+    let all = route(spec, to);
     let Some(Action::Route(RouteAction { hedge_policy: Some(_), retry_policy: Some(retries), .. })) = &all.action
     else {
         return vec![all];
@@ -50,12 +57,12 @@ pub(super) fn routes(spec: &Spec, table: &RouteTable, trust_domain: &str) -> Vec
     vec![hedged, rest]
 }
 
-fn route(route: &Spec, table: &RouteTable, trust_domain: &str) -> Route {
+fn route(route: &Spec, to: &Clusters<'_>) -> Route {
     let plain =
         Route { name: route.name.clone(), r#match: Some(criteria::matching(&route.criteria)), ..Route::default() };
     match &route.action {
         routing::Action::Forward(forward) => Route {
-            action: Some(Action::Route(forwarding(forward, table, trust_domain))),
+            action: Some(Action::Route(forwarding(forward, to))),
             request_headers_to_add: added(&forward.request_headers),
             request_headers_to_remove: forward.request_headers.remove.clone(),
             response_headers_to_add: added(&forward.response_headers),
@@ -83,15 +90,15 @@ fn route(route: &Spec, table: &RouteTable, trust_domain: &str) -> Route {
     }
 }
 
-fn forwarding(forward: &Forward, table: &RouteTable, trust_domain: &str) -> RouteAction {
+fn forwarding(forward: &Forward, to: &Clusters<'_>) -> RouteAction {
     let rewritten = |rewrite: &Rewrite| match rewrite {
-        Rewrite::Prefix(to) => (to.clone(), None),
+        Rewrite::Prefix(prefix) => (prefix.clone(), None),
         Rewrite::Regex { pattern, substitution } => (String::new(), Some(regex_rewrite(pattern, substitution))),
     };
     let (prefix_rewrite, regex_rewrite) = forward.rewrite.as_ref().map(rewritten).unwrap_or_default();
     let host = (!forward.host.is_empty()).then(|| HostRewriteSpecifier::HostRewriteLiteral(forward.host.clone()));
     let mirror = |mirror: &Mirror| RequestMirrorPolicy {
-        cluster: table.cluster(&mirror.target).name(trust_domain),
+        cluster: (to.name)(&mirror.target),
         runtime_fraction: Some(RuntimeFractionalPercent {
             default_value: Some(millionths(mirror.share)),
             ..RuntimeFractionalPercent::default()
@@ -101,14 +108,14 @@ fn forwarding(forward: &Forward, table: &RouteTable, trust_domain: &str) -> Rout
         ..RequestMirrorPolicy::default()
     };
     RouteAction {
-        cluster_specifier: Some(clusters(forward, table, trust_domain)),
+        cluster_specifier: Some(clusters(forward, to)),
         prefix_rewrite,
         regex_rewrite,
         host_rewrite_specifier: host,
-        timeout: forward.timeouts.request_ms.map(millis).or_else(|| default_timeout(table.protocol)),
+        timeout: forward.timeouts.request_ms.map(millis).or_else(|| default_timeout(to.protocol)),
         idle_timeout: forward.timeouts.idle_ms.map(millis),
-        max_stream_duration: deadlines(table.protocol),
-        retry_policy: forward.retries.as_ref().map(|retries| retry_policy(retries, forward, table.protocol)),
+        max_stream_duration: deadlines(to.protocol),
+        retry_policy: forward.retries.as_ref().map(|retries| retry_policy(retries, forward, to.protocol)),
         hedge_policy: forward
             .retries
             .as_ref()
@@ -149,8 +156,8 @@ fn redirect(redirect: &Redirect) -> RedirectAction {
     }
 }
 
-fn clusters(forward: &Forward, table: &RouteTable, trust_domain: &str) -> ClusterSpecifier {
-    let name = |leg: &Leg| table.cluster(&leg.target).name(trust_domain);
+fn clusters(forward: &Forward, to: &Clusters<'_>) -> ClusterSpecifier {
+    let name = |leg: &Leg| (to.name)(&leg.target);
     if let [leg] = forward.legs.as_slice()
         && leg.request_headers.is_empty()
         && leg.response_headers.is_empty()
@@ -173,7 +180,7 @@ fn clusters(forward: &Forward, table: &RouteTable, trust_domain: &str) -> Cluste
     })
 }
 
-fn added(edits: &HeaderEdits) -> Vec<HeaderValueOption> {
+pub(in crate::resources) fn added(edits: &HeaderEdits) -> Vec<HeaderValueOption> {
     let option = |action: HeaderAppendAction| {
         move |(name, value): &(String, String)| HeaderValueOption {
             header: Some(HeaderValue { key: name.clone(), value: value.clone(), ..HeaderValue::default() }),
@@ -213,7 +220,7 @@ fn retry_policy(retries: &Retries, forward: &Forward, protocol: Protocol) -> Ret
     }
 }
 
-fn hash_policy(policy: &HashPolicy) -> route_action::HashPolicy {
+pub(super) fn hash_policy(policy: &HashPolicy) -> route_action::HashPolicy {
     let specifier = match &policy.hashed {
         Hashed::Header(name) => PolicySpecifier::Header(Header { header_name: name.clone(), ..Header::default() }),
         Hashed::Cookie { name, path, ttl_ms } => PolicySpecifier::Cookie(Cookie {

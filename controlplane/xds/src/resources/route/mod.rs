@@ -1,28 +1,33 @@
 //! The route configurations of the public listener, which contain its intentions, and of upstreams.
 
-mod action;
+pub(super) mod action;
 mod criteria;
 
 use std::collections::HashMap;
 
 use weft_mesh::authz::Authorization;
-use weft_mesh::names;
 use weft_mesh::plan::{ExposedPath, Inbound, RouteTable};
 use weft_mesh::routing::{Criteria, PathCriterion};
 use weft_model::config_entry::Protocol;
+use weft_model::discovery_chain::Target;
 use weft_proto::envoy::route::route::Action;
-use weft_proto::envoy::route::route_action::{ClusterSpecifier, MaxStreamDuration};
+use weft_proto::envoy::route::route_action::{ClusterSpecifier, HostRewriteSpecifier, MaxStreamDuration};
 use weft_proto::envoy::route::{Route, RouteAction, RouteConfiguration, VirtualHost};
 use weft_proto::google::protobuf::Duration;
 
-use super::common::millis;
+use super::common::{boolean, millis};
 use super::filter::{ratelimit, rbac};
 use crate::set::Resource;
 
-/// The routes of the public listener: all allowed requests go to the local application.
+/// The routes of the public listener: all allowed requests go to the local application, or to the linked service.
 pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorization) -> Resource {
+    let linked = inbound.linked.as_ref();
     let action = RouteAction {
-        cluster_specifier: Some(ClusterSpecifier::Cluster(names::local_app(&inbound.port))),
+        cluster_specifier: Some(ClusterSpecifier::Cluster(inbound.cluster())),
+        host_rewrite_specifier: linked
+            .filter(|linked| linked.rewrites_host)
+            .map(|_| HostRewriteSpecifier::AutoHostRewrite(boolean(true))),
+        hash_policy: linked.iter().flat_map(|linked| &linked.hash).map(action::hash_policy).collect(),
         // The caller's proxy limits the time of a request. A second limit here would end requests for which the caller
         // allows more time.
         timeout: Some(inbound.request_timeout_ms.map(millis).unwrap_or_default()),
@@ -56,7 +61,9 @@ pub(super) fn exposed(name: &str, exposed: &ExposedPath) -> Resource {
 
 /// The routes of an upstream.
 pub(super) fn outbound(table: &RouteTable, trust_domain: &str) -> Resource {
-    let routes = table.routing.routes.iter().flat_map(|route| action::routes(route, table, trust_domain)).collect();
+    let name = |target: &Target| table.cluster(target).name(trust_domain);
+    let clusters = action::Clusters { protocol: table.protocol, name: &name };
+    let routes = table.routing.routes.iter().flat_map(|route| action::routes(route, &clusters)).collect();
     Resource::of(&RouteConfiguration {
         name: table.name.clone(),
         virtual_hosts: vec![host(&table.name, routes)],

@@ -1,0 +1,96 @@
+//! `weft connect expose`: adds a service to an ingress gateway, and allows the gateway to call it.
+
+use serde_json::{Value, json};
+
+use crate::client::{Client, HttpFlags, encode_segment};
+use crate::env::Env;
+use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::output;
+
+/// Expose a service through an ingress gateway
+///
+/// Adds the service to the gateway's config entry, and creates an intention for the gateway unless one exists.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  weft connect expose --service db --ingress-gateway edge --port 5432
+  weft connect expose --service web --ingress-gateway edge --port 8080 --protocol http --host www.example.com")]
+pub(crate) struct Expose {
+    /// Service to expose
+    #[arg(long, value_name = "NAME")]
+    service: String,
+    /// Service name of the ingress gateway
+    #[arg(long, value_name = "NAME")]
+    ingress_gateway: String,
+    /// Port of the gateway's listener
+    #[arg(long, value_name = "PORT")]
+    port: u16,
+    /// Protocol of the listener: tcp, http, http2 or grpc
+    #[arg(long, value_name = "PROTOCOL", default_value = "tcp")]
+    protocol: String,
+    /// Host name under which clients reach the service; may be given several times
+    #[arg(long, value_name = "HOST")]
+    host: Vec<String>,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+impl Expose {
+    pub(super) async fn run(&self, env: &Env) -> CommandResult {
+        let (client, gateway) = (self.http.client(env)?, &self.ingress_gateway);
+        let found =
+            client.get(format!("/v1/config/ingress-gateway/{}", encode_segment(gateway))).fetch_optional().await;
+        let found = found.context(format!("Error reading config entry ingress-gateway/{gateway}"))?;
+        let entry = found.unwrap_or_else(|| json!({"Kind": "ingress-gateway", "Name": gateway}));
+        let index = entry["ModifyIndex"].as_u64().unwrap_or_default().to_string();
+        let written = client.put("/v1/config").param("cas", &index).json(self.added_to(entry)?).send().await;
+        if !written.context(format!("Error writing config entry ingress-gateway/{gateway}"))?.is_true() {
+            return Err(Failure::new(format!(
+                "ingress-gateway/{gateway} was changed meanwhile: run the command again"
+            )));
+        }
+        output::print(&format!("Successfully updated config entry for ingress service {gateway:?}"))?;
+        self.allow(&client).await
+    }
+
+    /// The config entry with the service. An item of the service on this port keeps its other fields.
+    fn added_to(&self, mut entry: Value) -> Result<Value, Failure> {
+        let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
+        let mut listeners = list(&entry["Listeners"]);
+        let new = json!({"Port": self.port, "Protocol": self.protocol});
+        let listener = find_or_add(&mut listeners, "Port", new);
+        let found = listener["Protocol"].as_str().unwrap_or_default();
+        if !found.eq_ignore_ascii_case(&self.protocol) {
+            let (port, wanted) = (self.port, &self.protocol);
+            return Err(Failure::new(format!("--protocol: the listener on port {port} has {found}, not {wanted}")));
+        }
+        let mut services = list(&listener["Services"]);
+        find_or_add(&mut services, "Name", json!({"Name": self.service}))["Hosts"] = json!(self.host);
+        listener["Services"] = services.into();
+        entry["Listeners"] = listeners.into();
+        Ok(entry)
+    }
+
+    async fn allow(&self, client: &Client) -> CommandResult {
+        let (gateway, service) = (&self.ingress_gateway, &self.service);
+        let [read, write] = [Client::get, Client::put].map(|request| {
+            request(client, "/v1/connect/intentions/exact").param("source", gateway).param("destination", service)
+        });
+        if read.send_optional().await.context("Error looking up the intention")?.is_some() {
+            output::print(&format!("Intention already exists for {gateway:?} -> {service:?}"))?;
+            return Ok(DONE);
+        }
+        write.json(json!({"Action": "allow"})).send().await.context("Error creating the intention")?;
+        output::print(&format!("Successfully set up intention for {gateway:?} -> {service:?}"))?;
+        Ok(DONE)
+    }
+}
+
+/// The item that has the same value of `key` as `new`, which is added if there is none.
+fn find_or_add<'a>(items: &'a mut Vec<Value>, key: &str, new: Value) -> &'a mut Value {
+    let position = items.iter().position(|item| item[key] == new[key]).unwrap_or(items.len());
+    if position == items.len() {
+        items.push(new);
+    }
+    &mut items[position]
+}

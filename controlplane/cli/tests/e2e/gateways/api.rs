@@ -1,0 +1,150 @@
+//! API gateways.
+
+use std::fs;
+use std::time::SystemTime;
+
+use base64::Engine as _;
+use serde_json::{Value, json};
+use weft_jwt::Signer;
+
+use super::{Authority, Client, Service, containing, mesh_root, until_healthy};
+use crate::harness::{Agent, Envoy, Identity, Parallelism, SECOND, Scratch, free_port, tcp, until_ok};
+
+fn route(name: &str, hostnames: &[&str], rules: &Value) -> Value {
+    json!({ "Kind": "http-route", "Name": name, "Parents": [{ "Name": "edge" }], "Hostnames": hostnames, "Rules": rules })
+}
+
+fn rule(kind: &str, path: &str, service: &str) -> Value {
+    json!({ "Matches": [{ "Path": { "Match": kind, "Value": path } }], "Services": [{ "Name": service }] })
+}
+
+fn inline(name: &str, identity: &Identity) -> Value {
+    json!({ "Kind": "inline-certificate", "Name": name, "Certificate": identity.chain, "PrivateKey": identity.key })
+}
+
+#[tokio::test]
+async fn an_api_gateway_routes_by_host_path_weight_and_token() {
+    let scratch = Scratch::new(Parallelism::Shared).await;
+    let agent = Agent::dev(&scratch).await;
+    let _web = Service::start(&scratch, &agent, "web", "http").await;
+    let _shop = Service::start(&scratch, &agent, "shop", "http2").await;
+    let _db = Service::start(&scratch, &agent, "db", "tcp").await;
+    let [http, stream] = std::array::from_fn(|_| free_port());
+    // The registered port is first that of `/ready`, and then that of a listener.
+    let _gateway = Envoy::gateway(&scratch, &agent, "api", "edge", http, &[]).await;
+    until_healthy(&agent, "edge").await;
+    let listeners = json!([
+        { "Name": "http", "Port": http, "Protocol": "http" }, { "Name": "db", "Port": stream, "Protocol": "tcp" },
+    ]);
+    agent.write_config(&json!({ "Kind": "api-gateway", "Name": "edge", "Listeners": listeners })).await;
+    let signer = Signer::new("one");
+    let keys = base64::engine::general_purpose::STANDARD.encode(signer.key_set().to_string());
+    agent
+        .write_config(
+            &json!({ "Kind": "jwt-provider", "Name": "users", "JSONWebKeySet": { "Local": { "JWKS": keys } } }),
+        )
+        .await;
+    let mut rewriting = rule("prefix", "/v1", "shop");
+    rewriting["Filters"] = json!({ "URLRewrite": { "Path": "/" } });
+    let mut split = rule("exact", "/v1/split", "web");
+    split["Services"] = json!([{ "Name": "web" }, { "Name": "shop" }]);
+    let requiring = |path, provider: &str| {
+        let claims = json!([{ "Path": ["role"], "Value": "admin" }]);
+        let mut rule = rule("prefix", path, "web");
+        rule["Filters"] = json!({ "JWT": { "Providers": [{ "Name": provider, "VerifyClaims": claims }] } });
+        rule
+    };
+    let rules =
+        json!([rule("prefix", "/", "web"), rewriting, split, requiring("/admin", "users"), requiring("/lost", "gone")]);
+    agent.write_config(&route("site", &["site.test"], &rules)).await;
+    agent.write_config(&route("shop", &["shop.test"], &json!([rule("prefix", "/", "shop")]))).await;
+    let services = json!([{ "Name": "db" }]);
+    agent
+        .write_config(
+            &json!({ "Kind": "tcp-route", "Name": "db", "Parents": [{ "Name": "edge" }], "Services": services }),
+        )
+        .await;
+
+    let site = Client { port: http, host: "site.test", ca: None };
+    Client { host: "shop.test", ..site }.expect("/v1/a", "", "shop GET /v1/a").await;
+    for (path, wanted) in [
+        ("/a", "web GET /a"),
+        ("/v1/a?b", "shop GET /a?b"),
+        ("/v1/split", "web GET"),
+        ("/v1/split", "shop GET /v1/split"),
+    ] {
+        site.expect(path, "", wanted).await;
+    }
+    assert!(site.expect("/v1", "", "shop GET").await.ends_with("shop GET /"));
+    Client { host: "other.test", ..site }.expect("/", "", "404").await;
+    until_ok("TCP passes", 5 * SECOND, async || containing(tcp(stream).await?, "db hello")).await;
+
+    let expires = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs() + 600;
+    let bearer =
+        |role: &str| format!("authorization: Bearer {}\r\n", signer.sign(&json!({ "exp": expires, "role": role })));
+    site.expect("/admin", &bearer("admin"), "web GET /admin").await;
+    for (path, headers, status) in [
+        ("/admin", String::new(), "401"),
+        ("/a/../admin", String::new(), "401"),
+        ("/admin", bearer("guest"), "403"),
+        ("/lost", bearer("admin"), "403"),
+        ("/a", "authorization: Bearer of-the-application\r\n".to_owned(), "200"),
+    ] {
+        let answer = site.get(path, &headers).await.unwrap();
+        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{path} {headers}: {answer}");
+    }
+}
+
+#[tokio::test]
+async fn an_api_gateway_chooses_and_renews_certificates() {
+    let scratch = Scratch::new(Parallelism::Shared).await;
+    let agent = Agent::dev(&scratch).await;
+    let _web = Service::start(&scratch, &agent, "web", "http").await;
+    let (first, second) = (Authority::new(), Authority::new());
+    let (pem, missing) = (scratch.path().join("c.pem"), scratch.path().join("missing.pem"));
+    let install = |identity: Identity| {
+        let new = scratch.path().join("new.pem");
+        fs::write(&new, identity.chain + &identity.key).unwrap();
+        fs::rename(new, &pem).unwrap();
+    };
+    install(first.issue("c.test"));
+    for (name, path) in [("c", &pem), ("missing", &missing)] {
+        agent
+            .write_config(
+                &json!({ "Kind": "file-system-certificate", "Name": name, "Certificate": path, "PrivateKey": path }),
+            )
+            .await;
+    }
+    agent.write_config(&inline("a", &first.issue("a.test"))).await;
+    agent.write_config(&inline("b", &first.issue("b.test"))).await;
+    let [own, builtin, unreadable] = std::array::from_fn(|_| free_port());
+    let listener = |name: &str, port: u16, certificates: Value| json!({ "Name": name, "Port": port, "Protocol": "http", "TLS": { "Certificates": certificates } });
+    let file = |name: &str| json!({ "Kind": "file-system-certificate", "Name": name });
+    let listeners = [
+        listener("own", own, json!([{ "Name": "a" }, { "Name": "b" }, file("c")])),
+        listener("builtin", builtin, json!([{ "Kind": "builtin-ca" }])),
+        listener("unreadable", unreadable, json!([file("missing")])),
+    ];
+    agent.write_config(&json!({ "Kind": "api-gateway", "Name": "edge", "Listeners": listeners })).await;
+    agent.write_config(&route("all", &["a.test", "b.test", "c.test"], &json!([rule("prefix", "/", "web")]))).await;
+    let gateway = Envoy::gateway(&scratch, &agent, "api", "edge", free_port(), &[]).await;
+
+    let root = mesh_root(&agent).await;
+    let client = |port, host, ca| Client { port, host, ca: Some(ca) };
+    for host in ["a.test", "b.test", "c.test"] {
+        client(own, host, &first.pem).expect("/", "", "web GET /").await;
+    }
+    client(builtin, "b.test", &root).expect("/", "", "web GET /").await;
+    assert!(Client { port: unreadable, host: "a.test", ca: None }.get("/", "").await.is_err());
+
+    agent.write_config(&inline("b", &second.issue("b.test"))).await;
+    client(own, "b.test", &second.pem).expect("/", "", "web GET /").await;
+    install(second.issue("c.test"));
+    client(own, "c.test", &second.pem).expect("/", "", "web GET /").await;
+    assert_eq!(gateway.stat("listener_manager.listener_modified").await, 0);
+
+    assert_eq!(agent.get("/v1/config/inline-certificate/a").await["PrivateKey"], "hidden");
+    let mixed = Identity { key: first.issue("a.test").key, ..first.issue("a.test") };
+    let refused = agent.send("PUT", "/v1/config", inline("a", &mixed).to_string()).await;
+    assert!(refused.text().contains("PrivateKey: the key does not belong"), "{}", refused.text());
+}

@@ -1,0 +1,50 @@
+//! Ingress gateways.
+
+use serde_json::json;
+
+use super::{Client, Service, containing, mesh_root, until_healthy};
+use crate::harness::{Agent, Envoy, Parallelism, SECOND, Scratch, closing_tcp, free_port, tcp, until_ok};
+
+#[tokio::test]
+async fn an_ingress_gateway_exposes_services_by_port_and_host() {
+    let scratch = Scratch::new(Parallelism::Shared).await;
+    let agent = Agent::dev(&scratch).await;
+    let _web = Service::start(&scratch, &agent, "web", "http").await;
+    let _shop = Service::start(&scratch, &agent, "shop", "http2").await;
+    let _db = Service::start(&scratch, &agent, "db", "tcp").await;
+    let [ready, single, several, secure, stream] = std::array::from_fn(|_| free_port());
+    let entry = |host: &str| {
+        let shop = json!({ "Name": "shop", "Hosts": [format!("{host}:443")], "ResponseHeaders": { "Set": { "x-via": "edge" } } });
+        json!({ "Kind": "ingress-gateway", "Name": "edge", "Listeners": [
+            { "Port": single, "Protocol": "http", "Services": [{ "Name": "web" }] },
+            { "Port": several, "Protocol": "http", "Services": [shop, { "Name": "*" }] },
+            { "Port": secure, "Protocol": "http", "TLS": { "Enabled": true }, "Services": [shop, { "Name": "web" }] },
+            { "Port": stream, "Services": [{ "Name": "db" }] },
+        ] })
+    };
+    agent.write_config(&entry("shop.test")).await;
+    let _gateway = Envoy::gateway(&scratch, &agent, "ingress", "edge", ready, &[]).await;
+    until_healthy(&agent, "edge").await;
+    let plain = |port, host| Client { port, host, ca: None };
+    plain(ready, "localhost").expect("/ready", "", "200 OK").await;
+
+    plain(single, "anything.test").expect("/a", "", "web GET /a").await;
+    plain(several, "web.ingress.consul").expect("/a", "", "web GET /a").await;
+    let answer = plain(several, "SHOP.test").expect("/a", "", "shop GET /a").await;
+    assert!(answer.contains("x-via: edge"), "{answer}");
+    let unknown = plain(several, "other.test").expect("/", "", "404").await;
+    assert!(unknown.contains("x-weft-hosts: shop.test, <service>.ingress.*"), "{unknown}");
+    until_ok("TCP passes", 5 * SECOND, async || containing(tcp(stream).await?, "db hello")).await;
+
+    let root = mesh_root(&agent).await;
+    let verifying = |host| Client { port: secure, host, ca: Some(&root) };
+    verifying("shop.test").expect("/", "", "shop GET /").await;
+    verifying("web.ingress.dc1.consul").expect("/", "", "web GET /").await;
+    assert!(plain(secure, "shop.test").get("/", "").await.is_err(), "the port needs TLS");
+    agent.write_config(&entry("store.test")).await;
+    verifying("store.test").expect("/", "", "shop GET /").await;
+
+    // The gateway calls with the identity of its own service.
+    agent.intend("edge", "db", "deny").await;
+    until_ok("the intention holds", SECOND, async || closing_tcp(stream).await).await;
+}

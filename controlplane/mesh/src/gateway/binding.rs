@@ -1,0 +1,148 @@
+//! Binds `http-route` and `tcp-route` entries to the listeners of an API gateway.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use weft_model::ServiceName;
+use weft_model::config_entry::{
+    ApiGateway, ApiGatewayListener, BUILTIN_CA, ConfigEntry, HttpRoute, Kind, Protocol, ResourceReference, TcpRoute,
+};
+use weft_model::discovery_chain::protocol;
+use weft_state::StateView;
+
+use super::hosts;
+use crate::Mesh;
+
+/// A listener of an API gateway with the routes and certificates that it uses.
+#[derive(Clone, Debug, PartialEq)]
+pub struct BoundListener<'a> {
+    pub listener: &'a ApiGatewayListener,
+    /// The routes, the oldest first. A TCP listener has at most one.
+    pub routes: Vec<Arc<ConfigEntry>>,
+    /// The names of the TCP routes that are not bound, because an older one has the listener's port.
+    pub displaced: Vec<String>,
+    /// The listener's certificates that exist.
+    pub certificates: Vec<&'a ResourceReference>,
+}
+
+/// Why a route is bound to no gateway.
+pub(super) struct Refusal {
+    /// The reason in the condition `Accepted`.
+    pub(super) reason: &'static str,
+    pub(super) message: String,
+}
+
+/// The listeners of a gateway, each with the accepted routes that name it and fit it.
+#[must_use]
+pub fn bind<'a>(mesh: &Mesh, view: &StateView<'_>, gateway: &'a ApiGateway) -> Vec<BoundListener<'a>> {
+    let routes = [Kind::HttpRoute, Kind::TcpRoute].map(|kind| accepted(mesh, view, gateway, kind)).concat();
+    let bound = |listener: &'a ApiGatewayListener| {
+        let mut own: Vec<_> = routes.iter().filter(|route| attaches(gateway, listener, route)).cloned().collect();
+        let mut displaced = Vec::new();
+        if listener.protocol == "tcp" {
+            let owner = owner(gateway, listener.port, &routes).map(ConfigEntry::name);
+            let others = own.extract_if(.., |route| Some(route.name()) != owner);
+            displaced.extend(others.map(|route| route.name().to_owned()));
+        }
+        let certificates = listener.tls.certificates.iter().filter(|reference| exists(view, reference)).collect();
+        BoundListener { listener, routes: own, displaced, certificates }
+    };
+    gateway.listeners.iter().map(bound).collect()
+}
+
+/// The accepted routes of one kind that name the gateway, the oldest first.
+pub(super) fn accepted(mesh: &Mesh, view: &StateView<'_>, gateway: &ApiGateway, kind: Kind) -> Vec<Arc<ConfigEntry>> {
+    let mut routes = view.config_entries(kind);
+    routes.retain(|route| {
+        parents(&route.value).iter().any(|parent| parent.name == gateway.name)
+            && accept(mesh, view, &route.value).is_ok()
+    });
+    routes.sort_by_key(|route| route.create_index);
+    routes.into_iter().map(|route| route.value).collect()
+}
+
+/// The first of the routes that asks for a listener with this port.
+pub(super) fn owner<'a>(gateway: &ApiGateway, port: u16, routes: &'a [Arc<ConfigEntry>]) -> Option<&'a ConfigEntry> {
+    let listeners = || gateway.listeners.iter().filter(|listener| listener.port == port);
+    routes.iter().map(|route| &**route).find(|route| listeners().any(|listener| attaches(gateway, listener, route)))
+}
+
+fn attaches(gateway: &ApiGateway, listener: &ApiGatewayListener, route: &ConfigEntry) -> bool {
+    let is_named = parents(route).iter().any(|parent| parent.name == gateway.name && selects(parent, listener));
+    is_named && fit(listener, route).is_ok()
+}
+
+/// Whether a route's parent means this listener of its gateway.
+pub(super) fn selects(parent: &ResourceReference, listener: &ApiGatewayListener) -> bool {
+    parent.section_name.is_empty() || parent.section_name == listener.name
+}
+
+/// Checks that a route has the protocol and a host name of a listener.
+pub(super) fn fit(listener: &ApiGatewayListener, route: &ConfigEntry) -> Result<(), String> {
+    let (name, http) = (&listener.name, route.document::<HttpRoute>());
+    if http.is_some() != (listener.protocol == "http") {
+        return Err(format!("the listener {name} has the protocol {}", listener.protocol));
+    }
+    if http.is_some_and(|route| domains(listener, route).is_empty()) {
+        let hostname = if listener.hostname.is_empty() { hosts::ANY } else { &listener.hostname };
+        return Err(format!("none of the route's Hostnames matches {hostname:?}, the Hostname of the listener {name}"));
+    }
+    Ok(())
+}
+
+/// The hosts for which a listener uses a route: those of the route that match the listener's, or else the listener's.
+pub(crate) fn domains(listener: &ApiGatewayListener, route: &HttpRoute) -> BTreeSet<String> {
+    let pattern = if listener.hostname.is_empty() { hosts::ANY } else { &listener.hostname };
+    let Ok(pattern) = hosts::parse(pattern) else { return BTreeSet::new() };
+    if route.hostnames.is_empty() {
+        return BTreeSet::from([pattern]);
+    }
+    let own = route.hostnames.iter().filter_map(|host| hosts::parse(host).ok());
+    own.filter(|host| hosts::matches(&pattern, host)).collect()
+}
+
+/// Checks that a route has services, and that a gateway can call all of them.
+pub(super) fn accept(mesh: &Mesh, view: &StateView<'_>, route: &ConfigEntry) -> Result<(), Refusal> {
+    let services = route_services(route);
+    if services.is_empty() {
+        return Err(Refusal { reason: "NoUpstreamServicesTargeted", message: "the route has no Services".to_owned() });
+    }
+    let callable = |service: &ServiceName| {
+        check_protocol(view, service, route.kind() == Kind::HttpRoute)?;
+        mesh.chain(view, service).value.compiled.as_ref().map(drop).map_err(Clone::clone)
+    };
+    services.iter().try_for_each(callable).map_err(|message| Refusal { reason: "InvalidDiscoveryChain", message })
+}
+
+/// Checks that a service has an HTTP protocol if a gateway sends it requests, and none if it passes connections on.
+pub(crate) fn check_protocol(view: &StateView<'_>, service: &ServiceName, is_http: bool) -> Result<(), String> {
+    let found = Protocol::parse(&protocol(view, service.as_str()));
+    if found.is_http() == is_http {
+        return Ok(());
+    }
+    let (found, expected) = (found.as_str(), if is_http { "http, http2 or grpc" } else { "tcp" });
+    Err(format!(
+        "the service {service} has the protocol {found} instead of {expected}: set Protocol in its service-defaults"
+    ))
+}
+
+/// Whether the certificate that a listener names exists.
+pub(super) fn exists(view: &StateView<'_>, certificate: &ResourceReference) -> bool {
+    let entry = || view.config_entry(Kind::parse(&certificate.kind)?, &certificate.name);
+    certificate.kind == BUILTIN_CA || entry().is_some()
+}
+
+pub(super) fn parents(route: &ConfigEntry) -> &[ResourceReference] {
+    let of_http = route.document::<HttpRoute>().map(|route| route.parents.as_slice());
+    of_http.or_else(|| route.document::<TcpRoute>().map(|route| route.parents.as_slice())).unwrap_or_default()
+}
+
+/// The services of an `http-route` or `tcp-route`.
+#[must_use]
+pub fn route_services(route: &ConfigEntry) -> BTreeSet<ServiceName> {
+    let rules = route.document::<HttpRoute>().into_iter().flat_map(|route| &route.rules);
+    let of_http = rules.flat_map(|rule| &rule.services).map(|service| &service.name);
+    let of_tcp =
+        route.document::<TcpRoute>().into_iter().flat_map(|route| &route.services).map(|service| &service.name);
+    of_http.chain(of_tcp).map(ServiceName::from).collect()
+}

@@ -1,0 +1,16 @@
+//! What the config entries of gateways mean together: which routes an API gateway has, and why it does not have others.
+//! Nothing of this is stored. The REST API and the plan of a gateway compute it from the same state.
+//!
+//! ```text
+//! api-gateway, routes, certificates ─┬─> bind ─> BoundListener ─> plan, `bound-api-gateway`
+//!                                    └─> conditions ─> `Status`, notices
+//! ```
+
+mod binding;
+pub(crate) mod hosts;
+mod status;
+
+pub use binding::{BoundListener, bind, route_services};
+pub(crate) use binding::{check_protocol, domains};
+pub(crate) use status::notices;
+pub use status::{Condition, conditions};

@@ -1,0 +1,194 @@
+//! The plan of an API gateway: a listener for each port of its `api-gateway` entry, with the routes that are bound to it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Map;
+use weft_model::config_entry::{
+    ApiGateway, ApiGatewayListener, ApiGatewayPolicy, BUILTIN_CA, FileSystemCertificate, HttpRoute, HttpRouteMatch,
+    HttpRouteRule, Kind, Protocol, ResourceReference, TlsDirection,
+};
+use weft_state::StateView;
+
+use super::edge::{self, Edge};
+use super::{
+    EdgeChain, EdgeRoutes, EdgeTls, EdgeTokens, EdgeTraffic, Gateway, GatewayPart, GatewaySecret, RouteGroup,
+    SecretRef, SecretSource, TokenRequirement, VirtualHost,
+};
+use crate::Mesh;
+use crate::gateway::{self, BoundListener, hosts};
+use crate::plan::{Plan, Tokens};
+use crate::routing::http_route;
+
+/// The providers that the routes of a gateway name; see [`EdgeTokens::choices`].
+type Choices = BTreeSet<BTreeSet<String>>;
+
+/// Adds the listeners and clusters of an API gateway to its plan.
+pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &Gateway<'_>) {
+    let entry = gateway.entry::<ApiGateway>(plan, mesh, view);
+    // Listeners with the same port have the same protocol and host name.
+    let mut by_port = BTreeMap::<u16, Vec<BoundListener<'_>>>::new();
+    for bound in gateway::bind(mesh, view, &entry) {
+        by_port.entry(bound.listener.port).or_default().push(bound);
+    }
+    let (mut edge, mut choices) = (Edge::new(plan, mesh, view, gateway), Choices::new());
+    for (port, listeners) in &by_port {
+        let about = format!("listener on port {port} of {}", gateway.service.id);
+        if let Err(why) = add_listener(&mut edge, &about, (*port, listeners), &mut choices) {
+            edge.plan.notice(about, format!("{why}; the port is closed"));
+        }
+    }
+    edge.finish(&by_port.keys().copied().collect());
+    if entry.listeners.iter().any(|listener| listener.protocol == "http") {
+        let names: BTreeSet<&str> = choices.iter().flatten().map(String::as_str).collect();
+        let providers = Tokens::named(view, names, &mut plan.of_entries).with_keys();
+        plan.add_gateway_part(GatewayPart::Tokens(EdgeTokens { providers, choices }));
+    }
+}
+
+fn add_listener(
+    edge: &mut Edge<'_>,
+    about: &str,
+    (port, listeners): (u16, &[BoundListener<'_>]),
+    choices: &mut Choices,
+) -> Result<(), String> {
+    let has_tls = listeners.iter().any(|bound| !bound.listener.tls.certificates.is_empty());
+    if has_tls && listeners.iter().all(|bound| bound.certificates.is_empty()) {
+        return Err("none of the certificates exists".to_owned());
+    }
+    let (prefix, names, traffic) = if listeners.iter().any(|bound| bound.listener.protocol == "http") {
+        let hosts = virtual_hosts(edge, listeners);
+        let groups = hosts.iter().flat_map(|host| &host.groups);
+        choices.extend(groups.map(RouteGroup::providers).filter(|providers| !providers.is_empty()));
+        let names = hosts.iter().map(|host| host.name.clone()).collect();
+        ("http".to_owned(), names, edge.http(EdgeRoutes { name: port.to_string(), hosts }, true))
+    } else {
+        if listeners
+            .iter()
+            .any(|bound| bound.listener.overrides.iter().chain(&bound.listener.default).any(requires_token))
+        {
+            return Err("a JWT policy needs the protocol http".to_owned());
+        }
+        let route = listeners.iter().flat_map(|bound| &bound.routes).next();
+        let service =
+            route.and_then(|route| gateway::route_services(route).pop_first()).ok_or("no tcp-route is bound")?;
+        let upstream = edge.upstream(&service, false, Map::new())?;
+        (service.to_string(), Vec::new(), EdgeTraffic::Tcp(upstream.outbound))
+    };
+    let tls = tls(edge, about, listeners, names);
+    edge.listen(&prefix, port, &[EdgeChain { server_names: Vec::new(), tls, traffic }]);
+    Ok(())
+}
+
+fn requires_token(policy: &ApiGatewayPolicy) -> bool {
+    TokenRequirement::of(policy.jwt.as_ref()).is_some()
+}
+
+/// A virtual host for each host name of the routes, with their matches in the order of precedence.
+fn virtual_hosts(edge: &mut Edge<'_>, listeners: &[BoundListener<'_>]) -> Vec<VirtualHost> {
+    let mut by_domain = BTreeMap::<String, Vec<_>>::new();
+    for bound in listeners {
+        for route in bound.routes.iter().filter_map(|route| route.document::<HttpRoute>()) {
+            let domains = gateway::domains(bound.listener, route);
+            for (position, rule) in route.rules.iter().enumerate() {
+                for found in &rule.matches {
+                    let group = group(edge, bound.listener, (&route.name, position), (rule, found));
+                    // If two listeners of a port have the route, the one that requires a JWT applies.
+                    let rank = || (http_route::precedence(found), group.tokens.is_empty());
+                    for domain in &domains {
+                        by_domain.entry(domain.clone()).or_default().push((rank(), group.clone()));
+                    }
+                }
+            }
+        }
+    }
+    let host = |(domain, mut groups): (String, Vec<(_, RouteGroup)>)| {
+        // The sort is stable, so that the older route and the earlier rule win among equal matches.
+        groups.sort_by(|one, other| Ord::cmp(&one.0, &other.0));
+        let groups = groups.into_iter().map(|(_, group)| group).collect();
+        VirtualHost { name: domain.clone(), domains: vec![domain], groups, ..VirtualHost::default() }
+    };
+    by_domain.into_iter().map(host).collect()
+}
+
+/// The routes for one match of the rule at `position` in an `http-route`.
+fn group(
+    edge: &mut Edge<'_>,
+    listener: &ApiGatewayListener,
+    (route, position): (&str, usize),
+    (rule, found): (&HttpRouteRule, &HttpRouteMatch),
+) -> RouteGroup {
+    let (mut upstreams, mut ignored) = (Vec::new(), Vec::new());
+    for service in &rule.services {
+        match edge.upstream(&service.name.as_str().into(), true, Map::new()) {
+            Ok(upstream) => upstreams.push((service, upstream)),
+            Err(why) => ignored.push(format!("{} gets no requests: {why}", service.name)),
+        }
+        if edge.view.config_entry(Kind::ServiceRouter, &service.name).is_some() {
+            ignored.push(format!("the service-router of {} has no effect on the gateway's requests", service.name));
+        }
+    }
+    let is_grpc = upstreams.iter().all(|(_, upstream)| upstream.is_grpc());
+    let routings =
+        upstreams.iter().filter_map(|(service, upstream)| Some((*service, &*upstream.table.as_ref()?.routing)));
+    let (name, routings) = (format!("{route}[{position}]"), routings.collect::<Vec<_>>());
+    let routes = http_route::routes(&name, (rule, found), &routings, is_grpc, &mut ignored);
+    for why in ignored {
+        edge.plan
+            .of_entries
+            .push(crate::Notice::new(format!("http-route {route}"), format!("Rules[{position}]: {why}")));
+    }
+    RouteGroup {
+        protocol: if is_grpc { Protocol::Grpc } else { Protocol::Http },
+        routes,
+        clusters: upstreams.iter().flat_map(|(_, upstream)| upstream.routes().clusters).collect(),
+        tokens: tokens(listener, rule),
+    }
+}
+
+/// The JWTs that a rule requires: those of the listener's `Override`, else its own, else those of the listener's `Default`.
+fn tokens(listener: &ApiGatewayListener, rule: &HttpRouteRule) -> Vec<TokenRequirement> {
+    let of_policy = |policy: &Option<ApiGatewayPolicy>| {
+        TokenRequirement::of(policy.as_ref().and_then(|policy| policy.jwt.as_ref())).into_iter().collect::<Vec<_>>()
+    };
+    let filters = std::iter::once(&rule.filters).chain(rule.services.iter().map(|service| &service.filters));
+    let own = filters.filter_map(|filters| TokenRequirement::of(filters.jwt.as_ref())).collect();
+    [of_policy(&listener.overrides), own, of_policy(&listener.default)]
+        .into_iter()
+        .find(|all| !all.is_empty())
+        .unwrap_or_default()
+}
+
+/// The TLS of a port. `names` are the hosts of its routes.
+fn tls(edge: &mut Edge<'_>, about: &str, listeners: &[BoundListener<'_>], mut names: Vec<String>) -> Option<EdgeTls> {
+    let first = listeners.iter().find(|bound| !bound.certificates.is_empty())?.listener;
+    names.extend(hosts::parse(&first.hostname));
+    let mut certificates = Vec::new();
+    for reference in listeners.iter().flat_map(|bound| &bound.certificates) {
+        let certificate = certificate(edge, reference, &names);
+        if !certificates.contains(&certificate) {
+            certificates.push(certificate);
+        }
+    }
+    let versions = TlsDirection {
+        tls_min_version: first.tls.min_version.clone(),
+        tls_max_version: first.tls.max_version.clone(),
+        cipher_suites: first.tls.cipher_suites.clone(),
+    };
+    Some(edge::tls(versions, certificates, about, &mut edge.plan.notices))
+}
+
+/// Adds the secret of a certificate.
+fn certificate(edge: &mut Edge<'_>, reference: &ResourceReference, names: &[String]) -> SecretRef {
+    if reference.kind == BUILTIN_CA {
+        // The name of the reference is one more host, which a TCP listener has no other place for.
+        return edge.builtin_certificate(names.iter().cloned().chain(hosts::parse(&reference.name)));
+    }
+    let entry = Kind::parse(&reference.kind).and_then(|kind| edge.view.config_entry(kind, &reference.name));
+    let source = match entry.as_ref().and_then(|entry| entry.value.document::<FileSystemCertificate>()) {
+        Some(files) => SecretSource::Files { certificate: files.certificate.clone(), key: files.private_key.clone() },
+        None => SecretSource::Inline(reference.name.clone()),
+    };
+    let name = format!("{}:{}", reference.kind, reference.name);
+    edge.plan.add_gateway_part(GatewayPart::Secret(GatewaySecret { name: name.clone(), source }));
+    SecretRef { name, server: None }
+}

@@ -1,0 +1,200 @@
+//! What ingress and API gateways have in common: the upstreams of a sidecar, behind listeners for clients outside the
+//! mesh.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use serde_json::{Map, Value};
+use weft_model::ServiceName;
+use weft_model::config_entry::{Protocol, TlsDirection};
+use weft_state::StateView;
+
+use super::addresses::distinct;
+use super::{
+    EdgeChain, EdgeHttp, EdgeListener, EdgeRoutes, EdgeTls, EdgeTraffic, Gateway, GatewayAddress, GatewayPart,
+    LeafRequest, RouteGroup, SecretRef, VirtualHost,
+};
+use crate::address::Bind;
+use crate::gateway::hosts;
+use crate::opaque::Opaque;
+use crate::plan::extensions::Extensions;
+use crate::plan::{Listeners, Outbound, Part, Plan, RouteTable, is_traced, outbound};
+use crate::routing::{Action, Criteria, PathCriterion, Respond, Route};
+use crate::settings::TlsRules;
+use crate::{Mesh, Notice, effective};
+
+/// The plan of an ingress or API gateway while it is built.
+pub(super) struct Edge<'a> {
+    pub(super) plan: &'a mut Plan,
+    pub(super) mesh: &'a Mesh,
+    pub(super) view: &'a StateView<'a>,
+    gateway: &'a Gateway<'a>,
+    listeners: Listeners,
+    /// The services that the gateway calls, each with the settings that it was added with.
+    upstreams: BTreeMap<ServiceName, (Settings, Result<Upstream, String>)>,
+    /// The hosts of the certificate from the mesh's CA; `None` if no listener uses it.
+    certified: Option<BTreeSet<String>>,
+}
+
+/// Keys of an upstream's `Config` map.
+type Settings = Map<String, Value>;
+
+/// A service that a gateway calls.
+#[derive(Clone)]
+pub(super) struct Upstream {
+    pub(super) outbound: Arc<Outbound>,
+    /// The routes of an HTTP service.
+    pub(super) table: Option<Arc<RouteTable>>,
+}
+
+impl<'a> Edge<'a> {
+    pub(super) fn new(plan: &'a mut Plan, mesh: &'a Mesh, view: &'a StateView<'a>, gateway: &'a Gateway<'a>) -> Self {
+        let is_traced = is_traced(&Opaque::new(&gateway.about, [&gateway.config]));
+        let listeners = Listeners { form: gateway.form, is_traced, extensions: Extensions::default() };
+        Self { plan, mesh, view, gateway, listeners, upstreams: BTreeMap::new(), certified: None }
+    }
+
+    /// Adds the clusters of a service. `settings` replace keys of the upstream's `Config` map.
+    ///
+    /// # Errors
+    /// The service cannot be called in this way. The message is shown to users.
+    pub(super) fn upstream(
+        &mut self,
+        service: &ServiceName,
+        is_http: bool,
+        settings: Settings,
+    ) -> Result<Upstream, String> {
+        let about = format!("upstream {service} of {}", self.gateway.service.id);
+        if let Some((known, upstream)) = self.upstreams.get(service) {
+            if *known != settings {
+                self.plan.notice(about, "listeners give the service different limits; those of the first one apply");
+            }
+            return upstream.clone();
+        }
+        let upstream = self.add_upstream(&about, service, is_http, &settings);
+        self.upstreams.insert(service.clone(), (settings, upstream.clone()));
+        upstream
+    }
+
+    fn add_upstream(
+        &mut self,
+        about: &str,
+        service: &ServiceName,
+        is_http: bool,
+        settings: &Settings,
+    ) -> Result<Upstream, String> {
+        let mut upstream = effective::unregistered_upstream(self.view, self.gateway.service, service, "");
+        upstream.config.extend(settings.clone());
+        // The upstream has no listener of its own, so this address is not used.
+        let bind = Bind::Tcp { ip: Ipv4Addr::UNSPECIFIED.into(), port: 1 };
+        let (outbound, parts) =
+            outbound::prepare(self.plan, self.mesh, self.view, about, &self.listeners, &upstream, bind)?;
+        if outbound.protocol.is_http() != is_http {
+            return Err(format!(
+                "UpstreamConfig of the gateway gives {service} the protocol {}",
+                outbound.protocol.as_str()
+            ));
+        }
+        let mut table = None;
+        for part in parts {
+            if let Part::Routes(routes) = part {
+                table = Some(routes);
+            } else {
+                self.plan.parts.insert(part);
+            }
+        }
+        Ok(Upstream { outbound: Arc::new(outbound), table })
+    }
+
+    /// Adds a route table, and returns the traffic of the filter chain that uses it.
+    pub(super) fn http(&mut self, routes: EdgeRoutes, has_tokens: bool) -> EdgeTraffic {
+        let groups = routes.hosts.iter().flat_map(|host| &host.groups);
+        let mut called =
+            groups.flat_map(|group| group.clusters.keys()).filter_map(|target| self.upstreams.get(&target.service));
+        let keeps_header_case =
+            called.any(|(_, upstream)| upstream.as_ref().is_ok_and(|it| it.outbound.keeps_header_case));
+        let http =
+            EdgeHttp { routes: routes.name.clone(), has_tokens, keeps_header_case, traced: self.listeners.is_traced };
+        self.plan.add_gateway_part(GatewayPart::Routes(routes));
+        EdgeTraffic::Http(http)
+    }
+
+    /// Adds a listener on this port of each of the gateway's addresses. Their names begin with `prefix`.
+    pub(super) fn listen(&mut self, prefix: &str, port: u16, chains: &[EdgeChain]) {
+        let addresses = self.gateway.addresses.iter().map(|address| GatewayAddress { port, ..address.clone() });
+        for address in distinct(addresses.collect()) {
+            self.add_listener(prefix, Bind::Tcp { ip: address.ip, port }, chains);
+        }
+    }
+
+    fn add_listener(&mut self, prefix: &str, bind: Bind, chains: &[EdgeChain]) {
+        let listener = EdgeListener { name: format!("{prefix}:{bind}"), bind, chains: chains.to_vec() };
+        self.plan.add_gateway_part(GatewayPart::Listener(listener));
+    }
+
+    /// The certificate from the mesh's CA, which is then also valid for these hosts.
+    pub(super) fn builtin_certificate(&mut self, names: impl IntoIterator<Item = String>) -> SecretRef {
+        self.certified.get_or_insert_default().extend(names.into_iter().filter(|name| name != hosts::ANY));
+        SecretRef { name: LeafRequest::Hosts(BTreeSet::new()).secret(), server: None }
+    }
+
+    /// Completes the plan. The gateway's health check connects to its registered port: if that is none of `ports`, those
+    /// of the config entry, a listener there answers `/ready`.
+    pub(super) fn finish(mut self, ports: &BTreeSet<u16>) {
+        self.plan.leaves.extend(self.certified.take().map(LeafRequest::Hosts));
+        let of_bootstrap = Opaque::new("", [&self.gateway.config]).text("envoy_ready_bind_addr", &mut Vec::new());
+        let of_bootstrap = of_bootstrap.and_then(|text| text.parse::<SocketAddr>().ok()).map(|address| address.port());
+        let gateway = self.gateway;
+        let free = gateway.addresses.iter().filter(|it| !ports.contains(&it.port) && Some(it.port) != of_bootstrap);
+        for bind in free.filter_map(|address| address.bind().ok()) {
+            let ready = respond(PathCriterion::Exact("/ready".to_owned()), 200, "LIVE\n", Vec::new());
+            let routes = EdgeRoutes { name: "ready".to_owned(), hosts: vec![any_host("ready", ready)] };
+            let chain = EdgeChain { server_names: Vec::new(), tls: None, traffic: self.http(routes, false) };
+            self.add_listener("ready", bind, &[chain]);
+        }
+    }
+}
+
+impl Upstream {
+    /// The routes of an HTTP service as its sidecars have them.
+    pub(super) fn routes(&self) -> RouteGroup {
+        let mut group = RouteGroup::without_clusters(Vec::new());
+        if let Some(table) = &self.table {
+            group.protocol = table.protocol;
+            group.routes.clone_from(&table.routing.routes);
+            group.clusters =
+                table.routing.targets.keys().map(|target| (target.clone(), table.cluster(target))).collect();
+        }
+        group
+    }
+
+    pub(super) fn is_grpc(&self) -> bool {
+        self.outbound.protocol == Protocol::Grpc
+    }
+}
+
+/// The TLS of a listener. Clients outside the mesh may use TLS 1.2 unless `versions` say otherwise.
+pub(super) fn tls(
+    mut versions: TlsDirection,
+    certificates: Vec<SecretRef>,
+    about: &str,
+    notices: &mut Vec<Notice>,
+) -> EdgeTls {
+    if matches!(versions.tls_min_version.as_str(), "" | "TLS_AUTO") {
+        "TLSv1_2".clone_into(&mut versions.tls_min_version);
+    }
+    EdgeTls { rules: TlsRules::read(Some(&versions), about, notices), certificates }
+}
+
+/// A route that the gateway answers itself.
+pub(super) fn respond(path: PathCriterion, status: u32, body: &str, headers: Vec<(String, String)>) -> Route {
+    let action = Action::Respond(Respond { status, body: body.to_owned(), headers });
+    Route { name: String::new(), criteria: Criteria { path, ..Criteria::any() }, callers: Vec::new(), action }
+}
+
+/// The virtual host for all hosts without one of their own.
+pub(super) fn any_host(name: &str, route: Route) -> VirtualHost {
+    let (domains, groups) = (vec![hosts::ANY.to_owned()], vec![RouteGroup::without_clusters(vec![route])]);
+    VirtualHost { name: name.to_owned(), domains, groups, ..VirtualHost::default() }
+}

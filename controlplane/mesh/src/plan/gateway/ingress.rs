@@ -1,0 +1,208 @@
+//! The plan of an ingress gateway: a listener for each port of its `ingress-gateway` entry.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Map, Value, json};
+use weft_model::ServiceName;
+use weft_model::config_entry::{
+    GatewaySds, GatewayTls, IngressGateway, IngressLimits, IngressListener, IngressService, TlsDirection,
+};
+use weft_model::names::WILDCARD;
+use weft_state::StateView;
+
+use super::edge::{self, Edge};
+use super::{EdgeChain, EdgeRoutes, EdgeTls, EdgeTraffic, Gateway, SecretRef, VirtualHost};
+use crate::Mesh;
+use crate::gateway::{check_protocol, hosts};
+use crate::plan::Plan;
+use crate::routing::http_route::header_edits;
+use crate::routing::{Criteria, Route};
+
+/// The header in which the response to a request for an unknown host lists the known ones.
+const HOSTS_HEADER: &str = "x-weft-hosts";
+/// The most hosts in that header.
+const HOSTS_SHOWN: usize = 16;
+
+/// A listener of the config entry while it is planned.
+struct Listener<'a> {
+    entry: &'a IngressGateway,
+    spec: &'a IngressListener,
+    about: String,
+    /// The hosts that belong to a service already.
+    taken: BTreeSet<String>,
+}
+
+/// Adds the listeners and clusters of an ingress gateway to its plan.
+pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &Gateway<'_>) {
+    let entry = gateway.entry::<IngressGateway>(plan, mesh, view);
+    let mut edge = Edge::new(plan, mesh, view, gateway);
+    for spec in &entry.listeners {
+        let about = format!("listener on port {} of {}", spec.port, gateway.service.id);
+        let mut listener = Listener { entry: &entry, spec, about, taken: BTreeSet::new() };
+        if spec.protocol == "tcp" {
+            listener.add_tcp(&mut edge);
+        } else {
+            listener.add_http(&mut edge);
+        }
+    }
+    edge.finish(&entry.listeners.iter().map(|listener| listener.port).collect());
+}
+
+/// Whether a service has the kind of protocol of its listener. The notices about the entry name those that do not.
+fn has_protocol(edge: &Edge<'_>, service: &ServiceName, is_http: bool) -> bool {
+    check_protocol(edge.view, service, is_http).is_ok()
+}
+
+impl Listener<'_> {
+    fn add_tcp(&self, edge: &mut Edge<'_>) {
+        let Some(service) = self.spec.services.first() else { return };
+        if !has_protocol(edge, &service.name.as_str().into(), false) {
+            return;
+        }
+        let chain = edge.upstream(&service.name.as_str().into(), false, self.limits(service)).and_then(|upstream| {
+            let tls = self.own_tls(edge, service)?.or_else(|| self.tls(edge));
+            Ok(EdgeChain { server_names: Vec::new(), tls, traffic: EdgeTraffic::Tcp(upstream.outbound) })
+        });
+        match chain {
+            Ok(chain) => edge.listen(&service.name, self.spec.port, &[chain]),
+            Err(why) => edge.plan.notice(&self.about, format!("{why}; the port is closed")),
+        }
+    }
+
+    fn add_http(&mut self, edge: &mut Edge<'_>) {
+        let spec = self.spec;
+        let (mut chains, mut hosts) = (Vec::new(), Vec::new());
+        for name in edge.view.ingress_services(spec).into_keys() {
+            if !has_protocol(edge, &name, true) {
+                continue;
+            }
+            let named = |wanted: &str| spec.services.iter().find(|service| service.name == wanted);
+            let Some(service) = named(name.as_str()).or_else(|| named(WILDCARD)) else { continue };
+            match self.own_tls(edge, service).and_then(|tls| Ok((self.host(edge, &name, service, tls.is_some())?, tls)))
+            {
+                Ok((host, None)) => hosts.push(host),
+                Ok((host, tls)) => {
+                    let server_names = host.domains.clone();
+                    let routes = EdgeRoutes { name: format!("{}_{name}", spec.port), hosts: vec![host] };
+                    chains.push(EdgeChain { server_names, tls, traffic: edge.http(routes, false) });
+                }
+                Err(why) => edge.plan.notice(&self.about, format!("{why}; {name} is not exposed")),
+            }
+        }
+        let tls = self.tls(edge);
+        // A listener whose services all have their own certificates accepts no connections without TLS.
+        if chains.is_empty() || !hosts.is_empty() {
+            if !hosts.iter().flat_map(|host| &host.domains).any(|domain| domain == hosts::ANY) {
+                hosts.push(edge::any_host("unknown host", self.not_found()));
+            }
+            let traffic = edge.http(EdgeRoutes { name: spec.port.to_string(), hosts }, false);
+            chains.push(EdgeChain { server_names: Vec::new(), tls, traffic });
+        }
+        edge.listen(&spec.protocol, spec.port, &chains);
+    }
+
+    /// The virtual host of a service. `service` is its item in the listener, which may be the wildcard.
+    fn host(
+        &mut self,
+        edge: &mut Edge<'_>,
+        name: &ServiceName,
+        service: &IngressService,
+        has_own_tls: bool,
+    ) -> Result<VirtualHost, String> {
+        let mut ignored = Vec::new();
+        let written = service.hosts.as_deref().unwrap_or_default();
+        let mut domains: Vec<String> = written.iter().filter_map(|host| hosts::parse(host).ok()).collect();
+        if has_own_tls && (written.is_empty() || domains.iter().any(|domain| domain == hosts::ANY)) {
+            return Err("a service with its own TLS.SDS needs Hosts other than \"*\"".to_owned());
+        }
+        if written.is_empty() && self.spec.services.len() == 1 && service.name != WILDCARD {
+            // There is nothing to choose from, so clients need no particular Host header.
+            domains.push(hosts::ANY.to_owned());
+        } else if written.is_empty() && hosts::is_name(name.as_str()) {
+            domains.push(format!("{}.ingress.*", name.as_str().to_ascii_lowercase()));
+        }
+        domains.retain(|domain| self.taken.insert(domain.clone()));
+        let request_headers = header_edits(service.request_headers.as_slice(), &mut ignored);
+        let response_headers = header_edits(service.response_headers.as_slice(), &mut ignored);
+        ignored.into_iter().for_each(|why| edge.plan.notice(&self.about, why));
+        if domains.is_empty() {
+            return Err("the service has no valid host that no other service has: set Hosts".to_owned());
+        }
+        let groups = vec![edge.upstream(name, true, self.limits(service))?.routes()];
+        Ok(VirtualHost { name: name.to_string(), domains, request_headers, response_headers, groups })
+    }
+
+    /// The route for unknown hosts. It lists what the entry says, and not the services that the wildcard stands for.
+    fn not_found(&self) -> Route {
+        let of_service = |service: &IngressService| match service.hosts.as_deref().unwrap_or_default() {
+            [] if service.name == WILDCARD => vec!["<service>.ingress.*".to_owned()],
+            [] => hosts::parse(&service.name).map(|name| format!("{name}.ingress.*")).into_iter().collect(),
+            written => written.iter().filter_map(|host| hosts::parse(host).ok()).collect(),
+        };
+        let known: Vec<String> = self.spec.services.iter().flat_map(of_service).take(HOSTS_SHOWN).collect();
+        let header = (HOSTS_HEADER.to_owned(), known.join(", "));
+        edge::respond(Criteria::any().path, 404, "no service has this host\n", vec![header])
+    }
+
+    /// The `TLS` blocks that apply to the listener, its own first.
+    fn blocks(&self) -> impl Iterator<Item = &GatewayTls> {
+        self.spec.tls.iter().chain([&self.entry.tls])
+    }
+
+    fn sds(&self) -> Option<&GatewaySds> {
+        self.blocks().filter_map(|tls| tls.sds.as_ref()).find(|sds| !sds.cert_resource.is_empty())
+    }
+
+    /// The TLS for the services without a certificate of their own.
+    fn tls(&self, edge: &mut Edge<'_>) -> Option<EdgeTls> {
+        let certificate = match self.sds() {
+            Some(sds) => SecretRef { name: sds.cert_resource.clone(), server: Some(sds.cluster_name.clone()) },
+            None if self.blocks().any(|tls| tls.enabled) => {
+                let datacenter = edge.mesh.scope().datacenter.as_str();
+                let of_dns = ["*.ingress.consul".to_owned(), format!("*.ingress.{datacenter}.consul")];
+                let written = self.spec.services.iter().flat_map(|service| service.hosts.iter().flatten());
+                edge.builtin_certificate(of_dns.iter().chain(written).filter_map(|host| hosts::parse(host).ok()))
+            }
+            None => return None,
+        };
+        Some(self.with_versions(edge, certificate))
+    }
+
+    /// The TLS of a service that has its own certificate.
+    fn own_tls(&self, edge: &mut Edge<'_>, service: &IngressService) -> Result<Option<EdgeTls>, String> {
+        let Some(sds) = service.tls.as_ref().and_then(|tls| tls.sds.as_ref()) else { return Ok(None) };
+        let server = std::iter::once(sds).chain(self.sds()).map(|sds| &sds.cluster_name).find(|name| !name.is_empty());
+        if server.is_none() || sds.cert_resource.is_empty() {
+            return Err("TLS.SDS of the service needs ClusterName and CertResource".to_owned());
+        }
+        Ok(Some(self.with_versions(edge, SecretRef { name: sds.cert_resource.clone(), server: server.cloned() })))
+    }
+
+    fn with_versions(&self, edge: &mut Edge<'_>, certificate: SecretRef) -> EdgeTls {
+        let first = |field: fn(&GatewayTls) -> &String| self.blocks().map(field).find(|text| !text.is_empty()).cloned();
+        let suites = self.blocks().map(|tls| &tls.cipher_suites).find(|suites| !suites.is_empty());
+        let versions = TlsDirection {
+            tls_min_version: first(|tls| &tls.tls_min_version).unwrap_or_default(),
+            tls_max_version: first(|tls| &tls.tls_max_version).unwrap_or_default(),
+            cipher_suites: suites.cloned().unwrap_or_default(),
+        };
+        edge::tls(versions, vec![certificate], &self.about, &mut edge.plan.notices)
+    }
+
+    /// The limits of a service, or else the entry's `Defaults`, as keys of an upstream's `Config` map.
+    fn limits(&self, service: &IngressService) -> Map<String, Value> {
+        let IngressLimits { max_connections, max_pending_requests, max_concurrent_requests, passive_health_check } =
+            self.entry.defaults.clone().unwrap_or_default();
+        let limits = [
+            ("max_connections", service.max_connections, max_connections),
+            ("max_pending_requests", service.max_pending_requests, max_pending_requests),
+            ("max_concurrent_requests", service.max_concurrent_requests, max_concurrent_requests),
+        ];
+        let limits = limits.map(|(key, own, default)| (key, if own > 0 { own } else { default }));
+        let limits: Map<_, _> =
+            limits.iter().filter(|it| it.1 > 0).map(|(key, max)| ((*key).to_owned(), json!(max))).collect();
+        let check = service.passive_health_check.clone().or(passive_health_check);
+        let limits = (!limits.is_empty()).then(|| ("limits".to_owned(), Value::Object(limits)));
+        limits.into_iter().chain(check.map(|check| ("passive_health_check".to_owned(), json!(check)))).collect()
+    }
+}

@@ -1,0 +1,238 @@
+//! The parts that only ingress, API and terminating gateways have.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use weft_model::ServiceName;
+use weft_model::config_entry::Protocol;
+use weft_model::discovery_chain::Target;
+use weft_model::intention::{JwtRequirement, RequiredClaim};
+
+use crate::address::Bind;
+use crate::authz::Expr;
+use crate::plan::{ClusterId, Inbound, Outbound, Tokens};
+use crate::routing::{Balance, HeaderEdits, Route};
+use crate::settings::TlsRules;
+
+/// A part of the configuration of an ingress, API or terminating gateway.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum GatewayPart {
+    /// A listener for clients outside the mesh.
+    Listener(EdgeListener),
+    /// The route table of such a listener.
+    Routes(EdgeRoutes),
+    /// The verification of JWTs by these listeners.
+    Tokens(EdgeTokens),
+    /// A certificate that does not come from the mesh's CA.
+    Secret(GatewaySecret),
+    /// The listener of a terminating gateway.
+    Terminating(TerminatingListener),
+    /// The route table of an HTTP service behind a terminating gateway, with its intentions.
+    LinkedRoutes(Arc<Inbound>),
+    /// The cluster and the endpoints of a service behind a terminating gateway.
+    LinkedCluster(Box<LinkedCluster>),
+}
+
+/// A certificate from the mesh's CA that a gateway needs besides the leaf of its own service.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum LeafRequest {
+    /// The leaf of a service behind a terminating gateway.
+    Linked(ServiceName),
+    /// A leaf of the gateway's service that is also valid for these host names and IP addresses.
+    Hosts(BTreeSet<String>),
+}
+
+/// A listener for clients outside the mesh.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct EdgeListener {
+    pub name: String,
+    pub bind: Bind,
+    pub chains: Vec<EdgeChain>,
+}
+
+/// A filter chain of a listener for clients outside the mesh.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct EdgeChain {
+    /// The server names that select the chain; empty: the chain gets all other connections.
+    pub server_names: Vec<String>,
+    pub tls: Option<EdgeTls>,
+    pub traffic: EdgeTraffic,
+}
+
+/// What a gateway does with the connections of a filter chain.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum EdgeTraffic {
+    /// Passes them on to an upstream.
+    Tcp(Arc<Outbound>),
+    /// Routes their requests.
+    Http(EdgeHttp),
+}
+
+/// The HTTP settings of a filter chain.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct EdgeHttp {
+    /// The name of the route table.
+    pub routes: String,
+    /// Whether routes may require JWTs.
+    pub has_tokens: bool,
+    pub keeps_header_case: bool,
+    pub traced: bool,
+}
+
+/// The TLS of a filter chain. Clients need no certificate.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct EdgeTls {
+    pub rules: TlsRules,
+    /// The proxy chooses among them by the server name that the client asks for, and else takes the first.
+    pub certificates: Vec<SecretRef>,
+}
+
+/// A reference to an SDS secret.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct SecretRef {
+    pub name: String,
+    /// The cluster of an SDS server in the proxy's bootstrap configuration; `None`: the secret comes from the agent.
+    pub server: Option<String>,
+}
+
+/// A route table of a listener for clients outside the mesh.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct EdgeRoutes {
+    pub name: String,
+    pub hosts: Vec<VirtualHost>,
+}
+
+/// The routes for some hosts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct VirtualHost {
+    pub name: String,
+    /// Host names without a port, each of which may begin or end with `*`.
+    pub domains: Vec<String>,
+    pub request_headers: HeaderEdits,
+    pub response_headers: HeaderEdits,
+    /// The routes in matching order.
+    pub groups: Vec<RouteGroup>,
+}
+
+/// Consecutive routes that have the same clusters and requirements.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct RouteGroup {
+    pub protocol: Protocol,
+    pub routes: Vec<Route>,
+    pub clusters: BTreeMap<Target, ClusterId>,
+    /// The requirements that a request has to meet, all of them.
+    pub tokens: Vec<TokenRequirement>,
+}
+
+/// The requirement that a request has a JWT of one of these providers, with its claims.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct TokenRequirement(Vec<(String, Claims)>);
+
+/// The paths of claims, each with its required value.
+type Claims = Vec<(Vec<String>, String)>;
+
+/// The providers whose JWTs an API gateway verifies.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct EdgeTokens {
+    pub providers: Tokens,
+    /// The values of [`RouteGroup::providers`] of all routes.
+    pub choices: BTreeSet<BTreeSet<String>>,
+}
+
+/// An SDS secret of a gateway.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct GatewaySecret {
+    pub name: String,
+    pub source: SecretSource,
+}
+
+/// Where the content of a secret is. Paths are those on the gateway's machine.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum SecretSource {
+    /// In the `inline-certificate` entry with this name, so that no plan contains a private key.
+    Inline(String),
+    Files {
+        certificate: String,
+        key: String,
+    },
+    /// In a file of CA certificates.
+    CaFile(String),
+}
+
+/// The listener of a terminating gateway.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct TerminatingListener {
+    pub name: String,
+    pub bind: Bind,
+    /// A filter chain for each linked service and each of its subsets.
+    pub chains: Vec<Arc<Inbound>>,
+}
+
+/// The cluster for the instances of a service outside the mesh, or of a subset.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct LinkedCluster {
+    pub id: ClusterId,
+    pub protocol: Protocol,
+    pub connect_timeout_ms: u64,
+    pub balance: Balance,
+    pub max_connections: Option<u32>,
+    pub keeps_header_case: bool,
+    pub tls: Option<Origination>,
+}
+
+/// The TLS from a terminating gateway to a service.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Origination {
+    /// The secret with the CA certificates that verify the service.
+    pub roots: String,
+    /// The secret with the gateway's client certificate.
+    pub certificate: Option<String>,
+    /// The name that the gateway asks for and that the service's certificate must have; empty: an instance's address.
+    pub server_name: String,
+}
+
+impl LeafRequest {
+    /// The name of the SDS secret with the certificate.
+    #[must_use]
+    pub fn secret(&self) -> String {
+        match self {
+            Self::Linked(service) => format!("leaf:{service}"),
+            Self::Hosts(_) => "leaf-with-hosts".to_owned(),
+        }
+    }
+}
+
+impl RouteGroup {
+    /// Routes that call no service.
+    pub(super) fn without_clusters(routes: Vec<Route>) -> Self {
+        Self { protocol: Protocol::Http, routes, clusters: BTreeMap::new(), tokens: Vec::new() }
+    }
+
+    /// The providers whose JWTs the routes verify.
+    #[must_use]
+    pub fn providers(&self) -> BTreeSet<String> {
+        self.tokens.iter().flat_map(|requirement| &requirement.0).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// The condition for the verified JWTs of a request; `None` if the routes need none.
+    #[must_use]
+    pub fn token_condition(&self) -> Option<Expr> {
+        let provider = |(name, claims): &(String, Claims)| {
+            let claims = claims.iter().cloned().map(|(path, value)| Some(RequiredClaim { path, value }));
+            Expr::All(claims.chain([None]).map(|claim| Expr::Token { provider: name.clone(), claim }).collect())
+        };
+        let all = self.tokens.iter().map(|requirement| Expr::Any(requirement.0.iter().map(provider).collect()));
+        (!self.tokens.is_empty()).then(|| Expr::All(all.collect()))
+    }
+}
+
+impl TokenRequirement {
+    /// The requirement of a config entry; `None` if it names no provider.
+    pub(super) fn of(requirement: Option<&JwtRequirement>) -> Option<Self> {
+        let providers = requirement?.providers.iter().map(|provider| {
+            let claims = provider.verify_claims.iter().map(|claim| (claim.path.clone(), claim.value.clone()));
+            (provider.name.clone(), claims.collect())
+        });
+        Some(Self(providers.collect())).filter(|requirement| !requirement.0.is_empty())
+    }
+}

@@ -1,0 +1,189 @@
+//! The plan of a terminating gateway: the inbound side of a sidecar once for each linked service, with that service's
+//! leaf and intentions. The server name of a connection selects the service.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use weft_model::ServiceName;
+use weft_model::config_entry::{Kind, LinkedService, ServiceResolver, TerminatingGateway};
+use weft_model::discovery_chain::Target;
+use weft_state::StateView;
+
+use super::{
+    Gateway, GatewayPart, GatewaySecret, LeafRequest, LinkedCluster, Origination, SecretSource, TerminatingListener,
+};
+use crate::address::Bind;
+use crate::gateway::hosts;
+use crate::opaque::Opaque;
+use crate::plan::inbound::{self, CONNECT_TIMEOUT_MS, Linked};
+use crate::plan::{ClusterId, Inbound, Part, Plan, Tokens, is_traced};
+use crate::routing::{Action, Balance, HashPolicy};
+use crate::{Mesh, Notice};
+
+/// The plan of a terminating gateway while it is built.
+struct Planner<'a> {
+    plan: &'a mut Plan,
+    mesh: &'a Mesh,
+    view: &'a StateView<'a>,
+    gateway: &'a Gateway<'a>,
+    trust_domain: &'a str,
+    chains: Vec<Arc<Inbound>>,
+    /// The server names of `chains`.
+    server_names: BTreeSet<String>,
+    tokens: Tokens,
+}
+
+/// Adds the listeners and clusters of a terminating gateway to its plan, except those of the services in `withheld`.
+pub(super) fn add(
+    plan: &mut Plan,
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    gateway: &Gateway<'_>,
+    withheld: &BTreeSet<ServiceName>,
+) {
+    let entry = gateway.entry::<TerminatingGateway>(plan, mesh, view);
+    let mut binds = Vec::new();
+    for address in &gateway.addresses {
+        match address.bind() {
+            Ok(bind) => binds.push((address.listener_name(), bind)),
+            Err(why) => plan.notice(&gateway.about, why),
+        }
+    }
+    let trust = mesh.trust(view);
+    let (Some(trust), Some((_, first))) = (&trust.value, binds.first()) else { return };
+    let mut planner = Planner {
+        plan,
+        mesh,
+        view,
+        gateway,
+        trust_domain: &trust.domain,
+        chains: Vec::new(),
+        server_names: BTreeSet::new(),
+        tokens: Tokens::default(),
+    };
+    for (service, linked) in view.linked_services(&entry) {
+        if let Err(why) = planner.check(&service, linked) {
+            planner.plan.notice(planner.about(&service), format!("{why}; the gateway refuses calls to the service"));
+            continue;
+        }
+        planner.plan.leaves.insert(LeafRequest::Linked(service.clone()));
+        if !withheld.contains(&service) {
+            planner.add_service(&service, linked, first);
+        }
+    }
+    let Planner { chains, mut tokens, .. } = planner;
+    if !tokens.0.is_empty() {
+        tokens.0.sort();
+        tokens.0.dedup();
+        plan.parts.insert(Part::Tokens(Arc::new(tokens)));
+    }
+    for (name, bind) in binds {
+        plan.add_gateway_part(GatewayPart::Terminating(TerminatingListener { name, bind, chains: chains.clone() }));
+    }
+}
+
+impl Planner<'_> {
+    fn about(&self, service: &ServiceName) -> String {
+        format!("service {service} of {}", self.gateway.service.id)
+    }
+
+    fn add_service(&mut self, service: &ServiceName, linked: &LinkedService, bind: &Bind) {
+        let about = self.about(service);
+        let (inbound, max_connections) =
+            inbound::of_linked(self.view, service, bind.clone(), &about, &mut self.plan.notices);
+        let tokens = Tokens::of(self.view, service, &mut self.plan.of_entries);
+        let has_tokens = inbound.protocol.is_http() && !tokens.0.is_empty();
+        self.tokens.0.extend(tokens.0);
+        let config = Opaque::new(&self.gateway.about, [&self.gateway.config]);
+        let inbound = Inbound { form: self.gateway.form, traced: is_traced(&config), has_tokens, ..inbound };
+        let (of_resolver, balance, hash) = self.balancing(service);
+        let own_timeout = config.number("connect_timeout_ms", &mut self.plan.notices).filter(|ms| *ms > 0);
+        let tls = self.origination(service, linked);
+        for target in self.targets(service) {
+            let server_name = target.sni(self.trust_domain);
+            if !self.server_names.insert(server_name.to_ascii_lowercase()) {
+                self.plan.notice(&about, format!("another service or subset has the server name {server_name}"));
+                continue;
+            }
+            let (id, rewrites_host) = (ClusterId::plain(target), !linked.disable_auto_host_rewrite);
+            let linked = Linked { cluster: id.name(self.trust_domain), server_name, rewrites_host, hash: hash.clone() };
+            let chain = Arc::new(Inbound { linked: Some(linked), ..inbound.clone() });
+            if chain.protocol.is_http() {
+                self.plan.add_gateway_part(GatewayPart::LinkedRoutes(Arc::clone(&chain)));
+            }
+            self.plan.add_gateway_part(GatewayPart::LinkedCluster(Box::new(LinkedCluster {
+                id,
+                protocol: chain.protocol,
+                connect_timeout_ms: own_timeout.unwrap_or(of_resolver),
+                balance,
+                max_connections,
+                keeps_header_case: chain.keeps_header_case,
+                tls: tls.clone(),
+            })));
+            self.chains.push(chain);
+        }
+    }
+
+    /// Checks that the gateway can protect the service as its entries demand.
+    fn check(&mut self, service: &ServiceName, linked: &LinkedService) -> Result<(), String> {
+        if !hosts::is_name(service.as_str()) {
+            return Err("the name is not valid in a TLS server name".to_owned());
+        }
+        if !linked.ca_file.is_empty() && (linked.sni.len() > 255 || linked.sni.contains(char::is_control)) {
+            return Err(format!("SNI {:?} is not a host name", linked.sni));
+        }
+        let defaults = self.view.service_defaults(service.as_str()).unwrap_or_default();
+        if defaults.ext_authz.is_some() {
+            return Err("terminating gateways do not support ExtAuthz of service-defaults".to_owned());
+        }
+        let unsupported = [
+            ("RateLimits", defaults.rate_limits.is_some()),
+            ("EnvoyExtensions", !defaults.envoy_extensions.is_empty()),
+        ];
+        for (field, _) in unsupported.into_iter().filter(|(_, is_set)| *is_set) {
+            self.plan
+                .of_entries
+                .push(Notice::no_effect(self.about(service), format!("{field} on a terminating gateway")));
+        }
+        Ok(())
+    }
+
+    /// The service and each of its subsets.
+    fn targets(&self, service: &ServiceName) -> Vec<Target> {
+        let entry = self.view.config_entry(Kind::ServiceResolver, service.as_str());
+        let resolver = entry.as_ref().and_then(|entry| entry.value.document::<ServiceResolver>());
+        let subsets = resolver.into_iter().flat_map(|resolver| resolver.subsets.keys().cloned());
+        let all =
+            Target { service: service.clone(), datacenter: self.mesh.scope().datacenter.clone(), ..Target::default() };
+        std::iter::once(String::new()).chain(subsets).map(|subset| Target { subset, ..all.clone() }).collect()
+    }
+
+    /// The connect timeout and the load balancer of the service's resolver, because the gateway chooses the instance.
+    fn balancing(&self, service: &ServiceName) -> (u64, Balance, Vec<HashPolicy>) {
+        let chain = self.mesh.chain(self.view, service);
+        let routing = chain.value.connections.as_deref().ok();
+        let own = routing.and_then(|routing| routing.targets.iter().find(|(target, _)| target.service == *service));
+        let Some((_, destination)) = own else { return (CONNECT_TIMEOUT_MS, Balance::of(None), Vec::new()) };
+        let hash = match routing.and_then(|routing| routing.routes.last()).map(|route| &route.action) {
+            Some(Action::Forward(forward)) => forward.hash.clone(),
+            Some(Action::Redirect(_) | Action::Respond(_)) | None => Vec::new(),
+        };
+        (destination.policy.connect_timeout_ms, destination.policy.balance, hash)
+    }
+
+    /// Adds the secrets for TLS to the service. As secrets, files that the gateway cannot read affect only this service.
+    fn origination(&mut self, service: &ServiceName, linked: &LinkedService) -> Option<Origination> {
+        if linked.ca_file.is_empty() {
+            return None;
+        }
+        let mut add = |prefix: &str, source| {
+            let name = format!("{prefix}:{service}");
+            self.plan.add_gateway_part(GatewayPart::Secret(GatewaySecret { name: name.clone(), source }));
+            name
+        };
+        let roots = add("ca-file", SecretSource::CaFile(linked.ca_file.clone()));
+        let files = SecretSource::Files { certificate: linked.cert_file.clone(), key: linked.key_file.clone() };
+        let certificate = (!linked.cert_file.is_empty()).then(|| add("cert-file", files));
+        Some(Origination { roots, certificate, server_name: linked.sni.clone() })
+    }
+}

@@ -1,0 +1,200 @@
+//! Compiles the rules of an API gateway's `http-route` into routes. A rule takes the place of its services' routers;
+//! their splitters and resolvers apply.
+
+use std::cmp::Reverse;
+
+use weft_model::config_entry::{
+    HeaderModifiers, HttpRouteFilters, HttpRouteMatch, HttpRouteRule, HttpRouteService, NamedMatch, RouteDestination,
+};
+use weft_model::{GoDuration, re2};
+
+use super::compile::shares;
+use super::{
+    Action, Criteria, Forward, HeaderCriterion, HeaderEdits, Leg, Matcher, PathCriterion, Respond, Retries, Rewrite,
+    Route, Routing, Timeouts, ValueCriterion,
+};
+use crate::request::header_name;
+use crate::text::{Form, Text};
+
+/// The rank of a match among all of a host; the lowest applies first. As in the Gateway API: exact paths, then regular
+/// expressions, then the longest prefix, then a method, then the most headers, then the most query parameters.
+pub(crate) fn precedence(found: &HttpRouteMatch) -> impl Ord + use<> {
+    let (kind, length) = match found.path.kind.as_str() {
+        "exact" => (0, 0),
+        "regex" => (1, 0),
+        _ => (2, found.path.value.len()),
+    };
+    (kind, Reverse((length, !found.method.is_empty(), found.headers.len(), found.query.len())))
+}
+
+/// The routes for one match of a rule. `services` are those of the rule that can be called, with their routing. `ignored`
+/// gets the reason for each setting without effect.
+pub(crate) fn routes(
+    name: &str,
+    (rule, found): (&HttpRouteRule, &HttpRouteMatch),
+    services: &[(&HttpRouteService, &Routing)],
+    is_grpc: bool,
+    ignored: &mut Vec<String>,
+) -> Vec<Route> {
+    let criteria = match criteria(found) {
+        Ok(criteria) => criteria,
+        Err(why) => {
+            ignored.push(format!("a match has no effect: {why}"));
+            return Vec::new();
+        }
+    };
+    let route = |criteria, action| Route { name: name.to_owned(), criteria, callers: Vec::new(), action };
+    let mut forward = |parts: &[(&HttpRouteService, &Forward)]| {
+        Action::Forward(Box::new(forward(rule, &criteria, parts, is_grpc, ignored)))
+    };
+    match services {
+        [] => {
+            let respond = Respond { status: 500, body: "the route has no service\n".to_owned(), headers: Vec::new() };
+            vec![route(criteria.clone(), Action::Respond(respond))]
+        }
+        // A splitter with a cookie has a route for each value of the cookie.
+        [(service, routing)] => defaults(routing)
+            .map(|(own, to)| {
+                route(Criteria { cookies: own.cookies.clone(), ..criteria.clone() }, forward(&[(service, to)]))
+            })
+            .collect(),
+        several => {
+            let parts = several.iter().filter_map(|(service, routing)| Some((*service, defaults(routing).last()?.1)));
+            vec![route(criteria.clone(), forward(&parts.collect::<Vec<_>>()))]
+        }
+    }
+}
+
+/// The routes of a service for requests that no route of its router matches.
+fn defaults(routing: &Routing) -> impl Iterator<Item = (&Criteria, &Forward)> {
+    let last = routing.routes.last().map(|route| &route.name);
+    routing.routes.iter().filter(move |route| Some(&route.name) == last).filter_map(|route| match &route.action {
+        Action::Forward(forward) => Some((&route.criteria, &**forward)),
+        Action::Redirect(_) | Action::Respond(_) => None,
+    })
+}
+
+fn forward(
+    rule: &HttpRouteRule,
+    criteria: &Criteria,
+    parts: &[(&HttpRouteService, &Forward)],
+    is_grpc: bool,
+    ignored: &mut Vec<String>,
+) -> Forward {
+    let filters = filters(rule, parts, ignored);
+    let (retry, timeout) = (filters.retry_filter.unwrap_or_default(), filters.timeout_filter.unwrap_or_default());
+    let to = RouteDestination {
+        num_retries: retry.num_retries,
+        retry_on: retry.retry_on,
+        retry_on_status_codes: retry.retry_on_status_codes,
+        retry_on_connect_failure: retry.retry_on_connect_failure,
+        request_timeout: timeout.request_timeout,
+        idle_timeout: timeout.idle_timeout,
+        ..RouteDestination::default()
+    };
+    let mut timeouts = Timeouts::of(Some(&to), GoDuration::default());
+    let of_resolvers = parts.iter().map(|(_, forward)| forward.timeouts.request_ms).max().flatten();
+    timeouts.request_ms = timeouts.request_ms.or(of_resolvers);
+    let hashed = parts.iter().map(|(_, forward)| forward).find(|forward| !forward.hash.is_empty());
+    let forward = Forward {
+        legs: legs(parts, ignored),
+        rewrite: filters.url_rewrite.and_then(|rewrite| Rewrite::prefix(&criteria.path, false, &rewrite.path)),
+        host: String::new(),
+        request_headers: header_edits(&rule.filters.headers, ignored),
+        response_headers: header_edits(&rule.response_filters.headers, ignored),
+        timeouts,
+        retries: Retries::of(&to, is_grpc),
+        hash: hashed.map(|forward| forward.hash.clone()).unwrap_or_default(),
+        is_sticky: parts.iter().any(|(_, forward)| forward.is_sticky),
+        mirrors: Vec::new(),
+        fault: None,
+    };
+    forward.with_merged_headers()
+}
+
+/// The filters of a rule, replaced by those of its only service. Proxies have one path, timeout and retry policy for all
+/// legs of a route.
+fn filters(
+    rule: &HttpRouteRule,
+    parts: &[(&HttpRouteService, &Forward)],
+    ignored: &mut Vec<String>,
+) -> HttpRouteFilters {
+    let mut filters = rule.filters.clone();
+    for (service, _) in parts {
+        let own = service.filters.clone();
+        if rule.services.len() == 1 {
+            filters.url_rewrite = own.url_rewrite.or(filters.url_rewrite);
+            filters.retry_filter = own.retry_filter.or(filters.retry_filter);
+            filters.timeout_filter = own.timeout_filter.or(filters.timeout_filter);
+        } else if own.url_rewrite.is_some() || own.retry_filter.is_some() || own.timeout_filter.is_some() {
+            ignored.push(format!(
+                "URLRewrite, RetryFilter and TimeoutFilter of the service {} have no effect, because the rule has \
+                 several services: move them to the Filters of the rule",
+                service.name
+            ));
+        }
+    }
+    filters
+}
+
+#[allow(clippy::cast_precision_loss)]
+fn legs(parts: &[(&HttpRouteService, &Forward)], ignored: &mut Vec<String>) -> Vec<Leg> {
+    let (mut legs, mut weights) = (Vec::new(), Vec::new());
+    for (service, forward) in parts {
+        let request = header_edits(&service.filters.headers, ignored);
+        let response = header_edits(&service.response_filters.headers, ignored);
+        for leg in &forward.legs {
+            let (request_headers, response_headers) =
+                (request.with(&leg.request_headers), response.with(&leg.response_headers));
+            legs.push(Leg { request_headers, response_headers, ..leg.clone() });
+            weights.push(service.weight as f64 * f64::from(leg.share));
+        }
+    }
+    let legs = legs.into_iter().zip(shares(&weights)).map(|(leg, share)| Leg { share, ..leg });
+    legs.filter(|leg| leg.share > 0).collect()
+}
+
+/// The changes of several filters, of which later ones win.
+pub(crate) fn header_edits(modifiers: &[HeaderModifiers], ignored: &mut Vec<String>) -> HeaderEdits {
+    modifiers.iter().fold(HeaderEdits::default(), |all, next| all.with(&HeaderEdits::of(Some(next), ignored)))
+}
+
+fn criteria(found: &HttpRouteMatch) -> Result<Criteria, String> {
+    let value = found.path.value.clone();
+    let path = match found.path.kind.as_str() {
+        "exact" => PathCriterion::Exact(value),
+        "regex" => PathCriterion::Regex(regex(&value)?),
+        _ => PathCriterion::Prefix(value),
+    };
+    let header = |named: &NamedMatch| {
+        if named.name.contains(char::is_control) {
+            return Err(format!("{:?} is not a header name", named.name));
+        }
+        Ok(HeaderCriterion { name: header_name(&named.name), matcher: matcher(named)?, invert: false })
+    };
+    let parameter = |named: &NamedMatch| Ok(ValueCriterion { name: named.name.clone(), matcher: matcher(named)? });
+    Ok(Criteria {
+        path,
+        methods: Some(found.method.clone()).filter(|method| !method.is_empty()).into_iter().collect(),
+        headers: found.headers.iter().map(header).collect::<Result<_, String>>()?,
+        query: found.query.iter().map(parameter).collect::<Result<_, String>>()?,
+        ..Criteria::any()
+    })
+}
+
+fn matcher(named: &NamedMatch) -> Result<Matcher, String> {
+    let text = |form| Matcher::Text(Text::of(form, &named.value));
+    // Envoy rejects empty prefixes, suffixes and regular expressions.
+    Ok(match (named.kind.as_str(), named.value.is_empty()) {
+        ("present", _) | ("prefix" | "suffix", true) => Matcher::Present,
+        ("prefix", false) => text(Form::Prefix),
+        ("suffix", false) => text(Form::Suffix),
+        ("regex", false) => Matcher::Text(Text::regex(regex(&named.value)?)),
+        _ => text(Form::Exact),
+    })
+}
+
+fn regex(pattern: &str) -> Result<String, String> {
+    let translated = re2::translate(pattern).filter(|translated| !translated.is_empty());
+    translated.ok_or_else(|| format!("proxies do not support the regular expression {pattern:?}"))
+}

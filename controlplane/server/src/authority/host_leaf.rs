@@ -1,0 +1,96 @@
+//! Issues the leaves with which gateways serve clients outside the mesh. Such a leaf also has host names, which come from
+//! the gateway's config entry. It belongs to one xDS stream and is not saved.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::sleep;
+use weft_api::host::{AuthorityError, IssuedLeaf};
+use weft_ca::csr::{self, CheckedCsr, Grant};
+use weft_ca::renewal::Schedule;
+use weft_ca::{CaError, CaKey, KeySpec};
+use weft_model::ca::{Leaf, PrivateKeyPem};
+use weft_model::{ServiceName, Topic};
+use weft_state::{StateView, Subscription};
+
+use super::issue::{KeyHolder, identity, issue};
+use super::leaf_renewal::{LeafState, due};
+use super::leaves::{Shared, WeakShared};
+use super::{LeafWatch, LocalAuthority};
+
+const RETRY_FIRST: Duration = Duration::from_millis(500);
+const RETRY_MAX: Duration = Duration::from_secs(30);
+
+/// The renewal of a leaf with host names.
+struct Renewal {
+    service: ServiceName,
+    hosts: BTreeSet<String>,
+    shared: WeakShared,
+    leaf_state: watch::Sender<LeafState>,
+}
+
+impl LocalAuthority {
+    /// Issues a leaf of the service that is also valid for `hosts`, and renews it until the watch is dropped.
+    pub(crate) fn watch_with_hosts(&self, service: ServiceName, hosts: BTreeSet<String>) -> LeafWatch {
+        let (sender, leaf_state) = watch::channel(LeafState::default());
+        let renewal = Renewal { service, hosts, shared: Arc::downgrade(&self.leaves.shared), leaf_state: sender };
+        let roots = self.store.subscribe([Topic::Ca].into());
+        tokio::spawn(async move {
+            tokio::select! {
+                () = renewal.leaf_state.closed() => {}
+                _ = renewal.run(roots) => {}
+            }
+        });
+        LeafWatch { leaf_state }
+    }
+}
+
+impl Renewal {
+    /// Ends when the last handle on the leaves is dropped.
+    async fn run(&self, mut roots: Subscription) -> Option<()> {
+        let mut pause = RETRY_FIRST;
+        loop {
+            let issued = self.issue(&*self.shared.upgrade()?).await;
+            match issued {
+                Ok(issued) => {
+                    let mut schedule = Schedule::of(&issued.leaf, rand::random());
+                    self.leaf_state.send_replace(LeafState { issued: Some(issued), failure: None });
+                    pause = RETRY_FIRST;
+                    drop(due(&mut schedule, &self.shared, &mut roots).await?);
+                }
+                Err(error) => {
+                    tracing::warn!(service = %self.service, %error, "cannot issue the certificate for a gateway's hosts");
+                    sleep(pause).await;
+                    pause = (pause * 2).min(RETRY_MAX);
+                }
+            }
+        }
+    }
+
+    async fn issue(&self, shared: &Shared) -> Result<IssuedLeaf, AuthorityError> {
+        let (request, private_key_pem) =
+            self.request(shared).map_err(|error| AuthorityError::Unavailable(error.to_string()))?;
+        let _permit = shared.rate_limiter.acquire(|| Some(shared.csr_limit()), || ()).await;
+        let holder = KeyHolder::Requester(request);
+        let issued = issue(&shared.store, &shared.keys, &shared.datacenter, &self.service, holder).await?;
+        Ok(IssuedLeaf { leaf: Arc::new(Leaf { private_key_pem, ..Leaf::clone(&issued.leaf) }), ..issued })
+    }
+
+    /// A new key, of the type that all TLS clients support, and its CSR.
+    fn request(&self, shared: &Shared) -> Result<(CheckedCsr, PrivateKeyPem), CaError> {
+        let ca = StateView::new(&shared.store.current()).ca().ok_or(CaError::NoActiveRoot)?;
+        let mut grant = Grant::of(identity(&ca.value, &shared.datacenter, &self.service)?);
+        for host in &self.hosts {
+            match host.trim_matches(['[', ']']).parse::<IpAddr>() {
+                Ok(ip) => grant.ip_addresses.push(ip),
+                Err(_) => grant.dns_names.push(host.clone()),
+            }
+        }
+        let key = CaKey::generate(KeySpec::EcP256)?;
+        let request = csr::create(&key, &Grant::of(grant.identity.clone()))?;
+        Ok((csr::check(&request, grant)?, key.private_pem().clone()))
+    }
+}

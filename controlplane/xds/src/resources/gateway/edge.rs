@@ -1,0 +1,72 @@
+//! Builds the listeners and route tables of ingress and API gateways.
+
+use weft_mesh::plan::{self, EdgeChain, EdgeListener, EdgeRoutes, EdgeTraffic, RouteGroup};
+use weft_mesh::settings::Settings;
+use weft_model::discovery_chain::Target;
+use weft_proto::envoy::core::TrafficDirection;
+use weft_proto::envoy::listener::{FilterChain, FilterChainMatch, Listener};
+use weft_proto::envoy::route::{Route, RouteConfiguration, VirtualHost};
+
+use crate::resources::common::bind_address;
+use crate::resources::filter::{self, jwt_authn, rbac};
+use crate::resources::listener::tls_inspector;
+use crate::resources::route::action::{self, Clusters};
+use crate::resources::{access_log, tls};
+use crate::set::Resource;
+
+pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Settings) -> Resource {
+    let chain = |chain: &EdgeChain| FilterChain {
+        filter_chain_match: (!chain.server_names.is_empty())
+            .then(|| FilterChainMatch { server_names: chain.server_names.clone(), ..FilterChainMatch::default() }),
+        filters: match &chain.traffic {
+            EdgeTraffic::Tcp(outbound) => filter::outbound(outbound, trust_domain, settings),
+            EdgeTraffic::Http(http) => filter::edge(http, settings),
+        },
+        transport_socket: chain.tls.as_ref().map(|spec| tls::edge(spec, matches!(chain.traffic, EdgeTraffic::Http(_)))),
+        ..FilterChain::default()
+    };
+    let has_server_names = spec.chains.iter().any(|chain| !chain.server_names.is_empty());
+    Resource::of(&Listener {
+        name: spec.name.clone(),
+        address: Some(bind_address(&spec.bind)),
+        traffic_direction: TrafficDirection::Outbound.into(),
+        listener_filters: has_server_names.then(tls_inspector).into_iter().collect(),
+        filter_chains: spec.chains.iter().map(chain).collect(),
+        access_log: access_log::of_listener(settings.access_log.as_ref()),
+        ..Listener::default()
+    })
+}
+
+pub(super) fn routes(table: &EdgeRoutes, trust_domain: &str) -> Resource {
+    let host = |host: &plan::VirtualHost| VirtualHost {
+        name: host.name.clone(),
+        domains: host.domains.clone(),
+        routes: host.groups.iter().flat_map(|group| of_group(group, trust_domain)).collect(),
+        request_headers_to_add: action::added(&host.request_headers),
+        request_headers_to_remove: host.request_headers.remove.clone(),
+        response_headers_to_add: action::added(&host.response_headers),
+        response_headers_to_remove: host.response_headers.remove.clone(),
+        ..VirtualHost::default()
+    };
+    Resource::of(&RouteConfiguration {
+        name: table.name.clone(),
+        virtual_hosts: table.hosts.iter().map(host).collect(),
+        // A load balancer in front of the gateway may have another port than the listener.
+        ignore_port_in_host_matching: true,
+        ..RouteConfiguration::default()
+    })
+}
+
+fn of_group(group: &RouteGroup, trust_domain: &str) -> Vec<Route> {
+    let name = |target: &Target| group.clusters.get(target).map(|id| id.name(trust_domain)).unwrap_or_default();
+    let clusters = Clusters { protocol: group.protocol, name: &name };
+    let mut routes: Vec<Route> = group.routes.iter().flat_map(|route| action::routes(route, &clusters)).collect();
+    if let Some(condition) = group.token_condition() {
+        let filters = [
+            (jwt_authn::NAME.to_owned(), jwt_authn::of_route(&group.providers())),
+            (rbac::HTTP.to_owned(), rbac::of_route(&condition)),
+        ];
+        routes.iter_mut().for_each(|route| route.typed_per_filter_config.extend(filters.clone()));
+    }
+    routes
+}

@@ -1,0 +1,27 @@
+//! Builds the resources that only ingress, API and terminating gateways have.
+
+mod edge;
+mod secret;
+mod terminating;
+
+use weft_mesh::Mesh;
+use weft_mesh::plan::GatewayPart;
+use weft_state::StateView;
+
+use super::Built;
+use super::filter::jwt_authn;
+
+pub(super) use secret::leaf;
+
+/// Builds the resources for a part of a gateway's configuration.
+pub(super) fn build(mesh: &Mesh, view: &StateView<'_>, part: &GatewayPart, trust_domain: &str) -> Built {
+    match part {
+        GatewayPart::Listener(spec) => Built::of([edge::listener(spec, trust_domain, &mesh.settings(view).value)]),
+        GatewayPart::Routes(table) => Built::of([edge::routes(table, trust_domain)]),
+        GatewayPart::Tokens(tokens) => Built::of([jwt_authn::of_gateway(tokens)]),
+        GatewayPart::Secret(spec) => Built::of(secret::build(view, spec)),
+        GatewayPart::Terminating(spec) => terminating::listener(mesh, view, spec),
+        GatewayPart::LinkedRoutes(inbound) => terminating::routes(mesh, view, inbound),
+        GatewayPart::LinkedCluster(spec) => terminating::cluster(view, spec, trust_domain),
+    }
+}

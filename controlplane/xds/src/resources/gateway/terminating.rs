@@ -1,0 +1,102 @@
+//! Builds the listener, the route tables and the clusters of a terminating gateway.
+
+use std::collections::BTreeSet;
+
+use weft_mesh::Mesh;
+use weft_mesh::endpoints::{self, Endpoints};
+use weft_mesh::plan::{ConnectionPool, Inbound, Limits, LinkedCluster, RetryBudget, TerminatingListener};
+use weft_proto::envoy::cluster::cluster::{ClusterDiscoveryType, DiscoveryType, DnsLookupFamily, EdsClusterConfig};
+use weft_proto::envoy::cluster::{Cluster, UpstreamConnectionOptions};
+use weft_proto::envoy::core::TrafficDirection;
+use weft_proto::envoy::listener::{FilterChain, FilterChainMatch, Listener};
+use weft_state::StateView;
+
+use crate::resources::cluster::{balancer, circuit_breakers, keepalive, outlier_detection, protocol_options};
+use crate::resources::common::{ads, bind_address, millis};
+use crate::resources::listener::{inbound_chain, tls_inspector};
+use crate::resources::{Built, access_log, endpoint, route, tls};
+use crate::set::Resource;
+
+/// How long an idle HTTP connection to a service stays open. Servers commonly close theirs after 5 seconds, and a request
+/// that is sent at this moment would fail.
+const IDLE_MS: u64 = 4000;
+
+pub(super) fn listener(mesh: &Mesh, view: &StateView<'_>, spec: &TerminatingListener) -> Built {
+    let settings = mesh.settings(view);
+    let (mut chains, mut notices) = (Vec::new(), settings.value.notices.clone());
+    for inbound in &spec.chains {
+        let authorization = mesh.authorization(view, &inbound.service, inbound.protocol);
+        let (Some(authorization), Some(linked)) = (&authorization.value, &inbound.linked) else { continue };
+        notices.extend(authorization.notices.iter().cloned());
+        let server_names = vec![linked.server_name.to_ascii_lowercase()];
+        chains.push(FilterChain {
+            filter_chain_match: Some(FilterChainMatch { server_names, ..FilterChainMatch::default() }),
+            ..inbound_chain(&linked.cluster, inbound, authorization, &settings.value)
+        });
+    }
+    let listener = Listener {
+        name: spec.name.clone(),
+        address: Some(bind_address(&spec.bind)),
+        traffic_direction: TrafficDirection::Inbound.into(),
+        listener_filters: vec![tls_inspector()],
+        filter_chains: chains,
+        // A chain without filters closes its connections. With it, a gateway without services passes its health check.
+        default_filter_chain: Some(FilterChain::default()),
+        access_log: access_log::of_listener(settings.value.access_log.as_ref()),
+        ..Listener::default()
+    };
+    Built { notices, ..Built::of([Resource::of(&listener)]) }
+}
+
+pub(super) fn routes(mesh: &Mesh, view: &StateView<'_>, inbound: &Inbound) -> Built {
+    let authorization = mesh.authorization(view, &inbound.service, inbound.protocol);
+    Built::of(authorization.value.as_ref().map(|rules| route::inbound(&inbound.cluster(), inbound, rules)))
+}
+
+/// The cluster of a linked service, with its endpoints. Envoy resolves host names itself, all of them.
+pub(super) fn cluster(view: &StateView<'_>, spec: &LinkedCluster, trust_domain: &str) -> Built {
+    let (name, endpoints) = (spec.id.name(trust_domain), endpoints::outside_mesh(view, &spec.id.target));
+    let (lb_policy, lb_config) = balancer(spec.balance);
+    let limits = Limits { max_connections: spec.max_connections, ..Limits::default() };
+    let pool = ConnectionPool { idle_ms: Some(IDLE_MS), ..ConnectionPool::default() };
+    let mut cluster = Cluster {
+        name: name.clone(),
+        alt_stat_name: format!("{name}."),
+        connect_timeout: Some(millis(spec.connect_timeout_ms)),
+        lb_policy: lb_policy.into(),
+        lb_config,
+        circuit_breakers: Some(circuit_breakers(&limits, RetryBudget::default())),
+        outlier_detection: Some(outlier_detection(&weft_mesh::plan::OutlierDetection::default())),
+        upstream_connection_options: Some(UpstreamConnectionOptions {
+            tcp_keepalive: Some(keepalive(&pool)),
+            ..UpstreamConnectionOptions::default()
+        }),
+        typed_extension_protocol_options: protocol_options(spec.protocol, spec.keeps_header_case, &pool),
+        transport_socket: spec.tls.as_ref().map(|origination| {
+            tls::origination(origination, spec.protocol, &server_names(spec, &origination.server_name, &endpoints))
+        }),
+        ..Cluster::default()
+    };
+    let assignment = if endpoints.names.is_empty() {
+        cluster.cluster_discovery_type = Some(ClusterDiscoveryType::Type(DiscoveryType::Eds.into()));
+        cluster.eds_cluster_config = Some(EdsClusterConfig { eds_config: Some(ads()), ..EdsClusterConfig::default() });
+        Some(endpoint::assignment(&spec.id, &name, &endpoints))
+    } else {
+        cluster.cluster_discovery_type = Some(ClusterDiscoveryType::Type(DiscoveryType::StrictDns.into()));
+        cluster.dns_lookup_family = DnsLookupFamily::V4Preferred.into();
+        cluster.load_assignment = Some(endpoint::with_names(&spec.id, &name, &endpoints));
+        None
+    };
+    Built { notices: endpoints.notices, ..Built::of(std::iter::once(Resource::of(&cluster)).chain(assignment)) }
+}
+
+/// The names of which a service's certificate must have one: the configured one, else the addresses of its instances.
+/// The result is never empty, because Envoy would then accept any name.
+fn server_names(spec: &LinkedCluster, configured: &str, endpoints: &Endpoints) -> BTreeSet<String> {
+    if !configured.is_empty() {
+        return BTreeSet::from([configured.to_owned()]);
+    }
+    let hosts = endpoints.names.iter().map(|named| named.host.trim_end_matches('.').to_owned());
+    let names: BTreeSet<String> = hosts.chain(endpoints.list.iter().map(|endpoint| endpoint.ip.to_string())).collect();
+    if names.is_empty() { BTreeSet::from([spec.id.target.service.to_string()]) } else { names }
+}
