@@ -26,9 +26,11 @@ impl Target {
     }
 
     /// The cluster for the next request: this one, or the first member of an aggregate cluster that has a healthy
-    /// endpoint. If no member has one, the first member refuses the request.
+    /// endpoint. If no member has one, it is the first member that sends requests to unhealthy endpoints, too.
+    /// Otherwise the first member refuses the request.
     pub(crate) fn member(self: &Arc<Self>) -> &Arc<Self> {
-        let usable = self.members.iter().find(|member| member.balance.is_usable());
+        let healthy = self.members.iter().find(|member| member.balance.has_healthy());
+        let usable = healthy.or_else(|| self.members.iter().find(|member| member.balance.is_usable()));
         usable.or(self.members.first()).unwrap_or(self)
     }
 }

@@ -74,11 +74,16 @@ impl Balance {
         self.endpoints.list.iter().map(|endpoint| &endpoint.address).zip(known)
     }
 
-    /// Whether an endpoint can get a request. If not, an aggregate cluster sends the request to its next member.
+    /// Whether an endpoint can get a request.
     pub(crate) fn is_usable(&self) -> bool {
         // Below the panic threshold, requests go to all endpoints, healthy or not.
         let may_panic = self.cluster.panic_percent > 0 && !self.endpoints.list.is_empty();
-        may_panic || (0..self.endpoints.list.len()).any(|endpoint| self.is_healthy(endpoint, || self.now()))
+        may_panic || self.has_healthy()
+    }
+
+    /// Whether an endpoint is healthy. If not, an aggregate cluster sends the request to its next member.
+    pub(crate) fn has_healthy(&self) -> bool {
+        (0..self.endpoints.list.len()).any(|endpoint| self.is_healthy(endpoint, || self.now()))
     }
 
     fn is_healthy(&self, endpoint: usize, now: impl FnOnce() -> u64) -> bool {
