@@ -21,6 +21,10 @@ pub use envoy_types::pb::xds;
 pub use google::protobuf::Any;
 pub use prost::{Message, Name};
 
+/// The key in the metadata of a cluster under which weft's own proxy finds `interval_ms` and `timeout_ms` of HTTP/2
+/// keep-alive pings, if the cluster has no HTTP/2 options.
+pub const PINGS_METADATA: &str = "weft.connection_keepalive";
+
 /// Packs a protobuf message into an `Any`, as Envoy's extension points require.
 pub fn any<M: Message + Name>(message: &M) -> Any {
     Any { type_url: M::type_url(), value: message.encode_to_vec() }

@@ -41,8 +41,8 @@ pub(crate) use authorizer::AuthorizationService;
 #[cfg(test)]
 pub(crate) use cluster::RetryLimit;
 pub(crate) use cluster::{
-    Cluster, ConnectionSettings, Discovery, HealthCheck, HealthRequest, Keepalive, Limits, Outliers, Policy, Protocol,
-    Rate,
+    Cluster, ConnectionSettings, Discovery, HealthCheck, HealthRequest, Keepalive, Limits, Outliers, Pings, Policy,
+    Protocol, Rate,
 };
 pub(crate) use endpoints::{Endpoint, Endpoints};
 pub(crate) use filter_settings::{Filter, FilterSettings};

@@ -43,21 +43,23 @@ fn offered(target: &Target, want: Want) -> Vec<Vec<u8>> {
     own.iter().map(|name| name.to_vec()).chain(configured).collect()
 }
 
+/// As in Envoy, the connect timeout of the cluster includes the TLS handshake: the kernel still accepts connections for
+/// a frozen process, and a mesh gateway accepts them for instances that it cannot reach.
 pub(super) async fn connect(target: &Target, address: &NetAddr, want: Want) -> Result<Connected, String> {
-    let open = target.stats.connection();
-    let connecting = async {
-        match address {
-            NetAddr::Ip(address) => TcpStream::connect(address).await.map(Stream::Tcp),
-            NetAddr::Name(host, port) => TcpStream::connect((host.as_str(), *port)).await.map(Stream::Tcp),
-            NetAddr::Path(path, _) => UnixStream::connect(path).await.map(Stream::Unix),
-        }
-    };
-    let stream = timeout(target.cluster.connect_timeout, connecting).await;
-    let late = |_| {
+    timeout(target.cluster.connect_timeout, establish(target, address, want)).await.unwrap_or_else(|_| {
         target.stats.happened(UpstreamEvent::ConnectTimeout);
-        "the connection has timed out"
+        Err("the connection has timed out".to_owned())
+    })
+}
+
+async fn establish(target: &Target, address: &NetAddr, want: Want) -> Result<Connected, String> {
+    let open = target.stats.connection();
+    let stream = match address {
+        NetAddr::Ip(address) => TcpStream::connect(address).await.map(Stream::Tcp),
+        NetAddr::Name(host, port) => TcpStream::connect((host.as_str(), *port)).await.map(Stream::Tcp),
+        NetAddr::Path(path, _) => UnixStream::connect(path).await.map(Stream::Unix),
     };
-    let stream = stream.map_err(late)?.map_err(|error| error.to_string())?;
+    let stream = stream.map_err(|error| error.to_string())?;
     if let Stream::Tcp(stream) = &stream {
         let prepared = prepare(stream, target.cluster.connections.keepalive.as_ref());
         prepared.map_err(|error| error.to_string())?;

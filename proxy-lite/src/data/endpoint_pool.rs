@@ -145,7 +145,7 @@ impl EndpointPool {
             }
             Connected::Shared(conn, is_for_tunnels) => {
                 self.is_single.set(false);
-                let (connection, running) = Connection::open(conn);
+                let (connection, running) = Connection::open(conn, target.cluster.connections.pings);
                 spawn_local(async move {
                     if let Err(error) = running.await {
                         tracing::debug!(%error, "a connection to an endpoint has failed");

@@ -6,10 +6,11 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::Stream;
 use super::session::{PREFACE, Role, Session};
+use crate::config::Pings;
 use crate::data::{Conn, buffer};
 
 /// While more bytes than this wait to be written to the socket of an HTTP/2 connection, nothing is read from it.
@@ -35,9 +36,37 @@ pub(crate) fn is_preface(input: &[u8]) -> Option<bool> {
 impl Connection {
     /// An HTTP/2 connection on which this proxy sends the requests, and the future that runs the connection until its
     /// end.
-    pub(crate) fn open(conn: Conn) -> (Self, impl Future<Output = io::Result<()>>) {
+    pub(crate) fn open(conn: Conn, pings: Option<Pings>) -> (Self, impl Future<Output = io::Result<()>>) {
         let connection = Self(Rc::new(RefCell::new(Session::new(Role::Client))));
-        (connection.clone(), connection.run(conn, |_| {}))
+        let own = connection.clone();
+        let running = async move {
+            tokio::select! {
+                // Input that has arrived counts before the time limit of a ping.
+                biased;
+                ended = own.clone().run(conn, |_| {}) => ended,
+                () = own.until_silent(pings) => Err(io::Error::new(io::ErrorKind::TimedOut, "a ping has no answer")),
+            }
+        };
+        (connection, running)
+    }
+
+    /// Sends pings until the peer does not answer in time. Any frame counts as an answer.
+    async fn until_silent(&self, pings: Option<Pings>) {
+        let Some(Pings { interval, timeout }) = pings else { return std::future::pending().await };
+        let first_look = interval.min(timeout);
+        loop {
+            let received = self.0.borrow().received;
+            let is_silent = || self.0.borrow().received == received;
+            self.0.borrow_mut().send_keepalive();
+            sleep(first_look).await;
+            if is_silent() {
+                sleep(timeout - first_look).await;
+                if is_silent() {
+                    return;
+                }
+            }
+            sleep(interval - first_look).await;
+        }
     }
 
     /// Passes each HTTP/2 stream that the client opens to `serve`, until the connection ends. Once `gone` is ready, the

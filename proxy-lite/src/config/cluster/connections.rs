@@ -2,8 +2,12 @@
 
 use std::time::Duration;
 
+use weft_proto::PINGS_METADATA;
 use weft_proto::envoy::cluster::Cluster as Wire;
 use weft_proto::envoy::extension::upstream_http::HttpProtocolOptions;
+use weft_proto::envoy::extension::upstream_http::http_protocol_options::UpstreamProtocolOptions;
+use weft_proto::envoy::extension::upstream_http::http_protocol_options::explicit_http_config::ProtocolConfig;
+use weft_proto::google::protobuf::value::Kind;
 
 use crate::config::refuse::refuse;
 use crate::config::{Fault, duration};
@@ -21,6 +25,14 @@ pub(crate) struct ConnectionSettings {
     pub(crate) requests_max: Option<u32>,
     /// `None`: the settings of all TCP connections apply.
     pub(crate) keepalive: Option<Keepalive>,
+    pub(crate) pings: Option<Pings>,
+}
+
+/// Keep-alive pings on HTTP/2 connections. A connection on which nothing arrives within `timeout` after a ping is closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Pings {
+    pub(crate) interval: Duration,
+    pub(crate) timeout: Duration,
 }
 
 /// TCP keep-alive; `None`: the default of the operating system.
@@ -68,6 +80,31 @@ impl ConnectionSettings {
             age_max: common.max_connection_duration.map(duration),
             requests_max: common.max_requests_per_connection.map(|most| most.value).filter(|most| *most > 0),
             keepalive,
+            pings: http
+                .and_then(Pings::of_options)
+                .or_else(|| Pings::of_metadata(wire))
+                .filter(|pings| !pings.interval.is_zero() && !pings.timeout.is_zero()),
         })
+    }
+}
+
+impl Pings {
+    fn of_options(http: &HttpProtocolOptions) -> Option<Self> {
+        let Some(UpstreamProtocolOptions::ExplicitHttpConfig(explicit)) = &http.upstream_protocol_options else {
+            return None;
+        };
+        let Some(ProtocolConfig::Http2ProtocolOptions(options)) = &explicit.protocol_config else { return None };
+        let wire = options.connection_keepalive.as_ref()?;
+        Some(Self { interval: duration(wire.interval?), timeout: duration(wire.timeout?) })
+    }
+
+    /// The pings of an HTTP/1.1 or TCP cluster, for endpoints with which this proxy negotiates HTTP/2.
+    fn of_metadata(wire: &Wire) -> Option<Self> {
+        let fields = &wire.metadata.as_ref()?.filter_metadata.get(PINGS_METADATA)?.fields;
+        let time = |name: &str| {
+            let Some(Kind::NumberValue(ms)) = fields.get(name)?.kind else { return None };
+            Some(Duration::from_millis((ms as u32).into()))
+        };
+        Some(Self { interval: time("interval_ms")?, timeout: time("timeout_ms")? })
     }
 }

@@ -21,7 +21,7 @@ use weft_proto::envoy::extension::upstream_http::http_protocol_options::explicit
 use super::refuse::refuse;
 use super::{Endpoints, Fault, Transport, duration, unpack};
 
-pub(crate) use connections::{ConnectionSettings, Keepalive};
+pub(crate) use connections::{ConnectionSettings, Keepalive, Pings};
 pub(crate) use health_check::{HealthCheck, HealthRequest};
 pub(crate) use limits::Limits;
 #[cfg(test)]

@@ -5,7 +5,9 @@ use weft_proto::envoy::cluster::circuit_breakers::Thresholds;
 use weft_proto::envoy::cluster::circuit_breakers::thresholds::RetryBudget;
 use weft_proto::envoy::cluster::cluster::{LbConfig, LbPolicy, MaglevLbConfig, RingHashLbConfig};
 use weft_proto::envoy::cluster::{CircuitBreakers, OutlierDetection, UpstreamConnectionOptions};
-use weft_proto::envoy::core::{HealthCheck, Http2ProtocolOptions, HttpProtocolOptions as Common, TcpKeepalive};
+use weft_proto::envoy::core::{
+    HealthCheck, Http2ProtocolOptions, HttpProtocolOptions as Common, Metadata, TcpKeepalive,
+};
 use weft_proto::envoy::extension::upstream_http::http_protocol_options::ExplicitHttpConfig;
 use weft_proto::google::protobuf::{self, UInt32Value, UInt64Value};
 
@@ -42,6 +44,20 @@ fn settings_that_are_missing_have_envoys_defaults() {
 }
 
 #[test]
+fn a_cluster_without_http2_options_has_its_pings_in_its_metadata() {
+    let pings = |interval_ms: f64| {
+        let number = |value| protobuf::Value { kind: Some(protobuf::value::Kind::NumberValue(value)) };
+        let fields = [("interval_ms".to_owned(), number(interval_ms)), ("timeout_ms".to_owned(), number(3000.0))];
+        let filter_metadata =
+            [(weft_proto::PINGS_METADATA.to_owned(), protobuf::Struct { fields: fields.into() })].into();
+        let metadata = Some(Metadata { filter_metadata, ..Metadata::default() });
+        Cluster::read(&Wire { metadata, ..eds() }).unwrap().connections.pings
+    };
+    assert_eq!(pings(2000.0), Some(Pings { interval: seconds(2), timeout: seconds(3) }));
+    assert_eq!([0.0, -1.0, f64::NAN].map(pings), [None; 3]);
+}
+
+#[test]
 fn limits_of_connections_and_retries_are_read() {
     let number = |value| Some(UInt32Value { value });
     let time = |seconds| Some(protobuf::Duration { seconds, nanos: 0 });
@@ -64,7 +80,13 @@ fn limits_of_connections_and_retries_are_read() {
     let cluster = Cluster::read(&wire).unwrap();
     assert_eq!(cluster.limits.retries, RetryLimit::Budget { percent: 20.0, min: 10 });
     let keepalive = Some(Keepalive { time: Some(seconds(60)), interval: None, probes: None });
-    let expected = ConnectionSettings { idle_max: None, age_max: Some(seconds(60)), requests_max: Some(7), keepalive };
+    let expected = ConnectionSettings {
+        idle_max: None,
+        age_max: Some(seconds(60)),
+        requests_max: Some(7),
+        keepalive,
+        pings: None,
+    };
     assert_eq!((cluster.protocol, cluster.connections), (Protocol::Http2, expected));
 }
 

@@ -49,6 +49,7 @@ const CLOSED_MAX: usize = 128;
 
 /// The payload of the PING that follows the first GOAWAY. Its acknowledgement shows that the peer has read both.
 const DRAIN_PING: [u8; 8] = *b"goodbye!";
+const KEEPALIVE_PING: [u8; 8] = [0; 8];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
@@ -321,6 +322,13 @@ impl Session {
             frame::head(&mut self.output, DRAIN_PING.len(), Kind::Ping, 0, 0);
             self.output.extend_from_slice(&DRAIN_PING);
         }
+        self.wake();
+    }
+
+    /// Sends a PING, which the peer has to acknowledge.
+    pub(super) fn send_keepalive(&mut self) {
+        frame::head(&mut self.output, KEEPALIVE_PING.len(), Kind::Ping, 0, 0);
+        self.output.extend_from_slice(&KEEPALIVE_PING);
         self.wake();
     }
 
