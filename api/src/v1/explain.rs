@@ -187,7 +187,11 @@ impl Reader<'_> {
             if !self.may_read(&target.service) {
                 return TargetRow::default();
             }
+            let reach = leg.far.get(&target);
             TargetRow {
+                datacenter: Some(target.datacenter).filter(|name| reach.is_some() && !name.is_empty()),
+                mesh_gateway_mode: reach.map(|reach| reach.mode.as_str()),
+                no_mesh_gateway_in: reach.and_then(|reach| reach.lacks_gateway.clone()),
                 service: Some(target.service),
                 service_subset: target.subset,
                 healthy: Some(count.healthy),

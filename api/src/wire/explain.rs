@@ -6,7 +6,7 @@ use serde::Serialize;
 use weft_mesh::authz::{ListedRule, RuleId};
 use weft_mesh::routing::{Retries, Timeouts};
 use weft_model::intention::Action;
-use weft_model::{GoDuration, ServiceName};
+use weft_model::{Datacenter, GoDuration, ServiceName};
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -177,4 +177,12 @@ pub(crate) struct TargetRow {
     pub(crate) healthy: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) instances: Option<usize>,
+    /// The datacenter of the target, if it is another one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) datacenter: Option<Datacenter>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) mesh_gateway_mode: Option<&'static str>,
+    /// The datacenter on the way to the target that has no healthy mesh gateway.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) no_mesh_gateway_in: Option<Datacenter>,
 }

@@ -1,17 +1,20 @@
-//! The healthy endpoints of a discovery chain target.
+//! The healthy endpoints of a discovery chain target, in this datacenter or elsewhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use weft_model::Datacenter;
 use weft_model::catalog::{Locality, Node, Service, ServiceKind};
 use weft_model::config_entry::{Kind, ServiceResolver};
 use weft_model::discovery_chain::Target;
 use weft_model::filter::{Filter, HEALTH_ROW};
 use weft_model::health::{self, CheckStatus};
+use weft_model::replication::{Listing, Origin};
 use weft_state::wire::health::health_value;
 use weft_state::{Instance, StateView};
 
-use crate::Notice;
+use crate::mesh_gateways::{GatewayMode, origin};
+use crate::{Mesh, Notice};
 
 /// The endpoints of a discovery chain target, sorted by address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,7 +26,7 @@ pub struct Endpoints {
     pub notices: Vec<Notice>,
 }
 
-/// One endpoint: the proxy of an instance, or the instance itself if it is Connect-native.
+/// One endpoint: the proxy of an instance, the instance itself if it is Connect-native, or a mesh gateway.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Endpoint {
     pub ip: IpAddr,
@@ -49,6 +52,18 @@ pub(crate) enum Place {
     Name(String, u16),
 }
 
+/// The network over which a proxy reaches an instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Network {
+    /// The instance is in this datacenter.
+    Lan,
+    /// The instance is elsewhere: its tagged address `wan` applies, if it has one.
+    Wan,
+}
+
+/// The name of the tagged address for callers from other datacenters.
+const WAN: &str = "wan";
+
 /// The number of instances of a discovery chain target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct InstanceCount {
@@ -57,60 +72,125 @@ pub struct InstanceCount {
     pub all: usize,
 }
 
-/// Counts the instances of `target`.
-#[must_use]
-pub fn count(view: &StateView<'_>, target: &Target) -> InstanceCount {
-    let instances = instances(view, target);
-    let is_called = |(instance, weight): &&(Instance, Option<u32>)| {
-        weight.is_some() && place(&instance.service.value, &instance.node.value, &target.port).is_ok()
-    };
-    InstanceCount { healthy: instances.iter().filter(is_called).count(), all: instances.len() }
+impl Network {
+    /// The network that leads to the instances of an origin; `None` is this datacenter.
+    pub(crate) const fn to(origin: Option<&Origin>) -> Self {
+        if origin.is_some() { Self::Wan } else { Self::Lan }
+    }
 }
 
-/// The endpoints of `target`: sidecars, Connect-native instances and terminating gateways that have no critical check.
-#[must_use]
-pub fn endpoints(view: &StateView<'_>, target: &Target) -> Endpoints {
-    let mut notices = Vec::new();
-    let instances = instances(view, target);
-    if instances.is_empty() && !target.port.is_empty() {
-        notices.extend(unknown_port(view, target));
+impl Endpoints {
+    /// Whether there is no endpoint to call.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.list.is_empty() && self.names.is_empty()
     }
-    collect(instances, target, notices)
+
+    /// The default ports of those instances that have no critical check.
+    pub(crate) fn of_healthy(instances: impl IntoIterator<Item = Instance>, network: Network) -> Self {
+        Self::of(weighted(instances, false), "", network)
+    }
+
+    fn of(instances: Vec<(Instance, Option<u32>)>, port: &str, network: Network) -> Self {
+        let mut by_address = BTreeMap::new();
+        let mut by_name = BTreeMap::new();
+        let mut notices = Vec::new();
+        for (instance, weight) in instances {
+            let Some(weight) = weight else { continue };
+            let (service, node) = (&instance.service.value, &instance.node.value);
+            match place_in(network, service, node, port) {
+                Ok(Place::Ip(ip, port)) => {
+                    by_address.entry((ip, port)).or_insert((weight, locality(service, node)));
+                }
+                Ok(Place::Name(host, port)) => {
+                    by_name.entry((host, port)).or_insert((weight, locality(service, node)));
+                }
+                Err(notice) => notices.push(notice),
+            }
+        }
+        let endpoint = |((ip, port), (weight, locality))| Endpoint { ip, port, weight, locality };
+        let named = |((host, port), (weight, locality))| Named { host, port, weight, locality };
+        let list = by_address.into_iter().map(endpoint).collect();
+        Self { list, names: by_name.into_iter().map(named).collect(), notices }
+    }
+}
+
+/// Counts the instances of `target` for callers in the datacenter `local`.
+#[must_use]
+pub fn count(view: &StateView<'_>, local: &Datacenter, target: &Target) -> InstanceCount {
+    let origin = origin(target, local);
+    let (instances, network) = (instances(view, origin.as_ref(), target), Network::to(origin.as_ref()));
+    let is_called = |(instance, weight): &&(Instance, Option<u32>)| {
+        weight.is_some() && place_in(network, &instance.service.value, &instance.node.value, &target.port).is_ok()
+    };
+    InstanceCount { healthy: instances.iter().filter(is_called).count(), all: instances.len() }
 }
 
 /// The endpoints that a terminating gateway calls for `target`: the healthy instances of the service itself.
 #[must_use]
 pub fn outside_mesh(view: &StateView<'_>, target: &Target) -> Endpoints {
     let mut found = view.instances(&target.service);
-    found.retain(|instance| instance.service.value.kind == ServiceKind::Typical);
-    collect(select(view, target, found), target, Vec::new())
+    found.retain(|instance| instance.service.value.kind == ServiceKind::Typical && is_in(instance, &target.datacenter));
+    Endpoints::of(select(view, target, found), &target.port, Network::Lan)
 }
 
-fn collect(instances: Vec<(Instance, Option<u32>)>, target: &Target, mut notices: Vec<Notice>) -> Endpoints {
-    let mut by_address = BTreeMap::new();
-    let mut by_name = BTreeMap::new();
-    for (instance, weight) in instances {
-        let Some(weight) = weight else { continue };
-        let (service, node) = (&instance.service.value, &instance.node.value);
-        match place(service, node, &target.port) {
-            Ok(Place::Ip(ip, port)) => {
-                by_address.entry((ip, port)).or_insert((weight, locality(service, node)));
-            }
-            Ok(Place::Name(host, port)) => {
-                by_name.entry((host, port)).or_insert((weight, locality(service, node)));
-            }
-            Err(notice) => notices.push(notice),
-        }
+/// The endpoints to which proxies connect to call `target`: its sidecars, Connect-native instances and terminating
+/// gateways that have no critical check, or the healthy mesh gateways on the way to them. There are none if a call could
+/// not arrive, so that proxies use the next failover target.
+pub(crate) fn endpoints(mesh: &Mesh, view: &StateView<'_>, target: &Target, mode: GatewayMode) -> Endpoints {
+    let local = &mesh.scope().datacenter;
+    let origin = origin(target, local);
+    let instances = instances(view, origin.as_ref(), target);
+    let lacks_port = instances.is_empty() && !target.port.is_empty();
+    let mut direct = Endpoints::of(instances, &target.port, Network::to(origin.as_ref()));
+    direct.notices.extend(lacks_port.then(|| unknown_port(view, origin.as_ref(), target)).flatten());
+    if mode == GatewayMode::None || origin.is_none() || direct.is_empty() {
+        return direct;
     }
-    let endpoint = |((ip, port), (weight, locality))| Endpoint { ip, port, weight, locality };
-    let named = |((host, port), (weight, locality))| Named { host, port, weight, locality };
-    let list = by_address.into_iter().map(endpoint).collect();
-    Endpoints { list, names: by_name.into_iter().map(named).collect(), notices }
+    if let Some(datacenter) = lacks_gateway(mesh, view, target, mode) {
+        let about = format!("calls to {} in {}", target.service, target.datacenter);
+        let reason = format!(
+            "the mesh gateway mode is {}, but datacenter {datacenter} has no healthy mesh gateway",
+            mode.as_str()
+        );
+        return Endpoints { notices: vec![Notice::new(about, reason)], ..Endpoints::default() };
+    }
+    mesh.gateways(view, origin.as_ref().filter(|_| mode == GatewayMode::Remote)).value.clone()
+}
+
+/// The first datacenter on the way to `target` that needs a healthy mesh gateway and has none.
+pub(crate) fn lacks_gateway(
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    target: &Target,
+    mode: GatewayMode,
+) -> Option<Datacenter> {
+    let local = &mesh.scope().datacenter;
+    let origin = origin(target, local).filter(|_| mode != GatewayMode::None)?;
+    if mode == GatewayMode::Local && mesh.gateways(view, None).value.is_empty() {
+        return Some(local.clone());
+    }
+    mesh.gateways(view, Some(&origin)).value.is_empty().then(|| target.datacenter.clone())
+}
+
+/// The sidecars, Connect-native instances and terminating gateways of the target's service.
+fn connect_instances(view: &StateView<'_>, origin: Option<&Origin>, target: &Target) -> Vec<Instance> {
+    if let Some(origin) = origin {
+        return view.imported(origin, &Listing::Connect(target.service.clone()));
+    }
+    let mut found = view.connect_instances(&target.service);
+    found.retain(|instance| is_in(instance, &target.datacenter));
+    found
+}
+
+fn is_in(instance: &Instance, datacenter: &Datacenter) -> bool {
+    let own = &instance.node.value.datacenter;
+    own == datacenter || own.is_empty()
 }
 
 /// A notice if the service has instances, but none with the port of the target.
-fn unknown_port(view: &StateView<'_>, target: &Target) -> Option<Notice> {
-    let instances = view.connect_instances(&target.service);
+fn unknown_port(view: &StateView<'_>, origin: Option<&Origin>, target: &Target) -> Option<Notice> {
+    let instances = connect_instances(view, origin, target);
     let services = instances.iter().map(|instance| &instance.service.value);
     let names: BTreeSet<&str> = services
         .flat_map(|service| &service.ports)
@@ -134,16 +214,12 @@ pub(crate) fn locality(service: &Service, node: &Node) -> Option<Locality> {
 
 /// The mesh instances of a discovery chain target, each with its load balancing weight; `None` if proxies must not call
 /// it. A subset that the service's resolver does not define, or whose filter is invalid, has no instances.
-fn instances(view: &StateView<'_>, target: &Target) -> Vec<(Instance, Option<u32>)> {
-    select(view, target, view.connect_instances(&target.service))
+fn instances(view: &StateView<'_>, origin: Option<&Origin>, target: &Target) -> Vec<(Instance, Option<u32>)> {
+    select(view, target, connect_instances(view, origin, target))
 }
 
 /// Those of the instances `found` that belong to the target, with their weights.
 fn select(view: &StateView<'_>, target: &Target, mut found: Vec<Instance>) -> Vec<(Instance, Option<u32>)> {
-    found.retain(|instance| {
-        let datacenter = &instance.node.value.datacenter;
-        *datacenter == target.datacenter || datacenter.is_empty()
-    });
     if !target.port.is_empty() {
         found.retain(|instance| instance.service.value.port_named(&target.port).is_some());
     }
@@ -161,11 +237,15 @@ fn select(view: &StateView<'_>, target: &Target, mut found: Vec<Instance>) -> Ve
         }
         only_passing = subset.only_passing;
     }
+    weighted(found, only_passing)
+}
+
+fn weighted(instances: impl IntoIterator<Item = Instance>, only_passing: bool) -> Vec<(Instance, Option<u32>)> {
     let weighted = |instance: Instance| {
         let weight = weight(&instance, only_passing);
         (instance, weight)
     };
-    found.into_iter().map(weighted).collect()
+    instances.into_iter().map(weighted).collect()
 }
 
 fn health_of(instance: &Instance) -> CheckStatus {
@@ -192,16 +272,36 @@ fn weight(instance: &Instance, only_passing: bool) -> Option<u32> {
 /// # Errors
 /// The instance has no usable address; the returned notice gives the reason.
 pub(crate) fn place(service: &Service, node: &Node, port: &str) -> Result<Place, Notice> {
+    place_in(Network::Lan, service, node, port)
+}
+
+fn place_in(network: Network, service: &Service, node: &Node, port: &str) -> Result<Place, Notice> {
     let refuse = |reason: String| Notice::new(format!("instance {} on {}", service.id, node.name), reason);
-    let address = if service.address.is_empty() { &node.address } else { &service.address };
     let port = service.port_named(port);
     let port = port.ok_or_else(|| refuse("the instance has no port, so proxies do not call it".into()))?;
+    let own = if service.address.is_empty() { &node.address } else { &service.address };
+    let (address, port) = match network {
+        Network::Lan => (own, port),
+        Network::Wan => wan_address(service, node, port).unwrap_or((own, port)),
+    };
     match address.parse() {
         Ok(ip) => Ok(Place::Ip(ip, port)),
         Err(_) if is_host_name(address) => Ok(Place::Name(address.clone(), port)),
         Err(_) => Err(refuse(format!(
             "the address {address:?} is neither an IP address nor a host name, so proxies do not call the instance"
         ))),
+    }
+}
+
+/// The tagged address `wan` of an instance, or that of its node if the instance has no address of its own. The port of
+/// a tagged address stands for the default port; other ports keep their numbers.
+fn wan_address<'a>(service: &'a Service, node: &'a Node, port: u16) -> Option<(&'a String, u16)> {
+    match service.tagged_addresses.get(WAN).filter(|wan| !wan.address.is_empty()) {
+        Some(wan) => Some((&wan.address, if port == service.port && wan.port != 0 { wan.port } else { port })),
+        None if service.address.is_empty() => {
+            node.tagged_addresses.get(WAN).filter(|address| !address.is_empty()).map(|address| (address, port))
+        }
+        None => None,
     }
 }
 

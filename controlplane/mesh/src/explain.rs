@@ -11,15 +11,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
-use weft_model::ServiceName;
 use weft_model::catalog::{DestinationType, ServiceKind, Upstream};
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::{Target, protocol};
 use weft_model::intention::Intention;
+use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
 use crate::authz::{self, ListedRule, Terms};
 use crate::endpoints::{self, InstanceCount};
+use crate::mesh_gateways::{GatewayMode, origin};
 use crate::opaque::Opaque;
 use crate::request::Request;
 use crate::routing::{self, Forward, MILLION, Retries, Routing, Timeouts};
@@ -91,10 +92,27 @@ pub struct Leg {
     pub share: u32,
     /// The target, then its failover targets. The first one with a healthy instance gets the requests.
     pub targets: Vec<(Target, InstanceCount)>,
+    /// How the caller reaches those of the targets that are in other datacenters or at peers.
+    pub far: BTreeMap<Target, Reach>,
     /// The path that the target receives; `None` without a request.
     pub path: Option<String>,
     /// The decision of the service that gets the requests. `None` if it depends on the request.
     pub decision: Option<Decision>,
+}
+
+/// How a caller reaches a target in another datacenter or at a peer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reach {
+    pub mode: GatewayMode,
+    /// The datacenter on the way that has no healthy mesh gateway, so that the target gets no requests.
+    pub lacks_gateway: Option<Datacenter>,
+}
+
+/// The settings with which the sidecars of the caller call the service.
+struct Call {
+    protocol: Protocol,
+    datacenter: Datacenter,
+    gateway: Option<GatewayMode>,
 }
 
 /// Explains calls from the service `from` to the service `to`: one HTTP request, or all calls without a request.
@@ -106,12 +124,12 @@ pub fn explain(
     to: &ServiceName,
     request: Option<&Request>,
 ) -> Explanation {
-    let (upstream, protocol) = upstream(mesh, view, from, to);
+    let (upstream, call) = upstream(mesh, view, from, to);
     // Clients choose the name, so [`Mesh::chain`] would cache chains of services that do not exist.
-    let chain = chain::chain(view, to, &mesh.scope().datacenter);
-    let routing = if protocol.is_http() { chain.requests } else { chain.connections };
+    let chain = chain::chain(view, to, &call.datacenter);
+    let routing = if call.protocol.is_http() { chain.requests } else { chain.connections };
     let guard = Guard::of(mesh, view, to);
-    let routes = routing.map(|routing| Explainer::new(mesh, view, from, &routing, protocol, request).routes());
+    let routes = routing.map(|routing| Explainer::new(mesh, view, from, &routing, &call, request).routes());
     Explanation {
         decision: match &routes {
             Ok(routes) => common(routes),
@@ -123,30 +141,39 @@ pub fn explain(
     }
 }
 
-/// Counts the sidecars of the caller. Also returns the protocol with which they call the service `to`.
-fn upstream(mesh: &Mesh, view: &StateView<'_>, from: &ServiceName, to: &ServiceName) -> (UpstreamCount, Protocol) {
+/// Counts the sidecars of the caller. Also returns the settings with which they call the service `to`. A sidecar's
+/// upstream in another datacenter counts if the sidecar does not call the service in its own.
+fn upstream(mesh: &Mesh, view: &StateView<'_>, from: &ServiceName, to: &ServiceName) -> (UpstreamCount, Call) {
+    let local = &mesh.scope().datacenter;
     let is_wanted = |upstream: &Upstream| {
         upstream.destination_type == DestinationType::Service
             && upstream.destination_name == *to
             && upstream.destination_peer.is_empty()
-            && (upstream.datacenter.is_empty() || upstream.datacenter == mesh.scope().datacenter)
     };
-    let (mut count, mut spoken) = (UpstreamCount::default(), None);
+    let is_local = |upstream: &&Upstream| upstream.datacenter.is_empty() || upstream.datacenter == *local;
+    let (mut count, mut registered, mut gateway) = (UpstreamCount::default(), None, None);
     for instance in view.connect_instances(from) {
         let service = &instance.service.value;
-        let proxy = service.proxy.as_ref().filter(|_| service.kind == ServiceKind::ConnectProxy);
-        let Some(proxy) = proxy else { continue };
+        if service.kind != ServiceKind::ConnectProxy || service.proxy.is_none() {
+            continue;
+        }
         count.sidecars += 1;
-        let position = proxy.upstreams.iter().position(is_wanted);
         let effective = effective::proxy(view, service);
-        if position.is_none() && !effective.is_transparent() {
+        let mut wanted = effective.upstreams.iter().filter(|upstream| is_wanted(upstream));
+        let upstream = wanted.clone().find(is_local).or_else(|| wanted.next().filter(|_| !effective.is_transparent()));
+        if upstream.is_none() && !effective.is_transparent() {
             continue;
         }
         count.configured += 1;
-        let upstream = position.and_then(|position| effective.upstreams.get(position));
-        spoken = spoken.or_else(|| upstream.map(|upstream| protocol_in(&upstream.config)));
+        if registered.is_none() {
+            let unregistered = Upstream { destination_name: to.clone(), ..Upstream::default() };
+            gateway = effective::chosen_gateway_mode(view, service, upstream.unwrap_or(&unregistered));
+            registered = upstream.cloned();
+        }
     }
-    (count, spoken.unwrap_or_else(|| protocol_of(view, to)))
+    let protocol = registered.as_ref().map_or_else(|| protocol_of(view, to), |upstream| protocol_in(&upstream.config));
+    let datacenter = registered.map(|upstream| upstream.datacenter).filter(|datacenter| !datacenter.is_empty());
+    (count, Call { protocol, datacenter: datacenter.unwrap_or_else(|| local.clone()), gateway })
 }
 
 /// The protocol in the effective configuration of a proxy or an upstream.
@@ -203,6 +230,7 @@ struct Explainer<'a> {
     request: Option<&'a Request>,
     /// The number of instances of all targets.
     counts: BTreeMap<Target, InstanceCount>,
+    far: BTreeMap<Target, Reach>,
     /// The intentions of the targets' services.
     guards: BTreeMap<ServiceName, Guard>,
 }
@@ -213,15 +241,21 @@ impl<'a> Explainer<'a> {
         view: &StateView<'_>,
         from: &'a ServiceName,
         routing: &'a Routing,
-        protocol: Protocol,
+        call: &Call,
         request: Option<&'a Request>,
     ) -> Self {
-        let failover = routing.targets.values().flat_map(|destination| &destination.failover);
-        let targets: BTreeSet<&Target> = routing.targets.keys().chain(failover.map(|(target, _)| target)).collect();
+        let local = &mesh.scope().datacenter;
+        let targets: BTreeSet<&Target> = routing.all_targets().collect();
         let services: BTreeSet<&ServiceName> = targets.iter().map(|target| &target.service).collect();
         let guards = services.into_iter().map(|service| (service.clone(), Guard::of(mesh, view, service))).collect();
-        let counts = targets.into_iter().map(|target| (target.clone(), endpoints::count(view, target))).collect();
-        Self { from, routing, protocol, request, counts, guards }
+        let reach = |target: &Target| {
+            let mode = GatewayMode::of(view, local, target, call.gateway);
+            (target.clone(), Reach { mode, lacks_gateway: endpoints::lacks_gateway(mesh, view, target, mode) })
+        };
+        let far = targets.iter().copied().filter(|target| origin(target, local).is_some()).map(reach).collect();
+        let counts =
+            targets.into_iter().map(|target| (target.clone(), endpoints::count(view, local, target))).collect();
+        Self { from, routing, protocol: call.protocol, request, counts, far, guards }
     }
 
     fn routes(&self) -> Vec<Route> {
@@ -275,11 +309,14 @@ impl<'a> Explainer<'a> {
         let failover = destination.into_iter().flat_map(|destination| &destination.failover).map(|(target, _)| target);
         let counted = |target: &Target| (target.clone(), self.counts.get(target).copied().unwrap_or_default());
         let targets: Vec<_> = std::iter::once(&leg.target).chain(failover).map(counted).collect();
-        let healthy = targets.iter().find(|(_, count)| count.healthy > 0);
+        let far: BTreeMap<Target, Reach> =
+            targets.iter().filter_map(|(target, _)| Some((target.clone(), self.far.get(target)?.clone()))).collect();
+        let is_reached = |target| far.get(target).is_none_or(|reach: &Reach| reach.lacks_gateway.is_none());
+        let healthy = targets.iter().find(|(target, count)| count.healthy > 0 && is_reached(target));
         let receiver = healthy.map_or(&leg.target.service, |(target, _)| &target.service);
         let guard = self.guards.get(receiver);
         let decision = guard.and_then(|guard| guard.decision(self.from, received.as_ref()));
-        Leg { share: leg.share, targets, path: received.map(|request| request.path), decision }
+        Leg { share: leg.share, targets, far, path: received.map(|request| request.path), decision }
     }
 }
 

@@ -18,6 +18,7 @@ pub mod explain;
 pub mod gateway;
 pub mod memo;
 mod mesh;
+pub mod mesh_gateways;
 pub mod names;
 mod no_effect;
 pub mod notice;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::Target;
 use weft_model::intention::DefaultPolicy;
+use weft_model::replication::Origin;
 use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
@@ -13,6 +14,7 @@ use crate::authz::{self, Authorization, Terms};
 use crate::chain::{self, Chain};
 use crate::endpoints::{self, Endpoints};
 use crate::memo::{Derived, Memo};
+use crate::mesh_gateways::{self, GatewayMode};
 use crate::settings::{self, Settings};
 use crate::trust::{self, Trust};
 
@@ -33,8 +35,9 @@ const ROOM: usize = 16_384;
 #[derive(Debug)]
 pub struct Mesh {
     scope: Scope,
-    chains: Memo<ServiceName, Chain>,
-    endpoints: Memo<Target, Endpoints>,
+    chains: Memo<(ServiceName, Datacenter), Chain>,
+    endpoints: Memo<(Target, GatewayMode), Endpoints>,
+    gateways: Memo<Option<Origin>, Endpoints>,
     authorizations: Memo<(ServiceName, Protocol), Option<Authorization>>,
     settings: Memo<(), Settings>,
     trust: Memo<(), Option<Trust>>,
@@ -48,6 +51,7 @@ impl Mesh {
             scope,
             chains: Memo::with_room(ROOM),
             endpoints: Memo::with_room(ROOM),
+            gateways: Memo::with_room(ROOM),
             authorizations: Memo::with_room(ROOM),
             settings: Memo::with_room(ROOM),
             trust: Memo::with_room(ROOM),
@@ -69,12 +73,37 @@ impl Mesh {
 
     /// The discovery chain of a service for callers in this datacenter.
     pub fn chain(&self, view: &StateView<'_>, service: &ServiceName) -> Arc<Derived<Chain>> {
-        self.chains.read(view, service, |view| chain::chain(view, service, &self.scope.datacenter))
+        self.chain_in(view, service, &self.scope.datacenter)
+    }
+
+    /// The discovery chain of a service whose targets are in `datacenter`, unless config entries name another one.
+    pub fn chain_in(
+        &self,
+        view: &StateView<'_>,
+        service: &ServiceName,
+        datacenter: &Datacenter,
+    ) -> Arc<Derived<Chain>> {
+        self.chains.read(view, &(service.clone(), datacenter.clone()), |view| chain::chain(view, service, datacenter))
     }
 
     /// The healthy endpoints of a discovery chain target.
     pub fn endpoints(&self, view: &StateView<'_>, target: &Target) -> Arc<Derived<Endpoints>> {
-        self.endpoints.read(view, target, |view| endpoints::endpoints(view, target))
+        self.endpoints_through(view, target, GatewayMode::None)
+    }
+
+    /// The healthy endpoints to which proxies connect to call a target in this mesh gateway mode.
+    pub fn endpoints_through(
+        &self,
+        view: &StateView<'_>,
+        target: &Target,
+        mode: GatewayMode,
+    ) -> Arc<Derived<Endpoints>> {
+        self.endpoints.read(view, &(target.clone(), mode), |view| endpoints::endpoints(self, view, target, mode))
+    }
+
+    /// The healthy mesh gateways of another datacenter or a peer; with `None`, those of this datacenter.
+    pub fn gateways(&self, view: &StateView<'_>, origin: Option<&Origin>) -> Arc<Derived<Endpoints>> {
+        self.gateways.read(view, &origin.cloned(), |view| mesh_gateways::endpoints(view, origin))
     }
 
     /// The compiled intentions of a service with this protocol. `None` before the CA exists.

@@ -97,6 +97,7 @@ const PROXY: &[&str] = &[
     "TransparentProxy",
     "Config",
     "Upstreams",
+    "MeshGateway",
     "Expose.Paths",
     "EnvoyExtensions",
 ];
@@ -112,6 +113,7 @@ const UPSTREAM: &[&str] = &[
     "LocalBindPort",
     "LocalBindSocketPath",
     "LocalBindSocketMode",
+    "MeshGateway",
     "Config",
 ];
 
@@ -133,6 +135,7 @@ const SERVICE_DEFAULTS: &[&str] = &[
     "PreserveHeaderCase",
     "HTTP2BetweenSidecars",
     "PortProtocols",
+    "MeshGateway",
     "EnvoyExtensions",
     "UpstreamConfig.Defaults.Protocol",
     "UpstreamConfig.Defaults.ConnectTimeoutMs",
@@ -142,6 +145,7 @@ const SERVICE_DEFAULTS: &[&str] = &[
     "UpstreamConfig.Defaults.BalanceOutboundConnections",
     "UpstreamConfig.Defaults.RetryBudget",
     "UpstreamConfig.Defaults.Pool",
+    "UpstreamConfig.Defaults.MeshGateway",
     "UpstreamConfig.Defaults.EnvoyListenerJSON",
     "UpstreamConfig.Defaults.EnvoyClusterJSON",
     "UpstreamConfig.Overrides.Name",
@@ -153,6 +157,7 @@ const SERVICE_DEFAULTS: &[&str] = &[
     "UpstreamConfig.Overrides.BalanceOutboundConnections",
     "UpstreamConfig.Overrides.RetryBudget",
     "UpstreamConfig.Overrides.Pool",
+    "UpstreamConfig.Overrides.MeshGateway",
     "UpstreamConfig.Overrides.EnvoyListenerJSON",
     "UpstreamConfig.Overrides.EnvoyClusterJSON",
 ];
@@ -167,6 +172,7 @@ const PROXY_DEFAULTS: &[&str] = &[
     "AccessLogs",
     "Expose.Paths",
     "PrioritizeByLocality",
+    "MeshGateway",
     "EnvoyExtensions",
 ];
 
@@ -397,14 +403,14 @@ mod tests {
             "MeshGateway": {"Mode": "none"}, "Meta": {"a": "b"},
             "UpstreamConfig": {
                 "Defaults": {"ConnectTimeoutMs": 1, "MeshGateway": {"Mode": "remote"}},
-                "Overrides": [{"Name": "db", "EnvoyClusterJSON": "{}", "Limits": {"MaxConnections": 1}}],
+                "Overrides": [{"Name": "db", "Peer": "east", "EnvoyClusterJSON": "{}", "Limits": {"MaxConnections": 1}}],
             },
         });
         let about = "service-defaults web: ";
         let end = " is not supported yet and has no effect";
         assert_eq!(
             notices(defaults),
-            ["ExternalSNI", "UpstreamConfig.Defaults.MeshGateway.Mode"].map(|field| format!("{about}{field}{end}"))
+            ["ExternalSNI", "UpstreamConfig.Overrides[0].Peer"].map(|field| format!("{about}{field}{end}"))
         );
     }
 

@@ -1,36 +1,41 @@
-//! The services of other datacenters that the proxies of this one call. The servers copy their instances.
+//! The services of other datacenters that proxies of this datacenter can call. The servers copy the instances of these.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weft_model::catalog::ServiceKind;
+use weft_model::catalog::{DestinationType, Upstream};
 use weft_model::config_entry::Kind;
-use weft_model::discovery_chain::{CompiledChain, Overrides};
 use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
-use crate::{Mesh, chain};
+use crate::Mesh;
 
-/// The services of each other datacenter that an upstream or a resolver leads to.
+/// The services in other datacenters that are targets of a discovery chain, by datacenter. The result does not depend on
+/// the health of any instance.
+///
+/// A chain leads to another datacenter only through an upstream's `Datacenter`, or through a config entry with the name of
+/// the chain. All chains of the second kind count, because transparent proxies and gateways call services without a
+/// registered upstream.
 #[must_use]
 pub fn subscriptions(mesh: &Mesh, view: &StateView<'_>) -> BTreeMap<Datacenter, BTreeSet<ServiceName>> {
-    let own = &mesh.scope().datacenter;
-    let mut wanted: BTreeMap<Datacenter, BTreeSet<ServiceName>> = BTreeMap::new();
-    let mut add = |chain: &Result<CompiledChain, String>| {
-        let targets = chain.iter().flat_map(|chain| chain.targets.values());
-        for target in targets.filter(|target| target.peer.is_empty() && target.datacenter != *own) {
-            wanted.entry(target.datacenter.clone()).or_default().insert(target.service.clone());
-        }
+    let local = &mesh.scope().datacenter;
+    let kinds = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
+    let entries = kinds.into_iter().flat_map(|kind| view.config_entries(kind));
+    let mut chains: BTreeSet<_> = entries.map(|entry| (ServiceName::from(entry.value.name()), local)).collect();
+    let is_far = |upstream: &&Upstream| {
+        let is_service = upstream.destination_type == DestinationType::Service && upstream.destination_peer.is_empty();
+        is_service && !upstream.datacenter.is_empty() && upstream.datacenter != *local
     };
-    for resolver in view.config_entries(Kind::ServiceResolver) {
-        add(&mesh.chain(view, &resolver.value.name().into()).value.compiled);
+    let proxies = view.registered_services().filter_map(|service| service.proxy.as_deref());
+    let upstreams = proxies.flat_map(|proxy| &proxy.upstreams).filter(is_far);
+    chains.extend(upstreams.map(|upstream| (upstream.destination_name.clone(), &upstream.datacenter)));
+
+    let mut found: BTreeMap<Datacenter, BTreeSet<ServiceName>> = BTreeMap::new();
+    for (service, datacenter) in chains {
+        let chain = &mesh.chain_in(view, &service, datacenter).value;
+        let targets = chain.requests.iter().chain(&chain.connections).flat_map(|routing| routing.all_targets());
+        for target in targets.filter(|target| target.peer.is_empty() && target.datacenter != *local) {
+            found.entry(target.datacenter.clone()).or_default().insert(target.service.clone());
+        }
     }
-    let proxies = view.instances_of(ServiceKind::ConnectProxy);
-    let upstreams =
-        proxies.iter().filter_map(|proxy| proxy.service.value.proxy.as_ref()).flat_map(|proxy| &proxy.upstreams);
-    let elsewhere = upstreams.filter(|upstream| !upstream.datacenter.is_empty());
-    for (service, datacenter) in elsewhere.map(|one| (&one.destination_name, &one.datacenter)).collect::<BTreeSet<_>>()
-    {
-        add(&chain::compiled(view, service, datacenter, Overrides::default()));
-    }
-    wanted
+    found
 }

@@ -128,12 +128,14 @@ impl Explain {
     fn leg(&self, leg: &Value, is_decided: bool) -> String {
         let targets: Vec<_> = items(&leg["Targets"]).collect();
         // The first target with a healthy instance gets the requests. The token may not read targets without a number.
-        let taken = targets.iter().position(|target| target["Healthy"].as_u64() != Some(0)).unwrap_or(0);
+        let is_called = |target: &&Value| target["Healthy"].as_u64() != Some(0) && target["NoMeshGatewayIn"].is_null();
+        let taken = targets.iter().position(is_called).unwrap_or(0);
         let mut text = if taken > 0 { "failover to ".to_owned() } else { String::new() };
         text += &targets.get(taken).map(|target| self.target(target)).unwrap_or_default();
         text += &format!(", {} %", leg["Percent"].as_f64().unwrap_or_default());
         if let Some(target) = targets.get(taken).filter(|target| target["Service"].is_string()) {
             text += &format!(", {} of {} instances healthy", target["Healthy"], target["Instances"]);
+            text += &gateways(target);
         }
         let sent = self.path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/");
         if let Some(path) = leg["Path"].as_str().filter(|path| *path != sent) {
@@ -146,16 +148,29 @@ impl Explain {
     }
 
     fn target(&self, target: &Value) -> String {
-        match (target["Service"].as_str(), target["ServiceSubset"].as_str()) {
+        let name = match (target["Service"].as_str(), target["ServiceSubset"].as_str()) {
             (None, _) => "a service that the token may not read".to_owned(),
             (Some(service), None) => service.to_owned(),
             (Some(service), Some(subset)) if service == self.to => format!("subset {subset}"),
             (Some(service), Some(subset)) => format!("subset {subset} of {service}"),
+        };
+        match target["Datacenter"].as_str() {
+            Some(datacenter) => format!("{name} in {datacenter}"),
+            None => name,
         }
     }
 
     fn has_request(&self) -> bool {
         self.method.is_some() || self.path.is_some() || !self.header.is_empty()
+    }
+}
+
+/// `, through remote mesh gateways`; empty for a target that is called directly.
+fn gateways(target: &Value) -> String {
+    match (target["NoMeshGatewayIn"].as_str(), target["MeshGatewayMode"].as_str()) {
+        (Some(datacenter), _) => format!(", but {datacenter} has no healthy mesh gateway"),
+        (None, None | Some("none")) => String::new(),
+        (None, Some(mode)) => format!(", through {mode} mesh gateways"),
     }
 }
 

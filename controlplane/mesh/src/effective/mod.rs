@@ -9,6 +9,9 @@ use weft_model::catalog::{Proxy, ProxyMode, Service, ServiceKind, Upstream, is_s
 use weft_model::config_entry::{ProxyDefaults, ServiceDefaults};
 use weft_state::StateView;
 
+use crate::mesh_gateways::GatewayMode;
+use crate::names;
+
 /// A proxy or gateway instance with its effective configuration, as `merge-central-config` shows it. A transparent
 /// proxy also gets the upstreams that only config entries define.
 #[must_use]
@@ -40,6 +43,23 @@ pub(crate) fn unregistered_upstream(
     let only = Proxy { upstreams: vec![upstream.clone()], ..registered };
     let (merged, _) = merged(view, &Service { proxy: Some(only.into()), ..service.clone() });
     merged.upstreams.into_iter().next().unwrap_or(upstream)
+}
+
+/// The mesh gateway mode that a proxy's registration, or the `service-defaults` of its service, sets for an upstream.
+/// `proxy-defaults` does not count here, because the `service-defaults` of each target takes precedence over it.
+pub(crate) fn chosen_gateway_mode(view: &StateView<'_>, service: &Service, upstream: &Upstream) -> Option<GatewayMode> {
+    let proxy = service.proxy.as_deref();
+    let name = names::upstream(upstream);
+    let registered = proxy.and_then(|proxy| proxy.upstreams.iter().find(|other| names::upstream(other) == name));
+    registered.and_then(|registered| GatewayMode::parse(&registered.mesh_gateway.mode)).or_else(|| {
+        let represented = service.proxy_identity()?;
+        let sources = upstreams::Sources {
+            own: view.service_defaults(represented.as_str()).unwrap_or_default(),
+            proxy_defaults: ProxyDefaults::default(),
+            registered_gateway: proxy.map(|proxy| proxy.mesh_gateway.mode.clone()).unwrap_or_default(),
+        };
+        GatewayMode::parse(&sources.gateway(&upstream.destination_name))
+    })
 }
 
 fn merged(view: &StateView<'_>, service: &Service) -> (Proxy, upstreams::Sources) {

@@ -59,7 +59,7 @@ impl Sources {
         self.own.upstream_config.as_ref()?.overrides.iter().find(|one| one.name == name.as_str())
     }
 
-    fn gateway(&self, name: &ServiceName) -> String {
+    pub(super) fn gateway(&self, name: &ServiceName) -> String {
         let mode = |settings: Option<&UpstreamDefaults>| {
             settings.map(|settings| settings.mesh_gateway.mode.clone()).unwrap_or_default()
         };

@@ -8,8 +8,10 @@ use weft_model::config_entry::{KEEPALIVE_PROBES_MAX, KEEPALIVE_SECONDS_MAX, Prot
 use weft_model::discovery_chain::{Target, digest};
 use weft_state::StateView;
 
-use super::{HealthCheck, Part, Plan, ProxyId, extensions};
+use super::far::{self, FarTarget};
+use super::{HealthCheck, Part, Pings, Plan, ProxyId, extensions};
 use crate::Notice;
+use crate::mesh_gateways::GatewayMode;
 use crate::opaque::Opaque;
 use crate::routing::{Balance, Routing, TargetPolicy, hundredths};
 
@@ -23,6 +25,8 @@ pub struct ClusterId {
     pub is_member: bool,
     /// The place whose nearest endpoints get the requests; `None`: all endpoints do.
     pub near: Option<Locality>,
+    /// The mesh gateways that are the endpoints of the cluster.
+    pub gateway: GatewayMode,
 }
 
 /// The cluster for a discovery chain target, with the settings of the upstream.
@@ -40,6 +44,7 @@ pub struct Cluster {
     pub outliers: OutlierDetection,
     pub health_check: Option<HealthCheck>,
     pub pool: ConnectionPool,
+    pub pings: Option<Pings>,
     pub keeps_header_case: bool,
 }
 
@@ -69,6 +74,8 @@ pub(super) struct UpstreamPolicy {
     pub(super) keeps_header_case: bool,
     /// Whether sidecars call a service of the protocol `http` with HTTP/2.
     pub(super) uses_http2: bool,
+    /// The targets in other datacenters and at peers.
+    pub(super) far: BTreeMap<Target, FarTarget>,
 }
 
 /// The percentage of healthy endpoints below which requests go to all endpoints.
@@ -126,12 +133,12 @@ pub struct OutlierDetection {
 impl ClusterId {
     /// The id of a cluster that is not customized.
     pub(super) fn plain(target: Target) -> Self {
-        Self { target, customization: String::new(), is_member: false, near: None }
+        Self { target, customization: String::new(), is_member: false, near: None, gateway: GatewayMode::None }
     }
 
     /// The parts of the id that are in the name of the cluster.
     fn without_place(&self) -> Self {
-        Self { near: None, ..self.clone() }
+        Self { near: None, gateway: GatewayMode::None, ..self.clone() }
     }
 
     /// The name of the cluster in proxies, as in Consul: the SNI of the target, with the prefix `<digest>~` if it is
@@ -189,15 +196,22 @@ impl UpstreamPolicy {
             customization: customization.to_owned(),
             is_member,
             near: locality.filter(|_| policy.is_local_first).cloned(),
+            gateway: self.far.get(target).map(|far| far.gateway).unwrap_or_default(),
         };
         let is_upgraded = self.uses_http2 && self.protocol == Protocol::Http;
         let protocol = if is_upgraded { Protocol::Http2 } else { self.protocol };
         let mut clusters = BTreeMap::new();
-        let mut add = |id: ClusterId, policy: &TargetPolicy, panic_percent| {
-            let cluster = clusters.entry(id.without_place()).or_insert_with(|| Cluster {
+        let mut add = |id: ClusterId, policy: &TargetPolicy, has_failover: bool| {
+            let far = self.far.get(&id.target);
+            let of_target =
+                far.map_or(policy.connect_timeout_ms, |far| far.connect_timeout_ms(policy.connect_timeout_ms));
+            let panic_percent =
+                if has_failover { PANIC_PERCENT_WITH_FAILOVER } else { policy.panic_percent.unwrap_or(PANIC_PERCENT) };
+            let key = id.without_place();
+            let new = || Cluster {
                 id,
                 protocol,
-                connect_timeout_ms: self.connect_timeout_ms.unwrap_or(policy.connect_timeout_ms),
+                connect_timeout_ms: self.connect_timeout_ms.unwrap_or(of_target),
                 balance: policy.balance,
                 panic_percent,
                 limits: self.limits,
@@ -205,32 +219,37 @@ impl UpstreamPolicy {
                 outliers: self.outliers,
                 health_check: self.health_check.clone(),
                 pool: self.pool,
+                pings: None,
                 keeps_header_case: self.keeps_header_case,
-            });
+            };
+            let (cluster, has_any_failover) = clusters.entry(key).or_insert_with(|| (new(), false));
             // Several targets can have the same failover target.
             cluster.panic_percent = cluster.panic_percent.max(panic_percent);
+            *has_any_failover |= has_failover;
         };
-        let panic_percent = |policy: &TargetPolicy| policy.panic_percent.unwrap_or(PANIC_PERCENT);
         let mut parts = Vec::new();
         for (target, destination) in &routing.targets {
             let Some((last, before)) = destination.failover.split_last() else {
                 let policy = &destination.policy;
-                add(id(target, policy, false), policy, panic_percent(policy));
+                add(id(target, policy, false), policy, false);
                 continue;
             };
             let mut members = Vec::new();
             let before = before.iter().map(|(target, policy)| (target, policy));
             for (target, policy) in std::iter::once((target, &destination.policy)).chain(before) {
-                add(id(target, policy, true), policy, PANIC_PERCENT_WITH_FAILOVER);
+                add(id(target, policy, true), policy, true);
                 members.push(id(target, policy, true));
             }
-            add(id(&last.0, &last.1, true), &last.1, panic_percent(&last.1));
+            add(id(&last.0, &last.1, true), &last.1, false);
             members.push(id(&last.0, &last.1, true));
-            let id = ClusterId { near: None, ..id(target, &destination.policy, false) };
+            let id = id(target, &destination.policy, false).without_place();
             let aggregate = AggregateCluster { id, members, retry_budget: self.retry_budget };
             parts.push(Part::Aggregate(Arc::new(aggregate)));
         }
-        for cluster in clusters.into_values() {
+        for (mut cluster, has_failover) in clusters.into_values() {
+            if self.far.contains_key(&cluster.id.target) {
+                far::detect_failures(&mut cluster, has_failover);
+            }
             parts.push(Part::Endpoints(cluster.id.clone()));
             parts.push(extensions::replaced(Part::Cluster(Arc::new(cluster)), self.cluster_json.as_deref()));
         }

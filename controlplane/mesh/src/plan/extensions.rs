@@ -144,6 +144,8 @@ pub(super) fn patched(part: Part, patches: &[PropertyPatch]) -> Part {
         | Part::Extension(_)
         | Part::Patched(_)
         | Part::Aggregate(_)
+        | Part::MeshGateway(_)
+        | Part::Hop(_)
         | Part::Endpoints(_) => return part,
     };
     let applies = |patch: &&PropertyPatch| {

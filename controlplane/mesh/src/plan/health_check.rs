@@ -7,6 +7,7 @@ use crate::opaque::Opaque;
 
 const INTERVAL_MS: u64 = 5000;
 const TIMEOUT_MS: u64 = 1000;
+const FAILURES: u32 = 3;
 
 /// Regular requests of a proxy to each endpoint of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -14,6 +15,8 @@ pub struct HealthCheck {
     pub request: HealthRequest,
     pub interval_ms: u64,
     pub timeout_ms: u64,
+    /// The number of failed checks in a row after which an endpoint is unhealthy.
+    pub failures: u32,
 }
 
 /// What a health check sends.
@@ -40,6 +43,7 @@ impl HealthCheck {
             HealthRequest::Connect
         };
         let mut time = |key, default| check.duration_ms(key, notices).filter(|ms| *ms > 0).unwrap_or(default);
-        Some(Self { request, interval_ms: time("interval", INTERVAL_MS), timeout_ms: time("timeout", TIMEOUT_MS) })
+        let (interval_ms, timeout_ms) = (time("interval", INTERVAL_MS), time("timeout", TIMEOUT_MS));
+        Some(Self { request, interval_ms, timeout_ms, failures: FAILURES })
     }
 }

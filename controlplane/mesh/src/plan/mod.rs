@@ -10,6 +10,7 @@ mod authorizer;
 mod cluster;
 mod exposed;
 mod extensions;
+mod far;
 mod gateway;
 mod health_check;
 mod inbound;
@@ -40,6 +41,7 @@ pub use authorizer::{AuthorizationService, Authorizer};
 pub use cluster::{AggregateCluster, Cluster, ClusterId, ConnectionPool, Limits, OutlierDetection, RetryBudget};
 pub use exposed::ExposedPath;
 pub use extensions::{Extension, ExtensionFilterRef, ExtensionKind, ExtensionSettings, HeaderProcessor, PatchedPart};
+pub use far::Pings;
 pub use gateway::*;
 pub use health_check::{HealthCheck, HealthRequest};
 pub use inbound::{Inbound, Linked, LocalApp};
@@ -118,6 +120,10 @@ pub enum Part {
     Endpoints(ClusterId),
     /// A part that only ingress, API and terminating gateways have.
     Gateway(Arc<GatewayPart>),
+    /// A listener of a mesh gateway.
+    MeshGateway(Arc<MeshGatewayListener>),
+    /// A cluster of a mesh gateway, with its endpoints.
+    Hop(Arc<Hop>),
     /// A part whose resources the user changes.
     Patched(Arc<PatchedPart>),
 }

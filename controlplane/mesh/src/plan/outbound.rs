@@ -1,17 +1,18 @@
 //! The outbound side of a sidecar: a listener for each upstream, and the clusters behind it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use weft_model::ServiceName;
 use weft_model::catalog::{DestinationType, Service, Upstream};
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::Target;
+use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
 use super::cluster::UpstreamPolicy;
 use super::{
     ClusterId, ConnectionPool, ExtensionFilterRef, HealthCheck, HealthRequest, Limits, ListenerForm, Listeners,
-    OutlierDetection, Part, Plan, RetryBudget, extensions, keeps_header_case,
+    OutlierDetection, Part, Plan, RetryBudget, extensions, far, keeps_header_case,
 };
 use crate::address::Bind;
 use crate::no_effect::EXACT;
@@ -102,7 +103,8 @@ pub(super) fn prepare(
     upstream: &Upstream,
     bind: Bind,
 ) -> Result<(Outbound, Vec<Part>), String> {
-    let chain = &mesh.chain(view, &upstream.destination_name).value;
+    let datacenter = if upstream.datacenter.is_empty() { &mesh.scope().datacenter } else { &upstream.datacenter };
+    let chain = &mesh.chain_in(view, &upstream.destination_name, datacenter).value;
     plan.of_entries.extend(chain.notices.iter().cloned());
     let mut notices = Vec::new();
     let config = Opaque::new(about, [&upstream.config]);
@@ -121,14 +123,14 @@ pub(super) fn prepare(
     }
     let balance = config.is("balance_outbound_connections", EXACT, &mut notices).unwrap_or_default();
     let routing = if policy.protocol.is_http() { &chain.requests } else { &chain.connections };
-    let routing = reachable(upstream, mesh)
+    let routing = reachable(upstream, mesh, view)
         .and_then(|()| routing.clone())
         .map(|routing| routing.for_caller(&plan.service).map_or(routing, Arc::new))
         .map(|routing| match upstream.destination_port.as_str() {
             "" => routing,
             port => Arc::new(routing.at_port(port)),
         })
-        .and_then(|routing| known(routing, mesh, about, &mut notices));
+        .and_then(|routing| known(routing, mesh, view, about, &mut notices));
     let has_one_cluster = |routing: &Arc<Routing>| {
         routing.targets.len() == 1 && routing.targets.values().all(|destination| destination.failover.is_empty())
     };
@@ -139,6 +141,7 @@ pub(super) fn prepare(
     }
     plan.notices.append(&mut notices);
     let (routing, name) = (routing?, names::upstream(upstream));
+    policy.far = far::targets(mesh, view, &plan.proxy, upstream, &routing);
     let (customization, mut parts) = policy.clusters(&name, &routing, plan, view);
     let table = RouteTable { name: name.clone(), protocol: policy.protocol, routing, customization };
     let cluster = (!policy.protocol.is_http()).then(|| table.routing.targets.keys().next()).flatten();
@@ -147,7 +150,7 @@ pub(super) fn prepare(
         protocol: policy.protocol,
         form: listeners.form,
         bind,
-        stat_name: format!("{}.default.default.{}", upstream.destination_name, mesh.scope().datacenter),
+        stat_name: format!("{}.default.default.{datacenter}", upstream.destination_name),
         cluster: cluster.map(|target| table.cluster(target)),
         keeps_header_case: policy.keeps_header_case,
         has_faults: policy.protocol.is_http()
@@ -209,23 +212,23 @@ fn own_call(
     if !policy.protocol.is_http() {
         policy.protocol = Protocol::Http;
     }
-    let routing = chain.connections.clone().and_then(|routing| known(routing, mesh, about, &mut notices));
+    let routing = chain.connections.clone().and_then(|routing| known(routing, mesh, view, about, &mut notices));
     plan.notices.append(&mut notices);
     let routing = routing?;
+    policy.far = far::targets(mesh, view, &plan.proxy, upstream, &routing);
     let (customization, parts) = policy.clusters(about, &routing, plan, view);
     plan.parts.extend(parts);
     let (target, destination) = routing.targets.first_key_value().ok_or("the service has no target")?;
     let failover = destination.failover.iter().map(|(target, _)| target);
     let has_endpoints = std::iter::once(target).chain(failover).any(|target| {
-        let endpoints = &mesh.endpoints(view, target).value;
-        !endpoints.list.is_empty() || !endpoints.names.is_empty()
+        let mode = policy.far.get(target).map(|far| far.gateway).unwrap_or_default();
+        !mesh.endpoints_through(view, target, mode).value.is_empty()
     });
     let cluster = ClusterId { customization, ..ClusterId::plain(target.clone()) };
     Ok(OwnCall { cluster, is_grpc: policy.protocol == Protocol::Grpc, has_endpoints, is_planned: true })
 }
 
-fn reachable(upstream: &Upstream, mesh: &Mesh) -> Result<(), String> {
-    let local = &mesh.scope().datacenter;
+fn reachable(upstream: &Upstream, mesh: &Mesh, view: &StateView<'_>) -> Result<(), String> {
     if upstream.destination_name.is_empty() {
         return Err("DestinationName is not set".into());
     }
@@ -235,10 +238,14 @@ fn reachable(upstream: &Upstream, mesh: &Mesh) -> Result<(), String> {
     if !upstream.destination_peer.is_empty() {
         return Err(format!("peer {:?} is unknown", upstream.destination_peer));
     }
-    if !upstream.datacenter.is_empty() && upstream.datacenter != *local {
+    if !upstream.datacenter.is_empty() && !is_known(mesh, view, &upstream.datacenter) {
         return Err(format!("datacenter {:?} is unknown", upstream.datacenter.as_str()));
     }
     Ok(())
+}
+
+fn is_known(mesh: &Mesh, view: &StateView<'_>, datacenter: &Datacenter) -> bool {
+    *datacenter == mesh.scope().datacenter || view.datacenters().contains_key(datacenter)
 }
 
 pub(super) fn bind(upstream: &Upstream) -> Result<Bind, String> {
@@ -254,15 +261,21 @@ pub(super) fn bind(upstream: &Upstream) -> Result<Bind, String> {
     Bind::tcp(upstream.bind_address(), upstream.local_bind_port)
 }
 
-/// Handles targets in other datacenters and at peers, which have no endpoints here: failover skips them, and an upstream
-/// without any other target is refused.
-fn known(routing: Arc<Routing>, mesh: &Mesh, about: &str, notices: &mut Vec<Notice>) -> Result<Arc<Routing>, String> {
-    let local = &mesh.scope().datacenter;
+/// Handles targets in unknown datacenters and at unknown peers: failover skips them, and an upstream without any other
+/// target is refused.
+fn known(
+    routing: Arc<Routing>,
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    about: &str,
+    notices: &mut Vec<Notice>,
+) -> Result<Arc<Routing>, String> {
     let fault = |target: &Target| {
         if !target.peer.is_empty() {
             return Some(format!("the unknown peer {:?}", target.peer));
         }
-        (target.datacenter != *local).then(|| format!("the unknown datacenter {:?}", target.datacenter.as_str()))
+        (!is_known(mesh, view, &target.datacenter))
+            .then(|| format!("the unknown datacenter {:?}", target.datacenter.as_str()))
     };
     let faults: Vec<String> = routing.targets.keys().filter_map(fault).collect();
     if let Some(first) = faults.first() {
@@ -302,5 +315,6 @@ fn policy(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> UpstreamPolicy {
         pool: ConnectionPool::read(config, notices),
         keeps_header_case: false,
         uses_http2: false,
+        far: BTreeMap::new(),
     }
 }

@@ -83,6 +83,12 @@ pub struct TargetPolicy {
 }
 
 impl Routing {
+    /// The targets of the routes and their failover targets, possibly with duplicates.
+    pub fn all_targets(&self) -> impl Iterator<Item = &Target> {
+        let failover = self.targets.values().flat_map(|destination| &destination.failover);
+        self.targets.keys().chain(failover.map(|(target, _)| target))
+    }
+
     /// Whether a route injects delays or errors.
     pub(crate) fn has_faults(&self) -> bool {
         self.routes.iter().any(|route| matches!(&route.action, Action::Forward(forward) if forward.fault.is_some()))

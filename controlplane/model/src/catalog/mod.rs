@@ -21,6 +21,9 @@ pub use ports::{ServicePort, find_port, settle as settle_ports};
 pub use proxy::{DestinationType, Expose, ExposePath, MeshGateway, Proxy, ProxyMode, TransparentProxy, Upstream};
 pub use settings::{as_whole_number, is_same_setting, setting};
 
+/// The metadata key that has the value `1` for mesh gateways that forward connections to servers.
+pub const EXPOSES_SERVERS_META: &str = "consul-wan-federation";
+
 /// Key/value metadata, sorted so that equal maps serialize to equal bytes.
 pub type Meta = BTreeMap<String, String>;
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use serde_json::Value;
 
 use super::ServiceDefinition;
-use crate::catalog::{Meta, Proxy, ServiceKind, Upstream, Weights, setting};
+use crate::catalog::{EXPOSES_SERVERS_META, Meta, Proxy, ServiceKind, Upstream, Weights, setting};
 use crate::faults::Faults;
 use crate::names::WILDCARD;
 
@@ -24,7 +24,7 @@ impl ServiceDefinition {
                 faults.say(format!("Invalid {field}: only \"default\" is supported, not {value:?}"));
             }
         }
-        validate_meta(&self.meta, faults);
+        validate_meta(&self.meta, self.kind, faults);
         if self.kind == ServiceKind::ConnectProxy {
             self.validate_proxy(is_sidecar, faults);
         } else if let Some(proxy) = &self.proxy
@@ -140,17 +140,18 @@ fn validate_unique(upstream: &Upstream, earlier: &[Upstream], faults: &mut Fault
 }
 
 /// Checks Consul's limits on a service's metadata.
-fn validate_meta(meta: &Meta, faults: &mut Faults) {
+fn validate_meta(meta: &Meta, kind: ServiceKind, faults: &mut Faults) {
     if meta.len() > 64 {
         faults.say("Invalid Service Meta: Node metadata cannot contain more than 64 key/value pairs");
     }
     let plain = |key: &str| key.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_');
+    let is_own = |key: &str| kind == ServiceKind::MeshGateway && key == EXPOSES_SERVERS_META;
     for (key, value) in meta {
         let reason = match key.as_str() {
             "" => "Key cannot be blank",
             key if !plain(key) => "Key contains invalid characters",
             key if key.len() > 128 => "Key is too long (limit: 128 characters)",
-            key if key.starts_with("consul-") => "Key prefix 'consul-' is reserved for internal use",
+            key if key.starts_with("consul-") && !is_own(key) => "Key prefix 'consul-' is reserved for internal use",
             _ if value.len() > 512 => "Value is too long (limit: 512 characters)",
             _ => continue,
         };

@@ -116,6 +116,12 @@ impl StateView<'_> {
         self.state.services.len()
     }
 
+    /// The registrations of all service instances, without their nodes and checks. A change of health does not affect them.
+    pub fn registered_services(&self) -> impl Iterator<Item = &Service> {
+        self.note(Topic::Services);
+        self.state.services.values().map(|service| &*service.value)
+    }
+
     /// The instances of a service.
     #[must_use]
     pub fn instances(&self, name: &ServiceName) -> Vec<Instance> {

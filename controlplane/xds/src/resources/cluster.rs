@@ -6,7 +6,7 @@ use weft_mesh::endpoints::Endpoints;
 use weft_mesh::names;
 use weft_mesh::plan::{
     self, AggregateCluster, Cluster as Spec, ConnectionPool, ExposedPath, HealthRequest, Limits, LocalApp, Passthrough,
-    RetryBudget,
+    Pings, RetryBudget,
 };
 use weft_mesh::routing::{Balance, SlowStart};
 use weft_mesh::settings::TlsRules;
@@ -19,17 +19,17 @@ use weft_proto::envoy::cluster::cluster::{
 };
 use weft_proto::envoy::cluster::{CircuitBreakers, Cluster, OutlierDetection, UpstreamConnectionOptions};
 use weft_proto::envoy::core::health_check::{GrpcHealthCheck, HealthChecker, HttpHealthCheck, TcpHealthCheck};
-use weft_proto::envoy::core::{self, HealthCheck, Http2ProtocolOptions, TcpKeepalive};
+use weft_proto::envoy::core::{self, HealthCheck, Http2ProtocolOptions, KeepaliveSettings, Metadata, TcpKeepalive};
 use weft_proto::envoy::endpoint::{ClusterLoadAssignment, Endpoint, LbEndpoint, LocalityLbEndpoints, lb_endpoint};
 use weft_proto::envoy::extension::aggregate_cluster::ClusterConfig;
 use weft_proto::envoy::extension::upstream_http::HttpProtocolOptions;
 use weft_proto::envoy::extension::upstream_http::http_protocol_options::explicit_http_config::ProtocolConfig;
 use weft_proto::envoy::extension::upstream_http::http_protocol_options::{ExplicitHttpConfig, UpstreamProtocolOptions};
 use weft_proto::envoy::kind::{CodecClientType, Int64Range, Percent};
-use weft_proto::google::protobuf::{Duration, UInt64Value};
-use weft_proto::{Any, any};
+use weft_proto::google::protobuf::{Duration, Struct, UInt64Value, Value, value};
+use weft_proto::{Any, PINGS_METADATA, any};
 
-use super::common::{ads, http1_protocol_options, local_address, millis, uint};
+use super::common::{ads, boolean, http1_protocol_options, local_address, millis, uint};
 use super::{endpoint, tls};
 use crate::set::Resource;
 
@@ -43,6 +43,12 @@ const APP_POOL: ConnectionPool = ConnectionPool {
     keepalive_interval_ms: None,
     keepalive_probes: None,
 };
+
+/// The time limit of one of a mesh gateway's attempts to open a TCP connection.
+const GATEWAY_CONNECT_TIMEOUT_MS: u64 = 1000;
+
+/// A mesh gateway connects to ejected endpoints only if no other one is left.
+const GATEWAY_PANIC_PERCENT: u32 = 1;
 
 /// The cluster for the local application behind a sidecar.
 pub(super) fn local_app(app: &LocalApp) -> Resource {
@@ -114,7 +120,7 @@ fn without_checks_first(cluster: Cluster) -> Resource {
     resource.after(Resource::of(&Cluster { health_checks: Vec::new(), ..cluster }))
 }
 
-/// An endpoint is unhealthy after three failed checks in a row, and healthy after one that succeeds.
+/// An unhealthy endpoint is healthy again after one check that succeeds.
 fn health_check(check: &plan::HealthCheck, spec: &Spec) -> HealthCheck {
     let service = spec.id.target.service.as_str();
     let codec = match spec.protocol {
@@ -144,7 +150,7 @@ fn health_check(check: &plan::HealthCheck, spec: &Spec) -> HealthCheck {
         interval: Some(millis(check.interval_ms)),
         // By default, Envoy checks once a minute until the first request.
         no_traffic_interval: Some(millis(check.interval_ms)),
-        unhealthy_threshold: Some(uint(3)),
+        unhealthy_threshold: Some(uint(check.failures)),
         healthy_threshold: Some(uint(1)),
         health_checker: Some(checker),
         ..HealthCheck::default()
@@ -193,6 +199,28 @@ pub(super) fn passthrough(to: &Passthrough, rules: &TlsRules, trust_domain: &str
     })
 }
 
+/// A cluster of a mesh gateway, without TLS. It resolves the host names among its `own` endpoints; without these, its
+/// endpoints come over EDS.
+pub(super) fn plain(name: &str, own: Option<ClusterLoadAssignment>) -> Resource {
+    let discovery = if own.is_some() { DiscoveryType::StrictDns } else { DiscoveryType::Eds };
+    // Envoy counts connections that are being opened as waiting requests.
+    let limits = Limits { max_pending_requests: Some(u32::MAX), ..Limits::default() };
+    Resource::of(&Cluster {
+        name: name.to_owned(),
+        alt_stat_name: format!("{name}."),
+        cluster_discovery_type: Some(ClusterDiscoveryType::Type(discovery.into())),
+        eds_cluster_config: own.is_none().then(|| EdsClusterConfig { eds_config: Some(ads()), ..Default::default() }),
+        dns_lookup_family: DnsLookupFamily::V4Preferred.into(),
+        load_assignment: own,
+        connect_timeout: Some(millis(GATEWAY_CONNECT_TIMEOUT_MS)),
+        circuit_breakers: Some(circuit_breakers(&limits, RetryBudget::default())),
+        outlier_detection: Some(outlier_detection(&plan::OutlierDetection::default())),
+        common_lb_config: Some(common_lb_config(GATEWAY_PANIC_PERCENT)),
+        upstream_connection_options: Some(connection_options(&ConnectionPool::default())),
+        ..Cluster::default()
+    })
+}
+
 /// The cluster of a target with failover targets, over their clusters.
 pub(super) fn aggregate(spec: &AggregateCluster, trust_domain: &str) -> Resource {
     let members = ClusterConfig { clusters: spec.members.iter().map(|member| member.name(trust_domain)).collect() };
@@ -215,29 +243,47 @@ fn verified(spec: &Spec, rules: &TlsRules, trust_domain: &str) -> Cluster {
     let (name, target) = (spec.id.name(trust_domain), &spec.id.target);
     let identity = names::spiffe_id(&target.service, &target.datacenter, trust_domain);
     let (lb_policy, lb_config) = balancer(spec.balance);
+    let only_connects = spec.health_check.as_ref().is_some_and(|check| check.request == HealthRequest::Connect);
     Cluster {
         alt_stat_name: format!("{name}."),
         connect_timeout: Some(millis(spec.connect_timeout_ms)),
         lb_policy: lb_policy.into(),
         lb_config,
         circuit_breakers: Some(circuit_breakers(&spec.limits, spec.retry_budget)),
-        outlier_detection: Some(outlier_detection(&spec.outliers)),
+        outlier_detection: Some(OutlierDetection {
+            // By default, a successful check ends an ejection. But a sidecar accepts connections while its service fails.
+            successful_active_health_check_uneject_host: only_connects.then(|| boolean(false)),
+            ..outlier_detection(&spec.outliers)
+        }),
+        // By default, Envoy keeps calling an endpoint that was removed from the cluster while it passes its checks.
+        ignore_health_on_host_removal: spec.health_check.is_some(),
         health_checks: spec.health_check.iter().map(|check| health_check(check, spec)).collect(),
-        common_lb_config: Some(CommonLbConfig {
-            healthy_panic_threshold: Some(Percent { value: spec.panic_percent.into() }),
-            // Without this, Envoy merges the changes of one second, and calls an ejected endpoint meanwhile.
-            update_merge_window: Some(Duration::default()),
-            ..CommonLbConfig::default()
-        }),
-        upstream_connection_options: Some(UpstreamConnectionOptions {
-            tcp_keepalive: Some(keepalive(&spec.pool)),
-            ..UpstreamConnectionOptions::default()
-        }),
-        typed_extension_protocol_options: protocol_options(spec.protocol, spec.keeps_header_case, &spec.pool),
+        common_lb_config: Some(common_lb_config(spec.panic_percent)),
+        upstream_connection_options: Some(connection_options(&spec.pool)),
+        typed_extension_protocol_options: protocol_options_with_pings(
+            spec.protocol,
+            spec.keeps_header_case,
+            &spec.pool,
+            spec.pings,
+        ),
+        metadata: spec.pings.filter(|_| matches!(spec.protocol, Protocol::Tcp | Protocol::Http)).map(own_proxy_pings),
         transport_socket: Some(tls::upstream(rules, spec.protocol, &target.sni(trust_domain), &identity)),
         name,
         ..Cluster::default()
     }
+}
+
+fn common_lb_config(panic_percent: u32) -> CommonLbConfig {
+    CommonLbConfig {
+        healthy_panic_threshold: Some(Percent { value: panic_percent.into() }),
+        // Without this, Envoy merges the changes of one second, and calls an ejected endpoint meanwhile.
+        update_merge_window: Some(Duration::default()),
+        ..CommonLbConfig::default()
+    }
+}
+
+fn connection_options(pool: &ConnectionPool) -> UpstreamConnectionOptions {
+    UpstreamConnectionOptions { tcp_keepalive: Some(keepalive(pool)), ..UpstreamConnectionOptions::default() }
 }
 
 pub(super) fn balancer(balance: Balance) -> (LbPolicy, Option<LbConfig>) {
@@ -332,10 +378,35 @@ pub(super) fn protocol_options(
     keeps_header_case: bool,
     pool: &ConnectionPool,
 ) -> HashMap<String, Any> {
+    protocol_options_with_pings(protocol, keeps_header_case, pool, None)
+}
+
+/// The pings of a cluster without HTTP/2 options. weft's own proxy also uses HTTP/2 for such a cluster if the endpoint
+/// offers it. Envoy ignores this metadata.
+fn own_proxy_pings(pings: Pings) -> Metadata {
+    let number = |ms: u64| Value { kind: Some(value::Kind::NumberValue(u32::try_from(ms).unwrap_or(u32::MAX).into())) };
+    let fields = [("interval_ms", pings.interval_ms), ("timeout_ms", pings.timeout_ms)];
+    let fields = fields.into_iter().map(|(name, ms)| (name.to_owned(), number(ms))).collect();
+    Metadata { filter_metadata: [(PINGS_METADATA.to_owned(), Struct { fields })].into(), ..Metadata::default() }
+}
+
+fn protocol_options_with_pings(
+    protocol: Protocol,
+    keeps_header_case: bool,
+    pool: &ConnectionPool,
+    pings: Option<Pings>,
+) -> HashMap<String, Any> {
     let config = match protocol {
         Protocol::Tcp => return HashMap::new(),
         Protocol::Http => ProtocolConfig::HttpProtocolOptions(http1_protocol_options(keeps_header_case)),
-        Protocol::Http2 | Protocol::Grpc => ProtocolConfig::Http2ProtocolOptions(Http2ProtocolOptions::default()),
+        Protocol::Http2 | Protocol::Grpc => ProtocolConfig::Http2ProtocolOptions(Http2ProtocolOptions {
+            connection_keepalive: pings.map(|pings| KeepaliveSettings {
+                interval: Some(millis(pings.interval_ms)),
+                timeout: Some(millis(pings.timeout_ms)),
+                ..KeepaliveSettings::default()
+            }),
+            ..Http2ProtocolOptions::default()
+        }),
     };
     let common = core::HttpProtocolOptions {
         idle_timeout: pool.idle_ms.map(millis),

@@ -263,6 +263,8 @@ impl ProxyCompiler {
             | Part::Gateway(_)
             | Part::Routes(_)
             | Part::Aggregate(_)
+            | Part::MeshGateway(_)
+            | Part::Hop(_)
             | Part::Endpoints(_) => self.shared.part(state, part),
         }
     }

@@ -20,27 +20,36 @@ const UNTIL_THE_LAST: u32 = 100_000;
 /// The endpoints of the cluster `name`, possibly none. Instances with a host name are left out: their cluster uses
 /// [`with_names`].
 pub(super) fn assignment(cluster: &ClusterId, name: &str, endpoints: &Endpoints) -> Resource {
-    Resource::of(&load_assignment(cluster, name, endpoints.list.iter().map(host)))
+    Resource::of(&load_assignment(Some(cluster), name, endpoints.list.iter().map(host)))
 }
 
 /// The endpoints of a cluster that resolves host names itself, including those with a host name.
 pub(super) fn with_names(cluster: &ClusterId, name: &str, endpoints: &Endpoints) -> ClusterLoadAssignment {
+    load_assignment(Some(cluster), name, all_hosts(endpoints))
+}
+
+/// The endpoints of a cluster without priorities, including those with a host name.
+pub(super) fn unordered(name: &str, endpoints: &Endpoints) -> ClusterLoadAssignment {
+    load_assignment(None, name, all_hosts(endpoints))
+}
+
+fn all_hosts(endpoints: &Endpoints) -> impl Iterator<Item = (Option<&Locality>, LbEndpoint)> {
     let named = endpoints
         .names
         .iter()
         .map(|named| (named.locality.as_ref(), lb_endpoint(socket(&named.host, named.port), named.weight)));
-    load_assignment(cluster, name, endpoints.list.iter().map(host).chain(named))
+    endpoints.list.iter().map(host).chain(named)
 }
 
 /// Groups the endpoints by their distance from the proxy, if the nearest ones get the requests.
 fn load_assignment<'a>(
-    cluster: &ClusterId,
+    cluster: Option<&ClusterId>,
     name: &str,
     hosts: impl Iterator<Item = (Option<&'a Locality>, LbEndpoint)>,
 ) -> ClusterLoadAssignment {
     let mut by_distance: BTreeMap<u32, Vec<LbEndpoint>> = BTreeMap::new();
     for (locality, host) in hosts {
-        let distance = cluster.near.as_ref().map_or(0, |near| near.distance(locality));
+        let distance = cluster.and_then(|cluster| cluster.near.as_ref()).map_or(0, |near| near.distance(locality));
         by_distance.entry(distance).or_default().push(host);
     }
     // Envoy refuses priorities with a gap.
@@ -50,8 +59,9 @@ fn load_assignment<'a>(
         ..LocalityLbEndpoints::default()
     });
     // By default, Envoy sends some requests to the failover target as soon as 29 % of the endpoints are not healthy.
-    let policy =
-        cluster.is_member.then(|| Policy { overprovisioning_factor: Some(uint(UNTIL_THE_LAST)), ..Policy::default() });
+    let policy = cluster
+        .is_some_and(|cluster| cluster.is_member)
+        .then(|| Policy { overprovisioning_factor: Some(uint(UNTIL_THE_LAST)), ..Policy::default() });
     ClusterLoadAssignment {
         cluster_name: name.to_owned(),
         endpoints: endpoints.collect(),

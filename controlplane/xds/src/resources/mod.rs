@@ -18,6 +18,7 @@ mod endpoint;
 mod filter;
 mod gateway;
 mod listener;
+mod mesh_gateway;
 mod part;
 mod property_override;
 mod route;

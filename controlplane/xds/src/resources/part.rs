@@ -7,7 +7,9 @@ use weft_mesh::{Mesh, Notice, Part, names};
 use weft_state::StateView;
 
 use super::filter::{ext_authz, extension, jwt_authn, local_ratelimit, ratelimit};
-use super::{cluster, endpoint, gateway, listener, property_override, route, runtime, secret, transparent};
+use super::{
+    cluster, endpoint, gateway, listener, mesh_gateway, property_override, route, runtime, secret, transparent,
+};
 use crate::set::Resource;
 
 /// The xDS resources for a part of a proxy's configuration, and the notices about its settings.
@@ -80,9 +82,14 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
             Built::of([cluster::target(spec, &settings.value.outgoing, &trust.domain)])
         }
         Part::Gateway(part) => gateway::build(mesh, view, part, &trust.domain),
+        Part::MeshGateway(spec) => Built::of([mesh_gateway::listener(spec, &mesh.settings(view).value)]),
+        Part::Hop(hop) => {
+            let endpoints = hop.to.endpoints(mesh, view);
+            Built { notices: endpoints.notices.clone(), ..Built::of(mesh_gateway::hop(hop, &endpoints)) }
+        }
         Part::Patched(patched) => property_override::apply(&build(mesh, view, &patched.part), patched),
         Part::Endpoints(cluster) => {
-            let endpoints = mesh.endpoints(view, &cluster.target);
+            let endpoints = mesh.endpoints_through(view, &cluster.target, cluster.gateway);
             let notices = endpoints.value.notices.clone();
             let has_names = !endpoints.value.names.is_empty();
             Built {
@@ -99,7 +106,7 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
 pub fn build_by_name(mesh: &Mesh, view: &StateView<'_>, spec: &Cluster) -> Built {
     let trust = mesh.trust(view);
     let Some(trust) = trust.value.as_ref() else { return Built::default() };
-    let (settings, endpoints) = (mesh.settings(view), mesh.endpoints(view, &spec.id.target));
+    let (settings, endpoints) = (mesh.settings(view), mesh.endpoints_through(view, &spec.id.target, spec.id.gateway));
     Built::of([cluster::target_by_name(spec, &settings.value.outgoing, &trust.domain, &endpoints.value)])
 }
 

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod authority;
+mod datacenters;
 mod golden;
 mod laws;
 mod render;

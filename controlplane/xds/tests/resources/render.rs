@@ -45,6 +45,7 @@ fn message(url: &str, body: &[u8]) -> String {
         debug::<extension::file_access_log::FileAccessLog>,
         debug::<filter::network::http_connection_manager::HttpConnectionManager>,
         debug::<filter::network::tcp_proxy::TcpProxy>,
+        debug::<filter::network::sni_cluster::SniCluster>,
         debug::<filter::network::rbac::Rbac>,
         debug::<filter::http::rbac::Rbac>,
         debug::<filter::http::rbac::RbacPerRoute>,

@@ -2,7 +2,7 @@
 //! state with the single service `api`.
 #![allow(dead_code)]
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::Deserialize;
@@ -10,12 +10,14 @@ use serde_json::Value;
 use weft_mesh::plan::ListenerForm;
 use weft_mesh::{Mesh, ProxyId, Scope};
 use weft_model::ca::{CaState, Leaf};
-use weft_model::catalog::Node;
+use weft_model::catalog::{Node, ServiceKind};
 use weft_model::config_entry::{ConfigEntry, Protocol};
+use weft_model::datacenter::{FederationOp, OtherDatacenter};
 use weft_model::intention::DefaultPolicy;
 use weft_model::registration::ServiceDefinition;
+use weft_model::replication::{Change, Feed, Listing, Origin, Replication, Row};
 use weft_model::{Command, Envelope, NodeName, RequestId, Timestamp};
-use weft_state::{State, apply};
+use weft_state::{State, StateView, apply};
 use weft_xds::resources::{ProxyCompiler, SharedResources};
 use weft_xds::set::{ResourceSet, ResourceType};
 
@@ -27,6 +29,9 @@ pub(crate) struct Case {
     #[serde(default)]
     pub(crate) default: DefaultPolicy,
     pub(crate) nodes: Vec<CaseNode>,
+    /// The nodes of other datacenters, whose mesh instances and gateways the state has copied.
+    #[serde(default)]
+    datacenters: BTreeMap<String, Vec<CaseNode>>,
     #[serde(default)]
     pub(crate) config: Vec<Value>,
     /// The number of the form of the proxies' listeners.
@@ -53,19 +58,8 @@ impl Case {
     /// `ca`.
     pub(crate) fn state(&self, ca: CaState) -> State {
         let mut history = vec![Command::CaUpdate { expected_modify_index: 0, ca: Box::new(ca) }];
-        for node in &self.nodes {
-            let node_value = Node {
-                name: node.name.as_str().into(),
-                address: node.address.clone(),
-                datacenter: "dc1".into(),
-                ..Node::default()
-            };
-            history.push(Command::register_node(node_value.clone()));
-            for service in &node.services {
-                let registration = service.clone().into_registration(&node_value, (21000, 21255), true).unwrap();
-                history.push(Command::Register(Box::new(registration)));
-            }
-        }
+        history.extend(registrations("dc1", &self.nodes));
+        history.extend(self.datacenters.iter().flat_map(|(name, nodes)| import(name, nodes)));
         for document in &self.config {
             let entry = ConfigEntry::decode(document.clone()).unwrap();
             entry.validate().unwrap();
@@ -87,6 +81,41 @@ impl Case {
         let node: NodeName = self.nodes[0].name.as_str().into();
         self.proxies.iter().map(|id| ProxyId { node: node.clone(), id: id.into() }).collect()
     }
+}
+
+fn registrations(datacenter: &str, nodes: &[CaseNode]) -> Vec<Command> {
+    let mut history = Vec::new();
+    for node in nodes {
+        let node_value = Node {
+            name: node.name.as_str().into(),
+            address: node.address.clone(),
+            datacenter: datacenter.into(),
+            ..Node::default()
+        };
+        history.push(Command::register_node(node_value.clone()));
+        for service in &node.services {
+            let registration = service.clone().into_registration(&node_value, (21000, 21255), true).unwrap();
+            history.push(Command::Register(Box::new(registration)));
+        }
+    }
+    history
+}
+
+/// The commands that add another datacenter with copies of its mesh instances and gateways.
+fn import(name: &str, nodes: &[CaseNode]) -> [Command; 2] {
+    let source = replay(&registrations(name, nodes));
+    let view = StateView::new(&source);
+    let destinations: BTreeSet<_> =
+        view.registered_services().filter_map(|service| service.mesh_destination()).collect();
+    let lists = destinations.into_iter().map(|name| (Listing::Connect(name.clone()), view.connect_instances(name)));
+    let lists = lists.chain([(Listing::MeshGateways, view.instances_of(ServiceKind::MeshGateway))]);
+    let changes = lists.flat_map(|(listing, instances)| {
+        instances.into_iter().map(move |instance| Change::Set(Row::Instance(listing.clone(), instance.exported())))
+    });
+    let feed = Feed::Instances(Origin::Datacenter(name.into()));
+    let copy = Replication { feed, after: 0, source_index: Some(source.index()), changes: changes.collect() };
+    let datacenter = OtherDatacenter { name: name.into(), cluster: name.into(), ..OtherDatacenter::default() };
+    [FederationOp::Add(datacenter).into(), FederationOp::Replicate(copy).into()]
 }
 
 /// The service `api`, with a sidecar that listens on a local port.
@@ -114,6 +143,7 @@ impl Single {
         let case = Case {
             default: self.default,
             nodes: vec![CaseNode { name: "n1".into(), address: "127.0.0.1".into(), services: vec![service] }],
+            datacenters: BTreeMap::new(),
             config: vec![protocol],
             listener_form: 0,
             proxies: vec![],

@@ -9,6 +9,7 @@ mod addresses;
 mod api;
 mod edge;
 mod ingress;
+mod mesh;
 mod parts;
 mod terminating;
 
@@ -26,6 +27,7 @@ use crate::opaque::Opaque;
 use crate::{Mesh, effective, no_effect};
 
 pub use addresses::GatewayAddress;
+pub use mesh::{Hop, MeshGatewayListener, NextHop, SniChain};
 pub use parts::*;
 
 /// An instance of a gateway, with the settings that all kinds have.
@@ -58,7 +60,7 @@ pub(super) fn add(
     let addresses = addresses::read(service, &Opaque::new(&about, [&config]), &about, &mut plan.notices);
     let gateway = Gateway { service, about, config, addresses, form };
     match service.kind {
-        ServiceKind::MeshGateway => plan.notice(&gateway.about, "mesh gateways are not supported yet"),
+        ServiceKind::MeshGateway => mesh::add(plan, mesh, view, &gateway),
         ServiceKind::Typical | ServiceKind::ConnectProxy => {}
         ServiceKind::IngressGateway => ingress::add(plan, mesh, view, &gateway),
         ServiceKind::TerminatingGateway => terminating::add(plan, mesh, view, &gateway, withheld),

@@ -1,0 +1,80 @@
+//! Mesh gateways as their callers see them: which gateways a call to another datacenter passes, and their endpoints.
+//!
+//! ```text
+//! none:    sidecar ───────────────────────────────────────────> sidecar there
+//! remote:  sidecar ───────────────────────> gateway there ────> sidecar there
+//! local:   sidecar ────> gateway here ────> gateway there ────> sidecar there
+//! ```
+
+use weft_model::Datacenter;
+use weft_model::catalog::ServiceKind;
+use weft_model::discovery_chain::Target;
+use weft_model::replication::{Listing, Origin};
+use weft_state::{Instance, StateView};
+
+use crate::endpoints::{Endpoints, Network};
+
+/// The mesh gateways through which a proxy calls a target.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum GatewayMode {
+    /// The proxy connects to the instances of the target.
+    #[default]
+    None,
+    /// The proxy connects to the gateways of its own datacenter.
+    Local,
+    /// The proxy connects to the gateways of the target's datacenter.
+    Remote,
+}
+
+impl GatewayMode {
+    /// Parses `MeshGateway.Mode`. `None` if the mode is not set or unknown.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        [Self::None, Self::Local, Self::Remote].into_iter().find(|mode| mode.as_str() == text)
+    }
+
+    /// The value of `MeshGateway.Mode`.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::None => "none",
+            Self::Local => "local",
+            Self::Remote => "remote",
+        }
+    }
+
+    /// The mode for calls from the datacenter `local` to a target. The mode that the caller has `chosen` takes
+    /// precedence over the `service-defaults` of the target, and those over `proxy-defaults`. Calls within a datacenter
+    /// never pass a gateway.
+    pub(crate) fn of(view: &StateView<'_>, local: &Datacenter, target: &Target, chosen: Option<Self>) -> Self {
+        if origin(target, local).is_none() {
+            return Self::None;
+        }
+        chosen
+            .or_else(|| Self::parse(&view.service_defaults(target.service.as_str())?.mesh_gateway.mode))
+            .or_else(|| Self::parse(&view.proxy_defaults()?.mesh_gateway.mode))
+            .unwrap_or_default()
+    }
+}
+
+/// Where the instances of a target are registered; `None`: in the datacenter `local`.
+#[must_use]
+pub fn origin(target: &Target, local: &Datacenter) -> Option<Origin> {
+    if !target.peer.is_empty() {
+        return Some(Origin::Peer(target.peer.clone()));
+    }
+    (target.datacenter != *local).then(|| Origin::Datacenter(target.datacenter.clone()))
+}
+
+/// The mesh gateways of another datacenter or a peer; with `None`, those of this datacenter.
+pub(crate) fn instances(view: &StateView<'_>, origin: Option<&Origin>) -> Vec<Instance> {
+    match origin {
+        Some(origin) => view.imported(origin, &Listing::MeshGateways),
+        None => view.instances_of(ServiceKind::MeshGateway),
+    }
+}
+
+/// The healthy ones among the [`instances`], at the addresses at which this datacenter reaches them.
+pub(crate) fn endpoints(view: &StateView<'_>, origin: Option<&Origin>) -> Endpoints {
+    Endpoints::of_healthy(instances(view, origin), Network::to(origin))
+}

@@ -1,0 +1,216 @@
+//! The plan of a mesh gateway. It forwards TLS connections by their server name (SNI) and does not decrypt them: the
+//! sidecars at both ends verify each other and enforce the intentions.
+//!
+//! ```text
+//! <service>.default.<this datacenter>.internal.<trust domain> ─> the sidecars of the service
+//! *.<other datacenter>.internal.<trust domain>                ─> the mesh gateways of that datacenter
+//! [<node>.]server.<datacenter>.consul                         ─> the servers, or the gateways in front of them
+//! ```
+//!
+//! Connections with any other server name are closed.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use weft_model::catalog::{EXPOSES_SERVERS_META, Service};
+use weft_model::config_entry::{Kind, ServiceResolver, TerminatingGateway};
+use weft_model::discovery_chain::Target;
+use weft_model::names::SERVERS;
+use weft_model::replication::Origin;
+use weft_model::{Datacenter, NodeName, ServiceName};
+use weft_state::{Instance, StateView};
+
+use super::Gateway;
+use crate::Mesh;
+use crate::address::Bind;
+use crate::endpoints::{Endpoints, Network};
+use crate::mesh_gateways;
+use crate::plan::{Part, Plan};
+
+/// A listener of a mesh gateway.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct MeshGatewayListener {
+    pub name: String,
+    pub bind: Bind,
+    /// The filter chains by server name, in lower case. A name may begin with the wildcard `*.`.
+    pub chains: BTreeMap<String, SniChain>,
+}
+
+/// Where a mesh gateway forwards the connections with a server name.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum SniChain {
+    /// To the cluster with this name.
+    Cluster(String),
+    /// To the cluster whose name is the server name, if it exists. So the listener stays the same while services come and
+    /// go.
+    ByServerName,
+}
+
+/// A cluster of a mesh gateway, with its endpoints. It has no TLS of its own.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Hop {
+    /// The name of the cluster, in lower case, because Envoy converts server names to lower case.
+    pub name: String,
+    pub to: NextHop,
+}
+
+/// The instances to which a cluster of a mesh gateway leads.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum NextHop {
+    /// The instances of a target in this datacenter.
+    Target(Target),
+    /// The mesh gateways of another datacenter or a peer.
+    Gateways(Origin),
+    /// Those mesh gateways of another datacenter that expose its servers.
+    ServerGateways(Origin),
+    /// The server on this node; `None`: all servers of this datacenter.
+    Servers(Option<NodeName>),
+}
+
+impl NextHop {
+    /// The healthy endpoints.
+    #[must_use]
+    pub fn endpoints(&self, mesh: &Mesh, view: &StateView<'_>) -> Endpoints {
+        match self {
+            Self::Target(target) => mesh.endpoints(view, target).value.clone(),
+            Self::Gateways(origin) => mesh.gateways(view, Some(origin)).value.clone(),
+            Self::ServerGateways(origin) => {
+                let gateways = mesh_gateways::instances(view, Some(origin)).into_iter();
+                Endpoints::of_healthy(gateways.filter(|gateway| exposes_servers(&gateway.service.value)), Network::Wan)
+            }
+            Self::Servers(node) => {
+                let is_it = |server: &Instance| node.as_ref().is_none_or(|node| server.node.value.name == *node);
+                Endpoints::of_healthy(view.instances(&SERVERS.into()).into_iter().filter(is_it), Network::Lan)
+            }
+        }
+    }
+}
+
+/// The filter chains and the clusters of a mesh gateway.
+#[derive(Default)]
+struct Forwarding {
+    chains: BTreeMap<String, SniChain>,
+    hops: BTreeMap<String, NextHop>,
+    /// The server names that stand for several destinations. The first one gets the connections.
+    ambiguous: BTreeSet<String>,
+}
+
+/// Adds the listeners and clusters of a mesh gateway to its plan.
+pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &Gateway<'_>) {
+    let trust = mesh.trust(view);
+    let Some(trust) = trust.value.as_ref() else { return };
+    let local = &mesh.scope().datacenter;
+    let mut forwarding = Forwarding::default();
+    forwarding.add_services(view, local, &trust.domain);
+    forwarding.add_datacenters(view, &trust.domain);
+    if exposes_servers(gateway.service) {
+        forwarding.add_servers(view, local);
+    }
+    let Forwarding { chains, hops, ambiguous } = forwarding;
+    for name in ambiguous {
+        let reason = format!("several services or subsets have the server name {name}; only one of them can be called");
+        plan.notice(&gateway.about, reason);
+    }
+    plan.parts.extend(hops.into_iter().map(|(name, to)| Part::Hop(Arc::new(Hop { name, to }))));
+    for address in &gateway.addresses {
+        match address.bind() {
+            Ok(bind) => {
+                let listener = MeshGatewayListener { name: address.listener_name(), bind, chains: chains.clone() };
+                plan.parts.insert(Part::MeshGateway(Arc::new(listener)));
+            }
+            Err(reason) => plan.notice(&gateway.about, format!("{reason}; the gateway does not listen on it")),
+        }
+    }
+}
+
+fn exposes_servers(gateway: &Service) -> bool {
+    gateway.meta.get(EXPOSES_SERVERS_META).is_some_and(|value| value == "1")
+}
+
+impl Forwarding {
+    /// Adds a cluster for each port of each mesh service and of its subsets.
+    fn add_services(&mut self, view: &StateView<'_>, local: &Datacenter, trust_domain: &str) {
+        self.add_chain(&format!("*.{local}.internal.{trust_domain}"), SniChain::ByServerName);
+        let resolvers = view.config_entries(Kind::ServiceResolver);
+        let resolvers = resolvers.iter().filter_map(|entry| entry.value.document::<ServiceResolver>());
+        let resolvers: BTreeMap<&str, _> = resolvers.map(|resolver| (resolver.name.as_str(), resolver)).collect();
+        for (service, ports) in mesh_ports(view) {
+            let resolver = resolvers.get(service.as_str());
+            let default_subset = resolver.map_or("", |resolver| resolver.default_subset.as_str());
+            let subsets = resolver.iter().flat_map(|resolver| resolver.subsets.keys());
+            // The name of the subset in the server name, and the subset that gets the connections.
+            let subsets =
+                std::iter::once(("", default_subset)).chain(subsets.map(|name| (name.as_str(), name.as_str())));
+            for (named, selected) in subsets {
+                for port in &ports {
+                    let target = |subset: &str| Target {
+                        service: service.clone(),
+                        subset: subset.to_owned(),
+                        datacenter: local.clone(),
+                        port: port.clone(),
+                        ..Target::default()
+                    };
+                    self.add_hop(&target(named).sni(trust_domain), NextHop::Target(target(selected)));
+                }
+            }
+        }
+    }
+
+    fn add_datacenters(&mut self, view: &StateView<'_>, trust_domain: &str) {
+        for datacenter in view.datacenters().keys() {
+            let name = format!("{datacenter}.internal.{trust_domain}");
+            let chain = self.add_hop(&name, NextHop::Gateways(Origin::Datacenter(datacenter.clone())));
+            self.add_chain(&format!("*.{name}"), chain);
+        }
+    }
+
+    fn add_servers(&mut self, view: &StateView<'_>, local: &Datacenter) {
+        let own = format!("server.{local}.consul");
+        let chain = self.add_hop(&own, NextHop::Servers(None));
+        self.add_chain(&own, chain);
+        self.add_chain(&format!("*.{own}"), SniChain::ByServerName);
+        for server in view.instances(&SERVERS.into()) {
+            let node = &server.node.value.name;
+            self.add_hop(&format!("{node}.{own}"), NextHop::Servers(Some(node.clone())));
+        }
+        for datacenter in view.datacenters().keys() {
+            let name = format!("server.{datacenter}.consul");
+            let chain = self.add_hop(&name, NextHop::ServerGateways(Origin::Datacenter(datacenter.clone())));
+            self.add_chain(&format!("*.{name}"), chain.clone());
+            self.add_chain(&name, chain);
+        }
+    }
+
+    /// Adds a cluster, and returns a filter chain that leads to it.
+    fn add_hop(&mut self, name: &str, to: NextHop) -> SniChain {
+        let name = name.to_ascii_lowercase();
+        match self.hops.entry(name.clone()) {
+            Entry::Vacant(vacant) => drop(vacant.insert(to)),
+            Entry::Occupied(known) => self.ambiguous.extend((*known.get() != to).then(|| name.clone())),
+        }
+        SniChain::Cluster(name)
+    }
+
+    fn add_chain(&mut self, server_name: &str, chain: SniChain) {
+        self.chains.entry(server_name.to_ascii_lowercase()).or_insert(chain);
+    }
+}
+
+/// The mesh services of this datacenter and those behind its terminating gateways, with the names of their ports. The
+/// empty name is the default port.
+fn mesh_ports(view: &StateView<'_>) -> BTreeMap<ServiceName, BTreeSet<String>> {
+    let mut found: BTreeMap<ServiceName, BTreeSet<String>> = BTreeMap::new();
+    for service in view.registered_services() {
+        let Some(destination) = service.mesh_destination() else { continue };
+        let names = service.ports.iter().map(|port| port.name.to_ascii_lowercase());
+        found.entry(destination.clone()).or_default().extend(names.chain([String::new()]));
+    }
+    for entry in view.config_entries(Kind::TerminatingGateway) {
+        let linked = entry.value.document::<TerminatingGateway>().map(|gateway| view.linked_services(gateway));
+        for service in linked.into_iter().flat_map(BTreeMap::into_keys) {
+            found.entry(service).or_default().insert(String::new());
+        }
+    }
+    found
+}
