@@ -6,12 +6,12 @@ SHELL := bash
 MAKEFLAGS += --no-print-directory
 ENV := source scripts/env.sh
 
-.PHONY: help setup build dist package image release install demo clients test check fix bench jepsen soak upgrades selftest sim fuzz-api strangers fuzz nightly
+.PHONY: help setup build dist package image release install demo demo-federation clients test check fix bench jepsen soak upgrades selftest sim fuzz-api strangers fuzz nightly
 
 help: ## list the make targets
 	@echo 'weft: a service mesh in one binary'
 	@echo
-	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 16
+	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 24
 
 setup: ## install missing build tools: Debian packages, Rust, the prebuilt RocksDB
 	@scripts/setup.sh
@@ -37,6 +37,9 @@ install: dist ## install the release binary, completions and man pages into PREF
 
 demo: build ## run two services with sidecars, deny and allow calls; ONCE=1 exits at the end, PROXY=envoy uses Envoy
 	@$(ENV); PROXY='$(PROXY)'; [ "$$PROXY" != envoy ] || WEFT_ENVOY=$$(scripts/envoy.sh); export PROXY WEFT_ENVOY; WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft deploy/demo/demo.sh $(if $(ONCE),--once)
+
+demo-federation: build ## run two datacenters, call across them, kill one and fail over; ONCE=1 exits at the end
+	@$(ENV); WEFT_ENVOY=$$(scripts/envoy.sh) WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft deploy/demo/federation.sh $(if $(ONCE),--once)
 
 clients: build ## test unmodified Consul clients with weft agents, 4 min the first time; QUICK=1 skips traefik, Patroni
 	@scripts/setup.sh $$(command -v npm >/dev/null || echo nodejs npm) $$(command -v go >/dev/null || echo golang-go) \

@@ -1,0 +1,117 @@
+//! `web` in dc1 calls services in dc2.
+
+use serde_json::{Value, json};
+
+use crate::harness::{Datacenter, Federation, Protocol, SECOND, Sidecar, Upstream, print_times, until_ok};
+
+/// The number of connections that a mesh gateway has forwarded to the clusters whose names begin like this.
+async fn forwarded(datacenter: &Datacenter, cluster: &str) -> u64 {
+    let path = format!("/stats?filter=^cluster.{cluster}.*upstream_cx_total$");
+    let stats = datacenter.proxy("gateway").until_answered("GET", &path, "").await;
+    stats.lines().map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_mode_takes_its_gateways_and_intentions_apply() {
+    let federation = Federation::new(180).await;
+    let [mut dc1, mut dc2] = federation.start().await;
+    dc1.define("db", Protocol::Tcp).await;
+    dc2.start_service("db", Protocol::Tcp).await;
+    dc1.start_gateway("");
+    dc2.start_gateway("");
+    let upstreams = [(); 2].map(|()| Upstream::new("db", Protocol::Tcp, "dc2", "").patient());
+    dc1.start_caller("web", Sidecar::Envoy, &upstreams[..1]).await;
+    dc1.start_caller("shop", Sidecar::Own, &upstreams[1..]).await;
+
+    for (mode, passes) in [("none", [false, false]), ("remote", [false, true]), ("local", [true, true])] {
+        dc1.write_config(&json!({"Kind": "proxy-defaults", "Name": "global", "MeshGateway": {"Mode": mode}})).await;
+        for upstream in &upstreams {
+            until_ok(&format!("a call takes the gateways of mode {mode}"), 20 * SECOND, async || {
+                let before = [forwarded(&dc1, "dc2").await, forwarded(&dc2, "db").await];
+                assert_eq!(upstream.call().await?, "dc2");
+                let passed = [forwarded(&dc1, "dc2").await > before[0], forwarded(&dc2, "db").await > before[1]];
+                if passed == passes { Ok(()) } else { Err(format!("{passed:?}")) }
+            })
+            .await;
+        }
+    }
+
+    // The sidecar in dc2 enforces the intentions that were written in dc1.
+    let sources = json!([{"Name": "shop", "Action": "allow"}]);
+    dc1.write_config(&json!({"Kind": "service-intentions", "Name": "db", "Sources": sources})).await;
+    let [web, shop] = &upstreams;
+    until_ok("web is denied", 5 * SECOND, async || web.call().await.err().ok_or_else(|| "answered".to_owned())).await;
+    shop.until_answered_by("dc2").await;
+
+    // Another gateway with other addresses replaces that of dc2.
+    dc2.kill_proxy("gateway");
+    dc2.put("/v1/agent/service/deregister/gateway", &Value::Null).await;
+    until_ok("no call arrives", 5 * SECOND, async || shop.call().await.err().ok_or_else(|| "answered".to_owned()))
+        .await;
+    dc2.start_gateway_at("successor", 9443, "");
+    shop.until_answered_by("dc2").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn servers_and_sidecars_reach_the_primary_through_its_gateway() {
+    let federation = Federation::new(189).await;
+    let through_gateways = "connect { enable_mesh_gateway_wan_federation = true }";
+    let mut dc1 = federation.datacenter(1, through_gateways);
+    dc1.wait_federated(1).await;
+    dc1.start_gateway("--expose-servers");
+    dc1.define("db", Protocol::Tcp).await;
+    dc1.start_service("db", Protocol::Tcp).await;
+    dc1.wait_live().await;
+    let mut dc2 =
+        federation.datacenter(2, &format!("{through_gateways}\nprimary_gateways = [\"{}:8444\"]", dc1.wan_address));
+    dc2.wait_federated(2).await;
+    dc2.start_gateway("--expose-servers");
+    let upstream = Upstream::new("db", Protocol::Tcp, "dc1", "local");
+    dc2.start_caller("web", Sidecar::Envoy, std::slice::from_ref(&upstream)).await;
+    upstream.until_answered_by("dc1").await;
+    assert!(forwarded(&dc1, "server.dc1").await > 0);
+    // dc1 has connected to the server of dc2 before that datacenter had a gateway.
+    until_ok("dc1 knows the gateway of dc2", 20 * SECOND, async || {
+        let known = dc1.server.send("GET", "/v1/weft/datacenters", "").await?;
+        if known.contains(&dc2.wan_address) { Ok(()) } else { Err(known) }
+    })
+    .await;
+    dc2.restart_server().await;
+    until_ok("dc1 calls the server of dc2 through its gateway", 20 * SECOND, async || {
+        dc1.server.send("GET", "/v1/catalog/nodes?dc=dc2", "").await?;
+        if forwarded(&dc2, "server.dc2").await > 0 { Ok(()) } else { Err("no connection".to_owned()) }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_follow_the_health_of_a_far_service() {
+    let federation = Federation::new(181).await;
+    let [mut dc1, mut dc2, mut dc3] = federation.start().await;
+    dc1.define("api", Protocol::Http).await;
+    let failover = json!({"v1": {"Datacenters": ["dc2", "dc3"]}});
+    let subsets = json!({"v1": {"Filter": "Service.Proxy.DestinationServiceName == api"}});
+    dc1.write_config(&json!({
+        "Kind": "service-resolver", "Name": "api", "DefaultSubset": "v1", "Subsets": subsets, "Failover": failover,
+    }))
+    .await;
+    for datacenter in [&mut dc2, &mut dc3] {
+        datacenter.start_service("api", Protocol::Http).await;
+        datacenter.start_gateway("");
+    }
+    let upstream = Upstream::new("api", Protocol::Http, "", "remote").patient();
+    dc1.start_caller("web", Sidecar::Envoy, std::slice::from_ref(&upstream)).await;
+    upstream.until_answered_by("dc2").await;
+    dc2.set_health("api", "fail").await;
+    upstream.until_answered_by("dc3").await;
+
+    // The sidecar in dc2 accepts connections all the time, so only the control plane can move the calls.
+    let mut times = Vec::new();
+    for _ in 0..10 {
+        for (health, datacenter) in [("pass", "dc2"), ("fail", "dc3")] {
+            dc2.set_health("api", health).await;
+            times.push(upstream.until_answered_by(datacenter).await);
+        }
+    }
+    print_times("the health of a service in another datacenter", times);
+}

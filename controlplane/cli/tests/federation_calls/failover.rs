@@ -1,0 +1,184 @@
+//! Proxies fail over to another datacenter by themselves. The server of the callers' datacenter is frozen meanwhile, so
+//! it cannot tell them anything.
+
+use std::process::Command;
+use std::time::Instant;
+
+use futures::future::join_all;
+use serde_json::json;
+
+use crate::harness::{Datacenter, Federation, Parallelism, Protocol, SECOND, Scratch, Sidecar, Upstream, until_ok};
+
+/// The number of calls in a row, ten in a second, that the failover target has to answer.
+const BRIEFLY: usize = 15;
+/// The same for a fault that lasts longer than several ejections by outlier detection.
+const FOR_A_MINUTE: usize = 600;
+
+/// Set for the process of a test that runs in a network namespace of its own.
+const IN_NAMESPACE: &str = "WEFT_TEST_IN_NAMESPACE";
+
+/// Callers in dc1 of an HTTP and a TCP service that run in dc2 and dc3: each kind of sidecar in each mesh gateway mode.
+struct Callers {
+    dc1: Datacenter,
+    dc2: Datacenter,
+    _dc3: Datacenter,
+    upstreams: Vec<(String, Upstream)>,
+    _federation: Federation,
+}
+
+impl Callers {
+    async fn start(net: u8) -> Self {
+        let federation = Federation::new(net).await;
+        let [mut dc1, mut dc2, mut dc3] = federation.start().await;
+        let services = [("api", Protocol::Http), ("db", Protocol::Tcp)];
+        // A sidecar has one upstream for each name, so each mode gets a name that redirects to the service.
+        let mut names = Vec::new();
+        for (service, protocol) in services {
+            dc1.define(service, protocol).await;
+            let failover = json!({"*": {"Datacenters": ["dc2", "dc3"]}});
+            dc1.write_config(&json!({"Kind": "service-resolver", "Name": service, "Failover": failover})).await;
+            for mode in ["none", "local", "remote"] {
+                let name = format!("{service}-{mode}");
+                dc1.define(&name, protocol).await;
+                dc1.write_config(&json!({"Kind": "service-resolver", "Name": name, "Redirect": {"Service": service}}))
+                    .await;
+                names.push((name, protocol, mode));
+            }
+            dc2.start_service(service, protocol).await;
+            dc3.start_service(service, protocol).await;
+        }
+        [&mut dc1, &mut dc2, &mut dc3].into_iter().for_each(|datacenter| datacenter.start_gateway(""));
+        let mut upstreams = Vec::new();
+        for (caller, sidecar) in [("web", Sidecar::Envoy), ("shop", Sidecar::Own)] {
+            let own: Vec<_> =
+                names.iter().map(|(name, protocol, mode)| Upstream::new(name, *protocol, "", mode)).collect();
+            dc1.start_caller(caller, sidecar, &own).await;
+            upstreams.extend(names.iter().map(|(name, ..)| format!("{sidecar:?} {name}")).zip(own));
+        }
+        join_all([&dc1, &dc2, &dc3].map(Datacenter::wait_live)).await;
+        // The callers know the instances and gateways of both datacenters before their server is frozen.
+        for (health, datacenter) in [("fail", "dc3"), ("pass", "dc2")] {
+            for (service, _) in services {
+                dc2.set_health(service, health).await;
+            }
+            for (_, upstream) in &upstreams {
+                upstream.until_answered_by(datacenter).await;
+            }
+        }
+        dc1.server.signal("STOP");
+        Self { dc1, dc2, _dc3: dc3, upstreams, _federation: federation }
+    }
+
+    /// Waits until this datacenter answers `count` calls in a row on each upstream. Prints when these calls began.
+    async fn until_steady(&self, event: &str, datacenter: &str, count: usize) {
+        let now = Instant::now();
+        let begun = join_all(self.upstreams.iter().map(|(_, upstream)| upstream.until_steady(datacenter, count))).await;
+        let time = |((name, _), begun): (&(String, _), Instant)| format!("{name} {:.1?}", begun - now);
+        let times: Vec<_> = self.upstreams.iter().zip(begun).map(time).collect();
+        eprintln!("after {event}, {datacenter} answers all calls that begin later than: {}", times.join(", "));
+    }
+
+    async fn survive_freeze_and_kill(mut self, count: usize) {
+        self.dc2.signal("STOP");
+        self.until_steady("dc2 is frozen", "dc3", count).await;
+        self.dc2.signal("CONT");
+        self.until_steady("dc2 continues", "dc2", BRIEFLY).await;
+
+        self.dc2.kill();
+        self.until_steady("dc2 is killed", "dc3", count).await;
+        self.dc1.server.signal("KILL");
+        self.dc2.restart().await;
+        self.until_steady("dc2 is started again without the primary", "dc2", BRIEFLY).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_leave_a_frozen_or_killed_datacenter_and_return() {
+    Callers::start(182).await.survive_freeze_and_kill(BRIEFLY).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes minutes"]
+async fn calls_stay_away_from_a_datacenter_while_it_is_frozen_or_dead() {
+    Callers::start(183).await.survive_freeze_and_kill(FOR_A_MINUTE).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_leave_a_datacenter_that_is_cut_off_and_return() {
+    survive_cut("failover::calls_leave_a_datacenter_that_is_cut_off_and_return", BRIEFLY).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes minutes"]
+async fn calls_stay_away_from_a_datacenter_while_it_is_cut_off() {
+    survive_cut("failover::calls_stay_away_from_a_datacenter_while_it_is_cut_off", FOR_A_MINUTE).await;
+}
+
+/// Drops all packets to and from dc2 for a while. The test `name` runs again in a network namespace of its own for that.
+async fn survive_cut(name: &str, count: usize) {
+    if std::env::var_os(IN_NAMESPACE).is_none() {
+        return run_in_namespace(name).await;
+    }
+    run("ip", &["link", "set", "lo", "up"]);
+    let callers = Callers::start(184).await;
+    let dc2 = format!("{{ {}, {} }}", callers.dc2.address, callers.dc2.wan_address);
+    let rules = format!("type filter hook input priority 0; ip saddr {dc2} drop; ip daddr {dc2} drop;");
+    run("nft", &[&format!("table ip cut {{ chain input {{ {rules} }}; }}")]);
+    callers.until_steady("dc2 is cut off", "dc3", count).await;
+    run("nft", &["delete table ip cut"]);
+    callers.until_steady("dc2 is connected again", "dc2", BRIEFLY).await;
+}
+
+async fn run_in_namespace(name: &str) {
+    let _permit = Scratch::new(Parallelism::Shared).await;
+    let may_unshare = Command::new("unshare").args(["--net", "nft", "list", "ruleset"]).output();
+    if !may_unshare.is_ok_and(|ended| ended.status.success()) {
+        return eprintln!("skipped: this test needs root and nftables");
+    }
+    let mut inner = tokio::process::Command::new("unshare");
+    inner.arg("--net").arg(std::env::current_exe().unwrap()).env(IN_NAMESPACE, "1");
+    let ended = inner.args(["--exact", "--nocapture", "--include-ignored", name]).output().await.unwrap();
+    let stdout = String::from_utf8_lossy(&ended.stdout);
+    eprint!("{}", String::from_utf8_lossy(&ended.stderr));
+    assert!(ended.status.success() && stdout.contains("1 passed"), "{stdout}");
+}
+
+fn run(program: &str, arguments: &[&str]) {
+    let ended = Command::new(program).args(arguments).output().unwrap();
+    assert!(ended.status.success(), "{program} {arguments:?}: {}", String::from_utf8_lossy(&ended.stderr));
+}
+
+/// With Envoy's default outlier detection, the last instance of a cluster is never ejected.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_local_instance_is_ejected_and_pings_end_calls_to_a_frozen_datacenter() {
+    let federation = Federation::new(185).await;
+    let [mut dc1, mut dc2] = federation.start().await;
+    dc1.define("api", Protocol::Grpc).await;
+    let failover = json!({"*": {"Datacenters": ["dc2"]}});
+    dc1.write_config(&json!({"Kind": "service-resolver", "Name": "api", "Failover": failover})).await;
+    dc1.start_service("api", Protocol::Grpc).await;
+    dc2.start_service("api", Protocol::Grpc).await;
+    dc2.start_gateway("");
+    let upstreams = [(); 2].map(|()| Upstream::new("api", Protocol::Grpc, "", "remote"));
+    dc1.start_caller("web", Sidecar::Envoy, &upstreams[..1]).await;
+    dc1.start_caller("shop", Sidecar::Own, &upstreams[1..]).await;
+    for (health, datacenter) in [("fail", "dc2"), ("pass", "dc1")] {
+        dc1.set_health("api", health).await;
+        join_all(upstreams.iter().map(|upstream| upstream.until_answered_by(datacenter))).await;
+    }
+
+    dc1.server.signal("STOP");
+    dc1.kill_proxy("api");
+    join_all(upstreams.iter().map(|upstream| upstream.until_steady("dc2", 5))).await;
+
+    // gRPC calls have no time limit, so the proxy can only end this one because its ping gets no answer.
+    dc2.signal("STOP");
+    let ends = upstreams.iter().map(|upstream| {
+        until_ok("the proxy ends the call", 5 * SECOND, async || match upstream.call().await {
+            Err(error) if error.starts_with("gRPC error") => Ok(()),
+            other => Err(format!("{other:?}")),
+        })
+    });
+    let times: Vec<_> = join_all(ends).await.into_iter().map(|((), time)| time).collect();
+    eprintln!("Envoy and weft's own proxy end a call to a frozen datacenter after {times:.1?}");
+}
