@@ -1,9 +1,10 @@
 //! Ingress gateways.
 
+use rcgen::KeyPair;
 use serde_json::json;
 
 use super::{Client, Service, containing, mesh_root, until_healthy};
-use crate::harness::{Agent, Envoy, Parallelism, SECOND, Scratch, closing_tcp, free_port, tcp, until_ok};
+use crate::harness::{Agent, Envoy, Parallelism, SECOND, Scratch, closing_tcp, free_port, tcp, until, until_ok};
 
 #[tokio::test]
 async fn an_ingress_gateway_exposes_services_by_port_and_host() {
@@ -43,6 +44,12 @@ async fn an_ingress_gateway_exposes_services_by_port_and_host() {
     assert!(plain(secure, "shop.test").get("/", "").await.is_err(), "the port needs TLS");
     agent.write_config(&entry("store.test")).await;
     verifying("store.test").expect("/", "", "shop GET /").await;
+
+    let rotation =
+        json!({ "Provider": "consul", "Config": { "PrivateKey": KeyPair::generate().unwrap().serialize_pem() } });
+    agent.put("/v1/connect/ca/configuration", &rotation).await;
+    until("the new root is active", 5 * SECOND, async || mesh_root(&agent).await != root).await;
+    Client { port: secure, host: "store.test", ca: Some(&mesh_root(&agent).await) }.expect("/", "", "shop GET /").await;
 
     // The gateway calls with the identity of its own service.
     agent.intend("edge", "db", "deny").await;

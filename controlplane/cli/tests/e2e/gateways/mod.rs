@@ -53,7 +53,9 @@ impl Authority {
 
 /// The active root certificate of the mesh.
 async fn mesh_root(agent: &Agent) -> String {
-    agent.get("/v1/connect/ca/roots").await["Roots"][0]["RootCert"].as_str().unwrap().to_owned()
+    let roots = agent.get("/v1/connect/ca/roots").await;
+    let active = roots["Roots"].as_array().unwrap().iter().find(|root| root["Active"] == true).unwrap();
+    active["RootCert"].as_str().unwrap().to_owned()
 }
 
 /// A client outside the mesh that opens a connection for each request.
