@@ -27,6 +27,11 @@ impl OtherAgents for Counter {
         Box::pin(std::future::ready(()))
     }
 
+    fn serve_token(&self, _: TlsStream<TcpStream>, _: SocketAddr, _: CancellationToken) -> BoxFuture<'static, ()> {
+        self.0.fetch_add(1, Ordering::SeqCst);
+        Box::pin(std::future::ready(()))
+    }
+
     fn serve_datacenter(&self, _: TlsStream<TcpStream>, _: SocketAddr, _: CancellationToken) -> BoxFuture<'static, ()> {
         self.0.fetch_add(1, Ordering::SeqCst);
         Box::pin(std::future::ready(()))
