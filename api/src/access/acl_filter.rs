@@ -14,16 +14,26 @@ pub(crate) struct AclFilter<'a> {
     /// The owner of the request's token; `None` if ACLs are disabled.
     bearer: Option<Bearer>,
     authorization: &'a AuthorizationState,
+    /// Whether the rows were imported from a cluster peer, so that their names mean nothing to ACL rules.
+    is_imported: bool,
 }
 
 impl<'a> AclFilter<'a> {
     pub(super) fn new(bearer: Option<Bearer>, authorization: &'a AuthorizationState) -> Self {
-        Self { bearer, authorization }
+        Self { bearer, authorization, is_imported: false }
+    }
+
+    /// The filter for rows that were imported from a cluster peer: a token may read all of them or none.
+    pub(crate) fn for_imported(self, is_imported: bool) -> Self {
+        Self { is_imported, ..self }
     }
 
     /// Whether the request's token has a permission; always true if ACLs are disabled.
     pub(crate) fn allows(&self, need: &Permission) -> bool {
-        self.bearer.as_ref().is_none_or(|bearer| bearer.authorizer.allows(need))
+        self.bearer.as_ref().is_none_or(|bearer| match self.is_imported {
+            true => bearer.authorizer.reads_imported(),
+            false => bearer.authorizer.allows(need),
+        })
     }
 
     /// Whether the token may read an element of the response. If not, the response is marked as filtered by ACLs.

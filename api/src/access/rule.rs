@@ -37,6 +37,8 @@ pub(crate) fn rule(route: &Route, call: &Call) -> Rule {
         Access::KeyringRead => Rule::Permission(Permission::Global(GlobalResource::Keyring, Read)),
         Access::KeyringWrite => Rule::Permission(Permission::Global(GlobalResource::Keyring, Write)),
         Access::MeshWrite => Rule::Permission(Permission::Global(GlobalResource::Mesh, Write)),
+        Access::PeeringRead => Rule::Permission(Permission::Global(GlobalResource::Peering, Read)),
+        Access::PeeringWrite => Rule::Permission(Permission::Global(GlobalResource::Peering, Write)),
         Access::EventWrite => Rule::Permission(of(NamedResource::Event, &call.rest, Write)),
         Access::NodeWrite if route.path == "/v1/agent/maintenance" => Rule::Permission(node(own, Write)),
         Access::ServiceWrite if route.path == "/v1/agent/connect/ca/leaf/{service}" => {

@@ -2,6 +2,7 @@
 //! depends on neither Raft nor xDS.
 
 mod datacenters;
+mod peerings;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -31,6 +32,7 @@ use crate::archive::SealKey;
 use crate::limits::RequestLimits;
 use crate::metrics::ApiMetrics;
 pub use datacenters::{DatacenterLink, Datacenters, nearest_first};
+pub use peerings::{PeeringRequest, Peerings, StreamStatus};
 
 /// The parts of the agent that API handlers use. Cheap to clone.
 #[derive(Clone)]
@@ -43,6 +45,7 @@ pub struct Host {
     pub authority: Arc<dyn Authority>,
     pub cluster: Arc<dyn Cluster>,
     pub datacenters: Arc<dyn Datacenters>,
+    pub peerings: Arc<dyn Peerings>,
     pub proxies: Arc<dyn ProxyLedger>,
     pub access: Arc<dyn AccessControl>,
     pub reload: Arc<dyn Reload>,

@@ -53,6 +53,6 @@ pub(super) const ROUTES: &[Route] = &[
         .about("List the exported services with their consumers"),
     Route::read("/v1/imported-services", exported::imported)
         .access(Access::OperatorRead)
-        .answers("Anything")
-        .about("List the services imported from cluster peers; always empty, as peering is disabled"),
+        .answers("ImportedServices")
+        .about("List the services that cluster peers export to this cluster"),
 ];

@@ -50,7 +50,7 @@ const NEAR: Param =
     param("near", Form::Text, "Sort by estimated round-trip time from this node; `_agent` means this agent.");
 const NODE_META: Param =
     param("node-meta", Form::Texts, "Only nodes with this `key:value` metadata; repeat to require several pairs.");
-const PEER: Param = param("peer", Form::Text, "Only what this cluster peer exports; always empty, as peering is off.");
+const PEER: Param = param("peer", Form::Text, "Read what was imported from this cluster peer.");
 const MERGE: Param = param(
     "merge-central-config",
     Form::Flag,

@@ -9,9 +9,12 @@ use weft_state::StateView;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 
-/// Lists the imported services; always empty, as weft has no cluster peers.
-pub(crate) fn imported(_: &Call, _: &StateView<'_>) -> Outcome {
-    Ok(Answer::json(<[(); 0]>::default()))
+/// Lists the services that peers export to this cluster, sorted by service and peer.
+pub(crate) fn imported(_: &Call, view: &StateView<'_>) -> Outcome {
+    let peers = view.peers();
+    let all = peers.iter().flat_map(|(name, peer)| peer.services.keys().map(move |service| (service, name)));
+    let rows = all.collect::<BTreeSet<_>>().into_iter();
+    Ok(Answer::json(rows.map(|(service, peer)| json!({"Service": service, "SourcePeer": peer})).collect::<Vec<_>>()))
 }
 
 /// Lists the exported services with their consumers. `*` expands to all services.

@@ -8,9 +8,9 @@ use weft_model::health::{Check, CheckStatus};
 use weft_model::{NodeName, ServiceName};
 use weft_state::{Instance, StateView};
 
-use super::catalog::{central, tagged};
-use super::select::{node_fits, of_peer, sort_near, tags_fit};
-use crate::answer::{Answer, Outcome};
+use super::imported::Catalog;
+use super::select::{node_fits, sort_near, tags_fit};
+use crate::answer::Outcome;
 use crate::call::Call;
 use crate::filter::{CHECK, HEALTH_ROW, retain};
 use crate::wire::check::{CheckRows, check_value};
@@ -19,14 +19,14 @@ use crate::wire::health::{HealthRows, health_value};
 /// Lists all checks of a node.
 pub(crate) fn node(call: &Call, view: &StateView<'_>) -> Outcome {
     let name = call.path_name("Missing node name")?;
-    checks_answer(call, view, view.node_checks(&name.into()))
+    checks_answer(call, view, Catalog::of(call, view).node_checks(&name.into()))
 }
 
 /// Lists the checks of a service's instances, without the checks of their nodes.
 pub(crate) fn checks(call: &Call, view: &StateView<'_>) -> Outcome {
     let name: ServiceName = call.path_name("Missing service name")?.into();
     let mut checks = Vec::new();
-    for instance in view.instances(&name) {
+    for instance in Catalog::of(call, view).instances(&name) {
         if node_fits(call, &instance.node.value) {
             checks.extend(instance.checks.into_iter().filter(|check| !check.value.service_id.is_empty()));
         }
@@ -38,11 +38,11 @@ pub(crate) fn checks(call: &Call, view: &StateView<'_>) -> Outcome {
 pub(crate) fn state(call: &Call, view: &StateView<'_>) -> Outcome {
     let wanted = call.path_name("Missing check state")?;
     let (any, status) = (wanted == "any", CheckStatus::parse(wanted));
-    let mut checks = view.checks();
+    let mut checks = Catalog::of(call, view).checks();
     checks.retain(|check| any || status == Some(check.value.status));
     if call.query.has("node-meta") {
         let nodes: BTreeMap<NodeName, Arc<Node>> =
-            view.nodes().into_iter().map(|node| (node.value.name.clone(), node.value)).collect();
+            Catalog::of(call, view).nodes().into_iter().map(|node| (node.value.name.clone(), node.value)).collect();
         checks.retain(|check| nodes.get(&check.value.node).is_some_and(|node| node_fits(call, node)));
     }
     checks_answer(call, view, checks)
@@ -51,13 +51,13 @@ pub(crate) fn state(call: &Call, view: &StateView<'_>) -> Outcome {
 /// Lists the instances of a service.
 pub(crate) fn service(call: &Call, view: &StateView<'_>) -> Outcome {
     let name: ServiceName = call.path_name("Missing service name")?.into();
-    instances_answer(call, view, view.instances(&name))
+    instances_answer(call, view, Catalog::of(call, view).instances(&name))
 }
 
 /// Lists the mesh endpoints of a service.
 pub(crate) fn connect(call: &Call, view: &StateView<'_>) -> Outcome {
     let name: ServiceName = call.path_name("Missing service name")?.into();
-    instances_answer(call, view, view.connect_instances(&name))
+    instances_answer(call, view, Catalog::of(call, view).connect_instances(&name))
 }
 
 /// Lists the ingress gateways that expose a service.
@@ -68,23 +68,25 @@ pub(crate) fn ingress(call: &Call, view: &StateView<'_>) -> Outcome {
         let found = view.instances(&gateway);
         instances.extend(found.into_iter().filter(|found| found.service.value.kind == ServiceKind::IngressGateway));
     }
+    // Ingress gateways are never imported.
+    instances.retain(|_| !Catalog::of(call, view).is_imported());
     instances_answer(call, view, instances)
 }
 
 fn instances_answer(call: &Call, view: &StateView<'_>, mut instances: Vec<Instance>) -> Outcome {
     let passing_only = call.flag("passing")?;
     let filter = call.filter(&HEALTH_ROW)?;
-    call.acl_filter(view.state())?.instances(&mut instances);
+    let catalog = Catalog::of(call, view);
+    catalog.acl_filter()?.instances(&mut instances);
     instances.retain(|instance| {
         node_fits(call, &instance.node.value)
             && tags_fit(call, &instance.service.value)
             && (!passing_only || all_passing(instance))
     });
-    central::merge(call, view, instances.iter_mut().map(|instance| &mut instance.service));
-    tagged::add_virtual(view, instances.iter_mut().map(|instance| &mut instance.service));
+    catalog.complete(&mut instances, |instance| &mut instance.service);
     retain(filter.as_ref(), &mut instances, health_value);
     sort_near(call, view, &mut instances, |instance| &instance.node.value.name);
-    Ok(Answer::json(HealthRows(instances)))
+    Ok(catalog.answer(HealthRows(instances)))
 }
 
 fn all_passing(instance: &Instance) -> bool {
@@ -92,9 +94,9 @@ fn all_passing(instance: &Instance) -> bool {
 }
 
 fn checks_answer(call: &Call, view: &StateView<'_>, mut checks: Vec<Indexed<Check>>) -> Outcome {
-    checks.retain(|_| !of_peer(call));
-    call.acl_filter(view.state())?.checks(&mut checks);
+    let catalog = Catalog::of(call, view);
+    catalog.acl_filter()?.checks(&mut checks);
     retain(call.filter(&CHECK)?.as_ref(), &mut checks, check_value);
     sort_near(call, view, &mut checks, |check| &check.value.node);
-    Ok(Answer::json(CheckRows(checks)))
+    Ok(catalog.answer(CheckRows(checks)))
 }

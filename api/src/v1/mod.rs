@@ -14,6 +14,7 @@ pub(crate) mod explain;
 pub(crate) mod exported;
 pub(crate) mod federation;
 pub(crate) mod health;
+mod imported;
 pub(crate) mod kv;
 pub(crate) mod operator;
 pub(crate) mod peering;

@@ -1,9 +1,138 @@
-//! `/v1/peering`: not supported. Every request fails with Consul's error for disabled peering.
+//! `/v1/peering` and `/v1/peerings`: cluster peering.
 
-use crate::answer::Outcome;
+use std::sync::Arc;
+
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use uuid::Uuid;
+use weft_model::catalog::Meta;
+use weft_model::feature::DATACENTERS;
+use weft_model::peering::{self, PeeringOp};
+use weft_model::secret::Secret;
+use weft_model::{Faults, config_entry};
+use weft_state::{StateView, secret_hash};
+
+use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::host::PeeringRequest;
+use crate::wire::peering::StoredPeering;
 
-pub(crate) async fn off(_: Call) -> Outcome {
-    Err(ApiError::bad_request("Peering is disabled"))
+const NO_NAME: &str = "Must specify a name to fetch.";
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct TokenRequest {
+    peer_name: String,
+    partition: String,
+    meta: Meta,
+    server_external_addresses: Vec<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct EstablishRequest {
+    peer_name: String,
+    partition: String,
+    meta: Meta,
+    peering_token: Secret,
+}
+
+/// Generates a token, and creates its peering if that does not exist. An unused token of the peering becomes invalid.
+pub(crate) async fn token(call: Call) -> Outcome {
+    let TokenRequest { peer_name: name, partition, meta, server_external_addresses: addresses } = decode(&call)?;
+    if name.is_empty() {
+        return Err(ApiError::bad_request("PeerName is required in the payload when generating a new peering token."));
+    }
+    validate(&name, &partition, &meta)?;
+    let (id, secret) = (Uuid::new_v4(), Secret::from(Uuid::new_v4().to_string().as_str()));
+    let text = |id| call.host.peerings.token(id, &secret, &addresses).map_err(ApiError::bad_request);
+    call.caught_up().await?;
+    // A request that cannot get a token must change nothing.
+    text(id)?;
+    let hash = secret_hash(&secret);
+    call.propose(PeeringOp::Invite { id, name: name.clone(), meta, secret: hash }.into()).await?;
+    let stored = StateView::new(&call.host.store.current()).peering(&name);
+    let stored = stored.ok_or_else(|| ApiError::failed(format!("The peering {name:?} was deleted meanwhile")))?;
+    Ok(Answer::json(json!({ "PeeringToken": text(stored.value.id)? })))
+}
+
+/// Presents a token to the cluster that has generated it. The peering is stored only if that cluster accepts.
+pub(crate) async fn establish(call: Call) -> Outcome {
+    let EstablishRequest { peer_name: name, partition, meta, peering_token: token } = decode(&call)?;
+    for (field, is_missing) in [("PeerName", name.is_empty()), ("PeeringToken", token.is_empty())] {
+        if is_missing {
+            return Err(ApiError::bad_request(format!(
+                "{field} is required in the payload when establishing a peering."
+            )));
+        }
+    }
+    validate(&name, &partition, &meta)?;
+    if call.caught_up().await?.level() < DATACENTERS {
+        return Err(call.too_early("cluster peering", DATACENTERS));
+    }
+    let op = call.host.peerings.exchange(PeeringRequest { name, meta, token }).await.map_err(ApiError::failed)?;
+    call.propose(op.into()).await?;
+    Ok(Answer::json(json!({})))
+}
+
+/// Returns a peering. A blocking query waits for a change of the stored peering, not for one of its stream.
+pub(crate) fn read(call: &Call, view: &StateView<'_>) -> Outcome {
+    require_enabled(call)?;
+    let name = call.path_name(NO_NAME)?;
+    let Some(peering) = view.peering(&name.to_ascii_lowercase()) else {
+        return Ok(ApiError::not_found(format!("Peering not found for {name:?}")).into());
+    };
+    let (stored, peerings) = (StoredPeering::new(view, peering), Arc::clone(&call.host.peerings));
+    Ok(Answer::later(async move { Answer::json(stored.row(&peerings.streams().await, weft_clock::now())) }))
+}
+
+/// Lists all peerings.
+pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
+    require_enabled(call)?;
+    let stored: Vec<_> = view.peerings().into_iter().map(|peering| StoredPeering::new(view, peering)).collect();
+    if stored.is_empty() {
+        return Ok(Answer::json(json!([])));
+    }
+    let peerings = Arc::clone(&call.host.peerings);
+    Ok(Answer::later(async move {
+        let (streams, now) = (peerings.streams().await, weft_clock::now());
+        Answer::json(stored.into_iter().map(|stored| stored.row(&streams, now)).collect::<Vec<_>>())
+    }))
+}
+
+/// Deletes a peering. Succeeds if it does not exist.
+pub(crate) async fn delete(call: Call) -> Outcome {
+    require_enabled(&call)?;
+    let name = call.path_name(NO_NAME)?.to_ascii_lowercase();
+    call.propose(PeeringOp::Delete(name).into()).await?;
+    Ok(Answer::empty())
+}
+
+fn require_enabled(call: &Call) -> Result<(), ApiError> {
+    match call.host.peerings.is_enabled() {
+        true => Ok(()),
+        false => Err(ApiError::bad_request("peering must be enabled to use this endpoint")),
+    }
+}
+
+fn decode<T: DeserializeOwned>(call: &Call) -> Result<T, ApiError> {
+    require_enabled(call)?;
+    if call.body.is_empty() {
+        return Err(ApiError::bad_request("The peering arguments must be provided in the body"));
+    }
+    call.decode_as("Body decoding failed")
+}
+
+fn validate(name: &str, partition: &str, meta: &Meta) -> Result<(), ApiError> {
+    let mut faults = Faults::default();
+    if let Err(why) = peering::check_name(name) {
+        faults.say(format!("PeerName: {why}"));
+    }
+    if !matches!(partition, "" | "default") {
+        faults.say(format!("Partition: {partition:?} is not known here, only \"default\""));
+    }
+    config_entry::validate_meta(meta, &mut faults);
+    faults.into_result().map_err(|faults| ApiError::bad_request(faults.to_string()))
 }

@@ -1,26 +1,16 @@
-//! Selects nodes and instances by the query parameters `node-meta`, `peer`, `tag` and `near`.
+//! Selects nodes and instances by the query parameters `node-meta`, `tag` and `near`.
 
 use weft_model::NodeName;
-use weft_model::catalog::{Meta, Node, Service};
+use weft_model::catalog::{Node, Service};
 use weft_state::StateView;
 
 use crate::call::Call;
 
-/// Whether a node matches all `node-meta` parameters. With `peer`, no node matches.
+/// Whether a node matches all `node-meta` parameters.
 pub(super) fn node_fits(call: &Call, node: &Node) -> bool {
-    !of_peer(call) && has_pairs(call, &node.meta)
-}
-
-/// Whether the request asks for services imported from a cluster peer. The result is always empty, as weft has no
-/// peers.
-pub(super) fn of_peer(call: &Call) -> bool {
-    !call.query.text("peer").is_empty()
-}
-
-fn has_pairs(call: &Call, meta: &Meta) -> bool {
     call.query.all("node-meta").all(|pair| {
         let (key, value) = pair.split_once(':').unwrap_or((pair, ""));
-        meta.get(key).is_some_and(|found| found == value)
+        node.meta.get(key).is_some_and(|found| found == value)
     })
 }
 

@@ -83,6 +83,8 @@ impl<'a> From<&'a ServiceIntentions> for Intentions<'a> {
 #[serde(rename_all = "PascalCase")]
 struct SourceRow<'a> {
     name: &'a ServiceName,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    peer: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     action: Option<Action>,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
@@ -109,6 +111,7 @@ impl<'a> From<&'a Source> for SourceRow<'a> {
         let legacy = source.legacy.as_ref();
         Self {
             name: &source.name,
+            peer: &source.peer,
             action: source.action,
             permissions: &source.permissions,
             audit: source.audit,

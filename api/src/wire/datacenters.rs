@@ -159,7 +159,7 @@ impl SetAsideRows {
                 }
                 Row::Role(row) => all.roles.push(acl(row.value.id, &row.value.name, &row.value.description, "")),
                 Row::Token(row) => all.tokens.push(acl(row.value.accessor, "", &row.value.description, "")),
-                Row::DefaultPolicy(_) | Row::Roots(_) | Row::Datacenter(_) | Row::Instance(..) => {}
+                Row::DefaultPolicy(_) | Row::Roots(_) | Row::Datacenter(_) | Row::Instance(..) | Row::Peer(_) => {}
             }
         }
         all

@@ -22,6 +22,8 @@ pub(crate) struct IntentionRow<'a> {
     #[serde(rename = "SourceNS")]
     source_ns: &'static str,
     source_name: &'a ServiceName,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    source_peer: &'a str,
     #[serde(rename = "DestinationNS")]
     destination_ns: &'static str,
     destination_name: &'a ServiceName,
@@ -55,6 +57,7 @@ impl<'a> From<&'a Intention> for IntentionRow<'a> {
             description: &intention.description,
             source_ns: "default",
             source_name: &intention.source,
+            source_peer: &intention.source_peer,
             destination_ns: "default",
             destination_name: &intention.destination,
             source_type: "consul",
@@ -98,7 +101,8 @@ impl Serialize for One {
 fn hash(intention: &Intention) -> String {
     let Intention { source, destination, rule, description, .. } = intention;
     // Encoding plain data cannot fail.
-    let content = serde_json::to_vec(&(source, destination, rule, description)).unwrap_or_default();
+    let mut content = serde_json::to_vec(&(source, destination, rule, description)).unwrap_or_default();
+    content.extend(intention.source_peer.bytes());
     BASE64_STANDARD.encode(stable_hash(&content).to_be_bytes())
 }
 

@@ -14,6 +14,7 @@ pub(crate) mod federation;
 pub(crate) mod intention;
 pub(crate) mod kv;
 pub(crate) mod operator;
+pub(crate) mod peering;
 pub(crate) mod prepared_query;
 pub(crate) mod session;
 pub(crate) mod txn;

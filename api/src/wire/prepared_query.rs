@@ -108,6 +108,8 @@ pub(crate) struct Execution {
     pub(crate) query: Indexed<PreparedQuery>,
     pub(crate) instances: Vec<Instance>,
     pub(crate) datacenter: Datacenter,
+    /// The cluster peer from which the instances were imported.
+    pub(crate) peer: Option<String>,
     /// The number of datacenters queried before one had instances.
     pub(crate) failovers: u32,
     pub(crate) meta: AnswerMeta,
@@ -123,6 +125,8 @@ impl Serialize for Execution {
             #[serde(rename = "DNS")]
             dns: &'a DnsOptions,
             datacenter: &'a Datacenter,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            peer_name: Option<&'a str>,
             failovers: u32,
             #[serde(flatten)]
             meta: AnswerMeta,
@@ -133,6 +137,7 @@ impl Serialize for Execution {
             nodes: self.instances.iter().map(|instance| HealthRow::from(instance).with_nulls()).collect(),
             dns: &query.dns,
             datacenter: &self.datacenter,
+            peer_name: self.peer.as_deref(),
             failovers: self.failovers,
             meta: self.meta,
         }

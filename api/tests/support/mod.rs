@@ -117,6 +117,7 @@ impl Agent {
             authority: Arc::new(Ca { store: Arc::clone(&store), leaf_index: Arc::clone(&leaf_index) }),
             cluster: Arc::new(members),
             datacenters: Arc::new(Elsewhere),
+            peerings: Arc::new(Elsewhere),
             proxies: Arc::new(Ledger),
             access,
             reload: Arc::new(NoFiles),
@@ -529,6 +530,16 @@ impl Cluster for Members {
 
 /// No other datacenter exists in these tests, so none is asked.
 struct Elsewhere;
+
+impl weft_api::host::Peerings for Elsewhere {
+    fn is_enabled(&self) -> bool {
+        true
+    }
+
+    fn token(&self, _: uuid::Uuid, _: &weft_model::secret::Secret, _: &[String]) -> Result<String, String> {
+        Ok("e30=".to_owned())
+    }
+}
 
 impl Datacenters for Elsewhere {
     fn pass_on(&self, _: &str, _: Request<Body>) -> BoxFuture<'static, Response<Body>> {

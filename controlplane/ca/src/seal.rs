@@ -10,6 +10,7 @@
 //! so a sealed key that is copied to another root cannot be opened. The sealing keys come from the
 //! operator's `connect.ca_seal_key_file`. [`state`] seals and opens all keys of a CA.
 
+mod peering;
 pub mod secret;
 pub mod state;
 

@@ -5,7 +5,7 @@ use clap::{Parser, Subcommand};
 use crate::commands::{
     acl, agent, catalog, completion, config, connect, container, datacenter, debug, event, exec, explain, force_leave,
     info, intention, join, keygen, keyring, kv, leave, lock, login, logout, maint, man, members, monitor, operator,
-    proxies, reload, rtt, services, session, snapshot, tls, validate, version, watch,
+    peering, proxies, reload, rtt, services, session, snapshot, tls, validate, version, watch,
 };
 use crate::env::Env;
 use crate::failure::{CommandResult, Context};
@@ -75,6 +75,8 @@ enum Command {
     Monitor(monitor::Monitor),
     #[command(subcommand)]
     Operator(operator::Operator),
+    #[command(subcommand)]
+    Peering(peering::Peering),
     Proxies(proxies::Proxies),
     Reload(reload::Reload),
     Rtt(rtt::Rtt),
@@ -123,6 +125,7 @@ impl Cli {
             Command::Members(members) => run_async(members.run(env)),
             Command::Monitor(monitor) => run_async(monitor.run(env)),
             Command::Operator(operator) => run_async(operator.run(env)),
+            Command::Peering(peering) => run_async(peering.run(env)),
             Command::Proxies(proxies) => run_async(proxies.run(env)),
             Command::Reload(reload) => run_async(reload.run(env)),
             Command::Rtt(rtt) => run_async(rtt.run(env)),

@@ -33,6 +33,8 @@ pub(crate) enum ParsedName {
     Address(IpAddr),
     /// A name under `in-addr.arpa` or `ip6.arpa`.
     Reverse(IpAddr),
+    /// `….PEER.peer`: a name among those that were imported from a cluster peer.
+    Peer(String, Box<Self>),
     /// A name in weft's domain that does not exist: it has an unknown form or another datacenter.
     Unknown,
     /// A name outside weft's domain.
@@ -67,6 +69,18 @@ fn reverse(name: &Name) -> Option<IpAddr> {
 const KINDS: [&str; 7] = ["service", "connect", "node", "addr", "query", "ingress", "virtual"];
 
 fn below(labels: &[&str], datacenter: &str) -> ParsedName {
+    // `peer` alone may be the name of a datacenter, as in `web.service.peer`.
+    if let [before @ .., peer, mark] = labels
+        && is(mark, "peer")
+        && !KINDS.iter().any(|kind| is(peer, kind))
+        && !peer.starts_with('_')
+    {
+        return ParsedName::Peer(peer.to_ascii_lowercase(), Box::new(of_cluster(before, "")));
+    }
+    of_cluster(labels, datacenter)
+}
+
+fn of_cluster(labels: &[&str], datacenter: &str) -> ParsedName {
     if let Some(asked) = by_protocol(labels, datacenter) {
         return asked;
     }
@@ -123,7 +137,7 @@ fn by_protocol(labels: &[&str], datacenter: &str) -> Option<ParsedName> {
 }
 
 /// Whether the labels after `service`, `node` or another kind refer to this datacenter: there are none, or its name, or
-/// labels such as `default.ns.dc1.dc`. Peers and sameness groups are not supported.
+/// labels such as `default.ns.dc1.dc`. Sameness groups are not supported.
 fn is_here(suffix: &[&str], datacenter: &str) -> bool {
     match suffix {
         [] => true,

@@ -68,6 +68,11 @@ impl Readable<'_> {
         self.may(NamedResource::Service, name)
     }
 
+    /// Whether the answer may contain what was imported from cluster peers.
+    pub(crate) fn imported(self) -> bool {
+        self.0.is_none_or(Authorizer::reads_imported)
+    }
+
     fn may(self, resource: NamedResource, name: &str) -> bool {
         self.0.is_none_or(|authorizer| {
             authorizer.allows(&Permission::Named(resource, name.to_owned(), AccessLevel::Read))

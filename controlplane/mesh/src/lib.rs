@@ -23,6 +23,7 @@ pub mod names;
 mod no_effect;
 pub mod notice;
 mod opaque;
+pub mod peers;
 pub mod plan;
 pub mod request;
 mod review;

@@ -1,8 +1,12 @@
-//! The trust domain and the root certificates of the mesh.
+//! The trust domain and the root certificates of the mesh, and those of its cluster peers.
 
+use std::collections::BTreeMap;
+
+use weft_model::ServiceName;
+use weft_model::peering::PeerCluster;
 use weft_state::StateView;
 
-/// The trust domain and the root certificates of the mesh.
+/// The trust domain and the root certificates of a mesh.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trust {
     /// The trust domain of the mesh: `<cluster uuid>.consul`.
@@ -25,4 +29,21 @@ pub fn trust(view: &StateView<'_>) -> Option<Trust> {
         return None;
     }
     Some(Trust { domain: ca.value.trust_domain.clone(), roots_pem: roots.join("\n") + "\n" })
+}
+
+impl Trust {
+    /// The trust bundle of a cluster peer.
+    #[must_use]
+    pub fn of_peer(peer: &PeerCluster) -> Self {
+        let roots_pem = peer.roots.iter().flat_map(|root| [root.as_str(), "\n"]).collect();
+        Self { domain: peer.trust_domain.clone(), roots_pem }
+    }
+}
+
+/// The trust bundles of the cluster peers whose services may connect to `service`, by the name of the peer. A peer never
+/// vouches for the `own` trust domain, which changes when this datacenter joins a federation.
+#[must_use]
+pub fn importers(view: &StateView<'_>, service: &ServiceName, own: &str) -> BTreeMap<String, Trust> {
+    let peers = view.importers_of(service).into_iter().filter(|(_, peer)| peer.trust_domain != own);
+    peers.map(|(name, peer)| (name, Trust::of_peer(&peer))).collect()
 }

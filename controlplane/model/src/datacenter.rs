@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::acl::SecretHash;
+use crate::peering::PeeringOp;
 use crate::replication::Replication;
 use crate::{Datacenter, NodeName, Timestamp};
 
@@ -118,13 +119,23 @@ pub enum FederationOp {
     /// Removes a datacenter with the copies of its instances.
     Forget(Datacenter),
     /// Replaces the place of this datacenter in its federation, if that is still `expected`.
-    Set { federation: Federation, expected: Option<Federation> },
+    Set {
+        federation: Federation,
+        expected: Option<Federation>,
+    },
     /// Stores a join token.
-    Invite { secret: SecretHash, grant: JoinGrant },
+    Invite {
+        secret: SecretHash,
+        grant: JoinGrant,
+    },
     /// Uses up a join token, and stores the datacenter that has presented it.
-    Redeem { secret: SecretHash, datacenter: OtherDatacenter },
+    Redeem {
+        secret: SecretHash,
+        datacenter: OtherDatacenter,
+    },
     /// Removes the rows that the first copy from a primary has replaced.
     DropSetAside,
     /// Writes copies of rows, together with the cursor of their feed.
     Replicate(Replication),
+    Peering(PeeringOp),
 }

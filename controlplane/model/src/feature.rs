@@ -65,7 +65,10 @@ pub const FEATURES: &[Feature] = &[
     Feature {
         level: DATACENTERS,
         name: "other datacenters",
-        is_written_by: |command| matches!(command, Command::Federation(_)),
+        is_written_by: |command| {
+            matches!(command, Command::Federation(_))
+                || matches!(command, Command::ConfigUpsert { entry, .. } if entry.level() >= DATACENTERS)
+        },
     },
 ];
 

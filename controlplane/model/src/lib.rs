@@ -31,6 +31,7 @@ pub mod intention;
 pub mod kv;
 pub mod mutant;
 pub mod names;
+pub mod peering;
 pub mod prepared_query;
 pub mod re2;
 pub mod regexp;

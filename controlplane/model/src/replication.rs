@@ -13,6 +13,7 @@ use crate::config_entry::{ConfigEntry, Kind};
 use crate::datacenter::OtherDatacenter;
 use crate::health::Check;
 use crate::intention::DefaultPolicy;
+use crate::peering::PeerCluster;
 use crate::{Datacenter, NodeName, ServiceId, ServiceName};
 
 /// The cluster in which imported instances run.
@@ -65,6 +66,8 @@ pub enum Row {
     /// A secondary of the federation.
     Datacenter(Arc<OtherDatacenter>),
     Instance(Listing, ImportedInstance),
+    /// How a cluster peer describes itself.
+    Peer(Arc<PeerCluster>),
 }
 
 /// Identifies a row within its feed.
@@ -78,6 +81,7 @@ pub enum RowKey {
     Roots,
     Datacenter(Datacenter),
     Instance(Listing, NodeName, ServiceId),
+    Peer,
 }
 
 impl Row {
@@ -90,6 +94,7 @@ impl Row {
             Self::Token(token) => RowKey::Token(token.value.accessor),
             Self::DefaultPolicy(_) => RowKey::DefaultPolicy,
             Self::Roots(_) => RowKey::Roots,
+            Self::Peer(_) => RowKey::Peer,
             Self::Datacenter(other) => RowKey::Datacenter(other.name.clone()),
             Self::Instance(listing, instance) => {
                 RowKey::Instance(listing.clone(), instance.node.name.clone(), instance.service.id.clone())

@@ -76,6 +76,8 @@ pub enum Topic {
     Imported(Origin, Listing),
     /// The copies of all instances of another datacenter or of a cluster peer.
     Imports(Origin),
+    /// All cluster peerings.
+    Peerings,
     /// The whole state, which changes when a snapshot is restored.
     Everything,
 }
@@ -84,6 +86,6 @@ impl Topic {
     /// Whether the topic is about other datacenters or cluster peers.
     #[must_use]
     pub fn is_about_other_clusters(&self) -> bool {
-        matches!(self, Self::Datacenters | Self::Replication | Self::Imported(..) | Self::Imports(_))
+        matches!(self, Self::Datacenters | Self::Replication | Self::Imported(..) | Self::Imports(_) | Self::Peerings)
     }
 }

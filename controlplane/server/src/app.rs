@@ -40,6 +40,7 @@ use crate::formation::{self, Bootstrap, Opened, OutboundFence, Rejoin};
 use crate::listeners::{self, Addresses, Listeners};
 use crate::log::Logging;
 use crate::peer_tls::DatacenterTls;
+use crate::peering::Peerings;
 use crate::proxies::rollout::Rollouts;
 use crate::proxies::{CatchUp, LedgerView, Proxies};
 use crate::rate_limits::{self, Grants};
@@ -104,13 +105,14 @@ impl Agent {
         let LocalCluster { raft, store, node, formation, .. } = cluster.clone();
 
         let ledger = Ledger::default();
-        cluster::serve_members(&raft, ledger.clone());
         let datacenter = node.datacenter.clone();
         let (data_dir, seal_keys) = (config.data_dir.clone(), config.ca_seal_keys.clone());
         let (checks, runner) = Checks::new(node.name.clone(), Arc::clone(&store), config.checks.clone());
         let acl = Acl::new(&config)?;
         let mesh = mesh(&config, &node);
         let datacenters = datacenters(&config, &cluster, to_datacenters, &acl, &mesh);
+        let peerings = Peerings::new(&config, datacenters.registry().clone(), Arc::clone(&mesh));
+        cluster::serve_members(&raft, ledger.clone(), peerings.streams());
         let authority =
             LocalAuthority::new(Arc::clone(&store), Rollouts::new(&raft), datacenter, data_dir, seal_keys.clone())
                 .with_datacenters(datacenters.clone());
@@ -159,6 +161,7 @@ impl Agent {
             authority: Arc::new(authority),
             cluster: Arc::new(cluster.clone()),
             datacenters: Arc::new(datacenters.clone()),
+            peerings: Arc::new(peerings.clone()),
             proxies: Arc::new(LedgerView { ledger, store: Arc::clone(&store) }),
             access: Arc::new(acl.clone()),
             reload: Arc::new(reloads.clone()),
@@ -180,9 +183,11 @@ impl Agent {
             names: names.clone(),
             handler,
             datacenters: datacenters.clone(),
+            peerings: peerings.clone(),
             stop: stop.clone(),
         });
         tasks.push(spawn(datacenters.run()));
+        tasks.push(spawn(peerings.run()));
 
         let self_registration = SelfRegistration {
             store: Arc::clone(&store),

@@ -36,6 +36,7 @@ mod log;
 mod node;
 pub mod outgoing_tls;
 mod peer_tls;
+mod peering;
 mod pem_files;
 mod pid_file;
 mod proxies;

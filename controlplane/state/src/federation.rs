@@ -8,6 +8,7 @@ use weft_model::acl::SecretHash;
 use weft_model::ca::CaState;
 use weft_model::catalog::Indexed;
 use weft_model::datacenter::{Federation, JoinGrant, OtherDatacenters};
+use weft_model::peering::Peering;
 use weft_model::replication::{Cursor, Feed, ImportedInstance, Listing, Origin, Row, RowKey};
 use weft_model::{NodeName, ServiceId, Topic};
 
@@ -28,6 +29,8 @@ pub(crate) struct FederationTables {
     /// The rows of this datacenter that the first copy from a primary has replaced or removed.
     pub(crate) set_aside: OrdMap<RowKey, Row>,
     pub(crate) imported: OrdMap<ImportedKey, Indexed<ImportedInstance>>,
+    /// The cluster peerings by name.
+    pub(crate) peerings: OrdMap<String, Indexed<Peering>>,
     /// The log index of the last change to each topic of these tables. `State::touched` does not contain these topics,
     /// because older servers cannot decode them: they would report a snapshot as damaged instead of naming its feature
     /// level.

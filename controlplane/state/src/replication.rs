@@ -16,7 +16,7 @@ use weft_model::catalog::Indexed;
 use weft_model::config_entry::KINDS;
 use weft_model::datacenter::{Federation, FederationOp};
 use weft_model::mutant::{self, Mutant};
-use weft_model::replication::{Change, Cursor, Feed, Listing, Row};
+use weft_model::replication::{Change, Cursor, Feed, Listing, Origin, Row};
 use weft_model::{Command, Topic};
 
 use crate::state::State;
@@ -129,7 +129,9 @@ impl State {
             }
             Feed::Instances(origin) => {
                 let rows = self.federation.imported_from(origin, &Listing::MeshGateways);
-                rows.map(|((_, listing, ..), row)| Row::Instance(listing.clone(), (*row.value).clone())).collect()
+                let rows = rows.map(|((_, listing, ..), row)| Row::Instance(listing.clone(), (*row.value).clone()));
+                let peer = if let Origin::Peer(name) = origin { self.peer(name).cloned() } else { None };
+                peer.map(Row::Peer).into_iter().chain(rows).collect()
             }
         }
     }

@@ -34,6 +34,7 @@ pub fn summary(state: &State) -> Vec<Table> {
         table("ACLAuthMethods", state.acl.methods.len(), &state.acl.methods),
         table("ACLBindingRules", state.acl.rules.len(), &state.acl.rules),
         table("Datacenters", state.federation.datacenters.len(), &state.federation.datacenters),
+        table("Peerings", state.federation.peerings.len(), &state.federation.peerings),
         table("ImportedInstances", state.federation.imported.len(), &state.federation.imported),
         table("RetiredServers", state.retired.len(), &state.retired),
         table("Indexes", state.touched.len(), &state.touched),

@@ -5,12 +5,12 @@ use weft_model::catalog::{Indexed, Node};
 use weft_model::{NodeName, ServiceName};
 use weft_state::{Instance, StateView};
 
-use super::{central, tagged};
 use crate::access;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::filter::{CATALOG_ROW, NODE, SERVICE, retain};
-use crate::v1::select::{node_fits, of_peer, sort_near, tags_fit};
+use crate::v1::imported::Catalog;
+use crate::v1::select::{node_fits, sort_near, tags_fit};
 use crate::wire::catalog::{CatalogRows, Form, NoNodeServices, NodeServices, catalog_value};
 use crate::wire::node::{NodeRows, node_value};
 use crate::wire::service::service_value;
@@ -18,24 +18,26 @@ use crate::wire::service::service_value;
 /// Lists all nodes.
 pub(crate) fn nodes(call: &Call, view: &StateView<'_>) -> Outcome {
     let filter = call.filter(&NODE)?;
-    let mut nodes = view.nodes();
-    let acl_filter = call.acl_filter(view.state())?;
+    let catalog = Catalog::of(call, view);
+    let mut nodes = catalog.nodes();
+    let acl_filter = catalog.acl_filter()?;
     acl_filter.retain(&mut nodes, |found| access::node(found.value.name.as_str(), AccessLevel::Read));
     nodes.retain(|node| node_fits(call, &node.value));
     retain(filter.as_ref(), &mut nodes, node_value);
     sort_near(call, view, &mut nodes, |node| &node.value.name);
-    Ok(Answer::json(NodeRows(nodes)))
+    Ok(catalog.answer(NodeRows(nodes)))
 }
 
 /// Lists all service names with their tags.
 pub(crate) fn services(call: &Call, view: &StateView<'_>) -> Outcome {
     let filter = call.filter(&CATALOG_ROW)?;
-    let mut services = view.services(|node| node_fits(call, node));
-    let acl_filter = call.acl_filter(view.state())?;
+    let catalog = Catalog::of(call, view);
+    let mut services = catalog.services(|node| node_fits(call, node));
+    let acl_filter = catalog.acl_filter()?;
     services.retain(|name, _| acl_filter.shows(&access::service(name.as_str(), AccessLevel::Read)));
     if let Some(filter) = filter {
         services.retain(|name, tags| {
-            let mut instances = view.instances(name);
+            let mut instances = catalog.instances(name);
             instances.retain(|instance| node_fits(call, &instance.node.value));
             retain(Some(&filter), &mut instances, catalog_value);
             *tags = instances.iter().flat_map(|instance| instance.service.value.tags.iter().cloned()).collect();
@@ -48,30 +50,30 @@ pub(crate) fn services(call: &Call, view: &StateView<'_>) -> Outcome {
 /// Lists the instances of a service.
 pub(crate) fn service(call: &Call, view: &StateView<'_>) -> Outcome {
     let name: ServiceName = call.path_name("Missing service name")?.into();
-    instances(call, view, view.instances(&name))
+    instances(call, view, Catalog::of(call, view).instances(&name))
 }
 
 /// Lists the mesh endpoints of a service.
 pub(crate) fn connect(call: &Call, view: &StateView<'_>) -> Outcome {
     let name: ServiceName = call.path_name("Missing service name")?.into();
-    instances(call, view, view.connect_instances(&name))
+    instances(call, view, Catalog::of(call, view).connect_instances(&name))
 }
 
 fn instances(call: &Call, view: &StateView<'_>, mut instances: Vec<Instance>) -> Outcome {
     let filter = call.filter(&CATALOG_ROW)?;
-    call.acl_filter(view.state())?.instances(&mut instances);
+    let catalog = Catalog::of(call, view);
+    catalog.acl_filter()?.instances(&mut instances);
     instances.retain(|instance| node_fits(call, &instance.node.value) && tags_fit(call, &instance.service.value));
-    central::merge(call, view, instances.iter_mut().map(|instance| &mut instance.service));
-    tagged::add_virtual(view, instances.iter_mut().map(|instance| &mut instance.service));
+    catalog.complete(&mut instances, |instance| &mut instance.service);
     retain(filter.as_ref(), &mut instances, catalog_value);
     sort_near(call, view, &mut instances, |instance| &instance.node.value.name);
-    Ok(Answer::json(CatalogRows(instances)))
+    Ok(catalog.answer(CatalogRows(instances)))
 }
 
 /// Returns a node with its instances by ID; `null` if the node does not exist.
 pub(crate) fn node(call: &Call, view: &StateView<'_>) -> Outcome {
     match on_node(call, view, Form::ById)? {
-        Some(found) => Ok(Answer::json(found)),
+        Some(found) => Ok(Catalog::of(call, view).answer(found)),
         None => Ok(Answer::json(())),
     }
 }
@@ -79,7 +81,7 @@ pub(crate) fn node(call: &Call, view: &StateView<'_>) -> Outcome {
 /// Returns a node with the list of its instances.
 pub(crate) fn node_services(call: &Call, view: &StateView<'_>) -> Outcome {
     match on_node(call, view, Form::List)? {
-        Some(found) => Ok(Answer::json(found)),
+        Some(found) => Ok(Catalog::of(call, view).answer(found)),
         None => Ok(Answer::json(NoNodeServices { node: (), services: () })),
     }
 }
@@ -87,22 +89,21 @@ pub(crate) fn node_services(call: &Call, view: &StateView<'_>) -> Outcome {
 fn on_node(call: &Call, view: &StateView<'_>, form: Form) -> Result<Option<NodeServices>, crate::error::ApiError> {
     let name = call.path_name("Missing node name")?;
     let filter = call.filter(&SERVICE)?;
-    let acl_filter = call.acl_filter(view.state())?;
-    let known = find(view, name).filter(|_| !of_peer(call));
+    let catalog = Catalog::of(call, view);
+    let (acl_filter, known) = (catalog.acl_filter()?, find(&catalog, name));
     let found = known.filter(|node| acl_filter.shows(&access::node(node.value.name.as_str(), AccessLevel::Read)));
     let Some(node) = found else { return Ok(None) };
-    let mut services = view.node_services(&node.value.name);
+    let mut services = catalog.node_services(&node.value.name);
     acl_filter.retain(&mut services, |service| access::service(service.value.name.as_str(), AccessLevel::Read));
-    central::merge(call, view, services.iter_mut());
-    tagged::add_virtual(view, services.iter_mut());
+    catalog.complete(&mut services, |service| service);
     retain(filter.as_ref(), &mut services, service_value);
     Ok(Some(NodeServices { node, services, form }))
 }
 
 /// Finds a node by name or by a prefix of its ID.
-fn find(view: &StateView<'_>, name: &str) -> Option<Indexed<Node>> {
+fn find(catalog: &Catalog<'_, '_>, name: &str) -> Option<Indexed<Node>> {
     const SHORTEST_ID: usize = 4;
-    if let Some(node) = view.node(&NodeName::from(name)) {
+    if let Some(node) = catalog.node(&NodeName::from(name)) {
         return Some(node);
     }
     let like_id = name.len() >= SHORTEST_ID && name.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
@@ -110,7 +111,7 @@ fn find(view: &StateView<'_>, name: &str) -> Option<Indexed<Node>> {
         return None;
     }
     let prefix = name.to_ascii_lowercase();
-    let mut found = view.nodes().into_iter().filter(|node| node.value.id.to_ascii_lowercase().starts_with(&prefix));
+    let mut found = catalog.nodes().into_iter().filter(|node| node.value.id.to_ascii_lowercase().starts_with(&prefix));
     // An ambiguous prefix of a node ID matches no node.
     found.next().filter(|_| found.next().is_none())
 }

@@ -19,7 +19,7 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
     let acl_filter = call.acl_filter(view.state())?;
     intentions.retain(|found| {
         let either = [&found.source, &found.destination].map(|name| read(name.as_str()));
-        acl_filter.allows(&either[0]) || acl_filter.shows(&either[1])
+        (found.source_peer.is_empty() && acl_filter.allows(&either[0])) || acl_filter.shows(&either[1])
     });
     retain(filter.as_ref(), &mut intentions, intention_value);
     Ok(Answer::json(IntentionRows(intentions)))

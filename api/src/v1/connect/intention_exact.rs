@@ -68,9 +68,13 @@ fn pair(call: &Call) -> Result<(ServiceName, ServiceName), ApiError> {
 
 /// Returns an intention.
 pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
-    let (source, destination) = pair(call)?;
-    authorize::read(call, view, [source.as_str(), destination.as_str()])?;
-    match view.intention(&source, &destination) {
+    let (source, destination) = (required(call, "source")?, required(call, "destination")?);
+    let (peer, source) = source.strip_prefix("peer:").and_then(|rest| rest.split_once('/')).unwrap_or(("", source));
+    let (source, destination) = (service("source", source)?, service("destination", destination)?);
+    // The permission for a service of this cluster says nothing about a peer's service of the same name.
+    let readable = if peer.is_empty() { &source } else { &destination };
+    authorize::read(call, view, [readable.as_str(), destination.as_str()])?;
+    match view.intention_of_peer(peer, &source, &destination) {
         Some(intention) => Ok(Answer::json(One(intention))),
         None => Err(ApiError::not_found("Intention not found")),
     }

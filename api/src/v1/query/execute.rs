@@ -14,6 +14,7 @@ use crate::call::Call;
 use crate::error::ApiError;
 use crate::query::go_int;
 use crate::v1::catalog::tagged;
+use crate::wire::peering::OfPeer;
 use crate::wire::prepared_query::{AnswerMeta, Execution, Explanation};
 
 /// The only network segment has an empty name.
@@ -25,7 +26,8 @@ pub(crate) fn execute(call: &Call, view: &StateView<'_>) -> Outcome {
     let acl_filter = call.acl_filter(view.state())?;
     let Some(query) = resolve(call, view)? else { return Ok(ApiError::not_found("Query not found").into()) };
     let mut instances = view.query_instances(&query.value.service, connect);
-    acl_filter.instances(&mut instances);
+    let peer = Some(query.value.service.peer.clone()).filter(|peer| !peer.is_empty());
+    acl_filter.for_imported(peer.is_some()).instances(&mut instances);
     if instances.is_empty() && query.value.service.failover.is_set() {
         return Ok(fail_over(call, query, connect, limit));
     }
@@ -37,9 +39,18 @@ pub(crate) fn execute(call: &Call, view: &StateView<'_>) -> Outcome {
         view.put_near_first(&node, &mut instances);
     }
     instances.truncate(limit.unwrap_or(usize::MAX));
-    tagged::add_virtual(view, instances.iter_mut().map(|instance| &mut instance.service));
+    if peer.is_none() {
+        tagged::add_virtual(view, instances.iter_mut().map(|instance| &mut instance.service));
+    }
     let datacenter = call.host.agent.node.datacenter.clone();
-    Ok(Answer::json(Execution { query, instances, datacenter, failovers: 0, meta: meta(call) }))
+    Ok(answer(Execution { query, instances, datacenter, peer, failovers: 0, meta: meta(call) }))
+}
+
+fn answer(execution: Execution) -> Answer {
+    match execution.peer.clone() {
+        Some(peer) => Answer::json(OfPeer(peer, Execution { datacenter: "".into(), ..execution })),
+        None => Answer::json(execution),
+    }
 }
 
 /// The result of a prepared query in the first of its failover datacenters that has instances.
@@ -47,11 +58,12 @@ fn fail_over(call: &Call, query: Indexed<PreparedQuery>, connect: bool, limit: O
     let (host, token, meta) = (Arc::clone(&call.host), call.token.clone(), meta(call));
     let service = ServiceQuery { connect: connect || query.value.service.connect, ..query.value.service.clone() };
     Answer::later(async move {
-        let FailoverResult { datacenter, mut instances, attempts } = host.datacenters.fail_over(service, token).await;
+        let FailoverResult { datacenter, peer, mut instances, attempts } =
+            host.datacenters.fail_over(service, token).await;
         instances.shuffle(&mut rand::rng());
         instances.truncate(limit.unwrap_or(usize::MAX));
         let datacenter = datacenter.unwrap_or_else(|| host.agent.node.datacenter.clone());
-        Answer::json(Execution { query, instances, datacenter, failovers: attempts, meta })
+        answer(Execution { query, instances, datacenter, peer, failovers: attempts, meta })
     })
 }
 

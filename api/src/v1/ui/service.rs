@@ -3,7 +3,6 @@
 use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::ServiceKind;
-use weft_model::config_entry::{Consumer, ExportedServices, Kind};
 use weft_state::{Instance, StateView};
 
 use super::summary::summary;
@@ -13,32 +12,30 @@ use crate::call::Call;
 use crate::error::ApiError;
 use crate::filter::{HEALTH_ROW, retain};
 use crate::v1::catalog::gateway;
-use crate::v1::select::of_peer;
+use crate::v1::imported::Catalog;
 use crate::wire::health::health_value;
 use crate::wire::ui::Summary;
 
 /// Summarizes all services. The filter applies to their instances.
 pub(crate) fn services(call: &Call, view: &StateView<'_>) -> Outcome {
-    let names = if of_peer(call) { Vec::new() } else { view.services(|_| true).into_keys().collect() };
-    Ok(Answer::json(summaries(call, view, names)?))
+    let catalog = Catalog::of(call, view);
+    let names = catalog.services(|_| true).into_keys();
+    if !catalog.is_imported() {
+        return Ok(Answer::json(summaries(call, view, names.collect())?));
+    }
+    let (filter, acl_filter) = (call.filter(&HEALTH_ROW)?, catalog.acl_filter()?);
+    let imported = names.filter_map(|name| {
+        let mut instances = catalog.instances(&name);
+        acl_filter.instances(&mut instances);
+        retain(filter.as_ref(), &mut instances, health_value);
+        Some(summary(name.as_str(), instances.first()?.node.value.datacenter.as_str(), &instances))
+    });
+    Ok(Answer::json(imported.collect::<Vec<_>>()))
 }
 
 /// Summarizes the services exported to a peer.
 pub(crate) fn exported(call: &Call, view: &StateView<'_>) -> Outcome {
-    let peer = call.query.text("peer");
-    let mut names = Vec::new();
-    for entry in view.config_entries(Kind::ExportedServices) {
-        let Some(entry) = entry.value.document::<ExportedServices>() else { continue };
-        let to = |consumer: &Consumer| consumer.peer == peer;
-        for service in entry.services.iter().filter(|service| service.consumers.iter().any(to)) {
-            match service.name.as_str() {
-                "*" => names.extend(view.ordinary_services()),
-                name => names.push(ServiceName::from(name)),
-            }
-        }
-    }
-    names.sort();
-    names.dedup();
+    let names = view.exported_to(call.query.text("peer")).into_iter().collect();
     Ok(Answer::json(summaries(call, view, names)?))
 }
 

@@ -31,6 +31,7 @@ pub(crate) mod man;
 pub(crate) mod members;
 pub(crate) mod monitor;
 pub(crate) mod operator;
+pub(crate) mod peering;
 pub(crate) mod proxies;
 pub(crate) mod reload;
 pub(crate) mod rtt;

@@ -10,6 +10,7 @@ mod forming;
 mod join_secret;
 mod leaving;
 mod listeners;
+mod peering;
 mod proxies;
 mod recovery;
 mod rejected_servers;

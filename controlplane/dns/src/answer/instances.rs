@@ -195,7 +195,7 @@ fn at_port(mut instances: Vec<Instance>, port: &str) -> Vec<Instance> {
 }
 
 /// The service instances with this tag, ignoring case; all if `tag` is `None`.
-fn tagged(mut instances: Vec<Instance>, tag: Option<&str>) -> Vec<Instance> {
+pub(super) fn tagged(mut instances: Vec<Instance>, tag: Option<&str>) -> Vec<Instance> {
     instances.retain(|found| tag.is_none_or(|tag| has_tag(found, |own| own.eq_ignore_ascii_case(tag))));
     instances
 }

@@ -6,6 +6,7 @@ mod apex;
 mod ingress;
 mod instances;
 mod node;
+mod peer;
 mod query;
 mod virtual_address;
 
@@ -86,6 +87,7 @@ impl<'a> Question<'a> {
             ParsedName::Query(name) => self.query(name),
             ParsedName::Address(address) => self.address(*address),
             ParsedName::Reverse(address) => self.reverse(*address),
+            ParsedName::Peer(peer, name) => self.of_peer(peer, name),
             ParsedName::Unknown | ParsedName::OutsideDomain => Reply::missing(),
         }
     }

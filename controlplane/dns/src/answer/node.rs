@@ -20,7 +20,7 @@ impl Question<'_> {
         }
     }
 
-    fn node_records(&self, node: &Node) -> Reply {
+    pub(super) fn node_records(&self, node: &Node) -> Reply {
         let ttl = self.settings.node_ttl;
         let mut addresses = HostAddresses::of_node(node).addresses().peekable();
         let mut reply = match record::fully_qualified(&node.address).filter(|_| addresses.peek().is_none()) {

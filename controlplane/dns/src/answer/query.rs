@@ -12,7 +12,8 @@ impl Question<'_> {
     pub(super) fn query(&self, name: &str) -> Reply {
         let Ok(Some(query)) = self.view.resolve_query(name, "") else { return Reply::missing() };
         let mut instances = self.view.query_instances(&query.value.service, false);
-        instances.retain(|instance| self.readable.instance(instance));
+        let mut peer = Some(query.value.service.peer.as_str()).filter(|peer| !peer.is_empty());
+        instances.retain(|found| if peer.is_some() { self.readable.imported() } else { self.readable.instance(found) });
         let mut settings = Cow::Borrowed(self.settings);
         match self.failover {
             _ if !instances.is_empty() || !query.value.service.failover.is_set() => {}
@@ -20,7 +21,11 @@ impl Question<'_> {
             Some(found) => {
                 instances.clone_from(&found.instances);
                 settings.to_mut().datacenter = found.datacenter.clone().unwrap_or_default().to_string();
+                peer = found.peer.as_deref();
             }
+        }
+        if let Some(peer) = peer {
+            settings = Cow::Owned(self.settings_of_peer(peer));
         }
         instances.shuffle(&mut rand::rng());
         let near = query.value.service.near.as_str();

@@ -29,6 +29,7 @@ pub fn compile(intentions: &[Intention], terms: Terms, trust_domain: &str) -> Au
         layer4: Vec::new(),
         layer7: Vec::new(),
         trust_domain: trust_domain.to_owned(),
+        peer_domains: Vec::new(),
         admitted: Vec::new(),
         refuse_underscores: refuse_underscores(intentions),
         audit: None,
@@ -71,7 +72,7 @@ fn all_except(names: impl Iterator<Item = ServiceName>) -> Principal {
 
 /// Whether proxies can reject requests with underscores in header names: some permissions of the intentions match
 /// headers, and none of these header names has an underscore.
-fn refuse_underscores(intentions: &[Intention]) -> bool {
+pub(super) fn refuse_underscores(intentions: &[Intention]) -> bool {
     let mut names = header_names(intentions).peekable();
     names.peek().is_some() && !names.any(|name| name.contains('_'))
 }

@@ -17,6 +17,7 @@ mod decide;
 mod evaluate;
 mod expr;
 mod path;
+mod peers;
 mod rules;
 
 use std::collections::BTreeSet;
@@ -27,7 +28,7 @@ use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_model::names::WILDCARD;
 use weft_state::StateView;
 
-use crate::{Notice, names};
+use crate::{Notice, names, trust};
 
 pub use compile::compile;
 pub use decide::{decide, verdict};
@@ -74,8 +75,10 @@ pub struct Authorization {
     pub layer4: Vec<Principal>,
     /// Callers for which the action `listed` applies to some requests.
     pub layer7: Vec<Layer7>,
-    /// The trust domain of all callers.
+    /// The trust domain of this mesh.
     pub trust_domain: String,
+    /// The trust domains of the cluster peers to which the service is exported.
+    pub peer_domains: Vec<String>,
     /// Callers with at least one allowed request. Proxies can reject the connections of all others.
     pub admitted: Vec<Principal>,
     /// Whether proxies can reject requests with underscores in header names: some permissions of the intentions match
@@ -93,6 +96,8 @@ pub enum Principal {
     Service(ServiceName),
     /// Callers that belong to any service except these, which have their own intentions.
     AnyBut(Vec<ServiceName>),
+    /// Callers at the cluster peer with this trust domain.
+    OfPeer(String, Box<Self>),
 }
 
 /// The requests of a caller to which the action [`Authorization::listed`] applies.
@@ -107,13 +112,14 @@ pub struct Layer7 {
 #[must_use]
 pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trust_domain: &str) -> Authorization {
     let intentions = view.intentions_to(destination);
-    let enforced = view.enforced_intentions_to(destination);
-    let mut compiled = compile(&enforced, terms, trust_domain);
+    let enforced: Vec<_> = intentions.iter().filter(|intention| intention.is_enforced()).cloned().collect();
+    let importers = trust::importers(view, destination, trust_domain);
+    let mut compiled = peers::compile_all(&enforced, terms, trust_domain, &importers);
     compiled.refuse_underscores |= has_own_headers(view, destination, &enforced);
     if intentions.iter().any(Intention::has_audit) {
         if terms.protocol.is_http() {
             let all: Vec<_> = intentions.into_iter().map(Intention::without_audit).collect();
-            compiled.audit = Some(Box::new(compile(&all, terms, trust_domain)));
+            compiled.audit = Some(Box::new(peers::compile_all(&all, terms, trust_domain, &importers)));
         } else {
             let reason = "Audit counts no calls: it needs an HTTP protocol";
             compiled.notices.push(Notice::new(format!("intentions of {destination}"), reason));
@@ -182,6 +188,7 @@ impl Principal {
                 let others = others.iter().map(|name| names::spiffe_pattern(name, trust_domain));
                 (names::any_spiffe_pattern(trust_domain), others.collect())
             }
+            Self::OfPeer(domain, callers) => callers.patterns(domain),
         }
     }
 
@@ -191,17 +198,23 @@ impl Principal {
         match self {
             Self::Service(name) => names::spiffe_pattern(name, trust_domain),
             Self::AnyBut(others) => names::spiffe_pattern_but(others, trust_domain),
+            Self::OfPeer(domain, callers) => callers.single_pattern(domain),
         }
     }
 }
 
 impl Authorization {
+    /// The trust domains of all callers, this mesh's first.
+    pub fn trust_domains(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(&self.trust_domain).chain(&self.peer_domains).map(String::as_str)
+    }
+
     /// Regular expressions for the SPIFFE IDs that may connect to a service. With HTTP, every service of the mesh may
     /// connect, so that refused requests get a 403 response. With TCP, refused callers cannot connect.
     #[must_use]
     pub fn callers(&self, protocol: Protocol) -> Vec<String> {
         if protocol.is_http() {
-            return vec![names::any_spiffe_pattern(&self.trust_domain)];
+            return self.trust_domains().map(names::any_spiffe_pattern).collect();
         }
         if self.admitted.is_empty() {
             // Envoy accepts every caller if the list of patterns is empty, so return a pattern that matches none.

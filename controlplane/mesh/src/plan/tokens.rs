@@ -2,6 +2,7 @@
 
 use weft_model::ServiceName;
 use weft_model::config_entry::{JwtLocation, JwtProvider, KeySet};
+use weft_model::intention::Intention;
 use weft_state::StateView;
 
 use crate::Notice;
@@ -56,7 +57,8 @@ const NO_KEYS: &str = r#"{"keys":[]}"#;
 impl Tokens {
     /// The providers that the intentions of a service name.
     pub(super) fn of(view: &StateView<'_>, service: &ServiceName, notices: &mut Vec<Notice>) -> Self {
-        Self::named(view, jwt_providers(&view.enforced_intentions_to(service)), notices)
+        let enforced: Vec<_> = view.intentions_to(service).into_iter().filter(Intention::is_enforced).collect();
+        Self::named(view, jwt_providers(&enforced), notices)
     }
 
     /// The providers that have keys. Envoy rejects the settings of all providers if one has none.

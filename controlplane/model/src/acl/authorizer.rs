@@ -50,6 +50,15 @@ impl Authorizer {
         }
     }
 
+    /// Whether the token may read what was imported from cluster peers. ACL rules name only the services and nodes of this
+    /// cluster, so that, as in Consul, this needs write access to any service, or read access to all services and nodes.
+    #[must_use]
+    pub fn reads_imported(&self) -> bool {
+        let reads_all = |resource| self.allows(&Permission::Prefix(resource, String::new(), AccessLevel::Read));
+        self.allows(&Permission::Any(NamedResource::Service, AccessLevel::Write))
+            || (reads_all(NamedResource::Service) && reads_all(NamedResource::Node))
+    }
+
     fn decide(&self, rule: Option<RulePolicy>, wanted: AccessLevel) -> bool {
         rule.map_or(self.fallback == Fallback::Allow, |policy| policy.allows(wanted))
     }

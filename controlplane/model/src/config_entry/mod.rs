@@ -178,7 +178,8 @@ fn text_of(value: &Value) -> String {
 }
 
 /// Checks Consul's limits on a config entry's metadata: 64 pairs, keys of 128 bytes and values of 512 bytes.
-fn validate_meta(meta: &Meta, faults: &mut Faults) {
+/// Checks the limits of metadata.
+pub fn validate_meta(meta: &Meta, faults: &mut Faults) {
     if meta.len() > 64 {
         faults.add("Meta", format!("cannot contain more than 64 key/value pairs, has {}", meta.len()));
     }

@@ -6,8 +6,10 @@ use serde::{Deserialize, Serialize};
 use super::Entry;
 use crate::catalog::Meta;
 use crate::faults::Faults;
+use crate::feature::{DATACENTERS, ENTRY_ADDITIONS};
 use crate::intention::{self, Action, Intention, JwtRequirement, Legacy, Permission, Rule};
 use crate::names::{ServiceName, WILDCARD};
+use crate::peering;
 
 /// The `service-intentions` config entry. Its name is the destination service, or `*` for all.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -82,6 +84,7 @@ impl ServiceIntentions {
     pub fn intentions(&self, create_index: u64, modify_index: u64) -> impl Iterator<Item = Intention> {
         self.sources.iter().map(move |source| Intention {
             source: source.name.clone(),
+            source_peer: source.peer.clone(),
             destination: self.name.clone(),
             rule: source.rule(),
             jwt: self.jwt.clone(),
@@ -120,13 +123,15 @@ impl Source {
         if self.description.len() > 512 {
             faults.add(format!("{place}.Description"), "cannot be longer than 512 bytes");
         }
-        for (field, value) in [
-            ("Peer", &self.peer),
-            ("SamenessGroup", &self.sameness_group),
-            ("Partition", &self.partition),
-            ("Namespace", &self.namespace),
-        ] {
-            if !matches!(value.as_str(), "" | "default") || (field == "Peer" && !value.is_empty()) {
+        match self.peer.as_str() {
+            "" => {}
+            WILDCARD => faults.add(format!("{place}.Peer"), "cannot use wildcard '*' in peer"),
+            peer => peering::check_name(peer).unwrap_or_else(|why| faults.add(format!("{place}.Peer"), why)),
+        }
+        for (field, value) in
+            [("SamenessGroup", &self.sameness_group), ("Partition", &self.partition), ("Namespace", &self.namespace)]
+        {
+            if !matches!(value.as_str(), "" | "default") {
                 faults.add(format!("{place}.{field}"), format!("{value:?} is not supported"));
             }
         }
@@ -164,6 +169,15 @@ impl Entry for ServiceIntentions {
             || permissions.any(Permission::has_additions)
     }
 
+    fn level(&self) -> u32 {
+        // Older servers would apply the intention of a peer's service to their own service of that name.
+        match (self.sources.iter().any(|source| !source.peer.is_empty()), self.has_additions()) {
+            (true, _) => DATACENTERS,
+            (false, true) => ENTRY_ADDITIONS,
+            (false, false) => 0,
+        }
+    }
+
     fn validate(&self, faults: &mut Faults) {
         if let Some(jwt) = &self.jwt {
             jwt.validate("JWT", faults);
@@ -180,7 +194,8 @@ impl Entry for ServiceIntentions {
         for (position, source) in self.sources.iter().enumerate() {
             let place = format!("Sources[{position}]");
             source.validate(&place, &self.name, faults);
-            if self.sources[..position].iter().any(|earlier| earlier.name == source.name) {
+            if self.sources[..position].iter().any(|earlier| earlier.name == source.name && earlier.peer == source.peer)
+            {
                 faults.add(&place, format!("defines {:?} more than once", source.name.as_str()));
             }
         }

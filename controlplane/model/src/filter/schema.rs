@@ -168,6 +168,7 @@ pub static INTENTION: Schema = Fields(&[
     ("Description", Text),
     ("SourceNS", Text),
     ("SourceName", Text),
+    ("SourcePeer", Text),
     ("DestinationNS", Text),
     ("DestinationName", Text),
     ("SourceType", Text),

@@ -48,6 +48,8 @@ pub struct Legacy {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Intention {
     pub source: ServiceName,
+    /// The cluster peer of the source. Empty means this cluster and its federation.
+    pub source_peer: String,
     pub destination: ServiceName,
     /// The action of the intention, or its list of permissions.
     pub rule: Rule,

@@ -10,6 +10,7 @@ use uuid::Uuid;
 use crate::Datacenter;
 use crate::catalog::Meta;
 use crate::names::{CheckId, ServiceName};
+use crate::replication::Origin;
 use crate::secret::Secret;
 use crate::session::SessionId;
 use crate::time::GoDuration;
@@ -91,15 +92,21 @@ impl Failover {
         *self != Self::default()
     }
 
-    /// The datacenters to try, each once. `nearest` are the known ones, by distance.
+    /// The datacenters and peers to try, each once. `nearest` are the known datacenters, by distance.
     #[must_use]
-    pub fn order(&self, nearest: &[Datacenter]) -> Vec<Datacenter> {
+    pub fn order(&self, nearest: &[Datacenter]) -> Vec<Origin> {
+        let known = |name: &str| nearest.iter().find(|known| **known == name).cloned().map(Origin::Datacenter);
         let near = nearest.iter().take(usize::try_from(self.nearest_n).unwrap_or(0)).map(Datacenter::as_str);
-        let targets = self.targets.iter().map(|target| target.datacenter.as_str());
+        let datacenters = near.chain(self.datacenters.iter().map(String::as_str)).filter_map(known);
+        let targets = self.targets.iter().filter_map(|target| match target.peer.as_str() {
+            "" => known(target.datacenter.as_str()),
+            peer => Some(Origin::Peer(peer.to_owned())),
+        });
         let mut order = Vec::new();
-        for name in near.chain(self.datacenters.iter().map(String::as_str)).chain(targets) {
-            let known = nearest.iter().find(|known| **known == name).filter(|known| !order.contains(*known));
-            order.extend(known.cloned());
+        for origin in datacenters.chain(targets) {
+            if !order.contains(&origin) {
+                order.push(origin);
+            }
         }
         order
     }

@@ -38,6 +38,7 @@ use super::message::{
 };
 use crate::datacenters::{Datacenters, Inside};
 use crate::grpc;
+use crate::peering::{self, Peerings};
 use crate::proxies::Proxies;
 
 /// The HTTP path prefix of xDS.
@@ -86,6 +87,7 @@ pub(crate) struct Services {
     pub(crate) names: Handler,
     pub(crate) handler: AgentHandler,
     pub(crate) datacenters: Datacenters,
+    pub(crate) peerings: Peerings,
     /// Cancelled when this server shuts down and agents should connect to another one.
     pub(crate) stop: CancellationToken,
 }
@@ -144,7 +146,10 @@ impl OtherAgents for AgentListener {
         let answer = move |request: Request<Incoming>| {
             let (inside, admitted) = (inside.clone(), Arc::clone(&admitted));
             async move {
-                let response = inside.datacenters.answer_token(request.map(Body::new)).await;
+                let response = match request.uri().path().starts_with(peering::MESSAGES) {
+                    true => inside.peerings.answer(request.map(Body::new)).await,
+                    false => inside.datacenters.answer_token(request.map(Body::new)).await,
+                };
                 admitted.fetch_or(response.status().is_success(), Ordering::Relaxed);
                 response
             }

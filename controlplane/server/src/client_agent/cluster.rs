@@ -172,6 +172,8 @@ impl ClientCluster {
 /// Rejects requests for leaf certificates, other datacenters and the state of proxies, which only servers have.
 pub(super) struct ServerOnly;
 
+impl weft_api::host::Peerings for ServerOnly {}
+
 impl Datacenters for ServerOnly {
     fn pass_on(&self, _: &str, _: Request<Body>) -> BoxFuture<'static, Response<Body>> {
         let mut refusal = Response::new(Body::from(SERVER_ONLY));

@@ -182,6 +182,7 @@ const KEYS: &[(&str, Read)] = &[
     ("node_meta", |draft, value| read::pairs(value).map(|pairs| draft.node_meta.extend(pairs))),
     ("node_name", |draft, value| set(&mut draft.node_name, read::text(value))),
     ("non_voting_server", |draft, value| set(&mut draft.read_replica, read::boolean(value))),
+    ("peering.enabled", |draft, value| set(&mut draft.peering, read::boolean(value))),
     ("performance.raft_multiplier", |draft, value| set(&mut draft.raft_multiplier, read::integer(value))),
     ("pid_file", |draft, value| file(&mut draft.pid_file, value)),
     ("ports.dns", |draft, value| set(&mut draft.ports.dns, read::port(value))),

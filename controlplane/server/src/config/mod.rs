@@ -100,6 +100,8 @@ pub struct Config {
     pub telemetry: weft_metrics::Telemetry,
     pub cluster: ClusterConfig,
     pub(crate) federation: FederationConfig,
+    /// `peering.enabled`.
+    pub(crate) has_peering: bool,
     pub security: ServerSecurity,
     /// Whether the agent measures and publishes network coordinates.
     pub tells_coordinates: bool,

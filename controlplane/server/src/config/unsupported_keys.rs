@@ -104,7 +104,7 @@ const ROWS: &[Row] = &[
     ("limits.rpc_max_conns_per_client", empty, Note("has no effect: an agent keeps one connection to each server")),
     ("limits.rpc_rate", empty, Note("has no effect: requests to servers are not rate-limited")),
     ("partition", is_default, Refusal(ENTERPRISE)),
-    ("peering", empty, Note("has no effect: cluster peering is not supported")),
+    ("peering.test_allow_peer_registrations", empty, Note("has no effect: only peers write imported services")),
     ("performance.grpc_keepalive_interval", empty, Note(BUILT_IN_LIMIT)),
     ("performance.grpc_keepalive_timeout", empty, Note(BUILT_IN_LIMIT)),
     ("performance.leave_drain_time", empty, Note("has no effect: a leaving agent ends its requests within 7.5s")),

@@ -12,7 +12,7 @@ use weft_dns::{Handler, Settings, Transport};
 use weft_model::Datacenter;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::prepared_query::ServiceQuery;
-use weft_model::replication::ImportedInstance;
+use weft_model::replication::{ImportedInstance, Origin};
 use weft_model::secret::Secret;
 use weft_state::{FailoverResult, Instance, StateView};
 
@@ -64,11 +64,24 @@ impl Datacenters {
     /// Runs a prepared query in its failover datacenters, one after the other, until one has instances.
     pub(super) async fn try_others(&self, query: ServiceQuery, token: Secret) -> FailoverResult {
         let mut result = FailoverResult::default();
-        for name in query.failover.order(&nearest_first(&self.links())) {
+        for origin in query.failover.order(&nearest_first(&self.links())) {
+            let name = match origin {
+                Origin::Datacenter(name) => name,
+                Origin::Peer(peer) => {
+                    let instances = self.query_peer(&query, &peer, &token);
+                    result.attempts += 1;
+                    if instances.is_empty() {
+                        continue;
+                    }
+                    return FailoverResult { peer: Some(peer), instances, ..result };
+                }
+            };
             let Some(link) = self.link(&name) else { continue };
             result.attempts += 1;
-            let found: Vec<ImportedInstance> =
-                link.ask(QUERY, &query, &token, LOOKUP_MAX).await.unwrap_or_else(|why| {
+            let found: Vec<ImportedInstance> = link
+                .ask(QUERY, &ServiceQuery { peer: String::new(), ..query.clone() }, &token, LOOKUP_MAX)
+                .await
+                .unwrap_or_else(|why| {
                     tracing::debug!(datacenter = %name, why, "cannot run a prepared query");
                     Vec::new()
                 });
@@ -81,6 +94,15 @@ impl Datacenters {
             }
         }
         result
+    }
+
+    /// Runs a prepared query on the instances that were imported from a cluster peer.
+    fn query_peer(&self, query: &ServiceQuery, peer: &str, token: &Secret) -> Vec<Instance> {
+        let (state, acl) = (self.registry().store.current(), &self.0.parts.acl);
+        if acl.enabled() && !acl.bearer(token, &state).is_ok_and(|bearer| bearer.authorizer.reads_imported()) {
+            return Vec::new();
+        }
+        StateView::new(&state).query_instances(&ServiceQuery { peer: peer.to_owned(), ..query.clone() }, false)
     }
 
     /// Runs a prepared query of another datacenter, with the permissions of its caller's token.

@@ -35,10 +35,10 @@ use crate::proxies::rollout::Rollouts;
 pub(crate) use answer::Inside;
 pub(crate) use join_token::JoinToken;
 use link::Link;
-pub(crate) use registry::{Registry, follow_configuration};
+pub(crate) use registry::{Registry, follow_configuration, host_and_port};
 
 /// How often the tasks of the leader check whether this server leads.
-const LEADER_CHECK: Duration = Duration::from_millis(200);
+pub(crate) const LEADER_CHECK: Duration = Duration::from_millis(200);
 
 /// The other datacenters that this server can call. Clones share the connections.
 #[derive(Clone)]
@@ -67,7 +67,7 @@ impl Datacenters {
         Self(Arc::new(Inner { parts, links: Mutex::default(), problems: Mutex::default() }))
     }
 
-    fn registry(&self) -> &Registry {
+    pub(crate) fn registry(&self) -> &Registry {
         &self.0.parts.registry
     }
 
@@ -125,7 +125,7 @@ impl Datacenters {
 }
 
 /// Pauses between attempts that double up to a limit, with jitter.
-struct Backoff {
+pub(crate) struct Backoff {
     next: Duration,
     most: Duration,
 }
@@ -133,15 +133,15 @@ struct Backoff {
 impl Backoff {
     const FIRST: Duration = Duration::from_millis(100);
 
-    fn up_to(most: Duration) -> Self {
+    pub(crate) fn up_to(most: Duration) -> Self {
         Self { next: Self::FIRST, most }
     }
 
-    fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         self.next = Self::FIRST;
     }
 
-    fn pause(&mut self) -> Duration {
+    pub(crate) fn pause(&mut self) -> Duration {
         let pause = self.next.mul_f64(rand::random_range(0.75..=1.0));
         self.next = (self.next * 2).min(self.most);
         pause

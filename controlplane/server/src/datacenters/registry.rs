@@ -8,7 +8,7 @@ use weft_model::catalog::{Node, ServiceKind};
 use weft_model::datacenter::{Federation, FederationOp, OtherDatacenter, OtherDatacenters, WanServer};
 use weft_model::feature::DATACENTERS;
 use weft_model::health::CheckStatus;
-use weft_model::{Author, Datacenter, NodeName};
+use weft_model::{Author, Datacenter, NodeName, Topic};
 use weft_raft::{Member, Raft};
 use weft_state::{Instance, OwnData, State, StateView, Store};
 
@@ -85,6 +85,13 @@ impl Registry {
             primary_index: state.primary_index(),
             at: weft_clock::now(),
         })
+    }
+
+    /// The WAN addresses of all servers. They change with the catalog's list of servers.
+    pub(crate) fn wan_addresses(&self, view: &StateView<'_>) -> BTreeSet<String> {
+        view.note(Topic::Service("consul".into()));
+        let members = self.raft.cluster_state().members;
+        members.iter().filter_map(|member| Some(self.wan_server(view, member)?.address)).collect()
     }
 
     /// A server with its WAN address. `None` until the catalog has that: other addresses never leave the datacenter.
@@ -169,6 +176,6 @@ fn gateway_address(gateway: &Instance) -> Option<String> {
         .then(|| host_and_port(host, port))
 }
 
-fn host_and_port(host: &str, port: u16) -> String {
+pub(crate) fn host_and_port(host: &str, port: u16) -> String {
     host.parse::<IpAddr>().map_or_else(|_| format!("{host}:{port}"), |ip| SocketAddr::new(ip, port).to_string())
 }

@@ -7,6 +7,7 @@ mod ca;
 pub(crate) mod default_policy;
 mod feature_level;
 pub(crate) mod jwt_keys;
+mod peering_secrets;
 pub(crate) mod timers;
 
 use std::collections::BTreeSet;
@@ -50,6 +51,7 @@ const DUTIES: &[Duty] = &[
     Duty { name: "raise the feature level", plan: feature_level::raise },
     Duty { name: "write the default intention policy", plan: default_policy::write },
     Duty { name: "seal the secrets of auth methods", plan: auth_method_secrets::seal },
+    Duty { name: "seal the secrets of peerings", plan: peering_secrets::seal },
     // Encrypting the CA's private keys comes before the other duties of the CA, which copy the private keys unchanged.
     Duty { name: "seal the CA's private keys", plan: ca::seal_keys },
     Duty { name: "activate a staged root", plan: ca::activate_staged },

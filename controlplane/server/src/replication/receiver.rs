@@ -30,6 +30,7 @@ async fn copy(store: &Store, feed: &Feed, mut frames: FrameReader, in_step: impl
     let mut written_at = None;
     loop {
         if let Some((mut changes, index)) = next_update(&mut frames, written_at.is_some()).await? {
+            changes.iter().try_for_each(crate::peering::check_change)?;
             let state = store.current();
             let cursor = state.cursor(feed);
             if written_at.is_none() {

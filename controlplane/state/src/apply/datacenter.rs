@@ -27,6 +27,7 @@ impl Txn {
                 self.touch(Topic::Replication);
             }
             FederationOp::Replicate(replication) => self.replicate(replication)?,
+            FederationOp::Peering(op) => self.peering(op)?,
         }
         Ok(Reply::Done)
     }

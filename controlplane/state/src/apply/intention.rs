@@ -19,7 +19,7 @@ impl Txn {
             legacy,
             ..Source::default()
         };
-        match entry.sources.iter_mut().find(|known| known.name == source.name) {
+        match entry.sources.iter_mut().find(|known| is_source(known, &source.name)) {
             // Only a write of the config entry ends the audit mode.
             Some(known) => *known = Source { audit: known.audit, ..source },
             None => entry.sources.push(source),
@@ -39,7 +39,7 @@ impl Txn {
                 .ok_or_else(|| ApplyError::Refused(format!("Cannot delete non-existent intention: '{id}'")))?,
         };
         let mut entry = self.intentions_of(&destination);
-        entry.sources.retain(|known| known.name != source);
+        entry.sources.retain(|known| !is_source(known, &source));
         if entry.sources.is_empty() {
             self.remove_config(Kind::ServiceIntentions, destination.as_str());
         } else {
@@ -52,7 +52,7 @@ impl Txn {
     /// the source or the destination, the former intention is removed.
     fn legacy_part(&mut self, write: &IntentionWrite) -> Result<Option<Legacy>, ApplyError> {
         let existing =
-            self.intentions_of(&write.destination).sources.into_iter().find(|known| known.name == write.source);
+            self.intentions_of(&write.destination).sources.into_iter().find(|known| is_source(known, &write.source));
         match &write.form {
             // A write that names source and destination keeps the intention's ID, for clients of the deprecated
             // endpoints.
@@ -73,7 +73,8 @@ impl Txn {
                 if let Some(known) = existing.as_ref().filter(|_| moved) {
                     return Err(ApplyError::Refused(duplicate(known, &write.destination)));
                 }
-                let former = self.intentions_of(&destination).sources.into_iter().find(|known| known.name == source);
+                let former =
+                    self.intentions_of(&destination).sources.into_iter().find(|known| is_source(known, &source));
                 let created_at = former.and_then(|known| known.legacy).map_or(self.at, |legacy| legacy.created_at);
                 if moved {
                     self.intention_delete(&IntentionKey::Exact { source, destination })?;
@@ -99,6 +100,11 @@ impl Txn {
             Some((source.name.clone(), entry.name.clone()))
         })
     }
+}
+
+/// Whether a source is the service of this mesh with this name. Only config entries write the sources of cluster peers.
+fn is_source(known: &Source, name: &ServiceName) -> bool {
+    known.name == *name && known.peer.is_empty()
 }
 
 fn duplicate(known: &Source, destination: &ServiceName) -> String {

@@ -14,6 +14,7 @@ mod event;
 mod intention;
 mod jwt_keys;
 mod kv;
+mod peering;
 mod prepared_query;
 mod replication;
 mod restore;

@@ -48,7 +48,7 @@ impl Txn {
                 self.state.place().is_some_and(|place| place.is_secondary() && place.primary == *primary)
             }
             Feed::Instances(Origin::Datacenter(name)) => self.state.federation.datacenters.contains_key(name),
-            Feed::Instances(Origin::Peer(_)) => true,
+            Feed::Instances(Origin::Peer(name)) => self.state.peer(name).is_some(),
         }
     }
 
@@ -60,7 +60,7 @@ impl Txn {
             RowKey::Policy(id) => state.acl.policies.get(id).cloned().map(Row::Policy),
             RowKey::Role(id) => state.acl.roles.get(id).cloned().map(Row::Role),
             RowKey::Token(accessor) => state.acl.tokens.get(accessor).cloned().map(Row::Token),
-            RowKey::DefaultPolicy | RowKey::Roots | RowKey::Datacenter(_) | RowKey::Instance(..) => None,
+            RowKey::DefaultPolicy | RowKey::Roots | RowKey::Datacenter(_) | RowKey::Instance(..) | RowKey::Peer => None,
         };
         let is_same = |own: &Row| match (own, change) {
             (Row::Entry(own), Change::Set(Row::Entry(new))) => own.value == new.value,
@@ -96,7 +96,9 @@ impl Txn {
             // Without a default policy or without roots, the last ones stay.
             Change::Set(Row::Datacenter(_))
             | Change::Remove(RowKey::Datacenter(_) | RowKey::DefaultPolicy | RowKey::Roots) => {}
-            Change::Set(Row::Instance(..)) | Change::Remove(RowKey::Instance(..)) => return Err(foreign(change)),
+            Change::Set(Row::Instance(..) | Row::Peer(_)) | Change::Remove(RowKey::Instance(..) | RowKey::Peer) => {
+                return Err(foreign(change));
+            }
         }
         Ok(())
     }
@@ -107,6 +109,9 @@ impl Txn {
     }
 
     fn import(&mut self, origin: &Origin, change: &Change) -> Result<(), ApplyError> {
+        if let (Origin::Peer(name), Change::Set(Row::Peer(cluster))) = (origin, change) {
+            return self.describe_peer(name, cluster);
+        }
         let RowKey::Instance(listing, node, id) = change.key() else { return Err(foreign(change)) };
         let instance = if let Change::Set(Row::Instance(_, instance)) = change { Some(instance) } else { None };
         self.put_imported((origin.clone(), listing, node, id), instance);

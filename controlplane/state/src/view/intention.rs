@@ -31,16 +31,18 @@ impl StateView<'_> {
         sorted(found)
     }
 
-    /// The intentions that decide about requests to `destination`: those that have an effect.
+    /// The intentions that decide about requests of this mesh's services to `destination`: those that have an effect.
     #[must_use]
     pub fn enforced_intentions_to(&self, destination: &ServiceName) -> Vec<Intention> {
-        self.intentions_to(destination).into_iter().filter(Intention::is_enforced).collect()
+        let is_own = |intention: &Intention| intention.source_peer.is_empty();
+        self.intentions_to(destination).into_iter().filter(is_own).filter(Intention::is_enforced).collect()
     }
 
     /// The intentions that apply to requests from `source`, including wildcard intentions.
     #[must_use]
     pub fn intentions_from(&self, source: &ServiceName) -> Vec<Intention> {
         let mut found = self.intentions();
+        found.retain(|intention| intention.source_peer.is_empty());
         found.retain(|intention| intention.source == *source || intention.source == WILDCARD);
         found
     }
@@ -48,8 +50,14 @@ impl StateView<'_> {
     /// The intention with this source and destination.
     #[must_use]
     pub fn intention(&self, source: &ServiceName, destination: &ServiceName) -> Option<Intention> {
+        self.intention_of_peer("", source, destination)
+    }
+
+    /// The intention with this destination, and this source at a cluster peer; empty: in this mesh.
+    #[must_use]
+    pub fn intention_of_peer(&self, peer: &str, source: &ServiceName, destination: &ServiceName) -> Option<Intention> {
         self.note(Topic::Intentions(destination.clone()));
-        self.entry_intentions(destination.as_str()).find(|intention| intention.source == *source)
+        self.entry_intentions(destination.as_str()).find(|found| found.source == *source && found.source_peer == peer)
     }
 
     /// The default intention policy of the cluster; `None` until a leader has written it.
@@ -73,7 +81,9 @@ fn listed(stored: &Indexed<ConfigEntry>) -> impl Iterator<Item = Intention> {
 
 fn sorted(mut intentions: Vec<Intention>) -> Vec<Intention> {
     intentions.sort_by(|a, b| {
-        b.precedence.cmp(&a.precedence).then_with(|| (&a.destination, &a.source).cmp(&(&b.destination, &b.source)))
+        b.precedence
+            .cmp(&a.precedence)
+            .then_with(|| (&a.destination, &a.source_peer, &a.source).cmp(&(&b.destination, &b.source_peer, &b.source)))
     });
     intentions
 }

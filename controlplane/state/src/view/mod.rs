@@ -11,6 +11,7 @@ mod event;
 mod gateway;
 mod intention;
 mod kv;
+mod peering;
 mod permissions;
 mod ports;
 mod prepared_query;
@@ -120,6 +121,7 @@ fn table(topic: &Topic) -> Option<Topic> {
         | Topic::Datacenters
         | Topic::Replication
         | Topic::Imports(_)
+        | Topic::Peerings
         | Topic::Everything => None,
     }
 }

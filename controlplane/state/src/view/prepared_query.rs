@@ -22,6 +22,8 @@ pub const NEAR_IP: &str = "_ip";
 pub struct FailoverResult {
     /// The first datacenter that has instances.
     pub datacenter: Option<Datacenter>,
+    /// The peer that has instances, if no datacenter before it has.
+    pub peer: Option<String>,
     pub instances: Vec<Instance>,
     /// The number of datacenters that were asked.
     pub attempts: u32,
@@ -78,15 +80,13 @@ impl StateView<'_> {
         ends.filter_map(|end| known(&name[..end])).find(|query| query.value.is_template())
     }
 
-    /// The healthy instances in this datacenter that match a prepared query, sorted by node and instance ID. `connect`
+    /// The healthy instances in this datacenter or at its peer that match a prepared query, sorted by node and instance ID. `connect`
     /// selects mesh endpoints even if the query does not.
     #[must_use]
     pub fn query_instances(&self, query: &ServiceQuery, connect: bool) -> Vec<Instance> {
-        if !query.peer.is_empty() {
-            // Cluster peering is not supported, so a prepared query for the services of a peer finds none.
-            return Vec::new();
-        }
-        let mut found = if connect || query.connect {
+        let mut found = if !query.peer.is_empty() {
+            self.peer_instances(&query.peer, &query.service, connect || query.connect)
+        } else if connect || query.connect {
             self.connect_instances(&query.service)
         } else {
             self.instances(&query.service)

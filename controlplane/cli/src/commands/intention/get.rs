@@ -39,7 +39,7 @@ impl Get {
 fn details(intention: &Value) -> String {
     let text = |key| show::text(intention, key).to_owned();
     let mut rows = vec![
-        ("Source:", text("SourceName")),
+        ("Source:", show::source(intention)),
         ("Destination:", text("DestinationName")),
         ("Action:", show::action(intention)),
         ("ID:", text("ID")),

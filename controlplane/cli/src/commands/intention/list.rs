@@ -42,7 +42,7 @@ fn table(intentions: &[Value]) -> String {
     let rows = intentions.iter().map(|intention| {
         let text = |key| show::text(intention, key).to_owned();
         let precedence = intention["Precedence"].to_string();
-        [text("ID"), text("SourceName"), show::action(intention), text("DestinationName"), precedence]
+        [text("ID"), show::source(intention), show::action(intention), text("DestinationName"), precedence]
     });
     output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
 }

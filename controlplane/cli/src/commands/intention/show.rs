@@ -19,6 +19,12 @@ pub(super) fn action(intention: &Value) -> String {
 
 /// `web => api (deny)`.
 pub(super) fn line(intention: &Value) -> String {
-    let (source, destination) = (text(intention, "SourceName"), text(intention, "DestinationName"));
+    let (source, destination) = (source(intention), text(intention, "DestinationName"));
     format!("{source} => {destination} ({})", action(intention))
+}
+
+/// The source of an intention: `web`, or `peer:west/web` for a service of a cluster peer.
+pub(super) fn source(intention: &Value) -> String {
+    let name = text(intention, "SourceName");
+    intention["SourcePeer"].as_str().map_or_else(|| name.to_owned(), |peer| format!("peer:{peer}/{name}"))
 }

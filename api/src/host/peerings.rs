@@ -1,0 +1,73 @@
+//! The part of the agent that talks to cluster peers.
+
+use std::collections::BTreeMap;
+use std::future::ready;
+
+use futures::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use weft_model::Timestamp;
+use weft_model::catalog::Meta;
+use weft_model::peering::PeeringOp;
+use weft_model::secret::Secret;
+
+const ONLY_SERVERS: &str = "only servers talk to cluster peers";
+
+/// The connections to cluster peers. The default methods are those of an agent that has none. Errors are texts for users.
+pub trait Peerings: Send + Sync {
+    /// `peering.enabled`.
+    fn is_enabled(&self) -> bool {
+        false
+    }
+
+    /// The text of a token for the peering with this ID. `addresses` replace those of the servers, unless they are empty.
+    ///
+    /// # Errors
+    /// An address is invalid, or a peer could not reach or verify this cluster.
+    fn token(&self, _id: Uuid, _secret: &Secret, _addresses: &[String]) -> Result<String, String> {
+        Err(ONLY_SERVERS.to_owned())
+    }
+
+    /// Presents a token to the cluster that has generated it, and returns the write that stores the peering.
+    fn exchange(&self, _request: PeeringRequest) -> BoxFuture<'_, Result<PeeringOp, String>> {
+        Box::pin(ready(Err(ONLY_SERVERS.to_owned())))
+    }
+
+    /// What all servers know about the streams, by the ID of the peering.
+    fn streams(&self) -> BoxFuture<'_, BTreeMap<Uuid, StreamStatus>> {
+        Box::pin(ready(BTreeMap::new()))
+    }
+}
+
+/// A peering that this cluster is asked to establish.
+#[derive(Clone, Debug)]
+pub struct PeeringRequest {
+    pub name: String,
+    pub meta: Meta,
+    pub token: Secret,
+}
+
+/// What servers know about the stream of a peering.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StreamStatus {
+    /// The number of open streams whose rows are stored. A stream without a heartbeat is closed after some seconds.
+    pub working: u32,
+    /// The last time at which all that the peer had sent was stored.
+    pub last_heartbeat: Option<Timestamp>,
+    pub last_receive: Option<Timestamp>,
+    pub last_send: Option<Timestamp>,
+    /// When and why a stream has ended or could not be opened.
+    pub error: Option<(Timestamp, String)>,
+}
+
+impl StreamStatus {
+    /// Adds what another server knows.
+    pub fn merge(&mut self, other: Self) {
+        self.working += other.working;
+        self.last_heartbeat = self.last_heartbeat.max(other.last_heartbeat);
+        self.last_receive = self.last_receive.max(other.last_receive);
+        self.last_send = self.last_send.max(other.last_send);
+        self.error = self.error.take().max(other.error);
+    }
+}

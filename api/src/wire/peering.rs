@@ -1,0 +1,150 @@
+//! The JSON of peerings, and the mark on rows that were imported from a peer. No secret is part of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::{Serialize, Serializer};
+use serde_json::Value;
+use uuid::Uuid;
+use weft_model::catalog::{Indexed, Meta};
+use weft_model::peering::{Peering, Phase, server_name};
+use weft_model::{Datacenter, ServiceName, Timestamp};
+use weft_state::StateView;
+
+use super::rfc3339;
+use crate::host::StreamStatus;
+
+/// For how long after its establishment a peering without a stream is not called failing.
+const ESTABLISHING_MAX: Duration = Duration::from_secs(10);
+
+/// What the state knows about a peering.
+pub(crate) struct StoredPeering {
+    peering: Indexed<Peering>,
+    exported: BTreeSet<ServiceName>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct PeeringRow {
+    #[serde(rename = "ID")]
+    id: Uuid,
+    name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deleted_at: Option<String>,
+    #[serde(skip_serializing_if = "Meta::is_empty")]
+    meta: Meta,
+    state: &'static str,
+    #[serde(rename = "PeerID", skip_serializing_if = "Option::is_none")]
+    peer_id: Option<Uuid>,
+    #[serde(rename = "PeerCAPems", skip_serializing_if = "BTreeSet::is_empty")]
+    peer_ca_pems: BTreeSet<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    peer_server_name: Option<String>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    peer_server_addresses: BTreeSet<String>,
+    stream_status: StreamRow,
+    create_index: u64,
+    modify_index: u64,
+    remote: Remote,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct StreamRow {
+    imported_services: Vec<ServiceName>,
+    exported_services: BTreeSet<ServiceName>,
+    last_heartbeat: Option<String>,
+    last_receive: Option<String>,
+    last_send: Option<String>,
+    /// Why a peering is failing. Not part of Consul.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_error: Option<String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Remote {
+    partition: &'static str,
+    datacenter: Datacenter,
+}
+
+impl StoredPeering {
+    pub(crate) fn new(view: &StateView<'_>, peering: Indexed<Peering>) -> Self {
+        let exported = peering.value.peer().map(|_| view.exported_to(&peering.value.name)).unwrap_or_default();
+        Self { peering, exported }
+    }
+
+    /// The peering with the state that follows from its stream.
+    pub(crate) fn row(self, streams: &BTreeMap<Uuid, StreamStatus>, now: Timestamp) -> PeeringRow {
+        let Indexed { value: peering, create_index, modify_index } = self.peering;
+        let stream = streams.get(&peering.id).cloned().unwrap_or_default();
+        let (state, peer, dialer) = (state(peering.phase, &stream, now), peering.cluster.as_deref(), peering.dialer());
+        let mut addresses = dialer.map(|dialer| dialer.addresses.clone()).unwrap_or_default();
+        if dialer.is_some_and(|dialer| !dialer.is_manual) {
+            addresses.extend(peer.into_iter().flat_map(|peer| peer.addresses.iter().cloned()));
+        }
+        PeeringRow {
+            id: peering.id,
+            name: peering.name.clone(),
+            deleted_at: if let Phase::Deleting(at) = peering.phase { Some(rfc3339(at)) } else { None },
+            meta: peering.meta.clone(),
+            state,
+            peer_id: dialer.map(|dialer| dialer.peer_id),
+            peer_ca_pems: peer.map(|peer| peer.roots.clone()).unwrap_or_default(),
+            peer_server_name: dialer.and(peer).map(|peer| server_name(&peer.datacenter, &peer.trust_domain)),
+            peer_server_addresses: addresses,
+            stream_status: StreamRow {
+                imported_services: peering.peer().iter().flat_map(|peer| peer.services.keys().cloned()).collect(),
+                exported_services: self.exported,
+                last_heartbeat: stream.last_heartbeat.map(rfc3339),
+                last_receive: stream.last_receive.map(rfc3339),
+                last_send: stream.last_send.map(rfc3339),
+                last_error: stream.error.map(|(_, why)| why).filter(|_| matches!(state, "FAILING" | "DELETING")),
+            },
+            create_index,
+            modify_index,
+            remote: Remote {
+                partition: "default",
+                datacenter: peer.map(|peer| peer.datacenter.clone()).unwrap_or_default(),
+            },
+        }
+    }
+}
+
+fn state(phase: Phase, stream: &StreamStatus, now: Timestamp) -> &'static str {
+    match phase {
+        Phase::Pending => "PENDING",
+        Phase::Established(_) if stream.working > 0 => "ACTIVE",
+        Phase::Established(at) => {
+            let last_event = stream.error.as_ref().map(|(failed, _)| *failed).max(stream.last_heartbeat);
+            let is_new = now.since(at) < ESTABLISHING_MAX && last_event.is_none_or(|event| event < at);
+            if is_new { "ESTABLISHING" } else { "FAILING" }
+        }
+        Phase::Deleting(_) => "DELETING",
+        Phase::Terminated => "TERMINATED",
+    }
+}
+
+/// Rows of the catalog that were imported from a peer: each node, service instance and check gets a `PeerName`.
+pub(crate) struct OfPeer<T>(pub(crate) String, pub(crate) T);
+
+impl<T: Serialize> Serialize for OfPeer<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut value = serde_json::to_value(&self.1).map_err(serde::ser::Error::custom)?;
+        mark(&mut value, &self.0);
+        value.serialize(serializer)
+    }
+}
+
+/// Adds the peer's name to all objects that are rows. Only these have a numeric index.
+fn mark(value: &mut Value, peer: &str) {
+    if let Value::Array(items) = value {
+        items.iter_mut().for_each(|item| mark(item, peer));
+    } else if let Value::Object(fields) = value {
+        if fields.get("CreateIndex").is_some_and(Value::is_u64) {
+            fields.insert("PeerName".to_owned(), peer.into());
+        } else {
+            fields.values_mut().for_each(|field| mark(field, peer));
+        }
+    }
+}

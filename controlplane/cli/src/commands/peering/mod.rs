@@ -1,0 +1,51 @@
+//! `weft peering`.
+
+mod delete;
+mod establish;
+mod generate_token;
+mod list;
+mod read;
+
+use serde_json::Value;
+
+use crate::client::encode_segment;
+use crate::env::Env;
+use crate::failure::CommandResult;
+use crate::output::plain;
+
+/// Manage peerings with other clusters
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Peering {
+    GenerateToken(generate_token::GenerateToken),
+    Establish(establish::Establish),
+    Read(read::Read),
+    List(list::List),
+    Delete(delete::Delete),
+}
+
+impl Peering {
+    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
+        match self {
+            Self::GenerateToken(generate) => generate.run(env).await,
+            Self::Establish(establish) => establish.run(env).await,
+            Self::Read(read) => read.run(env).await,
+            Self::List(list) => list.run(env).await,
+            Self::Delete(delete) => delete.run(env).await,
+        }
+    }
+}
+
+fn path(name: &str) -> String {
+    format!("/v1/peering/{}", encode_segment(name))
+}
+
+/// The texts of a JSON array.
+fn texts(list: &Value) -> Vec<String> {
+    list.as_array().into_iter().flatten().map(plain).collect()
+}
+
+/// The metadata of a peering as `key=value` pairs.
+fn meta(peering: &Value) -> String {
+    let pairs = peering["Meta"].as_object().into_iter().flatten();
+    pairs.map(|(key, value)| format!("{key}={}", plain(value))).collect::<Vec<_>>().join(",")
+}

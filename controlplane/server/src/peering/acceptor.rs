@@ -1,0 +1,155 @@
+//! The side of a peering that generates the token and answers the dialer.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use futures::StreamExt as _;
+use http::{HeaderMap, Request, Response, StatusCode};
+use http_body_util::{BodyExt as _, Limited};
+use serde::{Deserialize, Serialize};
+use tokio_util::task::AbortOnDropHandle;
+use uuid::Uuid;
+use weft_model::acl::SecretHash;
+use weft_model::peering::{PeerCluster, Peering, PeeringOp, Side};
+use weft_model::secret::Secret;
+use weft_state::{State, StateView, secret_hash};
+
+use super::streams::Session;
+use super::token::{PeeringToken, check_address};
+use super::{Peerings, description};
+use crate::agent_sessions::message::TOKEN;
+
+/// The HTTP path prefix of the requests of dialers.
+pub(crate) const MESSAGES: &str = "/weft/peering/";
+
+/// The HTTP path of an [`Exchange`], which needs the establishment secret. The answer is the acceptor's [`PeerCluster`].
+pub(super) const EXCHANGE: &str = "/weft/peering/exchange";
+
+/// The HTTP paths of the stream, and of the message that the dialer has deleted the peering. Both need the stream secret.
+pub(super) const STREAM: &str = "/weft/peering/stream";
+pub(super) const TERMINATE: &str = "/weft/peering/terminate";
+
+/// The size limit of an [`Exchange`] in bytes.
+const EXCHANGE_MAX: usize = 4 << 20;
+
+/// The dialer's description, and the hash of the stream secret that it has chosen.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Exchange {
+    pub(super) stream: SecretHash,
+    pub(super) cluster: PeerCluster,
+}
+
+/// The value of the token header in the requests of a dialer: the ID of the peering at the acceptor, and a secret.
+pub(super) fn credential(id: Uuid, secret: &Secret) -> Secret {
+    format!("{id}:{}", secret.reveal()).as_str().into()
+}
+
+fn read_credential(headers: &HeaderMap) -> Option<(Uuid, SecretHash)> {
+    let (id, secret) = headers.get(TOKEN)?.to_str().ok()?.split_once(':')?;
+    Some((id.parse().ok()?, secret_hash(&secret.into())))
+}
+
+/// An answer with an error status. `GONE` tells the dialer that the peering was deleted.
+struct Refusal(StatusCode, String);
+
+impl From<String> for Refusal {
+    fn from(why: String) -> Self {
+        Self(StatusCode::CONFLICT, why)
+    }
+}
+
+impl Peerings {
+    pub(super) fn create_token(&self, peer_id: Uuid, secret: &Secret, manual: &[String]) -> Result<String, String> {
+        if !self.has_listener {
+            return Err(
+                "a server with --dev has no server port that a peer could dial: generate the token in the other \
+                        cluster, or use --server, --data-dir and --encrypt"
+                    .to_owned(),
+            );
+        }
+        if !self.registry.tls.is_lasting {
+            return Err("this server has no join secret, so a peer could not verify it after a restart: run `weft \
+                        keygen` and start it with --encrypt"
+                .to_owned());
+        }
+        for address in manual {
+            check_address(address).map_err(|why| format!("ServerExternalAddresses: {why}"))?;
+        }
+        let own = self.describe_acceptor(&StateView::new(&self.registry.store.current()), "")?;
+        let is_manual = !manual.is_empty();
+        let addresses = if is_manual { manual.iter().cloned().collect() } else { own.addresses };
+        if addresses.is_empty() {
+            return Err("PeerThroughMeshGateways is set, but no mesh gateway is registered".to_owned());
+        }
+        let (roots, datacenter, trust_domain) = (own.server_roots, own.datacenter, own.trust_domain);
+        let secret = secret.clone();
+        Ok(PeeringToken { roots, addresses, is_manual, datacenter, trust_domain, peer_id, secret }.encode())
+    }
+
+    /// Answers a request of a dialer.
+    pub(crate) async fn answer(&self, request: Request<Body>) -> Response<Body> {
+        let (status, body) = match self.answer_or_refuse(request).await {
+            Ok(body) => (StatusCode::OK, body),
+            Err(Refusal(status, why)) => (status, Body::from(why)),
+        };
+        let mut response = Response::new(body);
+        *response.status_mut() = status;
+        response
+    }
+
+    async fn answer_or_refuse(&self, request: Request<Body>) -> Result<Body, Refusal> {
+        if !self.is_enabled {
+            return Err("peering is disabled in the configuration of the other cluster".to_owned().into());
+        }
+        let (head, body) = request.into_parts();
+        let (id, secret) = read_credential(&head.headers).ok_or_else(|| "the request has no secret".to_owned())?;
+        // A server that lags behind must neither accept a secret that was replaced, nor call a new peering deleted.
+        self.registry.raft.read_index().await.map_err(|error| error.to_string())?;
+        let state = self.registry.store.current();
+        match head.uri.path() {
+            EXCHANGE => Ok(self.accept(state.check_peering_token(id, &secret)?, secret, body).await?),
+            STREAM => Ok(self.stream(Session::of(authenticate(&state, id, secret)?), body)),
+            TERMINATE => {
+                let peering = authenticate(&state, id, secret)?;
+                self.propose(PeeringOp::Terminate { id, expected: peering.side.clone() }).await?;
+                tracing::info!(peer = peering.name, "a cluster peer has deleted its peering");
+                Ok(Body::from("null"))
+            }
+            other => Err(format!("the other cluster does not support {other}: upgrade its servers").into()),
+        }
+    }
+
+    async fn accept(&self, peering: &Peering, secret: SecretHash, body: Body) -> Result<Body, String> {
+        let bytes = Limited::new(body, EXCHANGE_MAX).collect().await.map_err(|error| error.to_string())?.to_bytes();
+        let Exchange { stream, cluster } =
+            serde_json::from_slice(&bytes).map_err(|error| format!("cannot parse the message: {error}"))?;
+        description::check(&cluster)?;
+        let own = self.describe_acceptor(&StateView::new(&self.registry.store.current()), &peering.name)?;
+        self.propose(PeeringOp::Accept { id: peering.id, secret, stream, cluster: Arc::new(cluster) }).await?;
+        tracing::info!(peer = peering.name, "a cluster peer has presented its token");
+        serde_json::to_vec(&own).map(Body::from).map_err(|error| error.to_string())
+    }
+
+    /// The response body of a stream. When one direction ends, the other one does too.
+    fn stream(&self, session: Session, incoming: Body) -> Body {
+        let (this, outgoing) = (self.clone(), self.send(&session));
+        let receiving = tokio::spawn(async move { this.receive(&session, incoming).await });
+        Body::from_stream(outgoing.into_data_stream().take_until(AbortOnDropHandle::new(receiving)))
+    }
+}
+
+/// The established peering with this ID and stream secret.
+fn authenticate(state: &State, id: Uuid, secret: SecretHash) -> Result<&Peering, Refusal> {
+    let Some(peering) = state.peering_by_id(id).filter(|peering| peering.peer().is_some()) else {
+        return Err(Refusal(StatusCode::GONE, "the other cluster has deleted the peering".to_owned()));
+    };
+    match peering.side {
+        Side::Acceptor { stream: Some(own), .. } if own == secret => Ok(peering),
+        Side::Acceptor { .. } | Side::Dialer(_) => Err(Refusal(
+            StatusCode::FORBIDDEN,
+            "invalid peering stream secret: a newer token has been used; generate another one, and establish the \
+             peering again"
+                .to_owned(),
+        )),
+    }
+}

@@ -1,0 +1,88 @@
+//! How this cluster describes itself to a peer, and which descriptions it accepts.
+
+use std::collections::BTreeSet;
+
+use weft_ca::TrustDomain;
+use weft_ca::cert::CertificateInfo;
+use weft_model::discovery_chain::protocol;
+use weft_model::peering::{self, PeerCluster, ServiceProtocols};
+use weft_model::replication::{Change, Row};
+use weft_model::{Datacenter, ServiceName};
+use weft_state::StateView;
+
+use super::Peerings;
+use super::token::check_address;
+use crate::datacenters::host_and_port;
+
+/// The largest numbers of root certificates and of server addresses in a description.
+const ROOTS_MAX: usize = 64;
+const ADDRESSES_MAX: usize = 256;
+
+impl Peerings {
+    /// The description of this cluster for the peer `name`, without what only a dialer needs.
+    ///
+    /// # Errors
+    /// This cluster has no root certificate yet.
+    pub(super) fn describe(&self, view: &StateView<'_>, name: &str) -> Result<PeerCluster, String> {
+        let ca = view.ca().filter(|ca| !ca.value.roots.is_empty()).ok_or("CA has not finished initializing")?;
+        let services = view.exported_to(name).into_iter().map(|service| (service.clone(), protocols(view, &service)));
+        Ok(PeerCluster {
+            datacenter: self.registry.node.datacenter.clone(),
+            trust_domain: ca.value.trust_domain.clone(),
+            roots: ca.value.roots.iter().map(|root| root.root_cert.trim().to_owned()).collect(),
+            name_for_us: name.to_owned(),
+            services: services.collect(),
+            ..PeerCluster::default()
+        })
+    }
+
+    /// The description of this cluster for a peer that dials it.
+    pub(super) fn describe_acceptor(&self, view: &StateView<'_>, name: &str) -> Result<PeerCluster, String> {
+        let addresses = self.addresses(view).into_iter().take(ADDRESSES_MAX).collect();
+        Ok(PeerCluster { addresses, server_roots: self.registry.tls.roots(), ..self.describe(view, name)? })
+    }
+
+    /// The WAN addresses of the servers, or those of the mesh gateways if the `mesh` entry says so.
+    fn addresses(&self, view: &StateView<'_>) -> BTreeSet<String> {
+        if !view.peers_through_gateways() {
+            return self.registry.wan_addresses(view);
+        }
+        let gateways = view.instances_of(weft_model::catalog::ServiceKind::MeshGateway);
+        let addresses = gateways.iter().map(|gateway| gateway.service.value.wan_address(&gateway.node.value));
+        addresses.map(|(host, port)| host_and_port(host, port)).filter(|all| check_address(all).is_ok()).collect()
+    }
+}
+
+fn protocols(view: &StateView<'_>, service: &ServiceName) -> ServiceProtocols {
+    let ports = view.service_defaults(service.as_str()).map(|defaults| defaults.port_protocols).unwrap_or_default();
+    let ports = ports.into_iter().map(|(port, protocol)| (port.to_ascii_lowercase(), protocol)).collect();
+    ServiceProtocols { default: protocol(view, service.as_str()), ports }
+}
+
+/// Checks a change that has arrived over a replication stream: a description of a peer must pass [`check`].
+pub(crate) fn check_change(change: &Change) -> Result<(), String> {
+    if let Change::Set(Row::Peer(cluster)) = change { check(cluster) } else { Ok(()) }
+}
+
+/// Checks the description of a peer. Its parts go into the configuration of proxies, which would reject the roots of all
+/// trust domains because of one that they cannot read.
+pub(super) fn check(cluster: &PeerCluster) -> Result<(), String> {
+    let fault = |field: &str, why: String| format!("the peer has sent an invalid {field}: {why}");
+    cluster.trust_domain.parse::<TrustDomain>().map_err(|error| fault("trust domain", error.to_string()))?;
+    Datacenter::parse(cluster.datacenter.as_str()).map_err(|why| fault("datacenter", why))?;
+    peering::check_name(&cluster.name_for_us).map_err(|why| fault("name for this cluster", why))?;
+    if !(1..=ROOTS_MAX).contains(&cluster.roots.len()) {
+        return Err(fault("trust bundle", format!("expected 1 to {ROOTS_MAX} roots, found {}", cluster.roots.len())));
+    }
+    for root in &cluster.roots {
+        let parsed = CertificateInfo::from_pem(root).map_err(|why| fault("root certificate", why))?;
+        let is_alone = root.starts_with("-----BEGIN CERTIFICATE-----") && root.matches("-----").count() == 4;
+        if !is_alone || !parsed.is_ca {
+            return Err(fault("root certificate", "expected one CA certificate in PEM".to_owned()));
+        }
+    }
+    if cluster.addresses.len() > ADDRESSES_MAX {
+        return Err(fault("list of addresses", format!("it has more than {ADDRESSES_MAX}")));
+    }
+    cluster.addresses.iter().try_for_each(|address| check_address(address).map_err(|why| fault("address", why)))
+}

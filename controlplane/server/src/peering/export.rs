@@ -1,0 +1,168 @@
+//! The rows that a peer gets: the description of this cluster, and the instances of the services that are exported to it.
+//!
+//! A peer learns nothing about sidecars and checks. The mesh endpoints of a service are the mesh gateways, and each
+//! instance has one check with its overall status.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use weft_mesh::Mesh;
+use weft_mesh::memo::Memo;
+use weft_model::ServiceName;
+use weft_model::catalog::{Locality, Meta, Node, Proxy, Service, ServiceKind, ServicePort};
+use weft_model::health::{Check, CheckStatus, Definition, aggregate};
+use weft_model::peering::PeerCluster;
+use weft_model::replication::{Change, ImportedInstance, Listing, Row};
+use weft_state::{Instance, State, StateView};
+
+use super::Peerings;
+use super::streams::Session;
+use crate::replication::{Export, InstanceExport, Selection, Update};
+
+/// The rows of one direction of a peering's stream.
+pub(super) struct PeerExport {
+    peerings: Peerings,
+    session: Session,
+    instances: InstanceExport<Exported>,
+    sent: Option<Arc<PeerCluster>>,
+    /// The log index of the last state in which a row had changed.
+    changed_at: u64,
+}
+
+impl PeerExport {
+    pub(super) fn new(peerings: &Peerings, session: &Session) -> Self {
+        let exported =
+            Exported { peer: session.name.clone(), mesh: Arc::clone(&peerings.mesh), gateways: Memo::with_room(1) };
+        let instances = InstanceExport::new(exported);
+        Self { peerings: peerings.clone(), session: session.clone(), instances, sent: None, changed_at: 1 }
+    }
+}
+
+impl Export for PeerExport {
+    const PAUSE: Duration = InstanceExport::<Exported>::PAUSE;
+
+    fn update(&mut self, state: &Arc<State>) -> Result<Update, String> {
+        let (view, name) = (StateView::new(state), &self.session.name);
+        self.session.check(&view)?;
+        let cluster = Arc::new(match self.session.is_acceptor() {
+            true => self.peerings.describe_acceptor(&view, name)?,
+            false => self.peerings.describe(&view, name)?,
+        });
+        let Update { mut changes, mut topics, .. } = self.instances.update(state)?;
+        if self.sent.as_ref() != Some(&cluster) {
+            changes.insert(0, Change::Set(Row::Peer(Arc::clone(&cluster))));
+            self.sent = Some(cluster);
+        }
+        if !changes.is_empty() {
+            self.changed_at = state.index();
+        }
+        topics.extend(view.reads().topics);
+        Ok(Update { changes, index: self.changed_at, topics })
+    }
+}
+
+/// The instances of the services that are exported to one peer.
+struct Exported {
+    peer: String,
+    mesh: Arc<Mesh>,
+    /// The mesh gateways, which the mesh endpoints of all services need.
+    gateways: Memo<(), Vec<Instance>>,
+}
+
+impl Selection for Exported {
+    fn listings(&self, view: &StateView<'_>) -> Result<BTreeSet<Listing>, String> {
+        let services = view.exported_to(&self.peer);
+        let gateways = (!services.is_empty()).then_some(Listing::MeshGateways);
+        let lists = services.into_iter().flat_map(|name| [Listing::Connect(name.clone()), Listing::Service(name)]);
+        Ok(lists.chain(gateways).collect())
+    }
+
+    fn instances(&self, view: &StateView<'_>, listing: &Listing) -> Vec<ImportedInstance> {
+        let gateways = || self.gateways.read(view, &(), |view| view.instances_of(ServiceKind::MeshGateway));
+        match listing {
+            Listing::MeshGateways => gateways().value.iter().map(gateway).collect(),
+            Listing::Connect(name) => self.mesh_endpoints(view, name, &gateways().value),
+            Listing::Service(name) => {
+                let instances = view.instances(name);
+                instances
+                    .iter()
+                    .filter(|found| found.service.value.kind == ServiceKind::Typical)
+                    .map(instance)
+                    .collect()
+            }
+        }
+    }
+}
+
+impl Exported {
+    /// One endpoint for each mesh gateway. It is critical while the gateway has no instance to which it could forward.
+    fn mesh_endpoints(&self, view: &StateView<'_>, name: &ServiceName, gateways: &[Instance]) -> Vec<ImportedInstance> {
+        let mut sidecars = view.connect_instances(name);
+        sidecars.retain(|found| found.service.value.mesh_destination() == Some(name));
+        if sidecars.is_empty() {
+            return Vec::new();
+        }
+        let target = weft_mesh::peers::exported_target(view, &self.mesh.scope().datacenter, name, "");
+        let endpoints = self.mesh.endpoints(view, &target);
+        let is_served = !endpoints.value.list.is_empty() || !endpoints.value.names.is_empty();
+        let ports = sidecars.iter().flat_map(|found| &found.service.value.ports);
+        let ports: BTreeMap<_, _> = ports.map(|port| (port.name.to_ascii_lowercase(), port)).collect();
+        let endpoint = |found: &Instance| {
+            let ImportedInstance { node, service: of_gateway, .. } = gateway(found);
+            let service = Service {
+                kind: ServiceKind::ConnectProxy,
+                id: format!("{name}-sidecar-proxy-{}", of_gateway.id).into(),
+                name: format!("{name}-sidecar-proxy").into(),
+                ports: ports.values().map(|named| ServicePort { port: of_gateway.port, ..(*named).clone() }).collect(),
+                proxy: Some(Box::new(Proxy { destination_service_name: name.clone(), ..Proxy::default() })),
+                ..Service::clone(&of_gateway)
+            };
+            with_check(node, service, if is_served { status(found) } else { CheckStatus::Critical })
+        };
+        gateways.iter().map(endpoint).collect()
+    }
+}
+
+/// An instance of an exported service.
+fn instance(found: &Instance) -> ImportedInstance {
+    let service = Service { proxy: None, sidecar_of: None, ..Service::clone(&found.service.value) };
+    with_check(Arc::clone(&found.node.value), service, status(found))
+}
+
+/// A mesh gateway: only its name, its WAN address and its locality.
+fn gateway(found: &Instance) -> ImportedInstance {
+    let (own, node) = (&*found.service.value, &*found.node.value);
+    let (address, port) = own.wan_address(node);
+    let mut meta = Meta::new();
+    if let Some(locality) = Locality::read(&own.meta).or_else(|| Locality::read(&node.meta)) {
+        locality.write(&mut meta);
+    }
+    let (id, name, address) = (own.id.clone(), own.name.clone(), address.to_owned());
+    let (name_of_node, datacenter) = (node.name.clone(), node.datacenter.clone());
+    let node = Node { name: name_of_node, address: address.clone(), datacenter, ..Node::default() };
+    let service = Service { kind: own.kind, id, name, address, port, meta, weights: own.weights, ..Service::default() };
+    with_check(Arc::new(node), service, status(found))
+}
+
+fn status(instance: &Instance) -> CheckStatus {
+    aggregate(instance.checks.iter().map(|check| &*check.value))
+}
+
+fn with_check(node: Arc<Node>, service: Service, status: CheckStatus) -> ImportedInstance {
+    let check = Check {
+        node: node.name.clone(),
+        id: format!("{}:overall-check", service.id).into(),
+        name: "overall-check".to_owned(),
+        status,
+        notes: String::new(),
+        output: String::new(),
+        service_id: service.id.clone(),
+        service_name: service.name.clone(),
+        service_tags: service.tags.clone(),
+        kind: String::new(),
+        definition: Definition::default(),
+        definition_public: false,
+    };
+    ImportedInstance { node, service: Arc::new(service), checks: vec![Arc::new(check)] }
+}

@@ -1,0 +1,84 @@
+//! Cluster peering: independent clusters exchange chosen services and their root certificates.
+//!
+//! ```text
+//! acceptor: token ─operator─> dialer: exchange of the token's secret for a stream secret
+//! dialer's leader ─one HTTP/2 request─> any server of the acceptor; each body carries the exports of its sender
+//! ```
+//!
+//! The dialer verifies the acceptor by the CAs in the token, and the acceptor verifies the dialer by a secret.
+
+mod acceptor;
+mod description;
+mod dialer;
+mod export;
+mod streams;
+mod token;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use uuid::Uuid;
+use weft_api::host::{self, PeeringRequest, StreamStatus};
+use weft_ca::seal::Keyring;
+use weft_mesh::Mesh;
+use weft_model::Author;
+use weft_model::peering::PeeringOp;
+use weft_model::secret::Secret;
+
+use crate::config::Config;
+use crate::datacenters::Registry;
+pub(crate) use acceptor::MESSAGES;
+pub(crate) use description::check_change;
+pub(crate) use streams::{PEERING_STREAMS, Streams};
+
+/// The peerings of this server's cluster. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Peerings {
+    registry: Registry,
+    mesh: Arc<Mesh>,
+    /// The keys that seal stream secrets.
+    seal_keys: Keyring,
+    streams: Streams,
+    /// `peering.enabled`.
+    is_enabled: bool,
+    /// Whether this server listens on the server port.
+    has_listener: bool,
+}
+
+impl Peerings {
+    pub(crate) fn new(config: &Config, registry: Registry, mesh: Arc<Mesh>) -> Self {
+        let (seal_keys, is_enabled) = (config.ca_seal_keys.clone(), config.has_peering);
+        Self { registry, mesh, seal_keys, streams: Streams::default(), is_enabled, has_listener: !config.dev }
+    }
+
+    pub(crate) fn streams(&self) -> Streams {
+        self.streams.clone()
+    }
+
+    /// Proposes a write that no client of this cluster has asked for.
+    async fn propose(&self, op: PeeringOp) -> Result<(), String> {
+        let author = Author { accessor: String::new(), name: "cluster peering".to_owned() };
+        let proposed = self.registry.store.propose_as(author, String::new(), op.into()).await;
+        proposed.map(drop).map_err(|error| error.to_string())
+    }
+}
+
+impl host::Peerings for Peerings {
+    fn is_enabled(&self) -> bool {
+        self.is_enabled
+    }
+
+    fn token(&self, id: Uuid, secret: &Secret, addresses: &[String]) -> Result<String, String> {
+        self.create_token(id, secret, addresses)
+    }
+
+    fn exchange(&self, request: PeeringRequest) -> BoxFuture<'_, Result<PeeringOp, String>> {
+        self.present_token(request).boxed()
+    }
+
+    fn streams(&self) -> BoxFuture<'_, BTreeMap<Uuid, StreamStatus>> {
+        streams::of_all_servers(&self.registry.raft).boxed()
+    }
+}

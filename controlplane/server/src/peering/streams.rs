@@ -1,0 +1,171 @@
+//! The stream of a peering at one of its ends, and what the servers know about the streams that they carry.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use axum::body::Body;
+use bytes::Bytes;
+use futures::StreamExt as _;
+use futures::future::join_all;
+use parking_lot::Mutex;
+use uuid::Uuid;
+use weft_api::host::StreamStatus;
+use weft_clock::now;
+use weft_model::Topic;
+use weft_model::peering::{Peering, Side};
+use weft_model::replication::{Feed, Origin};
+use weft_raft::Raft;
+use weft_state::{State, StateView};
+
+use super::Peerings;
+use super::export::PeerExport;
+use crate::replication;
+
+/// The name of the RPC that asks a server about the streams of peerings.
+pub(crate) const PEERING_STREAMS: &str = "peering-streams";
+
+/// The time limit for a server's answer to that RPC.
+const ANSWER_MAX: Duration = Duration::from_secs(1);
+
+/// One establishment of a peering. A stream lasts only as long as the stored peering has the same secret.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Session {
+    pub(super) id: Uuid,
+    pub(super) name: String,
+    side: Side,
+}
+
+impl Session {
+    pub(super) fn of(peering: &Peering) -> Self {
+        let side = match &peering.side {
+            // A new token does not end the stream.
+            Side::Acceptor { stream, .. } => Side::Acceptor { establishment: None, stream: *stream },
+            Side::Dialer(_) => peering.side.clone(),
+        };
+        Self { id: peering.id, name: peering.name.clone(), side }
+    }
+
+    pub(super) const fn is_acceptor(&self) -> bool {
+        matches!(self.side, Side::Acceptor { .. })
+    }
+
+    /// Checks that the peering has neither ended nor been established again.
+    pub(super) fn check(&self, view: &StateView<'_>) -> Result<(), String> {
+        match view.peering(&self.name) {
+            Some(stored) if stored.value.peer().is_some() && Self::of(&stored.value) == *self => Ok(()),
+            Some(_) | None => Err("the peering was deleted, or has a new secret".to_owned()),
+        }
+    }
+}
+
+/// What this server knows about the streams that it carries or has carried, by the ID of the peering. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct Streams(Arc<Mutex<BTreeMap<Uuid, StreamStatus>>>);
+
+impl Streams {
+    fn update(&self, id: Uuid, change: impl FnOnce(&mut StreamStatus)) {
+        change(self.0.lock().entry(id).or_default());
+    }
+
+    /// Records why a stream has ended or cannot be opened, and logs the reason unless it is the same as before.
+    pub(super) fn fail(&self, session: &Session, why: &str) {
+        self.update(session.id, |status| {
+            if status.error.as_ref().is_none_or(|(_, former)| former != why) {
+                tracing::warn!(peer = session.name, "no stream with a cluster peer: {why}");
+            }
+            status.error = Some((now(), why.to_owned()));
+        });
+    }
+
+    /// Forgets the streams of peerings that do not exist any more.
+    pub(super) fn prune(&self, state: &State) {
+        self.0.lock().retain(|id, status| status.working > 0 || state.peering_by_id(*id).is_some());
+    }
+
+    /// The answer to [`PEERING_STREAMS`].
+    pub(crate) fn answer(&self) -> Result<Vec<u8>, String> {
+        serde_json::to_vec(&*self.0.lock()).map_err(|error| error.to_string())
+    }
+
+    /// A body that records the time of each of its frames.
+    fn timed(&self, id: Uuid, body: Body, record: fn(&mut StreamStatus)) -> Body {
+        let streams = self.clone();
+        Body::from_stream(body.into_data_stream().inspect(move |frame| {
+            if frame.is_ok() {
+                streams.update(id, record);
+            }
+        }))
+    }
+}
+
+/// Counts a stream as working from the time at which all its rows are stored until this value is dropped.
+struct Working<'a> {
+    streams: &'a Streams,
+    session: &'a Session,
+    has_begun: AtomicBool,
+}
+
+impl Working<'_> {
+    fn in_step(&self) {
+        let is_first = !self.has_begun.swap(true, Ordering::Relaxed);
+        if is_first {
+            tracing::info!(peer = self.session.name, "the stream with a cluster peer works");
+        }
+        self.streams.update(self.session.id, |status| {
+            status.working += u32::from(is_first);
+            (status.last_heartbeat, status.error) = (Some(now()), None);
+        });
+    }
+}
+
+impl Drop for Working<'_> {
+    fn drop(&mut self) {
+        if *self.has_begun.get_mut() {
+            self.streams.update(self.session.id, |status| status.working = status.working.saturating_sub(1));
+        }
+    }
+}
+
+impl Peerings {
+    /// The body with this cluster's exports.
+    pub(super) fn send(&self, session: &Session) -> Body {
+        let export = PeerExport::new(self, session);
+        let body = replication::send(Arc::clone(&self.registry.store), &self.registry.raft, export);
+        self.streams.timed(session.id, body, |status| status.last_send = Some(now()))
+    }
+
+    /// Stores the peer's exports until the stream or the session ends. Returns whether the stream has worked.
+    pub(super) async fn receive(&self, session: &Session, body: Body) -> bool {
+        let (store, feed) = (&self.registry.store, Feed::Instances(Origin::Peer(session.name.clone())));
+        let working = Working { streams: &self.streams, session, has_begun: AtomicBool::new(false) };
+        let body = self.streams.timed(session.id, body, |status| status.last_receive = Some(now()));
+        let ended = async {
+            let mut changes = store.subscribe(BTreeSet::from([Topic::Peerings]));
+            while session.check(&StateView::new(&store.current())).is_ok() {
+                changes.changed().await;
+            }
+        };
+        tokio::select! {
+            // Nothing of a former peer may be stored under a name that another one has got.
+            biased;
+            () = ended => {}
+            why = replication::receive(store, feed, body, || working.in_step()) => self.streams.fail(session, &why),
+        }
+        working.has_begun.load(Ordering::Relaxed)
+    }
+}
+
+/// Asks all servers about their streams. A server that does not answer counts as one without streams.
+pub(super) async fn of_all_servers(raft: &Raft) -> BTreeMap<Uuid, StreamStatus> {
+    let members = raft.cluster_state().members;
+    let answers = members.iter().map(|member| raft.ask(member.id, PEERING_STREAMS, Bytes::new(), ANSWER_MAX));
+    let mut all = BTreeMap::<Uuid, StreamStatus>::new();
+    for answer in join_all(answers).await.into_iter().flatten() {
+        for (id, status) in serde_json::from_slice::<BTreeMap<Uuid, StreamStatus>>(&answer).unwrap_or_default() {
+            all.entry(id).or_default().merge(status);
+        }
+    }
+    all
+}

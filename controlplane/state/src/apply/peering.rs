@@ -1,0 +1,205 @@
+//! Creates, establishes and ends cluster peerings.
+
+use std::sync::Arc;
+
+use uuid::Uuid;
+use weft_model::acl::SecretHash;
+use weft_model::catalog::{Indexed, Meta};
+use weft_model::peering::{Dialer, PEERINGS_MAX, PeerCluster, Peering, PeeringOp, Phase, Side};
+use weft_model::replication::Origin;
+use weft_model::{ApplyError, Topic};
+
+use super::Txn;
+use crate::State;
+
+impl Txn {
+    pub(super) fn peering(&mut self, op: &PeeringOp) -> Result<(), ApplyError> {
+        match op {
+            PeeringOp::Invite { id, name, meta, secret } => self.invite_peer(*id, name, meta, *secret)?,
+            PeeringOp::Accept { id, secret, stream, cluster } => {
+                let peering = self.state.check_peering_token(*id, secret).map_err(ApplyError::Refused)?.clone();
+                let side = Side::Acceptor { establishment: None, stream: Some(*stream) };
+                self.establish_peering(Peering { side, ..peering }, cluster)?;
+            }
+            PeeringOp::Dial { id, name, meta, dialer, cluster } => {
+                self.state.check_dialer(name).map_err(ApplyError::Refused)?;
+                let peering = self.kept_or_new(*id, name, meta, Side::Dialer(dialer.clone()));
+                self.establish_peering(peering, cluster)?;
+            }
+            PeeringOp::Delete(name) => self.delete_peering(name),
+            PeeringOp::Purge(id) => {
+                let deleted = self.state.peering_by_id(*id).filter(|found| matches!(found.phase, Phase::Deleting(_)));
+                let name = deleted.ok_or(ApplyError::Stale)?.name.clone();
+                self.remove_peering(&name);
+            }
+            PeeringOp::Terminate { id, expected } => self.terminate_peering(*id, expected)?,
+            PeeringOp::Reseal { id, expected, sealed } => {
+                let peering = self.state.peering_by_id(*id).ok_or(ApplyError::Stale)?;
+                let dialer = peering.dialer().filter(|dialer| dialer.secret == *expected).ok_or(ApplyError::Stale)?;
+                let side = Side::Dialer(Dialer { secret: sealed.clone(), ..dialer.clone() });
+                self.put_peering(Peering { side, ..peering.clone() });
+            }
+        }
+        Ok(())
+    }
+
+    fn invite_peer(&mut self, id: Uuid, name: &str, meta: &Meta, secret: SecretHash) -> Result<(), ApplyError> {
+        self.state.check_room(name).map_err(ApplyError::Refused)?;
+        let stream = match self.state.kept_peering(name).map(|former| &former.side) {
+            Some(Side::Dialer(_)) => {
+                return Err(ApplyError::Refused(format!(
+                    "cannot generate a token for peer {name:?}: this cluster dials it; choose another name, or delete the \
+                     peering first"
+                )));
+            }
+            Some(Side::Acceptor { stream, .. }) => *stream,
+            None => None,
+        };
+        let peering = self.kept_or_new(id, name, meta, Side::Acceptor { establishment: Some(secret), stream });
+        let phase = if peering.phase == Phase::Terminated { Phase::Pending } else { peering.phase };
+        self.put_peering(Peering { phase, ..peering });
+        Ok(())
+    }
+
+    /// The peering of this name with other metadata and secrets, or a new one.
+    fn kept_or_new(&self, id: Uuid, name: &str, meta: &Meta, side: Side) -> Peering {
+        match self.state.kept_peering(name) {
+            Some(former) => Peering { meta: meta.clone(), side, ..former.clone() },
+            None => {
+                Peering { id, name: name.to_owned(), meta: meta.clone(), side, phase: Phase::Pending, cluster: None }
+            }
+        }
+    }
+
+    fn establish_peering(&mut self, peering: Peering, cluster: &Arc<PeerCluster>) -> Result<(), ApplyError> {
+        self.state.check_trust_domain_of(&peering.name, &cluster.trust_domain).map_err(ApplyError::Refused)?;
+        let is_same = |former: &Arc<PeerCluster>| {
+            former.trust_domain == cluster.trust_domain && former.datacenter == cluster.datacenter
+        };
+        if !peering.peer().is_some_and(is_same) {
+            self.remove_imported(&Origin::Peer(peering.name.clone()));
+        }
+        self.put_peering(Peering { phase: Phase::Established(self.at), cluster: Some(Arc::clone(cluster)), ..peering });
+        Ok(())
+    }
+
+    fn delete_peering(&mut self, name: &str) {
+        let Some(peering) = self.state.kept_peering(name).cloned() else { return };
+        self.remove_imported(&Origin::Peer(name.to_owned()));
+        match peering.dialer().and(peering.peer()) {
+            Some(_) => self.put_peering(Peering { phase: Phase::Deleting(self.at), ..peering }),
+            None => self.remove_peering(name),
+        }
+    }
+
+    fn terminate_peering(&mut self, id: Uuid, expected: &Side) -> Result<(), ApplyError> {
+        let found = self.state.peering_by_id(id).filter(|found| found.side == *expected && found.peer().is_some());
+        let peering = found.ok_or(ApplyError::Stale)?.clone();
+        let side = match peering.side {
+            Side::Acceptor { establishment, .. } => Side::Acceptor { establishment, stream: None },
+            Side::Dialer(dialer) => Side::Dialer(Dialer { secret: "".into(), ..dialer }),
+        };
+        self.remove_imported(&Origin::Peer(peering.name.clone()));
+        self.put_peering(Peering { side, phase: Phase::Terminated, cluster: None, ..peering });
+        Ok(())
+    }
+
+    /// Stores the description that a peer has sent over its stream.
+    pub(super) fn describe_peer(&mut self, name: &str, cluster: &Arc<PeerCluster>) -> Result<(), ApplyError> {
+        self.state.check_trust_domain_of(name, &cluster.trust_domain).map_err(ApplyError::Refused)?;
+        let peering = self.state.kept_peering(name).ok_or(ApplyError::Stale)?;
+        if peering.cluster.as_ref() != Some(cluster) {
+            self.put_peering(Peering { cluster: Some(Arc::clone(cluster)), ..peering.clone() });
+        }
+        Ok(())
+    }
+
+    fn put_peering(&mut self, peering: Peering) {
+        let peerings = &mut self.state.federation.peerings;
+        let former = peerings.get(&peering.name).filter(|former| former.value.id == peering.id);
+        let create_index = former.map_or(self.index, |former| former.create_index);
+        let name = peering.name.clone();
+        peerings.insert(name, Indexed { value: Arc::new(peering), create_index, modify_index: self.index });
+        self.touch(Topic::Peerings);
+    }
+
+    fn remove_peering(&mut self, name: &str) {
+        self.state.federation.peerings.remove(name);
+        self.touch(Topic::Peerings);
+    }
+}
+
+impl State {
+    /// The peering with this ID.
+    #[must_use]
+    pub fn peering_by_id(&self, id: Uuid) -> Option<&Peering> {
+        self.federation.peerings.values().map(|row| &*row.value).find(|peering| peering.id == id)
+    }
+
+    /// The peering with this name, unless it is being deleted.
+    fn kept_peering(&self, name: &str) -> Option<&Peering> {
+        let peering = self.federation.peerings.get(name).map(|row| &*row.value);
+        peering.filter(|peering| !matches!(peering.phase, Phase::Deleting(_)))
+    }
+
+    /// The description of the peer with this name, while the peering is established.
+    pub(crate) fn peer(&self, name: &str) -> Option<&Arc<PeerCluster>> {
+        self.kept_peering(name)?.peer()
+    }
+
+    /// The peering whose unused token has this secret.
+    ///
+    /// # Errors
+    /// The token was used or replaced, or its peering was deleted.
+    pub fn check_peering_token(&self, id: Uuid, secret: &SecretHash) -> Result<&Peering, String> {
+        let is_it =
+            |found: &&Peering| matches!(found.side, Side::Acceptor { establishment: Some(own), .. } if own == *secret);
+        let why = "a new peering token must be generated: invalid peering establishment secret";
+        self.peering_by_id(id).filter(is_it).ok_or_else(|| why.to_owned())
+    }
+
+    /// Checks that this cluster can dial a peer under this name.
+    ///
+    /// # Errors
+    /// This cluster has generated a token for the name, or has too many peerings.
+    pub fn check_dialer(&self, name: &str) -> Result<(), String> {
+        if self.kept_peering(name).is_some_and(|former| former.dialer().is_none()) {
+            return Err(format!(
+                "cannot establish a peering with {name:?}: this cluster has generated a token for that name; choose \
+                 another name, or delete the peering first"
+            ));
+        }
+        self.check_room(name)
+    }
+
+    fn check_room(&self, name: &str) -> Result<(), String> {
+        let peerings = &self.federation.peerings;
+        match peerings.len() < PEERINGS_MAX || peerings.contains_key(name) {
+            true => Ok(()),
+            false => Err(format!("there are {PEERINGS_MAX} peerings already: delete one")),
+        }
+    }
+
+    /// Checks that the peer `name` may have a trust domain. A peer's roots vouch for all identities of its trust domain, so
+    /// that neither this cluster nor another peer may have the same.
+    ///
+    /// # Errors
+    /// The trust domain is taken.
+    pub fn check_trust_domain_of(&self, name: &str, trust_domain: &str) -> Result<(), String> {
+        if self.ca.as_ref().is_some_and(|ca| ca.value.trust_domain == trust_domain) {
+            return Err(format!(
+                "cannot create a peering within the same cluster or federation: both sides have the trust domain \
+                 {trust_domain}"
+            ));
+        }
+        let has_it = |other: &&Peering| other.peer().is_some_and(|peer| peer.trust_domain == trust_domain);
+        let mut others = self.federation.peerings.values().map(|row| &*row.value).filter(|other| other.name != name);
+        others.find(has_it).map_or(Ok(()), |other| {
+            Err(format!(
+                "the peer {:?} has the trust domain {trust_domain} already, and each trust domain can have one peering: \
+                 delete the other one first",
+                other.name
+            ))
+        })
+    }
+}

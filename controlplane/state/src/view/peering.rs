@@ -1,0 +1,100 @@
+//! Queries of cluster peerings, and of the services that are exported to peers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use weft_model::catalog::Indexed;
+use weft_model::config_entry::{ExportedServices, Kind};
+use weft_model::names::WILDCARD;
+use weft_model::peering::{PeerCluster, Peering};
+use weft_model::replication::{Listing, Origin};
+use weft_model::{ServiceName, Topic};
+
+use super::{Instance, StateView};
+
+/// The name of the only `exported-services` entry.
+const ENTRY: &str = "default";
+
+/// The service name of the servers, which is never exported.
+const SERVERS: &str = "consul";
+
+impl StateView<'_> {
+    /// All peerings, sorted by name.
+    #[must_use]
+    pub fn peerings(&self) -> Vec<Indexed<Peering>> {
+        self.note(Topic::Peerings);
+        self.state.federation.peerings.values().cloned().collect()
+    }
+
+    /// One peering, in any phase.
+    #[must_use]
+    pub fn peering(&self, name: &str) -> Option<Indexed<Peering>> {
+        self.note(Topic::Peerings);
+        self.state.federation.peerings.get(name).cloned()
+    }
+
+    /// The peer of an established peering.
+    #[must_use]
+    pub fn peer(&self, name: &str) -> Option<Arc<PeerCluster>> {
+        self.note(Topic::Peerings);
+        self.state.peer(name).cloned()
+    }
+
+    /// The peers of all established peerings, by name.
+    #[must_use]
+    pub fn peers(&self) -> BTreeMap<String, Arc<PeerCluster>> {
+        let peer = |row: Indexed<Peering>| Some((row.value.name.clone(), Arc::clone(row.value.peer()?)));
+        self.peerings().into_iter().filter_map(peer).collect()
+    }
+
+    /// Whether peers dial the servers through the mesh gateways.
+    #[must_use]
+    pub fn peers_through_gateways(&self) -> bool {
+        self.mesh().and_then(|mesh| mesh.peering).is_some_and(|peering| peering.peer_through_mesh_gateways)
+    }
+
+    /// The services that `exported-services` gives to a peer. `*` stands for all that are neither proxies nor gateways.
+    #[must_use]
+    pub fn exported_to(&self, peer: &str) -> BTreeSet<ServiceName> {
+        let exports = self.exports(|_, consumer| consumer == peer);
+        let mut names: BTreeSet<ServiceName> = exports.into_iter().map(|(service, _)| service.into()).collect();
+        if names.remove(&ServiceName::from(WILDCARD)) {
+            names.extend(self.ordinary_services());
+        }
+        names
+    }
+
+    /// The peers of the established peerings to which a service is exported, by name.
+    #[must_use]
+    pub fn importers_of(&self, service: &ServiceName) -> BTreeMap<String, Arc<PeerCluster>> {
+        let exports = self.exports(|name, _| *service == name || (name == WILDCARD && *service != SERVERS));
+        exports.into_iter().filter_map(|(_, name)| self.peer(&name).map(|peer| (name, peer))).collect()
+    }
+
+    /// The pairs of a service and a consumer in `exported-services` that `keep` selects.
+    fn exports(&self, keep: impl Fn(&str, &str) -> bool) -> Vec<(String, String)> {
+        let entry = self.config_entry(Kind::ExportedServices, ENTRY);
+        let entry = entry.as_ref().and_then(|entry| entry.value.document::<ExportedServices>());
+        let services = entry.into_iter().flat_map(|entry| &entry.services);
+        let pairs = services.flat_map(|service| service.consumers.iter().map(|to| (&service.name, &to.peer)));
+        pairs.filter(|(name, peer)| keep(name, peer)).map(|(name, peer)| (name.clone(), peer.clone())).collect()
+    }
+
+    /// The instances of a service of a peer; with `connect`, its mesh endpoints.
+    #[must_use]
+    pub fn peer_instances(&self, peer: &str, service: &ServiceName, connect: bool) -> Vec<Instance> {
+        let listing = if connect { Listing::Connect } else { Listing::Service };
+        self.imported(&Origin::Peer(peer.to_owned()), &listing(service.clone()))
+    }
+
+    /// The instances and mesh endpoints of all services of a peer, sorted by node and instance ID.
+    #[must_use]
+    pub fn peer_catalog(&self, peer: &str) -> Vec<Instance> {
+        let origin = Origin::Peer(peer.to_owned());
+        self.note(Topic::Imports(origin.clone()));
+        let rows = self.state.federation.imported_from(&origin, &Listing::Connect(ServiceName::default()));
+        let mut rows: Vec<_> = rows.collect();
+        rows.sort_by_key(|((_, _, node, id), _)| (node, id));
+        rows.into_iter().map(|(_, row)| Instance::of_imported(&row.value, row.create_index, row.modify_index)).collect()
+    }
+}
