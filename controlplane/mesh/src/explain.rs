@@ -96,7 +96,8 @@ pub struct Leg {
     pub far: BTreeMap<Target, Reach>,
     /// The path that the target receives; `None` without a request.
     pub path: Option<String>,
-    /// The decision of the service that gets the requests. `None` if it depends on the request.
+    /// The decision of the service that gets the requests. `None` if it depends on the request, or on the intentions of
+    /// a cluster peer.
     pub decision: Option<Decision>,
 }
 
@@ -313,8 +314,8 @@ impl<'a> Explainer<'a> {
             targets.iter().filter_map(|(target, _)| Some((target.clone(), self.far.get(target)?.clone()))).collect();
         let is_reached = |target| far.get(target).is_none_or(|reach: &Reach| reach.lacks_gateway.is_none());
         let healthy = targets.iter().find(|(target, count)| count.healthy > 0 && is_reached(target));
-        let receiver = healthy.map_or(&leg.target.service, |(target, _)| &target.service);
-        let guard = self.guards.get(receiver);
+        let receiver = healthy.map_or(&leg.target, |(target, _)| target);
+        let guard = self.guards.get(&receiver.service).filter(|_| receiver.peer.is_empty());
         let decision = guard.and_then(|guard| guard.decision(self.from, received.as_ref()));
         Leg { share: leg.share, targets, far, path: received.map(|request| request.path), decision }
     }

@@ -50,10 +50,12 @@ impl GatewayMode {
         if origin(target, local).is_none() {
             return Self::None;
         }
-        chosen
+        let mode = chosen
             .or_else(|| Self::parse(&view.service_defaults(target.service.as_str())?.mesh_gateway.mode))
             .or_else(|| Self::parse(&view.proxy_defaults()?.mesh_gateway.mode))
-            .unwrap_or_default()
+            .unwrap_or_default();
+        // A peer exports no addresses of sidecars.
+        if mode == Self::None && !target.peer.is_empty() { Self::Remote } else { mode }
     }
 }
 

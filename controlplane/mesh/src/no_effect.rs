@@ -199,7 +199,7 @@ const JWT_PROVIDER: &[&str] = &[
     "ClaimHeaders",
 ];
 
-const MESH: &[&str] = &["Meta", "TLS", "HTTP", "AllowEnablingPermissiveMutualTLS", "TransparentProxy"];
+const MESH: &[&str] = &["Meta", "TLS", "HTTP", "AllowEnablingPermissiveMutualTLS", "TransparentProxy", "Peering"];
 
 /// The only supported value of the settings that balance connections.
 pub(crate) const EXACT: &str = "exact_balance";
@@ -269,14 +269,11 @@ pub(crate) fn entry(entry: &ConfigEntry) -> Vec<Notice> {
         | ConfigEntry::TcpRoute(_)
         | ConfigEntry::InlineCertificate(_)
         | ConfigEntry::FileSystemCertificate(_) => {}
-        ConfigEntry::ExportedServices(_) => {
-            notices.push(Notice::new(
-                about,
-                "cluster peering is not supported yet; the entry is stored but has no effect",
-            ));
-        }
         ConfigEntry::JwtProvider(provider) => unlisted(&about, provider, JWT_PROVIDER, &mut notices),
-        ConfigEntry::ServiceRouter(_) | ConfigEntry::ServiceSplitter(_) | ConfigEntry::ServiceIntentions(_) => {}
+        ConfigEntry::ServiceRouter(_)
+        | ConfigEntry::ServiceSplitter(_)
+        | ConfigEntry::ServiceIntentions(_)
+        | ConfigEntry::ExportedServices(_) => {}
     }
     notices
 }

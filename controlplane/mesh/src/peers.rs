@@ -1,9 +1,16 @@
 //! Calls between this cluster and its cluster peers. TLS runs from sidecar to sidecar, through the exporter's mesh gateway.
 
-use weft_model::config_entry::{Kind, ServiceResolver};
-use weft_model::discovery_chain::Target;
+use std::sync::Arc;
+
+use serde_json::json;
+use weft_model::catalog::Upstream;
+use weft_model::config_entry::{ConfigEntry, Kind, ServiceResolver};
+use weft_model::discovery_chain::{Entries, Overrides, Request, Target, compile};
 use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
+
+use crate::chain::Chain;
+use crate::routing;
 
 /// The instances in the datacenter `local` that answer the calls of peers to a port of an exported service.
 #[must_use]
@@ -12,4 +19,43 @@ pub fn exported_target(view: &StateView<'_>, local: &Datacenter, service: &Servi
     let resolver = entry.as_ref().and_then(|entry| entry.value.document::<ServiceResolver>());
     let subset = resolver.map(|resolver| resolver.default_subset.clone()).unwrap_or_default();
     Target { service: service.clone(), subset, datacenter: local.clone(), port: port.to_owned(), ..Target::default() }
+}
+
+/// The protocol that its peer has sent for the service of an upstream.
+pub(crate) fn protocol(view: &StateView<'_>, upstream: &Upstream) -> Option<String> {
+    let peer = view.peer(&upstream.destination_peer)?;
+    Some(peer.services.get(&upstream.destination_name)?.of_port(&upstream.destination_port).to_owned())
+}
+
+/// The discovery chain of an upstream with a `DestinationPeer`. The config entries of this cluster do not apply, because
+/// they are about another service of the same name.
+pub(crate) fn chain(view: &StateView<'_>, local: &Datacenter, upstream: &Upstream) -> Chain {
+    let entries = AtPeer { peer: &upstream.destination_peer, protocol: protocol(view, upstream).unwrap_or_default() };
+    let (service, datacenter) = (upstream.destination_name.to_string(), local.clone());
+    let compiled = compile(
+        &entries,
+        &Request { service, datacenter, trust_domain: String::new(), overrides: Overrides::default() },
+    );
+    let routing =
+        compiled.as_ref().map(|chain| Arc::new(routing::compile(chain, &mut Vec::new()))).map_err(Clone::clone);
+    Chain { compiled, requests: routing.clone(), connections: routing, notices: Vec::new() }
+}
+
+/// The config entries that redirect a service to a peer.
+struct AtPeer<'a> {
+    peer: &'a str,
+    protocol: String,
+}
+
+impl Entries for AtPeer<'_> {
+    fn entry(&self, kind: Kind, name: &str) -> Option<Arc<ConfigEntry>> {
+        let document = if kind == Kind::ServiceResolver {
+            json!({"Kind": "service-resolver", "Name": name, "Redirect": {"Service": name, "Peer": self.peer}})
+        } else if kind == Kind::ServiceDefaults {
+            json!({"Kind": "service-defaults", "Name": name, "Protocol": self.protocol})
+        } else {
+            return None;
+        };
+        ConfigEntry::decode(document).ok().map(Arc::new)
+    }
 }

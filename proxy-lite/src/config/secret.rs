@@ -1,6 +1,8 @@
 //! SDS secrets: the certificate of this proxy with its private key, and the trusted root certificates of the mesh.
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
@@ -8,10 +10,12 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use weft_proto::envoy::core::DataSource;
 use weft_proto::envoy::core::data_source::Specifier;
 use weft_proto::envoy::extension::tls::secret;
-use weft_proto::envoy::extension::tls::{Secret, TlsCertificate};
+use weft_proto::envoy::extension::tls::{
+    CertificateValidationContext, Secret, SpiffeCertValidatorConfig, TlsCertificate,
+};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use super::Fault;
+use super::{Fault, unpack};
 
 /// The certificate chain of this proxy, and its private key.
 pub(crate) struct Leaf {
@@ -19,10 +23,13 @@ pub(crate) struct Leaf {
     pub(crate) key: PrivateKeyDer<'static>,
 }
 
-/// The trusted root certificates of the mesh.
+/// The trusted root certificates of the mesh, or of several trust domains.
 #[derive(Debug)]
 pub(crate) struct Roots {
-    pub(crate) store: std::sync::Arc<RootCertStore>,
+    /// All roots. With several trust domains, a certificate must also be verified by those of its own domain.
+    pub(crate) store: Arc<RootCertStore>,
+    /// The roots of each trust domain. Empty if all roots vouch for all identities.
+    by_domain: BTreeMap<String, Arc<RootCertStore>>,
     pub(crate) certificates: Vec<CertificateDer<'static>>,
 }
 
@@ -58,21 +65,53 @@ impl SecretContent {
     pub(crate) fn read(secret: &Secret) -> Result<Self, Fault> {
         match &secret.r#type {
             Some(secret::Type::TlsCertificate(certificate)) => leaf(certificate).map(Self::Leaf),
-            Some(secret::Type::ValidationContext(context)) => {
-                let certificates = certificates(bytes(context.trusted_ca.as_ref())?)?;
-                let mut roots = RootCertStore::empty();
-                for certificate in &certificates {
-                    roots
-                        .add(certificate.clone())
-                        .map_err(|error| format!("a root certificate cannot be used: {error}"))?;
-                }
-                Ok(Self::Roots(Roots { store: roots.into(), certificates }))
-            }
+            Some(secret::Type::ValidationContext(context)) => Roots::read(context).map(Self::Roots),
             Some(secret::Type::SessionTicketKeys(_) | secret::Type::GenericSecret(_)) | None => {
                 Err("a secret of this type is not supported".to_owned())
             }
         }
     }
+}
+
+impl Roots {
+    fn read(context: &CertificateValidationContext) -> Result<Self, Fault> {
+        let Some(validator) = &context.custom_validator_config else {
+            let certificates = certificates(bytes(context.trusted_ca.as_ref())?)?;
+            return Ok(Self { store: store(&certificates)?, by_domain: BTreeMap::new(), certificates });
+        };
+        let config = validator.typed_config.as_ref().ok_or("the certificate validator has no typed_config")?;
+        let (mut all, mut by_domain) = (Vec::new(), BTreeMap::new());
+        for domain in unpack::<SpiffeCertValidatorConfig>(config)?.trust_domains {
+            let certificates = certificates(bytes(domain.trust_bundle.as_ref())?)?;
+            by_domain.insert(domain.name, store(&certificates)?);
+            all.extend(certificates);
+        }
+        if by_domain.is_empty() {
+            return Err("the certificate validator has no trust domain".to_owned());
+        }
+        Ok(Self { store: store(&all)?, by_domain, certificates: all })
+    }
+
+    /// Whether each root vouches only for the identities of its trust domain.
+    pub(crate) fn has_domains(&self) -> bool {
+        !self.by_domain.is_empty()
+    }
+
+    /// The roots that vouch for a SPIFFE id; `None` if its trust domain is unknown.
+    pub(crate) fn of_identity(&self, id: &str) -> Option<&Arc<RootCertStore>> {
+        if !self.has_domains() {
+            return Some(&self.store);
+        }
+        self.by_domain.get(id.strip_prefix("spiffe://")?.split_once('/')?.0)
+    }
+}
+
+fn store(certificates: &[CertificateDer<'static>]) -> Result<Arc<RootCertStore>, Fault> {
+    let mut roots = RootCertStore::empty();
+    for certificate in certificates {
+        roots.add(certificate.clone()).map_err(|error| format!("a root certificate cannot be used: {error}"))?;
+    }
+    Ok(roots.into())
 }
 
 fn leaf(certificate: &TlsCertificate) -> Result<Leaf, Fault> {

@@ -115,17 +115,14 @@ impl Identity {
         Arc::ptr_eq(&self.roots, &other.roots)
     }
 
-    /// Whether the certificate of a connected peer still chains to a trusted root. It does not matter whether the
-    /// certificate has expired since the handshake.
+    /// Whether the certificate of a connected peer chains to a root of its trust domain. It does not matter whether
+    /// the certificate has expired since the handshake.
     pub(crate) fn believes(&self, peer: &Peer) -> bool {
         let Some((certificate, above)) = peer.chain.split_first() else { return false };
+        let Some(roots) = self.roots.of_identity(&peer.id) else { return false };
         let time = peer.ends.map_or_else(SystemTime::now, |ends| ends.min(SystemTime::now()));
         let time = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        ChainOnly::new(Arc::clone(&self.roots.store), &provider()).verify(
-            certificate,
-            above,
-            UnixTime::since_unix_epoch(time),
-        )
+        ChainOnly::new(Arc::clone(roots), &provider()).verify(certificate, above, UnixTime::since_unix_epoch(time))
     }
 
     /// How long a connection with this peer may take new requests: until shortly before one of both certificates
@@ -150,7 +147,7 @@ impl Identity {
         let acceptor = TlsAcceptor::from(Arc::clone(&self.servers[usize::from(is_http)]));
         let shaken = timeout(HANDSHAKE_MAX, acceptor.accept(Socket::new(stream))).await;
         let stream: TlsStream<Socket> = shaken.map_err(|_| late())??.into();
-        let peer = proven(&stream, &wanted.peers)?;
+        let peer = self.proven(&stream, &wanted.peers)?;
         Ok((stream, peer))
     }
 
@@ -170,23 +167,26 @@ impl Identity {
         let connector = TlsConnector::from(Arc::clone(&self.client));
         let connecting = connector.with_alpn(protocols).connect(name, Socket::new(stream));
         let stream: TlsStream<Socket> = timeout(HANDSHAKE_MAX, connecting).await.map_err(|_| late())??.into();
-        proven(&stream, &wanted.peers)?;
+        self.proven(&stream, &wanted.peers)?;
         Ok(stream)
+    }
+
+    /// The peer of a TLS connection, if it has one of the `wanted` SPIFFE ids, signed by a CA of that trust domain.
+    fn proven(&self, stream: &TlsStream<Socket>, wanted: &[TextMatcher]) -> Result<Rc<Peer>, HandshakeError> {
+        let peer =
+            Peer::of(stream.get_ref().1.peer_certificates().unwrap_or_default()).map_err(HandshakeError::Identity)?;
+        if self.roots.has_domains() && !self.believes(&peer) {
+            return Err(HandshakeError::Identity(format!("a CA of another trust domain has signed {}", peer.id)));
+        }
+        match wanted.iter().any(|id| id.matches(peer.id.as_bytes())) {
+            true => Ok(peer),
+            false => Err(HandshakeError::Identity(format!("the peer has the unexpected identity {}", peer.id))),
+        }
     }
 }
 
 fn late() -> HandshakeError {
     HandshakeError::Other("the TLS handshake has timed out".to_owned())
-}
-
-/// The peer of a TLS connection, if it has one of the `wanted` SPIFFE ids.
-fn proven(stream: &TlsStream<Socket>, wanted: &[TextMatcher]) -> Result<Rc<Peer>, HandshakeError> {
-    let peer =
-        Peer::of(stream.get_ref().1.peer_certificates().unwrap_or_default()).map_err(HandshakeError::Identity)?;
-    match wanted.iter().any(|id| id.matches(peer.id.as_bytes())) {
-        true => Ok(peer),
-        false => Err(HandshakeError::Identity(format!("the peer has the unexpected identity {}", peer.id))),
-    }
 }
 
 /// The cryptography for TLS. Prefers the fastest cipher suite; all of them are equally safe.

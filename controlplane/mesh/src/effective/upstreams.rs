@@ -32,7 +32,11 @@ impl Sources {
             if upstream.mesh_gateway.mode.is_empty() {
                 upstream.mesh_gateway.mode = self.gateway(&upstream.destination_name);
             }
-            fill(&mut upstream.config, &self.config(view, &upstream.destination_name, &upstream.destination_port));
+            let config = match upstream.destination_peer.is_empty() {
+                true => self.config(view, &upstream.destination_name, &upstream.destination_port),
+                false => self.config_at_peer(view, upstream),
+            };
+            fill(&mut upstream.config, &config);
         }
     }
 
@@ -70,6 +74,13 @@ impl Sources {
             &self.own.mesh_gateway.mode,
             &self.proxy_defaults.mesh_gateway.mode,
         ])
+    }
+
+    /// The settings for a service of a cluster peer: the caller's defaults, and the protocol that the peer has sent.
+    fn config_at_peer(&self, view: &StateView<'_>, upstream: &Upstream) -> Map<String, Value> {
+        let mut config = self.for_all().map(settings_of).unwrap_or_default();
+        config.extend(crate::peers::protocol(view, upstream).map(|protocol| ("protocol".to_owned(), protocol.into())));
+        config
     }
 
     fn config(&self, view: &StateView<'_>, name: &ServiceName, port: &str) -> Map<String, Value> {

@@ -9,7 +9,7 @@ use weft_model::discovery_chain::{Target, digest};
 use weft_state::StateView;
 
 use super::far::{self, FarTarget};
-use super::{HealthCheck, Part, Pings, Plan, ProxyId, extensions};
+use super::{HealthCheck, Part, PeerService, Pings, Plan, ProxyId, TrustBundle, extensions};
 use crate::Notice;
 use crate::mesh_gateways::GatewayMode;
 use crate::opaque::Opaque;
@@ -45,6 +45,8 @@ pub struct Cluster {
     pub health_check: Option<HealthCheck>,
     pub pool: ConnectionPool,
     pub pings: Option<Pings>,
+    /// For a target at a cluster peer: how it is addressed and identified.
+    pub peer: Option<PeerService>,
     pub keeps_header_case: bool,
 }
 
@@ -146,7 +148,10 @@ impl ClusterId {
     #[must_use]
     pub fn name(&self, trust_domain: &str) -> String {
         let member = if self.is_member { "failover-target~" } else { "" };
-        let sni = Target { port: String::new(), ..self.target.clone() }.sni(trust_domain);
+        let sni = match self.target.peer.as_str() {
+            "" => Target { port: String::new(), ..self.target.clone() }.sni(trust_domain),
+            peer => format!("{}.default.{peer}.external.{trust_domain}", self.target.service),
+        };
         let port = &self.target.port;
         let sni = if port.is_empty() { sni } else { format!("_{port}~{sni}") };
         if self.customization.is_empty() {
@@ -220,6 +225,7 @@ impl UpstreamPolicy {
                 health_check: self.health_check.clone(),
                 pool: self.pool,
                 pings: None,
+                peer: far.and_then(|far| far.peer.clone()),
                 keeps_header_case: self.keeps_header_case,
             };
             let (cluster, has_any_failover) = clusters.entry(key).or_insert_with(|| (new(), false));
@@ -251,6 +257,9 @@ impl UpstreamPolicy {
                 far::detect_failures(&mut cluster, has_failover);
             }
             parts.push(Part::Endpoints(cluster.id.clone()));
+            if cluster.peer.is_some() {
+                parts.push(Part::TrustBundle(TrustBundle::Peer(cluster.id.target.peer.clone())));
+            }
             parts.push(extensions::replaced(Part::Cluster(Arc::new(cluster)), self.cluster_json.as_deref()));
         }
         parts

@@ -132,6 +132,7 @@ pub(super) fn patched(part: Part, patches: &[PropertyPatch]) -> Part {
         Part::Routes(table) => (&[Route], of_upstream(&table.name)),
         Part::Cluster(cluster) => (&[Cluster], Some(cluster.id.target.service.to_string())),
         Part::Roots
+        | Part::TrustBundle(_)
         | Part::ServerNames(_)
         | Part::Transparent(_)
         | Part::Gateway(_)

@@ -10,7 +10,7 @@ use weft_model::config_entry::{Kind, ServiceResolver};
 use weft_model::discovery_chain::Target;
 use weft_state::StateView;
 
-use super::{Cluster, HealthCheck, HealthRequest, ProxyId};
+use super::{Cluster, HealthCheck, HealthRequest, PeerService, ProxyId};
 use crate::mesh_gateways::{GatewayMode, origin};
 use crate::routing::Routing;
 use crate::{Mesh, effective};
@@ -41,9 +41,10 @@ pub struct Pings {
 }
 
 /// How a proxy calls a target in another datacenter or at a peer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct FarTarget {
     pub(super) gateway: GatewayMode,
+    pub(super) peer: Option<PeerService>,
     /// Whether the resolver of the target's service sets a connect timeout.
     has_connect_timeout: bool,
 }
@@ -63,15 +64,17 @@ pub(super) fn targets(
         let chosen = caller.and_then(|caller| effective::chosen_gateway_mode(view, &caller.value, upstream));
         let entry = view.config_entry(Kind::ServiceResolver, target.service.as_str());
         let resolver = entry.as_ref().and_then(|entry| entry.value.document::<ServiceResolver>());
-        let has_connect_timeout = resolver.is_some_and(|resolver| !resolver.connect_timeout.is_zero());
-        (target.clone(), FarTarget { gateway: GatewayMode::of(view, local, target, chosen), has_connect_timeout })
+        let has_connect_timeout =
+            target.peer.is_empty() && resolver.is_some_and(|resolver| !resolver.connect_timeout.is_zero());
+        let (gateway, peer) = (GatewayMode::of(view, local, target, chosen), PeerService::of(view, target));
+        (target.clone(), FarTarget { gateway, peer, has_connect_timeout })
     })
     .collect()
 }
 
 impl FarTarget {
     /// The connect timeout, given that of the discovery chain.
-    pub(super) const fn connect_timeout_ms(self, of_chain: u64) -> u64 {
+    pub(super) const fn connect_timeout_ms(&self, of_chain: u64) -> u64 {
         if self.has_connect_timeout { of_chain } else { CONNECT_TIMEOUT_MS }
     }
 }

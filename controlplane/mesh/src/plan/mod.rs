@@ -16,6 +16,7 @@ mod health_check;
 mod inbound;
 mod listener_form;
 mod outbound;
+mod peers;
 mod rate_limits;
 mod server_names;
 mod tokens;
@@ -47,6 +48,7 @@ pub use health_check::{HealthCheck, HealthRequest};
 pub use inbound::{Inbound, Linked, LocalApp};
 pub use listener_form::ListenerForm;
 pub use outbound::{Outbound, RouteTable};
+pub use peers::{PeerService, TrustBundle};
 pub use rate_limits::{Limited, RateLimit, RateLimits, SharedLimit};
 pub use server_names::ServerNameListener;
 pub use tokens::{TokenLocation, TokenProvider, Tokens, VerificationKeys};
@@ -86,6 +88,8 @@ pub struct Plan {
 pub enum Part {
     /// The root certificates with which a proxy verifies other proxies.
     Roots,
+    /// The root certificates of cluster peers.
+    TrustBundle(TrustBundle),
     /// The public listener.
     Inbound(Arc<Inbound>),
     /// The cluster of the application behind the sidecar.
@@ -197,6 +201,7 @@ fn sidecar(mut plan: Plan, mesh: &Mesh, view: &StateView<'_>, service: &Service,
     }
     authorizer::add(&mut plan, mesh, view, service);
     exposed::add(&mut plan, &effective);
+    peers::add_callers(&mut plan, mesh, view);
     let patches = &listeners.extensions.patches;
     if !patches.is_empty() {
         plan.parts = plan.parts.into_iter().map(|part| extensions::patched(part, patches)).collect();

@@ -12,7 +12,7 @@ use weft_state::StateView;
 use super::cluster::UpstreamPolicy;
 use super::{
     ClusterId, ConnectionPool, ExtensionFilterRef, HealthCheck, HealthRequest, Limits, ListenerForm, Listeners,
-    OutlierDetection, Part, Plan, RetryBudget, extensions, far, keeps_header_case,
+    OutlierDetection, Part, Plan, RetryBudget, extensions, far, keeps_header_case, peers,
 };
 use crate::address::Bind;
 use crate::no_effect::EXACT;
@@ -104,12 +104,20 @@ pub(super) fn prepare(
     bind: Bind,
 ) -> Result<(Outbound, Vec<Part>), String> {
     let datacenter = if upstream.datacenter.is_empty() { &mesh.scope().datacenter } else { &upstream.datacenter };
-    let chain = &mesh.chain_in(view, &upstream.destination_name, datacenter).value;
+    let (own, at_peer);
+    let chain = if upstream.destination_peer.is_empty() {
+        own = mesh.chain_in(view, &upstream.destination_name, datacenter);
+        &own.value
+    } else {
+        at_peer = crate::peers::chain(view, datacenter, upstream);
+        &at_peer
+    };
     plan.of_entries.extend(chain.notices.iter().cloned());
     let mut notices = Vec::new();
     let config = Opaque::new(about, [&upstream.config]);
     let keeps_header_case = keeps_header_case(view, &upstream.destination_name);
-    let uses_http2 = !keeps_header_case && uses_http2(view, &upstream.destination_name);
+    let uses_http2 =
+        !keeps_header_case && upstream.destination_peer.is_empty() && uses_http2(view, &upstream.destination_name);
     let mut policy = UpstreamPolicy { keeps_header_case, uses_http2, ..policy(&config, &mut notices) };
     let is_possible = |check: &HealthCheck| match &check.request {
         HealthRequest::Connect => true,
@@ -150,7 +158,10 @@ pub(super) fn prepare(
         protocol: policy.protocol,
         form: listeners.form,
         bind,
-        stat_name: format!("{}.default.default.{datacenter}", upstream.destination_name),
+        stat_name: match upstream.destination_peer.as_str() {
+            "" => format!("{}.default.default.{datacenter}", upstream.destination_name),
+            peer => format!("{}.default.default.{peer}", upstream.destination_name),
+        },
         cluster: cluster.map(|target| table.cluster(target)),
         keeps_header_case: policy.keeps_header_case,
         has_faults: policy.protocol.is_http()
@@ -235,7 +246,7 @@ fn reachable(upstream: &Upstream, mesh: &Mesh, view: &StateView<'_>) -> Result<(
     if upstream.destination_type == DestinationType::PreparedQuery {
         return Err("prepared queries are not supported yet".into());
     }
-    if !upstream.destination_peer.is_empty() {
+    if !upstream.destination_peer.is_empty() && view.peer(&upstream.destination_peer).is_none() {
         return Err(format!("peer {:?} is unknown", upstream.destination_peer));
     }
     if !upstream.datacenter.is_empty() && !is_known(mesh, view, &upstream.datacenter) {
@@ -272,11 +283,12 @@ fn known(
 ) -> Result<Arc<Routing>, String> {
     let fault = |target: &Target| {
         if !target.peer.is_empty() {
-            return Some(format!("the unknown peer {:?}", target.peer));
+            return view.peer(&target.peer).is_none().then(|| format!("the unknown peer {:?}", target.peer));
         }
         (!is_known(mesh, view, &target.datacenter))
             .then(|| format!("the unknown datacenter {:?}", target.datacenter.as_str()))
     };
+    notices.extend(peers::unexported(view, &routing, about));
     let faults: Vec<String> = routing.targets.keys().filter_map(fault).collect();
     if let Some(first) = faults.first() {
         if faults.len() == routing.targets.len() {

@@ -128,7 +128,7 @@ fn validate_unique(upstream: &Upstream, earlier: &[Upstream], faults: &mut Fault
     }
     let destination = |upstream: &Upstream| {
         let port = upstream.destination_port.to_ascii_lowercase();
-        (upstream.destination_name.clone(), port, upstream.datacenter.clone())
+        (upstream.destination_name.clone(), port, upstream.datacenter.clone(), upstream.destination_peer.clone())
     };
     if earlier.iter().any(|other| destination(other) == destination(upstream)) {
         faults.list(format!(

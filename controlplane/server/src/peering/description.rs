@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use rustls::RootCertStore;
 use weft_ca::TrustDomain;
 use weft_ca::cert::CertificateInfo;
 use weft_model::discovery_chain::protocol;
@@ -80,9 +81,47 @@ pub(super) fn check(cluster: &PeerCluster) -> Result<(), String> {
         if !is_alone || !parsed.is_ca {
             return Err(fault("root certificate", "expected one CA certificate in PEM".to_owned()));
         }
+        RootCertStore::empty().add(parsed.der.into()).map_err(|error| fault("root certificate", error.to_string()))?;
     }
     if cluster.addresses.len() > ADDRESSES_MAX {
         return Err(fault("list of addresses", format!("it has more than {ADDRESSES_MAX}")));
     }
     cluster.addresses.iter().try_for_each(|address| check_address(address).map_err(|why| fault("address", why)))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
+
+    use super::*;
+
+    fn certificate(is_ca: IsCa) -> String {
+        let mut params = CertificateParams::default();
+        params.is_ca = is_ca;
+        params.self_signed(&KeyPair::generate().unwrap()).unwrap().pem()
+    }
+
+    #[test]
+    fn a_description_that_proxies_could_reject_is_refused() {
+        let root = certificate(IsCa::Ca(BasicConstraints::Unconstrained));
+        let with = |root: String| PeerCluster {
+            datacenter: "dc1".into(),
+            trust_domain: "west.consul".to_owned(),
+            name_for_us: "east".to_owned(),
+            roots: BTreeSet::from([root]),
+            ..PeerCluster::default()
+        };
+        assert_eq!(check(&with(root.clone())), Ok(()));
+        let cases = [
+            (PeerCluster { trust_domain: "own.consul/ns".to_owned(), ..with(root.clone()) }, "trust domain"),
+            (PeerCluster { name_for_us: "a.b".to_owned(), ..with(root.clone()) }, "name for this cluster"),
+            (PeerCluster { roots: BTreeSet::new(), ..with(root.clone()) }, "trust bundle"),
+            (with(root.repeat(2)), "root certificate"),
+            (with(certificate(IsCa::NoCa)), "root certificate"),
+        ];
+        for (cluster, field) in cases {
+            assert!(check(&cluster).unwrap_err().contains(field), "{field}");
+        }
+    }
 }

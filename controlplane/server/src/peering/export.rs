@@ -104,8 +104,7 @@ impl Exported {
             return Vec::new();
         }
         let target = weft_mesh::peers::exported_target(view, &self.mesh.scope().datacenter, name, "");
-        let endpoints = self.mesh.endpoints(view, &target);
-        let is_served = !endpoints.value.list.is_empty() || !endpoints.value.names.is_empty();
+        let is_served = !self.mesh.endpoints(view, &target).value.is_empty();
         let ports = sidecars.iter().flat_map(|found| &found.service.value.ports);
         let ports: BTreeMap<_, _> = ports.map(|port| (port.name.to_ascii_lowercase(), port)).collect();
         let endpoint = |found: &Instance| {

@@ -267,7 +267,10 @@ fn verified(spec: &Spec, rules: &TlsRules, trust_domain: &str) -> Cluster {
             spec.pings,
         ),
         metadata: spec.pings.filter(|_| matches!(spec.protocol, Protocol::Tcp | Protocol::Http)).map(own_proxy_pings),
-        transport_socket: Some(tls::upstream(rules, spec.protocol, &target.sni(trust_domain), &identity)),
+        transport_socket: Some(match &spec.peer {
+            Some(service) => tls::to_peer(rules, spec.protocol, &target.peer, service),
+            None => tls::upstream(rules, spec.protocol, &target.sni(trust_domain), &identity),
+        }),
         name,
         ..Cluster::default()
     }

@@ -248,6 +248,7 @@ impl ProxyCompiler {
             Part::Cluster(_)
             | Part::Patched(_)
             | Part::Roots
+            | Part::TrustBundle(_)
             | Part::Inbound(_)
             | Part::LocalApp(_)
             | Part::Exposed(_)

@@ -39,9 +39,8 @@ pub(super) fn inbound_chain(
     authorization: &Authorization,
     settings: &Settings,
 ) -> FilterChain {
-    let callers = authorization.callers(inbound.protocol);
     FilterChain {
-        transport_socket: Some(tls::downstream(&settings.incoming, inbound, &callers)),
+        transport_socket: Some(tls::downstream(&settings.incoming, inbound, authorization)),
         filters: filter::inbound(routes, inbound, authorization, settings),
         ..FilterChain::default()
     }

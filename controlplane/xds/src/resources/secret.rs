@@ -1,9 +1,16 @@
 //! Builds the SDS secrets of a proxy: its certificate with the private key, and the root certificates that verify other
 //! proxies.
 
+use weft_mesh::plan::TrustBundle;
+use weft_mesh::trust::{self, Trust};
 use weft_model::ca::Leaf;
-use weft_proto::envoy::core::{DataSource, data_source};
-use weft_proto::envoy::extension::tls::{CertificateValidationContext, Secret, TlsCertificate, secret};
+use weft_proto::any;
+use weft_proto::envoy::core::{DataSource, TypedExtensionConfig, data_source};
+use weft_proto::envoy::extension::tls::spiffe_cert_validator_config::TrustDomain;
+use weft_proto::envoy::extension::tls::{
+    CertificateValidationContext, Secret, SpiffeCertValidatorConfig, TlsCertificate, secret,
+};
+use weft_state::StateView;
 
 use crate::set::Resource;
 
@@ -11,6 +18,13 @@ use crate::set::Resource;
 pub const LEAF: &str = "leaf";
 /// The name of the SDS secret with the root certificates.
 pub const ROOTS: &str = "roots";
+/// The name of the SDS secret with the root certificates of all trust domains that may call an exported service.
+pub(super) const CALLERS: &str = "roots-of-callers";
+
+/// The name of the SDS secret with the root certificates of a cluster peer.
+pub(super) fn of_peer(peer: &str) -> String {
+    format!("roots-of-peer:{peer}")
+}
 
 /// The SDS secret with a proxy's certificate and its private key.
 #[must_use]
@@ -26,8 +40,39 @@ pub fn leaf(leaf: &Leaf) -> Resource {
 /// The SDS secret with the root certificates in PEM.
 #[must_use]
 pub fn roots(pem: &str) -> Resource {
-    let context = CertificateValidationContext { trusted_ca: Some(inline(pem)), ..Default::default() };
-    Resource::of(&Secret { name: ROOTS.to_owned(), r#type: Some(secret::Type::ValidationContext(context)) })
+    validation(ROOTS.to_owned(), trusting(pem))
+}
+
+/// The SDS secret with the root certificates of cluster peers. `own` are those of this mesh.
+pub(super) fn trust_bundle(view: &StateView<'_>, bundle: &TrustBundle, own: &Trust) -> Option<Resource> {
+    Some(match bundle {
+        TrustBundle::Peer(name) => validation(of_peer(name), trusting(&Trust::of_peer(&*view.peer(name)?).roots_pem)),
+        TrustBundle::Callers(service) => {
+            let importers = trust::importers(view, service, &own.domain);
+            validation(CALLERS.to_owned(), by_trust_domain(std::iter::once(own).chain(importers.values())))
+        }
+    })
+}
+
+fn trusting(pem: &str) -> CertificateValidationContext {
+    CertificateValidationContext { trusted_ca: Some(inline(pem)), ..Default::default() }
+}
+
+/// Verifies a certificate with the roots of the trust domain in its SPIFFE ID, and with no others.
+fn by_trust_domain<'a>(bundles: impl Iterator<Item = &'a Trust>) -> CertificateValidationContext {
+    let domain = |trust: &Trust| TrustDomain {
+        name: trust.domain.clone(),
+        trust_bundle: Some(inline(&trust.roots_pem)),
+        ..TrustDomain::default()
+    };
+    let config = SpiffeCertValidatorConfig { trust_domains: bundles.map(domain).collect(), trust_bundles: None };
+    let validator =
+        TypedExtensionConfig { name: "envoy.tls.cert_validator.spiffe".to_owned(), typed_config: Some(any(&config)) };
+    CertificateValidationContext { custom_validator_config: Some(validator), ..Default::default() }
+}
+
+fn validation(name: String, context: CertificateValidationContext) -> Resource {
+    Resource::of(&Secret { name, r#type: Some(secret::Type::ValidationContext(context)) })
 }
 
 fn inline(text: &str) -> DataSource {

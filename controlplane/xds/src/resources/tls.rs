@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use weft_mesh::plan::{EdgeTls, Inbound, LeafRequest, ListenerForm, Origination, SecretRef};
+use weft_mesh::authz::Authorization;
+use weft_mesh::plan::{EdgeTls, Inbound, LeafRequest, ListenerForm, Origination, PeerService, SecretRef};
 use weft_mesh::settings::{TlsRules, TlsVersion};
 use weft_model::config_entry::Protocol;
 use weft_proto::any;
@@ -21,11 +22,11 @@ use weft_proto::envoy::extension::tls::{
 use weft_proto::envoy::matcher::StringMatcher;
 
 use super::common::{ads, boolean, exact, grpc_service, matching, millis};
-use super::secret::{LEAF, ROOTS};
+use super::secret::{CALLERS, LEAF, ROOTS, of_peer};
 
-/// The TLS transport socket of a public listener. Clients need a certificate with a SPIFFE ID that matches one of
-/// `callers`.
-pub(super) fn downstream(rules: &TlsRules, inbound: &Inbound, callers: &[String]) -> TransportSocket {
+/// The TLS transport socket of a public listener. Clients need a certificate with a SPIFFE ID that the
+/// authorization admits.
+pub(super) fn downstream(rules: &TlsRules, inbound: &Inbound, authorization: &Authorization) -> TransportSocket {
     let alpn: &[&str] = match (inbound.protocol, inbound.form) {
         (Protocol::Tcp, _) => &[],
         // Weft's own proxy offers both protocols for an `http` service, and gets the first one: Envoy resets the HTTP/2
@@ -34,8 +35,10 @@ pub(super) fn downstream(rules: &TlsRules, inbound: &Inbound, callers: &[String]
         (Protocol::Http, ListenerForm::AsNeeded) => &["http/1.1"],
         (Protocol::Http2 | Protocol::Grpc, ListenerForm::AsNeeded) => &["h2", "http/1.1"],
     };
-    let callers = callers.iter().map(|pattern| matching(pattern)).collect();
-    let mut common = common(rules, alpn, callers);
+    let callers = authorization.callers(inbound.protocol).iter().map(|pattern| matching(pattern)).collect();
+    // Terminating gateways have only the roots of this mesh, so that they refuse the services of peers.
+    let roots = if authorization.peer_domains.is_empty() || inbound.linked.is_some() { ROOTS } else { CALLERS };
+    let mut common = common(rules, alpn, callers, roots);
     if inbound.linked.is_some() {
         common.tls_certificate_sds_secret_configs =
             vec![secret(&LeafRequest::Linked(inbound.service.clone()).secret())];
@@ -57,13 +60,22 @@ pub(super) fn downstream(rules: &TlsRules, inbound: &Inbound, callers: &[String]
 /// The TLS transport socket for connections to an upstream service. The server needs a certificate with the SPIFFE ID
 /// of that service.
 pub(super) fn upstream(rules: &TlsRules, protocol: Protocol, sni: &str, spiffe_id: &str) -> TransportSocket {
+    verifying(rules, protocol, (sni, spiffe_id), ROOTS)
+}
+
+/// The same for a service of a cluster peer, whose certificate must come from that peer.
+pub(super) fn to_peer(rules: &TlsRules, protocol: Protocol, peer: &str, service: &PeerService) -> TransportSocket {
+    verifying(rules, protocol, (&service.server_name, &service.spiffe_id), &of_peer(peer))
+}
+
+fn verifying(rules: &TlsRules, protocol: Protocol, (sni, spiffe_id): (&str, &str), roots: &str) -> TransportSocket {
     let alpn: &[&str] = match protocol {
         Protocol::Tcp => &[],
         Protocol::Http => &["http/1.1"],
         Protocol::Http2 | Protocol::Grpc => &["h2"],
     };
     let context = UpstreamTlsContext {
-        common_tls_context: Some(common(rules, alpn, vec![exact(spiffe_id)])),
+        common_tls_context: Some(common(rules, alpn, vec![exact(spiffe_id)], roots)),
         sni: sni.to_owned(),
         ..UpstreamTlsContext::default()
     };
@@ -135,7 +147,7 @@ fn referenced(reference: &SecretRef) -> SdsSecretConfig {
     SdsSecretConfig { name: reference.name.clone(), sds_config: Some(source) }
 }
 
-fn common(rules: &TlsRules, alpn: &[&str], peers: Vec<StringMatcher>) -> CommonTlsContext {
+fn common(rules: &TlsRules, alpn: &[&str], peers: Vec<StringMatcher>, roots: &str) -> CommonTlsContext {
     let uri = |matcher| SubjectAltNameMatcher {
         san_type: subject_alt_name_matcher::SanType::Uri.into(),
         matcher: Some(matcher),
@@ -146,7 +158,7 @@ fn common(rules: &TlsRules, alpn: &[&str], peers: Vec<StringMatcher>) -> CommonT
             match_typed_subject_alt_names: peers.into_iter().map(uri).collect(),
             ..CertificateValidationContext::default()
         }),
-        validation_context_sds_secret_config: Some(secret(ROOTS)),
+        validation_context_sds_secret_config: Some(secret(roots)),
         ..CombinedCertificateValidationContext::default()
     };
     CommonTlsContext {

@@ -26,10 +26,19 @@ impl Sidecar {
 
     /// Starts Envoy as a sidecar with another weft binary than the current build.
     pub(crate) async fn start_by(binary: &Path, dir: &Path, id: &str, servers: &[String]) -> Self {
+        Self::envoy(binary, dir, ["--sidecar-for", id], servers).await
+    }
+
+    /// Starts Envoy as the mesh gateway that is registered with this ID.
+    pub(crate) async fn start_gateway(dir: &Path, id: &str, server: &str) -> Self {
+        Self::envoy(Path::new(env!("CARGO_BIN_EXE_weft")), dir, ["--proxy-id", id], &[server.to_owned()]).await
+    }
+
+    async fn envoy(binary: &Path, dir: &Path, [flag, id]: [&str; 2], servers: &[String]) -> Self {
         let admin = free_port();
         let grpc: Vec<_> = servers.iter().map(|address| format!("{address}:8502")).collect();
         let mut command = Command::new(binary);
-        command.args(["connect", "envoy", "--sidecar-for", id, "--http-addr", &format!("{}:8500", servers[0])]);
+        command.args(["connect", "envoy", flag, id, "--http-addr", &format!("{}:8500", servers[0])]);
         command.args(["--grpc-addr", &grpc.join(","), "--admin-bind", &format!("127.0.0.1:{admin}")]);
         let envoy = std::env::var_os("WEFT_ENVOY").unwrap_or_else(|| OsString::from("envoy"));
         command.arg("--envoy-binary").arg(envoy);

@@ -1,5 +1,6 @@
 //! Cluster peering between independent clusters of real servers: tokens, imported services, and calls through gateways.
 
+mod calls;
 mod catalog;
 
 use std::time::Duration;

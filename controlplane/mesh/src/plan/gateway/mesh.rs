@@ -4,6 +4,9 @@
 //! ```text
 //! <service>.default.<this datacenter>.internal.<trust domain> ─> the sidecars of the service
 //! *.<other datacenter>.internal.<trust domain>                ─> the mesh gateways of that datacenter
+//! <service>.default.default.<peer>.external.<trust domain>    ─> the sidecars of a service that is exported to the peer
+//! *.external.<trust domain of a peer>                         ─> the mesh gateways of that peer
+//! server.<this datacenter>.peering.<trust domain>             ─> the servers
 //! [<node>.]server.<datacenter>.consul                         ─> the servers, or the gateways in front of them
 //! ```
 //!
@@ -18,7 +21,7 @@ use weft_model::config_entry::{Kind, ServiceResolver, TerminatingGateway};
 use weft_model::discovery_chain::Target;
 use weft_model::names::SERVERS;
 use weft_model::replication::Origin;
-use weft_model::{Datacenter, NodeName, ServiceName};
+use weft_model::{Datacenter, NodeName, ServiceName, peering};
 use weft_state::{Instance, StateView};
 
 use super::Gateway;
@@ -26,6 +29,7 @@ use crate::Mesh;
 use crate::address::Bind;
 use crate::endpoints::{Endpoints, Network};
 use crate::mesh_gateways;
+use crate::peers::exported_target;
 use crate::plan::{Part, Plan};
 
 /// A listener of a mesh gateway.
@@ -104,6 +108,7 @@ pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &
     let mut forwarding = Forwarding::default();
     forwarding.add_services(view, local, &trust.domain);
     forwarding.add_datacenters(view, &trust.domain);
+    forwarding.add_peers(view, local, &trust.domain);
     if exposes_servers(gateway.service) {
         forwarding.add_servers(view, local);
     }
@@ -162,6 +167,32 @@ impl Forwarding {
             let name = format!("{datacenter}.internal.{trust_domain}");
             let chain = self.add_hop(&name, NextHop::Gateways(Origin::Datacenter(datacenter.clone())));
             self.add_chain(&format!("*.{name}"), chain);
+        }
+    }
+
+    /// Adds the services that are exported to cluster peers, and the gateways of the peers.
+    fn add_peers(&mut self, view: &StateView<'_>, local: &Datacenter, trust_domain: &str) {
+        if view.peers_through_gateways() {
+            let name = peering::server_name(local, trust_domain);
+            let chain = self.add_hop(&name, NextHop::Servers(None));
+            self.add_chain(&name, chain);
+        }
+        let peers = view.peers();
+        if peers.is_empty() {
+            return;
+        }
+        self.add_chain(&format!("*.external.{trust_domain}"), SniChain::ByServerName);
+        let ports = mesh_ports(view);
+        for (name, peer) in peers {
+            for service in view.exported_to(&name) {
+                for port in ports.get(&service).into_iter().flatten() {
+                    let to = NextHop::Target(exported_target(view, local, &service, port));
+                    self.add_hop(&peering::service_name(&service, port, &name, trust_domain), to);
+                }
+            }
+            let gateways = format!("external.{}", peer.trust_domain);
+            let chain = self.add_hop(&gateways, NextHop::Gateways(Origin::Peer(name)));
+            self.add_chain(&format!("*.{gateways}"), chain);
         }
     }
 

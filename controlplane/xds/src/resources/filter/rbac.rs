@@ -10,6 +10,7 @@ use weft_mesh::plan::ListenerForm;
 use weft_model::intention::{self, RequiredClaim};
 use weft_proto::envoy::filter::{http, network};
 use weft_proto::envoy::matcher::metadata_matcher::path_segment;
+use weft_proto::envoy::matcher::string_matcher::MatchPattern as TextPattern;
 use weft_proto::envoy::matcher::value_matcher::MatchPattern;
 use weft_proto::envoy::matcher::{
     ListMatcher, MetadataMatcher, OrMatcher, PathMatcher, ValueMatcher, list_matcher, metadata_matcher, path_matcher,
@@ -21,13 +22,14 @@ use weft_proto::envoy::route::header_matcher::HeaderMatchSpecifier;
 use weft_proto::{Any, any};
 
 use super::{FilterSettings, Listener, jwt_authn};
-use crate::resources::common::{exact, matching, string_matcher};
+use crate::resources::common::{self, exact, matching, string_matcher};
 
 pub(in crate::resources) const HTTP: &str = "envoy.filters.http.rbac";
 pub(in crate::resources) const NETWORK: &str = "envoy.filters.network.rbac";
 
 const LAYER4: &str = "consul-intentions-layer4";
 const LAYER7: &str = "consul-intentions-layer7";
+const SEVERAL_DOMAINS: &str = "several-trust-domains";
 
 /// The RBAC filter for HTTP, which denies requests whose route has no authorization rules.
 pub(super) fn http(listener: &Listener<'_>) -> Option<FilterSettings> {
@@ -93,7 +95,51 @@ fn rules(authorization: &Authorization) -> Rbac {
         let permissions = policy.rules.iter().map(permission).collect();
         policies.insert(format!("{LAYER7}-{position}"), Policy { principals, permissions, ..Policy::default() });
     }
+    if let Some(forged) = of_several_domains(&authorization.trust_domains().collect::<Vec<_>>()) {
+        deny(&mut policies, authorization.listed, forged);
+    }
     Rbac { action: action.into(), policies, ..Rbac::default() }
+}
+
+/// The callers whose certificate has names in more than one of these trust domains; `None` for a single domain.
+///
+/// Envoy verifies a certificate with the roots of the trust domain of its first URI, but a rule matches any of its names.
+/// So the CA of a peer could add the identity of another mesh to one of its own.
+fn of_several_domains(domains: &[&str]) -> Option<Principal> {
+    let (left, right) = domains.split_at(domains.len() / 2);
+    if left.is_empty() {
+        return None;
+    }
+    let of = |domain: &&str| {
+        let principal_name = Some(common::pattern(TextPattern::Prefix(format!("spiffe://{domain}/"))));
+        identified(principal::Identifier::Authenticated(principal::Authenticated { principal_name }))
+    };
+    let both = all_of([left, right].map(|half| any_of(half.iter().map(of).collect())).into());
+    Some(any_of(std::iter::once(both).chain([left, right].into_iter().filter_map(of_several_domains)).collect()))
+}
+
+/// Makes policies with the action `listed` deny all requests of some callers.
+fn deny(policies: &mut HashMap<String, Policy>, listed: intention::Action, callers: Principal) {
+    match listed {
+        intention::Action::Deny => {
+            let (principals, permissions) = (vec![callers], vec![rule(permission::Rule::Any(true))]);
+            policies.insert(SEVERAL_DOMAINS.to_owned(), Policy { principals, permissions, ..Policy::default() });
+        }
+        intention::Action::Allow => {
+            let others = identified(principal::Identifier::NotId(Box::new(callers)));
+            for policy in policies.values_mut() {
+                policy.principals = vec![all_of(vec![any_of(std::mem::take(&mut policy.principals)), others.clone()])];
+            }
+        }
+    }
+}
+
+fn all_of(ids: Vec<Principal>) -> Principal {
+    identified(principal::Identifier::AndIds(principal::Set { ids }))
+}
+
+fn any_of(ids: Vec<Principal>) -> Principal {
+    identified(principal::Identifier::OrIds(principal::Set { ids }))
 }
 
 fn principal(caller: &Caller, trust_domain: &str) -> Principal {
@@ -102,8 +148,7 @@ fn principal(caller: &Caller, trust_domain: &str) -> Principal {
         return authenticated(&pattern);
     }
     let others = but.iter().map(|pattern| identified(principal::Identifier::NotId(Box::new(authenticated(pattern)))));
-    let ids = std::iter::once(authenticated(&pattern)).chain(others).collect();
-    identified(principal::Identifier::AndIds(principal::Set { ids }))
+    all_of(std::iter::once(authenticated(&pattern)).chain(others).collect())
 }
 
 fn authenticated(pattern: &str) -> Principal {

@@ -1,0 +1,61 @@
+//! What a proxy needs for calls to and from cluster peers: whom it expects, and with which roots it verifies them.
+
+use weft_model::discovery_chain::Target;
+use weft_model::{ServiceName, peering};
+use weft_state::StateView;
+
+use super::{Part, Plan};
+use crate::routing::Routing;
+use crate::{Mesh, Notice, names, trust};
+
+/// Root certificates that a proxy gets in addition to those of its mesh. The roots of two trust domains are never in one
+/// list, because each CA could then sign the identities of the other one.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum TrustBundle {
+    /// For the callers of an exported service: the roots of this mesh and of the importers, each for its trust domain.
+    Callers(ServiceName),
+    /// For the services of the peer with this name: only its roots.
+    Peer(String),
+}
+
+/// The service of a peer that a cluster calls.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct PeerService {
+    /// The server name by which the peer's mesh gateway finds the service.
+    pub server_name: String,
+    pub spiffe_id: String,
+}
+
+impl PeerService {
+    /// `None` if the target is not at a known peer.
+    pub(super) fn of(view: &StateView<'_>, target: &Target) -> Option<Self> {
+        let peer = Some(&target.peer).filter(|name| !name.is_empty()).and_then(|name| view.peer(name))?;
+        Some(Self {
+            server_name: peering::service_name(&target.service, &target.port, &peer.name_for_us, &peer.trust_domain),
+            spiffe_id: names::spiffe_id(&target.service, &peer.datacenter, &peer.trust_domain),
+        })
+    }
+}
+
+/// Adds the trust bundles of the callers of a sidecar's service, if it is exported to a peer.
+pub(super) fn add_callers(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>) {
+    if view.importers_of(&plan.service).is_empty() {
+        return;
+    }
+    let own = mesh.trust(view);
+    if own.value.as_ref().is_some_and(|own| !trust::importers(view, &plan.service, &own.domain).is_empty()) {
+        plan.parts.insert(Part::TrustBundle(TrustBundle::Callers(plan.service.clone())));
+    }
+}
+
+/// Notices about the targets that their peers do not export to this cluster.
+pub(super) fn unexported(view: &StateView<'_>, routing: &Routing, about: &str) -> Vec<Notice> {
+    let at_peers = routing.all_targets().filter(|target| !target.peer.is_empty());
+    let missing = at_peers
+        .filter(|target| view.peer(&target.peer).is_some_and(|peer| !peer.services.contains_key(&target.service)));
+    missing
+        .map(|Target { peer, service, .. }| {
+            Notice::new(about, format!("peer {peer:?} does not export {service} to this cluster"))
+        })
+        .collect()
+}
