@@ -56,9 +56,10 @@ check: setup ## check the lock file, licences, format, clippy and docs; writes n
 	@$(ENV); cargo clippy --workspace --all-targets --locked -- -D warnings
 	@$(ENV); RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps --locked
 
-jepsen: setup ## test real clusters under crashes, partitions, power failures, disk corruption, 8 min; SEED=2 ONLY=S1,S3
+jepsen: setup ## test real clusters under crashes, partitions, power failures, disk corruption, 10 min; SEED=2 ONLY=S1,S3
 	@$(ENV); cargo build --workspace --locked --bin weft --bin weft-jepsen
-	@$(ENV); debug=$$CARGO_TARGET_DIR/debug; WEFT_BIN=$$debug/weft $$debug/weft-jepsen ci --out $$WEFT_CACHE/jepsen \
+	@$(ENV); WEFT_ENVOY=$$(scripts/envoy.sh); export WEFT_ENVOY; \
+	    debug=$$CARGO_TARGET_DIR/debug; WEFT_BIN=$$debug/weft $$debug/weft-jepsen ci --out $$WEFT_CACHE/jepsen \
 	    $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY))
 
 soak: setup ## run the jepsen tests with random, overlapping faults for an hour; MINUTES=10 SEED=2
@@ -90,7 +91,7 @@ strangers: fuzz-api
 fuzz: setup ## fuzz the parsers of weft's own proxy with libFuzzer, 1 min each; MINUTES=10 TARGET=frames
 	@MINUTES=$(or $(MINUTES),1) scripts/fuzz.sh $(TARGET)
 
-nightly: clients release ## run slow tests: clients, release, h2spec, upgrades, the book on many machines; BOOK=servers
+nightly: clients release ## run slow tests: clients, release, h2spec, upgrades, a WAN outage, the book on many machines; BOOK=servers
 	@scripts/setup.sh jq
 	@$(ENV); WEFT_RELEASED=$$(scripts/released.sh); WEFT_ENVOY=$$(scripts/envoy.sh); WEFT_CONSUL=$$(scripts/consul.sh); \
 	    WEFT_H2SPEC=$$(scripts/h2spec.sh); export WEFT_RELEASED WEFT_ENVOY WEFT_CONSUL WEFT_H2SPEC; \
@@ -98,6 +99,7 @@ nightly: clients release ## run slow tests: clients, release, h2spec, upgrades, 
 	    cargo test -p weft --test cluster --locked -- --ignored a_shared_limit_is_kept && \
 	    cargo test -p weft --test e2e --locked -- --ignored overloaded_instances
 	@$(MAKE) upgrades
+	@$(MAKE) jepsen ONLY=wan-outage
 
 fix: setup ## format the code and apply clippy's automatic fixes
 	@$(ENV); cargo clippy --workspace --all-targets --locked --fix --allow-dirty --allow-staged -- -D warnings

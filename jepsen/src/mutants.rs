@@ -38,10 +38,13 @@ const fn quick(mutant: Mutant) -> Mutant {
 /// leader is partitioned; `wake` runs W4 with fault-free time between leader changes; `reconnect` runs W1 while links
 /// flap; `rot` runs W2 and damages the disk of one of two servers that hold writes which the third has missed;
 /// `operator` runs W10 alone, because a restore replaces all keys; `upgrade` starts with servers of the released
-/// version. M6 (`LateLogTruncation`) is missing: it needs a crash between a truncation of the log and the first entries
-/// after it, which simulated clusters hit and real ones hardly ever do. M15 and M16, on authorization and certificates,
-/// need the planned workload W6.
-pub const MUTANTS: [Mutant; 18] = [
+/// version; `federation` runs W11 in two datacenters.
+///
+/// M6 (`LateLogTruncation`) is missing: it needs a crash between a truncation of the log and the first entries
+/// after it, which simulated clusters hit and real ones hardly ever do. M16 (`RootWithoutCrossSigning`) is missing
+/// too: it needs a proxy that misses a new root while another one gets a leaf of it, and no fault cuts off a single
+/// proxy.
+pub const MUTANTS: [Mutant; 22] = [
     quick(mutant("M1", "AckAppendBeforeSync", "a log append is acknowledged before it is synced", "S2", "C2")),
     mutant("M2", "AckVoteBeforeSync", "a vote is answered before it is synced", "S2", "C8"),
     mutant("M3", "AckWriteBeforeCommit", "a write is acknowledged before it is committed", "S1", "C1"),
@@ -55,11 +58,15 @@ pub const MUTANTS: [Mutant; 18] = [
     mutant("M12", "SubscribeAfterCheck", "a blocking query subscribes after it has checked", "wake", "C4"),
     quick(mutant("M13", "DropWakeupAfterElection", "blocking queries miss a change after an election", "wake", "C4")),
     mutant("M14", "EarlySessionExpiry", "a session expires after a quarter of its TTL", "S4", "C5"),
+    mutant("M15", "AllowWithoutIntentions", "a service without intentions allows every caller", "S6", "C6"),
     mutant("M17", "QuorumMinusOne", "one vote less than a majority counts as a quorum", "S1", "C8"),
     mutant("M18", "RestoreResetsIndex", "restoring a snapshot sets the index back", "operator", "C7"),
     mutant("M19", "OpenDamagedLog", "a damaged log is opened up to the damage", "rot", "C2"),
     mutant("M20", "TaskLeakOnReconnect", "each connection to another server leaks a task", "reconnect", "C10"),
     mutant("M21", "EarlyFeatureLevel", "the feature level rises before all servers support it", "upgrade", "C10"),
+    mutant("M22", "CursorWithoutRows", "a secondary writes its cursor without the rows", "federation", "C12"),
+    mutant("M23", "CopyKeepsDeletedRows", "a secondary keeps rows that were deleted during a cut", "federation", "C12"),
+    mutant("M24", "CopyAcceptsWrites", "a secondary applies the primary's writes to its copy", "federation", "C12"),
 ];
 
 impl Mutant {

@@ -22,6 +22,10 @@ impl Checker for StateHash {
         run.config.system.is_empty() || run.config.system == "weft"
     }
 
+    fn per_datacenter(&self) -> bool {
+        true
+    }
+
     fn check(&self, run: &RunData) -> Verdict {
         let mut hashes: BTreeMap<(bool, u64), BTreeMap<&str, Vec<&str>>> = BTreeMap::new();
         for (server, dumps) in &run.dumps {

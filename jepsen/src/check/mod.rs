@@ -2,7 +2,10 @@
 //! earlier test run can be checked again.
 
 pub mod append;
+pub mod authz;
+mod calm;
 pub mod coverage;
+pub mod federation;
 pub mod hash;
 pub mod journal;
 pub mod linear;
@@ -30,12 +33,14 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         Box::new(append::Append),
         Box::new(watch::Watch::default()),
         Box::new(locks::Locks),
+        Box::new(authz::Authz),
         Box::new(modes::Modes),
         Box::new(restore::Restore),
         Box::new(raft_invariants::RaftInvariants),
         Box::new(hash::StateHash),
         Box::new(process::Process),
         Box::new(recovery::Recovery),
+        Box::new(federation::Federation),
         Box::new(coverage::Coverage),
     ]
 }

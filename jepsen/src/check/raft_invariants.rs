@@ -24,6 +24,10 @@ impl Checker for RaftInvariants {
         run.config.system.is_empty() || run.config.system == "weft"
     }
 
+    fn per_datacenter(&self) -> bool {
+        true
+    }
+
     fn check(&self, run: &RunData) -> Verdict {
         if run.dumps.values().all(Vec::is_empty) {
             return Verdict::Unknown("no server reported its raft state".to_owned());

@@ -23,6 +23,10 @@ impl Checker for Recovery {
         run.config.heal_ns > 0 || !run.markers.is_empty()
     }
 
+    fn per_datacenter(&self) -> bool {
+        true
+    }
+
     fn check(&self, run: &RunData) -> Verdict {
         let slow = Slowness::of(run, run.config.heal_ns, run.config.heal_ns + LOOK_NS);
         let mut times = Vec::new();
@@ -59,7 +63,7 @@ fn limit(run: &RunData, slow: Slowness) -> u64 {
 
 /// Whether an operation with this name, e.g. `get`, only reads.
 fn reads(call: &str) -> bool {
-    matches!(call, "read" | "get" | "wait" | "list" | "inspect")
+    matches!(call, "read" | "get" | "wait" | "list" | "inspect" | "dump" | "call")
 }
 
 fn write_again(run: &RunData, slow: Slowness) -> Option<Finding> {

@@ -21,6 +21,10 @@ impl Checker for Set {
         run.of("set").next().is_some()
     }
 
+    fn per_datacenter(&self) -> bool {
+        true
+    }
+
     fn check(&self, run: &RunData) -> Verdict {
         let ops: Vec<&Op> = run.of("set").collect();
         let mut findings = Vec::new();

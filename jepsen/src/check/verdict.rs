@@ -38,6 +38,10 @@ pub trait Checker: Send + Sync {
     fn name(&self) -> &'static str;
     /// Whether the test run has anything that this checker can check.
     fn concerns(&self, run: &RunData) -> bool;
+    /// Whether the guarantee is about one raft cluster, so that each datacenter is checked by itself.
+    fn per_datacenter(&self) -> bool {
+        false
+    }
     /// Checks the run.
     fn check(&self, run: &RunData) -> Verdict;
 }
@@ -59,11 +63,23 @@ pub fn run_checkers(run: &RunData, checkers: &[Box<dyn Checker>]) -> Vec<Checker
     heard
         .map(|checker| {
             let begin = std::time::Instant::now();
-            let verdict = checker.check(run);
+            let verdict = verdict_of(&**checker, run);
             let took_ms = u64::try_from(begin.elapsed().as_millis()).unwrap_or(u64::MAX);
             CheckerResult { checker: checker.name().to_owned(), verdict, took_ms }
         })
         .collect()
+}
+
+fn verdict_of(checker: &dyn Checker, run: &RunData) -> Verdict {
+    if !checker.per_datacenter() || run.config.datacenters.len() < 2 {
+        return checker.check(run);
+    }
+    let findings = run.config.datacenters.iter().flat_map(|servers| match checker.check(&run.restricted_to(servers)) {
+        Verdict::True => Vec::new(),
+        Verdict::False(findings) => findings,
+        Verdict::Unknown(why) => vec![Finding::new(INCONCLUSIVE, &servers.join(" "), why, [])],
+    });
+    Verdict::of(findings.collect())
 }
 
 /// The exit code for the verdicts of a test run: 0 if all verdicts are true, 1 if one is false, 2 if none is false but
@@ -101,7 +117,11 @@ impl Finding {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+    use crate::check::hash::StateHash;
+    use crate::check::testing::{anomalies, dumped};
 
     fn said(verdict: Verdict) -> CheckerResult {
         CheckerResult { checker: "C0".to_owned(), verdict, took_ms: 0 }
@@ -113,6 +133,19 @@ mod tests {
         assert_eq!(exit_code(&[said(Verdict::True), said(Verdict::Unknown(String::new()))]), 2);
         assert_eq!(exit_code(&[said(Verdict::Unknown(String::new())), said(Verdict::False(Vec::new()))]), 1);
         assert_eq!(exit_code(&[]), 2);
+    }
+
+    #[test]
+    fn each_datacenter_is_checked_by_itself() {
+        let verdict = |hashes: &[(&str, &str)]| {
+            let dump = |(server, hash)| (server, 1, 1, json!({"StateIndex": 5, "StateHash": hash}));
+            let mut run = dumped(&hashes.iter().copied().map(dump).collect::<Vec<_>>());
+            run.config.datacenters = [["a", "b"], ["c", "d"]].map(|names| names.map(str::to_owned).into()).into();
+            verdict_of(&StateHash, &run)
+        };
+        assert_eq!(verdict(&[("a", "x"), ("b", "x"), ("c", "y"), ("d", "y")]), Verdict::True);
+        assert_eq!(anomalies(&verdict(&[("a", "x"), ("b", "x"), ("c", "y"), ("d", "x")])), ["states-differ"]);
+        assert!(matches!(verdict(&[("a", "x"), ("b", "x"), ("c", "x")]), Verdict::Unknown(_)));
     }
 
     #[test]

@@ -52,6 +52,8 @@ pub trait Client: Send {
 pub trait Connect: Send + Sync {
     /// The names of the servers that are members of the cluster now.
     fn servers(&self) -> Vec<String>;
+    /// The members of the datacenter to which this server belongs.
+    fn datacenter_of(&self, server: &str) -> Vec<String>;
     /// Whether the servers apply a request with an id (`X-Weft-Request-Id`) at most once.
     fn once(&self) -> bool {
         false

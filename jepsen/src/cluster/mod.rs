@@ -4,6 +4,7 @@ mod consul;
 mod etcd;
 mod process;
 mod servers;
+pub mod sidecars;
 mod system;
 mod weft;
 

@@ -30,6 +30,13 @@ pub struct End {
 }
 
 impl Process {
+    /// The beginning of a command line that runs in this network namespace. `nsenter` enters the namespace and then
+    /// executes the program in the same process.
+    #[must_use]
+    pub fn entering(netns: Option<&Path>) -> Vec<String> {
+        netns.iter().flat_map(|netns| ["nsenter".to_owned(), format!("--net={}", netns.display())]).collect()
+    }
+
     /// Starts a server program and appends its stdout and stderr to its log file.
     ///
     /// # Errors

@@ -61,29 +61,29 @@ struct Server {
 }
 
 impl Cluster {
-    /// Creates a cluster of this many servers without starting them.
+    /// Creates this many servers in each datacenter without starting them.
     ///
     /// # Errors
     /// When a network or a disk cannot be created.
-    pub fn new(setup: Setup, servers: u8) -> Result<Self> {
+    pub fn new(setup: Setup, servers: u8, datacenters: u8) -> Result<Self> {
         for dir in ["data", "logs", "shims"] {
             std::fs::create_dir_all(setup.dir.join(dir))?;
         }
         let exits = JsonLines::create(&setup.dir.join("exits.jsonl"))?;
         let cluster = Self { setup, servers: Mutex::new(BTreeMap::new()), exits };
-        for number in 1..=servers {
-            cluster.create_server(number, true)?;
+        for number in 1..=servers * datacenters {
+            cluster.create_server(number, number.div_ceil(servers), true)?;
         }
         Ok(cluster)
     }
 
-    /// Adds a server to the cluster that is not one of the initial ones, without starting it.
+    /// Adds a server to the first datacenter that is not one of the initial ones, without starting it.
     ///
     /// # Errors
     /// When a network or a disk cannot be created.
     pub fn add(&self) -> Result<String> {
         let number = self.servers.lock().values().map(|server| server.info.number).max().unwrap_or(0) + 1;
-        self.create_server(number, false)
+        self.create_server(number, 1, false)
     }
 
     /// Adds a server that is a separate cluster of one. Clients and the monitor ignore it, and it is not restarted when
@@ -99,7 +99,7 @@ impl Cluster {
         Ok(name)
     }
 
-    fn create_server(&self, number: u8, founder: bool) -> Result<String> {
+    fn create_server(&self, number: u8, datacenter: u8, founder: bool) -> Result<String> {
         let (setup, name) = (&self.setup, format!("s{number}"));
         let addresses = setup.network.attach(number, setup.system.peer_port())?;
         let data = setup.dir.join("data");
@@ -111,7 +111,7 @@ impl Cluster {
         let shim = preloads.then(|| Shim::create(&setup.dir.join("shims").join(&name))).transpose()?.map(Arc::new);
         let (client, bind, advertise) = (addresses.client, addresses.bind, addresses.advertise);
         let (data, netns) = (disk.path().join("data"), addresses.netns);
-        let info = ServerInfo { name: name.clone(), number, client, bind, advertise, data, netns, founder };
+        let info = ServerInfo { name: name.clone(), number, datacenter, client, bind, advertise, data, netns, founder };
         let released = setup.released.clone().filter(|_| founder);
         let server = Server {
             info,
@@ -137,10 +137,16 @@ impl Cluster {
     pub fn start(&self, name: &str) -> Result<()> {
         self.reap();
         let mut servers = self.servers.lock();
-        let infos = |wanted: fn(&Server) -> bool| {
+        let datacenter = servers.get(name).map(|server| server.info.datacenter);
+        let is_local = |server: &Server| Some(server.info.datacenter) == datacenter;
+        let infos = |wanted: &dyn Fn(&Server) -> bool| {
             servers.values().filter(|server| wanted(server)).map(|server| server.info.clone()).collect()
         };
-        let mut peers = Peers { founders: infos(|server| server.info.founder), members: infos(|server| server.member) };
+        let mut peers = Peers {
+            founders: infos(&|server| is_local(server) && server.info.founder),
+            members: infos(&|server| is_local(server) && server.member),
+            remote: infos(&|server| !is_local(server) && server.member),
+        };
         let server = servers.get_mut(name).with_context(|| format!("there is no server {name}"))?;
         if server.process.is_some() {
             return Ok(());
@@ -149,11 +155,9 @@ impl Cluster {
         let founder = server.separate || (server.info.founder && !server.joins_as_new);
         let me = ServerInfo { founder, ..server.info.clone() };
         if server.separate {
-            peers = Peers { founders: vec![me.clone()], members: vec![me.clone()] };
+            peers = Peers { founders: vec![me.clone()], members: vec![me.clone()], remote: Vec::new() };
         }
-        // `nsenter` enters the network namespace and then executes the server in the same process.
-        let nsenter = |netns: &PathBuf| ["nsenter".to_owned(), format!("--net={}", netns.display())];
-        let mut command_line: Vec<String> = server.info.netns.iter().flat_map(nsenter).collect();
+        let mut command_line = Process::entering(server.info.netns.as_deref());
         command_line.push(server.program.display().to_string());
         command_line.extend(self.setup.system.args(&me, &peers));
         command_line.append(&mut server.extra);
@@ -303,6 +307,16 @@ impl Cluster {
         servers.values().filter(|server| server.member).map(|server| server.info.name.clone()).collect()
     }
 
+    /// The names of the members of each datacenter, beginning with the primary.
+    #[must_use]
+    pub fn datacenters(&self) -> Vec<Vec<String>> {
+        let mut datacenters: BTreeMap<u8, Vec<String>> = BTreeMap::new();
+        for server in self.servers.lock().values().filter(|server| server.member) {
+            datacenters.entry(server.info.datacenter).or_default().push(server.info.name.clone());
+        }
+        datacenters.into_values().collect()
+    }
+
     /// The number of servers of the test run so far, including removed ones.
     #[must_use]
     pub fn known(&self) -> usize {
@@ -377,26 +391,31 @@ impl Cluster {
     /// The name of the leader. If several servers claim to lead, the one with the highest term. `None`: no server
     /// claims to lead.
     pub async fn leader(&self) -> Option<String> {
+        self.leader_among(&self.members()).await
+    }
+
+    /// As [`Cluster::leader`], among these servers only, e.g. those of one datacenter.
+    pub async fn leader_among(&self, names: &[String]) -> Option<String> {
         let views = self.views().await;
-        let leaders = views.into_iter().filter(|(_, view)| view.leads);
+        let leaders = views.into_iter().filter(|(name, view)| view.leads && names.contains(name));
         leaders.max_by_key(|(_, view)| view.term).map(|(name, _)| name)
     }
 
-    /// Waits until the cluster has a leader, and returns its name.
+    /// Waits until each datacenter has a leader.
     ///
     /// # Errors
-    /// When there is no leader after the timeout.
-    pub async fn await_leader(&self, timeout: Duration) -> Result<String> {
+    /// When a datacenter has no leader after the timeout.
+    pub async fn await_leader(&self, timeout: Duration) -> Result<()> {
         let deadline = tokio::time::Instant::now() + timeout;
-        loop {
-            if let Some(leader) = self.leader().await {
-                return Ok(leader);
+        for names in self.datacenters() {
+            while self.leader_among(&names).await.is_none() {
+                if tokio::time::Instant::now() > deadline {
+                    bail!("none of {} became leader within {timeout:?}", names.join(", "));
+                }
+                tokio::time::sleep(Duration::from_millis(100)).await;
             }
-            if tokio::time::Instant::now() > deadline {
-                bail!("no server became leader within {timeout:?}");
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
         }
+        Ok(())
     }
 
     /// Starts all members that are not running.
@@ -423,6 +442,11 @@ impl Connect for Cluster {
 
     fn servers(&self) -> Vec<String> {
         self.members()
+    }
+
+    fn datacenter_of(&self, server: &str) -> Vec<String> {
+        let own = self.datacenters().into_iter().find(|names| names.iter().any(|name| name == server));
+        own.unwrap_or_else(|| self.members())
     }
 
     fn client(&self, server: &str) -> Box<dyn Client> {

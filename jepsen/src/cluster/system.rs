@@ -16,6 +16,8 @@ use crate::client::{Failure, HttpClient, Reply, Request};
 pub struct ServerInfo {
     pub name: String,
     pub number: u8,
+    /// The number of the server's datacenter; 1 is the primary.
+    pub datacenter: u8,
     pub client: Ipv4Addr,
     pub bind: Ipv4Addr,
     pub advertise: Ipv4Addr,
@@ -30,10 +32,12 @@ pub struct ServerInfo {
 /// The servers that a starting server is told about.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Peers {
-    /// The initial servers.
+    /// The initial servers of its datacenter.
     pub founders: Vec<ServerInfo>,
-    /// The current members of the cluster, including the starting server.
+    /// The current members of its datacenter, including the starting server.
     pub members: Vec<ServerInfo>,
+    /// The servers of the other datacenters.
+    pub remote: Vec<ServerInfo>,
 }
 
 /// The raft state that a server reports.

@@ -19,7 +19,7 @@ pub struct Weft {
 }
 
 /// The join secret (`--encrypt`) of all test clusters.
-const SECRET: &str = "amVwc2VuLWpvaW4tc2VjcmV0LW9mLXRoZS10ZXN0cyE=";
+pub(super) const SECRET: &str = "amVwc2VuLWpvaW4tc2VjcmV0LW9mLXRoZS10ZXN0cyE=";
 
 impl Weft {
     /// The content of the servers' config file: the number of log entries after which a raft snapshot is taken, and
@@ -62,6 +62,14 @@ impl System for Weft {
         }
         for other in peers.members.iter().filter(|other| other.name != me.name) {
             flag("--retry-join", format!("{}:{}", other.advertise, self.peer_port()));
+        }
+        if !peers.remote.is_empty() {
+            flag("--datacenter", format!("dc{}", me.datacenter));
+            flag("--hcl", "primary_datacenter = \"dc1\"".to_owned());
+        }
+        // A secondary is told one server of the primary, and learns the others from it.
+        if let Some(primary) = peers.remote.iter().find(|other| other.datacenter == 1) {
+            flag("--retry-join-wan", format!("{}:{}", primary.advertise, self.peer_port()));
         }
         args
     }

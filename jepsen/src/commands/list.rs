@@ -20,7 +20,7 @@ pub(super) fn execute() -> Result<u8> {
     for mutant in MUTANTS {
         let mark = if mutant.every_change { '*' } else { ' ' };
         println!(
-            "  {:<4}{mark} {:<25} {:<9} {:<4} {}",
+            "  {:<4}{mark} {:<25} {:<10} {:<4} {}",
             mutant.number, mutant.name, mutant.scenario, mutant.checker, mutant.bug
         );
     }

@@ -20,6 +20,9 @@ pub(super) struct RunOptions {
     /// Path of the weft binary of the released version, which upgrade tests start from
     #[arg(long, env = "WEFT_RELEASED")]
     pub(super) released: Option<PathBuf>,
+    /// Path of the Envoy binary, which then replaces weft's own proxy as one of the three sidecars of S6
+    #[arg(long, env = "WEFT_ENVOY")]
+    pub(super) envoy: Option<PathBuf>,
     /// Path of the etcd binary, for the control tests of `selftest`
     #[arg(long, env = "WEFT_JEPSEN_ETCD", default_value = "etcd")]
     pub(super) etcd: PathBuf,
@@ -45,6 +48,7 @@ impl RunOptions {
         let mut args: Vec<String> =
             paths.iter().flat_map(|(flag, path)| [(*flag).to_owned(), path.display().to_string()]).collect();
         args.extend(self.released.iter().flat_map(|path| ["--released".to_owned(), path.display().to_string()]));
+        args.extend(self.envoy.iter().flat_map(|path| ["--envoy".to_owned(), path.display().to_string()]));
         args.extend(["--backend".to_owned(), self.backend().name().to_owned()]);
         args
     }
@@ -61,6 +65,12 @@ impl RunOptions {
     /// Whether the test scenario needs the released weft binary and --released was not given.
     pub(super) fn lacks_released(&self, scenario: &Scenario) -> bool {
         self.released.is_none() && scenario.needs(Need::Released)
+    }
+
+    fn envoy(&self) -> Result<Option<PathBuf>> {
+        let found =
+            |path| find(path).with_context(|| format!("no program {}: set --envoy to its path", path.display()));
+        self.envoy.as_ref().map(found).transpose()
     }
 
     fn released(&self) -> Result<PathBuf> {
@@ -98,7 +108,7 @@ pub(super) struct Run {
     /// Seconds during which faults are injected
     #[arg(long)]
     seconds: Option<u64>,
-    /// Number of servers
+    /// Number of servers in each datacenter
     #[arg(long)]
     servers: Option<u8>,
     /// Number of faults in force at the same time
@@ -206,6 +216,7 @@ impl Run {
             backend: self.options.backend(),
             program: self.options.program(self.system)?,
             released,
+            envoy: if scenario.has_sidecars() { self.options.envoy()? } else { None },
             mutant: self.mutant.clone(),
             dir: dir.canonicalize()?,
             scenario,

@@ -84,7 +84,7 @@ impl Selftest {
                 if scenario::named(mutant.scenario).is_some_and(|scenario| self.options.lacks_released(&scenario)) {
                     let why = "needs the released weft binary: set --released";
                     lines.push(format!(
-                        "{:<4} {:<25} {:<9} NOT RUN, {why}",
+                        "{:<4} {:<25} {:<10} NOT RUN, {why}",
                         mutant.number, mutant.name, mutant.scenario
                     ));
                     continue;
@@ -93,7 +93,7 @@ impl Selftest {
                 broken |= caught.is_none();
                 let word = caught.map_or("NOT CAUGHT".to_owned(), |run| format!("caught in run {run}"));
                 lines.push(format!(
-                    "{:<4} {:<25} {:<9} {:<4} {word}: {}",
+                    "{:<4} {:<25} {:<10} {:<4} {word}: {}",
                     mutant.number, mutant.name, mutant.scenario, mutant.checker, mutant.bug
                 ));
             }

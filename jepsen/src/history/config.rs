@@ -16,6 +16,8 @@ pub struct RunConfig {
     pub system: String,
     /// The names of the initial servers.
     pub servers: Vec<String>,
+    /// The names of the initial servers of each datacenter, beginning with the primary.
+    pub datacenters: Vec<Vec<String>>,
     /// The names of the cluster's members at the end of the load; empty if the run failed earlier.
     pub servers_at_end: Vec<String>,
     /// The names of the test workloads, e.g. `register`.
@@ -47,6 +49,12 @@ pub struct RunConfig {
 }
 
 impl RunConfig {
+    /// Whether the scenario asked for the fault with this name, e.g. `kill-all`.
+    #[must_use]
+    pub fn injects(&self, fault: &str) -> bool {
+        self.extra["fault_names"].as_array().is_some_and(|names| names.iter().any(|name| name == fault))
+    }
+
     /// The servers that the final reads must include.
     #[must_use]
     pub fn last_servers(&self) -> &[String] {

@@ -64,6 +64,9 @@ pub struct Link {
 }
 
 impl FaultRecord {
+    /// The description of a cut between the datacenters, by which checkers recognize it.
+    pub const WAN_CUT: &str = "partition: datacenters";
+
     /// Whether the fault was in force at this time.
     #[must_use]
     pub fn covers(&self, ns: u64) -> bool {

@@ -68,6 +68,18 @@ impl RunData {
         self.history.iter().filter(move |op| op.workload() == workload)
     }
 
+    /// The part of the record that concerns these servers: their operations, raft states and samples.
+    #[must_use]
+    pub fn restricted_to(&self, servers: &[String]) -> Self {
+        let mut part = self.clone();
+        part.config.servers.retain(|server| servers.contains(server));
+        part.config.servers_at_end.retain(|server| servers.contains(server));
+        part.history.retain(|op| servers.contains(&op.server));
+        part.dumps.retain(|server, _| servers.contains(server));
+        part.samples.retain(|sample| servers.contains(&sample.server));
+        part
+    }
+
     /// The latest time in the record of the test run.
     #[must_use]
     pub fn last_ns(&self) -> u64 {

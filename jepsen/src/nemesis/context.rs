@@ -27,6 +27,8 @@ pub enum Need {
     Weft,
     /// The released weft binary, from which servers are upgraded.
     Released,
+    /// Several datacenters.
+    Datacenters,
 }
 
 impl Need {
@@ -104,6 +106,7 @@ impl NemesisContext {
             Need::Shim => setup.native.is_some() && setup.system.preloads(),
             Need::Weft => setup.system.name() == "weft",
             Need::Released => setup.released.is_some(),
+            Need::Datacenters => self.cluster.datacenters().len() > 1,
         };
         (!met).then(|| {
             format!("{} on the backend {} does not provide {need:?}", setup.system.name(), setup.network.name())

@@ -8,6 +8,7 @@
 
 mod clock;
 mod context;
+mod datacenter;
 mod disk;
 mod fault_run;
 mod kill;

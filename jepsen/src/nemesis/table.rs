@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::clock::ClockFault;
 use super::context::Need;
+use super::datacenter::DatacenterFault;
 use super::disk::DiskFault;
 use super::fault_run::Fault;
 use super::kill::Kill;
@@ -43,6 +44,7 @@ pub static FAULTS: &[Row] = &[
     row("kill", "F1", &Kill::One, &[]),
     row("kill-majority", "F1", &Kill::Majority, &[]),
     row("kill-all", "F1", &Kill::All, &[]),
+    row("kill-leaders", "F1", &DatacenterFault::KillLeaders, &[Need::Datacenters]),
     row("pause", "F2", &Pause, &[]),
     row("partition", "F3", &Partition::Halves, &[]),
     row("ring", "F3", &Partition::Ring, &[]),
@@ -51,6 +53,7 @@ pub static FAULTS: &[Row] = &[
     row("reset", "F4", &Partition::Reset, &[]),
     row("flap", "F4", &Partition::Flap, &[]),
     row("client-cut", "F4", &Partition::Clients, &[Need::Net(Feature::ClientLinks)]),
+    row("wan-cut", "F4", &DatacenterFault::WanCut, &[Need::Datacenters]),
     row("noise", "F5", &Noise, &[]),
     row("clock-jump", "F6", &ClockFault::Jump, SHIM),
     row("clock-skew", "F6", &ClockFault::Skew, SHIM),

@@ -51,18 +51,20 @@ pub(super) async fn await_writes(cluster: &Cluster, timeout: Duration) {
     let _ = cluster.await_leader(timeout).await;
 }
 
-/// Waits until all members of the cluster have applied the same index, or until the timeout: then the checkers report
-/// who is behind. Returns whether there is a leader, because without one all final reads would time out.
+/// Waits until all members of each datacenter have applied the same index, or until the timeout: then the checkers
+/// report who is behind. Returns whether each has a leader, because without one all final reads would time out.
 pub(super) async fn converge(cluster: &Cluster, timeout: Duration) -> bool {
     let deadline = Instant::now() + timeout;
     while Instant::now() < deadline {
         let views = cluster.views().await;
-        let applied: Vec<u64> = views.values().map(|view| view.applied).collect();
-        let equal = applied.iter().all(|index| *index == applied[0]);
-        if !applied.is_empty() && applied.len() == cluster.members().len() && equal {
+        let applied = |name: &String| views.get(name).map(|view| view.applied);
+        let equal = |names: &Vec<String>| {
+            names.first().and_then(applied).is_some_and(|first| names.iter().all(|name| applied(name) == Some(first)))
+        };
+        if cluster.datacenters().iter().all(equal) {
             return true;
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    cluster.leader().await.is_some()
+    cluster.await_leader(Duration::ZERO).await.is_ok()
 }

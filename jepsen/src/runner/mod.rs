@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use self::plan::WriteConfig as _;
 use crate::client::Connect;
 use crate::cluster::Cluster;
+use crate::cluster::sidecars::Sidecars;
 use crate::history::{MarkerKind, Recorder, RunConfig};
 use crate::nemesis::{self, Nemesis, NemesisContext};
 use crate::workload::{self, Load, Workload};
@@ -53,6 +54,7 @@ pub async fn run(plan: &Plan) -> Result<u8> {
     );
 
     let cluster = Arc::new(plan.cluster(&recorder)?);
+    config.datacenters = cluster.datacenters();
     cluster.start_all()?;
     let monitor = monitor::start(&cluster, &plan.dir)?;
     if let Err(error) = run_test(plan, &cluster, &recorder, &mut config).await {
@@ -74,6 +76,11 @@ async fn run_test(plan: &Plan, cluster: &Arc<Cluster>, recorder: &Recorder, conf
     cluster.await_leader(FORMATION).await.context("the cluster did not elect a first leader")?;
     healing::all_answer(cluster, FORMATION).await?;
     let workloads = plan.workloads()?;
+    let _sidecars = if plan.scenario.has_sidecars() {
+        Some(Sidecars::start(cluster, plan.envoy.as_deref()).await.context("start the sidecars")?)
+    } else {
+        None
+    };
     let (stop, stopped) = watch::channel(false);
     let connect: Arc<dyn Connect> = cluster.clone();
     let load = Load {

@@ -86,6 +86,8 @@ pub struct Plan {
     pub program: PathBuf,
     /// The path of the released weft binary, for upgrade tests.
     pub released: Option<PathBuf>,
+    /// The path of Envoy, which is then one of the sidecars.
+    pub envoy: Option<PathBuf>,
     pub mutant: Option<String>,
     /// The run's folder.
     pub dir: PathBuf,
@@ -115,7 +117,7 @@ impl Plan {
             dir: self.dir.clone(),
             disk_mib,
         };
-        Cluster::new(setup, self.scenario.servers)
+        Cluster::new(setup, self.scenario.servers, self.scenario.datacenters())
     }
 
     fn system(&self) -> Result<Arc<dyn System>> {
@@ -123,7 +125,10 @@ impl Plan {
         Ok(match self.system {
             SystemKind::Weft => {
                 let config = self.dir.join("weft.json");
-                let settings = Weft::settings(self.scenario.snapshot_threshold, self.scenario.servers);
+                let mut settings = Weft::settings(self.scenario.snapshot_threshold, self.scenario.servers);
+                if self.scenario.has_sidecars() {
+                    settings["default_intention_policy"] = json!("deny");
+                }
                 std::fs::write(&config, settings.to_string())?;
                 Arc::new(Weft { program, mutant: self.mutant.clone(), config })
             }
@@ -143,7 +148,7 @@ impl Plan {
             scenario: scenario.name.clone(),
             seed: self.seed,
             system: self.system.workload_name().to_owned(),
-            servers: (1..=scenario.servers).map(|number| format!("s{number}")).collect(),
+            servers: (1..=scenario.servers * scenario.datacenters()).map(|number| format!("s{number}")).collect(),
             workloads: scenario.workloads.clone(),
             pauses_or_clocks: numbers.iter().any(|number| number == "F2" || number == "F6"),
             faults: numbers,
@@ -156,6 +161,7 @@ impl Plan {
                 "backend": self.backend.name(),
                 "program": self.program,
                 "released": self.released,
+                "envoy": self.envoy,
                 "mutant": self.mutant,
                 "fault_names": scenario.faults,
                 "seconds": scenario.seconds,

@@ -13,6 +13,7 @@ use crate::nemesis::{self, Need};
 pub struct Scenario {
     pub name: String,
     pub what: String,
+    /// The number of servers in each datacenter.
     pub servers: u8,
     /// Names of test workloads, see `workload::named`.
     pub workloads: Vec<String>,
@@ -67,6 +68,18 @@ impl Scenario {
     fn on_disks(mut self) -> Self {
         self.disks = true;
         self
+    }
+
+    /// The number of datacenters that the workloads need.
+    #[must_use]
+    pub fn datacenters(&self) -> u8 {
+        if self.workloads.iter().any(|name| name == "federation") { 2 } else { 1 }
+    }
+
+    /// Whether a workload needs services with sidecars.
+    #[must_use]
+    pub fn has_sidecars(&self) -> bool {
+        self.workloads.iter().any(|name| name == "authz")
     }
 
     /// Whether a fault of the test scenario has this requirement.

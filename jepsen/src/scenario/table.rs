@@ -1,4 +1,5 @@
-//! The table of test scenarios. Every change must pass `S1` to `S9`; the others run at night or for the self-test.
+//! The table of test scenarios. Every change must pass `S1` to `S9` and `federation`; the others run at night or for
+//! the self-test.
 
 use super::Scenario;
 
@@ -12,9 +13,12 @@ pub static SCENARIOS: &[(&str, bool, Build)] = &[
     ("S3", true, s3),
     ("S4", true, s4),
     ("S5", true, s5),
+    ("S6", true, s6),
     ("S7", true, s7),
     ("S8", true, s8),
     ("S9", true, s9),
+    ("federation", true, federation),
+    ("wan-outage", false, wan_outage),
     ("clock", false, clock),
     ("wake", false, wake),
     ("reconnect", false, reconnect),
@@ -62,6 +66,13 @@ fn s5() -> Scenario {
     Scenario::new("S5", what, &["append"], &["replace", "wipe", "kill"], 45).hold(800, 2000)
 }
 
+fn s6() -> Scenario {
+    let what = "calls through sidecars while intentions flip, the CA root rotates, and some or all servers are killed";
+    let mut scenario = Scenario::new("S6", what, &["authz"], &["kill", "kill-majority", "kill-all"], 26);
+    scenario.rest_ms = 3000;
+    scenario.hold(2500, 5000)
+}
+
 fn s7() -> Scenario {
     let what = "registers on a bad network and slow disks";
     Scenario::new("S7", what, &["register"], &["noise", "one-way", "reset", "slow-disk"], 34)
@@ -76,6 +87,22 @@ fn s8() -> Scenario {
 fn s9() -> Scenario {
     let what = "registers and sets while files of a minority are corrupted";
     Scenario::new("S9", what, &["register", "set"], &["rot", "rot-wal", "torn"], 26).hold(500, 1500)
+}
+
+fn federation() -> Scenario {
+    let what = "config entries and intentions in two datacenters while the WAN is cut and both leaders are killed";
+    let mut scenario = Scenario::new("federation", what, &["federation"], &["wan-cut", "kill-leaders"], 30);
+    // Replication resumes in the pauses, so that the next fault interrupts a working stream.
+    scenario.rest_ms = 3000;
+    scenario.hold(5000, 8000)
+}
+
+fn wan_outage() -> Scenario {
+    // One track holds the cut. The other finds the network claimed, and kills leaders during the cut.
+    let what = "config entries and intentions in two datacenters during a WAN cut of three minutes";
+    let mut scenario = Scenario::new("wan-outage", what, &["federation"], &["wan-cut", "kill-leaders"], 150);
+    (scenario.tracks, scenario.rest_ms) = (2, 20_000);
+    scenario.hold(180_000, 180_000)
 }
 
 fn clock() -> Scenario {

@@ -6,9 +6,11 @@
 //! ```
 
 pub mod append;
+pub mod authz;
 pub mod catalog;
 pub mod completion;
 pub mod drive;
+pub mod federation;
 pub mod journal;
 pub mod keys;
 pub mod locks;
@@ -45,7 +47,9 @@ pub fn named(name: &str, system: &str) -> Option<Arc<dyn Workload>> {
     let weft = system == "weft";
     match name {
         "append" if weft => Some(Arc::new(append::AppendWorkload::default())),
+        "authz" if weft => Some(Arc::new(authz::AuthzWorkload::default())),
         "catalog" if weft => Some(Arc::new(catalog::CatalogWorkload::default())),
+        "federation" if weft => Some(Arc::new(federation::FederationWorkload::new(store))),
         "lock" if weft => Some(Arc::new(locks::LocksWorkload::default())),
         "modes" if weft => Some(Arc::new(modes::ModesWorkload::default())),
         "operator" if weft => Some(Arc::new(operator::OperatorWorkload::default())),

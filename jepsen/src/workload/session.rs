@@ -15,7 +15,7 @@ use crate::client::{Client, Connect, Failure, Reply, Request};
 use crate::history::{MarkerKind, Meta, Outcome, Pending, Recorder};
 
 /// A worker of a test workload. After each operation that [`Session::end`] records as failed or indeterminate, it gets
-/// a new process id and a randomly chosen server; its random numbers continue.
+/// a new process id and a randomly chosen server of its datacenter; its random numbers continue.
 pub struct Session {
     pub recorder: Recorder,
     pub rng: StdRng,
@@ -160,7 +160,7 @@ impl Session {
     /// Connects the worker to a randomly chosen server, which may be the same one, and keeps its process id. Use this
     /// only to repeat a request with an id, within one operation.
     pub fn switch_server(&mut self) {
-        let servers = self.connect.servers();
+        let servers = self.connect.datacenter_of(self.server());
         if !self.keeps_server && !servers.is_empty() {
             let drawn = self.rng.random_range(0..servers.len());
             self.client = self.connect.client(&servers[drawn]);
@@ -188,10 +188,10 @@ impl Session {
         self.keeps_server = true;
     }
 
-    /// Gives the worker a new process id and connects it to a randomly chosen member of the cluster. After
+    /// Gives the worker a new process id and connects it to a randomly chosen member of its datacenter. After
     /// [`Session::keep_server`] it keeps its server.
     pub fn new_process(&mut self) {
-        let servers = self.connect.servers();
+        let servers = self.connect.datacenter_of(self.server());
         if self.keeps_server {
             let server = self.client.server().to_owned();
             self.client = self.connect.client(&server);
