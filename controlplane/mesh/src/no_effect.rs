@@ -397,18 +397,15 @@ mod tests {
     fn unsupported_fields_are_reported() {
         let defaults = json!({
             "Kind": "service-defaults", "Name": "web", "Protocol": "http", "ExternalSNI": "web.example",
-            "MeshGateway": {"Mode": "none"}, "Meta": {"a": "b"},
+            "MeshGateway": {"Mode": "none"}, "Expose": {"Checks": true}, "Meta": {"a": "b"},
             "UpstreamConfig": {
                 "Defaults": {"ConnectTimeoutMs": 1, "MeshGateway": {"Mode": "remote"}},
-                "Overrides": [{"Name": "db", "Peer": "east", "EnvoyClusterJSON": "{}", "Limits": {"MaxConnections": 1}}],
+                "Overrides": [{"Name": "db", "EnvoyClusterJSON": "{}", "Limits": {"MaxConnections": 1}}],
             },
         });
         let about = "service-defaults web: ";
         let end = " is not supported yet and has no effect";
-        assert_eq!(
-            notices(defaults),
-            ["ExternalSNI", "UpstreamConfig.Overrides[0].Peer"].map(|field| format!("{about}{field}{end}"))
-        );
+        assert_eq!(notices(defaults), ["Expose.Checks", "ExternalSNI"].map(|field| format!("{about}{field}{end}")));
     }
 
     #[test]
