@@ -12,10 +12,9 @@ pub(super) fn of(local: SocketAddr, remote: SocketAddr, pids: &[(u8, u32)]) -> O
 }
 
 fn inode(table: &str, local: SocketAddr, remote: SocketAddr) -> Option<u64> {
-    let (local, remote) = (hex(local)?, hex(remote)?);
-    let row = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-    let mut rows = row.filter(|row| row.get(1) == Some(&local.as_str()) && row.get(2) == Some(&remote.as_str()));
-    rows.next()?.get(9)?.parse().ok()
+    // The table has thousands of closed connections, and each new one waits for this search: split only the wanted row.
+    let (_, rest) = table.split_once(&format!(" {} {} ", hex(local)?, hex(remote)?))?;
+    rest.split_whitespace().nth(6)?.parse().ok()
 }
 
 /// Formats an address as `/proc/net/tcp` does, with the IP address as a number in the machine's byte order.
