@@ -63,8 +63,8 @@ pub(crate) fn in_body(route: &Route, call: &Call, extensions: &Extensions) -> Op
     Some(others.get(wanted.as_str()?)?.name.clone())
 }
 
-/// Whether a secondary refuses a write of its primary instead of forwarding it. These two need no token, so only the
-/// clients of the primary itself may send them.
+/// Whether a secondary refuses a write of its primary instead of forwarding it. A bootstrap must
+/// name the primary on purpose, and the auth method of a login belongs to this datacenter.
 pub(crate) fn is_never_forwarded(command: &Command) -> bool {
     let Command::Acl(op) = command else { return false };
     matches!(**op, AclOp::Bootstrap { .. } | AclOp::TokenSet { form: TokenForm::Login, .. })

@@ -10,9 +10,9 @@ source "$here/../../scripts/env.sh"
 export PYTHONDONTWRITEBYTECODE=1
 weft="$CARGO_TARGET_DIR/debug/weft"
 work=$(mktemp -d)
-agent=
+agent= datacenters=()
 end() {
-    [ -z "$agent" ] || kill "$agent" 2>/dev/null || true
+    kill $agent "${datacenters[@]}" 2>/dev/null || true
     rm -rf "$work"
 }
 trap end EXIT
@@ -51,6 +51,21 @@ for program in nomad vault esm; do
     build go "$program" "./$program"
     "$work/$program" "$host:$port"
 done
+
+build go federation ./federation
+token=3f1c9a52-7d0e-4b6a-8c21-5e9d4f7a0b13
+for number in 1 2; do
+    "$weft" agent --server --bootstrap-expect 1 --datacenter "dc$number" --node "s-dc$number" \
+        --bind "127.0.18.$number" --client "127.0.18.$number" --data-dir "$work/dc$number" --retry-join-wan 127.0.18.1 \
+        --hcl 'primary_datacenter = "dc1"' \
+        --hcl "acl { enabled = true  default_policy = \"deny\"  tokens { initial_management = \"$token\" } }" \
+        >"$work/dc$number.log" 2>&1 &
+    datacenters+=($!)
+done
+"$work/federation" 127.0.18.2:8500 "$token" || { cat "$work"/dc?.log; exit 1; }
+kill "${datacenters[@]}"
+wait "${datacenters[@]}"
+datacenters=()
 
 build prometheus discovery
 "$work/discovery" "$host:$port"

@@ -45,7 +45,7 @@ pub(crate) fn gateways(call: &Call, view: &StateView<'_>) -> Outcome {
 fn all_gateways(call: &Call, view: &StateView<'_>) -> BTreeMap<Datacenter, Vec<Instance>> {
     let own = (call.host.agent.node.datacenter.clone(), view.instances_of(ServiceKind::MeshGateway));
     let others = view.datacenters();
-    let members = others.values().filter(|other| !other.primary.is_empty()).map(|other| {
+    let members = others.values().filter(|other| other.is_member()).map(|other| {
         (other.name.clone(), view.imported(&Origin::Datacenter(other.name.clone()), &Listing::MeshGateways))
     });
     members.chain([own]).collect()

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 use uuid::Uuid;
+use weft_model::acl::{Identities, Link, Policy, Role, Token};
 use weft_model::datacenter::{OtherDatacenter, WanServer};
 use weft_model::replication::Row;
 use weft_model::{Datacenter, GoDuration, NodeName};
@@ -129,7 +130,7 @@ pub(crate) struct SetAsideRows {
     tokens: Vec<AclRow>,
 }
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct AclRow {
     /// For a token, its accessor ID.
@@ -140,26 +141,33 @@ struct AclRow {
     description: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     rules: String,
+    #[serde(rename = "PolicyIDs", skip_serializing_if = "Vec::is_empty")]
+    policies: Vec<Uuid>,
+    #[serde(rename = "RoleIDs", skip_serializing_if = "Vec::is_empty")]
+    roles: Vec<Uuid>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    identities: Option<Identities>,
 }
 
 impl SetAsideRows {
     pub(crate) fn new(rows: Vec<Row>) -> Self {
-        let acl = |id, name: &str, description: &str, rules: &str| AclRow {
-            id,
-            name: name.to_owned(),
-            description: description.to_owned(),
-            rules: rules.to_owned(),
-        };
+        let ids = |links: Vec<Link>| links.into_iter().map(|link| link.id).collect();
+        let some = |identities: Identities| (identities != Identities::default()).then_some(identities);
         let mut all = Self::default();
         for row in rows {
-            match row {
-                Row::Entry(entry) => all.config_entries.push(Entry(entry, None)),
-                Row::Policy(row) => {
-                    all.policies.push(acl(row.value.id, &row.value.name, &row.value.description, &row.value.rules));
-                }
-                Row::Role(row) => all.roles.push(acl(row.value.id, &row.value.name, &row.value.description, "")),
-                Row::Token(row) => all.tokens.push(acl(row.value.accessor, "", &row.value.description, "")),
-                Row::DefaultPolicy(_) | Row::Roots(_) | Row::Datacenter(_) | Row::Instance(..) | Row::Peer(_) => {}
+            if let Row::Entry(entry) = row {
+                all.config_entries.push(Entry(entry, None));
+            } else if let Row::Policy(policy) = row {
+                let Policy { id, name, description, rules, .. } = Policy::clone(&policy.value);
+                all.policies.push(AclRow { id, name, description, rules, ..AclRow::default() });
+            } else if let Row::Role(role) = row {
+                let Role { id, name, description, policies, identities } = Role::clone(&role.value);
+                let (policies, identities) = (ids(policies), some(identities));
+                all.roles.push(AclRow { id, name, description, policies, identities, ..AclRow::default() });
+            } else if let Row::Token(token) = row {
+                let Token { accessor: id, description, policies, roles, identities, .. } = Token::clone(&token.value);
+                let (policies, roles, identities) = (ids(policies), ids(roles), some(identities));
+                all.tokens.push(AclRow { id, description, policies, roles, identities, ..AclRow::default() });
             }
         }
         all

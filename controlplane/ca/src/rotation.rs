@@ -117,11 +117,22 @@ pub fn rotate(
 /// Activates a root planned with [`Activation::Later`]; `None` when no root is planned.
 #[must_use]
 pub fn activate(state: &CaState, now: Timestamp) -> Option<CaState> {
-    let staged = state.roots.iter().position(is_staged)?;
+    // A promoted secondary has only the public part of a root that its former primary has staged.
+    let staged = state.roots.iter().position(|root| is_staged(root) && !root.signing_key.0.is_empty())?;
     let mut next = state.clone();
     retire_active(&mut next.roots, now);
     next.roots[staged].active = true;
     Some(next)
+}
+
+/// Marks the roots of a former primary datacenter as rotated out that never became active here. They stay trusted, because
+/// they may have signed leaves there. `None` when there is none.
+#[must_use]
+pub fn retire_foreign(state: &CaState, now: Timestamp) -> Option<CaState> {
+    let mut next = state.clone();
+    let foreign = next.roots.iter_mut().filter(|root| is_staged(root) && root.signing_key.0.is_empty());
+    foreign.for_each(|root| root.rotated_out_at = Some(now));
+    (next != *state).then_some(next)
 }
 
 /// Removes the roots that were rotated out at least 2 x `LeafCertTTL` ago, because no valid leaf needs them. `None`

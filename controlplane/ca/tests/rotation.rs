@@ -354,6 +354,9 @@ fn a_secondary_signs_with_its_intermediate_through_a_rotation_and_a_promotion() 
     let secondary = intermediate::follow(&secondary, &rotated).unwrap();
     assert!(secondary.roots.len() == 2 && intermediate::is_wanted(&secondary, &rotated, now()));
     assert_chain(&secondary, 2, &primary.roots[0]);
+    // If it is promoted now, it never activates the root whose key it lacks.
+    assert_eq!(rotation::activate(&secondary, now()), None);
+    assert!(rotation::retire_foreign(&secondary, now()).unwrap().roots[1].rotated_out_at.is_some());
     let secondary = with_intermediate(&secondary, &rotated);
     rotated.roots.iter().for_each(|root| assert_chain(&secondary, 3, root));
     assert_eq!(secondary.roots.iter().filter(|root| !root.signing_key.0.is_empty()).count(), 1);

@@ -72,6 +72,12 @@ impl OtherDatacenter {
         }
     }
 
+    /// Whether the datacenter belongs to a federation. If this one does too, it is the same.
+    #[must_use]
+    pub fn is_member(&self) -> bool {
+        !self.primary.is_empty()
+    }
+
     /// Whether this description of a datacenter differs from the `former` one, and is not older.
     #[must_use]
     pub fn replaces(&self, former: &Self) -> bool {
@@ -107,6 +113,8 @@ impl Federation {
 pub struct JoinGrant {
     pub datacenter: Datacenter,
     pub expires: Timestamp,
+    /// The cluster that has used the token. The grant then stays until its datacenter is forgotten.
+    pub used_by: Option<String>,
 }
 
 /// A write to what this datacenter knows of other datacenters and cluster peers.

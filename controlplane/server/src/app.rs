@@ -115,7 +115,7 @@ impl Agent {
         cluster::serve_members(&raft, ledger.clone(), peerings.streams());
         let authority =
             LocalAuthority::new(Arc::clone(&store), Rollouts::new(&raft), datacenter, data_dir, seal_keys.clone())
-                .with_datacenters(datacenters.clone());
+                .with_datacenters(datacenters.downgrade());
         let proxies = Proxies::new(
             Arc::clone(&store),
             &node,

@@ -14,7 +14,6 @@ use hyper::body::Body as _;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 use weft_api::Forward;
-use weft_model::secret::Secret;
 
 use crate::acl::Acl;
 use crate::agent_sessions::message::{NODE, TOKEN};
@@ -29,7 +28,10 @@ const RETRY: Duration = Duration::from_millis(100);
 const TRIES_MAX: u32 = 128;
 
 /// Request bodies up to this many bytes are buffered, so that the request can be repeated.
-const KEPT_MAX: u64 = 1 << 20;
+pub(crate) const KEPT_MAX: u64 = 1 << 20;
+
+/// The header of a request whose token is the default token of an agent.
+const IS_DEFAULT_TOKEN: HeaderName = HeaderName::from_static("x-weft-default-token");
 
 /// Headers that concern one connection and are not forwarded.
 const HOP_BY_HOP: [HeaderName; 6] =
@@ -164,19 +166,27 @@ impl Forwarder {
         if self.to == Destination::OwnServers {
             let node = self.servers.node().name.as_str();
             head.headers.insert(NODE, HeaderValue::from_str(node).map_err(|error| error.to_string())?);
-        }
-        let token = self.acl.default_token();
-        if !token.is_empty() && !has_token(head) {
-            head.headers.insert(TOKEN, header(&token)?);
+            add_default_token(head, &self.acl);
         }
         Ok(())
     }
 }
 
-fn header(token: &Secret) -> Result<HeaderValue, String> {
-    let mut value = HeaderValue::from_str(token.reveal()).map_err(|error| error.to_string())?;
-    value.set_sensitive(true);
-    Ok(value)
+/// Gives a request without a token the default token of this agent.
+pub(crate) fn add_default_token(head: &mut Parts, acl: &Acl) {
+    let token = HeaderValue::from_str(acl.default_token().reveal());
+    if let Some(mut token) = token.ok().filter(|token| !token.is_empty() && !has_token(head)) {
+        token.set_sensitive(true);
+        head.headers.insert(TOKEN, token);
+        head.headers.insert(IS_DEFAULT_TOKEN, HeaderValue::from_static("true"));
+    }
+}
+
+/// Removes the token that a client agent has added to a request.
+pub(crate) fn remove_default_token(head: &mut Parts) {
+    if head.headers.remove(IS_DEFAULT_TOKEN).is_some() {
+        head.headers.remove(TOKEN);
+    }
 }
 
 /// Whether the request has a token.

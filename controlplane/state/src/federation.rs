@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 use weft_model::acl::SecretHash;
 use weft_model::ca::CaState;
 use weft_model::catalog::Indexed;
 use weft_model::datacenter::{Federation, JoinGrant, OtherDatacenters};
 use weft_model::peering::Peering;
-use weft_model::replication::{Cursor, Feed, ImportedInstance, Listing, Origin, Row, RowKey};
+use weft_model::replication::{Cursor, Feed, ImportedInstance, Listing, Origin, Row};
 use weft_model::{NodeName, ServiceId, Topic};
 
 /// Identifies an imported instance.
@@ -27,7 +27,7 @@ pub(crate) struct FederationTables {
     /// The copy of the primary's root certificates, from which the leader of a secondary updates its CA.
     pub(crate) primary_roots: Option<Arc<CaState>>,
     /// The rows of this datacenter that the first copy from a primary has replaced or removed.
-    pub(crate) set_aside: OrdMap<RowKey, Row>,
+    pub(crate) set_aside: Vector<Row>,
     pub(crate) imported: OrdMap<ImportedKey, Indexed<ImportedInstance>>,
     /// The cluster peerings by name.
     pub(crate) peerings: OrdMap<String, Indexed<Peering>>,

@@ -14,6 +14,7 @@ use weft_model::acl::{AclOp, AclTable, Token};
 use weft_model::ca::{CaConfig, CaRoot, CaState, PrivateKeyPem};
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::KINDS;
+use weft_model::datacenter::OtherDatacenter;
 use weft_model::datacenter::{Federation, FederationOp};
 use weft_model::mutant::{self, Mutant};
 use weft_model::replication::{Change, Cursor, Feed, Listing, Origin, Row};
@@ -76,8 +77,7 @@ impl State {
                 FederationOp::Invite { .. } | FederationOp::Redeem { .. } => true,
                 // A secondary can forget its primary, so that a new cluster can take that place.
                 FederationOp::Forget(name) => {
-                    let is_member =
-                        self.federation.datacenters.get(name).is_some_and(|other| !other.primary.is_empty());
+                    let is_member = self.federation.datacenters.get(name).is_some_and(OtherDatacenter::is_member);
                     is_member && self.place().is_none_or(|place| place.primary != *name)
                 }
                 _ => false,
@@ -112,11 +112,12 @@ impl State {
     }
 
     /// The rows that this primary owns, and that differ from those in the state `older`. With an empty state, these are
-    /// all rows. The cost depends on the differences alone.
+    /// all rows. Removals come first, as in [`reconcile`]. The cost depends on the differences alone.
     #[must_use]
     pub fn primary_changes(&self, older: &Self) -> Vec<Change> {
         let mut changes = self.table_changes(older);
         changes.extend(reconcile(older.small_rows(older.public_roots()), self.small_rows(self.public_roots())));
+        changes.sort_by_key(|change| matches!(change, Change::Set(_)));
         changes
     }
 
@@ -155,7 +156,7 @@ impl State {
     fn small_rows(&self, roots: Option<Arc<CaState>>) -> impl Iterator<Item = Row> {
         let primary = self.place().map(|place| &place.primary);
         let others = self.federation.datacenters.values();
-        let secondaries = others.filter(move |other| !other.primary.is_empty() && Some(&other.name) != primary);
+        let secondaries = others.filter(move |other| other.is_member() && Some(&other.name) != primary);
         let policy = self.default_policy.as_ref().map(|policy| Row::DefaultPolicy(*policy.value));
         policy.into_iter().chain(roots.map(Row::Roots)).chain(secondaries.cloned().map(Arc::new).map(Row::Datacenter))
     }

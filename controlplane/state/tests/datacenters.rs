@@ -95,7 +95,7 @@ fn the_number_of_datacenters_is_limited() {
 #[test]
 fn a_join_token_works_once_and_for_one_datacenter() {
     let (mut world, secret) = (member("dc1"), SecretHash([7; 32]));
-    let grant = JoinGrant { datacenter: "dc2".into(), expires: Timestamp(100) };
+    let grant = JoinGrant { datacenter: "dc2".into(), expires: Timestamp(100), used_by: None };
     world.run(FederationOp::Invite { secret, grant }.into()).unwrap();
     let redeem =
         |name| Command::from(FederationOp::Redeem { secret, datacenter: described(1, name, "a", "10.0.0.1:8300") });

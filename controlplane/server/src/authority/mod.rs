@@ -39,7 +39,7 @@ use leaves::Leaves;
 pub(crate) use root_rotation::{DISTRIBUTE_MAX, activate};
 pub(crate) use sealing::log_key_encryption;
 
-use crate::datacenters::Datacenters;
+use crate::datacenters::WeakDatacenters;
 use crate::proxies::rollout::Rollouts;
 
 /// The mesh's certificate authority. Cheap to clone.
@@ -48,7 +48,7 @@ pub(crate) struct LocalAuthority {
     store: Arc<Store>,
     rollouts: Rollouts,
     /// The secondaries, whose proxies must trust a new root too.
-    datacenters: Option<Datacenters>,
+    datacenters: WeakDatacenters,
     keys: Keyring,
     leaves: Leaves,
 }
@@ -64,12 +64,12 @@ impl LocalAuthority {
         keys: Keyring,
     ) -> Self {
         let leaves = Leaves::new(Arc::clone(&store), datacenter, data_dir, keys.clone());
-        Self { store, rollouts, datacenters: None, keys, leaves }
+        Self { store, rollouts, datacenters: WeakDatacenters::default(), keys, leaves }
     }
 
     /// Lets root rotations wait for the proxies of the secondary datacenters too.
-    pub(crate) fn with_datacenters(self, datacenters: Datacenters) -> Self {
-        Self { datacenters: Some(datacenters), ..self }
+    pub(crate) fn with_datacenters(self, datacenters: WeakDatacenters) -> Self {
+        Self { datacenters, ..self }
     }
 
     /// Watches the leaf of a service, which is issued if it does not exist.
@@ -93,7 +93,7 @@ impl Authority for LocalAuthority {
     fn configure(&self, config: CaConfig) -> BoxFuture<'_, Result<(), AuthorityError>> {
         // Change the CA configuration in a separate task, so that a cancelled request cannot interrupt a root rotation.
         let (store, rollouts, keys) = (Arc::clone(&self.store), self.rollouts.clone(), self.keys.clone());
-        let change = tokio::spawn(root_rotation::configure(store, rollouts, self.datacenters.clone(), keys, config));
+        let change = tokio::spawn(root_rotation::configure(store, rollouts, self.datacenters.upgrade(), keys, config));
         Box::pin(async { change.await.map_err(|error| AuthorityError::Unavailable(error.to_string()))? })
     }
 

@@ -58,7 +58,15 @@ impl Datacenters {
         } else if !self.registry().others().contains_key(caller) {
             return text(StatusCode::INTERNAL_SERVER_ERROR, "No path to datacenter");
         } else if path.starts_with(MESSAGES) {
-            self.answer_message(request, &inside.names, caller).await
+            // A forgotten datacenter may still be connected when a new one with other CAs has got its name. Lookups depend
+            // on their tokens alone.
+            let verified =
+                if matches!(path, DNS | QUERY) { Ok(()) } else { self.registry().tls.verify(chain).map(drop) };
+            async {
+                verified?;
+                self.answer_message(request, &inside.names, caller).await
+            }
+            .await
         } else {
             return self.answer_rest(inside.rest, request, remote).await;
         };
@@ -116,11 +124,10 @@ impl Datacenters {
     async fn redeem(&self, JoinRequest { secret, introduction: other }: JoinRequest) -> Result<Body, String> {
         let (registry, described, secret) = (self.registry(), &other.datacenter, secret_hash(&secret));
         other.check(&described.name)?;
-        registry.raft.read_index().await.map_err(|error| error.to_string())?;
         let (state, own, others) = (registry.store.current(), registry.own()?, registry.others());
         let former = others.get(&described.name);
         // A server whose answer was lost asks again.
-        if !former.is_some_and(|former| former.cluster == described.cluster && former.roots == described.roots) {
+        if state.token_used_by(described) != Some(secret) {
             state.check_join_token(&secret, &described.name, own.at)?;
             introduction::judge(&own, state.place(), former, &other, true)?;
             registry.propose(FederationOp::Redeem { secret, datacenter: described.clone() }).await?;

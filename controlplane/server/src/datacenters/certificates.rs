@@ -105,6 +105,9 @@ impl Datacenters {
     /// After a promotion, the key of the active root is in another datacenter. The intermediate signs until all proxies
     /// trust a new root.
     async fn replace_root_of_former_primary(&self, ca: &Indexed<CaState>) -> anyhow::Result<()> {
+        if let Some(next) = rotation::retire_foreign(&ca.value, now()) {
+            return self.write_ca(ca.modify_index, next).await;
+        }
         if ca.value.active_root().and_then(intermediate::of_root).is_none() {
             return Ok(());
         }
@@ -146,7 +149,7 @@ impl Datacenters {
     /// confirmed it.
     pub(crate) async fn distribute_root(&self, root_id: &str) -> Vec<Datacenter> {
         let others = self.registry().others();
-        let asking = others.values().filter(|other| !other.primary.is_empty()).map(async |other| {
+        let asking = others.values().filter(|other| other.is_member()).map(async |other| {
             let (link, no_token) = (self.link(&other.name)?, Secret::default());
             let confirmed = link.ask(ROOT_ROLLOUT, &root_id, &no_token, DISTRIBUTE_MAX + 2 * COPY_MAX).await;
             (confirmed != Ok(true)).then(|| other.name.clone())

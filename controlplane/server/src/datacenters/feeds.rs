@@ -10,6 +10,7 @@ use axum::body::Body;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use weft_model::catalog::ServiceKind;
+use weft_model::datacenter::OtherDatacenter;
 use weft_model::replication::{Feed, ImportedInstance, Listing, Origin};
 use weft_model::{Datacenter, ServiceName};
 use weft_state::{Instance, State, StateView, primary_topics};
@@ -84,7 +85,7 @@ impl Datacenters {
         let Some(place) = view.federation() else { return BTreeSet::new() };
         let mut services = weft_mesh::subscriptions(&self.0.parts.mesh, view);
         let others = view.datacenters();
-        let members = others.values().filter(|other| !other.primary.is_empty());
+        let members = others.values().filter(|other| other.is_member());
         let instances = members.map(|other| {
             let names = services.remove(&other.name).unwrap_or_default();
             Stream::Instances(other.name.clone(), names.into_iter().take(SERVICES_MAX).collect())
@@ -189,7 +190,7 @@ struct MeshEndpoints {
 
 impl Selection for MeshEndpoints {
     fn listings(&self, view: &StateView<'_>) -> Result<BTreeSet<Listing>, String> {
-        let is_member = view.datacenters().get(&self.to).is_some_and(|other| !other.primary.is_empty());
+        let is_member = view.datacenters().get(&self.to).is_some_and(OtherDatacenter::is_member);
         if !is_member || view.federation().is_none() {
             return Err(format!("datacenter {} does not belong to a federation with this one", self.to));
         }

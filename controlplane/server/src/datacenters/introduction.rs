@@ -40,6 +40,8 @@ pub(super) struct Introduction {
     pub(super) epoch: u64,
     /// The trust domain, which identifies a federation; empty until a new secondary has copied it.
     pub(super) trust_domain: String,
+    /// Whether the trust domain is a copy of the primary's.
+    pub(super) has_copy: bool,
     /// The log index at which a row that secondaries copy has changed last.
     pub(super) primary_index: u64,
     /// The time by the server's clock.
@@ -68,7 +70,7 @@ impl Introduction {
 }
 
 /// Decides whether this datacenter accepts another one, of which the registry has `former`. Returns the new place of this
-/// datacenter, if it changes. `may_lead`: this datacenter may become a primary because another one names it.
+/// datacenter, if it changes. `may_lead`: as a primary, this datacenter accepts the other one as a new secondary.
 ///
 /// # Errors
 /// The two do not fit together. The text says what to do.
@@ -102,16 +104,31 @@ pub(super) fn judge(
     if theirs.is_empty() || (ours.is_empty() && theirs != here) {
         return Ok(None);
     }
-    if ours.is_empty() && !may_lead {
+    let is_same_primary = ours.is_empty() || ours == theirs;
+    // Only the primary admits a member. Its secondaries learn of that from its rows.
+    let is_admitted = former.is_some_and(OtherDatacenter::is_member) || there == ours;
+    if is_same_primary && !is_admitted && theirs != here {
         return Err(format!(
-            "datacenter {there} names {here} as its primary, but {here} does not: set primary_datacenter = \"{here}\" on \
-             the servers of {here}"
+            "datacenter {there} has not joined {theirs} yet: it must reach the servers of the primary first"
         ));
     }
-    if ours.is_empty() || ours == theirs {
+    if is_same_primary && !is_admitted && !may_lead {
+        return Err(format!(
+            "datacenter {there} names {here} as its primary, but {here} does not: join with a token from `weft datacenter \
+             token`, or set primary_datacenter = \"{here}\" on the servers of {here}"
+        ));
+    }
+    let is_copied = |secondary: &Introduction, primary: &Datacenter| secondary.has_copy && primary == theirs;
+    if is_same_primary && own.trust_domain != other.trust_domain && (is_copied(own, there) || is_copied(other, here)) {
+        return Err(format!(
+            "the primary datacenter {theirs} has another trust domain than before, and would replace the data of its \
+             secondaries: restore a snapshot of the federation in {theirs}"
+        ));
+    }
+    if is_same_primary {
         return Ok(place.is_none_or(|place| place.epoch < other.epoch).then_some(adopted));
     }
-    let is_same_federation = !own.trust_domain.is_empty() && own.trust_domain == other.trust_domain;
+    let is_same_federation = is_admitted && !own.trust_domain.is_empty() && own.trust_domain == other.trust_domain;
     match is_same_federation {
         true if own.epoch > other.epoch => Ok(None),
         true if own.epoch < other.epoch && theirs != here => Ok(Some(adopted)),
@@ -199,7 +216,8 @@ mod tests {
     fn met(own: &Introduction, other: &Introduction) -> Result<Option<(String, u64)>, String> {
         let OtherDatacenter { name, primary, .. } = own.datacenter.clone();
         let place = Federation { own: name, primary, epoch: own.epoch, successor: None };
-        let next = judge(own, Some(&place).filter(|place| !place.primary.is_empty()), None, other, true)?;
+        let former = Some(&other.datacenter).filter(|_| other.at == own.at && own.trust_domain == other.trust_domain);
+        let next = judge(own, Some(&place).filter(|place| !place.primary.is_empty()), former, other, true)?;
         Ok(next.map(|next| (next.primary.to_string(), next.epoch)))
     }
 
@@ -212,6 +230,25 @@ mod tests {
         assert_eq!(met(&of("dc4", "dc2", 0, ""), &promoted), Ok(Some(("dc2".into(), 1))));
         assert!(met(&of("dc3", "dc3", 1, "a"), &promoted).unwrap_err().contains("promote --force"));
         assert!(met(&of("dc1", "dc1", 0, "b"), &promoted).is_err(), "another federation cannot take this one over");
+    }
+
+    #[test]
+    fn only_the_primary_admits_members_and_only_members_are_promoted() {
+        let judged = |own: &Introduction, other: &Introduction, may_lead| {
+            let independent = OtherDatacenter { primary: Datacenter::default(), ..other.datacenter.clone() };
+            judge(own, Some(&Federation::default()), Some(&independent), other, may_lead)
+        };
+        let (primary, secondary) =
+            (of("dc1", "dc1", 0, "a"), Introduction { has_copy: true, ..of("dc2", "dc1", 0, "a") });
+        assert!(judged(&primary, &of("dc9", "dc9", 1, "a"), true).is_err());
+        let newcomer = of("dc9", "dc1", 0, "");
+        assert_eq!(judged(&primary, &newcomer, true), Ok(None));
+        assert!(judged(&primary, &newcomer, false).unwrap_err().contains("join with a token"));
+        assert!(judged(&secondary, &newcomer, true).unwrap_err().contains("has not joined dc1"));
+        let rebuilt = of("dc1", "dc1", 0, "b");
+        for refusal in [judged(&secondary, &rebuilt, true), judged(&rebuilt, &secondary, true)] {
+            assert!(refusal.unwrap_err().contains("restore a snapshot"));
+        }
     }
 
     #[test]

@@ -8,13 +8,13 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use http::StatusCode;
 use tokio::time::sleep;
-use weft_model::Datacenter;
 use weft_model::secret::Secret;
+use weft_model::{Datacenter, Topic};
 use weft_state::{OwnData, StateView};
 
 use super::introduction::{Introduction, IntroductionGreeting};
 use super::join_token::{JOIN, JoinRequest, JoinToken};
-use super::registry::{Registry, follow_configuration, is_independent};
+use super::registry::{Registry, follow_configuration, is_independent, is_unjoined};
 use super::{Backoff, Datacenters, LEADER_CHECK};
 use crate::servers::{Connection, Greeting, RequestError, Servers};
 
@@ -88,10 +88,29 @@ impl Datacenters {
         self.registry().tls.datacenter_of(connection.certificate.as_ref().ok_or("the server has no certificate")?)
     }
 
+    /// On the leader of a datacenter whose configuration names no other primary: ends a join that has never begun.
+    async fn keep_own_primary(&self) {
+        let registry = self.registry();
+        let mut changes = registry.store.subscribe(BTreeSet::from([Topic::Datacenters]));
+        loop {
+            let state = registry.store.current();
+            if !is_unjoined(&state) {
+                changes.changed().await;
+                continue;
+            }
+            // A datacenter without a CA gets its place together with its first root.
+            let is_due = registry.raft.leads() && StateView::new(&state).ca().is_some();
+            if let Some(op) = follow_configuration(&state, registry.name(), None).filter(|_| is_due) {
+                self.report("primary_datacenter", registry.propose(op).await);
+            }
+            sleep(LEADER_CHECK).await;
+        }
+    }
+
     /// On the leader: makes this datacenter a secondary of the configured primary, and presents the join token.
     async fn keep_primary(&self) {
         let registry = self.registry();
-        let Some(primary) = registry.configured_primary() else { return };
+        let Some(primary) = registry.configured_primary() else { return self.keep_own_primary().await };
         let mut backoff = Backoff::up_to(RETRY_MAX);
         loop {
             if !registry.raft.leads() || registry.own().is_err() {

@@ -27,7 +27,9 @@ use crate::servers::{Connection, RequestError, SendError, Servers, refusal};
 /// How often connected servers introduce themselves again. This is also the longest pause between attempts to connect.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// The largest numbers of forwarded requests that are under way to one datacenter: those that block, and the others.
+/// The largest numbers of forwarded requests that are under way to one datacenter: those that block, those
+/// whose body is still arriving, and the others.
+const UPLOADS_MAX: usize = 64;
 const BLOCKING_MAX: usize = 4096;
 const REQUESTS_MAX: usize = 512;
 
@@ -37,6 +39,7 @@ pub(super) struct Link {
     pub(super) servers: Servers,
     pub(super) forwarder: Forwarder,
     pub(super) blocking: Semaphore,
+    pub(super) uploads: Semaphore,
     pub(super) requests: Semaphore,
     greeting: Arc<IntroductionGreeting>,
     again: Notify,
@@ -69,6 +72,7 @@ impl Link {
             forwarder: Forwarder { servers: servers.clone(), acl: acl.clone(), to: Destination::OtherDatacenter },
             servers,
             blocking: Semaphore::new(BLOCKING_MAX),
+            uploads: Semaphore::new(UPLOADS_MAX),
             requests: Semaphore::new(REQUESTS_MAX),
             greeting,
             again: Notify::new(),

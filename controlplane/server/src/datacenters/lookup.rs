@@ -46,7 +46,8 @@ impl weft_dns::OtherDatacenters for Datacenters {
         token: Secret,
     ) -> BoxFuture<'_, Option<Vec<u8>>> {
         settings.has_wan_addresses = self.registry().config.translates_addresses;
-        let link = self.link(&settings.datacenter.as_str().into());
+        let name = Datacenter::from(&settings.datacenter);
+        let (link, token) = (self.link(&name), self.token_for(&name, &token));
         let question = DnsQuestion { request, is_tcp: transport == Transport::Tcp, from, settings };
         async move {
             let answer = link?.ask(DNS, &question, &token, LOOKUP_MAX).await;
@@ -61,6 +62,11 @@ impl weft_dns::OtherDatacenters for Datacenters {
 }
 
 impl Datacenters {
+    /// The token for a lookup in another datacenter. An independent one would refuse this one's, and must not learn it.
+    fn token_for(&self, name: &Datacenter, token: &Secret) -> Secret {
+        if self.registry().is_member(name) { token.clone() } else { Secret::default() }
+    }
+
     /// Runs a prepared query in its failover datacenters, one after the other, until one has instances.
     pub(super) async fn try_others(&self, query: ServiceQuery, token: Secret) -> FailoverResult {
         let mut result = FailoverResult::default();
@@ -78,6 +84,7 @@ impl Datacenters {
             };
             let Some(link) = self.link(&name) else { continue };
             result.attempts += 1;
+            let token = self.token_for(&name, &token);
             let found: Vec<ImportedInstance> = link
                 .ask(QUERY, &ServiceQuery { peer: String::new(), ..query.clone() }, &token, LOOKUP_MAX)
                 .await

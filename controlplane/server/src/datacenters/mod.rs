@@ -20,7 +20,7 @@ mod registry;
 mod rest;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -44,6 +44,16 @@ pub(crate) const LEADER_CHECK: Duration = Duration::from_millis(200);
 #[derive(Clone)]
 pub(crate) struct Datacenters(Arc<Inner>);
 
+/// A handle on the other datacenters that does not keep the Raft of a stopped server alive. The default one has none.
+#[derive(Clone, Default)]
+pub(crate) struct WeakDatacenters(Weak<Inner>);
+
+impl WeakDatacenters {
+    pub(crate) fn upgrade(&self) -> Option<Datacenters> {
+        self.0.upgrade().map(Datacenters)
+    }
+}
+
 /// The parts of a server that other datacenters concern.
 pub(crate) struct Parts {
     pub(crate) registry: Registry,
@@ -65,6 +75,10 @@ struct Inner {
 impl Datacenters {
     pub(crate) fn new(parts: Parts) -> Self {
         Self(Arc::new(Inner { parts, links: Mutex::default(), problems: Mutex::default() }))
+    }
+
+    pub(crate) fn downgrade(&self) -> WeakDatacenters {
+        WeakDatacenters(Arc::downgrade(&self.0))
     }
 
     pub(crate) fn registry(&self) -> &Registry {
@@ -106,13 +120,17 @@ impl Datacenters {
     async fn keep_links(&self) {
         let mut changes = self.registry().store.subscribe(BTreeSet::from([Topic::Datacenters]));
         let mut tasks: Vec<(Arc<Link>, AbortOnDropHandle<()>)> = Vec::new();
+        let mut place = None;
         loop {
             let others = self.registry().others();
+            let former_place = std::mem::replace(&mut place, self.registry().store.current().place().cloned());
             self.0.links.lock().retain(|name, _| others.contains_key(name));
             let mut former = std::mem::take(&mut tasks);
             for (other, link) in others.values().filter_map(|other| Some((other, self.link(&other.name)?))) {
                 link.servers.update_known(&other.addresses());
-                link.introduce_again();
+                if place != former_place || !link.servers.is_connected() {
+                    link.introduce_again();
+                }
                 tasks.push(match former.iter().position(|(known, _)| Arc::ptr_eq(known, &link)) {
                     Some(at) => former.swap_remove(at),
                     None => (Arc::clone(&link), AbortOnDropHandle::new(tokio::spawn(link.keep()))),

@@ -90,7 +90,7 @@ impl Datacenters {
             registry.set_place(&state, place).await?;
         }
         let (secret, described) = (Secret::from(peer_tls::generate().as_str()), registry.own()?.datacenter);
-        let grant = JoinGrant { datacenter: secondary.clone(), expires: weft_clock::now().plus(ttl) };
+        let grant = JoinGrant { datacenter: secondary.clone(), expires: weft_clock::now().plus(ttl), used_by: None };
         registry.propose(FederationOp::Invite { secret: secret_hash(&secret), grant }).await?;
         let addresses = described.addresses();
         Ok(JoinToken { primary: own.clone(), secondary, addresses, roots: described.roots, secret }.encode())

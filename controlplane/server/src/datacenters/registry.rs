@@ -44,6 +44,11 @@ impl Registry {
         StateView::new(&self.store.current()).datacenters()
     }
 
+    /// Whether another datacenter belongs to the federation of this one, and so knows its global tokens.
+    pub(super) fn is_member(&self, name: &Datacenter) -> bool {
+        self.store.current().place().is_some() && self.others().get(name).is_some_and(OtherDatacenter::is_member)
+    }
+
     /// The primary that the configuration names, if that is another datacenter.
     pub(super) fn configured_primary(&self) -> Option<&Datacenter> {
         self.config.primary.as_ref().filter(|primary| *primary != self.name())
@@ -78,10 +83,12 @@ impl Registry {
             primary,
             index: state.index(),
         };
+        let trust_domain = view.ca().map(|ca| ca.value.trust_domain.clone()).unwrap_or_default();
         Ok(Introduction {
             datacenter,
+            has_copy: view.primary_roots().is_some_and(|roots| roots.trust_domain == trust_domain),
+            trust_domain,
             epoch: place.map_or(0, |place| place.epoch),
-            trust_domain: view.ca().map(|ca| ca.value.trust_domain.clone()).unwrap_or_default(),
             primary_index: state.primary_index(),
             at: weft_clock::now(),
         })
@@ -112,7 +119,9 @@ impl Registry {
         let (state, described) = (self.store.current(), &other.datacenter);
         let others = StateView::new(&state).datacenters();
         let former = others.get(&described.name);
-        let may_lead = self.config.primary.as_ref().map_or(!self.has_acls, |primary| primary == self.name());
+        let is_open = !self.has_acls && (self.config.primary.is_none() || state.place().is_some());
+        let may_lead =
+            is_open || self.config.primary.as_ref() == Some(self.name()) || state.token_used_by(described).is_some();
         let next = introduction::judge(&self.own()?, state.place(), former, other, may_lead)?;
         let is_news = former.map_or(adds, |former| described.replaces(former));
         if is_news {
@@ -152,6 +161,12 @@ pub(super) fn is_independent(state: &State) -> bool {
     state.place().is_none_or(is_unused)
 }
 
+/// Whether a datacenter is a secondary that has not copied anything from its first primary yet.
+pub(super) fn is_unjoined(state: &State) -> bool {
+    state.place().is_some_and(|place| place.is_secondary() && place.epoch == 0)
+        && StateView::new(state).primary_roots().is_none()
+}
+
 /// The write that gives a datacenter the primary of its configuration; `None` if none is needed, or if the datacenter would
 /// lose data. Once a secondary has copied its primary, only a promotion changes the primary.
 pub(crate) fn follow_configuration(
@@ -161,7 +176,11 @@ pub(crate) fn follow_configuration(
 ) -> Option<FederationOp> {
     let (view, primary) = (StateView::new(state), configured.unwrap_or(own));
     let is_new = view.ca().is_none() && view.primary_roots().is_none();
-    let is_free = is_new || (is_independent(state) && view.own_data() == OwnData::default());
+    // A secondary that has never copied anything can go back, for example after a wrong name.
+    let is_unjoined = is_unjoined(state);
+    let loses_nothing = || view.own_data() == OwnData::default();
+    let is_free =
+        is_new || (is_unjoined && primary == own) || ((is_unjoined || is_independent(state)) && loses_nothing());
     let differs = state.place().map_or(own, |place| &place.primary) != primary;
     let federation = Federation { own: own.clone(), primary: primary.clone(), ..Federation::default() };
     (is_free && differs).then(|| FederationOp::Set { federation, expected: state.place().cloned() })

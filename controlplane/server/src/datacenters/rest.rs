@@ -7,18 +7,25 @@ use axum::Router;
 use axum::body::Body;
 use http::header::HeaderName;
 use http::{HeaderValue, Request, Response, StatusCode};
+use http_body_util::BodyExt as _;
+use hyper::body::Body as _;
+use tokio::time::timeout;
 use tower::ServiceExt as _;
 use weft_api::{FOR_PRIMARY, Forward as _, FromDatacenter};
 use weft_model::Datacenter;
 
 use super::Datacenters;
 use super::answer::text;
+use crate::forward::{KEPT_MAX, add_default_token, remove_default_token};
 
 /// The header in which the primary says which index a secondary must copy to have a write.
 const PRIMARY_INDEX: HeaderName = HeaderName::from_static("x-weft-primary-index");
 
 /// The header that tells a client whether its write can be read in this datacenter.
 const REPLICATED: HeaderName = HeaderName::from_static("x-weft-replicated");
+
+/// How long a client may take to send a body that is not large.
+const BODY_MAX: Duration = Duration::from_secs(30);
 
 /// How long the answer to a write waits for the copy.
 const COPY_MAX: Duration = Duration::from_secs(2);
@@ -29,7 +36,29 @@ impl Datacenters {
             return text(StatusCode::INTERNAL_SERVER_ERROR, "No path to datacenter");
         };
         let blocks = request.uri().query().is_some_and(|query| query.split('&').any(|pair| pair.starts_with("index=")));
-        let Ok(_permit) = if blocks { &link.blocking } else { &link.requests }.try_acquire() else {
+        // The request has not been authorized, so a body that never arrives must not take the place of other requests.
+        let (mut head, mut body) = request.into_parts();
+        let is_upload = body.size_hint().upper().is_none_or(|most| most > KEPT_MAX);
+        if !is_upload {
+            let Ok(Ok(read)) = timeout(BODY_MAX, body.collect()).await else {
+                return text(StatusCode::REQUEST_TIMEOUT, "The request body did not arrive in time");
+            };
+            body = Body::from(read.to_bytes());
+        }
+        // The default token of an agent is for its federation: another datacenter would refuse it, and must not learn it.
+        match self.registry().is_member(&name) {
+            true => add_default_token(&mut head, &self.0.parts.acl),
+            false => remove_default_token(&mut head),
+        }
+        let request = Request::from_parts(head, body);
+        let limit = if is_upload {
+            &link.uploads
+        } else if blocks {
+            &link.blocking
+        } else {
+            &link.requests
+        };
+        let Ok(_permit) = limit.try_acquire() else {
             return text(
                 StatusCode::TOO_MANY_REQUESTS,
                 &format!("Too many requests are waiting for datacenter {name}"),

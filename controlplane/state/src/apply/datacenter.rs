@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use weft_model::acl::{SecretHash, Token};
+use weft_model::acl::{AclOp, SecretHash};
 use weft_model::datacenter::{Federation, FederationOp, JOIN_TOKENS_MAX, JoinGrant, OTHERS_MAX, OtherDatacenter};
 use weft_model::mutant::{self, Mutant};
 use weft_model::replication::{Feed, Origin};
@@ -34,14 +34,18 @@ impl Txn {
 
     /// Refuses a write to a row that another datacenter owns, or is about to own.
     pub(super) fn check_owner(&self, command: &Command) -> Result<(), ApplyError> {
-        let Some(place) = self.state.place().filter(|_| self.state.is_for_primary(command)) else { return Ok(()) };
-        if place.is_secondary() && !mutant::active(Mutant::CopyAcceptsWrites) {
+        let Some(place) = self.state.place() else { return Ok(()) };
+        let is_for_primary = self.state.is_for_primary(command);
+        if is_for_primary && place.is_secondary() && !mutant::active(Mutant::CopyAcceptsWrites) {
             return Err(ApplyError::Refused(format!(
                 "datacenter {} has only a copy of this data: write it in the primary datacenter, {}",
                 place.own, place.primary
             )));
         }
-        match &place.successor {
+        // Every datacenter has these commands, but in the primary they change rows that secondaries copy.
+        let changes_copies = matches!(command, Command::CaUpdate { .. } | Command::RestoreCommit { .. })
+            || matches!(command, Command::Acl(op) if matches!(**op, AclOp::MethodDelete(_)));
+        match place.successor.as_ref().filter(|_| is_for_primary || changes_copies) {
             Some(successor) => Err(ApplyError::Refused(format!(
                 "datacenter {successor} is becoming the primary: try again, or cancel the promotion with `weft \
                  datacenter promote {}`",
@@ -82,6 +86,7 @@ impl Txn {
         if self.state.federation.datacenters.contains_key(name) {
             Arc::make_mut(&mut self.state.federation.datacenters).remove(name);
             self.state.federation.cursors.remove(&Feed::Primary(name.clone()));
+            self.retain_grants(|grant| grant.used_by.is_none() || grant.datacenter != *name);
             self.remove_imported(&Origin::Datacenter(name.clone()));
             self.touch(Topic::Datacenters);
         }
@@ -91,17 +96,18 @@ impl Txn {
         if self.state.place() != expected {
             return Err(ApplyError::Stale);
         }
-        // The ACLs of a promoted secondary were bootstrapped elsewhere, and must not be bootstrapped again here.
-        let is_promoted = self.state.is_secondary() && !federation.is_secondary();
-        let acl = &mut self.state.acl;
-        if is_promoted && acl.bootstrapped_at == 0 && acl.tokens.keys().any(|accessor| *accessor != Token::ANONYMOUS) {
-            acl.bootstrapped_at = self.index;
-        }
         let tables = &mut self.state.federation;
         if let Some(former) = expected.filter(|former| former.primary != federation.primary) {
             tables.cursors.remove(&Feed::Primary(former.primary.clone()));
             tables.primary_roots = None;
             tables.join_tokens.clear();
+        }
+        if expected.is_none() {
+            // The members of other federations, which an independent datacenter may know, are none of this one.
+            let others = Arc::make_mut(&mut tables.datacenters).values_mut();
+            others
+                .filter(|other| other.primary != federation.primary)
+                .for_each(|other| other.primary = Datacenter::default());
         }
         tables.place = Some(federation.clone());
         self.touch(Topic::Datacenters);
@@ -110,9 +116,10 @@ impl Txn {
     }
 
     fn invite(&mut self, secret: SecretHash, grant: &JoinGrant) -> Result<(), ApplyError> {
+        let now = self.at;
+        self.retain_grants(|grant| grant.used_by.is_some() || grant.expires > now);
         let tokens = &mut self.state.federation.join_tokens;
-        *tokens = tokens.clone().into_iter().filter(|(_, known)| known.expires > self.at).collect();
-        if tokens.len() >= JOIN_TOKENS_MAX {
+        if tokens.values().filter(|grant| grant.used_by.is_none()).count() >= JOIN_TOKENS_MAX {
             return Err(ApplyError::Refused(format!(
                 "there are {JOIN_TOKENS_MAX} unused join tokens already: use one, or wait until one has expired"
             )));
@@ -122,15 +129,30 @@ impl Txn {
         Ok(())
     }
 
+    fn retain_grants(&mut self, keeps: impl Fn(&JoinGrant) -> bool) {
+        let tokens = &mut self.state.federation.join_tokens;
+        *tokens = tokens.clone().into_iter().filter(|(_, grant)| keeps(grant)).collect();
+    }
+
     fn redeem(&mut self, secret: &SecretHash, other: &OtherDatacenter) -> Result<(), ApplyError> {
         self.state.check_join_token(secret, &other.name, self.at).map_err(ApplyError::Refused)?;
-        self.state.federation.join_tokens.remove(secret);
+        if let Some(grant) = self.state.federation.join_tokens.get_mut(secret) {
+            grant.used_by = Some(other.cluster.clone());
+        }
         self.touch(Topic::Replication);
         self.datacenter_set(other)
     }
 }
 
 impl crate::State {
+    /// The secret hash of the join token with which a datacenter has joined.
+    #[must_use]
+    pub fn token_used_by(&self, other: &OtherDatacenter) -> Option<SecretHash> {
+        let is_used =
+            |grant: &JoinGrant| grant.datacenter == other.name && grant.used_by.as_ref() == Some(&other.cluster);
+        self.federation.join_tokens.iter().find(|(_, grant)| is_used(grant)).map(|(secret, _)| *secret)
+    }
+
     /// Checks that the join token with this secret lets a datacenter join.
     ///
     /// # Errors
@@ -142,10 +164,11 @@ impl crate::State {
         now: weft_model::Timestamp,
     ) -> Result<(), String> {
         let fault = match self.federation.join_tokens.get(secret) {
+            Some(grant) if grant.used_by.is_some() => "was used already".to_owned(),
             Some(grant) if grant.expires <= now => "has expired".to_owned(),
             Some(grant) if grant.datacenter != *datacenter => format!("is for datacenter {}", grant.datacenter),
             Some(_) => return Ok(()),
-            None => "was used already, or has expired".to_owned(),
+            None => "is unknown, or has expired".to_owned(),
         };
         Err(format!("the join token {fault}: create a new one with `weft datacenter token --for {datacenter}`"))
     }

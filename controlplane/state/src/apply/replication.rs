@@ -70,7 +70,7 @@ impl Txn {
             _ => false,
         };
         if let Some(own) = own.filter(|own| !is_same(own)) {
-            self.state.federation.set_aside.insert(key, own);
+            self.state.federation.set_aside.push_back(own);
         }
     }
 

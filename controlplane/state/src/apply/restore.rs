@@ -7,6 +7,7 @@ use bytes::Bytes;
 use imbl::OrdMap;
 use uuid::Uuid;
 use weft_model::catalog::Indexed;
+use weft_model::datacenter::OtherDatacenter;
 use weft_model::feature::{DEFAULT_POLICY, ENTRY_ADDITIONS};
 use weft_model::mutant::{self, Mutant};
 use weft_model::{ApplyError, Reply, Topic};
@@ -45,7 +46,7 @@ impl Txn {
     /// Refuses a snapshot that would give all datacenters of a federation another trust domain.
     fn check_trust_domain(&self, restored: &State) -> Result<(), ApplyError> {
         let domain = |state: &State| state.ca.as_ref().map(|ca| ca.value.trust_domain.clone());
-        let has_secondaries = self.state.federation.datacenters.values().any(|other| !other.primary.is_empty());
+        let has_secondaries = self.state.federation.datacenters.values().any(OtherDatacenter::is_member);
         if self.state.place().is_none()
             || self.state.is_secondary()
             || !has_secondaries

@@ -50,7 +50,7 @@ impl StateView<'_> {
     #[must_use]
     pub fn set_aside(&self) -> Vec<Row> {
         self.note(Topic::Replication);
-        self.state.federation.set_aside.values().cloned().collect()
+        self.state.federation.set_aside.iter().cloned().collect()
     }
 
     /// What this datacenter would lose as a secondary.

@@ -52,9 +52,11 @@ impl Join {
         let [policies, roles, tokens] = acls;
         let acl_line = format!("{policies} ACL policies, {roles} roles and {tokens} global tokens");
         let acl_line = (acls != [0; 3]).then_some(acl_line);
+        let policy = default_policy(&client).await?;
+        let policy_line = format!("the default intention policy, {policy}");
         if self.dry_run {
             let domain = "the trust domain: all certificates are issued again".to_owned();
-            let lines: Vec<_> = entries.iter().map(name).chain(acl_line).chain([domain]).collect();
+            let lines: Vec<_> = entries.iter().map(name).chain(acl_line).chain([policy_line, domain]).collect();
             output::print(&format!("The data of {primary} would replace:\n  {}", lines.join("\n  ")))?;
             return Ok(DONE);
         }
@@ -64,7 +66,8 @@ impl Join {
                 .client(env)?
                 .in_datacenter(&primary)
                 .with_token("--import-token", self.import_token.as_deref());
-            let left: Vec<_> = import(&there, entries).await?.into_iter().chain(acl_line).collect();
+            let policy_line = (default_policy(&there).await? != policy).then_some(policy_line);
+            let left: Vec<_> = import(&there, entries).await?.into_iter().chain(acl_line).chain(policy_line).collect();
             if !left.is_empty() && !self.discard {
                 return Err(Failure::new(format!(
                     "Not joined, because this could not be imported:\n  {}\nRun the command with --import --discard to \
@@ -77,6 +80,11 @@ impl Join {
         output::print(&format!("Datacenter {own} is a secondary of {primary}"))?;
         Ok(DONE)
     }
+}
+
+async fn default_policy(client: &Client) -> Result<String, Failure> {
+    let answer = client.get("/v1/weft/operator/default-policy").fetch().await;
+    Ok(plain(&answer.context("Error reading the default intention policy")?["DefaultPolicy"]))
 }
 
 /// The config entries of all kinds.

@@ -121,3 +121,19 @@ async fn joining_destroys_no_entry_of_a_datacenter() {
     weft(dc2, "datacenter set-aside --delete").await.unwrap();
     assert_eq!(ok(dc2, "GET", "/v1/weft/datacenters", &Value::Null).await["SetAside"], 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_primary_can_be_corrected() {
+    let mut cluster = Cluster::start(130, 0);
+    cluster.add(cluster.alone(1));
+    let (server, more) = (&mut cluster.servers[0], |hcl: &str| ["--hcl".to_owned(), hcl.to_owned()]);
+    server.put("/v1/kv/a", "b").await;
+    for (flags, role) in [(more("primary_datacenter = \"dc11\""), "secondary"), (more(""), "primary")] {
+        server.terminate().await;
+        server.setup.more.truncate(2);
+        server.setup.more.extend(flags);
+        server.restart();
+        until(server, "/v1/weft/datacenters", |overview| overview["Role"] == role).await;
+    }
+    ok(server, "PUT", "/v1/config", &defaults("web", "http")).await;
+}

@@ -1,5 +1,6 @@
 //! Several datacenters, each a cluster of real servers: requests for each other, replication, joining and promotion.
 
+mod corpus;
 mod forwarding;
 mod joining;
 mod lookups;

@@ -27,6 +27,10 @@ impl Txn {
         let accessor = token.value.accessor;
         let same_secret = self.state.derived.tokens.get(&token.value.secret).copied();
         same_secret.into_iter().chain([accessor]).for_each(|former| self.remove_token(former));
+        // Whoever gets this state by a promotion or a snapshot must not be able to bootstrap its ACLs again.
+        if self.state.acl.bootstrapped_at == 0 && accessor != Token::ANONYMOUS {
+            self.state.acl.bootstrapped_at = self.index;
+        }
         self.state.derived.add_token(&token.value);
         self.state.acl.tokens.insert(accessor, token.clone());
         self.touch_acl(AclTable::Tokens);

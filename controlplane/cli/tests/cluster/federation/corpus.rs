@@ -1,0 +1,37 @@
+//! The answers of a primary and a secondary with ACLs, compared with those that two datacenters of Consul 1.8.7 gave.
+//!
+//! A case in `corpus.json` has the datacenter that is asked, the request, and the expected `status` (default: 200), `text`
+//! or `json`. With `at`, only this part of the JSON is compared; `index` says whether `X-Consul-Index` is there.
+
+#[path = "../../../../../api/tests/support/like.rs"]
+#[allow(dead_code, clippy::wildcard_enum_match_arm)]
+mod like;
+
+use serde_json::Value;
+
+use super::{ACLS, federation, until, with_root};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_datacenters_answer_as_consuls_do() {
+    let cluster = federation(129, 2, ACLS).await;
+    until(&cluster.servers[1], "/v1/acl/replication", |status| status["Running"] == true).await;
+    let mut faults = Vec::new();
+    for case in serde_json::from_str::<Vec<Value>>(include_str!("corpus.json")).unwrap() {
+        let (method, path) = case["ask"].as_str().unwrap().split_once(' ').unwrap();
+        let body = case.get("body").map(Value::to_string).unwrap_or_default();
+        let server = &cluster.servers[usize::from(case["in"] == "dc2")];
+        let reply = server.try_send(method, &with_root(path), &body).await.unwrap();
+        let found: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
+        let part = found.pointer(case["at"].as_str().unwrap_or_default()).unwrap_or(&Value::Null);
+        let fits = u64::from(reply.status) == case["status"].as_u64().unwrap_or(200)
+            && case["index"].as_bool().is_none_or(|wanted| wanted == reply.header("x-consul-index").is_some())
+            && match case["text"].as_str() {
+                Some(text) => like::text_is_like(text, &reply.text()),
+                None => like::differences(&case["json"], part).is_empty(),
+            };
+        if !fits {
+            faults.push(format!("{case}\n    {} {}", reply.status, reply.text()));
+        }
+    }
+    assert!(faults.is_empty(), "\n{}", faults.join("\n"));
+}
