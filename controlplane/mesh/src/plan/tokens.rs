@@ -51,20 +51,15 @@ pub enum VerificationKeys {
     File(String),
 }
 
-/// A JSON Web Key Set without keys.
-const NO_KEYS: &str = r#"{"keys":[]}"#;
+/// A JSON Web Key Set that verifies no token. Envoy rejects the settings of all providers if one set is empty, so this
+/// one has a public key whose private key nobody knows: it is the SHA-256 hash of the text `weft: no keys`.
+const NO_KEYS: &str = r#"{"keys":[{"kty":"OKP","crv":"Ed25519","x":"dDXp82krijugoPcYwfCNBvN1m3l_RctBNUUgjAuA6cM"}]}"#;
 
 impl Tokens {
     /// The providers that the intentions of a service name.
     pub(super) fn of(view: &StateView<'_>, service: &ServiceName, notices: &mut Vec<Notice>) -> Self {
         let enforced: Vec<_> = view.intentions_to(service).into_iter().filter(Intention::is_enforced).collect();
         Self::named(view, jwt_providers(&enforced), notices)
-    }
-
-    /// The providers that have keys. Envoy rejects the settings of all providers if one has none.
-    pub(super) fn with_keys(mut self) -> Self {
-        self.0.retain(|provider| !matches!(&provider.keys, VerificationKeys::Set(keys) if keys == NO_KEYS));
-        self
     }
 
     /// The providers with these names, which are sorted.

@@ -40,7 +40,7 @@ pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &
     edge.finish(&by_port.keys().copied().collect());
     if entry.listeners.iter().any(|listener| listener.protocol == "http") {
         let names: BTreeSet<&str> = choices.iter().flatten().map(String::as_str).collect();
-        let providers = Tokens::named(view, names, &mut plan.of_entries).with_keys();
+        let providers = Tokens::named(view, names, &mut plan.of_entries);
         plan.add_gateway_part(GatewayPart::Tokens(EdgeTokens { providers, choices }));
     }
 }
