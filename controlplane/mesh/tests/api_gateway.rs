@@ -56,6 +56,15 @@ fn a_route_that_is_not_bound_says_why() {
 }
 
 #[test]
+fn a_route_with_a_jwt_filter_stays_bound_when_it_is_not_accepted() {
+    let mut route = http("admin", "internal", &[]);
+    route["Rules"] = json!([{"Filters": {"JWT": {"Providers": [{"Name": "okta"}]}}, "Services": [{"Name": "db"}]}]);
+    let state = state([route]);
+    assert_eq!(status(&state, Kind::HttpRoute, "admin"), ["Accepted False InvalidDiscoveryChain", "Bound True Bound"]);
+    assert_eq!(bound(&state)[1], "internal: admin");
+}
+
+#[test]
 fn the_oldest_tcp_route_keeps_its_listener() {
     let tcp = |name: &str| json!({"Kind": "tcp-route", "Name": name, "Parents": [{"Name": "edge"}], "Services": [{"Name": "db"}]});
     let state = state([tcp("older"), tcp("newer")]);

@@ -67,8 +67,13 @@ pub(super) fn path_criterion(http: &HttpPermission) -> Option<(Form, &str)> {
     forms.into_iter().find(|(_, value)| !value.is_empty()).map(|(form, value)| (form, value.as_str()))
 }
 
+/// The condition that the path of a request is not ambiguous.
+pub(crate) fn plain_path() -> Expr {
+    Expr::Path(Text::regex(path::PLAIN))
+}
+
 fn guarded(condition: Expr, action: Action) -> Expr {
-    let plain = Expr::Path(Text::regex(path::PLAIN));
+    let plain = plain_path();
     match action {
         Action::Allow => Expr::all(vec![plain, condition]),
         Action::Deny => Expr::any(vec![plain.not(), condition]),

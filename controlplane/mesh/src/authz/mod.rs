@@ -31,6 +31,7 @@ use weft_state::StateView;
 use crate::{Notice, names, trust};
 
 pub use compile::compile;
+pub(crate) use condition::plain_path;
 pub use decide::{decide, verdict};
 pub use evaluate::evaluate;
 pub use expr::Expr;

@@ -8,6 +8,7 @@ use weft_model::config_entry::{
     ApiGateway, ApiGatewayListener, BUILTIN_CA, ConfigEntry, HttpRoute, Kind, Protocol, ResourceReference, TcpRoute,
 };
 use weft_model::discovery_chain::protocol;
+use weft_model::intention::JwtRequirement;
 use weft_state::StateView;
 
 use super::hosts;
@@ -50,15 +51,28 @@ pub fn bind<'a>(mesh: &Mesh, view: &StateView<'_>, gateway: &'a ApiGateway) -> V
     gateway.listeners.iter().map(bound).collect()
 }
 
-/// The accepted routes of one kind that name the gateway, the oldest first.
+/// The routes of one kind that name the gateway and are accepted or stay bound, the oldest first.
 pub(super) fn accepted(mesh: &Mesh, view: &StateView<'_>, gateway: &ApiGateway, kind: Kind) -> Vec<Arc<ConfigEntry>> {
     let mut routes = view.config_entries(kind);
     routes.retain(|route| {
         parents(&route.value).iter().any(|parent| parent.name == gateway.name)
-            && accept(mesh, view, &route.value).is_ok()
+            && (stays_bound(&route.value) || accept(mesh, view, &route.value).is_ok())
     });
     routes.sort_by_key(|route| route.create_index);
     routes.into_iter().map(|route| route.value).collect()
+}
+
+/// Whether a route is bound even if it is not accepted. Otherwise a route without a JWT would get the requests for which
+/// this one requires a JWT.
+pub(super) fn stays_bound(route: &ConfigEntry) -> bool {
+    required_tokens(route).any(|required| !required.providers.is_empty())
+}
+
+/// The JWT filters of an `http-route`.
+pub(super) fn required_tokens(route: &ConfigEntry) -> impl Iterator<Item = &JwtRequirement> {
+    let rules = route.document::<HttpRoute>().into_iter().flat_map(|route| &route.rules);
+    let filters = rules.flat_map(|rule| rule.services.iter().map(|service| &service.filters).chain([&rule.filters]));
+    filters.filter_map(|filters| filters.jwt.as_ref())
 }
 
 /// The first of the routes that asks for a listener with this port.

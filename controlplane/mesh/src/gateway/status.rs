@@ -1,7 +1,7 @@
 //! The status conditions of API gateways and their routes, with Consul's types and reasons.
 
 use weft_model::config_entry::{
-    ApiGateway, ApiGatewayListener, ConfigEntry, HttpRoute, IngressGateway, Kind, ResourceReference, TerminatingGateway,
+    ApiGateway, ApiGatewayListener, ConfigEntry, IngressGateway, Kind, ResourceReference, TerminatingGateway,
 };
 use weft_model::intention::JwtRequirement;
 use weft_model::names::WILDCARD;
@@ -118,13 +118,12 @@ fn of_route(mesh: &Mesh, view: &StateView<'_>, route: &ConfigEntry) -> Vec<Condi
     let refusal = binding::accept(mesh, view, route).err().map(|refusal| (refusal.reason, refusal.message));
     let bound = |parent: &ResourceReference| {
         let fault = bind_to(mesh, view, route, parent).err();
-        let fault = fault.or_else(|| refusal.as_ref().map(|(_, message)| ("FailedToBind", message.clone())));
+        let unbinding = refusal.as_ref().filter(|_| !binding::stays_bound(route));
+        let fault = fault.or_else(|| unbinding.map(|(_, message)| ("FailedToBind", message.clone())));
         Condition::unless("Bound", "the route is bound", fault).about(parent)
     };
     let parents: Vec<_> = binding::parents(route).iter().map(bound).collect();
-    let rules = route.document::<HttpRoute>().into_iter().flat_map(|route| &route.rules);
-    let filters = rules.flat_map(|rule| rule.services.iter().map(|service| &service.filters).chain([&rule.filters]));
-    let provider = missing_provider(view, filters.filter_map(|filters| filters.jwt.as_ref()));
+    let provider = missing_provider(view, binding::required_tokens(route));
     let fault = refusal.or_else(|| provider.map(|why| ("JWTProvidersNotFound", why)));
     std::iter::once(Condition::unless("Accepted", "the route is valid", fault)).chain(parents).collect()
 }

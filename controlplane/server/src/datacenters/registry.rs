@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use weft_model::catalog::{Node, ServiceKind};
+use weft_model::catalog::{EXPOSES_SERVERS_META, Node, ServiceKind};
 use weft_model::datacenter::{Federation, FederationOp, OtherDatacenter, OtherDatacenters, WanServer};
 use weft_model::feature::DATACENTERS;
 use weft_model::health::CheckStatus;
@@ -16,9 +16,6 @@ use super::introduction::{self, Introduction};
 use crate::config::FederationConfig;
 use crate::formation::Formation;
 use crate::peer_tls::DatacenterTls;
-
-/// The service metadata of mesh gateways that pass connections on to the servers.
-const EXPOSES_SERVERS: &str = "consul-wan-federation";
 
 const NOT_READY: &str = "this server's cluster cannot store other datacenters yet: it is being formed or upgraded";
 
@@ -191,7 +188,7 @@ fn gateway_address(gateway: &Instance) -> Option<String> {
     let service = &gateway.service.value;
     let is_healthy = gateway.checks.iter().all(|check| check.value.status != CheckStatus::Critical);
     let (host, port) = service.wan_address(&gateway.node.value);
-    (is_healthy && service.meta.get(EXPOSES_SERVERS).is_some_and(|value| value == "1"))
+    (is_healthy && service.meta.get(EXPOSES_SERVERS_META).is_some_and(|value| value == "1"))
         .then(|| host_and_port(host, port))
 }
 

@@ -86,6 +86,7 @@ async fn an_api_gateway_routes_by_host_path_weight_and_token() {
     for (path, headers, status) in [
         ("/admin", String::new(), "401"),
         ("/a/../admin", String::new(), "401"),
+        ("/;x/admin", String::new(), "403"),
         ("/admin", bearer("guest"), "403"),
         ("/lost", bearer("admin"), "403"),
         ("/a", "authorization: Bearer of-the-application\r\n".to_owned(), "200"),

@@ -202,6 +202,18 @@ impl LeafRequest {
     }
 }
 
+impl VirtualHost {
+    /// The condition that a request has to meet in one of the groups; `None` if all requests pass.
+    ///
+    /// Where the groups require different JWTs, an ambiguous path could choose one group at the gateway and mean the path of
+    /// another to the application. All groups refuse such a path.
+    #[must_use]
+    pub fn condition(&self, group: &RouteGroup) -> Option<Expr> {
+        let guard = self.groups.iter().any(|other| other.tokens != group.tokens).then(crate::authz::plain_path);
+        guard.into_iter().chain(group.token_condition()).reduce(|guard, tokens| Expr::All(vec![guard, tokens]))
+    }
+}
+
 impl RouteGroup {
     /// Routes that call no service.
     pub(super) fn without_clusters(routes: Vec<Route>) -> Self {
@@ -215,8 +227,7 @@ impl RouteGroup {
     }
 
     /// The condition for the verified JWTs of a request; `None` if the routes need none.
-    #[must_use]
-    pub fn token_condition(&self) -> Option<Expr> {
+    fn token_condition(&self) -> Option<Expr> {
         let provider = |(name, claims): &(String, Claims)| {
             let claims = claims.iter().cloned().map(|(path, value)| Some(RequiredClaim { path, value }));
             Expr::All(claims.chain([None]).map(|claim| Expr::Token { provider: name.clone(), claim }).collect())

@@ -41,7 +41,7 @@ pub(super) fn routes(table: &EdgeRoutes, trust_domain: &str) -> Resource {
     let host = |host: &plan::VirtualHost| VirtualHost {
         name: host.name.clone(),
         domains: host.domains.clone(),
-        routes: host.groups.iter().flat_map(|group| of_group(group, trust_domain)).collect(),
+        routes: host.groups.iter().flat_map(|group| of_group(host, group, trust_domain)).collect(),
         request_headers_to_add: action::added(&host.request_headers),
         request_headers_to_remove: host.request_headers.remove.clone(),
         response_headers_to_add: action::added(&host.response_headers),
@@ -57,16 +57,15 @@ pub(super) fn routes(table: &EdgeRoutes, trust_domain: &str) -> Resource {
     })
 }
 
-fn of_group(group: &RouteGroup, trust_domain: &str) -> Vec<Route> {
+fn of_group(host: &plan::VirtualHost, group: &RouteGroup, trust_domain: &str) -> Vec<Route> {
     let name = |target: &Target| group.clusters.get(target).map(|id| id.name(trust_domain)).unwrap_or_default();
     let clusters = Clusters { protocol: group.protocol, name: &name };
     let mut routes: Vec<Route> = group.routes.iter().flat_map(|route| action::routes(route, &clusters)).collect();
-    if let Some(condition) = group.token_condition() {
-        let filters = [
-            (jwt_authn::NAME.to_owned(), jwt_authn::of_route(&group.providers())),
-            (rbac::HTTP.to_owned(), rbac::of_route(&condition)),
-        ];
-        routes.iter_mut().for_each(|route| route.typed_per_filter_config.extend(filters.clone()));
+    let providers = Some(group.providers()).filter(|providers| !providers.is_empty());
+    let verify = providers.map(|providers| (jwt_authn::NAME.to_owned(), jwt_authn::of_route(&providers)));
+    let require = host.condition(group).map(|condition| (rbac::HTTP.to_owned(), rbac::of_route(&condition)));
+    for route in &mut routes {
+        route.typed_per_filter_config.extend(verify.iter().chain(&require).cloned());
     }
     routes
 }
