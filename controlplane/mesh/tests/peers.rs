@@ -57,12 +57,29 @@ fn a_peer_cannot_take_another_trust_domain_or_write_after_its_deletion() {
         let (after, changes) = (state.cursor(&feed).written_at, vec![Change::Set(Row::Peer(described(trust_domain)))]);
         run(state, FederationOp::Replicate(Replication { feed, after, source_index: Some(1), changes }))
     };
-    assert!(describe(&mut state, "own.consul").is_err() && describe(&mut state, "east.consul").is_err());
-    describe(&mut state, "new.consul").unwrap();
-    assert_eq!(StateView::new(&state).peer("west"), Some(described("new.consul")));
+    for other in ["own.consul", "east.consul", "new.consul"] {
+        assert!(describe(&mut state, other).is_err(), "{other}");
+    }
+    describe(&mut state, "west.consul").unwrap();
+    assert_eq!(StateView::new(&state).peer("west"), Some(described("west.consul")));
     assert_eq!(State::decode(&state.encode()).unwrap(), state);
     run(&mut state, PeeringOp::Delete("west".to_owned())).unwrap();
-    assert_eq!(describe(&mut state, "new.consul"), Err(ApplyError::Stale));
+    assert_eq!(describe(&mut state, "west.consul"), Err(ApplyError::Stale));
+}
+
+#[test]
+fn an_allow_without_a_peer_does_not_lift_a_denial_for_peers() {
+    let mut state = peered();
+    let services = json!([{"Name": "api", "Consumers": [{"Peer": "east"}]}]);
+    run(&mut state, upsert(json!({"Kind": "exported-services", "Name": "default", "Services": services}))).unwrap();
+    for (name, action) in [("*", "deny"), ("api", "allow")] {
+        let sources = json!([{"Name": "*", "Action": action}]);
+        run(&mut state, upsert(json!({"Kind": "service-intentions", "Name": name, "Sources": sources}))).unwrap();
+    }
+    let terms = Terms { default: DefaultPolicy::Allow, protocol: Protocol::Tcp, guard_paths: true };
+    let compiled = authz(&StateView::new(&state), &"api".into(), terms, "own.consul");
+    let decide = |domain| evaluate(&compiled, &spiffe_id(&"web".into(), &"dc1".into(), domain), None);
+    assert_eq!([decide("own.consul"), decide("east.consul")], [Action::Allow, Action::Deny]);
 }
 
 #[test]

@@ -18,7 +18,8 @@ impl Question<'_> {
             return Reply::missing();
         }
         let settings = self.settings_of_peer(peer);
-        let question = Question { settings: &settings, readable: Readable(None), ..*self };
+        // The address of an imported instance can be a name in weft's domain, which the token may not be allowed to read.
+        let question = Question { settings: &settings, readable: Readable(None), aliases: 0, ..*self };
         let service = |name: &str, tag| question.instances(tagged(self.imported(peer, name), tag), name);
         match name {
             ParsedName::EmptyNonTerminal => Reply::default(),

@@ -132,8 +132,9 @@ impl Peerings {
 
     /// The response body of a stream. When one direction ends, the other one does too.
     fn stream(&self, session: Session, incoming: Body) -> Body {
-        let (this, outgoing) = (self.clone(), self.send(&session));
+        let (this, id, outgoing) = (self.clone(), session.id, self.send(&session));
         let receiving = tokio::spawn(async move { this.receive(&session, incoming).await });
+        self.streams.replace(id, receiving.abort_handle());
         Body::from_stream(outgoing.into_data_stream().take_until(AbortOnDropHandle::new(receiving)))
     }
 }

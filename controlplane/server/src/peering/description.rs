@@ -7,7 +7,6 @@ use weft_ca::TrustDomain;
 use weft_ca::cert::CertificateInfo;
 use weft_model::discovery_chain::protocol;
 use weft_model::peering::{self, PeerCluster, ServiceProtocols};
-use weft_model::replication::{Change, Row};
 use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
@@ -18,6 +17,13 @@ use crate::datacenters::host_and_port;
 /// The largest numbers of root certificates and of server addresses in a description.
 const ROOTS_MAX: usize = 64;
 const ADDRESSES_MAX: usize = 256;
+
+/// The size limit of one root certificate in PEM, in bytes.
+const ROOT_SIZE_MAX: usize = 16 << 10;
+
+/// The size limit of the subjects of all roots, in bytes. Envoy lists the subjects of all importers in a TLS message that
+/// holds 64 KiB.
+const SUBJECTS_MAX: usize = 4 << 10;
 
 impl Peerings {
     /// The description of this cluster for the peer `name`, without what only a dialer needs.
@@ -60,11 +66,6 @@ fn protocols(view: &StateView<'_>, service: &ServiceName) -> ServiceProtocols {
     ServiceProtocols { default: protocol(view, service.as_str()), ports }
 }
 
-/// Checks a change that has arrived over a replication stream: a description of a peer must pass [`check`].
-pub(crate) fn check_change(change: &Change) -> Result<(), String> {
-    if let Change::Set(Row::Peer(cluster)) = change { check(cluster) } else { Ok(()) }
-}
-
 /// Checks the description of a peer. Its parts go into the configuration of proxies, which would reject the roots of all
 /// trust domains because of one that they cannot read.
 pub(super) fn check(cluster: &PeerCluster) -> Result<(), String> {
@@ -75,11 +76,22 @@ pub(super) fn check(cluster: &PeerCluster) -> Result<(), String> {
     if !(1..=ROOTS_MAX).contains(&cluster.roots.len()) {
         return Err(fault("trust bundle", format!("expected 1 to {ROOTS_MAX} roots, found {}", cluster.roots.len())));
     }
+    let mut subjects = 0;
     for root in &cluster.roots {
+        if root.len() > ROOT_SIZE_MAX {
+            return Err(fault("root certificate", format!("it has more than {ROOT_SIZE_MAX} bytes")));
+        }
         let parsed = CertificateInfo::from_pem(root).map_err(|why| fault("root certificate", why))?;
         let is_alone = root.starts_with("-----BEGIN CERTIFICATE-----") && root.matches("-----").count() == 4;
         if !is_alone || !parsed.is_ca {
             return Err(fault("root certificate", "expected one CA certificate in PEM".to_owned()));
+        }
+        subjects += parsed.subject.len();
+        if subjects > SUBJECTS_MAX {
+            return Err(fault(
+                "trust bundle",
+                format!("the subjects of its roots have more than {SUBJECTS_MAX} bytes"),
+            ));
         }
         RootCertStore::empty().add(parsed.der.into()).map_err(|error| fault("root certificate", error.to_string()))?;
     }
@@ -102,6 +114,13 @@ mod tests {
         params.self_signed(&KeyPair::generate().unwrap()).unwrap().pem()
     }
 
+    fn with_long_subject() -> String {
+        let mut params = CertificateParams::default();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.distinguished_name.push(rcgen::DnType::OrganizationName, "x".repeat(SUBJECTS_MAX));
+        params.self_signed(&KeyPair::generate().unwrap()).unwrap().pem()
+    }
+
     #[test]
     fn a_description_that_proxies_could_reject_is_refused() {
         let root = certificate(IsCa::Ca(BasicConstraints::Unconstrained));
@@ -117,6 +136,7 @@ mod tests {
             (PeerCluster { trust_domain: "own.consul/ns".to_owned(), ..with(root.clone()) }, "trust domain"),
             (PeerCluster { name_for_us: "a.b".to_owned(), ..with(root.clone()) }, "name for this cluster"),
             (PeerCluster { roots: BTreeSet::new(), ..with(root.clone()) }, "trust bundle"),
+            (with(with_long_subject()), "subjects"),
             (with(root.repeat(2)), "root certificate"),
             (with(certificate(IsCa::NoCa)), "root certificate"),
         ];

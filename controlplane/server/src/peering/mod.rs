@@ -11,6 +11,7 @@ mod acceptor;
 mod description;
 mod dialer;
 mod export;
+mod quota;
 mod streams;
 mod token;
 
@@ -30,7 +31,6 @@ use weft_model::secret::Secret;
 use crate::config::Config;
 use crate::datacenters::Registry;
 pub(crate) use acceptor::MESSAGES;
-pub(crate) use description::check_change;
 pub(crate) use streams::{PEERING_STREAMS, Streams};
 
 /// The peerings of this server's cluster. Cheap to clone.

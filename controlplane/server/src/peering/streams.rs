@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::join_all;
 use parking_lot::Mutex;
+use tokio::task::AbortHandle;
 use uuid::Uuid;
 use weft_api::host::StreamStatus;
 use weft_clock::now;
@@ -21,6 +22,7 @@ use weft_state::{State, StateView};
 
 use super::Peerings;
 use super::export::PeerExport;
+use super::quota::Quota;
 use crate::replication;
 
 /// The name of the RPC that asks a server about the streams of peerings.
@@ -28,6 +30,9 @@ pub(crate) const PEERING_STREAMS: &str = "peering-streams";
 
 /// The time limit for a server's answer to that RPC.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
+
+/// The length limit of the reason for the end of a stream, in characters.
+const REASON_MAX: usize = 1024;
 
 /// One establishment of a peering. A stream lasts only as long as the stored peering has the same secret.
 #[derive(Clone, Debug, PartialEq)]
@@ -62,31 +67,45 @@ impl Session {
 
 /// What this server knows about the streams that it carries or has carried, by the ID of the peering. Clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct Streams(Arc<Mutex<BTreeMap<Uuid, StreamStatus>>>);
+pub(crate) struct Streams {
+    statuses: Arc<Mutex<BTreeMap<Uuid, StreamStatus>>>,
+    /// The tasks that receive the streams of dialers.
+    accepted: Arc<Mutex<BTreeMap<Uuid, AbortHandle>>>,
+}
 
 impl Streams {
     fn update(&self, id: Uuid, change: impl FnOnce(&mut StreamStatus)) {
-        change(self.0.lock().entry(id).or_default());
+        change(self.statuses.lock().entry(id).or_default());
     }
 
     /// Records why a stream has ended or cannot be opened, and logs the reason unless it is the same as before.
     pub(super) fn fail(&self, session: &Session, why: &str) {
+        // The reason can be a text of the peer.
+        let why: String = why.chars().take(REASON_MAX).map(|next| if next.is_control() { ' ' } else { next }).collect();
         self.update(session.id, |status| {
-            if status.error.as_ref().is_none_or(|(_, former)| former != why) {
+            if status.error.as_ref().is_none_or(|(_, former)| *former != why) {
                 tracing::warn!(peer = session.name, "no stream with a cluster peer: {why}");
             }
-            status.error = Some((now(), why.to_owned()));
+            status.error = Some((now(), why));
         });
+    }
+
+    /// Records the task that receives a dialer's stream, and ends the former one: a peering has one stream per server.
+    pub(super) fn replace(&self, id: Uuid, task: AbortHandle) {
+        if let Some(former) = self.accepted.lock().insert(id, task) {
+            former.abort();
+        }
     }
 
     /// Forgets the streams of peerings that do not exist any more.
     pub(super) fn prune(&self, state: &State) {
-        self.0.lock().retain(|id, status| status.working > 0 || state.peering_by_id(*id).is_some());
+        self.accepted.lock().retain(|_, task| !task.is_finished());
+        self.statuses.lock().retain(|id, status| status.working > 0 || state.peering_by_id(*id).is_some());
     }
 
     /// The answer to [`PEERING_STREAMS`].
     pub(crate) fn answer(&self) -> Result<Vec<u8>, String> {
-        serde_json::to_vec(&*self.0.lock()).map_err(|error| error.to_string())
+        serde_json::to_vec(&*self.statuses.lock()).map_err(|error| error.to_string())
     }
 
     /// A body that records the time of each of its frames.
@@ -147,11 +166,13 @@ impl Peerings {
                 changes.changed().await;
             }
         };
+        let mut quota = Quota::default();
+        let copying = replication::receive(store, feed, body, |change| quota.admit(change), || working.in_step());
         tokio::select! {
             // Nothing of a former peer may be stored under a name that another one has got.
             biased;
             () = ended => {}
-            why = replication::receive(store, feed, body, || working.in_step()) => self.streams.fail(session, &why),
+            why = copying => self.streams.fail(session, &why),
         }
         working.has_begun.load(Ordering::Relaxed)
     }

@@ -19,18 +19,30 @@ const SILENCE_MAX: Duration = BEAT.saturating_mul(3);
 const UPDATE_MAX: usize = 256 << 20;
 
 /// Copies the rows of a stream until it ends, and returns the reason for the end. `in_step` is called whenever the copy
-/// has all changes that have arrived.
-pub(crate) async fn receive(store: &Store, feed: Feed, body: Body, in_step: impl Fn()) -> String {
-    let Err(why) = copy(store, &feed, FrameReader::new(body), in_step).await;
+/// has all changes that have arrived. A change that `admit` refuses ends the stream.
+pub(crate) async fn receive(
+    store: &Store,
+    feed: Feed,
+    body: Body,
+    admit: impl FnMut(&Change) -> Result<(), String>,
+    in_step: impl Fn(),
+) -> String {
+    let Err(why) = copy(store, &feed, FrameReader::new(body), admit, in_step).await;
     why
 }
 
-async fn copy(store: &Store, feed: &Feed, mut frames: FrameReader, in_step: impl Fn()) -> Result<Infallible, String> {
+async fn copy(
+    store: &Store,
+    feed: &Feed,
+    mut frames: FrameReader,
+    mut admit: impl FnMut(&Change) -> Result<(), String>,
+    in_step: impl Fn(),
+) -> Result<Infallible, String> {
     // The value of `Cursor::written_at` after the last command of this stream; `None` until all rows have arrived.
     let mut written_at = None;
     loop {
         if let Some((mut changes, index)) = next_update(&mut frames, written_at.is_some()).await? {
-            changes.iter().try_for_each(crate::peering::check_change)?;
+            changes.iter().try_for_each(&mut admit)?;
             let state = store.current();
             let cursor = state.cursor(feed);
             if written_at.is_none() {

@@ -6,7 +6,7 @@ use uuid::Uuid;
 use weft_model::acl::SecretHash;
 use weft_model::catalog::{Indexed, Meta};
 use weft_model::peering::{Dialer, PEERINGS_MAX, PeerCluster, Peering, PeeringOp, Phase, Side};
-use weft_model::replication::Origin;
+use weft_model::replication::{Cursor, Feed, Origin};
 use weft_model::{ApplyError, Topic};
 
 use super::Txn;
@@ -79,6 +79,10 @@ impl Txn {
         if !peering.peer().is_some_and(is_same) {
             self.remove_imported(&Origin::Peer(peering.name.clone()));
         }
+        // The commands of a former stream name an older cursor, and are refused.
+        let feed = Feed::Instances(Origin::Peer(peering.name.clone()));
+        let cursor = Cursor { written_at: self.index, ..self.state.cursor(&feed) };
+        self.state.federation.cursors.insert(feed, cursor);
         self.put_peering(Peering { phase: Phase::Established(self.at), cluster: Some(Arc::clone(cluster)), ..peering });
         Ok(())
     }
@@ -106,8 +110,12 @@ impl Txn {
 
     /// Stores the description that a peer has sent over its stream.
     pub(super) fn describe_peer(&mut self, name: &str, cluster: &Arc<PeerCluster>) -> Result<(), ApplyError> {
-        self.state.check_trust_domain_of(name, &cluster.trust_domain).map_err(ApplyError::Refused)?;
         let peering = self.state.kept_peering(name).ok_or(ApplyError::Stale)?;
+        if peering.peer().is_none_or(|former| former.trust_domain != cluster.trust_domain) {
+            return Err(ApplyError::Refused(format!(
+                "the peer {name:?} has changed its trust domain: establish the peering again with a new token"
+            )));
+        }
         if peering.cluster.as_ref() != Some(cluster) {
             self.put_peering(Peering { cluster: Some(Arc::clone(cluster)), ..peering.clone() });
         }
