@@ -79,7 +79,7 @@ impl Explain {
             Some((ALLOWED, by)) => ((ALLOWED, by), DONE),
             Some(refused) => (refused, REFUSED),
             None if is_answered(explanation) => (("answered", format!("by the proxy of {}", self.from)), DONE),
-            None => (("depends", "on the request or its route".to_owned()), REFUSED),
+            None => (("depends", "on the request, its route or a cluster peer".to_owned()), REFUSED),
         }
     }
 
