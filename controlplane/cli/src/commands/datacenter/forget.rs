@@ -3,7 +3,7 @@
 use super::OVERVIEW;
 use crate::client::{HttpFlags, encode_segment};
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::output;
 
 /// Remove a datacenter that is gone or was built anew
@@ -13,6 +13,9 @@ pub(crate) struct Forget {
     /// Name of the datacenter
     #[arg(value_name = "NAME")]
     name: String,
+    /// Remove the primary although it answers. This datacenter may need a new join token afterwards
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -20,6 +23,16 @@ pub(crate) struct Forget {
 impl Forget {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
+        let overview =
+            client.get(OVERVIEW).param("stale", "").fetch().await.context("Error removing the datacenter")?;
+        let named = overview["Others"].as_array().into_iter().flatten().find(|other| other["Name"] == self.name);
+        if !self.force && named.is_some_and(|other| other["Role"] == "primary" && other["Reachable"] == true) {
+            return Err(Failure::new(format!(
+                "Error removing the datacenter: {} is the primary and answers. Without it, this datacenter gets no more \
+                 changes. Add --force to remove it anyway",
+                self.name
+            )));
+        }
         let request = client.delete(format!("{OVERVIEW}/{}", encode_segment(&self.name)));
         request.send().await.context("Error removing the datacenter")?;
         output::print(&format!("Removed datacenter {}", self.name))?;

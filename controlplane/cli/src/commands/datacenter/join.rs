@@ -44,7 +44,8 @@ impl Join {
         }
         if primary == own {
             return Err(Failure::new(format!(
-                "Error joining: set primary_datacenter on the servers of {own} to the name of the primary, and restart them"
+                "Error joining: the servers of {own} name no other datacenter as the primary. Run this command in the \
+                 datacenter that joins, after restarting its servers with --primary-token or primary_datacenter"
             )));
         }
         let entries = config_entries(&client).await?;

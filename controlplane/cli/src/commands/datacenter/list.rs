@@ -45,16 +45,20 @@ fn text(overview: &Value) -> String {
     }
     lines.extend(each("Problems").map(|problem| format!("Problem: {}", plain(problem))));
     if overview["Role"] == "secondary" {
+        if each("Others").all(|other| other["Name"] != overview["Primary"]) {
+            lines.push(format!(
+                "Problem: the primary {} is not known: restart the servers with a new --primary-token, or with its \
+                 address in retry_join_wan",
+                plain(&overview["Primary"])
+            ));
+        }
         lines.push(copy_age(overview));
     }
     if let Some(successor) = overview["Successor"].as_str() {
         lines.push(format!("Datacenter {successor} is being promoted, and writes are refused meanwhile."));
     }
     if overview["SetAside"] != 0 {
-        let count = &overview["SetAside"];
-        lines.push(format!(
-            "The primary has replaced {count} rows of this datacenter: see `weft datacenter set-aside`."
-        ));
+        lines.push("The primary has replaced data of this datacenter: see `weft datacenter set-aside`.".to_owned());
     }
     let table = output::table(&rows);
     if lines.is_empty() { table } else { format!("{}\n\n{}", table.trim_end(), lines.join("\n")) }

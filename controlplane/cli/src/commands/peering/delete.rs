@@ -18,8 +18,15 @@ pub(crate) struct Delete {
 
 impl Delete {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        self.http.client(env)?.delete(super::path(&self.name)).send().await.context("Error deleting the peering")?;
-        output::print(&format!("Successfully submitted peering connection, {}, for deletion", self.name))?;
+        let (client, name) = (self.http.client(env)?, &self.name);
+        let before = client.get("/v1/peerings").fetch().await.context("Error deleting the peering")?;
+        client.delete(super::path(name)).send().await.context("Error deleting the peering")?;
+        // As in Consul, a missing peering is no error.
+        if before.as_array().into_iter().flatten().any(|peering| peering["Name"] == *name) {
+            output::print(&format!("Successfully submitted peering connection, {name}, for deletion"))?;
+        } else {
+            output::print(&format!("Nothing was deleted: there is no peering named {name}"))?;
+        }
         Ok(DONE)
     }
 }

@@ -59,6 +59,8 @@ async fn a_token_lets_one_datacenter_join_once() {
         known["Others"].as_array().unwrap().iter().map(|other| &other["Servers"][0]["Address"]).collect();
     assert_eq!(addresses, ["127.0.125.2:8300", "127.0.125.3:8300"]);
 
+    assert!(weft(&cluster.servers[1], "datacenter forget dc1").await.unwrap_err().contains("Add --force"));
+
     // After a restart, the registry is enough.
     cluster.servers[1].kill();
     cluster.servers[1].restart();

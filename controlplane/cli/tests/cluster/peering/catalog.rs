@@ -141,7 +141,8 @@ async fn a_token_works_once_and_either_side_can_end_the_peering() {
     {
         until_imported(west, "supplier", &["api"]).await;
         until_imported(east, "customer", &["web"]).await;
-        weft(deleting, &format!("peering delete --name {name}")).await.unwrap();
+        assert!(weft(deleting, "peering delete --name typo").await.unwrap().starts_with("Nothing was deleted"));
+        assert!(weft(deleting, &format!("peering delete --name {name}")).await.unwrap().starts_with("Successfully"));
         until_state(other, its_name, "TERMINATED").await;
         until(deleting, "/v1/peerings", |all| all.as_array().unwrap().iter().all(|one| one["Name"] != name)).await;
         until_imported(west, "supplier", &[]).await;
