@@ -27,10 +27,7 @@ struct Callers {
 }
 
 impl Callers {
-    /// `count` is the number of calls in a row that have to succeed during a fault.
-    async fn start(net: u8, count: usize) -> Self {
-        // Among thousands of calls on a machine under load, one can exceed the default of a second.
-        let connect_timeout = if count > BRIEFLY { "5s" } else { "0s" };
+    async fn start(net: u8) -> Self {
         let federation = Federation::new(net).await;
         let [mut dc1, mut dc2, mut dc3] = federation.start().await;
         let services = [("api", Protocol::Http), ("db", Protocol::Tcp)];
@@ -39,10 +36,7 @@ impl Callers {
         for (service, protocol) in services {
             dc1.define(service, protocol).await;
             let failover = json!({"*": {"Datacenters": ["dc2", "dc3"]}});
-            dc1.write_config(&json!({
-                "Kind": "service-resolver", "Name": service, "ConnectTimeout": connect_timeout, "Failover": failover,
-            }))
-            .await;
+            dc1.write_config(&json!({"Kind": "service-resolver", "Name": service, "Failover": failover})).await;
             for mode in ["none", "local", "remote"] {
                 let name = format!("{service}-{mode}");
                 dc1.define(&name, protocol).await;
@@ -100,13 +94,13 @@ impl Callers {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_leave_a_frozen_or_killed_datacenter_and_return() {
-    Callers::start(182, BRIEFLY).await.survive_freeze_and_kill(BRIEFLY).await;
+    Callers::start(182).await.survive_freeze_and_kill(BRIEFLY).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes minutes"]
 async fn calls_stay_away_from_a_datacenter_while_it_is_frozen_or_dead() {
-    Callers::start(183, FOR_A_MINUTE).await.survive_freeze_and_kill(FOR_A_MINUTE).await;
+    Callers::start(183).await.survive_freeze_and_kill(FOR_A_MINUTE).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -126,7 +120,7 @@ async fn survive_cut(name: &str, count: usize) {
         return run_in_namespace(name).await;
     }
     run("ip", &["link", "set", "lo", "up"]);
-    let callers = Callers::start(184, count).await;
+    let callers = Callers::start(184).await;
     let dc2 = format!("{{ {}, {} }}", callers.dc2.address, callers.dc2.wan_address);
     let rules = format!("type filter hook input priority 0; ip saddr {dc2} drop; ip daddr {dc2} drop;");
     run("nft", &[&format!("table ip cut {{ chain input {{ {rules} }}; }}")]);
