@@ -1,9 +1,13 @@
 //! Requests that servers send to any member of the cluster, and its answers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
+use futures::future::join_all;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use weft_raft::Raft;
 use weft_xds::ledger::Ledger;
 
@@ -26,4 +30,32 @@ pub(crate) fn serve_members(raft: &Arc<Raft>, ledger: Ledger, streams: Streams) 
         }
         .boxed()
     });
+}
+
+/// The answers of all servers to one request.
+pub(crate) struct Answers<A> {
+    /// The name and the answer of each server that has answered in time.
+    pub(crate) answered: Vec<(String, A)>,
+    /// The names of the other servers.
+    pub(crate) unreported: Vec<String>,
+}
+
+/// Sends the request `name` to all members, including this server, once. The question and the answers are JSON.
+pub(crate) async fn ask_all<A: DeserializeOwned>(
+    raft: &Raft,
+    name: &str,
+    question: &impl Serialize,
+    max_wait: Duration,
+) -> Answers<A> {
+    let question = Bytes::from(serde_json::to_vec(question).unwrap_or_default());
+    let members = raft.cluster_state().members;
+    let answers = join_all(members.iter().map(|member| raft.ask(member.id, name, question.clone(), max_wait))).await;
+    let mut all = Answers { answered: Vec::new(), unreported: Vec::new() };
+    for (member, answer) in members.into_iter().zip(answers) {
+        match answer.ok().and_then(|answer| serde_json::from_slice(&answer).ok()) {
+            Some(answer) => all.answered.push((member.server.name, answer)),
+            None => all.unreported.push(member.server.name),
+        }
+    }
+    all
 }
