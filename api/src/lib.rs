@@ -40,6 +40,7 @@ mod router;
 mod routes;
 mod serve;
 mod translate;
+mod ui;
 
 mod v1;
 mod wire;
@@ -56,3 +57,6 @@ pub use router::router;
 pub use serve::{
     ConnectionLimit, ConnectionPermit, Handshake, Limits, PerAddress, PlainText, serve, serve_unix, serve_with,
 };
+pub use ui::Ui;
+pub use v1::views::EventStreams;
+pub use wire::rfc3339;

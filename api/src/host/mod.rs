@@ -3,6 +3,7 @@
 
 mod datacenters;
 mod peerings;
+mod proxies;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -31,8 +32,10 @@ use crate::access::AccessControl;
 use crate::archive::SealKey;
 use crate::limits::RequestLimits;
 use crate::metrics::ApiMetrics;
+use crate::v1::views::EventStreams;
 pub use datacenters::{DatacenterLink, Datacenters, nearest_first};
 pub use peerings::{PeeringRequest, Peerings, StreamStatus};
+pub use proxies::{ProxyLedger, ProxyRefusal, ProxyStream, StreamsQuery, SyncState};
 
 /// The parts of the agent that API handlers use. Cheap to clone.
 #[derive(Clone)]
@@ -50,6 +53,7 @@ pub struct Host {
     pub access: Arc<dyn AccessControl>,
     pub reload: Arc<dyn Reload>,
     pub logs: Arc<dyn Logs>,
+    pub event_streams: EventStreams,
     pub metrics: Arc<ApiMetrics>,
 }
 
@@ -405,9 +409,12 @@ pub enum ClusterError {
     Unavailable(String),
 }
 
-/// The xDS state of the connected proxies.
-pub trait ProxyLedger: Send + Sync {
-    /// One JSON object for each proxy: its ID, the resource types with sent and acknowledged versions, and the last
-    /// rejection.
-    fn proxies(&self) -> Value;
+/// The servers whose answers a response combines.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ServersAsked {
+    /// The number of servers that have answered.
+    pub answered: usize,
+    /// The names of the servers that have not answered in time.
+    pub unreported: Vec<String>,
 }

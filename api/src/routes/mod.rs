@@ -18,6 +18,7 @@ mod snapshot;
 mod status;
 mod txn;
 mod ui;
+mod views;
 mod virtual_ip;
 mod weft;
 
@@ -63,7 +64,7 @@ const CAS: Param =
 const PEM: Param = param("pem", Form::Bool, "Return only the certificates, PEM-encoded.");
 
 /// The rows of the route table, by area of the API.
-static AREAS: [&[Route]; 20] = [
+static AREAS: [&[Route]; 21] = [
     agent::ROUTES,
     catalog::ROUTES,
     health::ROUTES,
@@ -80,6 +81,7 @@ static AREAS: [&[Route]; 20] = [
     datacenter::ROUTES,
     virtual_ip::ROUTES,
     ui::ROUTES,
+    views::ROUTES,
     snapshot::ROUTES,
     operator::ROUTES,
     status::ROUTES,

@@ -122,6 +122,7 @@ impl Agent {
             access,
             reload: Arc::new(NoFiles),
             logs: Arc::new(TwoLines),
+            event_streams: weft_api::EventStreams::default(),
             metrics: Arc::new(ApiMetrics::new(Arc::default())),
         };
         store.propose(own_registration()).await.unwrap();

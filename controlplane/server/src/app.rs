@@ -162,10 +162,11 @@ impl Agent {
             cluster: Arc::new(cluster.clone()),
             datacenters: Arc::new(datacenters.clone()),
             peerings: Arc::new(peerings.clone()),
-            proxies: Arc::new(LedgerView { ledger, store: Arc::clone(&store) }),
+            proxies: Arc::new(LedgerView { ledger, store: Arc::clone(&store), raft: Arc::downgrade(&raft) }),
             access: Arc::new(acl.clone()),
             reload: Arc::new(reloads.clone()),
             logs: Arc::new(monitors),
+            event_streams: weft_api::EventStreams::default(),
             metrics: Arc::new(ApiMetrics::new(Arc::clone(&metrics))),
         };
 
@@ -260,7 +261,7 @@ impl Agent {
         tasks.push(spawn(reloader.run()));
         let stop_grpc = stop.clone();
         let for_clients = listeners::Services {
-            rest: config.http.front.clone().before(rest),
+            rest: config.http.before(rest),
             limits,
             grpc: Box::new(move |listener, tls| {
                 grpc::serve(listener, tls, streams.clone(), services.clone(), stop_grpc.clone()).boxed()

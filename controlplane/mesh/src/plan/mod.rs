@@ -21,6 +21,7 @@ mod rate_limits;
 mod server_names;
 mod tokens;
 mod transparent;
+mod upstreams;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -53,6 +54,7 @@ pub use rate_limits::{Limited, RateLimit, RateLimits, SharedLimit};
 pub use server_names::ServerNameListener;
 pub use tokens::{TokenLocation, TokenProvider, Tokens, VerificationKeys};
 pub use transparent::{CalledAddress, Passthrough, TransparentChain, TransparentListener};
+pub use upstreams::PlannedUpstream;
 
 /// Identifies a proxy by its node and instance id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

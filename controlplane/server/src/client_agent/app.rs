@@ -127,6 +127,7 @@ impl ClientAgent {
             access: Arc::new(acl.clone()),
             reload: Arc::new(reloads.clone()),
             logs: Arc::new(monitors),
+            event_streams: weft_api::EventStreams::default(),
             metrics: Arc::new(ApiMetrics::new(Arc::clone(&metrics))),
         };
 
@@ -164,7 +165,7 @@ impl ClientAgent {
         let streams = Limits { shutdown_grace: GRACE, http1: false, ..Limits::default() };
         let (router, stop_grpc) = (xds::router(way, move || checks.probe_sidecars_soon()), stop.clone());
         let services = listeners::Services {
-            rest: config.http.front.clone().before(rest),
+            rest: config.http.before(rest),
             limits,
             grpc: Box::new(move |listener, tls| {
                 let (router, streams, stop) = (router.clone(), streams.clone(), stop_grpc.clone());

@@ -12,7 +12,7 @@ use weft_raft::Raft;
 use weft_xds::ledger::Ledger;
 
 use crate::peering::{PEERING_STREAMS, Streams};
-use crate::proxies::rollout;
+use crate::proxies::{resources, rollout};
 
 /// Answers the requests that servers send to any member. `ledger` has the proxies that are connected to this server.
 pub(crate) fn serve_members(raft: &Arc<Raft>, ledger: Ledger, streams: Streams) {
@@ -23,6 +23,8 @@ pub(crate) fn serve_members(raft: &Arc<Raft>, ledger: Ledger, streams: Streams) 
             let raft = raft.ok_or_else(|| "this server is shutting down".to_owned())?;
             let answer = match name.as_str() {
                 rollout::PROXIES_PENDING => rollout::answer(&raft, &ledger, &body).await?,
+                crate::proxies::streams::PROXY_STREAMS => crate::proxies::streams::answer(&ledger, &body)?,
+                resources::PROXY_RESOURCES => resources::answer(&ledger, &body).await?,
                 PEERING_STREAMS => streams.answer()?,
                 other => return Err(format!("this server does not support the request {other:?}: upgrade it")),
             };

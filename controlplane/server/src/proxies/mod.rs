@@ -19,8 +19,10 @@ mod freshness;
 mod gateway_leaves;
 mod ledger;
 mod notices;
+pub(crate) mod resources;
 pub(crate) mod rollout;
 mod stream;
+pub(crate) mod streams;
 
 use std::sync::Arc;
 use std::time::Duration;

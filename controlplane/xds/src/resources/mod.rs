@@ -17,6 +17,7 @@ mod custom_json;
 mod endpoint;
 mod filter;
 mod gateway;
+mod json;
 mod listener;
 mod mesh_gateway;
 mod part;
@@ -29,6 +30,7 @@ mod tls;
 mod transparent;
 
 pub use compiler::{ProxyCompiler, Readiness, Update};
+pub use json::to_json;
 pub use part::{Built, build, build_by_name};
 pub use secret::{LEAF, ROOTS, leaf, roots};
 pub use shared::{Compiled, SharedResources};
