@@ -61,9 +61,6 @@ pub(crate) enum Network {
     Wan,
 }
 
-/// The name of the tagged address for callers from other datacenters.
-const WAN: &str = "wan";
-
 /// The number of instances of a discovery chain target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct InstanceCount {
@@ -281,27 +278,17 @@ fn place_in(network: Network, service: &Service, node: &Node, port: &str) -> Res
     let port = port.ok_or_else(|| refuse("the instance has no port, so proxies do not call it".into()))?;
     let own = if service.address.is_empty() { &node.address } else { &service.address };
     let (address, port) = match network {
-        Network::Lan => (own, port),
-        Network::Wan => wan_address(service, node, port).unwrap_or((own, port)),
+        Network::Lan => (own.as_str(), port),
+        // The port of a tagged address stands for the default port; other ports keep their numbers.
+        Network::Wan if port == service.port => service.wan_address(node),
+        Network::Wan => (service.wan_address(node).0, port),
     };
     match address.parse() {
         Ok(ip) => Ok(Place::Ip(ip, port)),
-        Err(_) if is_host_name(address) => Ok(Place::Name(address.clone(), port)),
+        Err(_) if is_host_name(address) => Ok(Place::Name(address.to_owned(), port)),
         Err(_) => Err(refuse(format!(
             "the address {address:?} is neither an IP address nor a host name, so proxies do not call the instance"
         ))),
-    }
-}
-
-/// The tagged address `wan` of an instance, or that of its node if the instance has no address of its own. The port of
-/// a tagged address stands for the default port; other ports keep their numbers.
-fn wan_address<'a>(service: &'a Service, node: &'a Node, port: u16) -> Option<(&'a String, u16)> {
-    match service.tagged_addresses.get(WAN).filter(|wan| !wan.address.is_empty()) {
-        Some(wan) => Some((&wan.address, if port == service.port && wan.port != 0 { wan.port } else { port })),
-        None if service.address.is_empty() => {
-            node.tagged_addresses.get(WAN).filter(|address| !address.is_empty()).map(|address| (address, port))
-        }
-        None => None,
     }
 }
 
