@@ -97,10 +97,10 @@ nightly: clients release ## run slow tests: clients, release, h2spec, upgrades, 
 	    WEFT_H2SPEC=$$(scripts/h2spec.sh); export WEFT_RELEASED WEFT_ENVOY WEFT_CONSUL WEFT_H2SPEC; \
 	    cargo test --workspace --locked -- --ignored --skip a_shared_limit_is_kept --skip overloaded_instances \
 	        --skip the_lag_does_not_depend --skip calls_stay_away && \
-	    cargo test -p weft --test federation_calls --locked -- --ignored --test-threads 1 calls_stay_away && \
-	    cargo test -p weft --test cluster --locked -- --ignored a_shared_limit_is_kept && \
-	    cargo test -p weft --test cluster --locked -- --ignored --nocapture the_lag_does_not_depend && \
-	    cargo test -p weft --test e2e --locked -- --ignored overloaded_instances
+	    cargo test --workspace --test federation_calls --locked -- --ignored --test-threads 1 calls_stay_away && \
+	    cargo test --workspace --test cluster --locked -- --ignored a_shared_limit_is_kept && \
+	    cargo test --workspace --test cluster --locked -- --ignored --nocapture the_lag_does_not_depend && \
+	    cargo test --workspace --test e2e --locked -- --ignored overloaded_instances
 	@$(MAKE) upgrades
 	@$(MAKE) jepsen ONLY=wan-outage
 

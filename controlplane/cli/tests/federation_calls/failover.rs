@@ -98,7 +98,7 @@ async fn calls_leave_a_frozen_or_killed_datacenter_and_return() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes minutes"]
+#[ignore = "takes minutes, alone on the machine: make nightly"]
 async fn calls_stay_away_from_a_datacenter_while_it_is_frozen_or_dead() {
     Callers::start(183).await.survive_freeze_and_kill(FOR_A_MINUTE).await;
 }
@@ -109,7 +109,7 @@ async fn calls_leave_a_datacenter_that_is_cut_off_and_return() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes minutes"]
+#[ignore = "takes minutes, alone on the machine: make nightly"]
 async fn calls_stay_away_from_a_datacenter_while_it_is_cut_off() {
     survive_cut("failover::calls_stay_away_from_a_datacenter_while_it_is_cut_off", FOR_A_MINUTE).await;
 }

@@ -168,7 +168,7 @@ async fn lags(dc1: &Server, dc2: &Server, count: u32, interval: Duration) -> Vec
 
 /// Prints the figures of the manual's page "Several datacenters".
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "measures for a minute"]
+#[ignore = "measures for a minute, alone on the machine: make nightly"]
 async fn the_lag_does_not_depend_on_the_number_of_entries() {
     let cluster = federation(124, 3, "").await;
     let [dc1, dc2, dc3] = &cluster.servers[..] else { panic!("three servers") };

@@ -1,5 +1,6 @@
 //! The upstreams of callers, and calls through them.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
@@ -91,17 +92,26 @@ impl Upstream {
         let mut calls = std::pin::pin!(calls.buffer_unordered(CALLS_MAX));
         // The beginnings of the calls that the datacenter has answered, by the number of the call.
         let mut answered = vec![None; CALLS_MAX + count];
-        let mut last_other = Err(String::new());
+        // The first and the last second in which a call with another result began, and the number of these calls.
+        let (start, mut others) = (Instant::now(), BTreeMap::new());
         while let Some((number, begun, result)) = calls.next().await {
             match result {
                 Ok(found) if found == datacenter => answered[number] = Some(begun),
-                other => last_other = other,
+                other => {
+                    let second = (begun - start).as_secs();
+                    let (first, last, calls) = others.entry(other).or_insert((second, second, 0));
+                    (*first, *last, *calls) = (second.min(*first), second.max(*last), *calls + 1);
+                }
             }
             let mut runs = answered.split(Option::is_none);
             if let Some(first) = runs.find(|run| run.len() >= count).and_then(|run| run[0]) {
                 return first;
             }
         }
-        panic!("{datacenter} does not answer {count} calls in a row to {}: {last_other:?}", self.registration);
+        panic!(
+            "{datacenter} does not answer {count} calls in a row to {}. Other results, each with \
+             (first second, last second, calls): {others:?}",
+            self.registration
+        );
     }
 }
