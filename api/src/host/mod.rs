@@ -66,6 +66,8 @@ pub struct AgentInfo {
     pub primary_datacenter: Datacenter,
     /// Whether answers from other datacenters get the WAN addresses of their nodes and instances.
     pub translates_addresses: bool,
+    /// Whether reads of `inline-certificate` entries return the private key.
+    pub reveals_certificate_keys: bool,
     /// The Consul release that the agent reports as its version.
     pub version: String,
     pub weft_version: String,

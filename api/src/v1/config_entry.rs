@@ -125,7 +125,7 @@ fn read_kind(name: &str) -> Result<Kind, ApiError> {
 
 fn with_status(call: &Call, view: &StateView<'_>, entry: Indexed<ConfigEntry>) -> Entry {
     let status = api_gateway::status(&call.host.mesh, view, &entry.value);
-    Entry(entry, status)
+    Entry { stored: entry, status, reveals_key: call.host.agent.reveals_certificate_keys }
 }
 
 /// Returns one entry.

@@ -48,11 +48,20 @@ impl<'a> From<&'a Indexed<ConfigEntry>> for EntryRow<'a> {
 }
 
 /// One config entry, with its `Status` if its kind has one.
-pub(crate) struct Entry(pub(crate) Indexed<ConfigEntry>, pub(crate) Option<serde_json::Value>);
+pub(crate) struct Entry {
+    pub(crate) stored: Indexed<ConfigEntry>,
+    pub(crate) status: Option<serde_json::Value>,
+    /// Whether an `inline-certificate` is shown with its private key.
+    pub(crate) reveals_key: bool,
+}
 
 impl Serialize for Entry {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        EntryRow { status: self.1.as_ref(), ..EntryRow::from(&self.0) }.serialize(serializer)
+        let mut row = EntryRow { status: self.status.as_ref(), ..EntryRow::from(&self.stored) };
+        if self.reveals_key && matches!(row.document, Document::InlineCertificate(_)) {
+            row.document = Document::AsWritten(&self.stored.value);
+        }
+        row.serialize(serializer)
     }
 }
 

@@ -156,7 +156,7 @@ impl SetAsideRows {
         let mut all = Self::default();
         for row in rows {
             if let Row::Entry(entry) = row {
-                all.config_entries.push(Entry(entry, None));
+                all.config_entries.push(Entry { stored: entry, status: None, reveals_key: false });
             } else if let Row::Policy(policy) = row {
                 let Policy { id, name, description, rules, .. } = Policy::clone(&policy.value);
                 all.policies.push(AclRow { id, name, description, rules, ..AclRow::default() });

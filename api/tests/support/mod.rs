@@ -199,6 +199,7 @@ fn info(default_policy: DefaultPolicy) -> AgentInfo {
         node: own_node(),
         primary_datacenter: own_node().datacenter,
         translates_addresses: false,
+        reveals_certificate_keys: false,
         version: "1.8.7".into(),
         weft_version: "0.1.0".into(),
         revision: String::new(),

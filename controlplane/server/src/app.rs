@@ -587,6 +587,7 @@ pub(crate) fn describe(config: &Config, node: &Node, addresses: &Addresses) -> A
         node: node.clone(),
         primary_datacenter: config.federation.primary.clone().unwrap_or_else(|| node.datacenter.clone()),
         translates_addresses: config.federation.translates_addresses,
+        reveals_certificate_keys: config.http.reveals_certificate_keys,
         version: CONSUL_VERSION.to_owned(),
         weft_version: VERSION.to_owned(),
         revision: REVISION.to_owned(),

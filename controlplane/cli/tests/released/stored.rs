@@ -6,7 +6,7 @@ use std::path::Path;
 use flate2::read::GzDecoder;
 use serde_json::Value;
 
-use crate::harness::{Cluster, Server, run};
+use crate::harness::{Cluster, Server, Setup, run};
 use crate::recorded::{differences, json, releases, server};
 
 /// The fields of API responses that differ after a snapshot was restored.
@@ -14,11 +14,7 @@ const INDEXES: &[&str] = &["CreateIndex", "ModifyIndex"];
 
 /// Compares the server's responses with those recorded from a released version, for the API paths that satisfy `asked`.
 async fn compare(server: &Server, release: &Path, passed_over: &[&str], asked: impl Fn(&str) -> bool) {
-    let mut answers = json(&release.join("answers.json"));
-    // Version 0.1.0 returned the private keys of inline certificates.
-    for certificate in answers["/v1/config/inline-certificate"].as_array_mut().into_iter().flatten() {
-        certificate["PrivateKey"] = "hidden".into();
-    }
+    let answers = json(&release.join("answers.json"));
     let mut wrong = Vec::new();
     for (path, kept) in answers.as_object().unwrap().iter().filter(|(path, _)| asked(path)) {
         wrong.extend(differences(path, kept, &server.get(path).await, passed_over));
@@ -26,11 +22,18 @@ async fn compare(server: &Server, release: &Path, passed_over: &[&str], asked: i
     assert!(wrong.is_empty(), "{}:\n{}", release.display(), wrong.join("\n"));
 }
 
+/// A server with the settings that keep the answers of released versions.
+fn compatible_server(cluster: &Cluster, number: u8) -> Setup {
+    let mut setup = server(cluster, number);
+    setup.more.push("--hcl=http_config { reveal_certificate_keys = true }".to_owned());
+    setup
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn data_directories_of_released_versions_keep_all_data() {
     for release in releases() {
         let mut cluster = Cluster::start(95, 0);
-        let setup = server(&cluster, 1);
+        let setup = compatible_server(&cluster, 1);
         let archive = GzDecoder::new(File::open(release.join("data.tar.gz")).unwrap());
         tar::Archive::new(archive).unpack(&setup.data_dir).unwrap();
         cluster.add(setup);
@@ -43,7 +46,7 @@ async fn data_directories_of_released_versions_keep_all_data() {
 async fn snapshots_of_released_versions_restore_all_data() {
     for release in releases() {
         let mut cluster = Cluster::start(96, 0);
-        let setup = server(&cluster, 2);
+        let setup = compatible_server(&cluster, 2);
         cluster.add(setup);
         cluster.wait_formed().await;
         let address = format!("--http-addr={}:8500", cluster.servers[0].setup.address);

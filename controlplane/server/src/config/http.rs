@@ -30,6 +30,7 @@ pub(super) struct HttpDraft {
     pub(super) blocked: Vec<String>,
     pub(super) writers: Vec<Network>,
     pub(super) headers: HeaderMap,
+    pub(super) reveals_certificate_keys: bool,
     pub(super) socket: Option<PathBuf>,
     pub(super) owner: Owner,
     pub(super) ui: UiDraft,
@@ -40,6 +41,8 @@ pub(super) struct HttpDraft {
 pub struct Http {
     pub limits: RequestLimits,
     pub front: HttpConfig,
+    /// Whether reads of `inline-certificate` entries return the private key.
+    pub reveals_certificate_keys: bool,
     /// The largest request header; `None`: the HTTP server's default.
     pub head_max_bytes: Option<usize>,
     /// A Unix socket on which the API is also served.
@@ -88,6 +91,7 @@ pub(super) fn settings(draft: HttpDraft, dev: bool, faults: &mut Faults) -> Http
             transaction_max_bytes,
         },
         front: HttpConfig { blocked: draft.blocked, writers: draft.writers, headers: draft.headers },
+        reveals_certificate_keys: draft.reveals_certificate_keys,
         head_max_bytes: draft.head_max.filter(|most| *most > 0),
         socket: draft.socket.map(|path| Socket { path, owner: draft.owner }),
         ui: ui::settings(draft.ui, dev, faults),

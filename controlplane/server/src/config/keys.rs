@@ -162,6 +162,9 @@ const KEYS: &[(&str, Read)] = &[
     ("http_config.block_endpoints", |draft, value| add(&mut draft.http.blocked, http::paths(value))),
     ("http_config.max_header_bytes", |draft, value| set(&mut draft.http.head_max, read::count(value))),
     ("http_config.response_headers", |draft, value| http::headers(value).map(|more| draft.http.headers.extend(more))),
+    ("http_config.reveal_certificate_keys", |draft, value| {
+        read::into(&mut draft.http.reveals_certificate_keys, read::boolean(value))
+    }),
     ("key_file", |draft, value| file(&mut draft.tls.key, value)),
     ("leave_on_terminate", |draft, value| set(&mut draft.leave_on_terminate, read::boolean(value))),
     ("limits.http_max_conns_per_client", |draft, value| {
