@@ -6,9 +6,7 @@ use crate::harness::{Datacenter, Federation, Protocol, SECOND, Sidecar, Upstream
 
 /// The number of connections that a mesh gateway has forwarded to the clusters whose names begin like this.
 async fn forwarded(datacenter: &Datacenter, cluster: &str) -> u64 {
-    let path = format!("/stats?filter=^cluster.{cluster}.*upstream_cx_total$");
-    let stats = datacenter.proxy("gateway").until_answered("GET", &path, "").await;
-    stats.lines().map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
+    datacenter.proxy("gateway").sum_of_stats(&format!("^cluster.{cluster}.*upstream_cx_total$")).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,7 +2,7 @@
 //! it cannot tell them anything.
 
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use serde_json::json;
@@ -13,6 +13,9 @@ use crate::harness::{Datacenter, Federation, Parallelism, Protocol, SECOND, Scra
 const BRIEFLY: usize = 15;
 /// The same for a fault that lasts longer than several ejections by outlier detection.
 const FOR_A_MINUTE: usize = 600;
+
+/// The time after a fault from which on no call may go to the faulty datacenter.
+const DETECTION_MAX: Duration = Duration::from_secs(20);
 
 /// Set for the process of a test that runs in a network namespace of its own.
 const IN_NAMESPACE: &str = "WEFT_TEST_IN_NAMESPACE";
@@ -78,14 +81,40 @@ impl Callers {
         eprintln!("after {event}, {datacenter} answers all calls that begin later than: {}", times.join(", "));
     }
 
+    /// Waits until dc3 answers `count` calls in a row. Fails at once if a caller tries dc2 again: on a machine under load,
+    /// the errors of calls do not show whether dc2 was tried or dc3 was slow.
+    async fn until_failed_over(&self, event: &str, count: usize) {
+        let attempts = async |caller| {
+            let counters = "^cluster.*dc2.*upstream_(cx_total|cx_connect_fail|rq_total)$";
+            self.dc1.proxy(caller).sum_of_stats(counters).await
+        };
+        let watch = async {
+            tokio::time::sleep(DETECTION_MAX).await;
+            let before = join_all(["web", "shop"].map(&attempts)).await;
+            assert!(!before.contains(&0), "the callers do not count their calls to dc2: {before:?}");
+            loop {
+                tokio::time::sleep(SECOND).await;
+                assert_eq!(
+                    join_all(["web", "shop"].map(&attempts)).await,
+                    before,
+                    "after {event}, dc2 is called again"
+                );
+            }
+        };
+        tokio::select! {
+            () = self.until_steady(event, "dc3", count) => {}
+            () = watch => {}
+        }
+    }
+
     async fn survive_freeze_and_kill(mut self, count: usize) {
         self.dc2.signal("STOP");
-        self.until_steady("dc2 is frozen", "dc3", count).await;
+        self.until_failed_over("dc2 is frozen", count).await;
         self.dc2.signal("CONT");
         self.until_steady("dc2 continues", "dc2", BRIEFLY).await;
 
         self.dc2.kill();
-        self.until_steady("dc2 is killed", "dc3", count).await;
+        self.until_failed_over("dc2 is killed", count).await;
         self.dc1.server.signal("KILL");
         self.dc2.restart().await;
         self.until_steady("dc2 is started again without the primary", "dc2", BRIEFLY).await;
@@ -124,7 +153,7 @@ async fn survive_cut(name: &str, count: usize) {
     let dc2 = format!("{{ {}, {} }}", callers.dc2.address, callers.dc2.wan_address);
     let rules = format!("type filter hook input priority 0; ip saddr {dc2} drop; ip daddr {dc2} drop;");
     run("nft", &[&format!("table ip cut {{ chain input {{ {rules} }}; }}")]);
-    callers.until_steady("dc2 is cut off", "dc3", count).await;
+    callers.until_failed_over("dc2 is cut off", count).await;
     run("nft", &["delete table ip cut"]);
     callers.until_steady("dc2 is connected again", "dc2", BRIEFLY).await;
 }

@@ -88,9 +88,10 @@ impl Backend {
         F: Fn(http::request::Parts, Bytes) -> Response<R> + Clone + Send + 'static,
         R: hyper::body::Body<Data = Bytes, Error = Infallible> + Send + 'static,
     {
-        Self::serve(move |stream, _| {
+        Self::serve(move |stream, seen| {
             let answer = answer.clone();
             let service = service_fn(move |request: Request<Incoming>| {
+                seen.fetch_add(1, Ordering::SeqCst);
                 let answer = answer.clone();
                 async move {
                     let (head, body) = request.into_parts();

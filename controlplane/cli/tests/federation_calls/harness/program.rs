@@ -43,6 +43,12 @@ impl Program {
         let what = format!("{} answers {method} {path}", self.name);
         until_ok(&what, 20 * SECOND, async || self.send(method, path, body).await).await.0
     }
+
+    /// The sum of a proxy's statistics whose names match a regular expression.
+    pub(crate) async fn sum_of_stats(&self, filter: &str) -> u64 {
+        let stats = self.until_answered("GET", &format!("/stats?filter={filter}"), "").await;
+        stats.lines().map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
+    }
 }
 
 fn spawn(name: &str, arguments: &[String], dir: &Path) -> Process {
