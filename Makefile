@@ -5,6 +5,8 @@ SHELL := bash
 .DEFAULT_GOAL := help
 MAKEFLAGS += --no-print-directory
 ENV := source scripts/env.sh
+# With a test among its targets, cargo selects the features of `cargo test`, so that builds and tests share all crates.
+BUILD := cargo build --workspace --locked --test published_descriptors
 
 .PHONY: help setup build dist package image release install demo demo-federation clients test check fix bench jepsen soak upgrades selftest sim fuzz-api strangers fuzz nightly
 
@@ -17,7 +19,7 @@ setup: ## install missing build tools: Debian packages, Rust, the prebuilt Rocks
 	@scripts/setup.sh
 
 build: setup ## build the weft binary (dev profile) and print its path
-	@$(ENV); cargo build --workspace --bin weft --locked; echo "built $$CARGO_TARGET_DIR/debug/weft"
+	@$(ENV); $(BUILD) --bin weft; echo "built $$CARGO_TARGET_DIR/debug/weft"
 
 dist: setup ## build the release binary (dist profile) and print its path
 	@$(ENV); scripts/dist.sh weft; echo "built $$CARGO_TARGET_DIR/dist/stripped/weft"
@@ -57,30 +59,30 @@ check: setup ## check the lock file, licences, format, clippy and docs; writes n
 	@$(ENV); RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps --locked
 
 jepsen: setup ## test real clusters under crashes, partitions, power failures, disk corruption, 10 min; SEED=2 ONLY=S1,S3
-	@$(ENV); cargo build --workspace --locked --bin weft --bin weft-jepsen
+	@$(ENV); $(BUILD) --bin weft --bin weft-jepsen
 	@$(ENV); WEFT_ENVOY=$$(scripts/envoy.sh); export WEFT_ENVOY; \
 	    debug=$$CARGO_TARGET_DIR/debug; WEFT_BIN=$$debug/weft $$debug/weft-jepsen ci --out $$WEFT_CACHE/jepsen \
 	    $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY))
 
 soak: setup ## run the jepsen tests with random, overlapping faults for an hour; MINUTES=10 SEED=2
-	@$(ENV); cargo build --workspace --locked --bin weft --bin weft-jepsen
+	@$(ENV); $(BUILD) --bin weft --bin weft-jepsen
 	@$(ENV); debug=$$CARGO_TARGET_DIR/debug; WEFT_BIN=$$debug/weft $$debug/weft-jepsen soak --out $$WEFT_CACHE/jepsen \
 	    --minutes $(or $(MINUTES),60) $(if $(SEED),--seed $(SEED))
 
 upgrades: setup ## test rolling upgrades from the released version, downgrades, and upgrades again; SEED=2
 	@$(ENV); WEFT_RELEASED=$$(scripts/released.sh); export WEFT_RELEASED; \
-	    cargo build --workspace --locked --bin weft --bin weft-jepsen; \
+	    $(BUILD) --bin weft --bin weft-jepsen; \
 	    debug=$$CARGO_TARGET_DIR/debug; WEFT_BIN=$$debug/weft $$debug/weft-jepsen ci --out $$WEFT_CACHE/jepsen \
 	    --only upgrade $(if $(SEED),--seed $(SEED))
 
 selftest: setup ## verify that the jepsen tests detect deliberate bugs, and judge etcd and Consul right; MUTANTS=M1,M4
 	@$(ENV); WEFT_RELEASED=$$(scripts/released.sh); export WEFT_RELEASED; \
-	    cargo build --workspace --locked --bin weft --bin weft-jepsen; \
+	    $(BUILD) --bin weft --bin weft-jepsen; \
 	    debug=$$CARGO_TARGET_DIR/debug; WEFT_BIN=$$debug/weft $$debug/weft-jepsen selftest --out $$WEFT_CACHE/jepsen \
 	    --controls $(if $(MUTANTS),--mutants $(MUTANTS))
 
 sim: setup ## simulate whole clusters in one process, one run per seed; SEEDS=0..5000
-	@$(ENV); cargo build --workspace --locked --bin weft-sim; $$CARGO_TARGET_DIR/debug/weft-sim --seeds $(or $(SEEDS),0..5000); \
+	@$(ENV); $(BUILD) --bin weft-sim; $$CARGO_TARGET_DIR/debug/weft-sim --seeds $(or $(SEEDS),0..5000); \
 	    $$CARGO_TARGET_DIR/debug/weft-sim --installing --seeds $(or $(SEEDS),0..500)
 
 fuzz-api: setup ## send randomly mutated API requests, one run per seed; SEEDS=0..500
