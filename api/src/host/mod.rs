@@ -2,6 +2,7 @@
 //! depends on neither Raft nor xDS.
 
 mod datacenters;
+mod edges;
 mod peerings;
 mod proxies;
 
@@ -34,6 +35,7 @@ use crate::limits::RequestLimits;
 use crate::metrics::ApiMetrics;
 use crate::v1::views::EventStreams;
 pub use datacenters::{DatacenterLink, Datacenters, nearest_first};
+pub use edges::{EdgeHistory, EdgePoint, EdgeQuery, EdgeSummary, Edges, Figures, ObservedEdge, ObservedService};
 pub use peerings::{PeeringRequest, Peerings, StreamStatus};
 pub use proxies::{ProxyLedger, ProxyRefusal, ProxyStream, StreamsQuery, SyncState};
 
@@ -48,6 +50,7 @@ pub struct Host {
     pub authority: Arc<dyn Authority>,
     pub cluster: Arc<dyn Cluster>,
     pub datacenters: Arc<dyn Datacenters>,
+    pub edges: Arc<dyn Edges>,
     pub peerings: Arc<dyn Peerings>,
     pub proxies: Arc<dyn ProxyLedger>,
     pub access: Arc<dyn AccessControl>,

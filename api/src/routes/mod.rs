@@ -7,6 +7,7 @@ mod config_entry;
 mod connect;
 mod coordinate;
 mod datacenter;
+mod edges;
 mod event;
 mod health;
 mod kv;
@@ -64,7 +65,7 @@ const CAS: Param =
 const PEM: Param = param("pem", Form::Bool, "Return only the certificates, PEM-encoded.");
 
 /// The rows of the route table, by area of the API.
-static AREAS: [&[Route]; 21] = [
+static AREAS: &[&[Route]] = &[
     agent::ROUTES,
     catalog::ROUTES,
     health::ROUTES,
@@ -79,6 +80,7 @@ static AREAS: [&[Route]; 21] = [
     txn::ROUTES,
     acl::ROUTES,
     datacenter::ROUTES,
+    edges::ROUTES,
     virtual_ip::ROUTES,
     ui::ROUTES,
     views::ROUTES,

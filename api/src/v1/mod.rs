@@ -9,6 +9,7 @@ pub(crate) mod connect;
 pub(crate) mod coordinate;
 pub(crate) mod datacenters;
 pub(crate) mod discovery_chain;
+pub(crate) mod edges;
 pub(crate) mod event;
 pub(crate) mod explain;
 pub(crate) mod exported;

@@ -117,6 +117,7 @@ impl Agent {
             authority: Arc::new(Ca { store: Arc::clone(&store), leaf_index: Arc::clone(&leaf_index) }),
             cluster: Arc::new(members),
             datacenters: Arc::new(Elsewhere),
+            edges: Arc::new(Elsewhere),
             peerings: Arc::new(Elsewhere),
             proxies: Arc::new(Ledger),
             access,
@@ -548,6 +549,8 @@ impl Datacenters for Elsewhere {
         panic!("no other datacenter exists")
     }
 }
+
+impl weft_api::host::Edges for Elsewhere {}
 
 struct Ledger;
 

@@ -36,6 +36,7 @@ use crate::config::{Config, Endpoint, Port};
 use crate::coordinates::{CatalogCoordinates, CoordinateUpdater};
 use crate::datacenters::{self, Datacenters, Registry};
 use crate::duties::timers::{LeaderTerm, Timers};
+use crate::edges::{self, ClusterEdges, LocalEdges};
 use crate::formation::{self, Bootstrap, Opened, OutboundFence, Rejoin};
 use crate::listeners::{self, Addresses, Listeners};
 use crate::log::Logging;
@@ -112,7 +113,8 @@ impl Agent {
         let mesh = mesh(&config, &node);
         let datacenters = datacenters(&config, &cluster, to_datacenters, &acl, &mesh);
         let peerings = Peerings::new(&config, datacenters.registry().clone(), Arc::clone(&mesh));
-        cluster::serve_members(&raft, ledger.clone(), peerings.streams());
+        let edges = LocalEdges::new();
+        cluster::serve_members(&raft, ledger.clone(), peerings.streams(), edges.clone());
         let authority =
             LocalAuthority::new(Arc::clone(&store), Rollouts::new(&raft), datacenter, data_dir, seal_keys.clone())
                 .with_datacenters(datacenters.downgrade());
@@ -126,6 +128,7 @@ impl Agent {
             catch_up(&raft),
         );
         let services = grpc::Services {
+            metrics: edges::service(edges, proxies.authenticator(), Arc::clone(&store), Arc::clone(&mesh)),
             certificates: proxies.certificates(),
             rate_limits: rate_limits::service(Arc::clone(&store), Arc::clone(&raft)),
         };
@@ -161,6 +164,7 @@ impl Agent {
             authority: Arc::new(authority),
             cluster: Arc::new(cluster.clone()),
             datacenters: Arc::new(datacenters.clone()),
+            edges: Arc::new(ClusterEdges(Arc::clone(&raft))),
             peerings: Arc::new(peerings.clone()),
             proxies: Arc::new(LedgerView { ledger, store: Arc::clone(&store), raft: Arc::downgrade(&raft) }),
             access: Arc::new(acl.clone()),

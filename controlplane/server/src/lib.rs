@@ -26,6 +26,7 @@ mod datacenters;
 mod definitions;
 mod dns;
 mod duties;
+mod edges;
 mod formation;
 mod forward;
 mod grpc;

@@ -5,6 +5,7 @@
 mod harness;
 
 mod agents;
+mod edges;
 mod federation;
 mod forming;
 mod join_secret;

@@ -50,6 +50,9 @@ const RATE_LIMITS: &str = "/envoy.service.ratelimit.";
 /// The HTTP path prefix of certificate requests for weft's own proxies.
 const CERTIFICATES: &str = "/weft.certificate.";
 
+/// The HTTP path prefix of the reports of proxies about their calls.
+const METRICS: &str = "/opentelemetry.proto.collector.metrics.";
+
 /// The HTTP path prefix of client agents' own messages, such as heartbeats.
 const AGENT_MESSAGES: &str = "/weft/client/";
 
@@ -217,6 +220,10 @@ impl Services {
         }
         if request.uri().path().starts_with(CERTIFICATES) {
             let Ok(response) = self.grpc.certificates.call(request).await;
+            return response.map(Body::new);
+        }
+        if request.uri().path().starts_with(METRICS) {
+            let Ok(response) = self.grpc.metrics.call(request).await;
             return response.map(Body::new);
         }
         let Ok(response) = self.rest.oneshot(request).await;

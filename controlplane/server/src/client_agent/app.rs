@@ -122,6 +122,7 @@ impl ClientAgent {
             authority: Arc::new(ServerOnly),
             cluster: Arc::new(cluster.clone()),
             datacenters: Arc::new(ServerOnly),
+            edges: Arc::new(ServerOnly),
             peerings: Arc::new(ServerOnly),
             proxies: Arc::new(ServerOnly),
             access: Arc::new(acl.clone()),

@@ -13,6 +13,7 @@
 //!
 //! A proxy that holds its own private key gets its leaf from `certificates`, under the same authorization rules.
 
+mod authenticator;
 mod certificate_quota;
 mod certificates;
 mod freshness;
@@ -49,6 +50,7 @@ use weft_xds::source::{Opening, ResourceSource, StreamRefused};
 use crate::acl::Acl;
 use crate::authority::LocalAuthority;
 use crate::checks::Checks;
+pub(crate) use authenticator::Authenticator;
 pub(crate) use certificates::Certificates;
 pub(crate) use ledger::LedgerView;
 use notices::LoggedNotices;
@@ -95,6 +97,11 @@ impl Proxies {
         let resources = SharedResources::new(mesh);
         let (logged_notices, node) = (LoggedNotices::default(), node.name.clone());
         Self { shared: Arc::new(Shared { store, authority, checks, acl, resources, logged_notices, node, catch_up }) }
+    }
+
+    /// Authenticates the other gRPC calls of proxies.
+    pub(crate) fn authenticator(&self) -> Authenticator {
+        Authenticator(Arc::clone(&self.shared))
     }
 
     /// The service that issues certificates for proxies with their own keys.
