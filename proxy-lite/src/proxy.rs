@@ -92,6 +92,11 @@ impl Proxy {
         })
     }
 
+    /// The current connection to the control plane.
+    pub(crate) fn connection(&self) -> watch::Receiver<Option<Channel>> {
+        self.connected.subscribe()
+    }
+
     /// Starts with the configuration and the certificate that the last proxy process has saved to disk.
     pub(crate) async fn restore(&mut self) {
         let Some(restored) = self.store.restore() else { return };
