@@ -7,6 +7,7 @@ use crate::commands::{
     info, intention, join, keygen, keyring, kv, leave, lock, login, logout, maint, man, members, monitor, operator,
     peering, proxies, reload, rtt, services, session, snapshot, tls, validate, version, watch,
 };
+use crate::commands::{edges, stat};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context};
 
@@ -52,6 +53,7 @@ enum Command {
     #[command(subcommand)]
     Datacenter(datacenter::Datacenter),
     Debug(debug::Debug),
+    Edges(edges::Edges),
     Event(event::Event),
     Exec(exec::Exec),
     Explain(explain::Explain),
@@ -86,6 +88,7 @@ enum Command {
     Session(session::Session),
     #[command(subcommand)]
     Snapshot(snapshot::Snapshot),
+    Stat(stat::Stat),
     #[command(subcommand)]
     Tls(tls::Tls),
     Validate(validate::Validate),
@@ -106,6 +109,7 @@ impl Cli {
             Command::Container(container) => container.run(env),
             Command::Datacenter(datacenter) => run_async(datacenter.run(env)),
             Command::Debug(debug) => run_async(debug.run(env)),
+            Command::Edges(edges) => run_async(edges.run(env)),
             Command::Event(event) => run_async(event.run(env)),
             Command::Exec(exec) => exec.run(),
             Command::Explain(explain) => run_async(explain.run(env)),
@@ -132,6 +136,7 @@ impl Cli {
             Command::Services(services) => run_async(services.run(env)),
             Command::Session(session) => run_async(session.run(env)),
             Command::Snapshot(snapshot) => run_async(snapshot.run(env)),
+            Command::Stat(stat) => run_async(stat.run(env)),
             Command::Tls(tls) => tls.run(),
             Command::Validate(validate) => validate.run(),
             Command::Version(version) => version.run(),

@@ -54,6 +54,7 @@ const BOOTSTRAP_CONFIG: &[&str] = &[
     "envoy_stats_tags",
     "envoy_statsd_url",
     "envoy_tracing_json",
+    "weft_stats",
 ];
 
 /// The supported keys of an upstream's `Config` map.

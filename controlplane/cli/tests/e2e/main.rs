@@ -10,6 +10,7 @@ mod authorization;
 mod bad_input;
 mod bad_registration;
 mod demo;
+mod edges;
 mod extensions;
 mod failing_instances;
 mod gateways;
