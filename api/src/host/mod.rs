@@ -1,6 +1,7 @@
 //! The interface between the API and the agent that serves it. The server crate implements these traits; the API
 //! depends on neither Raft nor xDS.
 
+mod access_logs;
 mod datacenters;
 mod edges;
 mod peerings;
@@ -34,6 +35,10 @@ use crate::archive::SealKey;
 use crate::limits::RequestLimits;
 use crate::metrics::ApiMetrics;
 use crate::v1::views::EventStreams;
+pub use access_logs::{
+    AccessLogs, Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, ReportingProxy, RequestLine, TapEvent,
+    TapQuery, TapStatus, TappedRequest, TooManyTaps,
+};
 pub use datacenters::{DatacenterLink, Datacenters, nearest_first};
 pub use edges::{EdgeHistory, EdgePoint, EdgeQuery, EdgeSummary, Edges, Figures, ObservedEdge, ObservedService};
 pub use peerings::{PeeringRequest, Peerings, StreamStatus};
@@ -51,6 +56,7 @@ pub struct Host {
     pub cluster: Arc<dyn Cluster>,
     pub datacenters: Arc<dyn Datacenters>,
     pub edges: Arc<dyn Edges>,
+    pub access_logs: Arc<dyn AccessLogs>,
     pub peerings: Arc<dyn Peerings>,
     pub proxies: Arc<dyn ProxyLedger>,
     pub access: Arc<dyn AccessControl>,

@@ -1,5 +1,6 @@
 //! The route table: every endpoint, in the order of Consul's API documentation. Each area has a file with its rows.
 
+mod access_logs;
 mod acl;
 mod agent;
 mod catalog;
@@ -81,6 +82,7 @@ static AREAS: &[&[Route]] = &[
     acl::ROUTES,
     datacenter::ROUTES,
     edges::ROUTES,
+    access_logs::ROUTES,
     virtual_ip::ROUTES,
     ui::ROUTES,
     views::ROUTES,

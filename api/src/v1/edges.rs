@@ -103,7 +103,7 @@ fn query(call: &Call, usual: Duration) -> Result<EdgeQuery, ApiError> {
     Ok(EdgeQuery { window: window(call.query.text("window"), usual)?, service, from, to, readable })
 }
 
-fn window(text: &str, usual: Duration) -> Result<Duration, ApiError> {
+pub(super) fn window(text: &str, usual: Duration) -> Result<Duration, ApiError> {
     if text.is_empty() {
         return Ok(usual);
     }

@@ -1,5 +1,6 @@
 //! The endpoint handlers, one module per API area. Reads are pure functions of a view of the state.
 
+pub(crate) mod access_logs;
 pub(crate) mod acl;
 pub(crate) mod agent;
 mod api_gateway;

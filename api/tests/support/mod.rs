@@ -118,6 +118,7 @@ impl Agent {
             cluster: Arc::new(members),
             datacenters: Arc::new(Elsewhere),
             edges: Arc::new(Elsewhere),
+            access_logs: Arc::new(Elsewhere),
             peerings: Arc::new(Elsewhere),
             proxies: Arc::new(Ledger),
             access,
@@ -551,6 +552,8 @@ impl Datacenters for Elsewhere {
 }
 
 impl weft_api::host::Edges for Elsewhere {}
+
+impl weft_api::host::AccessLogs for Elsewhere {}
 
 struct Ledger;
 

@@ -26,6 +26,7 @@ use weft_state::{State, Store};
 use weft_xds::ads::{self, Ads};
 use weft_xds::ledger::Ledger;
 
+use crate::access_logs::{self, ClusterAccessLogs, LocalAccessLogs};
 use crate::acl::Acl;
 use crate::agent_sessions::{self, AgentHandler, AgentListener, LastSeen, Services};
 use crate::authority::LocalAuthority;
@@ -114,7 +115,9 @@ impl Agent {
         let datacenters = datacenters(&config, &cluster, to_datacenters, &acl, &mesh);
         let peerings = Peerings::new(&config, datacenters.registry().clone(), Arc::clone(&mesh));
         let edges = LocalEdges::new();
-        cluster::serve_members(&raft, ledger.clone(), peerings.streams(), edges.clone());
+        let metrics = Arc::<Metrics>::default();
+        let access_logs = LocalAccessLogs::new(Arc::clone(&store), ledger.clone(), Arc::clone(&metrics));
+        cluster::serve_members(&raft, ledger.clone(), peerings.streams(), edges.clone(), access_logs.clone());
         let authority =
             LocalAuthority::new(Arc::clone(&store), Rollouts::new(&raft), datacenter, data_dir, seal_keys.clone())
                 .with_datacenters(datacenters.downgrade());
@@ -126,9 +129,16 @@ impl Agent {
             checks.clone(),
             acl.clone(),
             catch_up(&raft),
-        );
+        )
+        .with_taps(access_logs.switches());
         let services = grpc::Services {
             metrics: edges::service(edges, proxies.authenticator(), Arc::clone(&store), Arc::clone(&mesh)),
+            access_logs: access_logs::service(
+                access_logs,
+                proxies.authenticator(),
+                Arc::clone(&store),
+                Arc::clone(&mesh),
+            ),
             certificates: proxies.certificates(),
             rate_limits: rate_limits::service(Arc::clone(&store), Arc::clone(&raft)),
         };
@@ -139,7 +149,6 @@ impl Agent {
         let monitors = log.monitors.clone();
         let watches = Watches::default();
         let own = node::OwnNode::new(Arc::clone(&node));
-        let metrics = Arc::<Metrics>::default();
         let names = dns::handler(config.dns.clone(), Arc::clone(&store), Arc::clone(&raft), acl.clone())
             .with_datacenters(Arc::new(datacenters.clone()));
         let parts = reload::Parts {
@@ -165,6 +174,7 @@ impl Agent {
             cluster: Arc::new(cluster.clone()),
             datacenters: Arc::new(datacenters.clone()),
             edges: Arc::new(ClusterEdges(Arc::clone(&raft))),
+            access_logs: Arc::new(ClusterAccessLogs::new(Arc::clone(&raft), Arc::clone(&store))),
             peerings: Arc::new(peerings.clone()),
             proxies: Arc::new(LedgerView { ledger, store: Arc::clone(&store), raft: Arc::downgrade(&raft) }),
             access: Arc::new(acl.clone()),

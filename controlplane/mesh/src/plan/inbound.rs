@@ -192,7 +192,7 @@ fn with_filters(plan: &mut Plan, view: &StateView<'_>, about: &str, inbound: Inb
         return Inbound { is_permissive, extensions: Vec::new(), ..inbound };
     }
     // Filters with separate settings may be in the listener before they have anything to do.
-    let has_all_filters = inbound.form == ListenerForm::Uniform;
+    let has_all_filters = inbound.form.is_uniform();
     let has_rate_limits = has_all_filters || defaults.rate_limits.is_some();
     if has_rate_limits {
         let is_shared = defaults.rate_limits.as_ref().is_some_and(|limits| limits.shared.is_some());

@@ -164,8 +164,7 @@ pub(super) fn prepare(
         },
         cluster: cluster.map(|target| table.cluster(target)),
         keeps_header_case: policy.keeps_header_case,
-        has_faults: policy.protocol.is_http()
-            && (listeners.form == ListenerForm::Uniform || table.routing.has_faults()),
+        has_faults: policy.protocol.is_http() && (listeners.form.is_uniform() || table.routing.has_faults()),
         extensions: if policy.protocol.is_http() { listeners.extensions.outbound.clone() } else { Vec::new() },
         balance,
         traced: listeners.is_traced,

@@ -47,6 +47,9 @@ const XDS: &str = "/envoy.";
 /// The HTTP path prefix of questions about shared rate limits.
 const RATE_LIMITS: &str = "/envoy.service.ratelimit.";
 
+/// The HTTP path prefix of the access logs of proxies.
+const ACCESS_LOGS: &str = "/envoy.service.accesslog.";
+
 /// The HTTP path prefix of certificate requests for weft's own proxies.
 const CERTIFICATES: &str = "/weft.certificate.";
 
@@ -212,6 +215,10 @@ impl Services {
         }
         if request.uri().path().starts_with(RATE_LIMITS) {
             let Ok(response) = self.grpc.rate_limits.call(request).await;
+            return response.map(Body::new);
+        }
+        if request.uri().path().starts_with(ACCESS_LOGS) {
+            let Ok(response) = self.grpc.access_logs.call(request).await;
             return response.map(Body::new);
         }
         if request.uri().path().starts_with(XDS) {

@@ -123,6 +123,7 @@ impl ClientAgent {
             cluster: Arc::new(cluster.clone()),
             datacenters: Arc::new(ServerOnly),
             edges: Arc::new(ServerOnly),
+            access_logs: Arc::new(ServerOnly),
             peerings: Arc::new(ServerOnly),
             proxies: Arc::new(ServerOnly),
             access: Arc::new(acl.clone()),

@@ -11,16 +11,23 @@ use serde::de::DeserializeOwned;
 use weft_raft::Raft;
 use weft_xds::ledger::Ledger;
 
+use crate::access_logs::{self, LocalAccessLogs};
 use crate::edges::{EDGE_HISTORY, EDGES, LocalEdges};
 use crate::peering::{PEERING_STREAMS, Streams};
 use crate::proxies::{resources, rollout};
 
 /// Answers the requests that servers send to any member. `ledger` has the proxies that are connected to this server.
-pub(crate) fn serve_members(raft: &Arc<Raft>, ledger: Ledger, streams: Streams, edges: LocalEdges) {
+pub(crate) fn serve_members(
+    raft: &Arc<Raft>,
+    ledger: Ledger,
+    streams: Streams,
+    edges: LocalEdges,
+    logs: LocalAccessLogs,
+) {
     let weak = Arc::downgrade(raft);
     raft.on_call(move |name, body| {
         let (raft, ledger, streams) = (weak.upgrade(), ledger.clone(), streams.clone());
-        let edges = edges.clone();
+        let (edges, logs) = (edges.clone(), logs.clone());
         async move {
             let raft = raft.ok_or_else(|| "this server is shutting down".to_owned())?;
             let answer = match name.as_str() {
@@ -28,6 +35,7 @@ pub(crate) fn serve_members(raft: &Arc<Raft>, ledger: Ledger, streams: Streams, 
                 crate::proxies::streams::PROXY_STREAMS => crate::proxies::streams::answer(&ledger, &body)?,
                 resources::PROXY_RESOURCES => resources::answer(&ledger, &body).await?,
                 EDGES | EDGE_HISTORY => edges.answer(&name, &body)?,
+                access_logs::REFUSALS | access_logs::TAP => logs.answer(&name, &body)?,
                 PEERING_STREAMS => streams.answer()?,
                 other => return Err(format!("this server does not support the request {other:?}: upgrade it")),
             };

@@ -10,6 +10,7 @@
 //! part of the routes, so a change also applies to open connections.
 
 mod access_log;
+pub mod agent_log;
 mod cluster;
 mod common;
 mod compiler;
@@ -23,7 +24,7 @@ mod mesh_gateway;
 mod part;
 mod property_override;
 mod route;
-mod runtime;
+pub mod runtime;
 mod secret;
 mod shared;
 mod tls;

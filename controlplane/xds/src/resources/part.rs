@@ -29,7 +29,7 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
     let trust = mesh.trust(view);
     let Some(trust) = trust.value.as_ref() else { return Built::default() };
     match part {
-        Part::Roots => Built::of([secret::roots(&trust.roots_pem), runtime::layer()]),
+        Part::Roots => Built::of([secret::roots(&trust.roots_pem), runtime::layer(0)]),
         Part::TrustBundle(bundle) => Built::of(secret::trust_bundle(view, bundle, trust)),
         Part::LocalApp(app) => Built::of([cluster::local_app(app)]),
         Part::Exposed(exposed) => {

@@ -114,8 +114,13 @@ impl<'a> Edge<'a> {
             groups.flat_map(|group| group.clusters.keys()).filter_map(|target| self.upstreams.get(&target.service));
         let keeps_header_case =
             called.any(|(_, upstream)| upstream.as_ref().is_ok_and(|it| it.outbound.keeps_header_case));
-        let http =
-            EdgeHttp { routes: routes.name.clone(), has_tokens, keeps_header_case, traced: self.listeners.is_traced };
+        let http = EdgeHttp {
+            routes: routes.name.clone(),
+            form: self.listeners.form,
+            has_tokens,
+            keeps_header_case,
+            traced: self.listeners.is_traced,
+        };
         self.plan.add_gateway_part(GatewayPart::Routes(routes));
         EdgeTraffic::Http(http)
     }

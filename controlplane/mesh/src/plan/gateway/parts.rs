@@ -73,6 +73,7 @@ pub enum EdgeTraffic {
 pub struct EdgeHttp {
     /// The name of the route table.
     pub routes: String,
+    pub form: crate::plan::ListenerForm,
     /// Whether routes may require JWTs.
     pub has_tokens: bool,
     pub keeps_header_case: bool,
