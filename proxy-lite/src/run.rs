@@ -15,6 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::metadata::AsciiMetadataValue;
 use weft_proto::envoy::core::Node;
 
+use crate::access_log::agent;
 use crate::admin::{Admin, ProxyView, SetLogLevel};
 use crate::hot_restart::{ADMIN, Predecessor, Sockets, Successors};
 use crate::lifecycle::{self, DRAIN_TIME, Lifecycle, Listeners};
@@ -72,6 +73,8 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
     let mut proxy = Proxy::new(node.clone(), threads, store, inherited, seen_by)?;
     let reports = reports::send(node.clone(), control_plane.token.clone(), Arc::clone(&stats), proxy.connection());
     let _reports = AbortOnDropHandle::new(tokio::spawn(reports));
+    let logs = agent::Sender { node: node.clone(), token: control_plane.token.clone(), connection: proxy.connection() };
+    let _logs = AbortOnDropHandle::new(tokio::spawn(logs.run()));
     let interface = Admin {
         node,
         threads,

@@ -352,7 +352,8 @@ impl Filters {
                 let Some(http_filter::ConfigType::TypedConfig(config)) = &filter.config_type else {
                     return Err(format!("the filter {} has no typed_config", filter.name));
                 };
-                if unpack::<HttpRbac>(config)? != HttpRbac::default() {
+                let own: HttpRbac = unpack(config)?;
+                if own.rules.or(own.shadow_rules).is_some() || own.matcher.or(own.shadow_matcher).is_some() {
                     return Err("RBAC rules have to be in the route configuration".to_owned());
                 }
             }

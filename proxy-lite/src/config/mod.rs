@@ -71,7 +71,7 @@ pub(crate) use transport::Transport;
 pub(crate) type Fault = String;
 
 /// Decodes a protobuf message from the `Any` of an extension point.
-fn unpack<M: weft_proto::Message + weft_proto::Name + Default>(any: &weft_proto::Any) -> Result<M, Fault> {
+pub(crate) fn unpack<M: weft_proto::Message + weft_proto::Name + Default>(any: &weft_proto::Any) -> Result<M, Fault> {
     if any.type_url != M::type_url() {
         return Err(format!("{} is not supported", any.type_url.rsplit('/').next().unwrap_or_default()));
     }

@@ -424,9 +424,12 @@ async fn serve_tcp(stream: TcpStream, called: Option<SocketAddr>, current: Liste
                 live.stats.happened(match &why {
                     HandshakeError::NoCertificate => DownstreamEvent::NoCertificate,
                     HandshakeError::Certificate(_) => DownstreamEvent::WrongCertificate,
-                    HandshakeError::Identity(_) => DownstreamEvent::WrongIdentity,
+                    HandshakeError::Identity(_) | HandshakeError::Unwanted(_) => DownstreamEvent::WrongIdentity,
                     HandshakeError::Other(_) => DownstreamEvent::TlsError,
                 });
+                if live.connection_logs.has_refusals {
+                    crate::access_log::agent::refused_handshake(remote, &why);
+                }
                 if live.connection_logs.is_on() {
                     let (remote, started) = (remote.map(NetAddr::Ip), SystemTime::now());
                     live.connection_logs.write(&Entry {

@@ -11,6 +11,7 @@ use super::exchange::Done;
 use super::head::{Head, value};
 use super::local_reply::LocalReply;
 use super::request::ForwardedRequest;
+use crate::access_log::agent::{self, RequestLine};
 use crate::access_log::{Entry, Flags, Headers};
 use crate::clock;
 use crate::config::{ActiveListener, NetAddr, Route, Target};
@@ -33,6 +34,10 @@ struct Logged {
     target: Option<Arc<Target>>,
     /// The response flags of injected faults.
     flags: Flags,
+    /// `None`: the request is not sent to the agent's tap.
+    tapped: Option<RequestLine>,
+    /// The rule by which this proxy has refused the request.
+    rule: Option<String>,
 }
 
 /// The result of an HTTP request, for the statistics and the access log.
@@ -89,10 +94,20 @@ impl Record {
     /// Begins to record a request for the statistics and the access log. `request` is `None` if the request could not
     /// be parsed.
     pub(super) fn begin(live: &Arc<ActiveListener>, request: Option<&ForwardedRequest<'_>>) -> Self {
-        let logged = live.logs.is_on().then(|| {
+        let tapped =
+            request.filter(|_| live.logs.has_tap && agent::is_sampled()).map(|request| RequestLine::of(request));
+        let logged = (live.logs.is_on() || tapped.is_some()).then(|| {
             let value = |name: &str| crate::config::RequestAttributes::header(request?, name);
             let request = live.logs.request_headers(value);
-            Box::new(Logged { started: SystemTime::now(), request, route: None, target: None, flags: Flags::NONE })
+            Box::new(Logged {
+                started: SystemTime::now(),
+                request,
+                route: None,
+                target: None,
+                flags: Flags::NONE,
+                tapped,
+                rule: None,
+            })
         });
         Self { live: Arc::clone(live), begun: clock::now(), _active: live.stats.request(), logged }
     }
@@ -106,6 +121,12 @@ impl Record {
     pub(super) fn set_target(&mut self, target: &Arc<Target>) {
         if let Some(logged) = &mut self.logged {
             logged.target = Some(Arc::clone(target));
+        }
+    }
+
+    pub(super) fn set_rule(&mut self, rule: &str) {
+        if let Some(logged) = &mut self.logged {
+            logged.rule = Some(rule.to_owned());
         }
     }
 
@@ -162,7 +183,7 @@ impl Record {
         let trailer = |name: &str| value(done?.trailers.as_deref()?, name);
         let (response, trailers) = (logs.response_headers(head), logs.trailers(trailer));
         let since = |time: Instant| time.saturating_duration_since(self.begun);
-        logs.write(&Entry {
+        let entry = Entry {
             duration,
             request_duration: done.and_then(|done| done.received).map(since),
             request_tx_duration: done.and_then(|done| done.sent).map(since),
@@ -184,7 +205,12 @@ impl Record {
             attempts: outcome.attempts,
             upstream_failure: outcome.upstream_failure.as_deref(),
             ..self.entry(caller)
-        });
+        };
+        logs.write(&entry);
+        if let Some(request) = &logged.tapped {
+            let of_endpoint = || str::from_utf8(value(&done?.head, agent::RULE_HEADER)?).ok();
+            agent::tapped(&entry, request, logged.rule.as_deref().or_else(of_endpoint));
+        }
     }
 }
 
