@@ -5,7 +5,7 @@ use clap::{Parser, Subcommand};
 use crate::commands::{
     acl, agent, catalog, completion, config, connect, container, datacenter, debug, event, exec, explain, force_leave,
     info, intention, join, keygen, keyring, kv, leave, lock, login, logout, maint, man, members, monitor, operator,
-    peering, proxies, reload, rtt, services, session, snapshot, tls, validate, version, watch,
+    peering, proxies, reload, rtt, services, session, snapshot, tap, tls, validate, version, watch,
 };
 use crate::commands::{edges, stat};
 use crate::env::Env;
@@ -89,8 +89,10 @@ enum Command {
     #[command(subcommand)]
     Snapshot(snapshot::Snapshot),
     Stat(stat::Stat),
+    Tap(tap::Tap),
     #[command(subcommand)]
     Tls(tls::Tls),
+    Top(tap::Top),
     Validate(validate::Validate),
     Version(version::Version),
     Watch(watch::Watch),
@@ -137,7 +139,9 @@ impl Cli {
             Command::Session(session) => run_async(session.run(env)),
             Command::Snapshot(snapshot) => run_async(snapshot.run(env)),
             Command::Stat(stat) => run_async(stat.run(env)),
+            Command::Tap(tap) => run_async(tap.run(env)),
             Command::Tls(tls) => tls.run(),
+            Command::Top(top) => run_async(top.run(env)),
             Command::Validate(validate) => validate.run(),
             Command::Version(version) => version.run(),
             Command::Watch(watch) => run_async(watch.run(env)),

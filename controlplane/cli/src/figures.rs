@@ -73,13 +73,33 @@ pub(crate) fn latency(millis: &Value) -> String {
     })
 }
 
-/// Says what an answer lacks, one line for each cause.
-pub(crate) fn incomplete(answer: &Value) -> String {
+/// The caller of a refused or tapped call.
+pub(crate) fn caller(call: &Value) -> String {
+    match (call["From"].as_str(), call["Peer"].as_str()) {
+        (None, _) => "(outside the mesh)".to_owned(),
+        (Some(from), None) => from.to_owned(),
+        (Some(from), Some(peer)) => format!("{from} at peer {peer}"),
+    }
+}
+
+/// The rule that has refused a call, as in the header `x-weft-rule`.
+pub(crate) fn rule(call: &Value) -> String {
+    plain(&call["Rule"]) + &call["Revision"].as_u64().map(|revision| format!("@{revision}")).unwrap_or_default()
+}
+
+/// A line with the servers that did not answer, if there are any.
+pub(crate) fn unreported(answer: &Value) -> String {
     let silent: Vec<_> = rows(&answer["Servers"]["Unreported"]).iter().map(|name| printable(&plain(name))).collect();
     let mut lines = String::new();
     if !silent.is_empty() {
         lines += &format!("Servers that did not answer, and whose proxies are not counted: {}\n", silent.join(", "));
     }
+    lines
+}
+
+/// Says what an answer lacks, one line for each cause.
+pub(crate) fn incomplete(answer: &Value) -> String {
+    let mut lines = unreported(answer);
     if let Some(omitted) = answer["Omitted"].as_u64().filter(|omitted| *omitted > 0) {
         lines += &format!("Pairs of services that are left out, because a server has no room for them: {omitted}\n");
     }

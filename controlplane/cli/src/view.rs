@@ -36,6 +36,11 @@ pub(crate) struct View {
     pub(crate) has_fault: bool,
 }
 
+/// What is printed before each output that replaces the last one.
+pub(crate) fn separator() -> &'static str {
+    if std::io::stdout().is_terminal() { CLEAR } else { "\n" }
+}
+
 impl ViewFlags {
     /// Prints the view that `read` returns. With `--watch`, only a failure of the first read ends the command.
     pub(crate) async fn show(self, read: impl AsyncFn() -> Result<View, Failure>) -> CommandResult {
@@ -48,7 +53,7 @@ impl ViewFlags {
             }
             return Ok(if view.has_fault { FOUND_FAULT } else { DONE });
         }
-        let separator = if std::io::stdout().is_terminal() { CLEAR } else { "\n" };
+        let separator = separator();
         loop {
             let is_read = match (view, self.format.format) {
                 (Ok(view), Format::Json) => output::print_if_read(&view.json.to_string())?,

@@ -12,17 +12,22 @@ use crate::view::{View, ViewFlags};
 /// Show which services call each other, with requests, errors and latency
 ///
 /// The figures are those that the sidecars of the callers see. Exit code 0 means that nothing is wrong, 2 that at least
-/// 5 % of the calls between two services fail or that --unused has found an intention, 1 an error.
+/// 5 % of the calls between two services fail or that --refused or --unused has found something,
+/// 1 an error.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   weft edges
   weft edges --to api --window 1h --watch
+  weft edges --refused
   weft edges --unused")]
 pub(crate) struct Edges {
     /// List the intentions that allow calls but have had none; the default window is 1h
     #[arg(long)]
     unused: bool,
+    /// List the callers that proxies have refused, with the rule; the default window is 1h
+    #[arg(long, conflicts_with = "unused")]
+    refused: bool,
     #[command(flatten)]
     calls: CallFlags,
     #[command(flatten)]
@@ -36,6 +41,9 @@ const PATH: &str = "/v1/weft/edges";
 impl Edges {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
+        if self.refused {
+            return self.view.show(async || self.refused(&client).await).await;
+        }
         if self.unused {
             return self.view.show(async || self.unused(&client).await).await;
         }
@@ -46,6 +54,14 @@ impl Edges {
         let json = self.calls.request(client, PATH).fetch().await.context("Error reading the calls")?;
         let edges = rows(&json["Edges"]);
         let (text, has_fault) = (listing(edges) + &figures::incomplete(&json), edges.iter().any(figures::is_failing));
+        Ok(View { json, text, has_fault })
+    }
+
+    async fn refused(&self, client: &Client) -> Result<View, Failure> {
+        let json =
+            self.calls.request(client, "/v1/weft/refusals").fetch().await.context("Error reading the refusals")?;
+        let (text, has_fault) =
+            (refused_listing(&json) + &figures::unreported(&json), !rows(&json["Pairs"]).is_empty());
         Ok(View { json, text, has_fault })
     }
 
@@ -109,6 +125,26 @@ fn listing(edges: &[Value]) -> String {
         [from, to, figures::rate(edge), figures::errors(edge), p95, open, rule]
     });
     output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
+}
+
+fn refused_listing(answer: &Value) -> String {
+    let pairs = rows(&answer["Pairs"]);
+    if pairs.is_empty() {
+        return "No proxy has reported a refused call.\n".to_owned();
+    }
+    let heading = ["From", "To", "Tries", "Last", "Rule"].map(str::to_owned);
+    let rows = pairs.iter().map(|pair| {
+        let last = plain(&pair["Last"]);
+        let last = last.split_once('.').map_or(last.clone(), |(seconds, _)| format!("{seconds}Z"));
+        [figures::caller(pair), plain(&pair["To"]), plain(&pair["Count"]), last, figures::rule(pair)]
+    });
+    let table = output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>());
+    match answer["Omitted"].as_u64().filter(|omitted| *omitted > 0) {
+        Some(omitted) => {
+            format!("{table}Refusals that are left out, because a server has no room for them: {omitted}\n")
+        }
+        None => table,
+    }
 }
 
 fn unused_listing(unused: &[Value], answer: &Value) -> String {

@@ -40,6 +40,7 @@ pub(crate) mod services;
 pub(crate) mod session;
 pub(crate) mod snapshot;
 pub(crate) mod stat;
+pub(crate) mod tap;
 pub(crate) mod tls;
 pub(crate) mod validate;
 pub(crate) mod version;

@@ -116,13 +116,14 @@ fn node(proxy: &Proxy) -> Value {
             "namespace": "default",
             "partition": "default",
             "node_name": proxy.node,
-            LISTENER_FORM: 1,
+            LISTENER_FORM: 2,
         },
     })
 }
 
 fn static_resources(settings: &EnvoySettings, options: &Options) -> Value {
     let mut control_plane = endpoint::http2_cluster(AGENT_CLUSTER, &settings.control_plane);
+    endpoint::add_token(&mut control_plane, settings.token.reveal());
     if settings.control_plane.iter().any(Address::is_secure) {
         control_plane["transport_socket"] = transport::socket(&settings.control_plane, &settings.tls);
     }

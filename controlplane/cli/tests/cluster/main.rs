@@ -14,6 +14,7 @@ mod listeners;
 mod peering;
 mod proxies;
 mod recovery;
+mod refusals;
 mod rejected_servers;
 mod replacing;
 mod revoking;

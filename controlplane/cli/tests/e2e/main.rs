@@ -27,6 +27,7 @@ mod own_proxy_restart;
 mod protocols;
 mod proxies;
 mod rate_limits;
+mod refusals;
 mod restart;
 mod rotation;
 mod secure_xds;
