@@ -135,20 +135,21 @@ fn edges_beyond_the_limits_are_counted_as_omitted() {
 #[test]
 fn a_thousand_busy_edges_take_less_than_15_mib() {
     let mut table = Table::new(at(0));
-    // A million requests per second, in all buckets.
+    // A thousand requests per second with 10 KB in each direction, in all buckets.
     let mut counts = Counts::default();
     for millis in [1, 2, 5, 10, 25, 50, 100, 250, 500, 1000, 5000, 30_000, 60_000] {
-        counts.time(millis.into(), 400_000);
+        counts.time(millis.into(), 400);
     }
     for count in [Count::Requests, Count::Calls, Count::Errors, Count::ClientErrors, Count::Retries, Count::Timeouts] {
-        counts.count(count, 5_000_000);
+        counts.count(count, 5000);
     }
-    counts.count(Count::BytesSent, 1 << 36);
-    counts.count(Count::BytesReceived, 1 << 36);
+    counts.count(Count::BytesSent, 50_000_000);
+    counts.count(Count::BytesReceived, 50_000_000);
     let callees = BTreeMap::from([(callee("api.default.dc1.internal"), (counts, 100))]);
     for second in (5..=2 * 3600).step_by(5) {
         table.record(Calls { callees: callees.clone(), ..to_api(0, 0.0) }, at(second));
     }
     let bytes = table.series_bytes();
-    assert!((8000..12_500).contains(&bytes), "an edge takes {bytes} of 15 KiB, without its names and its caller");
+    // The rest of 15 KiB is for the names, and for a caller that has no other edge.
+    assert!((8000..11_000).contains(&bytes), "the counts of an edge take {bytes} bytes");
 }
