@@ -13,7 +13,7 @@ use crate::view::{View, ViewFlags};
 ///
 /// The figures are those of the calls to the service, as the sidecars of its callers see them. A service is failing if
 /// none of its instances passes its checks or at least 5 % of the calls fail, and degraded if some instances do not
-/// pass. Exit code 0 means that no listed service is failing, 2 that one is, 1 an error.
+/// pass or 1 % of the calls fail. Exit code 0 means that no listed service is failing, 2 that one is, 1 an error.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -33,6 +33,9 @@ pub(crate) struct Stat {
 }
 
 const FAILING: &str = "failing";
+
+/// From this share of errors on, a service is degraded, as in the web UI.
+const DEGRADED: f64 = 0.01;
 
 impl Stat {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
@@ -88,6 +91,7 @@ fn state(figures: &Value, service: &Value) -> &'static str {
     match service["Status"].as_str() {
         _ if figures::is_failing(figures) => FAILING,
         Some("critical") => FAILING,
+        _ if figures["ErrorRate"].as_f64() >= Some(DEGRADED) => "degraded",
         Some("passing") => "healthy",
         Some(_) => "degraded",
         None => "unknown",

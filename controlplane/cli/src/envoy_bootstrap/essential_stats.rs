@@ -54,6 +54,7 @@ const EXPRESSIONS: &[&str] = &[
     r"cluster\..*\.consul\.(?:upstream_rq_(?:[1-5]xx|time)|grpc\..*\.(?:success|failure|total))",
     r"cluster\.[^.]+\.upstream_rq_(?:[1-5]xx|time)",
     r"http\.(?:ingress_upstream_|terminating_gateway\.).*\.downstream_rq_(?:[1-5]xx|time)",
+    r"tcp\..*\.downstream_cx_(?:total|[rt]x_bytes_(?:total|buffered))",
     r"listener\..*\.expiration_unix_time_seconds",
 ];
 

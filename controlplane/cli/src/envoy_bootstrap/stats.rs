@@ -36,7 +36,7 @@ const CLUSTER_TAGS: &[(&str, usize, usize)] = &[
 const UPSTREAM_TAGS: &[(&str, usize)] = &[("service", 0), ("namespace", 1), ("partition", 2), ("datacenter", 3)];
 
 /// The tags that Envoy has by default: Consul's dashboards select by them, and they tell the time series apart.
-const ESSENTIAL_TAGS: &[&str] = &["service_subset", "service", "datacenter"];
+const ESSENTIAL_TAGS: &[&str] = &["service_subset", "service", "datacenter", "target"];
 
 /// Builds Envoy's `stats_config`: the built-in statistics tags, then those of the user.
 pub(super) fn config(proxy: &Proxy, options: &Options) -> Value {
@@ -47,11 +47,13 @@ pub(super) fn config(proxy: &Proxy, options: &Options) -> Value {
             &tag_regex(r"^cluster\.", CLUSTER, r"consul\.", (*first, *last)),
         )
     });
-    let upstreams = UPSTREAM_TAGS.iter().filter(|(tag, _)| is_kept(tag)).map(|(tag, part)| {
-        regex_tag(
-            &format!("consul.upstream.{tag}"),
-            &tag_regex(r"^(?:tcp|http)\.upstream\.", UPSTREAM, "", (*part, *part)),
-        )
+    // If an expression begins with a plain word, Envoy tries it only on the names that begin with this word.
+    let filters: &[&str] = if options.keeps_all_stats { &["(?:tcp|http)"] } else { &["tcp", "http"] };
+    let upstreams = UPSTREAM_TAGS.iter().filter(|(tag, _)| is_kept(tag)).flat_map(|(tag, part)| {
+        filters.iter().map(move |filter| {
+            let regex = tag_regex(&format!(r"^{filter}\.upstream\."), UPSTREAM, "", (*part, *part));
+            regex_tag(&format!("consul.upstream.{tag}"), &regex)
+        })
     });
     let source = [
         ("local_cluster", proxy.service.as_str()),
