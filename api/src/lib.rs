@@ -39,6 +39,7 @@ mod route;
 mod router;
 mod routes;
 mod serve;
+pub mod spans;
 mod translate;
 mod ui;
 

@@ -7,6 +7,7 @@ use envoy_types::pb::envoy as v3;
 /// the file.
 pub const DESCRIPTORS: &[u8] = include_bytes!("envoy_descriptors.bin");
 
+pub use envoy_types::pb::opentelemetry::proto::common::v1 as otlp_values;
 pub use v3::admin::v3 as admin;
 pub use v3::config::accesslog::v3 as accesslog;
 pub use v3::config::bootstrap::v3 as bootstrap;

@@ -74,8 +74,8 @@ impl Proxy {
         let (connected, control_plane) = watch::channel(None);
         shared_limits::serve(control_plane);
         Ok(Self {
+            threads: Threads::start(threads.max(1), &node.cluster)?,
             node,
-            threads: Threads::start(threads.max(1))?,
             session: Session::default(),
             credentials: None,
             store,

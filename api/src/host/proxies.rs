@@ -5,6 +5,7 @@ use futures::future::{BoxFuture, ready};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use weft_mesh::ProxyId;
+use weft_metrics::Gauge;
 use weft_model::{NodeName, ServiceId, Timestamp};
 
 use super::ServersAsked;
@@ -14,6 +15,11 @@ pub trait ProxyLedger: Send + Sync {
     /// One JSON object for each proxy of this server: its ID, the resource types with sent and acknowledged versions,
     /// and the last rejection.
     fn proxies(&self) -> Value;
+
+    /// The metrics of this server's proxies.
+    fn gauges(&self) -> Vec<Gauge> {
+        Vec::new()
+    }
 
     /// Asks all servers for their xDS streams. A proxy can have several.
     fn streams(&self, _query: StreamsQuery) -> BoxFuture<'_, (ServersAsked, Vec<ProxyStream>)> {

@@ -184,6 +184,7 @@ impl Agent {
             metrics: Arc::new(ApiMetrics::new(Arc::clone(&metrics))),
         };
 
+        tasks.extend(crate::span_export::start(&host).map(spawn));
         let rest = weft_api::router(host.clone());
         let handler = AgentHandler {
             store: Arc::clone(&store),

@@ -47,6 +47,7 @@ mod reload;
 mod replication;
 mod self_registration;
 mod servers;
+mod span_export;
 mod systemd;
 #[cfg(test)]
 mod testing;

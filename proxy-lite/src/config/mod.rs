@@ -32,6 +32,7 @@ mod telemetry;
 mod test_config;
 mod text_matcher;
 mod tokens;
+mod tracer;
 mod transport;
 
 pub(crate) use access_log::{AccessLog, AccessLogs, Sink};
@@ -65,6 +66,7 @@ pub(crate) use tcp_proxy::TcpProxy;
 pub(crate) use test_config::TestConfig;
 pub(crate) use text_matcher::TextMatcher;
 pub(crate) use tokens::{InvalidToken, Tokens, ValidTokens};
+pub(crate) use tracer::{TraceProtocol, Tracer};
 pub(crate) use transport::Transport;
 
 /// Why an xDS resource cannot be used: which part of it is invalid or not supported.

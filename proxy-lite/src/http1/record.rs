@@ -1,4 +1,4 @@
-//! The statistics and the access log entry of a request.
+//! The statistics, the access log entry and the span of a request.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -11,10 +11,11 @@ use super::exchange::Done;
 use super::head::{Head, value};
 use super::local_reply::LocalReply;
 use super::request::ForwardedRequest;
+use super::spans::Trace;
 use crate::access_log::agent::{self, RequestLine};
 use crate::access_log::{Entry, Flags, Headers};
 use crate::clock;
-use crate::config::{ActiveListener, NetAddr, Route, Target};
+use crate::config::{ActiveListener, NetAddr, Route, Service, Target};
 use crate::data::{Conn, PooledConn};
 use crate::stats::{Active, ListenerStats};
 
@@ -25,6 +26,7 @@ pub(super) struct Record {
     _active: Active<ListenerStats>,
     /// The data for the access log; `None`: the listener has no access log.
     logged: Option<Box<Logged>>,
+    trace: Option<Box<Trace>>,
 }
 
 struct Logged {
@@ -109,7 +111,11 @@ impl Record {
                 rule: None,
             })
         });
-        Self { live: Arc::clone(live), begun: clock::now(), _active: live.stats.request(), logged }
+        let trace = match (&live.service, request) {
+            (Service::Http(http), Some(request)) => Trace::begin(http, request),
+            (Service::Http(_) | Service::Tcp(_), _) => None,
+        };
+        Self { live: Arc::clone(live), begun: clock::now(), _active: live.stats.request(), logged, trace }
     }
 
     pub(super) fn set_route(&mut self, route: &Arc<Route>) {
@@ -127,6 +133,13 @@ impl Record {
     pub(super) fn set_rule(&mut self, rule: &str) {
         if let Some(logged) = &mut self.logged {
             logged.rule = Some(rule.to_owned());
+        }
+    }
+
+    /// Writes the trace headers into the head for an endpoint of `target`.
+    pub(super) fn propagate(&mut self, target: &Target, head: &mut Vec<u8>) {
+        if let Some(trace) = &mut self.trace {
+            trace.forward(target, head);
         }
     }
 
@@ -163,13 +176,16 @@ impl Record {
         caller.entry(&self.live, started.unwrap_or_else(|| SystemTime::now() - (clock::now() - self.begun)))
     }
 
-    pub(super) fn end(self, client: &mut Conn, caller: &Caller, outcome: &Outcome) {
+    pub(super) fn end(mut self, client: &mut Conn, caller: &Caller, outcome: &Outcome) {
         let duration = clock::now() - self.begun;
         if let Some(status) = outcome.status {
             self.live.stats.answered(status, duration);
         }
         self.live.stats.received(std::mem::take(&mut client.received));
         self.live.stats.sent(std::mem::take(&mut client.sent));
+        if let Some(trace) = self.trace.take() {
+            trace.end(duration, outcome);
+        }
         let Some(logged) = &self.logged else { return };
         let logs = &self.live.logs;
         let (done, upstream) = (outcome.done.as_ref(), outcome.upstream.as_ref());

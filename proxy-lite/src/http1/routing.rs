@@ -107,6 +107,7 @@ impl Incoming<'_> {
         let upgrades = request.is_upgrade();
         let mut head = buffer::take();
         self.sent.write(upgrades, &mut head);
+        self.record.propagate(target, &mut head);
         let (is_head, is_grpc, is_on_stream) = (request.method == "HEAD", request.is_grpc(), request.is_on_stream());
         let is_bridged = is_grpc && !is_on_stream && target.speaks() == Protocol::Http2;
         let timeouts = request.deadline().map_or(forward.timeouts, |callers| forward.timeouts.within(callers));

@@ -6,15 +6,17 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
-use weft_api::host::{ProxyLedger, ProxyStream, ServersAsked, StreamsQuery};
+use weft_api::host::{ProxyLedger, ProxyStream, ServersAsked, StreamsQuery, SyncState};
 use weft_mesh::ProxyId;
+use weft_metrics::Gauge;
 use weft_model::health::CheckStatus;
 use weft_raft::Raft;
 use weft_state::{StateView, Store};
 use weft_xds::ledger::Ledger;
+use weft_xds::set::ResourceType;
 
 use super::resources::{self, PROXY_RESOURCES};
-use super::streams::PROXY_STREAMS;
+use super::streams::{PROXY_STREAMS, sync_state};
 use crate::cluster::{Answers, ask_all};
 
 /// How long a server may take to list its streams, and to decode the resources of a proxy.
@@ -31,6 +33,19 @@ pub(crate) struct LedgerView {
 impl ProxyLedger for LedgerView {
     fn proxies(&self) -> Value {
         self.ledger.list().into_iter().map(|record| self.with_health(json!(record))).collect()
+    }
+
+    fn gauges(&self) -> Vec<Gauge> {
+        let states: Vec<_> = self.ledger.list().iter().map(|record| sync_state(record).0).collect();
+        let names = [("in-step", SyncState::InStep), ("waiting", SyncState::Waiting), ("refused", SyncState::Refused)];
+        let proxies = names.map(|(name, state)| {
+            let count = states.iter().filter(|known| **known == state).count();
+            Gauge::count("xds.server.proxies", vec![("state", name.to_owned())], count)
+        });
+        let rejections = ResourceType::all().map(|of| {
+            Gauge::new("xds.server.rejections", vec![("type", of.kind().short.to_owned())], self.ledger.rejections(of))
+        });
+        proxies.into_iter().chain(rejections).collect()
     }
 
     fn streams(&self, query: StreamsQuery) -> BoxFuture<'_, (ServersAsked, Vec<ProxyStream>)> {

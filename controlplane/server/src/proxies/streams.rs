@@ -31,7 +31,7 @@ pub(crate) fn answer(ledger: &Ledger, question: &[u8]) -> Result<Vec<u8>, String
 }
 
 /// The state of a stream, the time since when it has this state, and the rejection that causes it.
-fn sync_state(record: &ProxyRecord) -> (SyncState, Option<u64>, Option<ProxyRefusal>) {
+pub(super) fn sync_state(record: &ProxyRecord) -> (SyncState, Option<u64>, Option<ProxyRefusal>) {
     let types = || record.types.values();
     let nacks = || types().filter_map(|of_type| Some((of_type, of_type.last_nack.as_ref()?)));
     // The proxy may have accepted other resources of the same type after its rejection.

@@ -17,7 +17,7 @@ pub use change::{ChangeStatus, PendingProxy};
 pub use record::{Identity, NackRecord, ProxyRecord, TypeRecord, unix_ms};
 
 use crate::session::{Holding, Nack, Response, Session};
-use crate::set::ResourceType;
+use crate::set::{PerType, ResourceType};
 use crate::source::{Freshness, Notices};
 use change::Standing;
 
@@ -40,7 +40,7 @@ struct Counts {
     streams: AtomicU64,
     responses: AtomicU64,
     acks: AtomicU64,
-    nacks: AtomicU64,
+    nacks: PerType<AtomicU64>,
 }
 
 /// The numbers of ADS streams and xDS responses since the server started, at one point in time.
@@ -181,8 +181,13 @@ impl Ledger {
             streams: streams.load(Ordering::Relaxed),
             responses: responses.load(Ordering::Relaxed),
             acks: acks.load(Ordering::Relaxed),
-            nacks: nacks.load(Ordering::Relaxed),
+            nacks: nacks.iter().map(|(_, count)| count.load(Ordering::Relaxed)).sum(),
         }
+    }
+
+    /// The number of xDS responses of this type that clients have rejected since the server started.
+    pub fn rejections(&self, of: ResourceType) -> u64 {
+        self.shared.counts.nacks[of].load(Ordering::Relaxed)
     }
 
     fn undecided(&self, index: u64) -> Vec<(u64, Arc<Proxy>)> {
@@ -245,7 +250,7 @@ impl Entry {
 
     /// Records a NACK.
     pub fn nacked(&self, nack: &Nack) {
-        self.count(|counts| &counts.nacks);
+        self.count(|counts| &counts.nacks[nack.of]);
         self.proxy.record.lock().nacked(nack);
     }
 

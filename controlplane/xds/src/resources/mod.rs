@@ -21,12 +21,14 @@ mod gateway;
 mod json;
 mod listener;
 mod mesh_gateway;
+mod otlp_log;
 mod part;
 mod property_override;
 mod route;
 pub mod runtime;
 mod secret;
 mod shared;
+mod spans;
 mod tls;
 mod transparent;
 
