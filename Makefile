@@ -8,7 +8,7 @@ ENV := source scripts/env.sh
 # With a test among its targets, cargo selects the features of `cargo test`, so that builds and tests share all crates.
 BUILD := cargo build --workspace --locked --test published_descriptors
 
-.PHONY: help setup build dist package image release install demo demo-federation clients test check fix bench jepsen soak upgrades selftest sim fuzz-api strangers fuzz nightly
+.PHONY: help setup build dist package image release install demo demo-federation clients dashboards test check fix bench jepsen soak upgrades selftest sim fuzz-api strangers fuzz nightly
 
 help: ## list the make targets
 	@echo 'weft: a service mesh in one binary'
@@ -48,6 +48,11 @@ clients: build ## test unmodified Consul clients with weft agents, 4 min the fir
 	    $(if $(QUICK),,$$(ls -d /usr/lib/postgresql/*/bin >/dev/null 2>&1 || echo postgresql))
 	@QUICK=$(QUICK) deploy/clients/run.sh
 
+dashboards: build ## test the alerts, and every query of the Grafana dashboards with Prometheus, an agent and proxies
+	@$(ENV); export PYTHONDONTWRITEBYTECODE=1; tools=$$(scripts/prometheus.sh); WEFT_ENVOY=$$(scripts/envoy.sh); export WEFT_ENVOY; \
+	    cd deploy/grafana; $$tools/promtool check rules alerts.yaml; $$tools/promtool test rules alerts-test.yaml; \
+	    python3 check.py $$CARGO_TARGET_DIR/debug/weft $$tools/prometheus
+
 test: setup ## run all tests, including those with real agents and Envoys
 	@$(ENV); WEFT_ENVOY=$$(scripts/envoy.sh); export WEFT_ENVOY; cargo test --workspace --locked
 
@@ -55,6 +60,7 @@ check: setup ## check the lock file, licences, format, clippy and docs; writes n
 	@$(ENV); cargo fetch --locked
 	@$(ENV); $$(scripts/cargo-tool.sh cargo-deny) --locked check licenses bans sources
 	@$(ENV); cargo fmt --all --check
+	@deploy/grafana/generate.py --check
 	@$(ENV); cargo clippy --workspace --all-targets --locked -- -D warnings
 	@$(ENV); RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps --locked
 
