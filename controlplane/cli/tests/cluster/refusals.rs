@@ -1,5 +1,6 @@
 //! Any agent shows the refusals and the requests of proxies that are connected to other agents.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -22,21 +23,26 @@ async fn refusals_and_taps_reach_across_servers_and_client_agents() {
 
     let top = async |service: &str, agent: &str| {
         let output =
-            run(&["top", service, "--duration=3s", "--format=json", &format!("--http-addr={agent}:8500")]).await;
+            run(&["top", service, "--duration=5s", "--format=json", &format!("--http-addr={agent}:8500")]).await;
         let table: Value = serde_json::from_str(&output.stdout).expect(&output.stderr);
         let (tap, row) = (&table["Tap"], &table["Requests"][0]);
         json!([tap["Tapping"], tap["Servers"]["Answered"], row["From"], row["To"], row["Refused"].as_u64() > Some(0)])
     };
+    let is_done = Cell::new(false);
+    let tops = async {
+        let tops = tokio::join!(top("api", &client.setup.address), top("web", &cluster.servers[1].setup.address));
+        is_done.set(true);
+        tops
+    };
     let calls = async {
         let mut refused = 0;
-        for _ in 0..30 {
+        for _ in (0..600).take_while(|_| !is_done.get()) {
             refused += u64::from(call_once(upstream).await.unwrap().status == 403);
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         refused
     };
-    let (of_api, of_web, refused) =
-        tokio::join!(top("api", &client.setup.address), top("web", &cluster.servers[1].setup.address), calls);
+    let ((of_api, of_web), refused) = tokio::join!(tops, calls);
     let expected = json!([1, 3, "web", "api", true]);
     assert_eq!([&of_api, &of_web], [&expected; 2]);
     for agent in cluster.servers.iter().chain([&client]) {

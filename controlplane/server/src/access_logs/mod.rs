@@ -13,6 +13,8 @@ mod refusals;
 mod service;
 mod tap_session;
 mod taps;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 use std::time::Duration;
