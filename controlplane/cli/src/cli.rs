@@ -8,6 +8,7 @@ use crate::commands::{
     peering, proxies, reload, rtt, services, session, snapshot, tap, tls, validate, version, watch,
 };
 use crate::commands::{edges, stat};
+use crate::commands::{lint, proxy, troubleshoot};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context};
 
@@ -67,6 +68,7 @@ enum Command {
     #[command(subcommand)]
     Kv(kv::Kv),
     Leave(leave::Leave),
+    Lint(lint::Lint),
     Lock(lock::Lock),
     Login(login::Login),
     Logout(logout::Logout),
@@ -80,6 +82,8 @@ enum Command {
     #[command(subcommand)]
     Peering(peering::Peering),
     Proxies(proxies::Proxies),
+    #[command(subcommand)]
+    Proxy(proxy::Proxy),
     Reload(reload::Reload),
     Rtt(rtt::Rtt),
     #[command(subcommand)]
@@ -93,6 +97,8 @@ enum Command {
     #[command(subcommand)]
     Tls(tls::Tls),
     Top(tap::Top),
+    #[command(subcommand)]
+    Troubleshoot(troubleshoot::Troubleshoot),
     Validate(validate::Validate),
     Version(version::Version),
     Watch(watch::Watch),
@@ -123,6 +129,7 @@ impl Cli {
             Command::Keyring(keyring) => keyring.run(),
             Command::Kv(kv) => run_async(kv.run(env)),
             Command::Leave(leave) => run_async(leave.run(env)),
+            Command::Lint(lint) => run_async(lint.run(env)),
             Command::Lock(lock) => run_async(lock.run(env)),
             Command::Login(login) => run_async(login.run(env)),
             Command::Logout(logout) => run_async(logout.run(env)),
@@ -133,6 +140,7 @@ impl Cli {
             Command::Operator(operator) => run_async(operator.run(env)),
             Command::Peering(peering) => run_async(peering.run(env)),
             Command::Proxies(proxies) => run_async(proxies.run(env)),
+            Command::Proxy(proxy) => run_async(proxy.run(env)),
             Command::Reload(reload) => run_async(reload.run(env)),
             Command::Rtt(rtt) => run_async(rtt.run(env)),
             Command::Services(services) => run_async(services.run(env)),
@@ -142,6 +150,7 @@ impl Cli {
             Command::Tap(tap) => run_async(tap.run(env)),
             Command::Tls(tls) => tls.run(),
             Command::Top(top) => run_async(top.run(env)),
+            Command::Troubleshoot(troubleshoot) => run_async(troubleshoot.run(env)),
             Command::Validate(validate) => validate.run(),
             Command::Version(version) => version.run(),
             Command::Watch(watch) => run_async(watch.run(env)),

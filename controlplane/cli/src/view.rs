@@ -42,6 +42,10 @@ pub(crate) fn separator() -> &'static str {
 }
 
 impl ViewFlags {
+    pub(crate) fn is_json(self) -> bool {
+        self.format.format == Format::Json
+    }
+
     /// Prints the view that `read` returns. With `--watch`, only a failure of the first read ends the command.
     pub(crate) async fn show(self, read: impl AsyncFn() -> Result<View, Failure>) -> CommandResult {
         let mut view = read().await;

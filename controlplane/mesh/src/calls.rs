@@ -18,7 +18,7 @@ use crate::{Mesh, gateway};
 pub struct DeclaredCall {
     pub from: ServiceName,
     pub to: ServiceName,
-    /// The datacenter of the called service; empty for a service of a peer.
+    /// The datacenter of the called service; empty for this one, and for a service of a peer.
     pub datacenter: Datacenter,
     pub peer: String,
     /// Whether an upstream or a gateway's route leads there; otherwise only an intention names both services.
@@ -43,12 +43,12 @@ pub fn declared(mesh: &Mesh, view: &StateView<'_>) -> Vec<DeclaredCall> {
     let mut is_upstream = BTreeMap::new();
     for intention in view.intentions() {
         if intention.source != WILDCARD && intention.destination != WILDCARD && intention.source_peer.is_empty() {
-            is_upstream.insert((intention.source, intention.destination, local.clone(), String::new()), false);
+            is_upstream.insert((intention.source, intention.destination, Datacenter::default(), String::new()), false);
         }
     }
     for (from, upstream) in upstreams(mesh, view) {
         for Target { service, datacenter, peer, .. } in targets(mesh, view, upstream) {
-            let datacenter = if peer.is_empty() { datacenter } else { Datacenter::default() };
+            let datacenter = if peer.is_empty() && datacenter != *local { datacenter } else { Datacenter::default() };
             is_upstream.insert((from.clone(), service, datacenter, peer), true);
         }
     }

@@ -10,9 +10,11 @@ use weft_model::config_entry::ConfigEntry;
 use weft_model::{ApplyError, Command, Envelope, RequestId};
 use weft_state::{State, StateView, apply};
 
+use super::unused;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::host::EdgeQuery;
 use crate::v1::config_entry::drop_read_only;
 
 const ENTRIES_MAX: usize = 1000;
@@ -21,7 +23,16 @@ const ROUNDS_MAX: usize = 8;
 
 /// Lists the findings in the current state.
 pub(crate) async fn lint(call: Call) -> Outcome {
-    on_own_thread(move || findings(&call, &call.host.mesh, &call.host.store.current())).await
+    let edges = call.host.edges.summary(EdgeQuery { window: unused::WINDOW, ..EdgeQuery::default() }).await;
+    on_own_thread(move || {
+        let state = call.host.store.current();
+        let (mut found, acl_filter) = (findings(&call, &call.host.mesh, &state)?, call.acl_filter(&state)?);
+        found.extend(unused::intentions(&StateView::new(&state), &edges, weft_clock::now(), &|need| {
+            acl_filter.allows(need)
+        }));
+        Ok(found)
+    })
+    .await
 }
 
 /// Applies a list of config entries to a copy of the state. Lists the findings about these entries, and the new

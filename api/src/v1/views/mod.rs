@@ -5,6 +5,7 @@ mod nodes;
 mod proxies;
 mod stream;
 mod topology;
+mod unused;
 
 pub(crate) use lint::{lint, lint_entries};
 pub(crate) use nodes::nodes;

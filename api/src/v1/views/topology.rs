@@ -48,7 +48,7 @@ struct ServiceRow {
 struct CallRow {
     from: ServiceName,
     to: ServiceName,
-    /// The datacenter of `to`; empty for a service of a peer.
+    /// The datacenter of `to`; empty for this one, and for a service of a peer.
     datacenter: Datacenter,
     peer: String,
     /// Whether a proxy of the caller has the upstream; otherwise only an intention names the call.

@@ -37,4 +37,5 @@ mod tokens;
 mod tracing;
 mod traffic;
 mod transparent;
+mod troubleshooting;
 mod without_tls;
