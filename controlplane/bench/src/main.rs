@@ -85,8 +85,7 @@ enum Bench {
     Failover,
     /// Measure memory and restart time of three servers with many instances
     Footprint,
-    /// Measure calls through two sidecars: weft's own proxy, Envoy, and HAProxy if it is on PATH. `--case reporting`
-    /// measures instead what reports of calls and refusals cost an Envoy
+    /// Measure calls through two sidecars: weft's own proxy, Envoy, and HAProxy if it is on PATH
     Proxy,
     /// Run all benchmarks
     All,

@@ -16,7 +16,6 @@
 //! ```
 
 mod address;
-pub(crate) mod agent;
 mod entry;
 mod flags;
 mod format;

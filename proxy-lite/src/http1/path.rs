@@ -131,7 +131,6 @@ mod tests {
             client_cert: ClientCert::Set,
             takes_websockets: false,
             age_max: None,
-            tracer: None,
             head_max: 1,
         }
     }

@@ -376,7 +376,6 @@ mod tests {
             client_cert: ClientCert::Set,
             takes_websockets: true,
             age_max: None,
-            tracer: None,
             head_max: 1000,
         }
     }

@@ -2,7 +2,6 @@
 
 mod client;
 mod node;
-pub(crate) mod runtime;
 mod session;
 
 pub(crate) use client::{connect, describe, subscribe};

@@ -4,9 +4,7 @@
 //! Proxy (from the agent) + EnvoySettings (flags) -> Options (its envoy_* keys) -> build -> JSON
 //! ```
 
-mod edges;
 mod endpoint;
-mod essential_stats;
 mod options;
 mod static_listener;
 mod stats;
@@ -80,7 +78,7 @@ pub(crate) fn build(proxy: &Proxy, settings: &EnvoySettings, env: &Env) -> Resul
         },
         "node": node(proxy),
         "static_resources": static_resources(settings, &options),
-        "stats_config": options.stats_config.clone().unwrap_or_else(|| stats::config(proxy, &options)),
+        "stats_config": options.stats_config.clone().unwrap_or_else(|| stats::config(proxy, &options.stats_tags)),
         "dynamic_resources": dynamic_resources(settings.token.reveal()),
         "layered_runtime": {
             "layers": [{
@@ -97,8 +95,9 @@ pub(crate) fn build(proxy: &Proxy, settings: &EnvoySettings, env: &Env) -> Resul
             }],
         },
     });
-    bootstrap["stats_sinks"] =
-        options.stats_sinks.into_iter().chain([edges::sink(proxy, settings.token.reveal())]).collect();
+    if !options.stats_sinks.is_empty() {
+        bootstrap["stats_sinks"] = json!(options.stats_sinks);
+    }
     if let Some(interval) = options.stats_flush_interval {
         bootstrap["stats_flush_interval"] = json!(interval);
     }
@@ -116,14 +115,13 @@ fn node(proxy: &Proxy) -> Value {
             "namespace": "default",
             "partition": "default",
             "node_name": proxy.node,
-            LISTENER_FORM: 2,
+            LISTENER_FORM: 1,
         },
     })
 }
 
 fn static_resources(settings: &EnvoySettings, options: &Options) -> Value {
     let mut control_plane = endpoint::http2_cluster(AGENT_CLUSTER, &settings.control_plane);
-    endpoint::add_token(&mut control_plane, settings.token.reveal());
     if settings.control_plane.iter().any(Address::is_secure) {
         control_plane["transport_socket"] = transport::socket(&settings.control_plane, &settings.tls);
     }
@@ -149,16 +147,11 @@ fn dynamic_resources(token: &str) -> Value {
         "ads_config": {
             "api_type": "DELTA_GRPC",
             "transport_api_version": "V3",
-            "grpc_services": [agent_service(token)],
+            "grpc_services": [{
+                "initial_metadata": [{ "key": "x-consul-token", "value": token }],
+                "envoy_grpc": { "cluster_name": AGENT_CLUSTER },
+            }],
         },
-    })
-}
-
-/// Envoy's JSON for a gRPC service of the control plane.
-fn agent_service(token: &str) -> Value {
-    json!({
-        "initial_metadata": [{ "key": "x-consul-token", "value": token }],
-        "envoy_grpc": { "cluster_name": AGENT_CLUSTER },
     })
 }
 

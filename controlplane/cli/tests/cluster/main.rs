@@ -5,7 +5,6 @@
 mod harness;
 
 mod agents;
-mod edges;
 mod federation;
 mod forming;
 mod join_secret;
@@ -14,7 +13,6 @@ mod listeners;
 mod peering;
 mod proxies;
 mod recovery;
-mod refusals;
 mod rejected_servers;
 mod replacing;
 mod revoking;

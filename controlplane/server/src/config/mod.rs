@@ -29,7 +29,6 @@ mod secret_file;
 mod sockaddr;
 mod tls;
 mod toml;
-mod ui;
 mod unix_sockets;
 mod unsupported_keys;
 mod warnings;

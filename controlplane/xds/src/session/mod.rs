@@ -12,7 +12,6 @@
 //! stream can send it.
 
 mod compose;
-mod holdings;
 mod message;
 mod nack;
 mod ordering;
@@ -23,7 +22,6 @@ mod unsettled;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-pub use holdings::Holding;
 pub use message::{
     Acknowledgement, Change, ErrorDetail, Limits, Nack, Oversized, Protocol, Request, Response, TooManyNames,
 };
