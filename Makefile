@@ -8,7 +8,7 @@ ENV := source scripts/env.sh
 # With a test among its targets, cargo selects the features of `cargo test`, so that builds and tests share all crates.
 BUILD := cargo build --workspace --locked --test published_descriptors
 
-.PHONY: help setup build dist package image release install demo demo-federation clients test check fix bench jepsen soak upgrades selftest sim fuzz-api strangers fuzz nightly
+.PHONY: help setup build dist package image release install demo demo-federation clients dashboards ui test check fix bench jepsen soak upgrades selftest sim fuzz-api strangers fuzz nightly
 
 help: ## list the make targets
 	@echo 'weft: a service mesh in one binary'
@@ -48,6 +48,15 @@ clients: build ## test unmodified Consul clients with weft agents, 4 min the fir
 	    $(if $(QUICK),,$$(ls -d /usr/lib/postgresql/*/bin >/dev/null 2>&1 || echo postgresql))
 	@QUICK=$(QUICK) deploy/clients/run.sh
 
+dashboards: build ## test the alerts, and every query of the Grafana dashboards with Prometheus, an agent and proxies
+	@$(ENV); export PYTHONDONTWRITEBYTECODE=1; tools=$$(scripts/prometheus.sh); WEFT_ENVOY=$$(scripts/envoy.sh); export WEFT_ENVOY; \
+	    cd deploy/grafana; $$tools/promtool check rules alerts.yaml; $$tools/promtool test rules alerts-test.yaml; \
+	    python3 check.py $$CARGO_TARGET_DIR/debug/weft $$tools/prometheus
+
+ui: build ## test the web UI in Chromium; PICTURES=1 writes the manual's screenshots instead, 6 min
+	@scripts/setup.sh chromium $$(command -v npm >/dev/null || echo nodejs npm) $(if $(PICTURES),fonts-inter pngquant)
+	@api/tests/ui/run.sh $(if $(PICTURES),pictures.js)
+
 test: setup ## run all tests, including those with real agents and Envoys
 	@$(ENV); WEFT_ENVOY=$$(scripts/envoy.sh); export WEFT_ENVOY; cargo test --workspace --locked
 
@@ -55,6 +64,7 @@ check: setup ## check the lock file, licences, format, clippy and docs; writes n
 	@$(ENV); cargo fetch --locked
 	@$(ENV); $$(scripts/cargo-tool.sh cargo-deny) --locked check licenses bans sources
 	@$(ENV); cargo fmt --all --check
+	@deploy/grafana/generate.py --check
 	@$(ENV); cargo clippy --workspace --all-targets --locked -- -D warnings
 	@$(ENV); RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps --locked
 
@@ -93,7 +103,7 @@ strangers: fuzz-api
 fuzz: setup ## fuzz the parsers of weft's own proxy with libFuzzer, 1 min each; MINUTES=10 TARGET=frames
 	@MINUTES=$(or $(MINUTES),1) scripts/fuzz.sh $(TARGET)
 
-nightly: clients release ## run slow tests: clients, release, h2spec, upgrades, a WAN outage, the book on many machines; BOOK=servers
+nightly: clients release ui ## run slow tests: clients, release, h2spec, upgrades, a WAN outage, the book on many machines; BOOK=servers
 	@scripts/setup.sh jq
 	@$(ENV); WEFT_RELEASED=$$(scripts/released.sh); WEFT_ENVOY=$$(scripts/envoy.sh); WEFT_CONSUL=$$(scripts/consul.sh); \
 	    WEFT_H2SPEC=$$(scripts/h2spec.sh); export WEFT_RELEASED WEFT_ENVOY WEFT_CONSUL WEFT_H2SPEC; \
@@ -103,6 +113,7 @@ nightly: clients release ## run slow tests: clients, release, h2spec, upgrades, 
 	    cargo test --workspace --test cluster --locked -- --ignored a_shared_limit_is_kept && \
 	    cargo test --workspace --test cluster --locked -- --ignored --nocapture the_lag_does_not_depend && \
 	    cargo test --workspace --test e2e --locked -- --ignored overloaded_instances
+	@api/tests/ui/run.sh endurance.js
 	@$(MAKE) upgrades
 	@$(MAKE) jepsen ONLY=wan-outage
 

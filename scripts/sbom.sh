@@ -13,11 +13,13 @@ git archive HEAD | tar -x -C "$copy"
 export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
 (cd "$copy" && "$tool" cyclonedx --quiet --format json --describe binaries --manifest-path controlplane/cli/Cargo.toml \
     --target "$(rustc -vV | sed -n 's/^host: //p')")
-# The SBOM lists RocksDB, lz4 and aws-lc as crates. libstdc++ belongs to no crate and is added here.
+# The SBOM lists RocksDB, lz4 and aws-lc as crates. libstdc++ and the web UI's lit-html belong to no crate.
 python3 - "$copy/controlplane/cli/weft_bin.cdx.json" "$(g++ -dumpfullversion)" >"$file" <<'PYTHON'
 import json, sys
 bom = json.load(open(sys.argv[1]))
 bom["components"].append({"type": "library", "name": "libstdc++", "version": sys.argv[2],
                           "licenses": [{"expression": "GPL-3.0-or-later WITH GCC-exception-3.1"}]})
+bom["components"].append({"type": "library", "name": "lit-html", "version": "3.3.3", "purl": "pkg:npm/lit-html@3.3.3",
+                          "licenses": [{"expression": "BSD-3-Clause"}]})
 json.dump(bom, sys.stdout, indent=1, sort_keys=True)
 PYTHON

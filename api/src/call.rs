@@ -8,6 +8,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use uuid::Uuid;
+use weft_metrics::TraceParent;
 use weft_model::mutant::{self, Mutant};
 use weft_model::secret::Secret;
 use weft_model::{Command, Datacenter, NodeName, Reply, go_text};
@@ -60,6 +61,8 @@ pub(crate) struct Call {
     pub(crate) authorization: Arc<AuthorizationState>,
     /// Warnings about the request's writes, for example about settings that have no effect.
     pub(crate) notices: Arc<Notices>,
+    /// The span of the request, if it has one.
+    pub(crate) span: Option<TraceParent>,
 }
 
 impl Call {
@@ -164,8 +167,12 @@ impl Call {
         }
         let (area, begun) = (metrics::area(&command), Instant::now());
         let subjects = notice::subjects(&command);
+        let span = self.span.and_then(|parent| self.host.metrics.spans.of_command(parent, command.kind()));
         let outcome = self.host.store.propose_as(self.author(), self.note.clone(), command).await;
         self.host.metrics.write(area, begun.elapsed());
+        if let (Some(span), Ok((index, _))) = (span, &outcome) {
+            span.applied(*index);
+        }
         let reply = match outcome {
             Ok((_, reply)) => reply,
             Err(ProposeError::TooEarly { feature, level }) => return Err(self.too_early(feature, level)),

@@ -126,7 +126,6 @@ mod tests {
                 "/v1/internal/acl/authorize",
                 "/v1/internal/ui/metrics-proxy/{path}",
                 "/v1/operator/keyring",
-                "/v1/weft/proxies",
                 "/v1/weft/debug/raft",
                 "/v1/weft/openapi.json",
                 "/v1/openapi.json",

@@ -24,6 +24,7 @@ pub async fn gauges(host: &Host) -> Vec<Gauge> {
     }
     let streams = host.proxies.proxies().as_array().map_or(0, Vec::len);
     gauges.push(Gauge::count("xds.server.streams", vec![("version", "v3".to_owned())], streams));
+    gauges.extend(host.proxies.gauges());
     // Counting a hundred thousand service instances takes long, so a blocking thread does it.
     let (state, datacenter) = (host.store.current(), host.agent.node.datacenter.as_str().to_owned());
     let counted = tokio::task::spawn_blocking(move || of_state(&state, &datacenter)).await;

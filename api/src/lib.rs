@@ -39,7 +39,9 @@ mod route;
 mod router;
 mod routes;
 mod serve;
+pub mod spans;
 mod translate;
+mod ui;
 
 mod v1;
 mod wire;
@@ -56,3 +58,6 @@ pub use router::router;
 pub use serve::{
     ConnectionLimit, ConnectionPermit, Handshake, Limits, PerAddress, PlainText, serve, serve_unix, serve_with,
 };
+pub use ui::Ui;
+pub use v1::views::EventStreams;
+pub use wire::rfc3339;

@@ -7,6 +7,7 @@ use weft_metrics::{Counter, Labels, Metrics, Timer};
 use weft_model::Command;
 
 use crate::route::Route;
+use crate::spans::Spans;
 
 /// The names of the timers for writes, one for each area of the API.
 const WRITES: [&str; 9] = [
@@ -24,6 +25,7 @@ const WRITES: [&str; 9] = [
 /// The metrics of an agent, with the timers and counters for the writes that its API proposes to Raft.
 pub struct ApiMetrics {
     pub all: Arc<Metrics>,
+    pub spans: Spans,
     /// As [`WRITES`].
     writes: [Timer; WRITES.len()],
     applied: Counter,
@@ -38,6 +40,7 @@ impl ApiMetrics {
             writes: WRITES.map(|name| all.timer(name, vec![])),
             applied: all.counter("raft.apply", vec![]),
             commits: all.timer("raft.commitTime", vec![]),
+            spans: Spans::default(),
             all,
         }
     }

@@ -20,7 +20,7 @@ use tower_http::compression::Compression;
 use tower_http::compression::predicate::{DefaultPredicate, NotForContentType, Predicate as _, SizeAbove};
 use tracing::error;
 use uuid::Uuid;
-use weft_metrics::Timer;
+use weft_metrics::{Timer, TraceParent};
 use weft_state::StateView;
 
 use crate::accept::Accept;
@@ -46,6 +46,7 @@ use crate::response_cache::ResponseCache;
 use crate::route::{Options, Payload, Route, Run, Verb};
 use crate::routes::routes;
 use crate::serve::Caller;
+use crate::spans::Work;
 
 const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
 const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
@@ -153,7 +154,7 @@ fn mount(router: Router, pattern: Arc<Pattern>, host: &Arc<Host>) -> Router {
     router.route(folder, any(move |request: Request| async move { redirect(fixed, request.uri().query()) }))
 }
 
-async fn handle(host: Arc<Host>, pattern: Arc<Pattern>, request: Request) -> Response {
+async fn handle(host: Arc<Host>, pattern: Arc<Pattern>, mut request: Request) -> Response {
     let query = match Query::parse(request.uri().query().unwrap_or_default()) {
         Ok(query) => query,
         Err(refusal) => return refusal.into(),
@@ -165,10 +166,23 @@ async fn handle(host: Arc<Host>, pattern: Arc<Pattern>, request: Request) -> Res
         return redirect.unwrap_or_else(|| pattern.other_method(&request).into_response(layout));
     };
     let begun = Instant::now();
+    let span = host.metrics.spans.of_request(request.headers_mut(), || {
+        let is_blocking = route.options == Options::Blocking && query.has("index");
+        Work::Request { method: route.verb.as_str(), route: route.path, is_blocking, status: None }
+    });
+    if let Some(span) = &span {
+        request.extensions_mut().insert(span.as_parent());
+    }
+    let end = |response: Response| {
+        if let Some(span) = span {
+            span.answered(response.status().as_u16());
+        }
+        response
+    };
     if let Some(datacenter) = datacenter::elsewhere(&host, route, &query, request.extensions()) {
         let response = datacenter::forward(&host, &datacenter, request, layout).await;
         pattern.record(route, begun.elapsed());
-        return response;
+        return end(response);
     }
     let outcome = run(host, route, &pattern, query, layout, request).await;
     pattern.record(route, begun.elapsed());
@@ -176,7 +190,7 @@ async fn handle(host: Arc<Host>, pattern: Arc<Pattern>, request: Request) -> Res
     // If a read with an unclean path returns 404 or 403, the client may have meant the cleaned path. Writes are not
     // redirected, because clients drop the body.
     let moves = route.verb == Verb::Get && matches!(answer.status, StatusCode::NOT_FOUND | StatusCode::FORBIDDEN);
-    redirect.filter(|_| moves).unwrap_or_else(|| answer.into_response(layout))
+    end(redirect.filter(|_| moves).unwrap_or_else(|| answer.into_response(layout)))
 }
 
 impl Pattern {
@@ -265,6 +279,7 @@ async fn run(
         layout,
         authorization,
         notices,
+        span: head.extensions.get::<TraceParent>().copied(),
     };
     if let Run::Upload(task) = route.run {
         call.check_datacenter(call.query.text("dc"))?;

@@ -216,7 +216,7 @@ async fn every_documented_operation_is_served() {
         let concrete = concrete.collect::<Vec<_>>().join("/");
         let mut allowed = vec!["OPTIONS".to_owned()];
         for verb in verbs.as_object().unwrap().keys().map(|verb| verb.to_uppercase()) {
-            if concrete == "/v1/agent/metrics/stream" {
+            if concrete.ends_with("/stream") {
                 assert_eq!(agent.begin(&concrete).await.0, 200, "the stream starts");
                 allowed.push(verb);
                 continue;

@@ -82,7 +82,7 @@ step "one agent: registry, certificate authority, intentions, xDS"
 color 2 "\$ weft agent --dev"
 start agent "$weft" agent --dev --http-port "$http" --grpc-port "$grpc" --dns-port "$dns" --server-port "$server"
 eventually 20 "the agent does not answer" curl -sSf "http://$WEFT_HTTP_ADDR/v1/agent/self"
-held "the agent answers on http://$WEFT_HTTP_ADDR"
+held "the agent answers on http://$WEFT_HTTP_ADDR, and its web UI is at http://$WEFT_HTTP_ADDR/ui/"
 
 step "two services with a sidecar each"
 start web python3 "$here/web.py" "$web_port" "$api_local"
@@ -147,6 +147,7 @@ The demo runs until Ctrl-C. Try these commands in another terminal:
   weft services deregister --id api-2                  deregister an instance
   weft proxies                                         list the proxies and their configuration state
 
+  web UI   http://$WEFT_HTTP_ADDR/ui/
   agent    http://$WEFT_HTTP_ADDR/v1/agent/services
   sidecars http://127.0.0.1:$web_admin/ready (web)  http://127.0.0.1:$api1_admin/ready (api-1)  http://127.0.0.1:$api2_admin/ready (api-2)
 TEXT

@@ -7,6 +7,7 @@ use envoy_types::pb::envoy as v3;
 /// the file.
 pub const DESCRIPTORS: &[u8] = include_bytes!("envoy_descriptors.bin");
 
+pub use envoy_types::pb::opentelemetry::proto::common::v1 as otlp_values;
 pub use v3::admin::v3 as admin;
 pub use v3::config::accesslog::v3 as accesslog;
 pub use v3::config::bootstrap::v3 as bootstrap;
@@ -20,12 +21,16 @@ pub use v3::config::ratelimit::v3 as rate_limit_service;
 pub use v3::config::rbac::v3 as rbac;
 pub use v3::config::route::v3 as route;
 pub use v3::config::trace::v3 as trace;
+pub use v3::data::accesslog::v3 as access_log_entry;
+pub use v3::service::accesslog::v3 as access_log_service;
 pub use v3::service::auth::v3 as authorization;
 pub use v3::service::discovery::v3 as discovery;
 pub use v3::service::ext_proc::v3 as external_processing;
 pub use v3::service::ratelimit::v3 as rate_limits;
 pub use v3::service::runtime::v3 as runtime;
 pub use v3::r#type::matcher::v3 as matcher;
+pub use v3::r#type::metadata::v3 as metadata;
+pub use v3::r#type::tracing::v3 as tracing_tags;
 pub use v3::r#type::v3 as kind;
 
 /// The protobuf packages of Envoy's network, HTTP and listener filters.
@@ -92,6 +97,7 @@ pub mod extension {
     pub use v3::matching::common_inputs::network::v3 as network_inputs;
     pub use v3::rate_limit_descriptors::expr::v3 as rate_limit_expression;
     pub use v3::retry::host::previous_hosts::v3 as previous_hosts;
+    pub use v3::tracers::opentelemetry::samplers::v3 as trace_samplers;
     pub use v3::transport_sockets::raw_buffer::v3 as raw_buffer;
     pub use v3::transport_sockets::tls::v3 as tls;
     pub use v3::upstreams::http::v3 as upstream_http;

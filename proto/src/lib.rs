@@ -18,6 +18,9 @@ pub mod google {
 /// The protobuf packages `xds.*`: xDS's unified matcher and related types.
 pub use envoy_types::pb::xds;
 
+/// The protobuf packages of the OpenTelemetry protocol (OTLP): metrics, traces, logs and their collector services.
+pub use opentelemetry_proto::tonic as otlp;
+
 pub use google::protobuf::Any;
 pub use prost::{Message, Name};
 

@@ -23,8 +23,8 @@ fn envoy_descriptors_are_current() {
     let mut wanted = ["cluster/v3/cluster", "listener/v3/listener", "route/v3/route"]
         .map(|name| format!("envoy/config/{name}.proto"))
         .to_vec();
-    let extensions =
-        all.file.iter().map(FileDescriptorProto::name).filter(|name| name.starts_with("envoy/extensions/"));
+    let is_extension = |name: &&str| name.starts_with("envoy/extensions/") || name.starts_with("envoy/config/trace/");
+    let extensions = all.file.iter().map(FileDescriptorProto::name).filter(is_extension);
     wanted.extend(extensions.map(str::to_owned));
     let mut needed = BTreeSet::new();
     while let Some(name) = wanted.pop() {

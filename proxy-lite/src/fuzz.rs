@@ -17,6 +17,7 @@ pub fn request(bytes: &[u8]) {
         client_cert: ClientCert::Set,
         takes_websockets: true,
         age_max: None,
+        tracer: None,
         head_max: 60 << 10,
     };
     http1::fuzz::request(bytes, &rules);

@@ -11,7 +11,7 @@
 //!
 //! `run` starts the proxy, and returns when it ends or when another process has taken over (`hot_restart`).
 //!
-//! `stats` holds the counters, `access_log` writes the access logs, and `admin` is the admin interface, which drains
+//! `stats` holds the counters, `reports` sends them to the control plane, `access_log` writes the access logs, and `admin` is the admin interface, which drains
 //! listeners and ends the proxy through `lifecycle`.
 //!
 //! A listener whose configuration holds a rule that this proxy cannot enforce is rejected as a whole.
@@ -30,6 +30,7 @@ mod http2;
 mod ids;
 mod lifecycle;
 mod proxy;
+mod reports;
 mod run;
 mod shared_limits;
 mod state;

@@ -14,7 +14,7 @@ use tonic::transport::Channel;
 use weft_proto::certificate::OWN_KEY;
 use weft_proto::envoy::core::Node;
 
-use crate::access_log::Writers;
+use crate::access_log::{Writers, agent};
 use crate::admin::ProxyView;
 use crate::certificate::{Credentials, Issuing};
 use crate::config::{ActiveListener, Config, ConnectionSource, Kind, OwnLeaf};
@@ -26,7 +26,7 @@ use crate::shared_limits;
 use crate::state::StateStore;
 use crate::stats::Stats;
 use crate::tls::Identities;
-use crate::xds::{self, Session};
+use crate::xds::{self, Session, runtime};
 
 /// The pause before the next attempt to connect to the control plane. It doubles with each failure.
 const RETRY_MIN: Duration = Duration::from_millis(100);
@@ -74,8 +74,8 @@ impl Proxy {
         let (connected, control_plane) = watch::channel(None);
         shared_limits::serve(control_plane);
         Ok(Self {
+            threads: Threads::start(threads.max(1), &node.cluster)?,
             node,
-            threads: Threads::start(threads.max(1))?,
             session: Session::default(),
             credentials: None,
             store,
@@ -90,6 +90,11 @@ impl Proxy {
             writers: Writers::default(),
             inherited,
         })
+    }
+
+    /// The current connection to the control plane.
+    pub(crate) fn connection(&self) -> watch::Receiver<Option<Channel>> {
+        self.connected.subscribe()
     }
 
     /// Starts with the configuration and the certificate that the last proxy process has saved to disk.
@@ -149,6 +154,7 @@ impl Proxy {
             let ended = self.stream(control_plane, address).await;
             self.stats.control_plane(false);
             self.connected.send_replace(None);
+            agent::set_tap(0);
             self.store.save(&mut self.session, self.credentials.as_ref());
             if let Err(error) = ended {
                 tracing::warn!("no connection to the control plane at {address}, retrying: {error:#}");
@@ -162,7 +168,8 @@ impl Proxy {
     async fn stream(&mut self, control_plane: &ControlPlane, address: &str) -> anyhow::Result<()> {
         let channel = xds::connect(control_plane, address).await?;
         let mut issuing = self.request_certificates(channel.clone(), control_plane).await;
-        let first = self.session.begin(&self.node);
+        let mut first = self.session.begin(&self.node);
+        first.push(runtime::subscription());
         let (requests, mut responses) = xds::subscribe(channel.clone(), control_plane.token.clone(), first).await?;
         tracing::info!("connected to the control plane at {address}");
         self.stats.control_plane(true);
@@ -180,7 +187,13 @@ impl Proxy {
             tokio::select! {
                 response = responses.message() => {
                     let response = response.map_err(|status| anyhow::anyhow!(xds::describe(&status)))?;
-                    let received = self.session.receive(response.context("the control plane has closed the stream")?);
+                    let response = response.context("the control plane has closed the stream")?;
+                    if let Some((percent, reply)) = runtime::read_tap(&response) {
+                        agent::set_tap(percent);
+                        requests.send(reply).await?;
+                        continue;
+                    }
+                    let received = self.session.receive(response);
                     for fault in &received.faults {
                         tracing::warn!("rejected a resource of the control plane: {fault}");
                     }

@@ -15,10 +15,12 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::metadata::AsciiMetadataValue;
 use weft_proto::envoy::core::Node;
 
+use crate::access_log::agent;
 use crate::admin::{Admin, ProxyView, SetLogLevel};
 use crate::hot_restart::{ADMIN, Predecessor, Sockets, Successors};
 use crate::lifecycle::{self, DRAIN_TIME, Lifecycle, Listeners};
 use crate::proxy::Proxy;
+use crate::reports;
 use crate::state::{StateDir, StateStore};
 use crate::stats::Stats;
 
@@ -69,6 +71,10 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
     let store = StateStore::new(state, &node);
     let seen_by = (view, Arc::clone(&stats), wished.clone());
     let mut proxy = Proxy::new(node.clone(), threads, store, inherited, seen_by)?;
+    let reports = reports::send(node.clone(), control_plane.token.clone(), Arc::clone(&stats), proxy.connection());
+    let _reports = AbortOnDropHandle::new(tokio::spawn(reports));
+    let logs = agent::Sender { node: node.clone(), token: control_plane.token.clone(), connection: proxy.connection() };
+    let _logs = AbortOnDropHandle::new(tokio::spawn(logs.run()));
     let interface = Admin {
         node,
         threads,

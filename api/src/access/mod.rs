@@ -42,7 +42,9 @@ pub(crate) async fn await_current_state(route: &Route, call: &Call) -> Result<()
     }
     let own_options = matches!(route.run, Run::Read(_))
         || (matches!(route.run, Run::Look(_)) && route.options == Options::Datacenter);
-    let local = route.verb == Verb::Get && route.options == Options::Agent;
+    // A server lists its own xDS streams also while there is no leader.
+    let own_streams = route.path == "/v1/weft/proxies" && !call.query.has("all");
+    let local = route.verb == Verb::Get && (route.options == Options::Agent || own_streams);
     if !call.host.access.enabled() || route.access == Access::Open || own_options || local {
         return Ok(());
     }

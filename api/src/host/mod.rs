@@ -1,8 +1,11 @@
 //! The interface between the API and the agent that serves it. The server crate implements these traits; the API
 //! depends on neither Raft nor xDS.
 
+mod access_logs;
 mod datacenters;
+mod edges;
 mod peerings;
+mod proxies;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -31,8 +34,15 @@ use crate::access::AccessControl;
 use crate::archive::SealKey;
 use crate::limits::RequestLimits;
 use crate::metrics::ApiMetrics;
+use crate::v1::views::EventStreams;
+pub use access_logs::{
+    AccessLogs, Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, ReportingProxy, RequestLine, TapEvent,
+    TapQuery, TapStatus, TappedRequest, TooManyTaps,
+};
 pub use datacenters::{DatacenterLink, Datacenters, nearest_first};
+pub use edges::{EdgeHistory, EdgePoint, EdgeQuery, EdgeSummary, Edges, Figures, ObservedEdge, ObservedService};
 pub use peerings::{PeeringRequest, Peerings, StreamStatus};
+pub use proxies::{ProxyLedger, ProxyRefusal, ProxyStream, StreamsQuery, SyncState};
 
 /// The parts of the agent that API handlers use. Cheap to clone.
 #[derive(Clone)]
@@ -45,11 +55,14 @@ pub struct Host {
     pub authority: Arc<dyn Authority>,
     pub cluster: Arc<dyn Cluster>,
     pub datacenters: Arc<dyn Datacenters>,
+    pub edges: Arc<dyn Edges>,
+    pub access_logs: Arc<dyn AccessLogs>,
     pub peerings: Arc<dyn Peerings>,
     pub proxies: Arc<dyn ProxyLedger>,
     pub access: Arc<dyn AccessControl>,
     pub reload: Arc<dyn Reload>,
     pub logs: Arc<dyn Logs>,
+    pub event_streams: EventStreams,
     pub metrics: Arc<ApiMetrics>,
 }
 
@@ -407,9 +420,12 @@ pub enum ClusterError {
     Unavailable(String),
 }
 
-/// The xDS state of the connected proxies.
-pub trait ProxyLedger: Send + Sync {
-    /// One JSON object for each proxy: its ID, the resource types with sent and acknowledged versions, and the last
-    /// rejection.
-    fn proxies(&self) -> Value;
+/// The servers whose answers a response combines.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ServersAsked {
+    /// The number of servers that have answered.
+    pub answered: usize,
+    /// The names of the servers that have not answered in time.
+    pub unreported: Vec<String>,
 }

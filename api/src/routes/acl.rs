@@ -48,6 +48,7 @@ pub(super) const ROUTES: &[Route] = &[
         .about("List all tokens, without their secrets"),
     Route::read("/v1/acl/token/self", acl::itself)
         .access(Access::Own)
+        .params(&[param("hide-secret", Form::Flag, "Leave out the token's secret. Not part of Consul.")])
         .answers("AclToken")
         .statuses(&[401])
         .about("Show the token of the request"),

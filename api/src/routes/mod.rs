@@ -1,5 +1,6 @@
 //! The route table: every endpoint, in the order of Consul's API documentation. Each area has a file with its rows.
 
+mod access_logs;
 mod acl;
 mod agent;
 mod catalog;
@@ -7,6 +8,7 @@ mod config_entry;
 mod connect;
 mod coordinate;
 mod datacenter;
+mod edges;
 mod event;
 mod health;
 mod kv;
@@ -18,6 +20,7 @@ mod snapshot;
 mod status;
 mod txn;
 mod ui;
+mod views;
 mod virtual_ip;
 mod weft;
 
@@ -63,7 +66,7 @@ const CAS: Param =
 const PEM: Param = param("pem", Form::Bool, "Return only the certificates, PEM-encoded.");
 
 /// The rows of the route table, by area of the API.
-static AREAS: [&[Route]; 20] = [
+static AREAS: &[&[Route]] = &[
     agent::ROUTES,
     catalog::ROUTES,
     health::ROUTES,
@@ -78,8 +81,11 @@ static AREAS: [&[Route]; 20] = [
     txn::ROUTES,
     acl::ROUTES,
     datacenter::ROUTES,
+    edges::ROUTES,
+    access_logs::ROUTES,
     virtual_ip::ROUTES,
     ui::ROUTES,
+    views::ROUTES,
     snapshot::ROUTES,
     operator::ROUTES,
     status::ROUTES,

@@ -6,10 +6,6 @@ use crate::route::{Access, Form, Route};
 use crate::v1::{explain, weft};
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::look("/v1/weft/proxies", weft::proxies)
-        .access(Access::OperatorRead)
-        .answers("Anything")
-        .about("Show the xDS versions sent to each connected proxy, and which of them it accepted or rejected"),
     Route::look("/v1/weft/explain", explain::explain)
         .of_datacenter()
         .access(Access::IntentionRead)

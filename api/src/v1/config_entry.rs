@@ -46,7 +46,7 @@ pub(crate) async fn put(call: Call) -> Outcome {
 }
 
 /// Removes fields that only responses have, so that clients can send a config entry back.
-fn drop_read_only(fields: &mut serde_json::Map<String, Value>) {
+pub(crate) fn drop_read_only(fields: &mut serde_json::Map<String, Value>) {
     for (key, dropped) in [
         ("CreateIndex", None),
         ("ModifyIndex", None),

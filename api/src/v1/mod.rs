@@ -1,5 +1,6 @@
 //! The endpoint handlers, one module per API area. Reads are pure functions of a view of the state.
 
+pub(crate) mod access_logs;
 pub(crate) mod acl;
 pub(crate) mod agent;
 mod api_gateway;
@@ -9,6 +10,7 @@ pub(crate) mod connect;
 pub(crate) mod coordinate;
 pub(crate) mod datacenters;
 pub(crate) mod discovery_chain;
+pub(crate) mod edges;
 pub(crate) mod event;
 pub(crate) mod explain;
 pub(crate) mod exported;
@@ -25,5 +27,6 @@ pub(crate) mod snapshot;
 pub(crate) mod status;
 pub(crate) mod txn;
 pub(crate) mod ui;
+pub(crate) mod views;
 pub(crate) mod virtual_ip;
 pub(crate) mod weft;

@@ -11,11 +11,6 @@ use crate::call::Call;
 use crate::error::ApiError;
 use crate::openapi;
 
-/// Returns the xDS state of each connected proxy.
-pub(crate) fn proxies(call: &Call, _: &StateView<'_>) -> Outcome {
-    Ok(Answer::json(call.host.proxies.proxies()))
-}
-
 /// The request and response body of `/v1/weft/operator/default-policy`.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]

@@ -39,7 +39,9 @@ pub(crate) fn time<S: Serializer>(time: &Timestamp, serializer: S) -> Result<S::
     serializer.serialize_str(&rfc3339(*time))
 }
 
-pub(crate) fn rfc3339(time: Timestamp) -> String {
+/// Formats a time as the API does: RFC 3339, in UTC.
+#[must_use]
+pub fn rfc3339(time: Timestamp) -> String {
     let mut text = String::new();
     match jiff::Timestamp::from_nanosecond(i128::from(time.0)) {
         // Writing into a String does not fail.

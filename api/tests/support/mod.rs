@@ -117,11 +117,14 @@ impl Agent {
             authority: Arc::new(Ca { store: Arc::clone(&store), leaf_index: Arc::clone(&leaf_index) }),
             cluster: Arc::new(members),
             datacenters: Arc::new(Elsewhere),
+            edges: Arc::new(Elsewhere),
+            access_logs: Arc::new(Elsewhere),
             peerings: Arc::new(Elsewhere),
             proxies: Arc::new(Ledger),
             access,
             reload: Arc::new(NoFiles),
             logs: Arc::new(TwoLines),
+            event_streams: weft_api::EventStreams::default(),
             metrics: Arc::new(ApiMetrics::new(Arc::default())),
         };
         store.propose(own_registration()).await.unwrap();
@@ -547,6 +550,10 @@ impl Datacenters for Elsewhere {
         panic!("no other datacenter exists")
     }
 }
+
+impl weft_api::host::Edges for Elsewhere {}
+
+impl weft_api::host::AccessLogs for Elsewhere {}
 
 struct Ledger;
 

@@ -46,6 +46,14 @@ fn check(document: &Value, schema: &Value, value: &Value, place: &str, list: &mu
                 check(document, &document["components"]["schemas"][name], value, place, list);
                 true
             }
+            "allOf" => {
+                argument
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .for_each(|schema| check(document, schema, value, place, list));
+                true
+            }
             "anyOf" => argument.as_array().is_some_and(|schemas| {
                 schemas.iter().any(|schema| {
                     let mut inner = Vec::new();

@@ -85,7 +85,8 @@ enum Bench {
     Failover,
     /// Measure memory and restart time of three servers with many instances
     Footprint,
-    /// Measure calls through two sidecars: weft's own proxy, Envoy, and HAProxy if it is on PATH
+    /// Measure calls through two sidecars: weft's own proxy, Envoy, and HAProxy if it is on PATH. `--case reporting`
+    /// measures instead what reports of calls and refusals cost an Envoy
     Proxy,
     /// Run all benchmarks
     All,

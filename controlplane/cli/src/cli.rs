@@ -5,8 +5,10 @@ use clap::{Parser, Subcommand};
 use crate::commands::{
     acl, agent, catalog, completion, config, connect, container, datacenter, debug, event, exec, explain, force_leave,
     info, intention, join, keygen, keyring, kv, leave, lock, login, logout, maint, man, members, monitor, operator,
-    peering, proxies, reload, rtt, services, session, snapshot, tls, validate, version, watch,
+    peering, proxies, reload, rtt, services, session, snapshot, tap, tls, validate, version, watch,
 };
+use crate::commands::{edges, stat};
+use crate::commands::{lint, proxy, troubleshoot};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context};
 
@@ -52,6 +54,7 @@ enum Command {
     #[command(subcommand)]
     Datacenter(datacenter::Datacenter),
     Debug(debug::Debug),
+    Edges(edges::Edges),
     Event(event::Event),
     Exec(exec::Exec),
     Explain(explain::Explain),
@@ -65,6 +68,7 @@ enum Command {
     #[command(subcommand)]
     Kv(kv::Kv),
     Leave(leave::Leave),
+    Lint(lint::Lint),
     Lock(lock::Lock),
     Login(login::Login),
     Logout(logout::Logout),
@@ -78,6 +82,8 @@ enum Command {
     #[command(subcommand)]
     Peering(peering::Peering),
     Proxies(proxies::Proxies),
+    #[command(subcommand)]
+    Proxy(proxy::Proxy),
     Reload(reload::Reload),
     Rtt(rtt::Rtt),
     #[command(subcommand)]
@@ -86,8 +92,13 @@ enum Command {
     Session(session::Session),
     #[command(subcommand)]
     Snapshot(snapshot::Snapshot),
+    Stat(stat::Stat),
+    Tap(tap::Tap),
     #[command(subcommand)]
     Tls(tls::Tls),
+    Top(tap::Top),
+    #[command(subcommand)]
+    Troubleshoot(troubleshoot::Troubleshoot),
     Validate(validate::Validate),
     Version(version::Version),
     Watch(watch::Watch),
@@ -106,6 +117,7 @@ impl Cli {
             Command::Container(container) => container.run(env),
             Command::Datacenter(datacenter) => run_async(datacenter.run(env)),
             Command::Debug(debug) => run_async(debug.run(env)),
+            Command::Edges(edges) => run_async(edges.run(env)),
             Command::Event(event) => run_async(event.run(env)),
             Command::Exec(exec) => exec.run(),
             Command::Explain(explain) => run_async(explain.run(env)),
@@ -117,6 +129,7 @@ impl Cli {
             Command::Keyring(keyring) => keyring.run(),
             Command::Kv(kv) => run_async(kv.run(env)),
             Command::Leave(leave) => run_async(leave.run(env)),
+            Command::Lint(lint) => run_async(lint.run(env)),
             Command::Lock(lock) => run_async(lock.run(env)),
             Command::Login(login) => run_async(login.run(env)),
             Command::Logout(logout) => run_async(logout.run(env)),
@@ -127,12 +140,17 @@ impl Cli {
             Command::Operator(operator) => run_async(operator.run(env)),
             Command::Peering(peering) => run_async(peering.run(env)),
             Command::Proxies(proxies) => run_async(proxies.run(env)),
+            Command::Proxy(proxy) => run_async(proxy.run(env)),
             Command::Reload(reload) => run_async(reload.run(env)),
             Command::Rtt(rtt) => run_async(rtt.run(env)),
             Command::Services(services) => run_async(services.run(env)),
             Command::Session(session) => run_async(session.run(env)),
             Command::Snapshot(snapshot) => run_async(snapshot.run(env)),
+            Command::Stat(stat) => run_async(stat.run(env)),
+            Command::Tap(tap) => run_async(tap.run(env)),
             Command::Tls(tls) => tls.run(),
+            Command::Top(top) => run_async(top.run(env)),
+            Command::Troubleshoot(troubleshoot) => run_async(troubleshoot.run(env)),
             Command::Validate(validate) => validate.run(),
             Command::Version(version) => version.run(),
             Command::Watch(watch) => run_async(watch.run(env)),

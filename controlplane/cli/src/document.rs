@@ -38,7 +38,8 @@ impl Document {
         Failure::new(format!("failed to parse {}", self.faults(faults)))
     }
 
-    fn faults(&self, faults: &Faults) -> String {
+    /// The title of the document, and all faults with their lines and columns.
+    pub(crate) fn faults(&self, faults: &Faults) -> String {
         format!("{}: {}", self.title, self.places.explain(faults).to_string().trim_end())
     }
 

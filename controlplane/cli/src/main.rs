@@ -12,11 +12,13 @@ mod document;
 mod env;
 mod envoy_bootstrap;
 mod failure;
+mod figures;
 mod input;
 mod kv;
 mod lock;
 mod output;
 mod usage;
+mod view;
 
 use std::process::ExitCode;
 

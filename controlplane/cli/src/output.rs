@@ -30,20 +30,25 @@ pub(crate) struct FormatFlag {
 ///
 /// A reader that closed the pipe, such as `head`, is not an error.
 pub(crate) fn print(text: &str) -> Result<(), Failure> {
+    print_if_read(text).map(drop)
+}
+
+/// Like [`print`], and returns whether the pipe still has a reader.
+pub(crate) fn print_if_read(text: &str) -> Result<bool, Failure> {
     let end: &[u8] = if text.is_empty() || text.ends_with('\n') { b"" } else { b"\n" };
     write(&[text.as_bytes(), end])
 }
 
 /// Prints raw bytes and a newline to standard output.
 pub(crate) fn print_bytes(bytes: &[u8]) -> Result<(), Failure> {
-    write(&[bytes, b"\n"])
+    write(&[bytes, b"\n"]).map(drop)
 }
 
-fn write(pieces: &[&[u8]]) -> Result<(), Failure> {
+fn write(pieces: &[&[u8]]) -> Result<bool, Failure> {
     let mut out = std::io::stdout().lock();
     match pieces.iter().try_for_each(|piece| out.write_all(piece)).and_then(|()| out.flush()) {
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
-        outcome => outcome.context("cannot write to standard output"),
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
+        outcome => outcome.map(|()| true).context("cannot write to standard output"),
     }
 }
 
@@ -72,14 +77,19 @@ pub(crate) fn plain(value: &Value) -> String {
     }
 }
 
-/// Formats rows as a table, with two spaces between columns.
+/// Escapes control characters, so that a text of a user cannot control the terminal.
+pub(crate) fn printable(text: &str) -> String {
+    text.chars().map(|one| if one.is_control() { one.escape_default().to_string() } else { one.to_string() }).collect()
+}
+
+/// Formats rows as a table, with two spaces between columns, and without control characters.
 pub(crate) fn table<R: AsRef<[String]>>(rows: &[R]) -> String {
-    let columns = rows.iter().map(|row| row.as_ref().len()).max().unwrap_or(0);
-    let width =
-        |column: usize| rows.iter().filter_map(|row| row.as_ref().get(column)).map(|cell| cell.chars().count()).max();
+    let rows: Vec<Vec<_>> = rows.iter().map(|row| row.as_ref().iter().map(|cell| printable(cell)).collect()).collect();
+    let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
+    let width = |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max();
     let widths: Vec<_> = (0..columns).map(|column| width(column).unwrap_or(0)).collect();
-    let line = |row: &R| {
-        let cells = row.as_ref().iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect::<Vec<_>>();
+    let line = |row: &Vec<String>| {
+        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect::<Vec<_>>();
         format!("{}\n", cells.join("  ").trim_end())
     };
     rows.iter().map(line).collect()

@@ -178,7 +178,7 @@ fn upstream(mesh: &Mesh, view: &StateView<'_>, from: &ServiceName, to: &ServiceN
 }
 
 /// The protocol in the effective configuration of a proxy or an upstream.
-fn protocol_in(config: &Map<String, Value>) -> Protocol {
+pub(crate) fn protocol_in(config: &Map<String, Value>) -> Protocol {
     Opaque::new("", [config]).text("protocol", &mut Vec::new()).map_or(Protocol::Tcp, Protocol::parse)
 }
 
@@ -188,14 +188,14 @@ fn protocol_of(view: &StateView<'_>, service: &ServiceName) -> Protocol {
 }
 
 /// The intentions of a service, which its sidecars enforce.
-struct Guard {
+pub(crate) struct Guard {
     service: ServiceName,
     intentions: Vec<Intention>,
     terms: Terms,
 }
 
 impl Guard {
-    fn of(mesh: &Mesh, view: &StateView<'_>, service: &ServiceName) -> Self {
+    pub(crate) fn of(mesh: &Mesh, view: &StateView<'_>, service: &ServiceName) -> Self {
         let instances = view.connect_instances(service);
         let sidecar = instances.iter().find(|instance| instance.service.value.kind == ServiceKind::ConnectProxy);
         let protocol = match sidecar {
@@ -207,12 +207,12 @@ impl Guard {
         Self { service: service.clone(), intentions: view.enforced_intentions_to(service), terms }
     }
 
-    fn rules(&self, from: &ServiceName) -> Vec<ListedRule> {
+    pub(crate) fn rules(&self, from: &ServiceName) -> Vec<ListedRule> {
         authz::rules(&self.intentions, self.terms, from)
     }
 
     /// The decision about a request. `None` if there is no request and the decision depends on it.
-    fn decision(&self, from: &ServiceName, request: Option<&Request>) -> Option<Decision> {
+    pub(crate) fn decision(&self, from: &ServiceName, request: Option<&Request>) -> Option<Decision> {
         let rules = self.rules(from);
         if request.is_none() && rules.len() > 1 {
             return None;

@@ -11,11 +11,13 @@
 
 pub mod address;
 pub mod authz;
+pub mod calls;
 pub mod chain;
 pub mod effective;
 pub mod endpoints;
 pub mod explain;
 pub mod gateway;
+pub mod lint;
 pub mod memo;
 mod mesh;
 pub mod mesh_gateways;

@@ -13,6 +13,7 @@ use weft_model::filter::{Filter, HEALTH_ROW};
 use crate::Notice;
 use crate::effective::is_ignored_protocol;
 use crate::opaque::Opaque;
+use crate::plan::check_tracing;
 
 /// The supported keys of the `Config` map of a sidecar.
 const PROXY_CONFIG: &[&str] = &[
@@ -40,6 +41,9 @@ const GATEWAY_CONFIG: &[&str] = &[
     "envoy_mesh_gateway_bind_addresses",
 ];
 
+/// The keys of the `Config` map of sidecars and gateways for the spans of their listeners.
+const TRACING_CONFIG: &[&str] = &["tracing", "envoy_listener_tracing_json"];
+
 /// The keys of the `Config` map of sidecars and gateways that `weft connect envoy` reads.
 const BOOTSTRAP_CONFIG: &[&str] = &[
     "envoy_dogstatsd_url",
@@ -54,6 +58,7 @@ const BOOTSTRAP_CONFIG: &[&str] = &[
     "envoy_stats_tags",
     "envoy_statsd_url",
     "envoy_tracing_json",
+    "weft_stats",
 ];
 
 /// The supported keys of an upstream's `Config` map.
@@ -212,14 +217,15 @@ pub(crate) fn proxy(about: &str, proxy: &Proxy, notices: &mut Vec<Notice>) {
     unlisted(about, proxy, PROXY, notices);
     extensions(about, &proxy.envoy_extensions, notices);
     let config = Opaque::new(about, [&proxy.config]);
-    config.report_unknown(&[PROXY_CONFIG, BOOTSTRAP_CONFIG].concat(), notices);
+    config.report_unknown(&[PROXY_CONFIG, TRACING_CONFIG, BOOTSTRAP_CONFIG].concat(), notices);
     protocol(about, config.text("protocol", &mut Vec::new()).unwrap_or_default(), notices);
 }
 
 /// Reports unsupported settings of a gateway's registration.
 pub(crate) fn gateway(about: &str, proxy: &Proxy, notices: &mut Vec<Notice>) {
     unlisted(about, proxy, &["Config"], notices);
-    Opaque::new(about, [&proxy.config]).report_unknown(&[GATEWAY_CONFIG, BOOTSTRAP_CONFIG].concat(), notices);
+    Opaque::new(about, [&proxy.config])
+        .report_unknown(&[GATEWAY_CONFIG, TRACING_CONFIG, BOOTSTRAP_CONFIG].concat(), notices);
 }
 
 /// Reports unsupported settings in the registration of an upstream.
@@ -253,7 +259,10 @@ pub(crate) fn entry(entry: &ConfigEntry) -> Vec<Notice> {
             unlisted(&about, defaults, PROXY_DEFAULTS, &mut notices);
             extensions(&about, &defaults.envoy_extensions, &mut notices);
             let config = Opaque::new(&about, [&defaults.config]);
-            config.report_unknown(&[PROXY_CONFIG, GATEWAY_CONFIG, BOOTSTRAP_CONFIG].concat(), &mut notices);
+            config.report_unknown(
+                &[PROXY_CONFIG, GATEWAY_CONFIG, TRACING_CONFIG, BOOTSTRAP_CONFIG].concat(),
+                &mut notices,
+            );
             let ignored = defaults.config.keys().filter(|key| is_ignored_protocol(key));
             let reason = |key: &String| format!("Config {key} has no effect: this key must be written \"protocol\"");
             notices.extend(ignored.map(|key| Notice::new(&about, reason(key))));
@@ -281,6 +290,7 @@ pub(crate) fn entry(entry: &ConfigEntry) -> Vec<Notice> {
 /// Reports invalid values in the `Config` map of `proxy-defaults`. The plan of each affected proxy reports them too.
 fn values(config: &Opaque<'_>, notices: &mut Vec<Notice>) {
     config.port("bind_port", notices);
+    check_tracing(config, notices);
     for number in [
         "local_connect_timeout_ms",
         "local_request_timeout_ms",

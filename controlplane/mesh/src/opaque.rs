@@ -37,6 +37,21 @@ impl<'a> Opaque<'a> {
         self.read(key, notices, "a string", Value::as_str).filter(|text| !text.is_empty())
     }
 
+    /// Reads a string with a function whose error says what was expected.
+    pub(crate) fn parsed<T>(
+        &self,
+        key: &str,
+        notices: &mut Vec<Notice>,
+        parse: impl FnOnce(&str) -> Result<T, String>,
+    ) -> Option<T> {
+        let parsed = parse(self.text(key, notices)?);
+        parsed.map_err(|why| notices.push(self.notice(format!("Config {}{key} has no effect: {why}", self.path)))).ok()
+    }
+
+    pub(crate) fn notice(&self, reason: impl Into<String>) -> Notice {
+        Notice::new(self.about, reason)
+    }
+
     pub(crate) fn flag(&self, key: &str, notices: &mut Vec<Notice>) -> Option<bool> {
         self.read(key, notices, "true or false", |value| value.as_bool().or_else(|| value.as_str()?.parse().ok()))
     }

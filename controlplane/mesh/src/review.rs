@@ -90,7 +90,7 @@ fn instance(
 
 /// Notices about other sidecars on the node that listen on the same address as this one. This is not an error, because
 /// each sidecar may have its own network namespace, as in containers.
-fn neighbours(
+pub(crate) fn neighbours(
     view: &StateView<'_>,
     node: &NodeName,
     service: &Service,

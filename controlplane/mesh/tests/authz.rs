@@ -7,7 +7,9 @@ mod draw;
 use draw::{DESTINATION, DOMAIN, SOURCES};
 use proptest::prelude::*;
 use regex::Regex;
-use weft_mesh::authz::{Terms, check, compile, decide, evaluate};
+use weft_mesh::authz::{
+    DEFAULT_RULE, Terms, check, compile, decide, evaluate, evaluate_denials, split_revision, verdict,
+};
 use weft_mesh::names::spiffe_id;
 use weft_mesh::request::Request;
 use weft_model::command::{IntentionForm, IntentionWrite};
@@ -34,6 +36,31 @@ proptest! {
                 let connects = callers.iter().any(|pattern| pattern.is_match(&id));
                 prop_assert_eq!(connects, http || expected == Action::Allow, "{} {:#?}", source, compiled);
                 prop_assert_eq!(evaluate(&compiled, &id, request), expected, "{} {:?} {:#?}", source, request, compiled);
+            }
+        }
+    }
+
+    #[test]
+    fn proxies_name_the_rule_by_which_the_reference_implementation_denies(
+        case in draw::case(draw::any_protocol()),
+        requests in prop::collection::vec(draw::request(), 1..6),
+    ) {
+        let compiled = compile(&case.intentions, case.terms, DOMAIN);
+        for source in SOURCES {
+            let id = spiffe_id(&source.into(), &"dc1".into(), DOMAIN);
+            for request in &requests {
+                let expected = verdict(&case.intentions, case.terms, &source.into(), Some(request));
+                let named = evaluate_denials(&compiled, &id, request);
+                let by = expected.by.filter(|_| expected.action == Action::Deny);
+                prop_assert_eq!(
+                    named.map(|name| (name.starts_with("*~"), split_revision(name).0.split_once('#').map(|it| it.1.parse().unwrap()))),
+                    by.map(|by| (by.source == "*", by.permission)),
+                    "{} {:?} {:#?}", source, request, compiled
+                );
+                if !case.terms.protocol.is_http() {
+                    let rule = (expected.action == Action::Deny).then_some(named.unwrap_or(DEFAULT_RULE));
+                    prop_assert_eq!(compiled.rule_that_denies(DOMAIN, &source.into()), rule);
+                }
             }
         }
     }
@@ -80,6 +107,19 @@ fn a_single_permission_that_denies_allows_no_other_request() {
             let elsewhere = if protocol.is_http() { other } else { Action::Deny };
             assert_eq!(decide("/public"), elsewhere, "{default:?} {protocol:?}");
         }
+    }
+}
+
+#[test]
+fn the_first_of_many_permissions_that_deny_is_named() {
+    let paths: Vec<String> = (0..24).map(|length| format!("/{}", "a".repeat(24 - length))).collect();
+    let intentions = permissions(&paths.iter().map(|path| (Action::Deny, path.as_str())).collect::<Vec<_>>());
+    let terms = Terms { default: DefaultPolicy::Allow, protocol: Protocol::Http, guard_paths: true };
+    let (compiled, web) = (compile(&intentions, terms, DOMAIN), spiffe_id(&"web".into(), &"dc1".into(), DOMAIN));
+    for (position, path) in paths.iter().enumerate() {
+        let request = Request { method: "GET".into(), path: path.clone(), ..Request::default() };
+        let expected = format!("web~{DESTINATION}#{position}@1");
+        assert_eq!(evaluate_denials(&compiled, &web, &request), Some(expected.as_str()));
     }
 }
 

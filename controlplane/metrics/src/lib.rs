@@ -14,6 +14,7 @@ mod push;
 mod report;
 mod rolling_sum;
 mod telemetry;
+mod trace_parent;
 
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
@@ -24,6 +25,7 @@ pub use prometheus::CONTENT_TYPE;
 pub use push::{Sink, push};
 pub use report::Report;
 pub use telemetry::Telemetry;
+pub use trace_parent::{TraceParent, hex_id};
 
 use push::{Event, Events};
 use report::{Sample, Shown};

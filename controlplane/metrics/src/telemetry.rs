@@ -18,6 +18,10 @@ pub struct Telemetry {
     pub filter_default: bool,
     /// The systems that metrics are sent to.
     pub sinks: Vec<Sink>,
+    /// `HOST:PORT` of the collector of the agent's own spans; `None`: the agent makes no spans.
+    pub otlp_endpoint: Option<String>,
+    /// The share of the requests without a trace for which the agent begins one.
+    pub trace_millionths: u32,
 }
 
 impl Default for Telemetry {
@@ -29,6 +33,8 @@ impl Default for Telemetry {
             filters: Vec::new(),
             filter_default: true,
             sinks: Vec::new(),
+            otlp_endpoint: None,
+            trace_millionths: 10_000,
         }
     }
 }

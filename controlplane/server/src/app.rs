@@ -26,6 +26,7 @@ use weft_state::{State, Store};
 use weft_xds::ads::{self, Ads};
 use weft_xds::ledger::Ledger;
 
+use crate::access_logs::{self, ClusterAccessLogs, LocalAccessLogs};
 use crate::acl::Acl;
 use crate::agent_sessions::{self, AgentHandler, AgentListener, LastSeen, Services};
 use crate::authority::LocalAuthority;
@@ -36,6 +37,7 @@ use crate::config::{Config, Endpoint, Port};
 use crate::coordinates::{CatalogCoordinates, CoordinateUpdater};
 use crate::datacenters::{self, Datacenters, Registry};
 use crate::duties::timers::{LeaderTerm, Timers};
+use crate::edges::{self, ClusterEdges, LocalEdges};
 use crate::formation::{self, Bootstrap, Opened, OutboundFence, Rejoin};
 use crate::listeners::{self, Addresses, Listeners};
 use crate::log::Logging;
@@ -112,7 +114,10 @@ impl Agent {
         let mesh = mesh(&config, &node);
         let datacenters = datacenters(&config, &cluster, to_datacenters, &acl, &mesh);
         let peerings = Peerings::new(&config, datacenters.registry().clone(), Arc::clone(&mesh));
-        cluster::serve_members(&raft, ledger.clone(), peerings.streams());
+        let edges = LocalEdges::new();
+        let metrics = Arc::<Metrics>::default();
+        let access_logs = LocalAccessLogs::new(Arc::clone(&store), ledger.clone(), Arc::clone(&metrics));
+        cluster::serve_members(&raft, ledger.clone(), peerings.streams(), edges.clone(), access_logs.clone());
         let authority =
             LocalAuthority::new(Arc::clone(&store), Rollouts::new(&raft), datacenter, data_dir, seal_keys.clone())
                 .with_datacenters(datacenters.downgrade());
@@ -124,8 +129,16 @@ impl Agent {
             checks.clone(),
             acl.clone(),
             catch_up(&raft),
-        );
+        )
+        .with_taps(access_logs.switches());
         let services = grpc::Services {
+            metrics: edges::service(edges, proxies.authenticator(), Arc::clone(&store), Arc::clone(&mesh)),
+            access_logs: access_logs::service(
+                access_logs,
+                proxies.authenticator(),
+                Arc::clone(&store),
+                Arc::clone(&mesh),
+            ),
             certificates: proxies.certificates(),
             rate_limits: rate_limits::service(Arc::clone(&store), Arc::clone(&raft)),
         };
@@ -136,7 +149,6 @@ impl Agent {
         let monitors = log.monitors.clone();
         let watches = Watches::default();
         let own = node::OwnNode::new(Arc::clone(&node));
-        let metrics = Arc::<Metrics>::default();
         let names = dns::handler(config.dns.clone(), Arc::clone(&store), Arc::clone(&raft), acl.clone())
             .with_datacenters(Arc::new(datacenters.clone()));
         let parts = reload::Parts {
@@ -161,14 +173,18 @@ impl Agent {
             authority: Arc::new(authority),
             cluster: Arc::new(cluster.clone()),
             datacenters: Arc::new(datacenters.clone()),
+            edges: Arc::new(ClusterEdges(Arc::clone(&raft))),
+            access_logs: Arc::new(ClusterAccessLogs::new(Arc::clone(&raft), Arc::clone(&store))),
             peerings: Arc::new(peerings.clone()),
-            proxies: Arc::new(LedgerView { ledger, store: Arc::clone(&store) }),
+            proxies: Arc::new(LedgerView { ledger, store: Arc::clone(&store), raft: Arc::downgrade(&raft) }),
             access: Arc::new(acl.clone()),
             reload: Arc::new(reloads.clone()),
             logs: Arc::new(monitors),
+            event_streams: weft_api::EventStreams::default(),
             metrics: Arc::new(ApiMetrics::new(Arc::clone(&metrics))),
         };
 
+        tasks.extend(crate::span_export::start(&host).map(spawn));
         let rest = weft_api::router(host.clone());
         let handler = AgentHandler {
             store: Arc::clone(&store),
@@ -260,7 +276,7 @@ impl Agent {
         tasks.push(spawn(reloader.run()));
         let stop_grpc = stop.clone();
         let for_clients = listeners::Services {
-            rest: config.http.front.clone().before(rest),
+            rest: config.http.before(rest),
             limits,
             grpc: Box::new(move |listener, tls| {
                 grpc::serve(listener, tls, streams.clone(), services.clone(), stop_grpc.clone()).boxed()

@@ -44,6 +44,7 @@ fn text(config: &Config, node: &Node, addresses: &Addresses) -> String {
                 port(addresses.dns.first().copied())
             ),
         ),
+        ("Web UI", web_ui(config, addresses).unwrap_or_else(|| "''".to_owned())),
         ("Cluster Addr", addresses.server.clone()),
         ("Data", kept),
     ];
@@ -53,4 +54,11 @@ fn text(config: &Config, node: &Node, addresses: &Addresses) -> String {
     }
     text.push_str("\n==> Log data will now stream to standard error:\n\n");
     text
+}
+
+/// The URL of the web UI, if it is on.
+fn web_ui(config: &Config, addresses: &Addresses) -> Option<String> {
+    let path = config.http.ui.as_ref()?.content_path();
+    let plain = addresses.http.map(|address| format!("http://{address}{path}"));
+    plain.or_else(|| addresses.https.map(|address| format!("https://{address}{path}")))
 }

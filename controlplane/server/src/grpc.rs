@@ -10,6 +10,8 @@ use tonic::transport::server::TcpIncoming;
 use weft_xds::ads::Ads;
 use weft_xds::source::ResourceSource;
 
+use crate::access_logs::ProxyAccessLogs;
+use crate::edges::ProxyMetrics;
 use crate::listener_tls::{self, TlsListener};
 use crate::proxies::Certificates;
 use crate::rate_limits::RateLimits;
@@ -20,6 +22,8 @@ const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(30), Duration::from
 /// The gRPC services besides ADS. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Services {
+    pub(crate) metrics: ProxyMetrics,
+    pub(crate) access_logs: ProxyAccessLogs,
     pub(crate) certificates: Certificates,
     pub(crate) rate_limits: RateLimits,
 }
@@ -36,6 +40,8 @@ pub(crate) async fn serve<S: ResourceSource>(
         .http2_keepalive_interval(Some(KEEPALIVE.0))
         .http2_keepalive_timeout(Some(KEEPALIVE.1))
         .add_service(ads)
+        .add_service(services.metrics)
+        .add_service(services.access_logs)
         .add_service(services.certificates)
         .add_service(services.rate_limits);
     match tls_listener {

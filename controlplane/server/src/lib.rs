@@ -7,6 +7,7 @@
 //! [`app`] starts all components in the order of their dependencies. The other modules are components that need an
 //! agent; code that does not is in the other crates.
 
+mod access_logs;
 mod acl;
 pub mod agent;
 mod agent_sessions;
@@ -26,6 +27,7 @@ mod datacenters;
 mod definitions;
 mod dns;
 mod duties;
+mod edges;
 mod formation;
 mod forward;
 mod grpc;
@@ -45,6 +47,7 @@ mod reload;
 mod replication;
 mod self_registration;
 mod servers;
+mod span_export;
 mod systemd;
 #[cfg(test)]
 mod testing;
@@ -57,6 +60,10 @@ pub use peer_tls::generate as generate_join_secret;
 
 /// The version of weft. The Consul-compatible API reports [`weft_model::CONSUL_VERSION`] instead.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The value by which weft's own proxy asks for its form of listeners, in the xDS node metadata. Older servers know only
+/// numbers there, and send listeners that do not report.
+pub const OWN_PROXY_FORM: &str = "own-proxy";
 
 /// The source revision, if the build sets `WEFT_REVISION`.
 pub const REVISION: &str = match option_env!("WEFT_REVISION") {

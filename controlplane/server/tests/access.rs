@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod support;
+mod views;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

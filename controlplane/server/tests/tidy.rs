@@ -42,7 +42,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "weft-proto",
         ],
     ),
-    ("weft-proxy-lite", &["weft-jwt", "weft-proto"]),
+    ("weft-proxy-lite", &["weft-jwt", "weft-metrics", "weft-proto"]),
 ];
 
 /// Crates with only binaries, which may import everything.

@@ -68,7 +68,7 @@ impl Flags {
     }
 
     /// The short names of the response flags, with commas between them; `-` if the set is empty.
-    pub(super) fn short(self) -> String {
+    pub(crate) fn short(self) -> String {
         self.join(|(_, short, _)| short)
     }
 

@@ -23,6 +23,9 @@ pub(crate) struct Logs {
     trailers: Arc<[String]>,
     /// Whether a format writes this proxy's address on the connection to the endpoint.
     pub(crate) has_upstream_local: bool,
+    /// Whether the agent gets refused calls, and whether it gets all requests while the proxy is tapped.
+    pub(crate) has_refusals: bool,
+    pub(crate) has_tap: bool,
 }
 
 struct Log {
@@ -44,7 +47,7 @@ impl Logs {
         let (request, response, trailers) =
             (names(Message::Request), names(Message::Response), names(Message::Trailers));
         let has_upstream_local = logs.iter().any(|log| log.config.format.has_upstream_local());
-        Self { logs, request, response, trailers, has_upstream_local }
+        Self { logs, request, response, trailers, has_upstream_local, ..Self::default() }
     }
 
     /// Whether the listener has an access log. Without one, no [`Entry`] need be assembled.
@@ -105,7 +108,7 @@ impl Writers {
             .list
             .iter()
             .filter_map(|config| Some(Log { config: config.clone(), writer: self.writer(&config.sink)? }));
-        Logs::new(logs.collect())
+        Logs { has_refusals: asked.has_refusals, has_tap: asked.has_tap, ..Logs::new(logs.collect()) }
     }
 
     fn log_once(&mut self, notice: String) {

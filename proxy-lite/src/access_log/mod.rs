@@ -16,6 +16,7 @@
 //! ```
 
 mod address;
+pub(crate) mod agent;
 mod entry;
 mod flags;
 mod format;

@@ -13,6 +13,7 @@ use weft_proto::envoy::core::substitution_format_string::Format as WireFormat;
 use weft_proto::envoy::core::{DataSource, SubstitutionFormatString};
 use weft_proto::envoy::extension::file_access_log::FileAccessLog;
 use weft_proto::envoy::extension::file_access_log::file_access_log::AccessLogFormat as FileFormat;
+use weft_proto::envoy::extension::grpc_access_log::{HttpGrpcAccessLogConfig, TcpGrpcAccessLogConfig};
 use weft_proto::envoy::extension::stream_access_log::stderr_access_log::AccessLogFormat as StderrFormat;
 use weft_proto::envoy::extension::stream_access_log::stdout_access_log::AccessLogFormat as StdoutFormat;
 use weft_proto::envoy::extension::stream_access_log::{StderrAccessLog, StdoutAccessLog};
@@ -21,12 +22,15 @@ use weft_proto::google::protobuf::{self, Struct};
 use weft_proto::{Any, Name as _};
 
 use super::{Fault, unpack};
-use crate::access_log::{Flags, Format};
+use crate::access_log::{Flags, Format, agent};
 
 /// The access logs of a listener, or of its HTTP connection manager or TCP proxy.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AccessLogs {
     pub(crate) list: Vec<AccessLog>,
+    /// Whether the agent gets refused calls, and whether it gets all requests while the proxy is tapped.
+    pub(crate) has_refusals: bool,
+    pub(crate) has_tap: bool,
     /// Warnings about configured access logs that have no effect, each with the reason.
     pub(crate) notices: Vec<String>,
 }
@@ -51,10 +55,12 @@ pub(crate) enum Sink {
 impl AccessLogs {
     pub(super) fn read(wire: &[Wire]) -> Self {
         let mut logs = Self::default();
-        for wire in wire.iter().filter(|wire| !wire.filter.as_ref().is_some_and(is_off)) {
-            match AccessLog::read(wire) {
-                Ok(log) => logs.list.push(log),
-                Err(fault) => logs.notices.push(format!("{} has no effect: {fault}", wire.name)),
+        for wire in wire {
+            match (log_name(wire).as_deref(), AccessLog::read(wire)) {
+                (Some(agent::REFUSALS), _) => logs.has_refusals = true,
+                (Some(agent::TAP), _) => logs.has_tap = true,
+                (_, Ok(log)) => logs.list.push(log),
+                (_, Err(fault)) => logs.notices.push(format!("{} has no effect: {fault}", wire.name)),
             }
         }
         logs
@@ -71,15 +77,12 @@ impl AccessLog {
     }
 }
 
-/// Whether an access log is off until the runtime layer of Envoy turns it on.
-fn is_off(filter: &AccessLogFilter) -> bool {
-    match &filter.filter_specifier {
-        Some(FilterSpecifier::RuntimeFilter(switch)) => {
-            switch.percent_sampled.as_ref().is_none_or(|share| share.numerator == 0)
-        }
-        Some(FilterSpecifier::AndFilter(all)) => all.filters.iter().any(is_off),
-        Some(_) | None => false,
-    }
+/// The name of an access log over gRPC. The logs of the agent are known by their names, which also stand for their filters.
+fn log_name(wire: &Wire) -> Option<String> {
+    let access_log::ConfigType::TypedConfig(config) = wire.config_type.as_ref()?;
+    let http = unpack::<HttpGrpcAccessLogConfig>(config).map(|log| log.common_config);
+    let common = http.or_else(|_| unpack::<TcpGrpcAccessLogConfig>(config).map(|log| log.common_config));
+    Some(common.ok()??.log_name)
 }
 
 /// The response flags that the filter of an access log selects.

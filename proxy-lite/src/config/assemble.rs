@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::listener::{ConnectionSource, FilterChain, HttpSettings, Listener};
 use super::{
     AuthorizationService, ByName, Discovery, Fault, Filter, FilterSettings, NetAddr, Protocol, RateLimits, Resources,
-    Routes, Rules, SharedLimit, Target, TcpProxy, Tokens, Transport,
+    Routes, Rules, SharedLimit, Target, TcpProxy, Tokens, Tracer, Transport,
 };
 use crate::access_log::{Logs, Writers};
 use crate::data::Balance;
@@ -52,7 +52,8 @@ pub(crate) struct ActiveListener {
 struct Dependencies {
     listener: Arc<Listener>,
     routes: Option<Arc<Routes>>,
-    /// The clusters of the route table or of the TCP proxy, in its order, and that of the authorization service.
+    /// The clusters of the route table or of the TCP proxy, in its order, then those of the authorization service and of
+    /// the collector of spans.
     targets: Vec<Option<Arc<Target>>>,
     filters: Vec<Arc<FilterSettings>>,
     identity: Option<Arc<Identity>>,
@@ -111,8 +112,8 @@ pub(crate) struct Http {
     pub(crate) settings: HttpSettings,
     pub(crate) routes: Arc<Routes>,
     filters: Vec<Arc<FilterSettings>>,
-    /// The clusters of the route table, in its order, and that of the authorization service; `None`: the cluster is not
-    /// known, or cannot be used for HTTP.
+    /// The clusters of the route table, in its order, then those of the authorization service and of the collector of
+    /// spans; `None`: the cluster is not known, or cannot be used for HTTP.
     targets: Vec<Option<Arc<Target>>>,
 }
 
@@ -137,6 +138,11 @@ impl Http {
         let service = self.filter(|filter| if let Filter::Authorizer(service) = filter { Some(service) } else { None });
         // The cluster comes after those of the route table.
         service.map(|service| (service, self.target(self.routes.clusters.len())))
+    }
+
+    /// The tracer of the listener with the cluster of its collector, if there are both.
+    pub(crate) fn tracer(&self) -> Option<(&Arc<Tracer>, &Arc<Target>)> {
+        Some((self.settings.tracer.as_ref()?, self.targets.last()?.as_ref()?))
     }
 
     /// The verification of tokens, if the listener has it.
@@ -305,6 +311,10 @@ impl Assembler<'_> {
             if let Filter::Authorizer(service) = &settings.filter {
                 targets.push(self.target(&service.cluster, true)?);
             }
+        }
+        if let FilterChain::Http { rules: HttpSettings { tracer: Some(tracer), .. }, .. } = &listener.service {
+            // Requests go on without a collector.
+            targets.push(self.target(&tracer.cluster, true).ok().flatten());
         }
         Ok(Dependencies { listener: Arc::clone(listener), routes, targets, filters, identity, plain_text: None })
     }

@@ -28,6 +28,11 @@ impl Fraction {
         Self::read(wire.default_value.as_ref().ok_or("a percentage has no default_value")?)
     }
 
+    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // the conversion saturates
+    pub(crate) fn of_percent(percent: f64) -> Self {
+        Self { numerator: (percent * 10_000.0).round() as u32, denominator: 1_000_000 }
+    }
+
     pub(crate) const fn is_empty(self) -> bool {
         self.numerator == 0
     }

@@ -20,6 +20,7 @@ use super::called_address::CalledAddresses;
 use super::refuse::refuse;
 use super::server_names::ServerNames;
 use super::telemetry::Telemetry;
+use super::tracer::Tracer;
 use super::{Fault, FilterSettings, InjectedFaults, NetAddr, Rules, TcpProxy, Transport, duration, unpack};
 
 /// The listener filter that finds out which address the client of a redirected connection has called.
@@ -95,6 +96,7 @@ pub(crate) struct HttpSettings {
     pub(crate) head_max: usize,
     /// How long a connection gets new requests; `None`: always.
     pub(crate) age_max: Option<Duration>,
+    pub(crate) tracer: Option<Arc<Tracer>>,
 }
 
 /// The treatment of `%2F` and `%5C` in a path.
@@ -274,6 +276,7 @@ fn http(wire: &HttpConnectionManager) -> Result<FilterChain, Fault> {
         },
         takes_websockets: takes_websockets(upgrades)?.unwrap_or(false),
         age_max: common.max_connection_duration.map(duration).filter(|age| !age.is_zero()),
+        tracer: wire.tracing.as_ref().and_then(Tracer::read).map(Arc::new),
         head_max: wire.max_request_headers_kb.map_or(HEAD_KIB, |kib| kib.value) as usize * 1024,
     };
     Ok(FilterChain::Http { rules, routes: routes.route_config_name.clone(), filters: separate })
@@ -352,7 +355,8 @@ impl Filters {
                 let Some(http_filter::ConfigType::TypedConfig(config)) = &filter.config_type else {
                     return Err(format!("the filter {} has no typed_config", filter.name));
                 };
-                if unpack::<HttpRbac>(config)? != HttpRbac::default() {
+                let own: HttpRbac = unpack(config)?;
+                if own.rules.or(own.shadow_rules).is_some() || own.matcher.or(own.shadow_matcher).is_some() {
                     return Err("RBAC rules have to be in the route configuration".to_owned());
                 }
             }

@@ -32,6 +32,7 @@ mod telemetry;
 mod test_config;
 mod text_matcher;
 mod tokens;
+mod tracer;
 mod transport;
 
 pub(crate) use access_log::{AccessLog, AccessLogs, Sink};
@@ -65,13 +66,14 @@ pub(crate) use tcp_proxy::TcpProxy;
 pub(crate) use test_config::TestConfig;
 pub(crate) use text_matcher::TextMatcher;
 pub(crate) use tokens::{InvalidToken, Tokens, ValidTokens};
+pub(crate) use tracer::{TraceProtocol, Tracer};
 pub(crate) use transport::Transport;
 
 /// Why an xDS resource cannot be used: which part of it is invalid or not supported.
 pub(crate) type Fault = String;
 
 /// Decodes a protobuf message from the `Any` of an extension point.
-fn unpack<M: weft_proto::Message + weft_proto::Name + Default>(any: &weft_proto::Any) -> Result<M, Fault> {
+pub(crate) fn unpack<M: weft_proto::Message + weft_proto::Name + Default>(any: &weft_proto::Any) -> Result<M, Fault> {
     if any.type_url != M::type_url() {
         return Err(format!("{} is not supported", any.type_url.rsplit('/').next().unwrap_or_default()));
     }

@@ -26,6 +26,7 @@ pub(crate) struct Rules {
 
 #[derive(Clone, Debug)]
 struct Policy {
+    name: String,
     callers: Vec<Caller>,
     requests: Vec<Condition>,
 }
@@ -99,7 +100,8 @@ impl Rules {
             Ok(Action::Deny) => false,
             Ok(Action::Log) | Err(_) => return Err("the RBAC action LOG is not supported".to_owned()),
         };
-        let policies = wire.policies.values().map(Policy::read).collect::<Result<_, _>>()?;
+        let mut policies = wire.policies.iter().map(Policy::read).collect::<Result<Vec<_>, _>>()?;
+        policies.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(Self { allows, policies })
     }
 
@@ -135,6 +137,14 @@ impl Rules {
         }
     }
 
+    /// The name of the first policy that matches a request, in lexicographic order.
+    pub(crate) fn first_match(&self, caller: &str, request: &dyn RequestAttributes) -> Option<&str> {
+        let matches = |policy: &&Policy| {
+            policy.callers.iter().any(|one| one.is(caller)) && policy.requests.iter().any(|one| one.holds(request))
+        };
+        self.policies.iter().find(matches).map(|policy| policy.name.as_str())
+    }
+
     /// Whether the RBAC rules allow a TCP connection. It has no requests to match, so policies with conditions on
     /// requests deny it.
     pub(crate) fn allows_connection(&self, caller: &str) -> bool {
@@ -143,11 +153,12 @@ impl Rules {
 }
 
 impl Policy {
-    fn read(wire: &rbac::Policy) -> Result<Self, Fault> {
+    fn read((name, wire): (&String, &rbac::Policy)) -> Result<Self, Fault> {
         if wire.condition.is_some() || wire.checked_condition.is_some() {
             return Err("RBAC policies with CEL conditions are not supported".to_owned());
         }
         Ok(Self {
+            name: name.clone(),
             callers: wire.principals.iter().map(caller).collect::<Result<_, _>>()?,
             requests: wire.permissions.iter().map(condition).collect::<Result<_, _>>()?,
         })

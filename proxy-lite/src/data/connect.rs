@@ -69,7 +69,7 @@ async fn establish(target: &Target, address: &NetAddr, want: Want) -> Result<Con
             let connected = identity.connect(stream, transport, offered(target, want)).await;
             target.stats.happened(match &connected {
                 Ok(_) => UpstreamEvent::TlsHandshake,
-                Err(HandshakeError::Identity(_)) => UpstreamEvent::WrongIdentity,
+                Err(HandshakeError::Identity(_) | HandshakeError::Unwanted(_)) => UpstreamEvent::WrongIdentity,
                 Err(HandshakeError::NoCertificate | HandshakeError::Certificate(_) | HandshakeError::Other(_)) => {
                     UpstreamEvent::TlsError
                 }

@@ -70,6 +70,9 @@ pub(super) async fn serve(
     if !is_admitted {
         tracing::debug!(listener = live.name, caller = caller.as_ref().map(|peer| &peer.id), "RBAC: access denied");
         let termination = Some("rbac_access_denied_matched_policy[none]");
+        if live.connection_logs.has_refusals {
+            crate::access_log::agent::refused_connection(&log.entry());
+        }
         return log.write(&down, &Entry { termination, ..log.entry() });
     }
     let (choice, tries_max) = (Choice::default(), tcp.proxy.tries_max.map_or(TRIES_MAX, |most| most as usize));

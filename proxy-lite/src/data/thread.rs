@@ -132,20 +132,23 @@ impl Listener {
 }
 
 impl Threads {
+    /// Starts the threads of the proxy of a service.
+    ///
     /// # Errors
     /// A thread cannot be started.
-    pub(crate) fn start(count: usize) -> io::Result<Self> {
+    pub(crate) fn start(count: usize, service: &str) -> io::Result<Self> {
         let start = |number| {
             let (sender, messages) = mpsc::channel(1);
             let (started, start) = std::sync::mpsc::channel();
             let thread = std::thread::Builder::new().name(format!("proxy-{number}"));
+            let service = service.to_owned();
             let handle = thread.spawn(move || {
                 let mut builder = Builder::new_current_thread();
                 // `start` waits until the thread reports whether its runtime could be built.
                 match builder.enable_all().on_thread_unpark(clock::woken).build_local(LocalOptions::default()) {
                     Ok(runtime) => {
                         let _ = started.send(Ok(()));
-                        runtime.block_on(run(messages, number == 0));
+                        runtime.block_on(run(messages, service, number == 0));
                     }
                     Err(error) => drop(started.send(Err(error))),
                 }
@@ -208,9 +211,10 @@ impl Threads {
 }
 
 /// `is_first`: this thread runs the health checks.
-async fn run(mut messages: mpsc::Receiver<Message>, is_first: bool) {
+async fn run(mut messages: mpsc::Receiver<Message>, service: String, is_first: bool) {
     let mut health_checks = is_first.then(HealthChecks::default);
     let shared = Shared::default();
+    spawn_local(http1::export_spans(service, Rc::clone(&shared.pools)));
     let mut listeners: HashMap<String, Listener> = HashMap::new();
     let mut tidy = tokio::time::interval(TIDY_EVERY);
     loop {
@@ -424,9 +428,12 @@ async fn serve_tcp(stream: TcpStream, called: Option<SocketAddr>, current: Liste
                 live.stats.happened(match &why {
                     HandshakeError::NoCertificate => DownstreamEvent::NoCertificate,
                     HandshakeError::Certificate(_) => DownstreamEvent::WrongCertificate,
-                    HandshakeError::Identity(_) => DownstreamEvent::WrongIdentity,
+                    HandshakeError::Identity(_) | HandshakeError::Unwanted(_) => DownstreamEvent::WrongIdentity,
                     HandshakeError::Other(_) => DownstreamEvent::TlsError,
                 });
+                if live.connection_logs.has_refusals {
+                    crate::access_log::agent::refused_handshake(remote, &why);
+                }
                 if live.connection_logs.is_on() {
                     let (remote, started) = (remote.map(NetAddr::Ip), SystemTime::now());
                     live.connection_logs.write(&Entry {

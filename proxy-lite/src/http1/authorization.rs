@@ -176,8 +176,7 @@ impl Check {
 
 /// The decision in the response of a gRPC service; `None`: the service has failed.
 fn grpc_decision(done: &Done, body: &[u8]) -> Option<Result<Allowed, LocalReply>> {
-    let status = done.trailers.as_deref().and_then(|lines| value(lines, "grpc-status"));
-    if status.or_else(|| value(&done.head, "grpc-status")) != Some(b"0") {
+    if done.grpc_status() != Some(b"0") {
         return None;
     }
     let response = CheckResponse::decode(body.get(PREFIX..)?).ok()?;

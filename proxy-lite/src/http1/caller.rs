@@ -8,9 +8,10 @@ use std::time::{Duration, SystemTime};
 
 use super::local_reply::LocalReply;
 use super::record::Record;
-use super::request::{ForwardedRequest, Request};
+use super::request::{ForwardedRequest, Request, line};
 use super::routing::Incoming;
 use super::serve::Next;
+use crate::access_log::agent::{self, RequestLine};
 use crate::access_log::{Entry, Flags};
 use crate::clock;
 use crate::config::{ActiveListener, ClientCert, Http, InvalidToken, NetAddr, RateLimits, Service, Verdict};
@@ -88,8 +89,23 @@ impl Caller {
                 None => incoming.route(),
             };
         }
+        self.refuse(live, incoming)
+    }
+
+    /// Replies to a request that RBAC denies with the name of the rule, and reports it to the agent.
+    fn refuse(&self, live: &ActiveListener, mut incoming: Incoming<'_>) -> Next {
         let details = "rbac_access_denied_matched_policy[none]";
-        incoming.reply(LocalReply { details, ..LocalReply::new(403, "RBAC: access denied") })
+        let mut reply = LocalReply { details, ..LocalReply::new(403, "RBAC: access denied") };
+        if live.logs.has_refusals {
+            let named = incoming.http.routes.denials.as_ref().zip(self.peer.as_ref());
+            let named = named.and_then(|(denials, peer)| denials.first_match(&peer.id, incoming.sent));
+            let rule = named.unwrap_or(agent::DEFAULT_RULE);
+            line(&mut reply.headers, agent::RULE_HEADER, rule.as_bytes());
+            let entry = Entry { status: Some(403), details: Some(details), ..self.entry(live, SystemTime::now()) };
+            agent::refused_request(&entry, &RequestLine::of(incoming.sent), rule);
+            incoming.record.set_rule(rule);
+        }
+        incoming.reply(reply)
     }
 
     /// Whether the rate limits allow another request of the client.

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::ParseError;
 use super::body::{Body, Framing, Source};
 use super::bridge;
+use super::head::value;
 use super::replay::Replay;
 use super::response::{self, RequestInfo, Response};
 use super::route_state::Hooks;
@@ -43,6 +44,13 @@ pub(crate) struct Done {
     /// Whether the connections of the client and of the endpoint can be reused.
     pub(crate) client_stays: bool,
     pub(crate) endpoint_stays: bool,
+}
+
+impl Done {
+    /// The status of a gRPC call, which is in the trailers, or in the head of a response without a body.
+    pub(super) fn grpc_status(&self) -> Option<&[u8]> {
+        [self.trailers.as_deref(), Some(&self.head)].into_iter().flatten().find_map(|lines| value(lines, "grpc-status"))
+    }
 }
 
 /// Why the client got no complete response to its request.

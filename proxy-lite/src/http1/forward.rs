@@ -252,7 +252,7 @@ impl Forwarding<'_> {
         let done = match exchanged {
             Ok(done) => done,
             Err(ExchangeError::Dropped { status, endpoint_stays }) => {
-                stats.answered(status);
+                stats.dropped();
                 held.report_status(status);
                 if endpoint_stays {
                     held.give_back();
@@ -288,6 +288,9 @@ impl Forwarding<'_> {
         let (status, endpoint_stays) = (done.status, done.endpoint_stays);
         stats.answered(status);
         stats.took(status, clock::now() - begun);
+        if request.is_grpc && done.grpc_status().is_some_and(|status| status != b"0") {
+            stats.happened(UpstreamEvent::GrpcFailure);
+        }
         if status < 500 {
             held.answered_after(done.waited);
         }

@@ -24,6 +24,7 @@ mod route_changes;
 mod route_state;
 mod routing;
 mod serve;
+mod spans;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;
@@ -31,6 +32,7 @@ mod tests;
 pub(crate) use body::is_token;
 pub(crate) use caller::Caller;
 pub(crate) use serve::{serve, serve_streams};
+pub(crate) use spans::export as export_spans;
 
 /// Why an HTTP message is invalid. Clients get this text in the response to an invalid request.
 pub(crate) type ParseError = &'static str;

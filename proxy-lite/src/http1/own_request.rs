@@ -49,6 +49,7 @@ impl OwnRequest {
             keeps_alive: true,
             is_on_stream: true,
             is_bridged: false,
+            is_inbound: false,
         };
         let (begun, stats) = (clock::now(), &self.target.stats);
         let exchanged = exchange(&mut client, &mut held.conn, self.body, info, timeouts, None).await;

@@ -131,6 +131,7 @@ mod tests {
             client_cert: ClientCert::Set,
             takes_websockets: false,
             age_max: None,
+            tracer: None,
             head_max: 1,
         }
     }

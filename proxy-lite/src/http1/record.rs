@@ -1,4 +1,4 @@
-//! The statistics and the access log entry of a request.
+//! The statistics, the access log entry and the span of a request.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -11,9 +11,11 @@ use super::exchange::Done;
 use super::head::{Head, value};
 use super::local_reply::LocalReply;
 use super::request::ForwardedRequest;
+use super::spans::Trace;
+use crate::access_log::agent::{self, RequestLine};
 use crate::access_log::{Entry, Flags, Headers};
 use crate::clock;
-use crate::config::{ActiveListener, NetAddr, Route, Target};
+use crate::config::{ActiveListener, NetAddr, Route, Service, Target};
 use crate::data::{Conn, PooledConn};
 use crate::stats::{Active, ListenerStats};
 
@@ -24,6 +26,7 @@ pub(super) struct Record {
     _active: Active<ListenerStats>,
     /// The data for the access log; `None`: the listener has no access log.
     logged: Option<Box<Logged>>,
+    trace: Option<Box<Trace>>,
 }
 
 struct Logged {
@@ -33,6 +36,10 @@ struct Logged {
     target: Option<Arc<Target>>,
     /// The response flags of injected faults.
     flags: Flags,
+    /// `None`: the request is not sent to the agent's tap.
+    tapped: Option<RequestLine>,
+    /// The rule by which this proxy has refused the request.
+    rule: Option<String>,
 }
 
 /// The result of an HTTP request, for the statistics and the access log.
@@ -89,12 +96,26 @@ impl Record {
     /// Begins to record a request for the statistics and the access log. `request` is `None` if the request could not
     /// be parsed.
     pub(super) fn begin(live: &Arc<ActiveListener>, request: Option<&ForwardedRequest<'_>>) -> Self {
-        let logged = live.logs.is_on().then(|| {
+        let tapped =
+            request.filter(|_| live.logs.has_tap && agent::is_sampled()).map(|request| RequestLine::of(request));
+        let logged = (live.logs.is_on() || tapped.is_some()).then(|| {
             let value = |name: &str| crate::config::RequestAttributes::header(request?, name);
             let request = live.logs.request_headers(value);
-            Box::new(Logged { started: SystemTime::now(), request, route: None, target: None, flags: Flags::NONE })
+            Box::new(Logged {
+                started: SystemTime::now(),
+                request,
+                route: None,
+                target: None,
+                flags: Flags::NONE,
+                tapped,
+                rule: None,
+            })
         });
-        Self { live: Arc::clone(live), begun: clock::now(), _active: live.stats.request(), logged }
+        let trace = match (&live.service, request) {
+            (Service::Http(http), Some(request)) => Trace::begin(http, request),
+            (Service::Http(_) | Service::Tcp(_), _) => None,
+        };
+        Self { live: Arc::clone(live), begun: clock::now(), _active: live.stats.request(), logged, trace }
     }
 
     pub(super) fn set_route(&mut self, route: &Arc<Route>) {
@@ -106,6 +127,19 @@ impl Record {
     pub(super) fn set_target(&mut self, target: &Arc<Target>) {
         if let Some(logged) = &mut self.logged {
             logged.target = Some(Arc::clone(target));
+        }
+    }
+
+    pub(super) fn set_rule(&mut self, rule: &str) {
+        if let Some(logged) = &mut self.logged {
+            logged.rule = Some(rule.to_owned());
+        }
+    }
+
+    /// Writes the trace headers into the head for an endpoint of `target`.
+    pub(super) fn propagate(&mut self, target: &Target, head: &mut Vec<u8>) {
+        if let Some(trace) = &mut self.trace {
+            trace.forward(target, head);
         }
     }
 
@@ -142,13 +176,16 @@ impl Record {
         caller.entry(&self.live, started.unwrap_or_else(|| SystemTime::now() - (clock::now() - self.begun)))
     }
 
-    pub(super) fn end(self, client: &mut Conn, caller: &Caller, outcome: &Outcome) {
+    pub(super) fn end(mut self, client: &mut Conn, caller: &Caller, outcome: &Outcome) {
         let duration = clock::now() - self.begun;
         if let Some(status) = outcome.status {
             self.live.stats.answered(status, duration);
         }
         self.live.stats.received(std::mem::take(&mut client.received));
         self.live.stats.sent(std::mem::take(&mut client.sent));
+        if let Some(trace) = self.trace.take() {
+            trace.end(duration, outcome);
+        }
         let Some(logged) = &self.logged else { return };
         let logs = &self.live.logs;
         let (done, upstream) = (outcome.done.as_ref(), outcome.upstream.as_ref());
@@ -162,7 +199,7 @@ impl Record {
         let trailer = |name: &str| value(done?.trailers.as_deref()?, name);
         let (response, trailers) = (logs.response_headers(head), logs.trailers(trailer));
         let since = |time: Instant| time.saturating_duration_since(self.begun);
-        logs.write(&Entry {
+        let entry = Entry {
             duration,
             request_duration: done.and_then(|done| done.received).map(since),
             request_tx_duration: done.and_then(|done| done.sent).map(since),
@@ -184,7 +221,12 @@ impl Record {
             attempts: outcome.attempts,
             upstream_failure: outcome.upstream_failure.as_deref(),
             ..self.entry(caller)
-        });
+        };
+        logs.write(&entry);
+        if let Some(request) = &logged.tapped {
+            let of_endpoint = || str::from_utf8(value(&done?.head, agent::RULE_HEADER)?).ok();
+            agent::tapped(&entry, request, logged.rule.as_deref().or_else(of_endpoint));
+        }
     }
 }
 

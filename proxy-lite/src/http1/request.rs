@@ -376,6 +376,7 @@ mod tests {
             client_cert: ClientCert::Set,
             takes_websockets: true,
             age_max: None,
+            tracer: None,
             head_max: 1000,
         }
     }

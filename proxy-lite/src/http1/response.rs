@@ -6,6 +6,7 @@ use super::ParseError;
 use super::body::{Body, Framing, Source};
 use super::fields::Fields;
 use super::request::{line, slots};
+use crate::access_log::agent::RULE_HEADER;
 
 /// The maximum length of a response's head in bytes.
 const HEAD_MAX: usize = 256 << 10;
@@ -25,6 +26,8 @@ pub(crate) struct RequestInfo {
     pub(crate) is_on_stream: bool,
     /// The client speaks gRPC over HTTP/1.1: see `bridge.rs`.
     pub(crate) is_bridged: bool,
+    /// The client is another proxy, which must not take a header of the application for the name of a rule.
+    pub(crate) is_inbound: bool,
 }
 
 /// An ordinary request on a connection that stays open.
@@ -36,6 +39,7 @@ pub(super) const ORDINARY: RequestInfo = RequestInfo {
     keeps_alive: true,
     is_on_stream: false,
     is_bridged: false,
+    is_inbound: false,
 };
 
 /// A response whose head has been written for the client.
@@ -105,7 +109,10 @@ pub(crate) fn read(
     for part in [b"HTTP/1.1 ", digits.as_slice(), b" ", reason, b"\r\n"] {
         out.extend_from_slice(part);
     }
-    for header in parsed.headers.iter().filter(|header| fields.passes(header, parsed.headers)) {
+    let is_reserved = |name: &str| info.is_inbound && name.eq_ignore_ascii_case(RULE_HEADER);
+    for header in
+        parsed.headers.iter().filter(|header| fields.passes(header, parsed.headers) && !is_reserved(header.name))
+    {
         line(out, header.name, header.value);
     }
     if has_chunks || (has_none && !info.is_old && matches!(fields.body, Some(Body::Chunked(_)))) {

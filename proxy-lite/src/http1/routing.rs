@@ -107,6 +107,7 @@ impl Incoming<'_> {
         let upgrades = request.is_upgrade();
         let mut head = buffer::take();
         self.sent.write(upgrades, &mut head);
+        self.record.propagate(target, &mut head);
         let (is_head, is_grpc, is_on_stream) = (request.method == "HEAD", request.is_grpc(), request.is_on_stream());
         let is_bridged = is_grpc && !is_on_stream && target.speaks() == Protocol::Http2;
         let timeouts = request.deadline().map_or(forward.timeouts, |callers| forward.timeouts.within(callers));
@@ -160,7 +161,15 @@ impl Incoming<'_> {
             head,
             length: request.length,
             body,
-            info: RequestInfo { is_head, upgrades, is_old, keeps_alive, is_on_stream, is_bridged },
+            info: RequestInfo {
+                is_head,
+                upgrades,
+                is_old,
+                keeps_alive,
+                is_on_stream,
+                is_bridged,
+                is_inbound: self.caller.peer.is_some(),
+            },
             is_grpc,
             may_repeat: request.may_repeat(),
             target: Arc::clone(target),

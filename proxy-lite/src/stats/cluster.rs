@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::count::{Active, Responses, add, read};
 use super::metrics::{Scope, Value};
+use super::otlp::Totals;
 use crate::config::{Endpoint, Limits, NetAddr};
 
 /// The counters of one cluster.
@@ -49,6 +50,8 @@ pub(crate) enum UpstreamEvent {
     RetryOverflow,
     /// The endpoint closed the connection or reset the stream.
     Reset,
+    /// A gRPC call has ended with another status than OK.
+    GrpcFailure,
     TlsHandshake,
     /// The TLS handshake with an endpoint failed for another reason than the endpoint's identity.
     TlsError,
@@ -57,7 +60,7 @@ pub(crate) enum UpstreamEvent {
 }
 
 /// All events of a cluster, with the names of their counters.
-const EVENTS: [(UpstreamEvent, &str); 11] = [
+const EVENTS: [(UpstreamEvent, &str); 12] = [
     (UpstreamEvent::ConnectTimeout, "upstream_cx_connect_timeout"),
     (UpstreamEvent::NoneHealthy, "upstream_cx_none_healthy"),
     (UpstreamEvent::Overflow, "upstream_rq_pending_overflow"),
@@ -66,6 +69,7 @@ const EVENTS: [(UpstreamEvent, &str); 11] = [
     (UpstreamEvent::RetrySuccess, "upstream_rq_retry_success"),
     (UpstreamEvent::RetryOverflow, "upstream_rq_retry_overflow"),
     (UpstreamEvent::Reset, "upstream_rq_rx_reset"),
+    (UpstreamEvent::GrpcFailure, "grpc.failure"),
     (UpstreamEvent::TlsHandshake, "ssl.handshake"),
     (UpstreamEvent::TlsError, "ssl.connection_error"),
     (UpstreamEvent::WrongIdentity, "ssl.fail_verify_san"),
@@ -81,6 +85,12 @@ impl ClusterStats {
     pub(crate) fn answered(&self, status: u16) {
         add(&self.requests, 1);
         self.responses.count(status);
+    }
+
+    /// Counts a response that the client does not get, because the request is retried. As in Envoy, its status is not
+    /// counted.
+    pub(crate) fn dropped(&self) {
+        add(&self.requests, 1);
     }
 
     /// How long the response took, from the request's last byte sent to the response's last byte received.
@@ -161,6 +171,26 @@ impl ClusterStats {
         self.healthy.store(all.iter().filter(|endpoint| endpoint.is_healthy).count() as u64, Ordering::Relaxed);
         let mut ejected = self.ejected.lock().unwrap_or_else(PoisonError::into_inner);
         ejected.retain(|address, _| all.iter().any(|endpoint| endpoint.address == *address));
+    }
+
+    /// What the control plane needs to know about the calls to the cluster.
+    pub(super) fn totals(&self) -> Totals {
+        use UpstreamEvent::{GrpcFailure, NoneHealthy, Retry, Timeout};
+        let classes = ["upstream_rq_1xx", "upstream_rq_2xx", "upstream_rq_3xx", "upstream_rq_4xx", "upstream_rq_5xx"];
+        let events = [GrpcFailure, NoneHealthy, Retry, Timeout].map(|event| event as usize);
+        let events = events.map(|event| (EVENTS[event].1, read(&self.events[event])));
+        let connections = [
+            // Envoy counts failed connections here, too.
+            ("upstream_cx_total", read(&self.connections) + read(&self.failures)),
+            ("upstream_cx_connect_fail", read(&self.failures)),
+            ("upstream_cx_rx_bytes_total", read(&self.received)),
+            ("upstream_cx_tx_bytes_total", read(&self.sent)),
+        ];
+        Totals {
+            counters: classes.into_iter().zip(self.responses.classes()).chain(events).chain(connections).collect(),
+            buckets: self.responses.times().buckets,
+            open: read(&self.active_connections),
+        }
     }
 
     pub(super) fn export(&self, mut scope: Scope<'_>) {

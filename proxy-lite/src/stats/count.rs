@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::histogram::Histogram;
+use super::histogram::{Counts, Histogram};
 use super::metrics::{Scope, Value};
 
 /// Increments a gauge, and decrements it when this value is dropped.
@@ -53,6 +53,18 @@ impl Responses {
         if let Some(times) = class(status).and_then(|class| self.times.get(class)) {
             times.record(duration);
         }
+    }
+
+    /// The number of responses of each class.
+    pub(super) fn classes(&self) -> [u64; 5] {
+        self.classes.each_ref().map(read)
+    }
+
+    /// The times of the responses of all classes.
+    pub(super) fn times(&self) -> Counts {
+        let mut all = Counts::default();
+        self.times.iter().for_each(|times| all += &times.counts());
+        all
     }
 
     /// Adds the statistics of HTTP responses, such as `upstream_rq_2xx` and `upstream_rq_time`, to `scope`.

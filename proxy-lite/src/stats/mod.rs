@@ -11,6 +11,7 @@ mod histogram;
 mod labels;
 mod listener;
 mod metrics;
+mod otlp;
 mod server;
 
 use std::collections::BTreeMap;
@@ -26,6 +27,7 @@ pub(crate) use count::Active;
 pub(crate) use labels::of_proxy;
 pub(crate) use listener::{DownstreamEvent, ListenerName, ListenerStats};
 pub(crate) use metrics::Metrics;
+pub(crate) use otlp::Deltas;
 pub(crate) use server::{Server, State};
 
 use metrics::Value;

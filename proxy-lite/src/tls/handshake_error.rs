@@ -10,8 +10,10 @@ pub(crate) enum HandshakeError {
     NoCertificate,
     /// The peer's certificate does not chain to a trusted root, or is not valid now.
     Certificate(rustls::Error),
-    /// The certificate has an unexpected identity.
+    /// The certificate has no identity, or one that its CA may not issue.
     Identity(String),
+    /// The certificate has this SPIFFE id, which is not among the wanted ones.
+    Unwanted(String),
     /// Another error of TLS or of the connection.
     Other(String),
 }
@@ -31,6 +33,7 @@ impl fmt::Display for HandshakeError {
         match self {
             Self::NoCertificate => rustls::Error::NoCertificatesPresented.fmt(f),
             Self::Certificate(wrong) => wrong.fmt(f),
+            Self::Unwanted(id) => write!(f, "the peer has the unexpected identity {id}"),
             Self::Identity(why) | Self::Other(why) => f.write_str(why),
         }
     }

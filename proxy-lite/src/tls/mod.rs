@@ -180,7 +180,7 @@ impl Identity {
         }
         match wanted.iter().any(|id| id.matches(peer.id.as_bytes())) {
             true => Ok(peer),
-            false => Err(HandshakeError::Identity(format!("the peer has the unexpected identity {}", peer.id))),
+            false => Err(HandshakeError::Unwanted(peer.id.clone())),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod client;
 mod node;
+pub(crate) mod runtime;
 mod session;
 
 pub(crate) use client::{connect, describe, subscribe};

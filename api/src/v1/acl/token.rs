@@ -267,7 +267,8 @@ pub(crate) fn itself(call: &Call, view: &StateView<'_>) -> Outcome {
     let Some(token) = found.filter(|token| token.value.accessor != Token::ANONYMOUS) else {
         return Ok(ApiError::forbidden("ACL not found").into());
     };
-    Ok(Answer::json(TokenRow::new(view, &token, Some(call.token.reveal().to_owned()))))
+    let secret = (!call.query.has("hide-secret")).then(|| call.token.reveal().to_owned());
+    Ok(Answer::json(TokenRow::new(view, &token, secret)))
 }
 
 /// Lists the ACL tokens, optionally only those with a given policy, role, service identity or auth method.

@@ -9,6 +9,7 @@ mod http1;
 mod http2;
 mod load;
 mod pair;
+mod reporting;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -67,7 +68,10 @@ pub(crate) async fn run(weft: &Path, envoy: Option<&Path>, cases: &str, short: b
         true => Rounds { count: 3, length: Duration::from_secs(2) },
         false => Rounds { count: 7, length: Duration::from_secs(4) },
     };
-    let outcome = compare(&setup, &ProxyKind::all(envoy), cases, generator.handle(), rounds).await;
+    let mut outcome = compare(&setup, &ProxyKind::all(envoy), cases, generator.handle(), rounds).await;
+    if let Some(envoy) = envoy.filter(|_| outcome.is_ok() && cases == "reporting") {
+        outcome = reporting::compare(&setup, envoy, generator.handle(), short).await;
+    }
     // Dropping a tokio runtime blocks, which panics inside another runtime.
     generator.shutdown_background();
     outcome

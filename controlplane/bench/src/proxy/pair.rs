@@ -23,6 +23,8 @@ pub(super) enum ProxyKind {
     Weft,
     /// Envoy with the configuration that weft generates for it.
     Envoy(PathBuf),
+    /// Envoy that reports neither calls nor refusals, and cannot be tapped.
+    SilentEnvoy(PathBuf),
     HaProxy,
 }
 
@@ -38,6 +40,7 @@ impl ProxyKind {
         match self {
             Self::Weft => "weft",
             Self::Envoy(_) => "envoy",
+            Self::SilentEnvoy(_) => "silent",
             Self::HaProxy => "haproxy",
         }
     }
@@ -74,7 +77,7 @@ impl Pair {
         let mut api = Connection::open(setup.agent.http).await?;
         let commands = match kind {
             ProxyKind::HaProxy => haproxy::commands(&mut api, protocol, [entry, public, backend.port()], home).await?,
-            ProxyKind::Weft | ProxyKind::Envoy(_) => {
+            ProxyKind::Weft | ProxyKind::Envoy(_) | ProxyKind::SilentEnvoy(_) => {
                 let speaks = if protocol == Protocol::Http1 { "http" } else { protocol.name() };
                 api.put("/v1/config", &json!({"Kind": "service-defaults", "Name": name, "Protocol": speaks})).await?;
                 let sources = json!([{"Name": caller, "Action": "allow"}, {"Name": "*", "Action": "deny"}]);
@@ -123,7 +126,7 @@ fn sidecar(setup: &BenchSetup<'_>, kind: &ProxyKind, service: &str, home: &Path)
     let (agent, admin) = (setup.agent.http.to_string(), loopback(admin).to_string());
     let of = ["--sidecar-for", service, "--http-addr", &agent, "--admin-bind", &admin];
     let mut weft = Command::new(setup.weft);
-    let ProxyKind::Envoy(envoy) = kind else {
+    let (ProxyKind::Envoy(envoy) | ProxyKind::SilentEnvoy(envoy)) = kind else {
         weft.args(["connect", "proxy"]).args(of).args(["--concurrency", "1"]).env("STATE_DIRECTORY", home);
         return Ok(weft);
     };
@@ -134,7 +137,13 @@ fn sidecar(setup: &BenchSetup<'_>, kind: &ProxyKind, service: &str, home: &Path)
         String::from_utf8_lossy(&printed.stderr)
     );
     let bootstrap = home.join(format!("{service}.json"));
-    std::fs::write(&bootstrap, printed.stdout)?;
+    let mut config: serde_json::Value = serde_json::from_slice(&printed.stdout)?;
+    if matches!(kind, ProxyKind::SilentEnvoy(_)) {
+        config["stats_sinks"] = json!([]);
+        // The same filters, without those for refusals and taps.
+        config["node"]["metadata"]["listener_form"] = json!(1);
+    }
+    std::fs::write(&bootstrap, config.to_string())?;
     let mut command = Command::new(envoy);
     command.arg("--config-path").arg(bootstrap);
     command.args(["--concurrency", "1", "--disable-hot-restart", "--log-level", "error"]);

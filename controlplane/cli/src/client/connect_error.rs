@@ -16,7 +16,7 @@ const WHERE: &str = "set the agent's address with --http-addr or WEFT_HTTP_ADDR"
 /// Why a connection to an agent failed, and how to fix it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ConnectError {
-    pub(super) why: String,
+    pub(crate) why: String,
     /// Advice on how to fix the connection error, in complete sentences; empty if there is none.
     pub(super) hint: String,
 }

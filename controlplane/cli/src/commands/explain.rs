@@ -183,7 +183,7 @@ fn decided(decision: &Value) -> Option<Line> {
 }
 
 /// `intention web => payments, permission 1`.
-fn name(rule: &Value) -> String {
+pub(crate) fn name(rule: &Value) -> String {
     match rule["By"].as_str() {
         Some("intention") => {
             let permission = rule["Permission"].as_u64().map(|position| format!(", permission {position}"));

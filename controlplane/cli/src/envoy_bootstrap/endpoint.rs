@@ -6,6 +6,8 @@ use serde_json::{Value, json};
 
 use crate::client::Address;
 
+const HTTP_OPTIONS: &str = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
+
 /// Envoy's JSON for an IP address with a port.
 pub(super) fn socket(address: SocketAddr) -> Value {
     json!({ "socket_address": { "address": address.ip(), "port_value": address.port() } })
@@ -46,7 +48,7 @@ pub(super) fn cluster(name: &str, to: &[Address]) -> Value {
 pub(super) fn http2_cluster(name: &str, to: &[Address]) -> Value {
     let mut cluster = cluster(name, to);
     cluster["typed_extension_protocol_options"] = json!({
-        "envoy.extensions.upstreams.http.v3.HttpProtocolOptions": {
+        HTTP_OPTIONS: {
             "@type": "type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions",
             "explicit_http_config": {
                 "http2_protocol_options": { "connection_keepalive": { "interval": "30s", "timeout": "10s" } },
@@ -54,4 +56,24 @@ pub(super) fn http2_cluster(name: &str, to: &[Address]) -> Value {
         },
     });
     cluster
+}
+
+/// Makes an HTTP/2 cluster add an ACL token to its requests. Access logs need this: they are configured in listeners,
+/// which several proxies share and which therefore contain no token.
+pub(super) fn add_token(cluster: &mut Value, token: &str) {
+    if token.is_empty() {
+        return;
+    }
+    // In the value of a header, `%` begins a command operator.
+    let header = json!({ "key": "x-consul-token", "value": token.replace('%', "%%") });
+    cluster["typed_extension_protocol_options"][HTTP_OPTIONS]["http_filters"] = json!([{
+        "name": "envoy.filters.http.header_mutation",
+        "typed_config": {
+            "@type": "type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation",
+            "mutations": { "request_mutations": [{ "append": { "header": header, "append_action": "ADD_IF_ABSENT" } }] },
+        },
+    }, {
+        "name": "envoy.filters.http.upstream_codec",
+        "typed_config": { "@type": "type.googleapis.com/envoy.extensions.filters.http.upstream_codec.v3.UpstreamCodec" },
+    }]);
 }

@@ -4,7 +4,9 @@
 //! Proxy (from the agent) + EnvoySettings (flags) -> Options (its envoy_* keys) -> build -> JSON
 //! ```
 
+mod edges;
 mod endpoint;
+mod essential_stats;
 mod options;
 mod static_listener;
 mod stats;
@@ -78,7 +80,7 @@ pub(crate) fn build(proxy: &Proxy, settings: &EnvoySettings, env: &Env) -> Resul
         },
         "node": node(proxy),
         "static_resources": static_resources(settings, &options),
-        "stats_config": options.stats_config.clone().unwrap_or_else(|| stats::config(proxy, &options.stats_tags)),
+        "stats_config": options.stats_config.clone().unwrap_or_else(|| stats::config(proxy, &options)),
         "dynamic_resources": dynamic_resources(settings.token.reveal()),
         "layered_runtime": {
             "layers": [{
@@ -95,9 +97,8 @@ pub(crate) fn build(proxy: &Proxy, settings: &EnvoySettings, env: &Env) -> Resul
             }],
         },
     });
-    if !options.stats_sinks.is_empty() {
-        bootstrap["stats_sinks"] = json!(options.stats_sinks);
-    }
+    bootstrap["stats_sinks"] =
+        options.stats_sinks.into_iter().chain([edges::sink(proxy, settings.token.reveal())]).collect();
     if let Some(interval) = options.stats_flush_interval {
         bootstrap["stats_flush_interval"] = json!(interval);
     }
@@ -115,13 +116,14 @@ fn node(proxy: &Proxy) -> Value {
             "namespace": "default",
             "partition": "default",
             "node_name": proxy.node,
-            LISTENER_FORM: 1,
+            LISTENER_FORM: 2,
         },
     })
 }
 
 fn static_resources(settings: &EnvoySettings, options: &Options) -> Value {
     let mut control_plane = endpoint::http2_cluster(AGENT_CLUSTER, &settings.control_plane);
+    endpoint::add_token(&mut control_plane, settings.token.reveal());
     if settings.control_plane.iter().any(Address::is_secure) {
         control_plane["transport_socket"] = transport::socket(&settings.control_plane, &settings.tls);
     }
@@ -147,11 +149,16 @@ fn dynamic_resources(token: &str) -> Value {
         "ads_config": {
             "api_type": "DELTA_GRPC",
             "transport_api_version": "V3",
-            "grpc_services": [{
-                "initial_metadata": [{ "key": "x-consul-token", "value": token }],
-                "envoy_grpc": { "cluster_name": AGENT_CLUSTER },
-            }],
+            "grpc_services": [agent_service(token)],
         },
+    })
+}
+
+/// Envoy's JSON for a gRPC service of the control plane.
+fn agent_service(token: &str) -> Value {
+    json!({
+        "initial_metadata": [{ "key": "x-consul-token", "value": token }],
+        "envoy_grpc": { "cluster_name": AGENT_CLUSTER },
     })
 }
 

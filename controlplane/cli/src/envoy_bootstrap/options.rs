@@ -14,6 +14,8 @@ use crate::env::Env;
 pub(super) struct Options {
     pub(super) exposed_pages: Vec<ExposedPage>,
     pub(super) stats_sinks: Vec<Value>,
+    /// Whether Envoy keeps all its statistics, with all of Consul's tags.
+    pub(super) keeps_all_stats: bool,
     pub(super) stats_tags: Vec<(String, String)>,
     /// Replaces the default `stats_config` of Envoy's bootstrap.
     pub(super) stats_config: Option<Value>,
@@ -75,6 +77,7 @@ impl Options {
                 .filter_map(|page| keys.exposed_page(page).transpose())
                 .collect::<Result<_, _>>()?,
             stats_sinks,
+            keeps_all_stats: keys.keeps_all_stats()?,
             stats_tags: keys.tags()?,
             stats_config: keys.json("envoy_stats_config_json")?,
             stats_flush_interval: keys.text("envoy_stats_flush_interval")?,
@@ -110,6 +113,14 @@ impl Keys<'_> {
         let Some(text) = self.text(key)? else { return Ok(Vec::new()) };
         let list = if text.trim_start().starts_with('[') { text } else { format!("[{text}]") };
         serde_json::from_str(&list).map_err(|error| format!("{key}: {error}"))
+    }
+
+    fn keeps_all_stats(&self) -> Result<bool, String> {
+        match self.text("weft_stats")?.as_deref() {
+            None | Some("essential") => Ok(false),
+            Some("all") => Ok(true),
+            Some(other) => Err(format!("weft_stats: expected \"essential\" or \"all\", found {other:?}")),
+        }
     }
 
     fn tags(&self) -> Result<Vec<(String, String)>, String> {

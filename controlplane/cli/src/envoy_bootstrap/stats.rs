@@ -6,7 +6,8 @@
 
 use serde_json::{Value, json};
 
-use super::Proxy;
+use super::options::Options;
+use super::{Proxy, essential_stats};
 
 /// A part of the dotted name of an Envoy cluster or listener; `end` is the regular expression of the separator after
 /// it.
@@ -34,19 +35,25 @@ const CLUSTER_TAGS: &[(&str, usize, usize)] = &[
 ];
 const UPSTREAM_TAGS: &[(&str, usize)] = &[("service", 0), ("namespace", 1), ("partition", 2), ("datacenter", 3)];
 
-/// Builds Envoy's `stats_config`: the built-in statistics tags, then the user's `extra` tags.
-pub(super) fn config(proxy: &Proxy, extra: &[(String, String)]) -> Value {
-    let clusters = CLUSTER_TAGS.iter().map(|(tag, first, last)| {
+/// The tags that Envoy has by default: Consul's dashboards select by them, and they tell the time series apart.
+const ESSENTIAL_TAGS: &[&str] = &["service_subset", "service", "datacenter", "target"];
+
+/// Builds Envoy's `stats_config`: the built-in statistics tags, then those of the user.
+pub(super) fn config(proxy: &Proxy, options: &Options) -> Value {
+    let is_kept = |tag: &str| options.keeps_all_stats || ESSENTIAL_TAGS.contains(&tag);
+    let clusters = CLUSTER_TAGS.iter().filter(|(tag, ..)| is_kept(tag)).map(|(tag, first, last)| {
         regex_tag(
             &format!("consul.destination.{tag}"),
             &tag_regex(r"^cluster\.", CLUSTER, r"consul\.", (*first, *last)),
         )
     });
-    let upstreams = UPSTREAM_TAGS.iter().map(|(tag, part)| {
-        regex_tag(
-            &format!("consul.upstream.{tag}"),
-            &tag_regex(r"^(?:tcp|http)\.upstream\.", UPSTREAM, "", (*part, *part)),
-        )
+    // If an expression begins with a plain word, Envoy tries it only on the names that begin with this word.
+    let filters: &[&str] = if options.keeps_all_stats { &["(?:tcp|http)"] } else { &["tcp", "http"] };
+    let upstreams = UPSTREAM_TAGS.iter().filter(|(tag, _)| is_kept(tag)).flat_map(|(tag, part)| {
+        filters.iter().map(move |filter| {
+            let regex = tag_regex(&format!(r"^{filter}\.upstream\."), UPSTREAM, "", (*part, *part));
+            regex_tag(&format!("consul.upstream.{tag}"), &regex)
+        })
     });
     let source = [
         ("local_cluster", proxy.service.as_str()),
@@ -55,10 +62,16 @@ pub(super) fn config(proxy: &Proxy, extra: &[(String, String)]) -> Value {
         ("consul.source.partition", "default"),
         ("consul.source.datacenter", &proxy.datacenter),
     ];
-    let fixed = source.into_iter().chain(extra.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    let fixed =
+        source.into_iter().chain(options.stats_tags.iter().map(|(name, value)| (name.as_str(), value.as_str())));
     let fixed = fixed.map(|(name, value)| json!({ "tag_name": name, "fixed_value": value }));
     let tags: Vec<_> = clusters.chain(upstreams).chain(fixed).collect();
-    json!({ "stats_tags": tags, "use_all_default_tags": true })
+    let mut config = json!({ "stats_tags": tags, "use_all_default_tags": true });
+    if !options.keeps_all_stats {
+        config["stats_matcher"] = essential_stats::matcher();
+        config["histogram_bucket_settings"] = essential_stats::buckets();
+    }
+    config
 }
 
 fn regex_tag(name: &str, regex: &str) -> Value {

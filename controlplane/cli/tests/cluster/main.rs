@@ -5,6 +5,7 @@
 mod harness;
 
 mod agents;
+mod edges;
 mod federation;
 mod forming;
 mod join_secret;
@@ -13,6 +14,7 @@ mod listeners;
 mod peering;
 mod proxies;
 mod recovery;
+mod refusals;
 mod rejected_servers;
 mod replacing;
 mod revoking;

@@ -14,7 +14,7 @@ use weft_proto::envoy::rate_limits::RateLimitRequest;
 use weft_proto::envoy::rate_limits::rate_limit_response::Code;
 use weft_proto::envoy::rate_limits::rate_limit_service_client::RateLimitServiceClient;
 
-use crate::harness::{Cluster, Server, XdsClient, free_port};
+use crate::harness::{Cluster, Server, XdsClient, free_port, run, until_ok};
 
 /// The warning that a new CA root is activated although a proxy has not acknowledged it within the time limit.
 const NOT_ACKNOWLEDGED: &str = "activating the new CA root although not all proxies have acknowledged it";
@@ -152,4 +152,31 @@ async fn a_shared_limit_is_kept_in_each_second() {
     let busiest = allowed.iter().map(within).max().unwrap_or_default();
     println!("{} of 6000 requests in 4 s, {busiest} in the busiest second", allowed.len());
     assert!(busiest <= 1100 && allowed.len() > 2000, "{} allowed, {busiest} in one second", allowed.len());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_agent_lists_the_proxies_of_all_servers_and_names_a_dead_one() {
+    let mut cluster = Cluster::formed(141, 3).await;
+    register_web(&cluster.servers[0]).await;
+    let mut sidecar = XdsClient::open(&cluster.servers[1].setup.address, Secret::type_url(), &["roots"]).await;
+    let first = sidecar.response().await;
+    sidecar.acknowledge(first);
+    let agent = cluster.agent(9).await;
+    let listed = agent.get("/v1/weft/proxies?all").await;
+    assert_eq!(
+        (&listed["Servers"]["Answered"], &listed["Proxies"][0]["Server"]),
+        (&json!(3), &json!("n2")),
+        "{listed}"
+    );
+    let resources = agent.get("/v1/weft/proxies/n1/web-sidecar-proxy/resources").await;
+    assert_eq!(resources["Resources"][0]["Name"], "roots", "{resources}");
+
+    cluster.servers[1].kill();
+    let address = format!("{}:8500", agent.setup.address);
+    until_ok("the proxy is away", Duration::from_secs(30), async || {
+        let shown = run(&["proxies", "--lagging", "--http-addr", &address]).await;
+        let fits = shown.code == 2 && shown.stdout.contains("away") && shown.stdout.contains("not counted: n2\n");
+        if fits { Ok(()) } else { Err(shown.stdout + &shown.stderr) }
+    })
+    .await;
 }

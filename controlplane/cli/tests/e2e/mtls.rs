@@ -26,7 +26,7 @@ async fn assert_nothing_passes(mesh: &Mesh, identity: Option<&Identity>) {
 
 #[tokio::test]
 async fn calls_between_two_envoys_use_tls_1_3() {
-    let mesh = Plan::of(Protocol::Tcp).start().await;
+    let mesh = Plan::of(Protocol::Tcp).with_all_stats().start().await;
     assert_eq!(mesh.call().await.unwrap(), "api-1 hello");
     let listener = mesh.api.envoy.stats(&format!("listener.*{}.ssl", mesh.api.public)).await;
     let sum = |suffix: &str| listener.iter().filter(|(name, _)| name.ends_with(suffix)).map(|(_, n)| n).sum::<u64>();

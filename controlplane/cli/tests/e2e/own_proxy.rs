@@ -104,7 +104,7 @@ async fn websockets_work_and_are_closed_when_their_caller_is_denied() {
 #[tokio::test]
 async fn requests_and_websockets_work_with_http2_between_sidecars() {
     for own in [OwnProxy::Neither, OwnProxy::Caller, OwnProxy::Callee, OwnProxy::Both] {
-        let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+        let mesh = Plan::of(Protocol::Http).with_own(own).with_all_stats().start().await;
         let entry =
             json!({ "Kind": "service-defaults", "Name": "api", "Protocol": "http", "HTTP2BetweenSidecars": true });
         mesh.agent.write_config(&entry).await;

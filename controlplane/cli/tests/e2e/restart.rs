@@ -110,7 +110,7 @@ async fn survives_agent_kill(plan: Plan) {
 
 #[tokio::test]
 async fn unchanged_resources_are_not_sent_again_after_a_restart() {
-    let mut mesh = Plan::of(Protocol::Http).durable().start().await;
+    let mut mesh = Plan::of(Protocol::Http).with_all_stats().durable().start().await;
     let state = async |envoy: &Envoy, stats: &str| (versions(envoy).await, envoy.stats(stats).await);
     let web = state(&mesh.web, ENDPOINT_CHANGES).await;
     let api = state(&mesh.api.envoy, CHANGES).await;

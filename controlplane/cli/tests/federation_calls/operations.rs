@@ -79,6 +79,7 @@ async fn a_secondary_serves_calls_after_a_restart_without_the_primary() {
 async fn proxies_get_no_update_when_the_servers_reconnect() {
     let federation = Federation::new(188).await;
     let [mut dc1, mut dc2] = federation.start().await;
+    dc1.write_config(&json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"weft_stats": "all"}})).await;
     let upstreams = ["api", "probe"].map(|service| Upstream::new(service, Protocol::Http, "dc2", "none").patient());
     for (service, caller, upstream) in [("api", "web", &upstreams[..1]), ("probe", "prober", &upstreams[1..])] {
         dc1.define(service, Protocol::Http).await;

@@ -10,7 +10,7 @@ use weft_model::names::WILDCARD;
 use weft_model::re2;
 
 use super::expr::Expr;
-use super::{Authorization, Layer7, Principal, Terms, condition};
+use super::{Authorization, Layer7, Principal, Terms, condition, denial};
 use crate::Notice;
 
 /// Compiles the intentions of one destination into authorization rules. `intentions` must be sorted by precedence.
@@ -28,6 +28,7 @@ pub fn compile(intentions: &[Intention], terms: Terms, trust_domain: &str) -> Au
         listed,
         layer4: Vec::new(),
         layer7: Vec::new(),
+        denials: Vec::new(),
         trust_domain: trust_domain.to_owned(),
         peer_domains: Vec::new(),
         admitted: Vec::new(),
@@ -89,6 +90,7 @@ pub(super) fn header_names(intentions: &[Intention]) -> impl Iterator<Item = &St
 
 impl Authorization {
     fn add(&mut self, principal: Principal, intention: &Intention, terms: Terms) {
+        self.denials.extend(denial::of(intention, &principal, terms));
         let token = intention.jwt.as_ref().map(condition::token);
         match &intention.rule {
             Rule::Action(action) => match token.filter(|_| *action == Action::Allow) {
@@ -159,7 +161,7 @@ impl Authorization {
 
 /// The conditions of those permissions of an intention whose action is `listed`. Each condition excludes the requests
 /// that an earlier permission with the other action matches.
-fn rules(permissions: &[Permission], listed: Action, guard_paths: bool) -> Vec<Expr> {
+pub(super) fn rules(permissions: &[Permission], listed: Action, guard_paths: bool) -> Vec<Expr> {
     let mut rules = Vec::new();
     let mut decided: Vec<Expr> = Vec::new();
     for permission in permissions.iter().filter(|permission| !permission.audit) {

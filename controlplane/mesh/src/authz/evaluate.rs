@@ -26,6 +26,15 @@ pub fn evaluate(authorization: &Authorization, source: &str, request: Option<&Re
     }
 }
 
+/// The name of the denial that a proxy reports for a request from the caller with this SPIFFE ID.
+#[must_use]
+pub fn evaluate_denials<'a>(authorization: &'a Authorization, source: &str, request: &Request) -> Option<&'a str> {
+    let matching = authorization.denials.iter().filter(|denial| {
+        principal_matches(&denial.principal, &authorization.trust_domain, source) && holds(&denial.condition, request)
+    });
+    matching.map(|denial| denial.name.as_str()).min()
+}
+
 fn principal_matches(principal: &Principal, trust_domain: &str, source: &str) -> bool {
     let (pattern, but) = principal.patterns(trust_domain);
     let matches = |pattern: &String| matches_whole(pattern, source.as_bytes());

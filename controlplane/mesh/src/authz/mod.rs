@@ -14,6 +14,7 @@
 mod compile;
 mod condition;
 mod decide;
+mod denial;
 mod evaluate;
 mod expr;
 mod path;
@@ -33,7 +34,8 @@ use crate::{Notice, names, trust};
 pub use compile::compile;
 pub(crate) use condition::plain_path;
 pub use decide::{decide, verdict};
-pub use evaluate::evaluate;
+pub use denial::{DEFAULT_RULE, Denial, split_revision};
+pub use evaluate::{evaluate, evaluate_denials};
 pub use expr::Expr;
 pub use rules::{ListedRule, rules};
 
@@ -76,6 +78,8 @@ pub struct Authorization {
     pub layer4: Vec<Principal>,
     /// Callers for which the action `listed` applies to some requests.
     pub layer7: Vec<Layer7>,
+    /// The rules that deny, with their names.
+    pub denials: Vec<Denial>,
     /// The trust domain of this mesh.
     pub trust_domain: String,
     /// The trust domains of the cluster peers to which the service is exported.

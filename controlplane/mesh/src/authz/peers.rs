@@ -6,7 +6,7 @@ use weft_model::intention::{Action, Intention, Rule};
 use weft_model::names::WILDCARD;
 
 use super::compile::{compile, refuse_underscores};
-use super::{Authorization, Layer7, Principal, Terms};
+use super::{Authorization, Denial, Layer7, Principal, Terms};
 use crate::trust::Trust;
 
 /// The intentions that decide about the callers at one peer, sorted by precedence. `intentions` are all of a destination.
@@ -16,7 +16,12 @@ use crate::trust::Trust;
 fn intentions_of_peer(intentions: &[Intention], peer: &str) -> Vec<Intention> {
     let mut for_all = intentions.iter().filter(|found| found.source_peer.is_empty() && found.source == WILDCARD);
     let restricting = for_all.find(|found| found.rule != Rule::Action(Action::Allow) || found.jwt.is_some());
-    let denial = restricting.map(|found| Intention { rule: Rule::Action(Action::Deny), jwt: None, ..found.clone() });
+    let denial = restricting.map(|found| Intention {
+        source_peer: peer.to_owned(),
+        rule: Rule::Action(Action::Deny),
+        jwt: None,
+        ..found.clone()
+    });
     intentions.iter().filter(|found| found.source_peer == peer).cloned().chain(denial).collect()
 }
 
@@ -35,6 +40,8 @@ pub(super) fn compile_all(
         all.layer4.extend(compiled.layer4.into_iter().map(at_peer));
         let layer7 = compiled.layer7.into_iter();
         all.layer7.extend(layer7.map(|Layer7 { principal, rules }| Layer7 { principal: at_peer(principal), rules }));
+        let denials = compiled.denials.into_iter();
+        all.denials.extend(denials.map(|denial| Denial { principal: at_peer(denial.principal), ..denial }));
         all.admitted.extend(compiled.admitted.into_iter().map(at_peer));
         all.notices.extend(compiled.notices);
         all.peer_domains.push(domain.clone());

@@ -6,7 +6,7 @@ use weft_model::catalog::{Proxy, Service};
 use weft_model::config_entry::{self, EnvoyExtension, PatchedResource, PropertyPatch, WasmPlugin};
 use weft_state::StateView;
 
-use super::{ClusterId, Part, Plan, outbound};
+use super::{ClusterId, OtlpLog, Part, Plan, outbound, telemetry};
 use crate::Mesh;
 use crate::routing::millis;
 
@@ -59,6 +59,8 @@ pub enum ExtensionKind {
 pub(super) struct Extensions {
     pub(super) inbound: Vec<ExtensionFilterRef>,
     pub(super) outbound: Vec<ExtensionFilterRef>,
+    pub(super) inbound_logs: Vec<OtlpLog>,
+    pub(super) outbound_logs: Vec<OtlpLog>,
     pub(super) patches: Vec<PropertyPatch>,
 }
 
@@ -88,6 +90,14 @@ pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, sidecar: &
             config_entry::ExtensionSettings::Wasm(plugin) => (ExtensionKind::Wasm, ExtensionSettings::Wasm(plugin)),
             config_entry::ExtensionSettings::Override(mut patches) => {
                 extensions.patches.append(&mut patches);
+                continue;
+            }
+            config_entry::ExtensionSettings::AccessLog(log) => {
+                let (logs, direction) = match is_outbound {
+                    true => (&mut extensions.outbound_logs, "outbound"),
+                    false => (&mut extensions.inbound_logs, "inbound"),
+                };
+                logs.extend(telemetry::add_log(plan, mesh, view, sidecar, (*log, direction)));
                 continue;
             }
             config_entry::ExtensionSettings::ExtProc(processor) => {
@@ -143,6 +153,8 @@ pub(super) fn patched(part: Part, patches: &[PropertyPatch]) -> Part {
         | Part::Tokens(_)
         | Part::Authorizer(_)
         | Part::Extension(_)
+        | Part::Collector(_)
+        | Part::CustomTracing(_)
         | Part::Patched(_)
         | Part::Aggregate(_)
         | Part::MeshGateway(_)

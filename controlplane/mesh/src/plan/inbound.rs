@@ -9,8 +9,8 @@ use weft_model::config_entry::Protocol;
 use weft_state::StateView;
 
 use super::{
-    ExtensionFilterRef, ListenerForm, Listeners, Part, Plan, RateLimits, SharedLimit, Tokens, extensions,
-    keeps_header_case,
+    ExtensionFilterRef, ListenerForm, Listeners, OtlpLog, Part, Plan, RateLimits, SharedLimit, Tokens, Tracing,
+    extensions, keeps_header_case,
 };
 use crate::address::{Bind, Local};
 use crate::no_effect::EXACT;
@@ -51,8 +51,9 @@ pub struct Inbound {
     pub has_authorizer: bool,
     /// The filters that the user added.
     pub extensions: Vec<ExtensionFilterRef>,
-    /// Whether the proxy sends traces of inbound requests.
-    pub traced: bool,
+    /// The access logs that the user added.
+    pub logs: Vec<OtlpLog>,
+    pub tracing: Option<Tracing>,
     /// `None` for a sidecar.
     pub linked: Option<Linked>,
 }
@@ -141,7 +142,8 @@ fn add_listener(
                 Inbound {
                     form: listeners.form,
                     extensions: listeners.extensions.inbound.clone(),
-                    traced: listeners.is_traced,
+                    logs: listeners.extensions.inbound_logs.clone(),
+                    tracing: listeners.tracing.clone(),
                     ..inbound
                 },
             );
@@ -184,7 +186,7 @@ fn with_filters(plan: &mut Plan, view: &StateView<'_>, about: &str, inbound: Inb
             ("RateLimits", defaults.rate_limits.is_some()),
             ("ExtAuthz", defaults.ext_authz.is_some()),
             ("MaxConnectionAge", !defaults.max_connection_age.is_zero()),
-            ("EnvoyExtensions", !inbound.extensions.is_empty()),
+            ("EnvoyExtensions", !inbound.extensions.is_empty() || !inbound.logs.is_empty()),
         ];
         for (field, _) in for_http.into_iter().filter(|(_, is_set)| *is_set) {
             plan.notice(about, format!("{field} has no effect: it needs an HTTP protocol"));
@@ -192,7 +194,7 @@ fn with_filters(plan: &mut Plan, view: &StateView<'_>, about: &str, inbound: Inb
         return Inbound { is_permissive, extensions: Vec::new(), ..inbound };
     }
     // Filters with separate settings may be in the listener before they have anything to do.
-    let has_all_filters = inbound.form == ListenerForm::Uniform;
+    let has_all_filters = inbound.form.is_uniform();
     let has_rate_limits = has_all_filters || defaults.rate_limits.is_some();
     if has_rate_limits {
         let is_shared = defaults.rate_limits.as_ref().is_some_and(|limits| limits.shared.is_some());
@@ -282,7 +284,8 @@ fn listener(
         has_rate_limits: false,
         has_authorizer: false,
         extensions: Vec::new(),
-        traced: false,
+        logs: Vec::new(),
+        tracing: None,
         linked: None,
     }
 }

@@ -13,6 +13,10 @@ pub enum ListenerForm {
     /// Listeners have the same filters and options for all HTTP protocols and settings, so that a change of these closes
     /// no connection.
     Uniform,
+    /// Uniform listeners that also report refused calls to the agent, name the rule in their replies, and can be tapped.
+    Reporting,
+    /// The listeners of weft's own proxy: as needed, and reporting.
+    OwnProxy,
 }
 
 impl ListenerForm {
@@ -20,16 +24,29 @@ impl ListenerForm {
     /// does not know stands for the latest form.
     #[must_use]
     pub const fn numbered(number: u32) -> Self {
-        if number == 0 { Self::AsNeeded } else { Self::Uniform }
+        match number {
+            0 => Self::AsNeeded,
+            1 => Self::Uniform,
+            _ => Self::Reporting,
+        }
+    }
+
+    /// Whether listeners have the same filters and options for all HTTP protocols and settings.
+    #[must_use]
+    pub const fn is_uniform(self) -> bool {
+        matches!(self, Self::Uniform | Self::Reporting)
+    }
+
+    /// Whether the proxy sends refused calls to the agent, and all requests while it is tapped.
+    #[must_use]
+    pub const fn reports(self) -> bool {
+        matches!(self, Self::Reporting | Self::OwnProxy)
     }
 
     /// The protocol for which a listener has filters and options, if its service has the protocol `of_service`.
     #[must_use]
     pub const fn protocol(self, of_service: Protocol) -> Protocol {
-        match (self, of_service) {
-            // The listeners of gRPC services have what the others have, and more.
-            (Self::Uniform, Protocol::Http | Protocol::Http2 | Protocol::Grpc) => Protocol::Grpc,
-            (Self::AsNeeded, _) | (_, Protocol::Tcp) => of_service,
-        }
+        // The listeners of gRPC services have what the others have, and more.
+        if self.is_uniform() && !matches!(of_service, Protocol::Tcp) { Protocol::Grpc } else { of_service }
     }
 }

@@ -19,14 +19,15 @@ mod outbound;
 mod peers;
 mod rate_limits;
 mod server_names;
+mod telemetry;
 mod tokens;
 mod transparent;
+mod upstreams;
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use serde_json::Value;
 use weft_model::catalog::Service;
 use weft_model::config_entry::Kind;
 use weft_model::{NodeName, ServiceId, ServiceName};
@@ -51,8 +52,11 @@ pub use outbound::{Outbound, RouteTable};
 pub use peers::{PeerService, TrustBundle};
 pub use rate_limits::{Limited, RateLimit, RateLimits, SharedLimit};
 pub use server_names::ServerNameListener;
+pub(crate) use telemetry::check_tracing;
+pub use telemetry::{Collector, CollectorProtocol, OtlpLog, Tracer, Tracing};
 pub use tokens::{TokenLocation, TokenProvider, Tokens, VerificationKeys};
 pub use transparent::{CalledAddress, Passthrough, TransparentChain, TransparentListener};
+pub use upstreams::PlannedUpstream;
 
 /// Identifies a proxy by its node and instance id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -106,6 +110,10 @@ pub enum Part {
     Authorizer(Arc<Authorizer>),
     /// The settings of an HTTP filter that the user added.
     Extension(Arc<Extension>),
+    /// The cluster of a collector of spans or access logs.
+    Collector(Collector),
+    /// The JSON of [`Tracing::Custom`]. This part has no resource, only a notice if the JSON is invalid.
+    CustomTracing(Arc<str>),
     /// The listener of an upstream.
     Outbound(Arc<Outbound>),
     /// The listener of upstreams that TLS clients choose by a server name.
@@ -135,8 +143,7 @@ pub enum Part {
 /// The settings that the listeners of a proxy share.
 struct Listeners {
     form: ListenerForm,
-    /// Whether the proxy sends traces of requests.
-    is_traced: bool,
+    tracing: Option<Tracing>,
     extensions: Extensions,
 }
 
@@ -183,7 +190,7 @@ fn sidecar(mut plan: Plan, mesh: &Mesh, view: &StateView<'_>, service: &Service,
     let effective = effective::proxy(view, service);
     let listeners = Listeners {
         form,
-        is_traced: is_traced(&Opaque::new("proxy", [&effective.config])),
+        tracing: telemetry::add_tracing(&mut plan, &Opaque::new(&format!("proxy {id}"), [&effective.config])),
         extensions: extensions::add(&mut plan, mesh, view, service, &effective),
     };
     inbound::add(&mut plan, view, service, &effective, &listeners);
@@ -212,11 +219,6 @@ fn sidecar(mut plan: Plan, mesh: &Mesh, view: &StateView<'_>, service: &Service,
 /// Whether the HTTP/1.1 headers of calls to a service keep the upper and lower case of their names.
 fn keeps_header_case(view: &StateView<'_>, service: &ServiceName) -> bool {
     view.service_defaults(service.as_str()).is_some_and(|defaults| defaults.preserve_header_case)
-}
-
-/// Whether the proxy's bootstrap configuration has a tracer.
-fn is_traced(config: &Opaque<'_>) -> bool {
-    config.find("envoy_tracing_json").and_then(Value::as_str).is_some_and(|text| !text.is_empty())
 }
 
 /// A notice if the SPIFFE ID of the service is not valid by the SPIFFE specification. Such invalid IDs work within the

@@ -12,7 +12,7 @@ use weft_state::StateView;
 use super::cluster::UpstreamPolicy;
 use super::{
     ClusterId, ConnectionPool, ExtensionFilterRef, HealthCheck, HealthRequest, Limits, ListenerForm, Listeners,
-    OutlierDetection, Part, Plan, RetryBudget, extensions, far, keeps_header_case, peers,
+    OtlpLog, OutlierDetection, Part, Plan, RetryBudget, Tracing, extensions, far, keeps_header_case, peers,
 };
 use crate::address::Bind;
 use crate::no_effect::EXACT;
@@ -39,8 +39,9 @@ pub struct Outbound {
     pub extensions: Vec<ExtensionFilterRef>,
     /// Balance connections evenly across the proxy's worker threads.
     pub balance: bool,
-    /// Whether the proxy sends traces of requests to the upstream.
-    pub traced: bool,
+    /// The access logs that the user added.
+    pub logs: Vec<OtlpLog>,
+    pub tracing: Option<Tracing>,
 }
 
 /// The route table of an HTTP upstream.
@@ -164,11 +165,11 @@ pub(super) fn prepare(
         },
         cluster: cluster.map(|target| table.cluster(target)),
         keeps_header_case: policy.keeps_header_case,
-        has_faults: policy.protocol.is_http()
-            && (listeners.form == ListenerForm::Uniform || table.routing.has_faults()),
+        has_faults: policy.protocol.is_http() && (listeners.form.is_uniform() || table.routing.has_faults()),
         extensions: if policy.protocol.is_http() { listeners.extensions.outbound.clone() } else { Vec::new() },
         balance,
-        traced: listeners.is_traced,
+        logs: listeners.extensions.outbound_logs.clone(),
+        tracing: listeners.tracing.clone(),
     };
     if policy.protocol.is_http() {
         parts.push(Part::Routes(Arc::new(table)));

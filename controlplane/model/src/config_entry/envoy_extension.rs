@@ -1,4 +1,5 @@
-//! An item of `EnvoyExtensions`: an HTTP filter of Envoy with settings of the user, or changes of single fields.
+//! An item of `EnvoyExtensions`: an HTTP filter or an access log of Envoy with settings of the user, or changes of single
+//! fields.
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -9,13 +10,14 @@ use crate::faults::Faults;
 use crate::names::WILDCARD;
 use crate::time::GoDuration;
 
+use super::otel_access_log::OtelAccessLog;
 use super::property_override::{Patch, PropertyPatch};
 
 /// The extensions of Consul that weft stores without an effect.
-const WITHOUT_EFFECT: [&str; 4] =
-    ["builtin/aws/lambda", "builtin/ext-authz", "builtin/http/localratelimit", "builtin/otel-access-logging"];
+const WITHOUT_EFFECT: [&str; 3] = ["builtin/aws/lambda", "builtin/ext-authz", "builtin/http/localratelimit"];
 
 const PROPERTY_OVERRIDE: &str = "builtin/property-override";
+const OTEL_ACCESS_LOG: &str = "builtin/otel-access-logging";
 const LUA: &str = "builtin/lua";
 const WASM: &str = "builtin/wasm";
 /// Not part of Consul.
@@ -40,6 +42,8 @@ pub enum ExtensionSettings {
     Lua(String),
     Wasm(WasmPlugin),
     ExtProc(ExternalProcessor),
+    /// No filter, but an access log.
+    AccessLog(Box<OtelAccessLog>),
     /// No filter, but changes of fields.
     Override(Vec<PropertyPatch>),
 }
@@ -145,6 +149,15 @@ struct ExtProcArguments {
     fail_open: bool,
 }
 
+/// The arguments of [`OTEL_ACCESS_LOG`].
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct AccessLogArguments {
+    proxy_type: String,
+    listener_type: String,
+    config: OtelAccessLog,
+}
+
 impl EnvoyExtension {
     /// Reads an item of `EnvoyExtensions`.
     ///
@@ -178,6 +191,11 @@ impl EnvoyExtension {
                 let processor = ExternalProcessor { service, timeout, fails_open };
                 (proxy_type, ("Listener", listener), Some(ExtensionSettings::ExtProc(processor)))
             }
+            OTEL_ACCESS_LOG => {
+                let AccessLogArguments { proxy_type, listener_type, config } = arguments(item.arguments)?;
+                config.validate(&mut faults);
+                (proxy_type, ("ListenerType", listener_type), Some(ExtensionSettings::AccessLog(config.into())))
+            }
             PROPERTY_OVERRIDE => {
                 let OverrideArguments { proxy_type, patches, .. } = arguments(item.arguments)?;
                 if patches.is_empty() {
@@ -194,7 +212,8 @@ impl EnvoyExtension {
                 faults.add(
                     "Name",
                     format!(
-                        "{name:?} is unknown; the extensions are {LUA}, {WASM}, {EXT_PROC} and {PROPERTY_OVERRIDE}"
+                        "{name:?} is unknown; the extensions are {LUA}, {WASM}, {EXT_PROC}, {OTEL_ACCESS_LOG} and \
+                         {PROPERTY_OVERRIDE}"
                     ),
                 );
                 Default::default()
@@ -291,6 +310,14 @@ mod tests {
                 "Arguments.Patches[0].Path must be the path of a field",
             ),
             (of(EXT_PROC, json!({"Service": "*"})), "Arguments.Service must be the name of a service"),
+            (
+                of(OTEL_ACCESS_LOG, json!({})),
+                "Arguments.Config.GrpcService.Target must have either Service.Name or URI",
+            ),
+            (
+                of(OTEL_ACCESS_LOG, json!({"Config": {"GrpcService": {"Target": {"URI": "otel"}}}})),
+                "Arguments.Config.GrpcService.Target.URI is invalid: expected HOST:PORT",
+            ),
             (of(WASM, json!({"PluginConfig": {}})), "Arguments.Protocol must be \"http\""),
             (
                 of(WASM, json!({"Protocol": "http", "PluginConfig": {"VmConfig": {"Code": {"Remote": {}}}}})),

@@ -47,8 +47,14 @@ const XDS: &str = "/envoy.";
 /// The HTTP path prefix of questions about shared rate limits.
 const RATE_LIMITS: &str = "/envoy.service.ratelimit.";
 
+/// The HTTP path prefix of the access logs of proxies.
+const ACCESS_LOGS: &str = "/envoy.service.accesslog.";
+
 /// The HTTP path prefix of certificate requests for weft's own proxies.
 const CERTIFICATES: &str = "/weft.certificate.";
+
+/// The HTTP path prefix of the reports of proxies about their calls.
+const METRICS: &str = "/opentelemetry.proto.collector.metrics.";
 
 /// The HTTP path prefix of client agents' own messages, such as heartbeats.
 const AGENT_MESSAGES: &str = "/weft/client/";
@@ -211,12 +217,20 @@ impl Services {
             let Ok(response) = self.grpc.rate_limits.call(request).await;
             return response.map(Body::new);
         }
+        if request.uri().path().starts_with(ACCESS_LOGS) {
+            let Ok(response) = self.grpc.access_logs.call(request).await;
+            return response.map(Body::new);
+        }
         if request.uri().path().starts_with(XDS) {
             let Ok(response) = self.ads.call(request).await;
             return response.map(Body::new);
         }
         if request.uri().path().starts_with(CERTIFICATES) {
             let Ok(response) = self.grpc.certificates.call(request).await;
+            return response.map(Body::new);
+        }
+        if request.uri().path().starts_with(METRICS) {
+            let Ok(response) = self.grpc.metrics.call(request).await;
             return response.map(Body::new);
         }
         let Ok(response) = self.rest.oneshot(request).await;

@@ -122,11 +122,14 @@ impl ClientAgent {
             authority: Arc::new(ServerOnly),
             cluster: Arc::new(cluster.clone()),
             datacenters: Arc::new(ServerOnly),
+            edges: Arc::new(ServerOnly),
+            access_logs: Arc::new(ServerOnly),
             peerings: Arc::new(ServerOnly),
             proxies: Arc::new(ServerOnly),
             access: Arc::new(acl.clone()),
             reload: Arc::new(reloads.clone()),
             logs: Arc::new(monitors),
+            event_streams: weft_api::EventStreams::default(),
             metrics: Arc::new(ApiMetrics::new(Arc::clone(&metrics))),
         };
 
@@ -158,13 +161,14 @@ impl ClientAgent {
         tasks.push(spawn(while_staying(departure, sync.run())));
 
         tasks.push(spawn(app::push_metrics(host.clone())));
+        tasks.extend(crate::span_export::start(&host).map(spawn));
         let way = Arc::new(Forwarder { servers, acl, to: Destination::OwnServers });
         let rest = weft_api::client_router(host, way.clone());
         watches.start(rest.clone(), &config.watches);
         let streams = Limits { shutdown_grace: GRACE, http1: false, ..Limits::default() };
         let (router, stop_grpc) = (xds::router(way, move || checks.probe_sidecars_soon()), stop.clone());
         let services = listeners::Services {
-            rest: config.http.front.clone().before(rest),
+            rest: config.http.before(rest),
             limits,
             grpc: Box::new(move |listener, tls| {
                 let (router, streams, stop) = (router.clone(), streams.clone(), stop_grpc.clone());

@@ -172,6 +172,10 @@ impl ClientCluster {
 /// Rejects requests for leaf certificates, other datacenters and the state of proxies, which only servers have.
 pub(super) struct ServerOnly;
 
+impl weft_api::host::AccessLogs for ServerOnly {}
+
+impl weft_api::host::Edges for ServerOnly {}
+
 impl weft_api::host::Peerings for ServerOnly {}
 
 impl Datacenters for ServerOnly {

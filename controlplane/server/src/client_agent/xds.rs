@@ -11,6 +11,8 @@ use tonic::server::NamedService;
 use weft_api::Forward as _;
 use weft_xds::ads::Ads;
 
+use crate::access_logs::ProxyAccessLogs;
+use crate::edges::ProxyMetrics;
 use crate::forward::{Forwarder, is_grpc};
 use crate::proxies::{Certificates, Proxies};
 use crate::rate_limits::RateLimits;
@@ -20,6 +22,7 @@ use crate::rate_limits::RateLimits;
 pub(super) fn router(way: Arc<Forwarder>, opened: impl Fn() + Clone + Send + Sync + 'static) -> Router {
     let path = |service: &str| format!("/{service}/{{method}}");
     let (certificates, rate_limits) = (Arc::clone(&way), Arc::clone(&way));
+    let (metrics, access_logs) = (Arc::clone(&way), Arc::clone(&way));
     let pass_on = move |request: Request<Body>| {
         opened();
         way.pass_on(request)
@@ -40,6 +43,14 @@ pub(super) fn router(way: Arc<Forwarder>, opened: impl Fn() + Clone + Send + Syn
                 }
                 response => response,
             }),
+        )
+        .route(
+            &path(<ProxyMetrics as NamedService>::NAME),
+            post(async move |request: Request<Body>| metrics.pass_on(request).await),
+        )
+        .route(
+            &path(<ProxyAccessLogs as NamedService>::NAME),
+            post(async move |request: Request<Body>| access_logs.pass_on(request).await),
         )
         .fallback(async || Status::unimplemented("this port serves xDS only").into_http::<Body>())
 }

@@ -34,7 +34,7 @@ use crate::formation::Formation;
 use crate::node;
 use crate::self_registration::Departure;
 pub(crate) use leader::serve;
-pub(crate) use member_calls::serve_members;
+pub(crate) use member_calls::{Answers, ask_all, serve_members};
 
 /// The time limit for transferring leadership before this server stops.
 const TRANSFER_MAX: Duration = Duration::from_secs(3);

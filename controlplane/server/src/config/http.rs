@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use serde_json::Value;
-use weft_api::{HttpConfig, Network, RequestLimits};
+use weft_api::{HttpConfig, Network, RequestLimits, Ui};
 use weft_model::{Faults, Session};
 
 use super::read;
+use super::ui::{self, UiDraft};
 use super::unix_sockets::{Owner, Socket};
 
 /// The highest `kv_max_value_size`, in bytes. It is limited because several KV values share one message between
@@ -32,6 +33,7 @@ pub(super) struct HttpDraft {
     pub(super) reveals_certificate_keys: bool,
     pub(super) socket: Option<PathBuf>,
     pub(super) owner: Owner,
+    pub(super) ui: UiDraft,
 }
 
 /// The settings of the HTTP API.
@@ -45,9 +47,21 @@ pub struct Http {
     pub head_max_bytes: Option<usize>,
     /// A Unix socket on which the API is also served.
     pub socket: Option<Socket>,
+    /// `None`: the web UI is off.
+    pub ui: Option<Ui>,
 }
 
-pub(super) fn settings(draft: HttpDraft, faults: &mut Faults) -> Http {
+impl Http {
+    /// What the agent's own HTTP ports serve: the REST API and the web UI, behind the restrictions of `http_config`.
+    pub(crate) fn before(&self, rest: axum::Router) -> axum::Router {
+        self.front.clone().before(match self.ui.clone() {
+            Some(ui) => ui.before(rest),
+            None => rest,
+        })
+    }
+}
+
+pub(super) fn settings(draft: HttpDraft, dev: bool, faults: &mut Faults) -> Http {
     let usual = RequestLimits::default();
     let value_max_bytes = draft.value_max.filter(|most| *most > 0).unwrap_or(usual.value_max_bytes);
     if value_max_bytes > VALUE_MAX {
@@ -80,6 +94,7 @@ pub(super) fn settings(draft: HttpDraft, faults: &mut Faults) -> Http {
         reveals_certificate_keys: draft.reveals_certificate_keys,
         head_max_bytes: draft.head_max.filter(|most| *most > 0),
         socket: draft.socket.map(|path| Socket { path, owner: draft.owner }),
+        ui: ui::settings(draft.ui, dev, faults),
     }
 }
 

@@ -224,12 +224,16 @@ const KEYS: &[(&str, Read)] = &[
     ("telemetry.dogstatsd_tags", |draft, value| add(&mut draft.dogstatsd_tags, read::texts(value))),
     ("telemetry.filter_default", |draft, value| read::into(&mut draft.telemetry.filter_default, read::boolean(value))),
     ("telemetry.metrics_prefix", |draft, value| read::into(&mut draft.telemetry.prefix, read::text(value))),
+    ("telemetry.otlp_endpoint", |draft, value| set(&mut draft.telemetry.otlp_endpoint, read::collector(value))),
     ("telemetry.prefix_filter", |draft, value| add(&mut draft.telemetry.filters, read::filters(value))),
     ("telemetry.prometheus_retention_time", |draft, value| {
         read::into(&mut draft.telemetry.prometheus, read::duration(value).map(|time| !time.is_zero()))
     }),
     ("telemetry.statsd_address", |draft, value| set(&mut draft.statsd, read::host_port(value))),
     ("telemetry.statsite_address", |draft, value| set(&mut draft.statsite, read::host_port(value))),
+    ("telemetry.trace_sampling", |draft, value| {
+        read::into(&mut draft.telemetry.trace_millionths, read::percent_as_millionths(value))
+    }),
     ("tls.defaults.ca_file", |draft, value| file(&mut draft.tls.ca, value)),
     ("tls.defaults.ca_path", |draft, value| file(&mut draft.tls.ca_path, value)),
     ("tls.defaults.cert_file", |draft, value| file(&mut draft.tls.cert, value)),
@@ -266,6 +270,12 @@ const KEYS: &[(&str, Read)] = &[
     ("tls_cipher_suites", |draft, value| suites(draft, |draft| &mut draft.tls, value)),
     ("tls_min_version", |draft, value| least_version(draft, |draft| &mut draft.tls, value)),
     ("translate_wan_addrs", |draft, value| read::into(&mut draft.translate_wan_addrs, read::boolean(value))),
+    ("ui", |draft, value| set(&mut draft.http.ui.enabled, read::boolean(value))),
+    ("ui_config.content_path", |draft, value| set(&mut draft.http.ui.content_path, read::text(value))),
+    ("ui_config.dir", |draft, value| file(&mut draft.http.ui.dir, value)),
+    ("ui_config.enabled", |draft, value| set(&mut draft.http.ui.enabled, read::boolean(value))),
+    ("ui_content_path", |draft, value| set(&mut draft.http.ui.content_path, read::text(value))),
+    ("ui_dir", |draft, value| file(&mut draft.http.ui.dir, value)),
     ("unix_sockets.group", |draft, value| set(&mut draft.http.owner.group, read::text(value))),
     ("unix_sockets.mode", |draft, value| set(&mut draft.http.owner.mode, unix_sockets::mode(value))),
     ("unix_sockets.user", |draft, value| set(&mut draft.http.owner.user, read::text(value))),

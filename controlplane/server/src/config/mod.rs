@@ -29,6 +29,7 @@ mod secret_file;
 mod sockaddr;
 mod tls;
 mod toml;
+mod ui;
 mod unix_sockets;
 mod unsupported_keys;
 mod warnings;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 use weft_model::GoDuration;
 use weft_model::catalog::Meta;
+use weft_model::config_entry::CollectorAddress;
 use weft_model::decode;
 use weft_model::intention::DefaultPolicy;
 use weft_model::secret::Secret;
@@ -72,6 +73,18 @@ pub(super) fn host_port(value: &Value) -> Result<String, String> {
 pub(super) fn host_port_or_socket(value: &Value) -> Result<String, String> {
     let written = text(value)?;
     if written.starts_with("unix:///") { Ok(written) } else { host_port(value) }
+}
+
+/// Reads the address of an OpenTelemetry collector, and returns it as `HOST:PORT`.
+pub(super) fn collector(value: &Value) -> Result<String, String> {
+    Ok(text(value)?.parse::<CollectorAddress>()?.to_string())
+}
+
+/// Reads a percentage, which may also be a string.
+#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // from 0 to a million
+pub(super) fn percent_as_millionths(value: &Value) -> Result<u32, String> {
+    let percent = value.as_f64().or_else(|| value.as_str()?.parse().ok()).filter(|it| (0.0..=100.0).contains(it));
+    Ok((percent.ok_or_else(|| expected("a percentage from 0 to 100", value))? * 10_000.0).round() as u32)
 }
 
 /// Reads a whole number that is not negative.

@@ -62,7 +62,7 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
     let cluster = cluster(&draft, dev, faults);
     let (name, datacenter) = (node_name(&draft, faults), datacenter(&draft, faults));
     let federation = super::federation::settings(&mut draft, &datacenter, faults);
-    let http = http::settings(std::mem::take(&mut draft.http), faults);
+    let http = http::settings(std::mem::take(&mut draft.http), dev, faults);
     let dns = dns::settings(std::mem::take(&mut draft.dns), &datacenter, &name, faults);
     Some(Config {
         dev,

@@ -31,7 +31,7 @@ const NO_GOSSIP_ADDRESS: &str =
 const NO_GOSSIP: &str = "has no effect: there is no gossip; agents detect failures on their connections";
 const ENTERPRISE: &str = "is a key of Consul Enterprise, which weft does not support; remove this key";
 const NO_EXPOSED: &str = "has no effect: health checks bypass sidecars and connect to the service itself";
-const NO_UI: &str = "has no effect: there is no web UI; use the CLI or the HTTP API";
+const OWN_METRICS: &str = "has no effect: the web UI shows the metrics that proxies send to the agents";
 const ALWAYS_VERIFIED: &str = "has no effect: traffic between agents is always encrypted and verified";
 const NO_ALLOWED_CIDRS: &str = "there is no gossip: restrict ports.server with a firewall, and remove this key";
 const TELEMETRY: &str = "metrics go to Prometheus, statsd, statsite and DogStatsD; remove this key";
@@ -181,11 +181,12 @@ const ROWS: &[Row] = &[
     ("tls.internal_rpc.verify_outgoing", yes, Note(ALWAYS_VERIFIED)),
     ("tls.internal_rpc.verify_server_hostname", yes, Note(ALWAYS_VERIFIED)),
     ("tls_prefer_server_cipher_suites", any, Accept),
-    ("ui", empty, Note(NO_UI)),
-    ("ui_config", is_switched_off, Note(NO_UI)),
-    // `ui_content_path` matters only for the web UI, which weft does not have.
-    ("ui_content_path", any, Accept),
-    ("ui_dir", empty, Note(NO_UI)),
+    ("ui_config.dashboard_url_templates", empty, Note("has no effect: the web UI has no links to dashboards")),
+    ("ui_config.hcp_enabled", any, Accept),
+    ("ui_config.metrics_provider", empty, Note(OWN_METRICS)),
+    ("ui_config.metrics_provider_files", empty, Note(OWN_METRICS)),
+    ("ui_config.metrics_provider_options_json", empty, Note(OWN_METRICS)),
+    ("ui_config.metrics_proxy", empty, Note(OWN_METRICS)),
     ("use_streaming_backend", any, Accept),
     ("verify_incoming_rpc", yes, Note(ALWAYS_VERIFIED)),
     ("verify_outgoing", yes, Note(ALWAYS_VERIFIED)),
@@ -273,8 +274,8 @@ mod tests {
             ("retry_max", json!(3), "noted"),
             ("audit", json!({"enabled": false, "sink": {"s": {"type": "file"}}}), "accepted"),
             ("audit", json!([{"enabled": true}]), "refused"),
-            ("ui_config", json!([{"enabled": false, "metrics_provider": "prometheus"}]), "accepted"),
-            ("ui_config", json!({"enabled": true}), "noted"),
+            ("ui_config.metrics_provider", json!(""), "accepted"),
+            ("ui_config.metrics_provider", json!("prometheus"), "noted"),
             ("limits.request_limits", json!({"mode": "disabled", "read_rate": 5}), "accepted"),
             ("limits.request_limits", json!({"mode": "enforcing"}), "refused"),
             ("raft_protocol", json!(3), "accepted"),

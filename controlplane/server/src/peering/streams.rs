@@ -6,9 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::body::Body;
-use bytes::Bytes;
 use futures::StreamExt as _;
-use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 use uuid::Uuid;
@@ -23,6 +21,7 @@ use weft_state::{State, StateView};
 use super::Peerings;
 use super::export::PeerExport;
 use super::quota::Quota;
+use crate::cluster::ask_all;
 use crate::replication;
 
 /// The name of the RPC that asks a server about the streams of peerings.
@@ -180,13 +179,10 @@ impl Peerings {
 
 /// Asks all servers about their streams. A server that does not answer counts as one without streams.
 pub(super) async fn of_all_servers(raft: &Raft) -> BTreeMap<Uuid, StreamStatus> {
-    let members = raft.cluster_state().members;
-    let answers = members.iter().map(|member| raft.ask(member.id, PEERING_STREAMS, Bytes::new(), ANSWER_MAX));
+    let answers = ask_all::<BTreeMap<Uuid, StreamStatus>>(raft, PEERING_STREAMS, &(), ANSWER_MAX).await;
     let mut all = BTreeMap::<Uuid, StreamStatus>::new();
-    for answer in join_all(answers).await.into_iter().flatten() {
-        for (id, status) in serde_json::from_slice::<BTreeMap<Uuid, StreamStatus>>(&answer).unwrap_or_default() {
-            all.entry(id).or_default().merge(status);
-        }
+    for (id, status) in answers.answered.into_iter().flat_map(|(_, streams)| streams) {
+        all.entry(id).or_default().merge(status);
     }
     all
 }

@@ -8,16 +8,13 @@ use futures::stream::{self, BoxStream};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
-use weft_api::OnBehalf;
 use weft_api::host::AuthorityError;
 use weft_model::ServiceName;
-use weft_model::secret::Secret;
 use weft_proto::certificate::certificate_service_server::{CertificateService, CertificateServiceServer};
 use weft_proto::certificate::{IssueRequest, IssueResponse};
 
 use super::certificate_quota::Quota;
-use super::{Shared, proxy_id};
-use crate::agent_sessions::message::TOKEN;
+use super::{Authenticator, Shared};
 use crate::authority::CsrResponse;
 
 /// The size limit of a certificate request in bytes. It is far above the size of a CSR with a certificate chain.
@@ -48,14 +45,9 @@ impl CertificateService for Issuer {
     type IssueStream = BoxStream<'static, Result<IssueResponse, Status>>;
 
     async fn issue(&self, request: Request<IssueRequest>) -> Result<Response<Self::IssueStream>, Status> {
-        let token = request.metadata().get(TOKEN).and_then(|token| token.to_str().ok());
-        let token = Secret::from(token.unwrap_or_default());
-        let shared = Arc::clone(&self.shared);
-        let behalf = request.extensions().get::<OnBehalf>().cloned();
-        let request = request.into_inner();
-        let own = behalf.as_ref().map_or(&shared.node, |agent| &agent.node);
-        let proxy = proxy_id(&request.proxy_id, &request.node_name, own);
-        let service = shared.admit(&shared.store.current(), &token, &proxy)?;
+        let IssueRequest { proxy_id, node_name, .. } = request.get_ref();
+        let (proxy, service) = Authenticator(Arc::clone(&self.shared)).authenticate(&request, proxy_id, node_name)?;
+        let (shared, request) = (Arc::clone(&self.shared), request.into_inner());
         if !self.quota.lock().take(&proxy, Instant::now()) {
             return Err(Status::resource_exhausted("this proxy has requested too many certificates; try again later"));
         }

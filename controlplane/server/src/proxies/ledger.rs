@@ -1,36 +1,92 @@
-//! The ledger of xDS acknowledgements for the HTTP API, with each proxy's health from the catalog.
+//! The ledgers of xDS acknowledgements for the HTTP API: that of this server, and those of all servers.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use serde_json::{Value, json};
-use weft_api::host::ProxyLedger;
+use weft_api::host::{ProxyLedger, ProxyStream, ServersAsked, StreamsQuery, SyncState};
+use weft_mesh::ProxyId;
+use weft_metrics::Gauge;
 use weft_model::health::CheckStatus;
+use weft_raft::Raft;
 use weft_state::{StateView, Store};
-use weft_xds::ledger::{Ledger, ProxyRecord};
+use weft_xds::ledger::Ledger;
+use weft_xds::set::ResourceType;
+
+use super::resources::{self, PROXY_RESOURCES};
+use super::streams::{PROXY_STREAMS, sync_state};
+use crate::cluster::{Answers, ask_all};
+
+/// How long a server may take to list its streams, and to decode the resources of a proxy.
+const STREAMS_WAIT: Duration = Duration::from_millis(500);
+const RESOURCES_WAIT: Duration = Duration::from_secs(3);
 
 /// See [`ProxyLedger`].
 pub(crate) struct LedgerView {
     pub(crate) ledger: Ledger,
     pub(crate) store: Arc<Store>,
+    pub(crate) raft: Weak<Raft>,
 }
 
 impl ProxyLedger for LedgerView {
     fn proxies(&self) -> Value {
-        let state = self.store.current();
-        let view = StateView::new(&state);
-        let shown = self.ledger.list().into_iter().map(|record| {
-            let health = health(&view, &record);
-            let mut shown = json!(record);
-            shown["health"] = json!(health);
-            shown
+        self.ledger.list().into_iter().map(|record| self.with_health(json!(record))).collect()
+    }
+
+    fn gauges(&self) -> Vec<Gauge> {
+        let states: Vec<_> = self.ledger.list().iter().map(|record| sync_state(record).0).collect();
+        let names = [("in-step", SyncState::InStep), ("waiting", SyncState::Waiting), ("refused", SyncState::Refused)];
+        let proxies = names.map(|(name, state)| {
+            let count = states.iter().filter(|known| **known == state).count();
+            Gauge::count("xds.server.proxies", vec![("state", name.to_owned())], count)
         });
-        shown.collect()
+        let rejections = ResourceType::all().map(|of| {
+            Gauge::new("xds.server.rejections", vec![("type", of.kind().short.to_owned())], self.ledger.rejections(of))
+        });
+        proxies.into_iter().chain(rejections).collect()
+    }
+
+    fn streams(&self, query: StreamsQuery) -> BoxFuture<'_, (ServersAsked, Vec<ProxyStream>)> {
+        async move {
+            let Some(raft) = self.raft.upgrade() else { return Default::default() };
+            let Answers { answered, unreported } =
+                ask_all::<Vec<ProxyStream>>(&raft, PROXY_STREAMS, &query, STREAMS_WAIT).await;
+            let (servers, mut all) = (ServersAsked { answered: answered.len(), unreported }, Vec::new());
+            for (server, streams) in answered {
+                all.extend(streams.into_iter().map(|stream| {
+                    let record = stream.record.map(|record| self.with_health(record));
+                    ProxyStream { server: server.clone(), record, ..stream }
+                }));
+            }
+            (servers, all)
+        }
+        .boxed()
+    }
+
+    fn resources(&self, proxy: ProxyId, bodies: bool) -> BoxFuture<'_, (ServersAsked, Option<Vec<Value>>)> {
+        async move {
+            let Some(raft) = self.raft.upgrade() else { return Default::default() };
+            let question = resources::Question { node: proxy.node.to_string(), id: proxy.id.to_string(), bodies };
+            let Answers { answered, unreported } =
+                ask_all::<resources::Answer>(&raft, PROXY_RESOURCES, &question, RESOURCES_WAIT).await;
+            let servers = ServersAsked { answered: answered.len(), unreported };
+            let newest = answered.into_iter().filter_map(|(_, stream)| stream).max_by_key(|(opened_ms, _)| *opened_ms);
+            (servers, newest.map(|(_, resources)| resources))
+        }
+        .boxed()
     }
 }
 
-/// The worst status of the checks of the proxy and its node; `None`: the proxy is not in the catalog.
-fn health(view: &StateView<'_>, ProxyRecord { identity, .. }: &ProxyRecord) -> Option<CheckStatus> {
-    let (node, service) = (identity.node_name.as_str().into(), identity.node.as_str().into());
-    let checks = view.instance(&node, &service)?.checks.into_iter();
-    Some(checks.map(|check| check.value.status).max().unwrap_or(CheckStatus::Passing))
+impl LedgerView {
+    /// Adds to the record of a stream the worst status of the checks of the proxy and its node; `null` if the proxy is
+    /// not in the catalog.
+    fn with_health(&self, mut record: Value) -> Value {
+        let [node, id] = ["node_name", "node"].map(|key| record[key].as_str().unwrap_or_default());
+        let instance = StateView::new(&self.store.current()).instance(&node.into(), &id.into());
+        let statuses = instance.map(|instance| instance.checks.into_iter().map(|check| check.value.status));
+        record["health"] = json!(statuses.map(|statuses| statuses.max().unwrap_or(CheckStatus::Passing)));
+        record
+    }
 }

@@ -13,14 +13,18 @@
 //!
 //! A proxy that holds its own private key gets its leaf from `certificates`, under the same authorization rules.
 
+mod authenticator;
 mod certificate_quota;
 mod certificates;
 mod freshness;
 mod gateway_leaves;
 mod ledger;
 mod notices;
+pub(crate) mod resources;
 pub(crate) mod rollout;
 mod stream;
+pub(crate) mod streams;
+mod tap;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,13 +48,16 @@ use weft_state::{State, StateView, Store};
 use weft_xds::resources::SharedResources;
 use weft_xds::source::{Opening, ResourceSource, StreamRefused};
 
+use crate::access_logs::TapSwitches;
 use crate::acl::Acl;
 use crate::authority::LocalAuthority;
 use crate::checks::Checks;
+pub(crate) use authenticator::Authenticator;
 pub(crate) use certificates::Certificates;
 pub(crate) use ledger::LedgerView;
 use notices::LoggedNotices;
 use stream::{KeyHolder, ProxyStream};
+use tap::Tap;
 
 /// The key in the xDS node metadata for the catalog node of a proxy that is registered on another node.
 const NODE_NAME: &str = "node_name";
@@ -65,6 +72,7 @@ pub(crate) type CatchUp = Box<dyn Fn() -> BoxFuture<'static, Result<(), ReadErro
 /// The source of the resources on all ADS streams.
 pub(crate) struct Proxies {
     shared: Arc<Shared>,
+    taps: Option<TapSwitches>,
 }
 
 /// The data that all ADS streams share.
@@ -92,7 +100,20 @@ impl Proxies {
     ) -> Self {
         let resources = SharedResources::new(mesh);
         let (logged_notices, node) = (LoggedNotices::default(), node.name.clone());
-        Self { shared: Arc::new(Shared { store, authority, checks, acl, resources, logged_notices, node, catch_up }) }
+        Self {
+            shared: Arc::new(Shared { store, authority, checks, acl, resources, logged_notices, node, catch_up }),
+            taps: None,
+        }
+    }
+
+    /// Lets the proxies of the services that are tapped send their requests.
+    pub(crate) fn with_taps(self, taps: TapSwitches) -> Self {
+        Self { taps: Some(taps), ..self }
+    }
+
+    /// Authenticates the other gRPC calls of proxies.
+    pub(crate) fn authenticator(&self) -> Authenticator {
+        Authenticator(Arc::clone(&self.shared))
     }
 
     /// The service that issues certificates for proxies with their own keys.
@@ -118,7 +139,8 @@ impl ResourceSource for Proxies {
         let has_own_key = opening.node.client_features.iter().any(|feature| feature == OWN_KEY);
         let key_holder = if has_own_key { KeyHolder::Proxy } else { KeyHolder::Agent };
         let listeners = listener_form(&opening.node);
-        ProxyStream::new(shared, proxy, (token, service), key_holder, listeners)
+        let tap = Tap::new(self.taps.clone().filter(|_| listeners.reports()));
+        ProxyStream::new(shared, proxy, (token, service), key_holder, (listeners, tap))
     }
 }
 
@@ -173,14 +195,22 @@ fn with_remedy(why: &str) -> String {
 }
 
 fn identify(node: &envoy::core::Node, own: &NodeName) -> ProxyId {
-    let named = if let Some(Value::StringValue(name)) = metadata(node, NODE_NAME) { name } else { "" };
-    proxy_id(&node.id, named, own)
+    proxy_id(&node.id, node_name(node), own)
 }
 
-/// The form of the listeners for which the bootstrap configuration of a proxy asks.
+/// The catalog node that a proxy names in its xDS node; empty if it names none.
+pub(crate) fn node_name(node: &envoy::core::Node) -> &str {
+    if let Some(Value::StringValue(name)) = metadata(node, NODE_NAME) { name } else { "" }
+}
+
+/// The form of the listeners for which a proxy asks.
 fn listener_form(node: &envoy::core::Node) -> ListenerForm {
-    let is_numbered = |value: &Value| matches!(value, Value::NumberValue(number) if *number >= 1.0);
-    ListenerForm::numbered(metadata(node, LISTENER_FORM).is_some_and(is_numbered).into())
+    let asked = metadata(node, LISTENER_FORM);
+    if matches!(asked, Some(Value::StringValue(form)) if form == crate::OWN_PROXY_FORM) {
+        return ListenerForm::OwnProxy;
+    }
+    let number = if let Some(Value::NumberValue(number)) = asked { *number } else { 0.0 };
+    ListenerForm::numbered(u32::from(number >= 1.0) + u32::from(number >= 2.0))
 }
 
 fn metadata<'a>(node: &'a envoy::core::Node, key: &str) -> Option<&'a Value> {

@@ -19,6 +19,7 @@ use weft_xds::source::{self, StreamRefused};
 use super::freshness::Freshness;
 use super::gateway_leaves::GatewayLeaves;
 use super::notices::Notices;
+use super::tap::Tap;
 use super::{Shared, require_sidecar};
 use crate::authority::LeafWatch;
 
@@ -50,6 +51,7 @@ pub(crate) struct ProxyStream {
     /// The service whose leaf is watched, and the index of the leaf that the compiler of xDS resources has.
     current_leaf: (ServiceName, u64),
     gateway_leaves: GatewayLeaves,
+    tap: Tap,
     /// When to compile the xDS resources next; `None`: no change is pending.
     due: Option<Instant>,
     /// The earliest time at which the xDS resources may be compiled again.
@@ -67,7 +69,7 @@ impl ProxyStream {
         proxy: ProxyId,
         (token, service): (Secret, ServiceName),
         key_holder: KeyHolder,
-        listeners: ListenerForm,
+        (listeners, tap): (ListenerForm, Tap),
     ) -> Result<Self, StreamRefused> {
         let compiler = ProxyCompiler::new(Arc::clone(&shared.resources), proxy.clone()).with_listeners(listeners);
         let (compiler, leaf) = match key_holder {
@@ -81,6 +83,7 @@ impl ProxyStream {
             leaf,
             current_leaf: (service, 0),
             gateway_leaves: GatewayLeaves::default(),
+            tap,
             due: Some(Instant::now()),
             rested: Instant::now(),
             freshness: Freshness::default(),
@@ -110,7 +113,8 @@ impl ProxyStream {
         }
         let has_new_leaf = self.update_leaf()?;
         let of_gateway = self.gateway_leaves.update(&self.shared, &state, &self.token, &mut self.compiler);
-        let is_new = update.resources || has_new_leaf || of_gateway.resources;
+        let has_new_tap = self.tap.update(&self.current_leaf.0);
+        let is_new = update.resources || has_new_leaf || of_gateway.resources || has_new_tap;
         self.rested = Instant::now() + (started.elapsed() * COMPILE_PAUSE_FACTOR).max(COMPILE_PAUSE_MIN);
         if update.topics || of_gateway.topics {
             self.watch_topics(state.index());
@@ -119,7 +123,7 @@ impl ProxyStream {
         match self.compiler.resources().filter(|_| is_new) {
             Some(set) => {
                 self.last_offered = Some(state.index());
-                Ok(Some(Offer { index: state.index(), set: set.clone() }))
+                Ok(Some(Offer { index: state.index(), set: self.tap.applied_to(set) }))
             }
             None => {
                 self.freshness.record(self.compiler.topics(), state.index());
@@ -195,6 +199,7 @@ impl source::Subscription for ProxyStream {
                 changed_topics = self.changes.changed() => self.changed_topics.extend(changed_topics),
                 () = leaf_changed(&mut self.leaf) => {}
                 () = self.gateway_leaves.changed() => {}
+                () = self.tap.changed(&self.current_leaf.0) => {}
             }
             self.due = Some(self.rested);
         }

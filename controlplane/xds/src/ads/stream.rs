@@ -88,6 +88,7 @@ impl<'a> Stream<'a> {
                     Err(refusal) => return Some(refused(&self.node, refusal)),
                 },
                 _ = sender.reserve(), if full => {}
+                Some(inspection) = self.entry.inspection() => drop(inspection.send(self.session.holdings())),
                 () = sleep_until(self.deadlines.next()) => {
                     if let Some(end) = self.deadlines.expired(Instant::now()) {
                         tracing::info!(node = self.node, reason = end.reason(), "xDS stream ended");

@@ -11,13 +11,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc, oneshot};
 
 pub use change::{ChangeStatus, PendingProxy};
 pub use record::{Identity, NackRecord, ProxyRecord, TypeRecord, unix_ms};
 
-use crate::session::{Nack, Response, Session};
-use crate::set::ResourceType;
+use crate::session::{Holding, Nack, Response, Session};
+use crate::set::{PerType, ResourceType};
 use crate::source::{Freshness, Notices};
 use change::Standing;
 
@@ -40,7 +40,7 @@ struct Counts {
     streams: AtomicU64,
     responses: AtomicU64,
     acks: AtomicU64,
-    nacks: AtomicU64,
+    nacks: PerType<AtomicU64>,
 }
 
 /// The numbers of ADS streams and xDS responses since the server started, at one point in time.
@@ -64,7 +64,12 @@ struct Proxy {
     notices: Option<Notices>,
     /// Notified when the proxy may enforce, or have refused, more changes than before.
     moved: Arc<Notify>,
+    /// Asks the task of the stream for its resources, which only its session knows.
+    inspections: mpsc::Sender<Inspection>,
 }
+
+/// A request for the resources of a stream.
+pub type Inspection = oneshot::Sender<Vec<Holding>>;
 
 impl Proxy {
     fn show(&self) -> ProxyRecord {
@@ -100,11 +105,12 @@ impl Ledger {
     ) -> Entry {
         let record = Mutex::new(ProxyRecord::new(stream, identity));
         let moved = freshness.as_ref().map(|freshness| Arc::clone(&freshness.moved)).unwrap_or_default();
-        let proxy = Arc::new(Proxy { record, freshness, notices, moved });
+        let (inspections, inspected) = mpsc::channel(1);
+        let proxy = Arc::new(Proxy { record, freshness, notices, moved, inspections });
         self.shared.counts.streams.fetch_add(1, Ordering::Relaxed);
         let mut proxies = self.shared.proxies.write();
         proxies.insert(stream, proxy.clone());
-        Entry { ledger: self.clone(), stream, proxy }
+        Entry { ledger: self.clone(), stream, proxy, inspected }
     }
 
     /// How far the change of the replicated state at this Raft index has reached the connected proxies. A proxy that
@@ -148,6 +154,25 @@ impl Ledger {
         proxies.values().map(|proxy| proxy.show()).collect()
     }
 
+    /// Like [`Ledger::list`], and whether each proxy enforces the change at this Raft index.
+    pub fn list_enforcing(&self, index: u64) -> Vec<(ProxyRecord, bool)> {
+        let proxies = self.shared.proxies.read();
+        proxies.values().map(|proxy| (proxy.show(), proxy.standing(index) == Standing::Enforcing)).collect()
+    }
+
+    /// When the newest stream of a proxy was opened, in milliseconds since 1970, and its resources. `None` if the proxy
+    /// has no stream.
+    pub async fn holdings(&self, node_name: &str, id: &str) -> Option<(u64, Vec<Holding>)> {
+        let (opened_ms, inspections) = self.shared.proxies.read().values().rev().find_map(|proxy| {
+            let record = proxy.record.lock();
+            let is_wanted = record.identity.node == id && record.identity.node_name.eq_ignore_ascii_case(node_name);
+            is_wanted.then(|| (record.connected_at_ms, proxy.inspections.clone()))
+        })?;
+        let (inspection, holdings) = oneshot::channel();
+        inspections.send(inspection).await.ok()?;
+        Some((opened_ms, holdings.await.ok()?))
+    }
+
     /// The numbers of ADS streams and xDS responses since the server started.
     pub fn totals(&self) -> Totals {
         let Counts { streams, responses, acks, nacks } = &self.shared.counts;
@@ -156,8 +181,13 @@ impl Ledger {
             streams: streams.load(Ordering::Relaxed),
             responses: responses.load(Ordering::Relaxed),
             acks: acks.load(Ordering::Relaxed),
-            nacks: nacks.load(Ordering::Relaxed),
+            nacks: nacks.iter().map(|(_, count)| count.load(Ordering::Relaxed)).sum(),
         }
+    }
+
+    /// The number of xDS responses of this type that clients have rejected since the server started.
+    pub fn rejections(&self, of: ResourceType) -> u64 {
+        self.shared.counts.nacks[of].load(Ordering::Relaxed)
     }
 
     fn undecided(&self, index: u64) -> Vec<(u64, Arc<Proxy>)> {
@@ -183,9 +213,15 @@ pub struct Entry {
     ledger: Ledger,
     stream: u64,
     proxy: Arc<Proxy>,
+    inspected: mpsc::Receiver<Inspection>,
 }
 
 impl Entry {
+    /// Waits for a request for the stream's resources. Cancel safe.
+    pub async fn inspection(&mut self) -> Option<Inspection> {
+        self.inspected.recv().await
+    }
+
     /// The latest Raft index at which the last resource set of the stream is known to be current; 0 if the source of
     /// the set does not tell.
     pub fn fresh_until(&self) -> u64 {
@@ -214,7 +250,7 @@ impl Entry {
 
     /// Records a NACK.
     pub fn nacked(&self, nack: &Nack) {
-        self.count(|counts| &counts.nacks);
+        self.count(|counts| &counts.nacks[nack.of]);
         self.proxy.record.lock().nacked(nack);
     }
 

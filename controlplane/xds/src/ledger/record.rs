@@ -99,6 +99,16 @@ impl ProxyRecord {
         }
     }
 
+    /// Whether the proxy lacks a change that it has not rejected.
+    pub fn has_pending_changes(&self) -> bool {
+        self.unsettled.has_pending()
+    }
+
+    /// The error text with which the proxy has rejected a change that it still lacks.
+    pub fn refusal(&self) -> Option<&str> {
+        self.unsettled.first_refusal()
+    }
+
     /// Whether the proxy enforces the change at the Raft index `index`. The last resource set of its stream is known to
     /// be current until the index `fresh_until`.
     pub(super) fn standing(&self, index: u64, fresh_until: u64) -> Standing {

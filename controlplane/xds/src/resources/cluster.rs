@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 
+use weft_mesh::address::Local;
 use weft_mesh::endpoints::Endpoints;
 use weft_mesh::names;
 use weft_mesh::plan::{
-    self, AggregateCluster, Cluster as Spec, ConnectionPool, ExposedPath, HealthRequest, Limits, LocalApp, Passthrough,
-    Pings, RetryBudget,
+    self, AggregateCluster, Cluster as Spec, Collector, CollectorProtocol, ConnectionPool, ExposedPath, HealthRequest,
+    Limits, LocalApp, Passthrough, Pings, RetryBudget,
 };
 use weft_mesh::routing::{Balance, SlowStart};
 use weft_mesh::settings::TlsRules;
@@ -69,6 +70,29 @@ pub(super) fn exposed(name: &str, exposed: &ExposedPath) -> Resource {
             keeps_header_case: false,
         },
     ))
+}
+
+/// The cluster for a collector of spans or access logs. Its default limits bound the requests that wait for the collector.
+pub(super) fn collector(collector: &Collector) -> Resource {
+    let protocol = match collector.protocol {
+        CollectorProtocol::Otlp => Protocol::Grpc,
+        CollectorProtocol::Zipkin => Protocol::Http,
+    };
+    let app = LocalApp {
+        port: String::new(),
+        local: Local::Tcp { host: collector.address.host.clone(), port: collector.address.port },
+        protocol,
+        connect_timeout_ms: 5000,
+        max_connections: None,
+        keeps_header_case: false,
+    };
+    Resource::of(&Cluster {
+        circuit_breakers: None,
+        // A proxy starts without waiting for the collector's name to be resolved.
+        wait_for_warm_on_init: Some(boolean(false)),
+        typed_extension_protocol_options: protocol_options(protocol, false, &ConnectionPool::default()),
+        ..local(&collector.cluster(), &app)
+    })
 }
 
 fn local(name: &str, app: &LocalApp) -> Cluster {

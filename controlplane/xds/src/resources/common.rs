@@ -72,7 +72,12 @@ pub(super) fn pattern(pattern: string_matcher::MatchPattern) -> StringMatcher {
 
 /// A gRPC service that Envoy reaches through this cluster.
 pub(super) fn grpc_service(cluster_name: String) -> GrpcService {
-    let target = EnvoyGrpc { cluster_name, ..EnvoyGrpc::default() };
+    grpc_service_at(cluster_name, String::new())
+}
+
+/// Like [`grpc_service`], with the `:authority` of the requests; empty: the name of the cluster.
+pub(super) fn grpc_service_at(cluster_name: String, authority: String) -> GrpcService {
+    let target = EnvoyGrpc { cluster_name, authority, ..EnvoyGrpc::default() };
     GrpcService { target_specifier: Some(TargetSpecifier::EnvoyGrpc(target)), ..GrpcService::default() }
 }
 

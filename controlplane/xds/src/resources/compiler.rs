@@ -257,6 +257,8 @@ impl ProxyCompiler {
             | Part::Tokens(_)
             | Part::Authorizer(_)
             | Part::Extension(_)
+            | Part::Collector(_)
+            | Part::CustomTracing(_)
             | Part::Outbound(_)
             | Part::ServerNames(_)
             | Part::Transparent(_)

@@ -20,7 +20,7 @@ use weft_proto::{Any, Name, any};
 use super::filter::rbac;
 use super::property_override::TYPES;
 use super::{Built, filter};
-use crate::set::{Body, Resource, ResourceType};
+use crate::set::{Resource, ResourceType};
 
 /// Replaces the cluster or the listener among the resources of a part.
 ///
@@ -43,8 +43,8 @@ pub(super) fn replace(built: &mut Built, json: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Reads a resource of the user. Like Consul, it accepts the JSON of an `Any`, whose type is in `@type`.
-fn read<M: Body>(json: &str) -> Result<M, String> {
+/// Reads a message of the user. Like Consul, it accepts the JSON of an `Any`, whose type is in `@type`.
+pub(super) fn read<M: prost::Message + Name + Default>(json: &str) -> Result<M, String> {
     let mut value: serde_json::Value = serde_json::from_str(json).map_err(|error| format!("invalid JSON: {error}"))?;
     let wanted = M::type_url();
     if let Some(found) = value.as_object_mut().and_then(|fields| fields.shift_remove("@type"))

@@ -5,6 +5,7 @@ use weft_mesh::names;
 use weft_mesh::plan::{ExposedPath, Inbound, Outbound, ServerNameListener};
 use weft_mesh::settings::Settings;
 use weft_proto::any;
+use weft_proto::envoy::accesslog::AccessLog;
 use weft_proto::envoy::core::{TrafficDirection, TransportSocket};
 use weft_proto::envoy::filter::listener::tls_inspector::TlsInspector;
 use weft_proto::envoy::listener::listener::ConnectionBalanceConfig;
@@ -12,7 +13,7 @@ use weft_proto::envoy::listener::listener::connection_balance_config::{BalanceTy
 use weft_proto::envoy::listener::{Filter, FilterChain, FilterChainMatch, Listener, ListenerFilter, listener_filter};
 
 use super::common::{bind_address, millis};
-use super::{access_log, filter, tls};
+use super::{access_log, agent_log, filter, tls};
 use crate::set::Resource;
 use weft_mesh::authz::Authorization;
 
@@ -29,7 +30,13 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorizati
     if inbound.is_permissive {
         add_plain_text(&mut listener, filter::plain_text(inbound, settings));
     }
-    Resource::of(&Listener { access_log: access_log::of_listener(settings.access_log.as_ref()), ..listener })
+    Resource::of(&Listener { access_log: inbound_logs(inbound.form.reports(), settings), ..listener })
+}
+
+/// The access logs of a listener to which other proxies connect.
+pub(super) fn inbound_logs(reports: bool, settings: &Settings) -> Vec<AccessLog> {
+    let asked = access_log::of_listener(settings.access_log.as_ref());
+    asked.into_iter().chain(reports.then(agent_log::refused_connections)).collect()
 }
 
 /// The filter chain that authorizes other proxies and forwards their calls. `routes` is the name of its route table.

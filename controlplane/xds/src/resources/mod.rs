@@ -10,6 +10,7 @@
 //! part of the routes, so a change also applies to open connections.
 
 mod access_log;
+pub mod agent_log;
 mod cluster;
 mod common;
 mod compiler;
@@ -17,18 +18,22 @@ mod custom_json;
 mod endpoint;
 mod filter;
 mod gateway;
+mod json;
 mod listener;
 mod mesh_gateway;
+mod otlp_log;
 mod part;
 mod property_override;
 mod route;
-mod runtime;
+pub mod runtime;
 mod secret;
 mod shared;
+mod spans;
 mod tls;
 mod transparent;
 
 pub use compiler::{ProxyCompiler, Readiness, Update};
+pub use json::to_json;
 pub use part::{Built, build, build_by_name};
 pub use secret::{LEAF, ROOTS, leaf, roots};
 pub use shared::{Compiled, SharedResources};

@@ -8,7 +8,7 @@ use weft_state::StateView;
 
 use super::filter::{ext_authz, extension, jwt_authn, local_ratelimit, ratelimit};
 use super::{
-    cluster, endpoint, gateway, listener, mesh_gateway, property_override, route, runtime, secret, transparent,
+    cluster, endpoint, gateway, listener, mesh_gateway, property_override, route, runtime, secret, spans, transparent,
 };
 use crate::set::Resource;
 
@@ -29,7 +29,7 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
     let trust = mesh.trust(view);
     let Some(trust) = trust.value.as_ref() else { return Built::default() };
     match part {
-        Part::Roots => Built::of([secret::roots(&trust.roots_pem), runtime::layer()]),
+        Part::Roots => Built::of([secret::roots(&trust.roots_pem), runtime::layer(0)]),
         Part::TrustBundle(bundle) => Built::of(secret::trust_bundle(view, bundle, trust)),
         Part::LocalApp(app) => Built::of([cluster::local_app(app)]),
         Part::Exposed(exposed) => {
@@ -48,6 +48,8 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
         Part::Tokens(tokens) => Built::of([jwt_authn::settings(tokens)]),
         Part::Authorizer(authorizer) => Built::of([ext_authz::settings(authorizer, &trust.domain)]),
         Part::Extension(spec) => Built::of([extension::settings(spec, &trust.domain)]),
+        Part::Collector(collector) => Built::of([cluster::collector(collector)]),
+        Part::CustomTracing(json) => Built { notices: Vec::from_iter(spans::check(json)), ..Built::default() },
         Part::Inbound(inbound) => {
             let settings = mesh.settings(view);
             let authorization = mesh.authorization(view, &inbound.service, inbound.protocol);

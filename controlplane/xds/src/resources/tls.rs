@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use weft_mesh::authz::Authorization;
-use weft_mesh::plan::{EdgeTls, Inbound, LeafRequest, ListenerForm, Origination, PeerService, SecretRef};
+use weft_mesh::plan::{EdgeTls, Inbound, LeafRequest, Origination, PeerService, SecretRef};
 use weft_mesh::settings::{TlsRules, TlsVersion};
 use weft_model::config_entry::Protocol;
 use weft_proto::any;
@@ -27,13 +27,13 @@ use super::secret::{CALLERS, LEAF, ROOTS, of_peer};
 /// The TLS transport socket of a public listener. Clients need a certificate with a SPIFFE ID that the
 /// authorization admits.
 pub(super) fn downstream(rules: &TlsRules, inbound: &Inbound, authorization: &Authorization) -> TransportSocket {
-    let alpn: &[&str] = match (inbound.protocol, inbound.form) {
+    let alpn: &[&str] = match (inbound.protocol, inbound.form.is_uniform()) {
         (Protocol::Tcp, _) => &[],
         // Weft's own proxy offers both protocols for an `http` service, and gets the first one: Envoy resets the HTTP/2
         // stream of an invalid request, which looks like a failure, but answers it over HTTP/1.1.
-        (Protocol::Http | Protocol::Http2 | Protocol::Grpc, ListenerForm::Uniform) => &["http/1.1", "h2"],
-        (Protocol::Http, ListenerForm::AsNeeded) => &["http/1.1"],
-        (Protocol::Http2 | Protocol::Grpc, ListenerForm::AsNeeded) => &["h2", "http/1.1"],
+        (Protocol::Http | Protocol::Http2 | Protocol::Grpc, true) => &["http/1.1", "h2"],
+        (Protocol::Http, false) => &["http/1.1"],
+        (Protocol::Http2 | Protocol::Grpc, false) => &["h2", "http/1.1"],
     };
     let callers = authorization.callers(inbound.protocol).iter().map(|pattern| matching(pattern)).collect();
     // Terminating gateways have only the roots of this mesh, so that they refuse the services of peers.

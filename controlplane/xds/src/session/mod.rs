@@ -12,6 +12,7 @@
 //! stream can send it.
 
 mod compose;
+mod holdings;
 mod message;
 mod nack;
 mod ordering;
@@ -22,6 +23,7 @@ mod unsettled;
 use std::collections::HashSet;
 use std::sync::Arc;
 
+pub use holdings::Holding;
 pub use message::{
     Acknowledgement, Change, ErrorDetail, Limits, Nack, Oversized, Protocol, Request, Response, TooManyNames,
 };

@@ -211,6 +211,16 @@ impl UnsettledChanges {
         refused.map(|(_, error)| error)
     }
 
+    /// Whether the client lacks any change that it has not rejected.
+    pub(crate) fn has_pending(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
+    /// The error text of the oldest change that the client has rejected.
+    pub(crate) fn first_refusal(&self) -> Option<&str> {
+        self.refused.first().map(|(_, error)| &**error)
+    }
+
     /// Adds the changes of one resource type that the client does not have yet. `blocker` is the error text of a
     /// rejected resource for which the due resources wait: their changes then count as rejected with the same text.
     pub(super) fn add(&mut self, names: &UnsettledNames, blocker: Option<&Arc<str>>, is_due: impl Fn(&Name) -> bool) {

@@ -166,7 +166,7 @@ fn a_proxy_with_its_own_key_gets_a_set_without_a_leaf() {
 fn settings_of_http_services_do_not_change_uniform_listeners() {
     let shared = shared(DefaultPolicy::Allow);
     let mut compiler =
-        ProxyCompiler::new(shared, id(&("n1", "api-proxy"))).without_leaf().with_listeners(ListenerForm::Uniform);
+        ProxyCompiler::new(shared, id(&("n1", "api-proxy"))).without_leaf().with_listeners(ListenerForm::Reporting);
     let entries = [
         json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"}),
         json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http2"}),

@@ -29,6 +29,7 @@ fn message(url: &str, body: &[u8]) -> String {
         debug::<runtime::Runtime>,
         debug::<extension::access_log_expression::ExpressionFilter>,
         debug::<extension::grpc_access_log::HttpGrpcAccessLogConfig>,
+        debug::<extension::grpc_access_log::TcpGrpcAccessLogConfig>,
         debug::<extension::tls::Secret>,
         debug::<cluster::Cluster>,
         debug::<endpoint::ClusterLoadAssignment>,

@@ -40,6 +40,7 @@ use forward::ClusterNames;
 use route::Shared;
 
 const RBAC: &str = "envoy.filters.http.rbac";
+const RULE_NAMES: &str = "weft.rule";
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Routes {
@@ -47,6 +48,8 @@ pub(crate) struct Routes {
     pub(crate) rules: Option<Rules>,
     /// RBAC rules that only count the requests that they would refuse.
     pub(crate) audit: Option<Rules>,
+    /// RBAC rules that only name the rule by which a request is denied.
+    pub(crate) denials: Option<Rules>,
     pub(crate) list: Vec<Arc<Route>>,
     /// The names of the clusters that the routes refer to by their index in this list.
     pub(crate) clusters: Vec<String>,
@@ -71,8 +74,15 @@ impl Routes {
             let read = Route::read(route, &shared, &mut names).map(Arc::new);
             read.map_err(|fault| format!("route {} ({:?}): {fault}", index + 1, route.name))
         });
-        let (rules, audit) = rules(host)?;
-        Ok(Self { list: routes.collect::<Result<_, _>>()?, clusters: names.list, rules, audit })
+        if let Some(filter) =
+            host.typed_per_filter_config.keys().find(|name| ![RBAC, RULE_NAMES].contains(&name.as_str()))
+        {
+            return Err(format!("typed_per_filter_config of {filter} is not supported for a virtual host"));
+        }
+        let ((rules, audit), (None, denials)) = (rules(host, RBAC)?, rules(host, RULE_NAMES)?) else {
+            return Err(format!("the filter {RULE_NAMES} can only have shadow rules"));
+        };
+        Ok(Self { list: routes.collect::<Result<_, _>>()?, clusters: names.list, rules, audit, denials })
     }
 
     /// The first route that matches a request.
@@ -85,20 +95,13 @@ impl Routes {
     }
 }
 
-/// The RBAC rules of a virtual host, and those that only count.
-fn rules(host: &VirtualHost) -> Result<(Option<Rules>, Option<Rules>), Fault> {
-    let mut found = (None, None);
-    for (filter, config) in &host.typed_per_filter_config {
-        if filter != RBAC {
-            return Err(format!("typed_per_filter_config of {filter} is not supported for a virtual host"));
-        }
-        let own: RbacPerRoute = unpack(config)?;
-        let own = own.rbac.ok_or("RBAC cannot be disabled for a virtual host")?;
-        if own.matcher.is_some() || own.shadow_matcher.is_some() {
-            return Err("RBAC matchers are not supported".to_owned());
-        }
-        let read = |rules: &Option<Rbac>| rules.as_ref().map(Rules::read).transpose();
-        found = (read(&own.rules)?, read(&own.shadow_rules)?);
+/// The rules and the shadow rules of a virtual host for an RBAC filter.
+fn rules(host: &VirtualHost, filter: &str) -> Result<(Option<Rules>, Option<Rules>), Fault> {
+    let Some(config) = host.typed_per_filter_config.get(filter) else { return Ok((None, None)) };
+    let own = unpack::<RbacPerRoute>(config)?.rbac.ok_or("RBAC cannot be disabled for a virtual host")?;
+    if own.matcher.is_some() || own.shadow_matcher.is_some() {
+        return Err("RBAC matchers are not supported".to_owned());
     }
-    Ok(found)
+    let read = |rules: &Option<Rbac>| rules.as_ref().map(Rules::read).transpose();
+    Ok((read(&own.rules)?, read(&own.shadow_rules)?))
 }

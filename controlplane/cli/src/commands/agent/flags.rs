@@ -80,6 +80,15 @@ pub(super) struct ConfigFlags {
     /// Maximum wait time of blocking queries [default: 600s]
     #[arg(long, value_name = "DURATION")]
     max_query_time: Option<String>,
+    /// Serve the web UI; it is on with --dev
+    #[arg(long)]
+    ui: bool,
+    /// Path of the web UI [default: /ui/]
+    #[arg(long, value_name = "PATH")]
+    ui_content_path: Option<String>,
+    /// Serve the web UI from the files in this directory instead of those in the binary
+    #[arg(long, value_name = "DIR")]
+    ui_dir: Option<String>,
     #[command(flatten)]
     compatibility: CompatibilityFlags,
 }
@@ -99,8 +108,6 @@ struct CompatibilityFlags {
     rejoin: bool,
     #[arg(long, hide = true)]
     syslog: bool,
-    #[arg(long, hide = true)]
-    ui: bool,
     #[arg(long, hide = true)]
     retry_max: Option<i64>,
     #[arg(long, hide = true)]
@@ -131,10 +138,6 @@ struct CompatibilityFlags {
     serf_lan_allowed_cidrs: Vec<String>,
     #[arg(long, hide = true)]
     serf_wan_allowed_cidrs: Vec<String>,
-    #[arg(long, hide = true)]
-    ui_content_path: Option<String>,
-    #[arg(long, hide = true)]
-    ui_dir: Option<String>,
 }
 
 /// The format of a configuration file.
@@ -185,6 +188,9 @@ impl ConfigFlags {
             ("--allow-write-http-from", "http_config.allow_write_http_from", list(&self.allow_write_http_from)),
             ("--default-query-time", "default_query_time", json!(self.default_query_time)),
             ("--max-query-time", "max_query_time", json!(self.max_query_time)),
+            ("--ui", "ui", switch(self.ui)),
+            ("--ui-content-path", "ui_content_path", json!(self.ui_content_path)),
+            ("--ui-dir", "ui_dir", json!(self.ui_dir)),
         ];
         let given = own.into_iter().chain(self.compatibility.rows()).filter(|(_, _, value)| !value.is_null());
         given.map(|(flag, key, value)| FlagValue { flag, key, value }).collect()
@@ -192,7 +198,7 @@ impl ConfigFlags {
 }
 
 impl CompatibilityFlags {
-    fn rows(&self) -> [(&'static str, &'static str, Value); 24] {
+    fn rows(&self) -> [(&'static str, &'static str, Value); 21] {
         [
             ("--auto-reload-config", "auto_reload_config", switch(self.auto_reload_config)),
             ("--join", "start_join", list(&self.join)),
@@ -200,7 +206,6 @@ impl CompatibilityFlags {
             ("--disable-keyring-file", "disable_keyring_file", switch(self.disable_keyring_file)),
             ("--rejoin", "rejoin_after_leave", switch(self.rejoin)),
             ("--syslog", "enable_syslog", switch(self.syslog)),
-            ("--ui", "ui", switch(self.ui)),
             ("--retry-max", "retry_max", json!(self.retry_max)),
             ("--retry-max-wan", "retry_max_wan", json!(self.retry_max_wan)),
             ("--protocol", "protocol", json!(self.protocol)),
@@ -216,8 +221,6 @@ impl CompatibilityFlags {
             ("--serf-wan-bind", "serf_wan", json!(self.serf_wan_bind)),
             ("--serf-lan-allowed-cidrs", "serf_lan_allowed_cidrs", list(&self.serf_lan_allowed_cidrs)),
             ("--serf-wan-allowed-cidrs", "serf_wan_allowed_cidrs", list(&self.serf_wan_allowed_cidrs)),
-            ("--ui-content-path", "ui_content_path", json!(self.ui_content_path)),
-            ("--ui-dir", "ui_dir", json!(self.ui_dir)),
         ]
     }
 }

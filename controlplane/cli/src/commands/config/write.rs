@@ -37,7 +37,7 @@ pub(crate) struct Write {
 }
 
 /// Validates a config entry as the agent does.
-fn validate(entry: &Value) -> Result<(), Faults> {
+pub(crate) fn validate(entry: &Value) -> Result<(), Faults> {
     /// Fields that the API returns with a config entry. The agent ignores them in a write.
     const READ_ONLY: [&str; 5] = ["CreateIndex", "ModifyIndex", "Hash", "Namespace", "Partition"];
     let mut entry = entry.clone();

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::{Client, Service, containing, mesh_root, until_healthy};
 use crate::harness::{Agent, Envoy, Parallelism, SECOND, Scratch, closing_tcp, free_port, tcp, until, until_ok};
+use crate::refusals::until_counted;
 
 #[tokio::test]
 async fn an_ingress_gateway_exposes_services_by_port_and_host() {
@@ -54,4 +55,10 @@ async fn an_ingress_gateway_exposes_services_by_port_and_host() {
     // The gateway calls with the identity of its own service.
     agent.intend("edge", "db", "deny").await;
     until_ok("the intention holds", SECOND, async || closing_tcp(stream).await).await;
+
+    // A client outside the mesh does not learn which rule has refused the gateway.
+    agent.intend("edge", "web", "deny").await;
+    let answer = plain(single, "anything.test").expect("/a", "", "403").await;
+    assert!(!answer.contains("x-weft-rule"), "{answer}");
+    until_counted(&agent, "to=web", &json!([["edge", "edge~web", 1]])).await;
 }

@@ -138,6 +138,15 @@ async fn a_terminating_gateway_enforces_intentions_for_the_services_of_its_token
     agent.intend("web", "db", "deny").await;
     until_ok("the intention holds", SECOND, async || closing_tcp(db).await).await;
     until_answer(secret, "vault").await;
+
+    // Refusals belong to the linked service, also if its subset is called.
+    for (service, rule) in [("billing", "web~billing#0"), ("db", "web~db")] {
+        until_ok("the refusal is reported", 5 * SECOND, async || {
+            closing_tcp(db).await?;
+            containing(agent.get(&format!("/v1/weft/refusals?from=web&to={service}")).await.to_string(), rule)
+        })
+        .await;
+    }
 }
 
 #[tokio::test]

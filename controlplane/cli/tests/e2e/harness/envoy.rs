@@ -88,6 +88,10 @@ impl Envoy {
         self.process.log()
     }
 
+    pub(crate) fn admin_address(&self) -> String {
+        format!("127.0.0.1:{}", self.admin.port())
+    }
+
     /// Starts Envoy as a sidecar without waiting until it is live.
     pub(crate) async fn launch(scratch: &Scratch, agent: &Agent, id: &str, xds: Xds) -> Self {
         let admin = free_port();

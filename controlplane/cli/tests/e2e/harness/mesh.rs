@@ -73,6 +73,8 @@ pub(crate) struct Plan {
     pub(crate) agent: Storage,
     /// The default intention policy, `allow` or `deny`.
     pub(crate) default: &'static str,
+    /// Whether Envoys keep all their statistics.
+    all_stats: bool,
 }
 
 /// An instance of the service `api` with its sidecar. Both are stopped when it is dropped.
@@ -106,6 +108,7 @@ impl Plan {
             own: OwnProxy::from_env(),
             agent: Storage::Memory,
             default: "allow",
+            all_stats: false,
         }
     }
 
@@ -131,6 +134,10 @@ impl Plan {
         Self { own, ..self }
     }
 
+    pub(crate) fn with_all_stats(self) -> Self {
+        Self { all_stats: true, ..self }
+    }
+
     pub(crate) fn over(self, xds: Xds) -> Self {
         Self { xds, ..self }
     }
@@ -141,6 +148,10 @@ impl Plan {
         let agent = Agent::start(&scratch, self.agent, self.default).await;
         if self.default == "deny" {
             agent.intend("web", "api", "allow").await;
+        }
+        if self.all_stats {
+            let config = json!({ "weft_stats": "all" });
+            agent.write_config(&json!({ "Kind": "proxy-defaults", "Name": "global", "Config": config })).await;
         }
         let protocol = self.protocol.name();
         agent.write_config(&json!({ "Kind": "service-defaults", "Name": "api", "Protocol": protocol })).await;

@@ -19,7 +19,7 @@ use crate::address::Bind;
 use crate::gateway::hosts;
 use crate::opaque::Opaque;
 use crate::plan::extensions::Extensions;
-use crate::plan::{Listeners, Outbound, Part, Plan, RouteTable, is_traced, outbound};
+use crate::plan::{Listeners, Outbound, Part, Plan, RouteTable, outbound, telemetry};
 use crate::routing::{Action, Criteria, PathCriterion, Respond, Route};
 use crate::settings::TlsRules;
 use crate::{Mesh, Notice, effective};
@@ -50,8 +50,8 @@ pub(super) struct Upstream {
 
 impl<'a> Edge<'a> {
     pub(super) fn new(plan: &'a mut Plan, mesh: &'a Mesh, view: &'a StateView<'a>, gateway: &'a Gateway<'a>) -> Self {
-        let is_traced = is_traced(&Opaque::new(&gateway.about, [&gateway.config]));
-        let listeners = Listeners { form: gateway.form, is_traced, extensions: Extensions::default() };
+        let tracing = telemetry::add_tracing(plan, &Opaque::new(&gateway.about, [&gateway.config]));
+        let listeners = Listeners { form: gateway.form, tracing, extensions: Extensions::default() };
         Self { plan, mesh, view, gateway, listeners, upstreams: BTreeMap::new(), certified: None }
     }
 
@@ -114,8 +114,13 @@ impl<'a> Edge<'a> {
             groups.flat_map(|group| group.clusters.keys()).filter_map(|target| self.upstreams.get(&target.service));
         let keeps_header_case =
             called.any(|(_, upstream)| upstream.as_ref().is_ok_and(|it| it.outbound.keeps_header_case));
-        let http =
-            EdgeHttp { routes: routes.name.clone(), has_tokens, keeps_header_case, traced: self.listeners.is_traced };
+        let http = EdgeHttp {
+            routes: routes.name.clone(),
+            form: self.listeners.form,
+            has_tokens,
+            keeps_header_case,
+            tracing: self.listeners.tracing.clone(),
+        };
         self.plan.add_gateway_part(GatewayPart::Routes(routes));
         EdgeTraffic::Http(http)
     }

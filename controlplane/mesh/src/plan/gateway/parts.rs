@@ -10,7 +10,7 @@ use weft_model::intention::{JwtRequirement, RequiredClaim};
 
 use crate::address::Bind;
 use crate::authz::Expr;
-use crate::plan::{ClusterId, Inbound, Outbound, Tokens};
+use crate::plan::{ClusterId, Inbound, Outbound, Tokens, Tracing};
 use crate::routing::{Balance, HeaderEdits, Route};
 use crate::settings::TlsRules;
 
@@ -73,10 +73,11 @@ pub enum EdgeTraffic {
 pub struct EdgeHttp {
     /// The name of the route table.
     pub routes: String,
+    pub form: crate::plan::ListenerForm,
     /// Whether routes may require JWTs.
     pub has_tokens: bool,
     pub keeps_header_case: bool,
-    pub traced: bool,
+    pub tracing: Option<Tracing>,
 }
 
 /// The TLS of a filter chain. Clients need no certificate.

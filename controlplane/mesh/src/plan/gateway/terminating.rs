@@ -16,7 +16,7 @@ use crate::address::Bind;
 use crate::gateway::hosts;
 use crate::opaque::Opaque;
 use crate::plan::inbound::{self, CONNECT_TIMEOUT_MS, Linked};
-use crate::plan::{ClusterId, Inbound, Part, Plan, Tokens, is_traced};
+use crate::plan::{ClusterId, Inbound, Part, Plan, Tokens, Tracing, telemetry};
 use crate::routing::{Action, Balance, HashPolicy};
 use crate::{Mesh, Notice};
 
@@ -31,6 +31,7 @@ struct Planner<'a> {
     /// The server names of `chains`.
     server_names: BTreeSet<String>,
     tokens: Tokens,
+    tracing: Option<Tracing>,
 }
 
 /// Adds the listeners and clusters of a terminating gateway to its plan, except those of the services in `withheld`.
@@ -51,6 +52,7 @@ pub(super) fn add(
     }
     let trust = mesh.trust(view);
     let (Some(trust), Some((_, first))) = (&trust.value, binds.first()) else { return };
+    let tracing = telemetry::add_tracing(plan, &Opaque::new(&gateway.about, [&gateway.config]));
     let mut planner = Planner {
         plan,
         mesh,
@@ -60,6 +62,7 @@ pub(super) fn add(
         chains: Vec::new(),
         server_names: BTreeSet::new(),
         tokens: Tokens::default(),
+        tracing,
     };
     for (service, linked) in view.linked_services(&entry) {
         if let Err(why) = planner.check(&service, linked) {
@@ -95,7 +98,7 @@ impl Planner<'_> {
         let has_tokens = inbound.protocol.is_http() && !tokens.0.is_empty();
         self.tokens.0.extend(tokens.0);
         let config = Opaque::new(&self.gateway.about, [&self.gateway.config]);
-        let inbound = Inbound { form: self.gateway.form, traced: is_traced(&config), has_tokens, ..inbound };
+        let inbound = Inbound { form: self.gateway.form, tracing: self.tracing.clone(), has_tokens, ..inbound };
         let (of_resolver, balance, hash) = self.balancing(service);
         let own_timeout = config.number("connect_timeout_ms", &mut self.plan.notices).filter(|ms| *ms > 0);
         let tls = self.origination(service, linked);

@@ -13,13 +13,13 @@ use weft_proto::envoy::filter::network::http_connection_manager::http_connection
     SetCurrentClientCertDetails, Tracing, UpgradeConfig,
 };
 use weft_proto::envoy::filter::network::http_connection_manager::{HttpConnectionManager, Rds};
-use weft_proto::envoy::kind::Percent;
 use weft_proto::envoy::mutation_rules::{HeaderMutation, header_mutation};
 use weft_proto::{Any, any};
 
-use super::{Listener, http_filters, inbound_stat_prefix, upstream_stat_prefix};
-use crate::resources::access_log;
+use super::{Listener, http_filters, inbound_stat_prefix, rule, upstream_stat_prefix};
 use crate::resources::common::{ads, boolean, http1_protocol_options, millis, uint};
+use crate::resources::spans::{self, Place};
+use crate::resources::{access_log, agent_log, otlp_log};
 
 pub(super) const NAME: &str = "envoy.filters.network.http_connection_manager";
 
@@ -66,8 +66,8 @@ pub(super) fn inbound(name: &str, spec: &Inbound, authorization: &Authorization,
         normalize_path: Some(boolean(rules.normalize_path)),
         merge_slashes: rules.merge_slashes,
         path_with_escaped_slashes_action: escaped_slashes(rules.escaped_slashes).into(),
-        early_header_mutation_extensions: vec![drop_headers()],
-        tracing: spec.traced.then(tracing),
+        early_header_mutation_extensions: vec![drop_headers(spec.form.reports().then_some(agent_log::RULE_HEADER))],
+        local_reply_config: spec.form.reports().then(rule::in_replies),
         ..client_certificate(rules, common(Listener::Inbound(spec), name, settings))
     })
 }
@@ -76,7 +76,6 @@ pub(super) fn inbound(name: &str, spec: &Inbound, authorization: &Authorization,
 pub(super) fn outbound(spec: &Outbound, settings: &Settings) -> Any {
     any(&HttpConnectionManager {
         stat_prefix: upstream_stat_prefix(spec),
-        tracing: spec.traced.then(tracing),
         ..common(Listener::Outbound(spec), &spec.name, settings)
     })
 }
@@ -86,7 +85,7 @@ pub(super) fn outbound(spec: &Outbound, settings: &Settings) -> Any {
 pub(super) fn exposed(name: &str, spec: &ExposedPath, settings: &Settings) -> Any {
     any(&HttpConnectionManager {
         stat_prefix: "exposed_path".to_owned(),
-        early_header_mutation_extensions: vec![drop_headers()],
+        early_header_mutation_extensions: vec![drop_headers(None)],
         ..common(Listener::Exposed(spec), name, settings)
     })
 }
@@ -103,8 +102,7 @@ pub(super) fn edge(spec: &EdgeHttp, settings: &Settings) -> Any {
         normalize_path: Some(boolean(rules.normalize_path)),
         merge_slashes: rules.merge_slashes,
         path_with_escaped_slashes_action: escaped_slashes(rules.escaped_slashes).into(),
-        early_header_mutation_extensions: vec![drop_headers()],
-        tracing: spec.traced.then(tracing),
+        early_header_mutation_extensions: vec![drop_headers(None)],
         ..common(Listener::Edge(spec), &spec.routes, settings)
     })
 }
@@ -124,18 +122,24 @@ fn common(listener: Listener<'_>, routes: &str, settings: &Settings) -> HttpConn
         upgrade_configs: vec![websocket],
         http_protocol_options: listener.keeps_header_case().then(|| http1_protocol_options(true)),
         http2_protocol_options: http2_protocol_options(listener.protocol()),
-        access_log: [access_log::of_filter(settings.access_log.as_ref()), access_logs_on_demand(&listener)].concat(),
+        access_log: [
+            access_log::of_filter(settings.access_log.as_ref()),
+            access_logs_to_agent(&listener),
+            access_logs_of_user(&listener),
+        ]
+        .concat(),
+        tracing: tracing(&listener),
         ..HttpConnectionManager::default()
     }
 }
 
-/// The access logs that are off until the runtime layer turns them on.
-fn access_logs_on_demand(listener: &Listener<'_>) -> Vec<AccessLog> {
+fn access_logs_to_agent(listener: &Listener<'_>) -> Vec<AccessLog> {
     match listener {
-        Listener::Inbound(spec) if spec.form == ListenerForm::Uniform => {
-            vec![access_log::of_refusals(), access_log::of_tap()]
+        Listener::Inbound(spec) if spec.form != ListenerForm::AsNeeded => {
+            vec![agent_log::refused_requests(spec.form), agent_log::tap(spec.form)]
         }
-        Listener::Outbound(spec) if spec.form == ListenerForm::Uniform => vec![access_log::of_tap()],
+        Listener::Outbound(spec) if spec.form != ListenerForm::AsNeeded => vec![agent_log::tap(spec.form)],
+        Listener::Edge(spec) if spec.form.reports() => vec![agent_log::tap(spec.form)],
         Listener::Inbound(_) | Listener::Outbound(_) | Listener::Exposed(_) | Listener::Edge(_) => Vec::new(),
     }
 }
@@ -147,12 +151,28 @@ fn http2_protocol_options(protocol: Protocol) -> Option<Http2ProtocolOptions> {
     (protocol != Protocol::Http).then_some(options)
 }
 
-/// Enables tracing in a listener, to the collector in the bootstrap configuration (`envoy_tracing_json`). As with
-/// Consul, Envoy only traces requests that already have the headers of a sampled trace. Do not set this for a proxy
-/// without a collector: version 0.1.0 did not set it, so an upgrade would change every listener, and Envoy closes the
-/// connections of a changed listener.
-fn tracing() -> Tracing {
-    Tracing { random_sampling: Some(Percent { value: 0.0 }), ..Tracing::default() }
+/// The access logs of `builtin/otel-access-logging`.
+fn access_logs_of_user(listener: &Listener<'_>) -> Vec<AccessLog> {
+    match listener {
+        Listener::Inbound(Inbound { logs, .. }) | Listener::Outbound(Outbound { logs, .. }) => {
+            logs.iter().map(otlp_log::log).collect()
+        }
+        Listener::Exposed(_) | Listener::Edge(_) => Vec::new(),
+    }
+}
+
+/// Only listeners of a proxy with a tracer have `tracing`. Version 0.1.0 did not set it, so an upgrade would otherwise
+/// change every listener, and Envoy closes the connections of a changed listener.
+fn tracing(listener: &Listener<'_>) -> Option<Tracing> {
+    let (asked, place) = match listener {
+        Listener::Inbound(spec) if spec.linked.is_some() => (&spec.tracing, Place::Egress),
+        Listener::Inbound(Inbound { tracing, .. }) | Listener::Outbound(Outbound { tracing, .. }) => {
+            (tracing, Place::Sidecar)
+        }
+        Listener::Edge(spec) => (&spec.tracing, Place::Ingress),
+        Listener::Exposed(_) => return None,
+    };
+    spans::tracing(asked.as_ref()?, place)
 }
 
 /// Sends the caller's identity to the application in `x-forwarded-client-cert`, taken only from the verified
@@ -195,9 +215,9 @@ fn escaped_slashes(action: EscapedSlashes) -> PathWithEscapedSlashesAction {
     }
 }
 
-fn drop_headers() -> TypedExtensionConfig {
+fn drop_headers(more: Option<&str>) -> TypedExtensionConfig {
     let remove = |name: &&str| HeaderMutation { action: Some(header_mutation::Action::Remove((*name).to_owned())) };
-    let mutations = NOT_FROM_CALLERS.iter().map(remove).collect();
+    let mutations = NOT_FROM_CALLERS.iter().chain(&more).map(remove).collect();
     TypedExtensionConfig {
         name: "envoy.http.early_header_mutation.header_mutation".to_owned(),
         typed_config: Some(any(&early_header_mutation::HeaderMutation { mutations })),

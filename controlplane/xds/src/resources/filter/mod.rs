@@ -12,6 +12,7 @@ pub(super) mod local_ratelimit;
 pub(super) mod ratelimit;
 pub(super) mod rbac;
 mod router;
+pub(super) mod rule;
 mod tcp_proxy;
 
 use weft_mesh::authz::Authorization;
@@ -84,8 +85,8 @@ const BEFORE_EXTENSIONS: [(&str, Configure); 7] = [
     (jwt_authn::NAME, jwt_authn::config),
     // Route tables can give these two rules that only report: the name of the rule that decides, and what new rules would
     // refuse.
-    ("weft.rule", rbac::report),
-    ("weft.trial", rbac::report),
+    (rule::NAME, rule::config),
+    ("weft.trial", rbac::trial),
     (rbac::HTTP, rbac::http),
     (local_ratelimit::NAME, local_ratelimit::config),
     (ext_authz::NAME, ext_authz::config),

@@ -6,7 +6,6 @@
 use std::collections::HashMap;
 
 use weft_mesh::authz::{Authorization, Expr, Principal as Caller};
-use weft_mesh::plan::ListenerForm;
 use weft_model::intention::{self, RequiredClaim};
 use weft_proto::envoy::filter::{http, network};
 use weft_proto::envoy::matcher::metadata_matcher::path_segment;
@@ -43,8 +42,8 @@ pub(super) fn http(listener: &Listener<'_>) -> Option<FilterSettings> {
 }
 
 /// A filter without rules. Routes can have rules for it that only report.
-pub(super) fn report(listener: &Listener<'_>) -> Option<FilterSettings> {
-    matches!(listener, Listener::Inbound(spec) if spec.form == ListenerForm::Uniform)
+pub(super) fn trial(listener: &Listener<'_>) -> Option<FilterSettings> {
+    matches!(listener, Listener::Inbound(spec) if spec.form.is_uniform())
         .then(|| FilterSettings::Fixed(any(&http::rbac::Rbac::default())))
 }
 
@@ -142,7 +141,7 @@ fn any_of(ids: Vec<Principal>) -> Principal {
     identified(principal::Identifier::OrIds(principal::Set { ids }))
 }
 
-fn principal(caller: &Caller, trust_domain: &str) -> Principal {
+pub(super) fn principal(caller: &Caller, trust_domain: &str) -> Principal {
     let (pattern, but) = caller.patterns(trust_domain);
     if but.is_empty() {
         return authenticated(&pattern);
@@ -161,7 +160,7 @@ fn identified(identifier: principal::Identifier) -> Principal {
     Principal { identifier: Some(identifier) }
 }
 
-fn permission(expr: &Expr) -> Permission {
+pub(super) fn permission(expr: &Expr) -> Permission {
     use permission::Rule;
     let set = |parts: &[Expr]| permission::Set { rules: parts.iter().map(permission).collect() };
     rule(match expr {

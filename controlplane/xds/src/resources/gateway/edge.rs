@@ -11,7 +11,7 @@ use crate::resources::common::bind_address;
 use crate::resources::filter::{self, jwt_authn, rbac};
 use crate::resources::listener::tls_inspector;
 use crate::resources::route::action::{self, Clusters};
-use crate::resources::{access_log, tls};
+use crate::resources::{access_log, agent_log, tls};
 use crate::set::Resource;
 
 pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Settings) -> Resource {
@@ -53,6 +53,8 @@ pub(super) fn routes(table: &EdgeRoutes, trust_domain: &str) -> Resource {
         virtual_hosts: table.hosts.iter().map(host).collect(),
         // A load balancer in front of the gateway may have another port than the listener.
         ignore_port_in_host_matching: true,
+        // Clients outside the mesh do not learn the names of its services and rules.
+        response_headers_to_remove: vec![agent_log::RULE_HEADER.to_owned()],
         ..RouteConfiguration::default()
     })
 }

@@ -13,8 +13,8 @@ use weft_state::StateView;
 
 use crate::resources::cluster::{balancer, circuit_breakers, keepalive, outlier_detection, protocol_options};
 use crate::resources::common::{ads, bind_address, millis};
-use crate::resources::listener::{inbound_chain, tls_inspector};
-use crate::resources::{Built, access_log, endpoint, route, tls};
+use crate::resources::listener::{inbound_chain, inbound_logs, tls_inspector};
+use crate::resources::{Built, endpoint, route, tls};
 use crate::set::Resource;
 
 /// How long an idle HTTP connection to a service stays open. Servers commonly close theirs after 5 seconds, and a request
@@ -42,7 +42,7 @@ pub(super) fn listener(mesh: &Mesh, view: &StateView<'_>, spec: &TerminatingList
         filter_chains: chains,
         // A chain without filters closes its connections. With it, a gateway without services passes its health check.
         default_filter_chain: Some(FilterChain::default()),
-        access_log: access_log::of_listener(settings.value.access_log.as_ref()),
+        access_log: inbound_logs(spec.chains.iter().any(|chain| chain.form.reports()), &settings.value),
         ..Listener::default()
     };
     Built { notices, ..Built::of([Resource::of(&listener)]) }

@@ -3,10 +3,8 @@
 pub(super) mod action;
 mod criteria;
 
-use std::collections::HashMap;
-
 use weft_mesh::authz::Authorization;
-use weft_mesh::plan::{ExposedPath, Inbound, RouteTable};
+use weft_mesh::plan::{ExposedPath, Inbound, ListenerForm, RouteTable};
 use weft_mesh::routing::{Criteria, PathCriterion};
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::Target;
@@ -15,8 +13,9 @@ use weft_proto::envoy::route::route_action::{ClusterSpecifier, HostRewriteSpecif
 use weft_proto::envoy::route::{Route, RouteAction, RouteConfiguration, VirtualHost};
 use weft_proto::google::protobuf::Duration;
 
+use super::agent_log::RULE_HEADER;
 use super::common::{boolean, millis};
-use super::filter::{ratelimit, rbac};
+use super::filter::{ratelimit, rbac, rule};
 use crate::set::Resource;
 
 /// The routes of the public listener: all allowed requests go to the local application, or to the linked service.
@@ -41,8 +40,13 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorizati
         action: Some(Action::Route(action)),
         ..Route::default()
     };
+    let decides = (rbac::HTTP.to_owned(), rbac::http_rules(authorization));
+    let names = rule::of_host(authorization).filter(|_| inbound.form.reports());
+    // The header of the application's responses is removed. weft's own proxy does that without a setting.
+    let removed = (inbound.form == ListenerForm::Reporting).then(|| RULE_HEADER.to_owned());
     let host = VirtualHost {
-        typed_per_filter_config: HashMap::from([(rbac::HTTP.to_owned(), rbac::http_rules(authorization))]),
+        typed_per_filter_config: std::iter::once(decides).chain(names).collect(),
+        response_headers_to_remove: removed.into_iter().collect(),
         ..host("public_listener", vec![route])
     };
     Resource::of(&RouteConfiguration { name: name.to_owned(), virtual_hosts: vec![host], ..Default::default() })

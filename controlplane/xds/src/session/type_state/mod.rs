@@ -169,6 +169,15 @@ impl TypeState {
         }
     }
 
+    /// The version of a resource that the client is known to have.
+    pub(super) fn held_version(&self, name: &str) -> Option<Version> {
+        match self.copies.get(name)? {
+            Held::Acked(copy) => Some(copy.version()),
+            Held::Kept(version) => *version,
+            Held::Unknown(_) => None,
+        }
+    }
+
     /// The latest version of a resource that was sent and that the client has not rejected, if its content is still
     /// stored.
     pub(super) fn last(&self, name: &str) -> Option<&Arc<Resource>> {

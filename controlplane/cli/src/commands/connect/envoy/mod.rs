@@ -33,7 +33,7 @@ Examples:
 The registration's Proxy.Config (or the proxy-defaults) may have envoy_prometheus_bind_addr,
 envoy_stats_bind_addr, envoy_ready_bind_addr, envoy_statsd_url, envoy_dogstatsd_url, envoy_stats_tags,
 envoy_stats_flush_interval, envoy_stats_config_json, envoy_extra_stats_sinks_json, envoy_tracing_json,
-envoy_extra_static_clusters_json and envoy_extra_static_listeners_json.")]
+envoy_extra_static_clusters_json, envoy_extra_static_listeners_json and weft_stats.")]
 pub(crate) struct Envoy {
     #[command(flatten)]
     sidecar: SidecarFlags,

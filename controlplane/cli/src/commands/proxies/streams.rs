@@ -1,51 +1,17 @@
-//! `weft proxies`: which configuration each connected proxy was sent, has accepted and has rejected.
+//! Formats the xDS streams of connected proxies: which resources each was sent, has accepted and has rejected.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
-use crate::output::{self, Format, FormatFlag};
-
-/// Show whether each connected proxy has accepted its configuration
-///
-/// The state "in step" means that the proxy has accepted all resources, "waiting" that it has not answered yet, and
-/// "refused" that it has rejected resources (NACK). A rejection is shown with the proxy's error message, and the proxy
-/// keeps its previous configuration. A notice names a setting that has no effect, or a different one than requested.
-/// Requests are sent only to proxies whose health is passing or warning.
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  weft proxies\n  weft proxies --detailed\n  weft proxies --format json")]
-pub(crate) struct Proxies {
-    /// Show the state of each type of xDS resource
-    #[arg(long)]
-    detailed: bool,
-    #[command(flatten)]
-    format: FormatFlag,
-    #[command(flatten)]
-    http: HttpFlags,
-}
+use crate::output::{self, printable};
 
 /// The maximum number of proxies that the output names for one notice.
 const HOLDERS_SHOWN: usize = 3;
 
-impl Proxies {
-    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let proxies = self.http.client(env)?.get("/v1/weft/proxies").fetch().await.context("Error listing proxies")?;
-        match self.format.format {
-            Format::Json => output::print_json(&proxies)?,
-            Format::Pretty => {
-                output::print(&listing(proxies.as_array().map(Vec::as_slice).unwrap_or_default(), self.detailed))?;
-            }
-        }
-        Ok(DONE)
-    }
-}
-
-fn listing(proxies: &[Value], detailed: bool) -> String {
+pub(super) fn listing(proxies: &[Value], detailed: bool) -> String {
     if proxies.is_empty() {
-        return "No proxy is connected to this agent.".to_owned();
+        return "No proxy is connected to this agent.\n".to_owned();
     }
     let below: String = proxies.iter().flat_map(refusals).chain(notices(proxies)).collect();
     let gap = if below.is_empty() { "" } else { "\n" };
@@ -158,7 +124,7 @@ fn types(proxy: &Value) -> impl Iterator<Item = (&String, &Value)> {
 }
 
 fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_default().to_owned()
+    printable(value.as_str().unwrap_or_default().trim_end())
 }
 
 #[cfg(test)]

@@ -1,0 +1,158 @@
+//! What proxies report about single calls: those that they refuse, and all requests while they are tapped.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use futures::future::{BoxFuture, ready};
+use futures::stream::{self, BoxStream};
+use serde::{Deserialize, Serialize};
+use weft_model::{NodeName, ServiceName, Timestamp};
+
+use super::ServersAsked;
+
+/// The access logs that the proxies of all servers send. An agent that receives none has the default methods.
+pub trait AccessLogs: Send + Sync {
+    fn refusals(&self, _query: RefusalQuery) -> BoxFuture<'_, (Refusals, ServersAsked)> {
+        Box::pin(ready(Default::default()))
+    }
+
+    /// Taps the proxies of a service until the stream is dropped or has reached its time limit.
+    ///
+    /// # Errors
+    /// The limit of concurrent taps is reached.
+    fn tap(&self, _query: TapQuery) -> Result<BoxStream<'static, TapEvent>, TooManyTaps> {
+        Ok(Box::pin(stream::empty()))
+    }
+}
+
+/// Selects refusals.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct RefusalQuery {
+    pub window: Duration,
+    /// The caller or the called service.
+    pub service: Option<ServiceName>,
+    pub from: Option<ServiceName>,
+    pub to: Option<ServiceName>,
+}
+
+/// The refusals in a window.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refusals {
+    pub pairs: Vec<RefusalCount>,
+    /// The latest refusals, newest first.
+    pub recent: Vec<Refusal>,
+    /// The number of refusals that are in no pair, because the limit of pairs was reached.
+    pub omitted: u64,
+}
+
+/// Who was refused by which rule.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct RefusedPair {
+    pub to: ServiceName,
+    /// `None`: the caller has no certificate of a service that the mesh trusts.
+    pub from: Option<ServiceName>,
+    /// The cluster peer of the caller; `None`: this mesh.
+    pub peer: Option<String>,
+    pub rule: String,
+}
+
+/// How often a caller was refused by a rule.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RefusalCount {
+    pub pair: RefusedPair,
+    pub count: u64,
+    /// The time of the last refusal, and the revision of the rule then.
+    pub last: Timestamp,
+    pub revision: Option<u64>,
+}
+
+/// A refused request or connection.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refusal {
+    pub time: Timestamp,
+    pub pair: RefusedPair,
+    /// The Raft index of the last change of the rule's intention.
+    pub revision: Option<u64>,
+    /// The network address of the caller.
+    pub address: String,
+    pub proxy: ReportingProxy,
+    /// `None`: a connection was refused.
+    pub request: Option<RequestLine>,
+}
+
+/// The proxy that has sent an entry of an access log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportingProxy {
+    pub node: NodeName,
+    pub id: String,
+}
+
+/// The method of a request, and its path without the query.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestLine {
+    pub method: String,
+    pub path: String,
+}
+
+/// Selects the requests of a tap.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TapQuery {
+    /// The service whose proxies are tapped.
+    pub service: ServiceName,
+    pub from: Option<ServiceName>,
+    pub to: Option<ServiceName>,
+    pub method: Option<String>,
+    pub path_prefix: String,
+    pub statuses: Option<RangeInclusive<u16>>,
+    /// The maximum number of requests per second.
+    pub rate_max: u16,
+}
+
+/// An element of the stream of a tap.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TapEvent {
+    Status(TapStatus),
+    Request(TappedRequest),
+}
+
+/// How complete a tap is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct TapStatus {
+    /// The number of proxies that have acknowledged the tap.
+    pub tapping: usize,
+    /// The number of registered proxies of the service.
+    pub proxies: usize,
+    /// The percentage of their requests that the proxies send.
+    pub sampled: u8,
+    /// The number of selected requests that the rate limit has left out so far.
+    pub omitted: u64,
+    pub servers: ServersAsked,
+}
+
+/// A finished request of a tapped proxy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TappedRequest {
+    pub time: Timestamp,
+    pub from: Option<ServiceName>,
+    /// The cluster peer of the caller; `None`: this mesh.
+    pub peer: Option<String>,
+    /// `None`: the proxy has replied before it chose a service.
+    pub to: Option<ServiceName>,
+    pub proxy: ReportingProxy,
+    pub is_inbound: bool,
+    pub request: RequestLine,
+    /// `None`: the request ended without a response.
+    pub status: Option<u16>,
+    pub duration: Option<Duration>,
+    /// Why the response has its status, in Envoy's terms.
+    pub details: String,
+    /// The rule that has refused the request, and its revision.
+    pub rule: Option<String>,
+    pub revision: Option<u64>,
+}
+
+/// The limit of concurrent taps is reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Too many clients are tapping proxies through this server; stop one of them, then try again")]
+pub struct TooManyTaps;

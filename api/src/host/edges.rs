@@ -1,0 +1,121 @@
+//! The calls between services that proxies have reported in the last hour.
+
+use std::collections::BTreeSet;
+use std::future::ready;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+use weft_model::{Datacenter, ServiceName, Timestamp};
+
+use super::ServersAsked;
+
+/// The edges of all servers. The default methods are those of an agent that gets no reports.
+pub trait Edges: Send + Sync {
+    /// The sums in a window.
+    fn summary(&self, _query: EdgeQuery) -> BoxFuture<'_, EdgeSummary> {
+        Box::pin(ready(EdgeSummary::default()))
+    }
+
+    /// The sum of the selected edges for each step of a window.
+    fn history(&self, _query: EdgeQuery) -> BoxFuture<'_, EdgeHistory> {
+        Box::pin(ready(EdgeHistory::default()))
+    }
+}
+
+/// Selects edges and a window that ends now.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct EdgeQuery {
+    pub window: Duration,
+    /// The service at either end.
+    pub service: Option<ServiceName>,
+    pub from: Option<ServiceName>,
+    pub to: Option<ServiceName>,
+    /// The services that the token may read; `None`: all. An edge needs one of them at either end.
+    pub readable: Option<BTreeSet<ServiceName>>,
+}
+
+impl EdgeQuery {
+    #[must_use]
+    pub fn may_read(&self, service: &ServiceName) -> bool {
+        self.readable.as_ref().is_none_or(|readable| readable.contains(service))
+    }
+}
+
+/// The figures of calls, as their callers see them. Times are in milliseconds; `None` is unknown.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Figures {
+    pub requests: u64,
+    pub requests_per_second: Option<f64>,
+    /// Responses with a status of 5xx, failed gRPC calls, and failed connections to TCP services.
+    pub errors: u64,
+    pub error_rate: Option<f64>,
+    /// Responses with a status of 4xx.
+    pub client_errors: u64,
+    pub p50: Option<f64>,
+    pub p95: Option<f64>,
+    pub p99: Option<f64>,
+    /// The connections that are open now.
+    pub connections: Option<u64>,
+    pub connections_opened: u64,
+    pub bytes_sent: u64,
+    pub bytes_received: u64,
+    pub retries: u64,
+    pub timeouts: u64,
+}
+
+/// The sums of edges in a window.
+#[derive(Debug, Default)]
+pub struct EdgeSummary {
+    /// Since when all servers that have answered keep the reports.
+    pub since: Timestamp,
+    pub servers: ServersAsked,
+    /// The number of edges for which a server had no room.
+    pub omitted: usize,
+    pub edges: Vec<ObservedEdge>,
+    pub services: Vec<ObservedService>,
+    pub total: Figures,
+}
+
+/// The calls from one service to another.
+#[derive(Debug)]
+pub struct ObservedEdge {
+    pub from: ServiceName,
+    pub to: ServiceName,
+    /// The datacenter of the called service; empty for this one.
+    pub datacenter: Datacenter,
+    pub peer: String,
+    pub figures: Figures,
+    pub last_call: Option<Timestamp>,
+    /// The time of the last report of one of the caller's proxies.
+    pub last_heard: Timestamp,
+}
+
+/// The calls of all callers to a service of this datacenter.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ObservedService {
+    pub name: ServiceName,
+    #[serde(flatten)]
+    pub figures: Figures,
+    /// The requests per second in equal steps of the window, oldest first.
+    pub trend: Vec<Option<f64>>,
+    /// The number of the service's own proxies that report.
+    pub reporting: usize,
+}
+
+/// The figures of edges over time.
+#[derive(Debug, Default)]
+pub struct EdgeHistory {
+    pub step: Duration,
+    pub servers: ServersAsked,
+    pub points: Vec<EdgePoint>,
+}
+
+/// The figures of the step that begins at `time`; `None`: no caller has reported it.
+#[derive(Debug)]
+pub struct EdgePoint {
+    pub time: Timestamp,
+    pub figures: Option<Figures>,
+}

@@ -1,0 +1,82 @@
+//! The xDS state of proxies, which the server that has a proxy's stream keeps in memory.
+
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, ready};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use weft_mesh::ProxyId;
+use weft_metrics::Gauge;
+use weft_model::{NodeName, ServiceId, Timestamp};
+
+use super::ServersAsked;
+
+/// The xDS state of the connected proxies.
+pub trait ProxyLedger: Send + Sync {
+    /// One JSON object for each proxy of this server: its ID, the resource types with sent and acknowledged versions,
+    /// and the last rejection.
+    fn proxies(&self) -> Value;
+
+    /// The metrics of this server's proxies.
+    fn gauges(&self) -> Vec<Gauge> {
+        Vec::new()
+    }
+
+    /// Asks all servers for their xDS streams. A proxy can have several.
+    fn streams(&self, _query: StreamsQuery) -> BoxFuture<'_, (ServersAsked, Vec<ProxyStream>)> {
+        ready(Default::default()).boxed()
+    }
+
+    /// Asks all servers for the resources on the newest xDS stream of a proxy; `None` if no server reports a stream.
+    fn resources(&self, _proxy: ProxyId, _bodies: bool) -> BoxFuture<'_, (ServersAsked, Option<Vec<Value>>)> {
+        ready(Default::default()).boxed()
+    }
+}
+
+/// What to report about each xDS stream.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct StreamsQuery {
+    /// The Raft index of the change for [`ProxyStream::in_force`].
+    pub index: u64,
+    /// Whether to fill [`ProxyStream::record`].
+    pub records: bool,
+}
+
+/// The xDS stream of a proxy.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ProxyStream {
+    pub node: NodeName,
+    pub id: ServiceId,
+    /// The name of the server that has the stream.
+    pub server: String,
+    /// The name and the version of the proxy's program, as the proxy states them.
+    pub agent: String,
+    pub state: SyncState,
+    /// When the proxy entered `state`, if known.
+    pub since: Option<Timestamp>,
+    /// Whether the proxy enforces the change of [`StreamsQuery::index`].
+    pub in_force: bool,
+    pub refusal: Option<ProxyRefusal>,
+    /// The stream's element of [`ProxyLedger::proxies`].
+    pub record: Option<Value>,
+}
+
+/// Whether a proxy has its resources, from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SyncState {
+    InStep,
+    Waiting,
+    Refused,
+    /// The proxy is registered, and no server reports a stream.
+    Away,
+}
+
+/// A proxy's rejection of resources (NACK).
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ProxyRefusal {
+    /// The names of the rejected resources, separated by commas.
+    pub resource: String,
+    /// The proxy's error text.
+    pub message: String,
+}

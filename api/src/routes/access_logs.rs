@@ -1,0 +1,38 @@
+//! Routes: single calls between services.
+
+use super::{param, task};
+use crate::route::Verb::Get;
+use crate::route::{Access, Form, Param, Route};
+use crate::v1::access_logs;
+
+const FROM: Param = param("from", Form::Text, "Only calls from this service.");
+const TO: Param = param("to", Form::Text, "Only calls to this service.");
+
+pub(super) const ROUTES: &[Route] = &[
+    Route::act(Get, "/v1/weft/refusals", task!(access_logs::refusals))
+        .of_datacenter()
+        .access(Access::ServiceRead)
+        .params(&[
+            param("window", Form::Duration, "The time until now, from 10s to 1h; by default 1h."),
+            param("service", Form::Text, "Only calls from or to this service."),
+            FROM,
+            TO,
+        ])
+        .answers("Refusals")
+        .about("Show which callers the proxies have refused, and by which rule"),
+    Route::act(Get, "/v1/weft/tap", task!(access_logs::tap))
+        .of_datacenter()
+        .access(Access::ServiceWrite)
+        .params(&[
+            param("service", Form::Required, "The service whose proxies are tapped."),
+            FROM,
+            TO,
+            param("method", Form::Text, "Only requests with this HTTP method."),
+            param("path", Form::Text, "Only requests whose path begins with this text."),
+            param("status", Form::Text, "Only requests with this HTTP status, or with one of a class such as `5xx`."),
+            param("max-rps", Form::Number, "The maximum number of requests per second, up to 1000; by default 100."),
+        ])
+        .answers_bytes("application/x-ndjson")
+        .statuses(&[429])
+        .about("Stream the requests of a service's proxies as lines of JSON, for ten minutes at most"),
+];

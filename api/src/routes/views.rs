@@ -1,0 +1,66 @@
+//! Routes: views of the whole mesh, for the web UI and the command line.
+
+use super::{param, task};
+use crate::limits::BodyLimit;
+use crate::route::Verb::{Get, Post};
+use crate::route::{Access, Form, Route};
+use crate::v1::views;
+
+pub(super) const ROUTES: &[Route] = &[
+    Route::act(Get, "/v1/weft/stream", task!(views::stream))
+        .of_datacenter()
+        .access(Access::ServiceRead)
+        .params(&[
+            param(
+                "topics",
+                Form::Text,
+                "Some of `services,nodes,intentions,config,kv,acl,proxies,edges`; by default all.",
+            ),
+            param("index", Form::Number, "Begin with an event for each topic that has changed after this index."),
+        ])
+        .answers_bytes("text/event-stream")
+        .statuses(&[429])
+        .about("Stream server-sent events that name the topics that have changed"),
+    Route::read("/v1/weft/nodes", views::nodes)
+        .access(Access::NodeRead)
+        .shared()
+        .answers("Anything")
+        .about("List all nodes with the numbers of their instances, proxies and checks"),
+    Route::read("/v1/weft/topology", views::topology)
+        .access(Access::ServiceRead)
+        .shared()
+        .answers("Anything")
+        .about("List all services, and the calls that upstreams and intentions declare, each with its decision"),
+    Route::act(Get, "/v1/weft/proxies", task!(views::proxies))
+        .of_datacenter()
+        .access(Access::ServiceRead)
+        .params(&[
+            param("all", Form::Flag, "List all registered proxies. Without it, the token needs `operator:read`."),
+            param("index", Form::Number, "With `all`: the change to count as in force; by default the newest."),
+            param("service", Form::Text, "With `all`: only the proxies of this service."),
+            param("detailed", Form::Flag, "With `all`: add the xDS versions of each stream; needs `operator:read`."),
+        ])
+        .answers("Anything")
+        .about(
+            "Show the xDS versions that the proxies of this server accepted or rejected, or the state of all proxies",
+        ),
+    Route::act(Get, "/v1/weft/proxies/{node}/{id}/resources", task!(views::resources))
+        .of_datacenter()
+        .access(Access::ServiceWrite)
+        .params(&[param("full", Form::Flag, "Add the bodies of the resources, without secrets.")])
+        .answers("Anything")
+        .statuses(&[404])
+        .about("List the xDS resources that a proxy was sent, and the versions that it holds"),
+    Route::act(Get, "/v1/weft/lint", task!(views::lint))
+        .of_datacenter()
+        .access(Access::ServiceRead)
+        .answers("Anything")
+        .about("List likely mistakes in config entries and registrations"),
+    Route::act(Post, "/v1/weft/lint", task!(views::lint_entries))
+        .of_datacenter()
+        .access(Access::ConfigRead)
+        .body("Anything")
+        .body_max(BodyLimit::Bytes(1 << 20))
+        .answers("Anything")
+        .about("List the likely mistakes that a list of config entries would bring, without writing them"),
+];

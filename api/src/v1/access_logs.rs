@@ -1,0 +1,137 @@
+//! `/v1/weft/refusals` and `/v1/weft/tap`: single calls between services.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use futures::StreamExt as _;
+use futures::future::ready;
+use http::{Method, StatusCode};
+use serde_json::{Value, json};
+use weft_model::ServiceName;
+use weft_model::acl::AccessLevel;
+
+use super::edges::window;
+use crate::access::{self, AclFilter};
+use crate::answer::{Answer, Outcome};
+use crate::call::Call;
+use crate::error::ApiError;
+use crate::host::{Refusal, RefusalCount, RefusalQuery, RefusedPair, TapEvent, TapQuery, TappedRequest};
+use crate::wire::rfc3339;
+
+const WINDOW_USUAL: Duration = Duration::from_secs(3600);
+
+/// The default and the maximum of `max-rps`.
+const RATE_USUAL: u16 = 100;
+const RATE_MAX: u16 = 1000;
+
+/// Returns who was refused by which rule.
+pub(crate) async fn refusals(call: Call) -> Outcome {
+    let window = window(call.query.text("window"), WINDOW_USUAL)?;
+    let query =
+        RefusalQuery { window, service: name(&call, "service"), from: name(&call, "from"), to: name(&call, "to") };
+    let (refusals, servers) = call.host.access_logs.refusals(query).await;
+    let filter = call.acl_filter(&call.host.store.current())?;
+    let is_shown = |pair: &RefusedPair| {
+        may(&filter, pair, AccessLevel::Read) || filter.shows(&access::service(&pair.to, AccessLevel::Read))
+    };
+    let pairs: Vec<_> = refusals.pairs.iter().filter(|row| is_shown(&row.pair)).map(count_row).collect();
+    let recent = refusals.recent.iter().filter(|row| is_shown(&row.pair));
+    let recent: Vec<_> = recent.map(|row| refusal_row(row, may(&filter, &row.pair, AccessLevel::Write))).collect();
+    Ok(Answer::json(json!({ "Servers": servers, "Omitted": refusals.omitted, "Pairs": pairs, "Recent": recent })))
+}
+
+/// Whether the token has this access to either service. The name of a peer's service means nothing to ACL rules.
+fn may(filter: &AclFilter<'_>, pair: &RefusedPair, level: AccessLevel) -> bool {
+    let from = pair.from.iter().filter(|_| pair.peer.is_none());
+    from.chain([&pair.to]).any(|name| filter.allows(&access::service(name, level)))
+}
+
+fn count_row(RefusalCount { pair, count, last, revision }: &RefusalCount) -> Value {
+    json!({
+        "From": pair.from, "Peer": pair.peer, "To": pair.to, "Rule": pair.rule, "Revision": revision,
+        "Count": count, "Last": rfc3339(*last),
+    })
+}
+
+fn refusal_row(Refusal { time, pair, revision, address, proxy, request }: &Refusal, with_path: bool) -> Value {
+    json!({
+        "Time": rfc3339(*time), "From": pair.from, "Peer": pair.peer, "Address": address, "To": pair.to,
+        "Node": proxy.node, "Proxy": proxy.id, "Protocol": if request.is_some() { "http" } else { "tcp" },
+        "Method": request.as_ref().map(|request| &request.method),
+        "Path": request.as_ref().filter(|_| with_path).map(|request| &request.path),
+        "Rule": pair.rule, "Revision": revision,
+    })
+}
+
+/// Streams the requests of a service's proxies. It needs the permission with which a proxy of the service runs, because
+/// paths can contain personal data. The stream ends when the token loses the permission.
+pub(crate) async fn tap(call: Call) -> Outcome {
+    let query = tap_query(&call)?;
+    let need = access::service(&query.service, AccessLevel::Write);
+    call.require_now(&need)?;
+    let events = call.host.access_logs.tap(query);
+    let events = events.map_err(|many| ApiError::new(StatusCode::TOO_MANY_REQUESTS, many.to_string()))?;
+    let store = Arc::clone(&call.host.store);
+    let events = events.take_while(move |_| ready(call.require_now(&need).is_ok()));
+    let lines = events.take_until(async move { store.waits_ended().await }).map(|event| {
+        let line = match event {
+            TapEvent::Status(status) => json!(status),
+            TapEvent::Request(request) => request_row(&request),
+        };
+        Ok::<_, std::io::Error>(format!("{line}\n"))
+    });
+    Ok(Answer::stream("application/x-ndjson", Body::from_stream(lines)))
+}
+
+fn request_row(row: &TappedRequest) -> Value {
+    json!({
+        "Time": rfc3339(row.time), "From": row.from, "Peer": row.peer, "To": row.to,
+        "Node": row.proxy.node, "Proxy": row.proxy.id,
+        "Direction": if row.is_inbound { "inbound" } else { "outbound" },
+        "Method": row.request.method, "Path": row.request.path, "Status": row.status,
+        "Duration": row.duration.map(|duration| (duration.as_secs_f64() * 1e6).round() / 1e3),
+        "Details": row.details, "Rule": row.rule, "Revision": row.revision,
+    })
+}
+
+fn name(call: &Call, parameter: &str) -> Option<ServiceName> {
+    Some(call.query.text(parameter)).filter(|name| !name.is_empty()).map(ServiceName::from)
+}
+
+fn tap_query(call: &Call) -> Result<TapQuery, ApiError> {
+    let missing = || ApiError::bad_request("service is missing: expected the service whose proxies are tapped");
+    let method = |text: &str| Method::from_bytes(text.as_bytes()).is_ok().then(|| text.to_ascii_uppercase());
+    let path = |text: &str| (text.starts_with('/') && !text.contains('?')).then(|| text.to_owned());
+    let rate = |text: &str| text.parse().ok().filter(|rate| (1..=RATE_MAX).contains(rate));
+    Ok(TapQuery {
+        service: name(call, "service").ok_or_else(missing)?,
+        from: name(call, "from"),
+        to: name(call, "to"),
+        method: parsed(call, "method", "an HTTP method such as GET", method)?,
+        path_prefix: parsed(call, "path", "a path that begins with \"/\", without a query", path)?.unwrap_or_default(),
+        statuses: parsed(call, "status", "an HTTP status such as 503, or a class such as 5xx", statuses)?,
+        rate_max: parsed(call, "max-rps", &format!("a number from 1 to {RATE_MAX}"), rate)?.unwrap_or(RATE_USUAL),
+    })
+}
+
+/// The value of an optional query parameter.
+fn parsed<T>(
+    call: &Call,
+    name: &str,
+    expected: &str,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Result<Option<T>, ApiError> {
+    let text = Some(call.query.text(name)).filter(|text| !text.is_empty());
+    let invalid = |text| ApiError::bad_request(format!("{name} {text:?} is invalid: expected {expected}"));
+    text.map(|text| parse(text).ok_or_else(|| invalid(text))).transpose()
+}
+
+fn statuses(text: &str) -> Option<RangeInclusive<u16>> {
+    let range = match text.strip_suffix("xx") {
+        Some(class) => class.parse().ok().map(|class: u8| u16::from(class) * 100).map(|first| first..=first + 99),
+        None => text.parse().ok().map(|status| status..=status),
+    };
+    range.filter(|range| (100..600).contains(range.start()))
+}

@@ -1,0 +1,150 @@
+//! `/v1/weft/edges`: who has called whom in the last hour, how fast, and how often it failed.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde_json::json;
+use weft_mesh::authz;
+use weft_model::acl::{AccessLevel, NamedResource, Permission};
+use weft_model::catalog::ServiceKind;
+use weft_model::intention::{Action, DefaultPolicy, Rule};
+use weft_model::{Datacenter, GoDuration, ServiceName};
+use weft_state::StateView;
+
+use crate::access::{self, AclFilter};
+use crate::answer::{Answer, Outcome};
+use crate::call::Call;
+use crate::error::ApiError;
+use crate::host::{EdgePoint, EdgeQuery, EdgeSummary, Figures, ObservedEdge, ObservedService, ServersAsked};
+use crate::wire::rfc3339;
+
+const WINDOW_MIN: Duration = Duration::from_secs(10);
+const WINDOW_USUAL: Duration = Duration::from_secs(300);
+const WINDOW_MAX: Duration = Duration::from_secs(3600);
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct SummaryRow {
+    window: u128,
+    since: String,
+    servers: ServersAsked,
+    omitted: usize,
+    edges: Vec<EdgeRow>,
+    services: Vec<ObservedService>,
+    total: Figures,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct EdgeRow {
+    from: ServiceName,
+    to: ServiceName,
+    datacenter: Datacenter,
+    peer: String,
+    #[serde(flatten)]
+    figures: Figures,
+    last_call: Option<String>,
+    last_heard: String,
+    allowed: Option<bool>,
+    allowed_by: Option<String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct PointRow {
+    time: String,
+    #[serde(flatten)]
+    figures: Option<Figures>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    gap: bool,
+}
+
+/// Returns the sums of each edge and of each service in a window.
+pub(crate) async fn summary(call: Call) -> Outcome {
+    let query = query(&call, WINDOW_USUAL)?;
+    let window = query.window.as_millis();
+    let EdgeSummary { since, servers, omitted, edges, services, total } = call.host.edges.summary(query).await;
+    let state = call.host.store.current();
+    let view = StateView::new(&state);
+    let mesh_gateways = view.instances_of(ServiceKind::MeshGateway);
+    let judge = Judge {
+        default: call.host.mesh.default_policy(&view),
+        mesh_gateways: mesh_gateways.iter().map(|gateway| &gateway.service.value.name).collect(),
+        filter: call.acl_filter(&state)?,
+        view: &view,
+    };
+    let edges = edges.into_iter().map(|edge| judge.row(edge)).collect();
+    Ok(Answer::json(SummaryRow { window, since: rfc3339(since), servers, omitted, edges, services, total }))
+}
+
+/// Returns the sum of the selected edges for each step of a window.
+pub(crate) async fn history(call: Call) -> Outcome {
+    let query = query(&call, WINDOW_MAX)?;
+    let history = call.host.edges.history(query).await;
+    let row = |EdgePoint { time, figures }| PointRow { time: rfc3339(time), gap: figures.is_none(), figures };
+    let points: Vec<_> = history.points.into_iter().map(row).collect();
+    Ok(Answer::json(json!({ "Step": history.step.as_secs() * 1000, "Servers": history.servers, "Points": points })))
+}
+
+fn query(call: &Call, usual: Duration) -> Result<EdgeQuery, ApiError> {
+    let name = |parameter| Some(call.query.text(parameter)).filter(|name| !name.is_empty()).map(ServiceName::from);
+    let (service, from, to) = (name("service"), name("from"), name("to"));
+    let state = call.host.store.current();
+    let filter = call.acl_filter(&state)?;
+    let all = Permission::Prefix(NamedResource::Service, String::new(), AccessLevel::Read);
+    // The other servers add up the edges, so they get the names that the token may read.
+    let readable = (!filter.allows(&all)).then(|| {
+        let view = StateView::new(&state);
+        let registered = view.registered_services().map(|service| service.proxy_identity().unwrap_or(&service.name));
+        let names: BTreeSet<_> = registered.chain([&service, &from, &to].into_iter().flatten()).collect();
+        names.into_iter().filter(|name| filter.shows(&access::service(name, AccessLevel::Read))).cloned().collect()
+    });
+    Ok(EdgeQuery { window: window(call.query.text("window"), usual)?, service, from, to, readable })
+}
+
+pub(super) fn window(text: &str, usual: Duration) -> Result<Duration, ApiError> {
+    if text.is_empty() {
+        return Ok(usual);
+    }
+    let window = GoDuration::parse(text).ok().map(|window| window.0);
+    window.filter(|window| (WINDOW_MIN..=WINDOW_MAX).contains(window)).ok_or_else(|| {
+        ApiError::bad_request(format!("window {text:?} is invalid: expected a duration from 10s to 1h, such as 5m"))
+    })
+}
+
+/// Finds the rule that decides about an edge now.
+struct Judge<'a> {
+    view: &'a StateView<'a>,
+    default: DefaultPolicy,
+    mesh_gateways: BTreeSet<&'a ServiceName>,
+    filter: AclFilter<'a>,
+}
+
+impl Judge<'_> {
+    fn row(&self, edge: ObservedEdge) -> EdgeRow {
+        let (allowed, rule) = self.decision(&edge).unzip();
+        let ObservedEdge { from, to, datacenter, peer, figures, last_call, last_heard } = edge;
+        let (last_call, last_heard) = (last_call.map(rfc3339), rfc3339(last_heard));
+        let allowed_by = rule.filter(|_| allowed == Some(true));
+        EdgeRow { from, to, datacenter, peer, figures, last_call, last_heard, allowed, allowed_by }
+    }
+
+    /// Whether at least some requests are allowed, and by which rule. `None` if the token may not read the intentions,
+    /// or if they do not decide: a peer has its own, and a mesh gateway forwards the connections of others.
+    fn decision(&self, edge: &ObservedEdge) -> Option<(bool, String)> {
+        let may_read = self.filter.allows(&Permission::Intention(edge.to.to_string(), AccessLevel::Read));
+        if !may_read || !edge.peer.is_empty() || self.mesh_gateways.contains(&edge.from) {
+            return None;
+        }
+        let intentions = self.view.enforced_intentions_to(&edge.to);
+        let by_default = (self.default == DefaultPolicy::Allow, "default policy".to_owned());
+        let Some(intention) = authz::deciding(&intentions, &edge.from) else { return Some(by_default) };
+        let allows = match &intention.rule {
+            Rule::Action(action) => *action == Action::Allow,
+            Rule::Permissions(all) if all.iter().any(|one| !one.audit && one.action == Some(Action::Allow)) => true,
+            Rule::Permissions(_) => return Some(by_default),
+        };
+        Some((allows, format!("{} → {}", intention.source, intention.destination)))
+    }
+}

@@ -1,0 +1,117 @@
+//! `/v1/weft/lint`: likely mistakes in the stored configuration, or in config entries that are not written yet.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use weft_mesh::Mesh;
+use weft_mesh::lint::{self, Code, Finding};
+use weft_model::acl::{AccessLevel, NamedResource, Permission};
+use weft_model::config_entry::ConfigEntry;
+use weft_model::{ApplyError, Command, Envelope, RequestId};
+use weft_state::{State, StateView, apply};
+
+use super::unused;
+use crate::answer::{Answer, Outcome};
+use crate::call::Call;
+use crate::error::ApiError;
+use crate::host::EdgeQuery;
+use crate::v1::config_entry::drop_read_only;
+
+const ENTRIES_MAX: usize = 1000;
+/// How often a refused entry is tried again, because it may depend on a later one in the list.
+const ROUNDS_MAX: usize = 8;
+
+/// Lists the findings in the current state.
+pub(crate) async fn lint(call: Call) -> Outcome {
+    let edges = call.host.edges.summary(EdgeQuery { window: unused::WINDOW, ..EdgeQuery::default() }).await;
+    on_own_thread(move || {
+        let state = call.host.store.current();
+        let (mut found, acl_filter) = (findings(&call, &call.host.mesh, &state)?, call.acl_filter(&state)?);
+        found.extend(unused::intentions(&StateView::new(&state), &edges, weft_clock::now(), &|need| {
+            acl_filter.allows(need)
+        }));
+        Ok(found)
+    })
+    .await
+}
+
+/// Applies a list of config entries to a copy of the state. Lists the findings about these entries, and the new
+/// findings about other objects.
+pub(crate) async fn lint_entries(call: Call) -> Outcome {
+    // Only in the primary datacenter can config entries be applied.
+    call.require_primary()?;
+    on_own_thread(move || {
+        let (entries, before) = (decode(&call)?, call.host.store.current());
+        for need in entries.iter().filter_map(|entry| entry.kind().permission(entry.name(), AccessLevel::Read)) {
+            call.require(&before, &need)?;
+        }
+        let (after, refused) = with_entries(&before, &entries);
+        // The shared cache must not get values of a state that never existed.
+        let mesh = Mesh::new(call.host.mesh.scope().clone());
+        let (known, mut found) = (findings(&call, &call.host.mesh, &before)?, findings(&call, &mesh, &after)?);
+        let given: BTreeSet<_> = entries.iter().map(|entry| (entry.kind().as_str(), entry.name())).collect();
+        found.retain(|finding| given.contains(&(finding.kind, finding.name.as_str())) || !known.contains(finding));
+        // The reason can name any service. A writer of the entry would get it too.
+        let acl_filter = call.acl_filter(&before)?;
+        let reads_all =
+            acl_filter.allows(&Permission::Prefix(NamedResource::Service, String::new(), AccessLevel::Read));
+        found.extend(refused.into_iter().filter_map(|(entry, error)| {
+            let writes =
+                entry.kind().permission(entry.name(), AccessLevel::Write).is_none_or(|need| acl_filter.allows(&need));
+            let reason =
+                if reads_all || writes { error.to_string() } else { "it contradicts other entries".to_owned() };
+            Code::Refused.in_entry(entry, format!("a write would be refused: {reason}"))
+        }));
+        Ok(found)
+    })
+    .await
+}
+
+/// Linting plans the configuration of every proxy, which takes too long for a thread of the runtime.
+async fn on_own_thread(find: impl FnOnce() -> Result<BTreeSet<Finding>, ApiError> + Send + 'static) -> Outcome {
+    tokio::task::spawn_blocking(find).await.map_err(|_| ApiError::failed("internal error"))?.map(Answer::json)
+}
+
+fn findings(call: &Call, mesh: &Mesh, state: &State) -> Result<BTreeSet<Finding>, ApiError> {
+    let acl_filter = call.acl_filter(state)?;
+    Ok(lint::lint(mesh, &StateView::new(state), &|need| acl_filter.shows(need)))
+}
+
+fn decode(call: &Call) -> Result<Vec<ConfigEntry>, ApiError> {
+    let Value::Array(documents) = call.json("Request decode failed")? else {
+        return Err(ApiError::bad_request("Request decode failed: expected a list of config entries"));
+    };
+    if documents.len() > ENTRIES_MAX {
+        return Err(ApiError::bad_request(format!("Too many config entries: expected at most {ENTRIES_MAX}")));
+    }
+    let decoded = documents.into_iter().enumerate().map(|(position, mut document)| {
+        let invalid = |reason: String| ApiError::bad_request(format!("Config entry {position} is invalid: {reason}"));
+        document.as_object_mut().into_iter().for_each(drop_read_only);
+        let entry = ConfigEntry::decode(document).map_err(|error| invalid(error.to_string()))?;
+        entry.validate().map_err(|faults| invalid(faults.to_string()))?;
+        Ok(entry)
+    });
+    decoded.collect()
+}
+
+/// The state after writing the entries in an order that works, and the entries that are refused in any case.
+fn with_entries<'e>(state: &State, entries: &'e [ConfigEntry]) -> (State, Vec<(&'e ConfigEntry, ApplyError)>) {
+    let (mut state, origin, mut refused) = (state.clone(), rand::random(), Vec::new());
+    let mut open: Vec<_> = entries.iter().collect();
+    for _ in 0..ROUNDS_MAX {
+        refused.clear();
+        for entry in &open {
+            let index = state.index() + 1;
+            let command = Command::ConfigUpsert { entry: Box::new((*entry).clone()), cas: None };
+            let envelope = Envelope::new(RequestId { origin, sequence: index }, index, weft_clock::now(), command);
+            let applied = apply(&state, index, &envelope);
+            state = applied.state;
+            refused.extend(applied.reply.err().map(|error| (*entry, error)));
+        }
+        if refused.len() == open.len() {
+            break;
+        }
+        open = refused.iter().map(|(entry, _)| *entry).collect();
+    }
+    (state, refused)
+}

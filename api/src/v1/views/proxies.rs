@@ -1,0 +1,199 @@
+//! `/v1/weft/proxies`: whether each proxy has its configuration, and the xDS resources of one proxy.
+//!
+//! ```text
+//! proxies in the catalog ─┐
+//! streams of all servers ─┴─> one row for each proxy that the token may read
+//! ```
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use serde::Serialize;
+use serde_json::Value;
+use weft_mesh::ProxyId;
+use weft_mesh::plan::{self, ListenerForm, PlannedUpstream};
+use weft_model::acl::{AccessLevel, GlobalResource, Permission};
+use weft_model::catalog::Service;
+use weft_model::health::CheckStatus;
+use weft_model::{NodeName, ServiceId, ServiceName};
+use weft_state::StateView;
+
+use super::{stream, worst};
+use crate::access;
+use crate::answer::{Answer, Outcome};
+use crate::call::Call;
+use crate::error::ApiError;
+use crate::host::{ProxyRefusal, ProxyStream, ServersAsked, StreamsQuery, SyncState};
+use crate::options;
+use crate::wire::rfc3339;
+
+const OPERATOR: Permission = Permission::Global(GlobalResource::Operator, AccessLevel::Read);
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct AllProxies {
+    servers: ServersAsked,
+    /// The Raft index of the change that `in_force` counts.
+    revision: u64,
+    in_force: usize,
+    total: usize,
+    proxies: Vec<ProxyRow>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ProxyRow {
+    node: NodeName,
+    #[serde(rename = "ID")]
+    id: ServiceId,
+    service: ServiceName,
+    kind: &'static str,
+    health: CheckStatus,
+    server: Option<String>,
+    program: Option<String>,
+    version: Option<String>,
+    state: SyncState,
+    since: Option<String>,
+    in_force: bool,
+    refusal: Option<ProxyRefusal>,
+    /// With `detailed`: the proxy's elements in the lists of its servers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    streams: Vec<Value>,
+}
+
+/// Lists the xDS streams of this server, or with `all` the registered proxies with their state on any server.
+pub(crate) async fn proxies(call: Call) -> Outcome {
+    if !call.query.has("all") {
+        call.require_now(&OPERATOR)?;
+        return Ok(Answer::json(call.host.proxies.proxies()));
+    }
+    let (state, records) = (call.host.store.current(), call.query.has("detailed"));
+    if records {
+        call.require(&state, &OPERATOR)?;
+    }
+    let revision = match options::index(&call.query)? {
+        0 => stream::configuration().map(|topic| state.touched_at(&topic)).max().unwrap_or_default(),
+        index => index,
+    };
+    let mut proxies = registered(&call, &StateView::new(&state))?;
+    drop(state);
+    let (servers, streams) = call.host.proxies.streams(StreamsQuery { index: revision, records }).await;
+    let mut by_proxy = BTreeMap::<_, Vec<_>>::new();
+    for stream in streams {
+        by_proxy.entry((stream.node.clone(), stream.id.clone())).or_default().push(stream);
+    }
+    for row in &mut proxies {
+        row.add(by_proxy.remove(&(row.node.clone(), row.id.clone())).unwrap_or_default());
+    }
+    let in_force = proxies.iter().filter(|row| row.in_force).count();
+    Ok(Answer::json(AllProxies { servers, revision, in_force, total: proxies.len(), proxies }))
+}
+
+/// The sidecars and gateways in the catalog, as if none had a stream.
+fn registered(call: &Call, view: &StateView<'_>) -> Result<Vec<ProxyRow>, ApiError> {
+    let (acl_filter, wanted) = (call.acl_filter(view.state())?, call.query.text("service"));
+    let reads_all = acl_filter.allows(&OPERATOR);
+    let row = |node: &NodeName, proxy: &Service| {
+        let service = proxy.proxy_identity().filter(|service| wanted.is_empty() || **service == wanted)?;
+        let needs = [access::node(node, AccessLevel::Read), access::service(service, AccessLevel::Read)];
+        if !reads_all && !needs.iter().all(|need| acl_filter.shows(need)) {
+            return None;
+        }
+        Some(ProxyRow {
+            node: node.clone(),
+            id: proxy.id.clone(),
+            service: service.clone(),
+            kind: proxy.kind.as_str(),
+            health: worst(&view.instance(node, &proxy.id)?.checks),
+            server: None,
+            program: None,
+            version: None,
+            state: SyncState::Away,
+            since: None,
+            in_force: false,
+            refusal: None,
+            streams: Vec::new(),
+        })
+    };
+    let mut rows = Vec::new();
+    for node in view.nodes() {
+        let name = &node.value.name;
+        rows.extend(view.node_services(name).iter().filter_map(|service| row(name, &service.value)));
+    }
+    Ok(rows)
+}
+
+impl ProxyRow {
+    /// Adds the streams of the proxy. It has two during a restart or a change of servers: then the worse one counts.
+    fn add(&mut self, mut streams: Vec<ProxyStream>) {
+        self.streams = streams.iter_mut().filter_map(|stream| stream.record.take()).collect();
+        self.in_force = !streams.is_empty() && streams.iter().all(|stream| stream.in_force);
+        let Some(stream) = streams.into_iter().max_by_key(|stream| stream.state) else { return };
+        let (program, version) = stream.agent.rsplit_once(' ').unwrap_or((&stream.agent, ""));
+        [self.program, self.version] = [program, version].map(|text| (!text.is_empty()).then(|| text.to_owned()));
+        self.server = Some(stream.server);
+        self.state = stream.state;
+        self.since = stream.since.map(rfc3339);
+        self.refusal = stream.refusal;
+    }
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ProxyResources {
+    servers: ServersAsked,
+    /// Whether a server has a stream of the proxy. Without one, the resources are not known.
+    connected: bool,
+    upstreams: Vec<UpstreamRow>,
+    resources: Vec<Value>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct UpstreamRow {
+    #[serde(rename = "ID")]
+    id: String,
+    listener: String,
+    routes: Option<String>,
+    cluster: Option<String>,
+    #[serde(rename = "IPs")]
+    ips: Vec<IpAddr>,
+}
+
+/// Lists the xDS resources of a proxy. They name other services, so the token needs `operator:read`, or the permission
+/// with which it could open the proxy's stream. The bodies need the latter.
+pub(crate) async fn resources(call: Call) -> Outcome {
+    let (node, id) = call.path_pair();
+    let (proxy, full) = (ProxyId { node: node.into(), id: id.into() }, call.query.has("full"));
+    let upstreams = upstreams(&call, &proxy, full)?;
+    let (servers, resources) = call.host.proxies.resources(proxy, full).await;
+    let (connected, resources) = (resources.is_some(), resources.unwrap_or_default());
+    Ok(Answer::json(ProxyResources { servers, connected, upstreams, resources }))
+}
+
+/// Checks the token's permissions for the resources of a proxy, and returns the proxy's upstreams.
+fn upstreams(call: &Call, proxy: &ProxyId, full: bool) -> Result<Vec<UpstreamRow>, ApiError> {
+    let state = call.host.store.current();
+    let (view, acl_filter) = (StateView::new(&state), call.acl_filter(&state)?);
+    let missing =
+        || ApiError::not_found(format!("Proxy {:?} not found on node {:?}", proxy.id.as_str(), proxy.node.as_str()));
+    let registered = view.own_service(&proxy.node, &proxy.id).ok_or_else(missing)?;
+    let is_operator = acl_filter.allows(&OPERATOR);
+    let is_visible =
+        |service: &&ServiceName| is_operator || acl_filter.allows(&access::service(service, AccessLevel::Read));
+    let service = registered.value.proxy_identity().filter(is_visible).ok_or_else(missing)?;
+    if full || !is_operator {
+        call.require(&state, &access::service(service, AccessLevel::Write))?;
+    }
+    let plan = plan::plan(&call.host.mesh, &view, proxy, ListenerForm::default()).ok_or_else(missing)?;
+    let trust = call.host.mesh.trust(&view);
+    let upstreams = plan.upstreams(trust.value.as_ref().map_or("", |trust| &trust.domain)).into_iter();
+    let row = |PlannedUpstream { name, listener, routes, cluster, ips }| UpstreamRow {
+        id: name,
+        listener,
+        routes,
+        cluster,
+        ips,
+    };
+    Ok(upstreams.map(row).collect())
+}

@@ -1,0 +1,33 @@
+// The browser tests of `make ui`. They run in one process, because they share one browser.
+import { after, describe } from 'node:test';
+import { browser } from './support/browser.js';
+import { startAgent, stopAll } from './support/processes.js';
+import { startShop } from './support/shop.js';
+import { access } from './access.js';
+import { editors } from './editors.js';
+import { functions } from './functions.js';
+import { large } from './large.js';
+import { live } from './live.js';
+import { pages } from './pages.js';
+import { states } from './states.js';
+
+const [plain, shop] = await Promise.all([startAgent(), startShop({ pace: 0.25 })]);
+
+describe('the web UI', () => {
+  after(async () => {
+    stopAll();
+    await browser.close();
+  });
+  describe('pure functions', () => functions(plain));
+  describe('large meshes', () => large(plain));
+  // The live tests mostly wait, so the others run meanwhile.
+  describe('real agents', { concurrency: true }, () => {
+    describe('live', { concurrency: 1 }, live);
+    describe('at rest', { concurrency: 1 }, () => {
+      describe('states', () => states(plain));
+      describe('editors', () => editors(plain));
+      describe('pages', () => pages(shop));
+      describe('access', () => access(shop));
+    });
+  });
+});

@@ -1,0 +1,40 @@
+// Writes a screenshot of each page into the manual, after five minutes of real traffic.
+import { execFileSync } from 'node:child_process';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
+import { WIDE, browser, press, shows, visit, withTab } from './support/browser.js';
+import { stopAll } from './support/processes.js';
+import { PAGES, startShop } from './support/shop.js';
+
+const { agent } = await startShop({ pace: 1 });
+await sleep(320_000);
+
+await withTab(agent, async (tab) => {
+  const shoot = async (name) => {
+    const path = fileURLToPath(new URL(`../../../docs/book/pictures/${name}.png`, import.meta.url));
+    const bottom = await tab.evaluate(() =>
+      Math.max(
+        ...[...document.querySelectorAll('main > *, dialog')].map((part) => part.getBoundingClientRect().bottom),
+      ),
+    );
+    await tab.screenshot({
+      path,
+      fullPage: true,
+      clip: { x: 0, y: 0, width: WIDE.width, height: Math.max(400, bottom + 32) },
+    });
+    execFileSync('pngquant', ['--force', '--strip', '--nofs', '--output', path, '128', path]);
+  };
+  for (const [name, address, text] of PAGES) {
+    await visit(tab, address);
+    await shows(tab, text, /Live\s+as of/);
+    await tab.emulateMedia({ colorScheme: name === 'topology' ? 'dark' : 'light' });
+    await shoot(name);
+  }
+  await visit(tab, 'intentions/edit?from=checkout&to=payments');
+  await tab.getByLabel('Action').selectOption('deny');
+  await press(tab, 'Review the change');
+  await shows(tab, 'Afterwards');
+  await shoot('change');
+});
+stopAll();
+await browser.close();

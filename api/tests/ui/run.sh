@@ -1,0 +1,21 @@
+#!/usr/bin/env bash
+# Checks the types of the web UI's scripts, and runs a script of this folder with Chromium: run.sh [SCRIPT]
+# The default script is all.js. UI_DIR=api/ui tests the files on disk instead of those in the binary.
+# The packages of package-lock.json are installed into $WEFT_CACHE.
+set -euo pipefail
+here=$(cd "$(dirname "$0")" && pwd)
+source "$here/../../../scripts/env.sh"
+
+packages=$WEFT_CACHE/ui-$(sha256sum <"$here/package-lock.json" | cut -c1-12)
+if [ ! -e "$packages/installed" ]; then
+    mkdir -p "$packages"
+    cp "$here"/package{,-lock}.json "$packages"
+    (cd "$packages" && npm ci --silent --ignore-scripts --no-audit && touch installed)
+fi
+
+"$packages/node_modules/.bin/tsc" --noEmit --allowJs --strictNullChecks --skipLibCheck --target esnext --module preserve \
+    "$here/../../ui/app.js"
+
+WEFT_ENVOY=${WEFT_ENVOY:-$("$here/../../../scripts/envoy.sh")} CHROMIUM=$(command -v chromium)
+export WEFT_BIN=${WEFT_BIN:-$CARGO_TARGET_DIR/debug/weft} WEFT_ENVOY CHROMIUM NODE_PATH=$packages/node_modules
+exec node --test-reporter=spec "$here/${1:-all.js}"

@@ -1,0 +1,88 @@
+// What views show when they have nothing, or not everything.
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import { press, shows, visit, withTab } from './support/browser.js';
+import { answerWith, generate } from './support/generated.js';
+
+export function states(agent) {
+  it('an empty cluster says what belongs on each page', () =>
+    withTab(
+      agent,
+      async (tab) => {
+        await tab.goto(agent.origin);
+        await tab.waitForURL('overview');
+        for (const [address, text] of [
+          ['services', 'weft services register api.hcl'],
+          ['intentions', 'weft intention create web api'],
+          ['kv', 'weft kv put greeting hello'],
+          ['config', 'weft config write'],
+          ['proxies', 'weft connect envoy'],
+          ['acls/tokens', 'Access control is off'],
+          ['services/none/instances', 'No instance of none is registered'],
+          ['constructor', 'This address names no page'],
+        ]) {
+          await visit(tab, address);
+          await shows(tab, text);
+        }
+      },
+      { expected: /404 .*\/v1\/kv\// },
+    ));
+
+  it('missing figures have their cause', () =>
+    withTab(agent, async (tab) => {
+      const answers = generate(10);
+      const edges = answers['/v1/weft/edges'];
+      edges.Servers = { Answered: 2, Unreported: ['server-3'] };
+      Object.assign(edges.Edges[1], { Requests: 0, Connections: 0 });
+      edges.Edges[2].LastHeard = '2020-01-01T12:04:00Z';
+      edges.Edges.find((edge) => edge.From === 'orders-5').From = 'orders-3';
+      edges.Services[5].Reporting = 0;
+      await answerWith(tab, answers);
+      await tab.goto('topology?view=table');
+      await shows(
+        tab,
+        '2 of 3 servers answered',
+        /No calls in the last 5 min. Last one \d/,
+        'Not heard since 2020',
+        'no sidecar of orders-5 reports',
+      );
+      await visit(tab, 'services?q=nothing');
+      await shows(tab, 'None of 10 fits');
+      await press(tab, 'Clear the filter');
+      await shows(tab, '10 services');
+    }));
+
+  it('a slow answer does not hold back the others', () =>
+    withTab(agent, async (tab) => {
+      await answerWith(tab, generate(10));
+      await tab.route('**/v1/weft/edges?*', () => {});
+      await tab.goto('services');
+      await tab.locator('main[aria-busy=true] tbody tr').nth(9).waitFor();
+      assert.equal(await tab.locator('tbody td:nth-child(4)').first().innerText(), '–');
+    }));
+
+  it('an older server is named as the cause', () =>
+    withTab(
+      agent,
+      async (tab) => {
+        const missing = ['topology', 'edges', 'edges/history', 'refusals', 'nodes', 'lint', 'stream'].map((name) => [
+          `/v1/weft/${name}`,
+          404,
+        ]);
+        await answerWith(tab, { ...Object.fromEntries(missing), '/v1/weft/proxies': [] });
+        for (const address of [
+          'overview',
+          'services',
+          'services/web',
+          'topology',
+          'nodes',
+          'proxies',
+          'intentions?view=matrix',
+        ]) {
+          await visit(tab, address);
+          await shows(tab, 'it runs an older version of weft', 'No event stream');
+        }
+      },
+      { expected: /404 .*\/v1\/weft\// },
+    ));
+}

@@ -1,0 +1,156 @@
+// Real agents, sidecars and small services on 127.0.0.1. `stopAll` ends what was started here.
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { createServer as httpServer } from 'node:http';
+import { createServer } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+const { WEFT_BIN, WEFT_ENVOY, UI_DIR } = process.env;
+const folder = mkdtempSync(join(tmpdir(), 'weft-ui-'));
+const children = new Set();
+const servers = [];
+let hasStopped = false;
+
+export function stopAll() {
+  hasStopped = true;
+  for (const child of children) kill(child);
+  for (const server of servers.splice(0)) server.close().closeAllConnections();
+  rmSync(folder, { recursive: true, force: true, maxRetries: 3 });
+}
+process.on('exit', stopAll);
+for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1));
+
+/** Ends the child's process group, which also has the Envoy of `weft connect envoy`. */
+function kill(child) {
+  if (children.delete(child)) process.kill(-child.pid, 'SIGKILL');
+}
+
+function start(args, env = {}) {
+  const child = spawn(WEFT_BIN, args.map(String), { detached: true, env: { PATH: process.env.PATH, ...env } });
+  let log = '';
+  for (const output of [child.stdout, child.stderr]) output.on('data', (text) => (log = (log + text).slice(-2000)));
+  child.on('exit', () => children.delete(child) && console.error(`weft ${args.join(' ')} has exited:\n${log}`));
+  children.add(child);
+  return child;
+}
+
+// Below the ephemeral ports, so that no connection takes a port between this check and its use.
+let nextPort = 10_000 + (process.pid % 100) * 100;
+
+async function freePort() {
+  const port = nextPort++;
+  const server = createServer().listen(port, '127.0.0.1');
+  return once(server, 'listening').then(() => once(server.close(), 'close').then(() => port), freePort);
+}
+
+/** Waits until `check` returns something true, and returns it. */
+export async function eventually(what, check, deadlineMs = 60_000) {
+  let last;
+  for (const end = Date.now() + deadlineMs; Date.now() < end; await sleep(100)) {
+    last = await Promise.resolve()
+      .then(check)
+      .catch((error) => error);
+    if (last && !(last instanceof Error)) return last;
+  }
+  throw new Error(`${what}: not within ${deadlineMs / 1000} s`, { cause: last });
+}
+
+/** A server with a data directory. With `token`, ACLs deny by default and this is the management token. */
+export async function startAgent({ token = '' } = {}) {
+  const [http, grpc, dns, server] = [await freePort(), await freePort(), await freePort(), await freePort()];
+  const acl = `acl { enabled = true default_policy = "deny" tokens { initial_management = "${token}" agent = "${token}" } }`;
+  const args = [
+    ...['agent', '--server', '--bootstrap-expect', 1, '--node', 'server-1', '--bind', '127.0.0.1'],
+    ...['--http-port', http, '--grpc-port', grpc, '--dns-port', dns, '--server-port', server],
+    ...[
+      '--data-dir',
+      join(folder, String(http)),
+      ...(UI_DIR ? ['--ui-dir', UI_DIR] : ['--ui']),
+      ...(token ? ['--hcl', acl] : []),
+    ],
+  ];
+  let child;
+  const agent = {
+    origin: `http://127.0.0.1:${http}`,
+    token,
+    env: { WEFT_HTTP_ADDR: `127.0.0.1:${http}`, WEFT_GRPC_ADDR: `127.0.0.1:${grpc}`, WEFT_HTTP_TOKEN: token },
+    async request(method, path, body) {
+      const text = typeof body === 'string' || Buffer.isBuffer(body) ? body : JSON.stringify(body);
+      const response = await fetch(agent.origin + path, { method, body: text, headers: { 'X-Consul-Token': token } });
+      const answer = await response.text();
+      if (!response.ok) throw new Error(`${method} ${path}: ${response.status} ${answer}`);
+      return answer && JSON.parse(answer);
+    },
+    get: (path) => agent.request('GET', path),
+    put: (path, body) => agent.request('PUT', path, body),
+    async start() {
+      child = start(args);
+      await eventually('the agent has a CA', async () => (await agent.get('/v1/connect/ca/roots')).Roots.length);
+    },
+    async kill() {
+      kill(child);
+      await once(child, 'exit');
+    },
+  };
+  await agent.start();
+  return agent;
+}
+
+/**
+ * Registers an HTTP service and starts it with a sidecar. Returns a function that calls one of its upstreams through
+ * the sidecar, and gives the status of the response.
+ */
+export async function startService(
+  agent,
+  { name, upstreams = [], proxy = 'proxy', respond = (response) => response.end(), ...more },
+) {
+  const application = httpServer((_, response) => respond(response)).listen(0, '127.0.0.1');
+  servers.push(application);
+  await once(application, 'listening');
+  const ports = new Map();
+  for (const upstream of upstreams) ports.set(upstream, await freePort());
+  const Upstreams = [...ports].map(([DestinationName, LocalBindPort]) => ({ DestinationName, LocalBindPort }));
+  const Port = await freePort();
+  const SidecarService = {
+    Port,
+    Proxy: { Upstreams },
+    Check: { Name: 'Sidecar listens', TCP: `127.0.0.1:${Port}`, Interval: '1s' },
+  };
+  await agent.put('/v1/agent/service/register', {
+    Name: name,
+    Port: application.address().port,
+    Connect: { SidecarService },
+    ...more,
+  });
+  const own = proxy === 'envoy' ? ['--envoy-binary', WEFT_ENVOY, '--'] : ['--state-dir', ''];
+  start(
+    [
+      'connect',
+      proxy,
+      '--sidecar-for',
+      more.ID ?? name,
+      '--admin-bind',
+      `127.0.0.1:${await freePort()}`,
+      ...own,
+      '--concurrency',
+      1,
+    ],
+    agent.env,
+  );
+  return async (upstream, path = '/') => {
+    const response = await fetch(`http://127.0.0.1:${ports.get(upstream)}${path}`, {
+      signal: AbortSignal.timeout(5000),
+    });
+    await response.arrayBuffer();
+    return response.status;
+  };
+}
+
+/** Repeats `action` in the background until `stopAll`, for at most half an hour. Its failures are part of the load. */
+export async function keepDoing(action, pauseMs) {
+  for (const end = Date.now() + 1_800_000; !hasStopped && Date.now() < end; await sleep(pauseMs()))
+    await action().catch(() => {});
+}

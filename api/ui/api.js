@@ -1,0 +1,68 @@
+// @ts-check
+// Requests to the agent. The token goes in a header and never in a cookie, so other sites cannot forge requests.
+import { search } from './router.js';
+import { state } from './store.js';
+
+/** @typedef {{url: string, method?: string, body?: string}} Request */
+
+const DEADLINE_MS = 15_000;
+
+/** A request that failed; `status` is 0 if the agent did not answer. */
+export class ApiError extends Error {
+  /**
+   * @param {number} status
+   * @param {string} message
+   */
+  constructor(status, message) {
+    super(message);
+    this.status = status;
+  }
+}
+
+/**
+ * Tags a path whose values are names: path`/v1/kv/${key}`.
+ * @param {TemplateStringsArray} parts
+ * @param {string[]} names
+ */
+export function path(parts, ...names) {
+  return String.raw(parts, ...names.map(encodeURIComponent));
+}
+
+/**
+ * The URL of an endpoint in the datacenter of the page.
+ * @param {string} endpoint
+ * @param {import('./router.js').Query} query
+ */
+export function url(endpoint, query = {}) {
+  return endpoint + search({ dc: state.route.dc, ...query });
+}
+
+/**
+ * Sends a request, and throws an `ApiError` unless it succeeds.
+ * @param {Request} request
+ */
+export async function send({ url, method, body }, signal = AbortSignal.timeout(DEADLINE_MS), token = state.token) {
+  const headers = token ? { 'X-Consul-Token': token } : undefined;
+  // The agent redirects paths with dot segments, which would turn the name of a key into another endpoint.
+  const response = await fetch(url, { method, body, headers, signal, cache: 'no-store', redirect: 'error' }).catch(
+    () => {
+      throw new ApiError(0, 'The agent does not answer.');
+    },
+  );
+  if (!response.ok) throw new ApiError(response.status, (await response.text()).trim() || `Status ${response.status}`);
+  return response;
+}
+
+/**
+ * The lines of a response that streams.
+ * @param {Response} response
+ */
+export async function* lines(response) {
+  const reader = /** @type {ReadableStream} */ (response.body).pipeThrough(new TextDecoderStream()).getReader();
+  let rest = '';
+  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+    const complete = (rest + chunk.value).split('\n');
+    rest = complete.pop() ?? '';
+    yield* complete;
+  }
+}

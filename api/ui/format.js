@@ -1,0 +1,71 @@
+// @ts-check
+// Numbers, times and commands as text. An unknown figure is a dash, never 0.
+
+/** @typedef {number | null | undefined} Figure */
+
+export const UNKNOWN = '–';
+
+const WHOLE = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
+const SHORT = new Intl.NumberFormat('en', { maximumSignificantDigits: 2 });
+const CLOCK = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
+
+/** @param {Figure} value */
+export function number(value) {
+  return value == null ? UNKNOWN : (value < 10 ? SHORT : WHOLE).format(value);
+}
+
+/** @param {Figure} share from 0 to 1 */
+export function percent(share) {
+  return share == null ? UNKNOWN : `${number(share * 100)} %`;
+}
+
+/** @param {Figure} ms */
+export function duration(ms) {
+  if (ms == null) return UNKNOWN;
+  return ms < 1000 ? `${number(ms)} ms` : `${number(ms / 1000)} s`;
+}
+
+/** @param {string | number | null | undefined} time the local time of day, with the date unless it is today's */
+export function clock(time) {
+  if (!time) return UNKNOWN;
+  const date = new Date(time);
+  const isToday = date.toDateString() === new Date().toDateString();
+  return (isToday ? '' : `${date.toLocaleDateString('sv')} `) + CLOCK.format(date);
+}
+
+/**
+ * @param {number} amount
+ * @param {string} one
+ */
+export function count(amount, one, many = `${one}s`) {
+  return `${number(amount)} ${amount === 1 ? one : many}`;
+}
+
+/** @param {unknown} value */
+export function json(value) {
+  return JSON.stringify(value, null, 2);
+}
+
+/** @param {(string | false | null | undefined)[]} words a command line for a POSIX shell, without the empty words */
+export function shell(...words) {
+  const quoted = (word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+  return words.filter(Boolean).map(quoted).join(' ');
+}
+
+/**
+ * A command that gets `input` on its standard input.
+ * @param {string} input
+ * @param {string} command
+ */
+export function piped(input, command) {
+  return `printf %s ${shell(input) || "''"} | ${command}`;
+}
+
+/** @param {string | null | undefined} id the name that proxies give a rule: `web~api#0` or `default` */
+export function ruleName(id) {
+  if (!id) return UNKNOWN;
+  return id === 'default' ? 'default policy' : id.replace(/^(.*)~(.*?)(?:#\d+)?$/, '$1 → $2');
+}
+
+/** @type {(a: string, b: string) => number} */
+export const byText = new Intl.Collator('en', { numeric: true }).compare;

@@ -1,0 +1,192 @@
+// @ts-check
+// Joins what is declared (`/v1/weft/topology`) with what proxies have seen (edges and refusals). Pure functions.
+import { byText, percent, ruleName } from './format.js';
+
+/**
+ * @typedef {'healthy' | 'degraded' | 'failing' | 'unknown'} Health
+ *
+ * @typedef {object} Service
+ * @property {string} id unique, also among the services of other datacenters and peers
+ * @property {string} name
+ * @property {string} group
+ * @property {Health} health
+ * @property {string} [reason] why the service is not healthy
+ * @property {string} [place] the other datacenter or the peer that has the service
+ * @property {string} [dc] the other datacenter
+ * @property {any} [row] its row of the topology; missing if it is not registered here
+ * @property {any} [figures] the sum of its callers' edges
+ *
+ * @typedef {object} Call
+ * @property {Service} from
+ * @property {Service} to
+ * @property {'allow' | 'deny' | 'depends'} [decision]
+ * @property {string} [rule]
+ * @property {any} [edge] its figures
+ * @property {number} refused the number of refusals
+ *
+ * @typedef {{services: Service[], calls: Call[]}} Mesh
+ */
+
+export const OUTSIDE = 'outside the mesh';
+const FAILING_ERROR_RATE = 0.05;
+const DEGRADED_ERROR_RATE = 0.01;
+/** @type {Health[]} from worst to best */
+export const HEALTHS = ['failing', 'degraded', 'unknown', 'healthy'];
+
+/**
+ * Any of the three answers may be missing.
+ * @param {string} dc
+ * @returns {Mesh}
+ */
+export function join(dc, topology, edges, refusals) {
+  const figures = new Map(edges?.Services.map((row) => [row.Name, row]));
+  /** @type {Map<string, Service>} */
+  const services = new Map();
+  for (const row of topology?.Services ?? []) {
+    const seen = figures.get(row.Name);
+    const id = JSON.stringify([row.Name]);
+    services.set(id, { id, name: row.Name, group: row.Group || row.Name, row, figures: seen, ...health(row, seen) });
+  }
+  const service = (name, datacenter, peer) => {
+    const place = peer ? `peer ${peer}` : datacenter && datacenter !== dc ? datacenter : undefined;
+    const id = JSON.stringify(place ? [name, place] : [name]);
+    const group = place ?? 'not registered';
+    if (!services.has(id))
+      services.set(id, { id, name, group, place, dc: peer ? undefined : place, health: 'unknown' });
+    return /** @type {Service} */ (services.get(id));
+  };
+
+  /** @type {Map<string, Call>} */
+  const calls = new Map();
+  const call = (from, to) => {
+    if (!calls.has(from.id + to.id)) calls.set(from.id + to.id, { from, to, refused: 0 });
+    return /** @type {Call} */ (calls.get(from.id + to.id));
+  };
+  const callOf = (row) => call(service(row.From), service(row.To, row.Datacenter, row.Peer));
+  for (const row of topology?.Calls ?? []) Object.assign(callOf(row), { decision: row.Decision, rule: row.Rule });
+  for (const edge of edges?.Edges ?? []) {
+    const seen = Object.assign(callOf(edge), { edge });
+    if (edge.Allowed != null) seen.decision ??= edge.Allowed ? 'allow' : 'deny';
+    seen.rule ??= edge.AllowedBy;
+  }
+  for (const pair of refusals?.Pairs ?? []) {
+    const refused = call(service(pair.From ?? OUTSIDE, pair.Datacenter, pair.Peer), service(pair.To));
+    refused.refused += pair.Count;
+    refused.rule ??= ruleName(pair.Rule);
+  }
+  return { services: [...services.values()].sort((a, b) => byText(a.name, b.name)), calls: [...calls.values()] };
+}
+
+/** @returns {{health: Health, reason?: string}} the worse of what the checks and the callers say */
+function health({ Status, Instances, Passing }, figures) {
+  const [byChecks, byErrors] = [healthOfStatus(Status), healthOfErrors(figures?.ErrorRate)];
+  const reasons = [
+    byChecks !== 'healthy' && `${Passing} of ${Instances} instances pass their checks`,
+    byErrors !== 'healthy' && `${percent(figures.ErrorRate)} of the calls fail`,
+  ];
+  return { health: worst([byChecks, byErrors]), reason: reasons.filter(Boolean).join('; ') };
+}
+
+/** @returns {Health} */
+export function healthOfStatus(/** @type {string} */ status) {
+  return /** @type {const} */ ({ passing: 'healthy', warning: 'degraded', critical: 'failing' })[status] ?? 'unknown';
+}
+
+/** @returns {Health} */
+export function healthOfErrors(/** @type {number | null | undefined} */ rate) {
+  return (rate ?? 0) >= FAILING_ERROR_RATE ? 'failing' : (rate ?? 0) >= DEGRADED_ERROR_RATE ? 'degraded' : 'healthy';
+}
+
+/** @param {Health[]} healths */
+export function worst(healths) {
+  return HEALTHS.find((health) => healths.includes(health)) ?? 'unknown';
+}
+
+/** @param {{health: Health}} service */
+export function isTroubled({ health }) {
+  return health === 'failing' || health === 'degraded';
+}
+
+/** Whether an edge had requests or connections in its window. */
+export function isUsed(edge) {
+  return Boolean(edge && (edge.Requests || edge.ConnectionsOpened || edge.Connections));
+}
+
+/**
+ * `refused`: the rules refuse calls that are tried. `denied`: they would, and nobody tries.
+ * @param {Call} call
+ * @returns {'refused' | 'denied' | 'unused' | Health}
+ */
+export function callState({ decision, refused, edge }) {
+  if (decision === 'deny') return refused || isUsed(edge) ? 'refused' : 'denied';
+  if (refused && decision !== 'allow') return 'refused';
+  return isUsed(edge) ? healthOfErrors(edge.ErrorRate) : 'unused';
+}
+
+/** @param {Call} call */
+export function isWrong(call) {
+  return ['refused', 'failing', 'degraded'].includes(callState(call));
+}
+
+/**
+ * The services that `steps` calls lead to from `start`, or with `side` 'from' that lead to it.
+ * @param {Call[]} calls
+ * @param {Service[]} start
+ * @param {'from' | 'to'} side
+ */
+export function reach(calls, start, side, steps = Infinity) {
+  const found = new Set(start);
+  for (let step = 0; step < steps; step += 1) {
+    const next = calls.filter((call) => found.has(call[side === 'to' ? 'from' : 'to']) && !found.has(call[side]));
+    if (!next.length) break;
+    for (const call of next) found.add(call[side]);
+  }
+  return found;
+}
+
+/**
+ * The part of a mesh with the callers and callees of some services, up to `hops` calls away.
+ * @param {Mesh} mesh
+ * @param {Service[]} centre
+ * @returns {Mesh}
+ */
+export function around({ services, calls }, centre, hops = 1) {
+  const near = (side, steps) => reach(calls, centre, side, steps);
+  const [callers, callees] = [near('from', hops - 1), near('to', hops - 1)];
+  return part(
+    services,
+    centre,
+    calls.filter((call) => callers.has(call.to) || callees.has(call.from)),
+  );
+}
+
+/**
+ * The part of a mesh with troubled services, refused and failing calls, and the direct callers of troubled services.
+ * @param {Mesh} mesh
+ */
+export function onlyWrong({ services, calls }) {
+  const isHurt = (call) => isTroubled(call.to) && callState(call) !== 'denied';
+  return part(
+    services,
+    services.filter(isTroubled),
+    calls.filter((call) => isWrong(call) || isHurt(call)),
+  );
+}
+
+/** @type {(all: Service[], kept: Service[], calls: Call[]) => Mesh} */
+function part(all, kept, calls) {
+  const shown = new Set([...kept, ...calls.flatMap((call) => [call.from, call.to])]);
+  return { services: all.filter((service) => shown.has(service)), calls };
+}
+
+/**
+ * @template T
+ * @param {T[]} items
+ * @param {(item: T) => string} keyOf
+ */
+export function groupBy(items, keyOf) {
+  /** @type {Map<string, T[]>} */
+  const groups = new Map();
+  for (const item of items) groups.get(keyOf(item))?.push(item) ?? groups.set(keyOf(item), [item]);
+  return groups;
+}

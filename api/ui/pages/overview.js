@@ -1,0 +1,137 @@
+// @ts-check
+// The overview: is something broken, who is hurt, who was refused, and is the newest change in force?
+import * as endpoints from '../endpoints.js';
+import { count, number } from '../format.js';
+import { html, nothing } from '../lit.js';
+import { HEALTHS, callState, isTroubled, isUsed } from '../mesh.js';
+import { signals } from '../parts/charts.js';
+import { section } from '../parts/controls.js';
+import { weft } from '../parts/equivalents.js';
+import { findingTable } from '../parts/findings.js';
+import { graph } from '../parts/graph.js';
+import { mark, nodeLink, serviceLink, some } from '../parts/marks.js';
+import { ofServices } from '../parts/picture.js';
+import { inForce, shownProxies } from '../parts/rollout.js';
+import { shown } from '../parts/states.js';
+import { table } from '../parts/table.js';
+import {
+  callTable,
+  coveredText,
+  currentWindow,
+  missingFigures,
+  readMesh,
+  refusalTable,
+  windowChoice,
+  windowText,
+} from '../parts/traffic.js';
+import { href, param } from '../router.js';
+import { noServices } from './services.js';
+
+const ROWS_MAX = 10;
+/** A larger mesh shows its busiest calls instead of a graph. */
+const GRAPH_SERVICES_MAX = 20;
+
+/** @returns {import('../parts/frame.js').Page} */
+export function overview() {
+  const { topology, edges, refusals, mesh } = readMesh();
+  const refused = ({ Pairs }) =>
+    Pairs.length
+      ? refusalTable(Pairs.toSorted((a, b) => b.Count - a.Count).slice(0, ROWS_MAX))
+      : html`<p class="muted">No call was refused.</p>`;
+  return {
+    title: 'Overview',
+    actions: windowChoice(),
+    commands: [
+      weft('stat', `--window=${currentWindow()}`),
+      weft('edges', '--refused'),
+      weft('proxies', '--all'),
+      weft('lint'),
+    ],
+    body: html`
+      <div class="summary">
+        ${shown(topology, ({ Services }) => (Services.length ? headline(mesh) : noServices(topology)))}
+        ${shownProxies(endpoints.proxies(), (proxies) => (proxies.Total ? html`<p>${inForce(proxies)}</p>` : nothing))}
+        ${servers()}
+      </div>
+      ${missingFigures(edges)}
+      ${troubled(mesh)}
+      ${
+        edges.value
+          ? section('Traffic', signals(edges.value.Total), `as the callers see it, ${coveredText(edges.value)}`)
+          : nothing
+      }
+      ${calls(mesh)}
+      ${section('Refused calls', shown(refusals, refused), firstOf(refusals.value?.Pairs ?? [], windowText()))}
+      ${findings()}`,
+  };
+}
+
+/** @type {(rows: any[], text: string) => string} */
+const firstOf = (rows, text) => (rows.length > ROWS_MAX ? `${ROWS_MAX} of ${number(rows.length)}, ${text}` : text);
+
+/** @param {import('../mesh.js').Mesh} mesh */
+function headline({ services }) {
+  const registered = services.filter((service) => service.row);
+  const [failing, degraded] = ['failing', 'degraded'].map(
+    (health) => registered.filter((service) => service.health === health).length,
+  );
+  const total = count(registered.length, 'service');
+  const text = failing
+    ? mark('failing', `${failing} of ${total} failing${degraded ? `, ${degraded} degraded` : ''}`)
+    : degraded
+      ? mark('degraded', `${degraded} of ${total} degraded`)
+      : mark('healthy', `${total}, all healthy`);
+  return html`<p class="verdict">${text}</p>`;
+}
+
+/** The overview does without this line if the token lacks `operator:read`. */
+function servers() {
+  const { value } = endpoints.servers();
+  if (!value) return nothing;
+  const all = Object.values(value.Servers);
+  const [healthy, leader] = [all.filter((server) => server.Healthy), value.Servers[value.Leader]];
+  const text = `${healthy.length} of ${count(all.length, 'server')} healthy; ${value.FailureTolerance || 'none'} may fail.`;
+  return html`
+    <p>${mark(value.Healthy ? 'healthy' : 'degraded', text)}
+      ${leader ? html`The leader is ${nodeLink(leader.Name)}.` : nothing}</p>`;
+}
+
+/** @param {import('../mesh.js').Mesh} mesh */
+function troubled({ services, calls }) {
+  const rows = services.filter(isTroubled).sort((a, b) => HEALTHS.indexOf(a.health) - HEALTHS.indexOf(b.health));
+  if (!rows.length) return nothing;
+  const callers = (service) =>
+    calls.filter((call) => call.to === service && callState(call) !== 'denied').map((call) => serviceLink(call.from));
+  const content = table(
+    'Services that need attention',
+    [
+      { name: 'Service', cell: serviceLink },
+      { name: 'State', cell: (service) => mark(service.health) },
+      { name: 'Why', cell: (service) => service.reason },
+      { name: 'Callers that depend on it', cell: (service) => some(callers(service)), look: 'wrap' },
+    ],
+    rows.slice(0, ROWS_MAX),
+  );
+  return section(
+    'Needs attention',
+    content,
+    html`<a href=${href(['services'], { only: 'wrong', window: param('window') })}>${firstOf(rows, 'show as a list')}</a>`,
+  );
+}
+
+/** @param {import('../mesh.js').Mesh} mesh */
+function calls(mesh) {
+  const link = html`<a href=${href(['topology'], { window: param('window') })}>open the topology</a>`;
+  if (!mesh.calls.length) return nothing;
+  if (mesh.services.length <= GRAPH_SERVICES_MAX) return section('Calls', graph(ofServices(mesh)), link);
+  const busiest = mesh.calls.filter((call) => isUsed(call.edge)).sort((a, b) => b.edge.Requests - a.edge.Requests);
+  return busiest.length
+    ? section('Busiest calls', callTable('Busiest calls', busiest.slice(0, ROWS_MAX)), link)
+    : nothing;
+}
+
+function findings() {
+  const all = endpoints.lint().value ?? [];
+  const link = html`<a href=${href(['config'])}>${firstOf(all, 'config entries')}</a>`;
+  return all.length ? section('Findings in the configuration', findingTable(all.slice(0, ROWS_MAX)), link) : nothing;
+}

@@ -1,0 +1,269 @@
+// @ts-check
+// One service: why is it bad? The tabs have the addresses of Consul's.
+import * as endpoints from '../endpoints.js';
+import { clock, json, ruleName } from '../format.js';
+import { html, nothing } from '../lit.js';
+import { around } from '../mesh.js';
+import { signals } from '../parts/charts.js';
+import { checkTable, checksMark } from '../parts/checks.js';
+import { facts, section, tabs } from '../parts/controls.js';
+import { weft } from '../parts/equivalents.js';
+import { graph } from '../parts/graph.js';
+import { intentionTable } from '../parts/intention-table.js';
+import { chips, intentionHref, mark, nodeLink, serviceLink } from '../parts/marks.js';
+import { ofServices } from '../parts/picture.js';
+import { proxyTable, shownProxies } from '../parts/rollout.js';
+import { empty, note, shown } from '../parts/states.js';
+import { table } from '../parts/table.js';
+import { tapView } from '../parts/tap.js';
+import {
+  callTable,
+  coveredText,
+  currentWindow,
+  missingFigures,
+  readMesh,
+  windowChoice,
+  windowText,
+} from '../parts/traffic.js';
+import { href, param } from '../router.js';
+import { documentOf } from './config.js';
+
+/** @typedef {Pick<import('../parts/frame.js').Page, 'body' | 'commands' | 'actions'>} Tab */
+
+/** @type {[segment: string, name: string, view: (service: string) => Tab][]} */
+const TABS = [
+  ['topology', 'Traffic', traffic],
+  ['instances', 'Instances', instances],
+  ['intentions', 'Intentions', intentions],
+  ['routing', 'Configuration', configuration],
+  ['tap', 'Live requests', (name) => ({ body: tapView(name), commands: [weft('tap', name)] })],
+];
+/** Consul's tabs whose content is on another tab here. */
+const ALIASES = { tags: 'instances', upstreams: 'topology', services: 'topology' };
+const REFUSALS_MAX = 10;
+
+/**
+ * @param {string} name
+ * @returns {import('../parts/frame.js').Page}
+ */
+export function service(name, segment = '') {
+  const current = TABS.find(([own]) => own === (ALIASES[segment] ?? segment)) ?? TABS[0];
+  const own = find(readMesh().mesh, name);
+  const { body, ...rest } = current[2](name);
+  const address = (segment) => href(['services', name, segment], { window: param('window') });
+  return {
+    ...rest,
+    title: name,
+    parents: [['Services', href(['services'])]],
+    status: own?.row ? html`${mark(own.health)} <span class="muted">${own.reason}</span>` : nothing,
+    body: html`${tabs(
+      'Views of the service',
+      TABS.map((tab) => [tab[1], address(tab[0]), tab === current]),
+    )}${body}`,
+  };
+}
+
+/** @type {(mesh: import('../mesh.js').Mesh, name: string) => import('../mesh.js').Service | undefined} */
+const find = (mesh, name) => mesh.services.find((service) => service.name === name && !service.place);
+
+/** @type {(name: string, answer: import('../reads.js').Answer) => unknown} */
+const notRegistered = (name, answer) =>
+  empty(`No instance of ${name} is registered. Register one:`, 'weft services register service.hcl', {
+    answer,
+    resource: 'service',
+  });
+
+/** @returns {Tab} */
+function traffic(name) {
+  const { topology, edges, refusals, mesh } = readMesh();
+  const own = find(mesh, name);
+  const view = (own) => {
+    const near = around(mesh, [own]);
+    const side = (title, end, other) => {
+      const calls = near.calls.filter((call) => call[end] === own);
+      return calls.length ? section(title, callTable(title, calls, [other]), windowText()) : nothing;
+    };
+    const recent = refusals.value?.Recent.filter((refusal) => refusal.To === name || refusal.From === name) ?? [];
+    return html`
+      ${missingFigures(edges)} ${edges.value ? silence(own) : nothing}
+      ${
+        edges.value
+          ? section(
+              'Calls to the service',
+              signals(own.figures, name),
+              `as its callers see them, ${coveredText(edges.value)}`,
+            )
+          : nothing
+      }
+      ${
+        near.calls.length
+          ? section(
+              'Callers and callees',
+              graph(ofServices(near, own)),
+              html`<a href=${href(['topology'], { focus: name, hops: 2 })}>show two hops</a>`,
+            )
+          : empty(`${name} has no upstream, no intention names it, and no call was seen.`)
+      }
+      ${side('Callers', 'to', 'from')} ${side('Callees', 'from', 'to')}
+      ${recent.length ? section('Newest refusals', recentRefusals(recent)) : nothing}`;
+  };
+  return {
+    actions: windowChoice(),
+    commands: [weft('stat', `--window=${currentWindow()}`, name), weft('edges', `--window=${currentWindow()}`)],
+    body: shown(topology, () => (own ? view(own) : notRegistered(name, topology))),
+  };
+}
+
+/** @param {import('../mesh.js').Service} service says why the calls that it makes have no figures */
+function silence({ name, row, figures }) {
+  if (!row || figures?.Reporting) return nothing;
+  const cause = row.Mesh
+    ? `No sidecar of ${name} reports figures: none runs, its agent does not answer, or an older weft started it. ` +
+      'Start it again with "weft connect envoy".'
+    : `${name} has no sidecar, so there are no figures. Add "connect { sidecar_service {} }" to its registration.`;
+  return note('', html`<p>${cause}</p>`);
+}
+
+function recentRefusals(refusals) {
+  return table(
+    'Newest refusals',
+    [
+      { name: 'Time', cell: (row) => clock(row.Time) },
+      { name: 'Caller', cell: (row) => html`${serviceLink(row.From)} <span class="muted">${row.Address}</span>` },
+      { name: 'Callee', cell: (row) => serviceLink(row.To) },
+      {
+        name: 'Request',
+        cell: (row) => (row.Method ? html`<code>${row.Method} ${row.Path}</code>` : 'TCP connection'),
+        look: 'wrap',
+      },
+      { name: 'Refused by', cell: (row) => ruleName(row.Rule) },
+    ],
+    refusals.toSorted((a, b) => Date.parse(b.Time) - Date.parse(a.Time)).slice(0, REFUSALS_MAX),
+  );
+}
+
+/** @returns {Tab} */
+function instances(name) {
+  const [answer, sidecars, proxies] = [
+    endpoints.instances(name),
+    endpoints.sidecars(name).value ?? [],
+    endpoints.proxies({ service: name }),
+  ];
+  const checksOf = ({ Node, Service, Checks }) => {
+    const own = sidecars.filter(
+      (sidecar) => sidecar.Node.Node === Node.Node && sidecar.Service.Proxy?.DestinationServiceID === Service.ID,
+    );
+    return [...Checks, ...own.flatMap((sidecar) => sidecar.Checks.filter((check) => check.ServiceID))];
+  };
+  const view = (rows) => {
+    const failed = new Map(
+      rows
+        .flatMap(checksOf)
+        .filter((check) => check.Status !== 'passing')
+        .map((check) => [`${check.Node}/${check.CheckID}`, check]),
+    );
+    return html`
+      ${table(
+        'Instances',
+        [
+          { name: 'Instance', cell: (row) => row.Service.ID },
+          { name: 'State', cell: (row) => checksMark(checksOf(row)) },
+          { name: 'Node', cell: (row) => nodeLink(row.Node.Node) },
+          {
+            name: 'Address',
+            cell: ({ Node, Service }) => html`<code>${Service.Address || Node.Address}:${Service.Port}</code>`,
+          },
+          {
+            name: 'Tags and metadata',
+            cell: ({ Service }) =>
+              chips([...(Service.Tags ?? []), ...Object.entries(Service.Meta ?? {}).map((pair) => pair.join('='))]),
+            look: 'wrap',
+          },
+        ],
+        rows,
+      )}
+      ${
+        failed.size
+          ? section(
+              'Checks that do not pass',
+              checkTable([...failed.values()], {
+                name: 'Of',
+                cell: (check) => html`${check.ServiceID} on ${nodeLink(check.Node)}`,
+              }),
+            )
+          : nothing
+      }
+      ${shownProxies(proxies, ({ Proxies }) => (Proxies.length ? section('Proxies', proxyTable(Proxies)) : nothing))}`;
+  };
+  return {
+    commands: [weft('catalog nodes', `--service=${name}`)],
+    body: shown(answer, (rows) => (rows.length ? view(rows) : notRegistered(name, answer))),
+  };
+}
+
+/** @returns {Tab} */
+function intentions(name) {
+  const answer = endpoints.intentions();
+  const view = (all) => {
+    const rows = all.filter((row) => [name, '*'].includes(row.DestinationName) || row.SourceName === name);
+    if (rows.length) return intentionTable(rows, all);
+    return empty(
+      `No intention names ${name}, so the default policy decides.`,
+      weft('intention create', 'CALLER', name),
+    );
+  };
+  return {
+    actions: html`<a class="button primary" href=${intentionHref('', name)}>New intention</a>`,
+    commands: [weft('intention match', name)],
+    body: shown(answer, view),
+  };
+}
+
+/** @returns {Tab} */
+function configuration(name) {
+  const kinds = ['proxy-defaults', 'service-defaults', 'service-router', 'service-splitter', 'service-resolver'];
+  const entries = kinds
+    .flatMap((kind) => endpoints.entries(kind).value ?? [])
+    .filter((entry) => entry.Kind === kinds[0] || entry.Name === name);
+  const [roots, sidecar] = [endpoints.roots().value, endpoints.sidecars(name).value?.[0]];
+  const root = roots?.Roots.find((root) => root.Active);
+  const entry = (entry) =>
+    html`<h3><a href=${href(['config', entry.Kind, entry.Name])}>${entry.Kind} ${entry.Name}</a></h3><pre>${documentOf(entry)}</pre>`;
+  const summary = ({ Chain }) =>
+    facts([
+      ['Protocol', Chain.Protocol],
+      [
+        'Calls go to',
+        chips(
+          Object.values(Chain.Targets).map((target) =>
+            [target.ServiceSubset, target.Service, target.Datacenter].filter(Boolean).join('.'),
+          ),
+        ),
+      ],
+      [
+        'Identity',
+        root && html`<code>spiffe://${roots.TrustDomain}/ns/default/dc/${Chain.Datacenter}/svc/${name}</code>`,
+      ],
+      ['Root certificate', root && `${root.Name}, valid until ${clock(root.NotAfter)}`],
+    ]);
+  const create = html`<a href=${href(['config', 'service-defaults', name])}>edit service-defaults</a>`;
+  return {
+    commands: entries.map(({ Kind, Name }) => weft('config read', `--kind=${Kind}`, `--name=${Name}`)),
+    body: html`
+      ${shown(endpoints.chain(name), summary)}
+      ${section(
+        'Config entries that apply',
+        entries.length ? entries.map(entry) : html`<p class="muted">None: the service has the default settings.</p>`,
+        create,
+      )}
+      ${
+        sidecar
+          ? section(
+              'Settings of a sidecar',
+              html`<pre>${json(sidecar.Service.Proxy)}</pre>`,
+              `${sidecar.Service.ID}, merged with the config entries`,
+            )
+          : nothing
+      }`,
+  };
+}

@@ -1,0 +1,127 @@
+// @ts-check
+// The explain box: the answer of `weft explain` for the call in the address.
+import * as endpoints from '../endpoints.js';
+import { count, percent } from '../format.js';
+import { html, nothing } from '../lit.js';
+import { param, setParams } from '../router.js';
+import { setForm, state } from '../store.js';
+import { field, form, section } from './controls.js';
+import { weft } from './equivalents.js';
+import { intentionHref, mark, serviceLink } from './marks.js';
+import { inForce, shownProxies } from './rollout.js';
+import { empty, note, shown } from './states.js';
+import { table } from './table.js';
+
+const FIELDS = ['from', 'to', 'method', 'path', 'header'];
+const asked = () => Object.fromEntries(FIELDS.map((name) => [name, param(name)]));
+
+export function explainCommand() {
+  const { from, to, ...request } = asked();
+  return weft(
+    'explain',
+    from || 'FROM',
+    to || 'TO',
+    ...Object.entries(request).map(([name, value]) => value && `--${name}=${value}`),
+  );
+}
+
+export function explainBox() {
+  const call = asked();
+  const entered = { ...call, ...state.form.call };
+  const input = (name, label, options) =>
+    field(label, entered[name], (value) => setForm({ call: { ...entered, [name]: value } }), options);
+  const submit = () => {
+    setParams(entered);
+    setForm({ call: undefined });
+  };
+  return html`
+    ${form(
+      submit,
+      html`
+      <div class="fields">
+        ${input('from', 'Caller', { list: 'services', required: true })}
+        ${input('to', 'Callee', { list: 'services', required: true })}
+        ${input('method', 'Method', { hint: 'any' })}
+        ${input('path', 'Path', { hint: 'any' })}
+        ${input('header', 'Header', { hint: 'name:value' })}
+        <button class="primary">Explain</button>
+      </div>`,
+    )}
+    ${
+      call.from && call.to
+        ? shown(endpoints.explain(call), (explanation) => answer(call.from, call.to, explanation))
+        : empty('Name a caller and a callee to see which rule decides, and where the call goes.')
+    }`;
+}
+
+function answer(from, to, { Decision, Rules, Upstream, Routes, Fault }) {
+  const verdict = Decision
+    ? html`${mark(Decision.Action, Decision.Action === 'allow' ? 'Allowed' : 'Refused')} by ${ruleLink(Decision)}
+        ${Decision.Text && Decision.Text !== Decision.Action ? html`<code>${Decision.Text}</code>` : nothing}`
+    : mark('depends', 'Depends on the request, its route or a cluster peer');
+  const rules = () =>
+    table(
+      'Rules',
+      [
+        { name: 'Rule', cell: ruleLink },
+        { name: 'Action', cell: (rule) => mark(rule.Action, rule.Action) },
+        { name: 'Applies to', cell: (rule) => rule.Text?.replace(/^(allow|deny) ?/, '') || 'all calls', look: 'wrap' },
+      ],
+      Rules,
+    );
+  return html`
+    <p class="verdict" role="status">${verdict}</p>
+    ${shownProxies(
+      endpoints.proxies({ service: to }),
+      (proxies) =>
+        html`<p>${proxies.Total ? inForce(proxies, ` of ${to}`) : `${to} has no proxy that could enforce the rule.`}</p>`,
+    )}
+    ${
+      Upstream && (!Upstream.Sidecars || Upstream.Configured < Upstream.Sidecars)
+        ? note(
+            'degraded',
+            html`<p>${to} is an upstream of ${Upstream.Configured} of ${count(Upstream.Sidecars, 'sidecar')} of ${from}.</p>`,
+          )
+        : nothing
+    }
+    ${Rules.length ? section('Rules', rules(), 'the first match decides') : nothing}
+    ${Fault ? note('failing', html`<p>No route: ${Fault}</p>`) : nothing}
+    ${Routes ? section('Routes', routeTable(Routes, to)) : nothing}`;
+}
+
+function ruleLink({ By, Source, Destination, Permission }) {
+  if (By !== 'intention')
+    return By === 'default-policy' ? 'the default policy' : 'an intention that the token may not read';
+  return html`<a href=${intentionHref(Source, Destination)}>${Source} → ${Destination}</a>${Permission == null ? '' : `, permission ${Permission}`}`;
+}
+
+function routeTable(routes, to) {
+  const target = ({ Service, ServiceSubset, Datacenter, Healthy, Instances, NoMeshGatewayIn }, at) =>
+    html`${at ? ', failover to ' : ''}${
+      Service
+        ? html`${serviceLink({ name: Service, place: Datacenter, dc: Datacenter })} ${ServiceSubset ? `subset ${ServiceSubset}` : ''}
+        (${Healthy} of ${Instances} healthy${NoMeshGatewayIn ? `, no healthy mesh gateway in ${NoMeshGatewayIn}` : ''})`
+        : 'a service that the token may not read'
+    }`;
+  const leg = ({ Percent, Targets }) => html`<div>${percent(Percent / 100)} to ${Targets.map(target)}</div>`;
+  const result = ({ Unmet, Status, Legs }) =>
+    Unmet
+      ? html`<span class="muted">skipped: needs ${Unmet}</span>`
+      : Status
+        ? `status ${Status} from the caller's proxy`
+        : Legs?.map(leg);
+  const limits = ({ RequestTimeout, NumRetries }) =>
+    [RequestTimeout && `timeout ${RequestTimeout}`, NumRetries && count(NumRetries, 'retry', 'retries')]
+      .filter(Boolean)
+      .join(', ');
+  return table(
+    'Routes',
+    [
+      { name: 'Route', cell: (route) => route.Name ?? to },
+      { name: 'For', cell: (route) => route.Conditions.join(', ') || 'all calls' },
+      { name: 'Goes', cell: result, look: 'wrap' },
+      { name: 'Limits', cell: limits },
+    ],
+    routes,
+  );
+}

@@ -1,0 +1,120 @@
+// @ts-check
+// What a view shows instead of its data, or beside it: loading, empty, not allowed, partly answered.
+import * as endpoints from '../endpoints.js';
+import { count, number } from '../format.js';
+import { html, nothing } from '../lit.js';
+import { href, setParams } from '../router.js';
+import { logOut } from '../session.js';
+import { state } from '../store.js';
+import { copyable } from './equivalents.js';
+
+/** @typedef {import('../reads.js').Answer} Answer */
+/** @typedef {{Resource: string, Segment?: string, Access: string}} Permission */
+
+/**
+ * The view of an answer's value, or the reason why there is none.
+ * @param {Answer} answer
+ * @param {(value: any) => unknown} view
+ */
+export function shown(answer, view) {
+  if (answer.value !== undefined) return view(answer.value);
+  return answer.error ? problem(answer.error, answer.request) : html`<p class="loading">Loading…</p>`;
+}
+
+/**
+ * @param {import('../api.js').ApiError} error
+ * @param {import('../api.js').Request} request
+ */
+export function problem({ status, message }, request) {
+  const endpoint = request.url.split('?')[0];
+  if (status === 404 && /^\/v1\/weft\/[a-z/]+$/.test(endpoint)) return olderServer(endpoint);
+  if (status === 403 && message.includes('ACL not found')) {
+    return note(
+      'degraded',
+      html`<p>The agent does not know this token. It may have expired.</p><button @click=${logOut}>Log out</button>`,
+    );
+  }
+  const [, Resource, Access, name] = /lacks permission '(\w+):(\w+)'(?: on "((?:[^"\\]|\\.)*)")?/.exec(message) ?? [];
+  if (status === 403 && Resource) return notAllowed({ Resource, Access, Segment: name?.replace(/\\(["\\])/g, '$1') });
+  return note('failing', html`<p class="lines">${message}</p>`);
+}
+
+/** @param {string} endpoint */
+export function olderServer(endpoint) {
+  return note(
+    '',
+    html`<p>This server has no <code>${endpoint}</code>: it runs an older version of weft. Upgrade the servers to see this view.</p>`,
+  );
+}
+
+/** @param {Permission} permission */
+export function notAllowed(permission) {
+  return note(
+    '',
+    html`
+    <p>${state.token ? 'This token' : 'The anonymous token'} lacks the rule below.
+      Add it to a policy of the token, or <a href=${href(['acls'])}>log in</a> with another one.</p>
+    ${copyable(aclRule(permission), 'the rule')}`,
+  );
+}
+
+/** @param {Permission} permission the ACL rule that grants it */
+function aclRule({ Resource, Segment, Access }) {
+  if (['acl', 'mesh', 'operator', 'keyring', 'peering'].includes(Resource)) return `${Resource} = "${Access}"`;
+  const [resource, policy] =
+    Resource === 'intention'
+      ? ['service', `policy = "read" intentions = "${Access}"`]
+      : [Resource, `policy = "${Access}"`];
+  const name = Segment === '*' ? '' : (Segment ?? '');
+  return `${resource}${!name || name.endsWith('/') ? '_prefix' : ''} ${JSON.stringify(name)} { ${policy} }`;
+}
+
+/**
+ * Why the buttons that need a permission are disabled; `undefined` if they are not.
+ * @param {Permission} permission
+ */
+export function lacking(permission) {
+  return endpoints.authorize([permission]).value?.[0].Allow === false ? notAllowed(permission) : undefined;
+}
+
+/**
+ * A list without rows: what belongs here, and the command that makes the first one. If ACLs have removed the rows,
+ * the rule that would show them.
+ * @param {string} text
+ * @param {string} [command]
+ * @param {{answer: Answer, resource: string}} [source]
+ */
+export function empty(text, command, source) {
+  if (source?.answer.filtered) return notAllowed({ Resource: source.resource, Access: 'read' });
+  return html`<div class="empty"><p>${text}</p>${command ? copyable(command, 'the command') : nothing}</div>`;
+}
+
+/** @param {number} total the number of rows without the filters */
+export function noneFits(total) {
+  const clear = () => setParams({ q: '', only: '', group: '', focus: '' });
+  return html`<div class="empty"><p>None of ${number(total)} fits.</p><button @click=${clear}>Clear the filter</button></div>`;
+}
+
+/** Says what is missing in an answer of all servers. */
+export function partlyAnswered(value) {
+  const { Answered = 0, Unreported = [] } = value?.Servers ?? {};
+  const servers = `${Answered} of ${Answered + Unreported.length} servers answered; the proxies of ${Unreported.join(', ')} are not counted.`;
+  return html`
+    ${Unreported.length ? note('degraded', html`<p>${servers}</p>`) : nothing}
+    ${
+      value?.Omitted
+        ? note(
+            'degraded',
+            html`<p>${count(value.Omitted, 'pair')} of services did not fit into the servers' memory.</p>`,
+          )
+        : nothing
+    }`;
+}
+
+/**
+ * @param {'' | 'healthy' | 'degraded' | 'failing'} kind
+ * @param {unknown} content
+ */
+export function note(kind, content) {
+  return html`<div class="note ${kind}">${content}</div>`;
+}

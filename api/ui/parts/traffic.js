@@ -1,0 +1,136 @@
+// @ts-check
+// The figures of calls: their window, and the tables of calls and of refusals.
+import * as endpoints from '../endpoints.js';
+import { UNKNOWN, clock, count, duration, number, percent, ruleName } from '../format.js';
+import { html, nothing } from '../lit.js';
+import { callState, healthOfErrors, isUsed, join } from '../mesh.js';
+import { href, param } from '../router.js';
+import { state } from '../store.js';
+import { choice } from './controls.js';
+import { intentionHref, mark, serviceHref, serviceLink } from './marks.js';
+import { partlyAnswered, problem } from './states.js';
+import { numberColumn, table, textColumn } from './table.js';
+
+const WINDOWS = new Map([
+  ['1m', '1 min'],
+  ['5m', '5 min'],
+  ['15m', '15 min'],
+  ['1h', '1 h'],
+]);
+const USUAL_WINDOW = '5m';
+/** Three reports of a proxy. */
+const SILENCE_MS = 30_000;
+
+export const currentWindow = () => (WINDOWS.has(param('window')) ? param('window') : USUAL_WINDOW);
+export const windowText = () => `last ${WINDOWS.get(currentWindow())}`;
+export const windowChoice = () =>
+  choice(
+    'Window of the figures',
+    'window',
+    [...WINDOWS].map(([value, text]) => [value === USUAL_WINDOW ? '' : value, text]),
+  );
+
+/** The time that an answer of `endpoints.edges` covers. Servers keep the figures in memory, so a restart shortens it. */
+export function coveredText({ Since, Window }) {
+  return Date.now() - Date.parse(Since) < Window ? `known since ${clock(Since)}` : windowText();
+}
+
+/** Reads the mesh with its figures. It has the services as soon as they are there, and the figures when they come. */
+export function readMesh(window = currentWindow()) {
+  const [topology, edges, refusals] = [
+    endpoints.topology(),
+    endpoints.edges({ window }),
+    endpoints.refusals({ window }),
+  ];
+  return { topology, edges, refusals, mesh: join(state.route.dc, topology.value, edges.value, refusals.value) };
+}
+
+/** @param {import('../reads.js').Answer} edges says why figures are missing, if some are */
+export function missingFigures(edges) {
+  return edges.error && !edges.value ? problem(edges.error, edges.request) : partlyAnswered(edges.value);
+}
+
+/**
+ * @param {(row: any) => any} figuresOf
+ * @returns {import('./table.js').Column[]}
+ */
+export function figureColumns(figuresOf) {
+  const errors = (rate) =>
+    healthOfErrors(rate) === 'healthy' ? percent(rate) : mark(healthOfErrors(rate), percent(rate));
+  return [
+    numberColumn('Requests/s', (row) => figuresOf(row)?.RequestsPerSecond, number),
+    numberColumn('Errors', (row) => figuresOf(row)?.ErrorRate, errors),
+    numberColumn('p95', (row) => figuresOf(row)?.P95, duration),
+  ];
+}
+
+/**
+ * @param {string} label
+ * @param {import('../mesh.js').Call[]} calls
+ * @param {('from' | 'to')[]} ends the ends that get a column
+ */
+export function callTable(label, calls, ends = ['from', 'to'], options = {}) {
+  const end = (side) =>
+    textColumn(
+      side === 'from' ? 'Caller' : 'Callee',
+      (call) => call[side].name,
+      (call) => serviceLink(call[side]),
+    );
+  const columns = [
+    ...ends.map(end),
+    ...figureColumns((call) => call.edge),
+    numberColumn('Status 4xx', (call) => call.edge?.ClientErrors, number),
+    numberColumn('Connections', (call) => call.edge?.Connections, number),
+    textColumn('Rule', (call) => call.decision, callRule),
+    textColumn('Remark', remark, (call) => html`<span class="muted">${remark(call)}</span>`),
+  ];
+  return table(
+    label,
+    columns,
+    calls.toSorted((a, b) => (b.edge?.Requests ?? 0) - (a.edge?.Requests ?? 0)),
+    options,
+  );
+}
+
+/** @param {import('../mesh.js').Call} call */
+function callRule(call) {
+  const { from, to, decision, rule } = call;
+  const verdict =
+    callState(call) === 'refused'
+      ? mark('refused', decision === 'depends' ? 'partly refused' : 'refused')
+      : decision && mark(decision);
+  const name =
+    serviceHref(from) && !from.place && !to.place
+      ? html`<a href=${intentionHref(from.name, to.name)}>${rule}</a>`
+      : rule;
+  return verdict ? html`<div>${verdict} ${rule ? html`by ${name}` : nothing}</div>` : UNKNOWN;
+}
+
+/** @param {import('../mesh.js').Call} call why a call has no figures, or how often it was refused */
+export function remark({ from, edge, refused }) {
+  if (refused) return `${count(refused, 'call')} refused.`;
+  if (edge && Date.now() - Date.parse(edge.LastHeard) > SILENCE_MS) return `Not heard since ${clock(edge.LastHeard)}.`;
+  if (isUsed(edge)) return '';
+  if (from.row && !from.row.Mesh) return `No figures: ${from.name} has no sidecar.`;
+  if (from.row && !from.figures?.Reporting) return `No figures: no sidecar of ${from.name} reports.`;
+  return `No calls in the ${windowText()}.${edge?.LastCall ? ` Last one ${clock(edge.LastCall)}.` : ''}`;
+}
+
+/** @param {any[]} pairs of `/v1/weft/refusals` */
+export function refusalTable(pairs) {
+  const why = ({ From, To, Rule }) =>
+    From
+      ? html`<a href=${href(['intentions'], { view: 'explain', from: From, to: To })}>${ruleName(Rule)}</a>`
+      : ruleName(Rule);
+  return table(
+    'Refused calls',
+    [
+      { name: 'Caller', cell: (pair) => serviceLink(pair.From) },
+      { name: 'Callee', cell: (pair) => serviceLink(pair.To) },
+      { name: 'Refused by', cell: why },
+      numberColumn('Tries', (pair) => pair.Count, number),
+      numberColumn('Last', (pair) => pair.Last, clock),
+    ],
+    pairs.toSorted((a, b) => b.Count - a.Count),
+  );
+}

@@ -1,0 +1,52 @@
+//! What it costs an Envoy to report its calls and refusals, and to be ready for a tap. Two pairs of sidecars, with and
+//! without all that, get load in turn.
+
+use std::path::Path;
+use std::time::Duration;
+
+use tempfile::TempDir;
+use tokio::runtime::Handle;
+
+use super::pair::{BenchSetup, Pair, ProxyKind};
+use super::{Protocol, WARM_UP, backend, load};
+
+/// The number of pairs of runs.
+const PAIRS: usize = 20;
+
+pub(super) async fn compare(
+    setup: &BenchSetup<'_>,
+    envoy: &Path,
+    generator: &Handle,
+    short: bool,
+) -> anyhow::Result<()> {
+    // Envoy reports every five seconds, so most runs of the long form contain a report.
+    let length = Duration::from_secs(if short { 1 } else { 4 });
+    let (home, protocol) = (TempDir::new()?, Protocol::Http1);
+    let backend = generator.spawn(backend::start(protocol)).await??;
+    let mut pairs = Vec::new();
+    for kind in [ProxyKind::Envoy(envoy.to_owned()), ProxyKind::SilentEnvoy(envoy.to_owned())] {
+        let pair = Pair::start(setup, &kind, protocol, backend, home.path()).await?;
+        load::run(generator, protocol, &pair, WARM_UP).await?;
+        pairs.push(pair);
+    }
+    let mut percents = Vec::new();
+    for round in 0..PAIRS {
+        let mut cpu = [0.0; 2];
+        for position in [round % 2, 1 - round % 2] {
+            cpu[position] = load::run(generator, protocol, &pairs[position], length).await?.cpu_each;
+        }
+        percents.push((cpu[0] / cpu[1] - 1.0) * 100.0);
+    }
+    percents.sort_by(f64::total_cmp);
+    let quartile = |number: usize| percents[number * PAIRS / 4 - 1].midpoint(percents[number * PAIRS / 4]);
+    println!(
+        "proxy  reporting envoy  CPU per request {:+.1} % in the median of {PAIRS} pairs of runs  \
+         quartiles {:+.1} to {:+.1} %  all {:+.1} to {:+.1} %",
+        quartile(2),
+        quartile(1),
+        quartile(3),
+        percents[0],
+        percents[PAIRS - 1],
+    );
+    Ok(())
+}

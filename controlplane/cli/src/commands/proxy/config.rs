@@ -1,0 +1,145 @@
+//! `weft proxy config`.
+
+use serde_json::Value;
+
+use super::{diff, resources};
+use crate::client::{Client, HttpFlags};
+use crate::commands::proxies;
+use crate::env::Env;
+use crate::failure::{CommandResult, Failure};
+use crate::figures::{self, rows};
+use crate::output::{self, plain, printable};
+use crate::view::{View, ViewFlags};
+
+/// Show the xDS resources that a proxy was sent, and which of them it holds
+///
+/// A proxy holds the version of a resource that it has last acknowledged. Private keys, inline files, credentials and
+/// the values of added request headers are never shown. Exit code 0 means that the proxy holds all listed resources, 2
+/// that it does not or is not connected, 1 an error.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  weft proxy config web-sidecar-proxy
+  weft proxy config web listeners --full
+  weft proxy config web --node n2 --diff")]
+pub(crate) struct Config {
+    /// ID of the proxy, or the name of its service
+    #[arg(value_name = "ID")]
+    id: String,
+    /// Show only the resources of this type
+    #[arg(value_enum, value_name = "TYPE")]
+    kind: Option<Kind>,
+    /// Node of the proxy, if several have the ID
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
+    /// Print each resource as JSON
+    #[arg(long, conflicts_with = "diff")]
+    full: bool,
+    /// Print the fields in which the held resources (-) differ from the sent ones (+)
+    #[arg(long)]
+    diff: bool,
+    #[command(flatten)]
+    view: ViewFlags,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Kind {
+    Clusters,
+    Listeners,
+    Routes,
+    Endpoints,
+    Certificates,
+    Filters,
+    Runtime,
+}
+
+impl Kind {
+    /// The short name of the xDS resource type.
+    const fn short(self) -> &'static str {
+        match self {
+            Self::Clusters => "cds",
+            Self::Listeners => "lds",
+            Self::Routes => "rds",
+            Self::Endpoints => "eds",
+            Self::Certificates => "sds",
+            Self::Filters => "ecds",
+            Self::Runtime => "rtds",
+        }
+    }
+}
+
+impl Config {
+    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
+        let client = self.http.client(env)?;
+        let proxy = proxies::find(&client, &self.id, self.node.as_deref()).await?;
+        self.view.show(async || self.read(&client, &proxy).await).await
+    }
+
+    async fn read(&self, client: &Client, proxy: &Value) -> Result<View, Failure> {
+        let mut json = resources(client, proxy, self.full || self.diff).await?;
+        if let Some(all) = json["Resources"].as_array_mut() {
+            all.retain(|resource| self.kind.is_none_or(|kind| resource["Type"] == kind.short()));
+            all.retain(|resource| !self.diff || differs(resource));
+        }
+        let (listed, is_away) = (rows(&json["Resources"]), json["Connected"] != true);
+        let text = match listed {
+            _ if is_away => format!("The proxy {} is not connected to any server.\n", proxy["ID"]),
+            [] if self.diff => "The proxy holds all that it was sent.\n".to_owned(),
+            [] => "The proxy has no such resources.\n".to_owned(),
+            _ if self.diff || self.full => listed.iter().map(|resource| self.paragraph(resource)).collect(),
+            _ => table(listed),
+        };
+        Ok(View { text: text + &figures::incomplete(&json), has_fault: is_away || listed.iter().any(differs), json })
+    }
+
+    fn paragraph(&self, resource: &Value) -> String {
+        let heading = format!("=== {} {}: {}", plain(&resource["Type"]), plain(&resource["Name"]), state(resource));
+        let lines = match (&resource["HeldBody"], &resource["Body"]) {
+            (Value::Null, Value::Null) => vec![details(resource)],
+            (Value::Null, _) if self.diff && resource["Held"].is_string() => {
+                vec!["The proxy holds a version from an earlier stream, whose fields are not known.".to_owned()]
+            }
+            (Value::Null, body) | (body, Value::Null) => {
+                output::json_text(body, "  ").lines().map(str::to_owned).collect()
+            }
+            (held, sent) if self.diff => diff::lines(held, sent),
+            (_, sent) => output::json_text(sent, "  ").lines().map(str::to_owned).collect(),
+        };
+        std::iter::once(heading).chain(lines).map(|line| printable(&line) + "\n").collect()
+    }
+}
+
+fn differs(resource: &Value) -> bool {
+    resource["Sent"] != resource["Held"]
+}
+
+fn state(resource: &Value) -> &'static str {
+    match (&resource["Sent"], &resource["Held"]) {
+        (Value::Null, _) => "to remove",
+        (sent, held) if sent == held => "held",
+        (_, Value::Null) if resource["Refused"] == true => "refused",
+        _ if resource["Refused"] == true => "refused, holds an older version",
+        _ => "waiting",
+    }
+}
+
+fn table(resources: &[Value]) -> String {
+    let heading = ["Type", "Name", "State", "Details"].map(str::to_owned);
+    let rows =
+        resources.iter().map(|one| [plain(&one["Type"]), plain(&one["Name"]), state(one).to_owned(), details(one)]);
+    output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
+}
+
+/// The number of a resource's endpoints, or its first certificate.
+fn details(resource: &Value) -> String {
+    match (resource["Endpoints"].as_u64(), rows(&resource["Certificates"]).first()) {
+        (Some(1), _) => "1 endpoint".to_owned(),
+        (Some(count), _) => format!("{count} endpoints"),
+        (None, Some(first)) => {
+            format!("{} until {}", plain(&first["URI"]), plain(&first["NotAfter"])).trim().to_owned()
+        }
+        (None, None) => String::new(),
+    }
+}

@@ -1,0 +1,121 @@
+//! Reads the lines of `/v1/weft/tap`.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::time::timeout;
+use weft_model::GoDuration;
+
+use crate::client::HttpFlags;
+use crate::env::Env;
+use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::figures;
+
+/// The flags that select the requests of a tap.
+#[derive(Debug, clap::Args)]
+pub(super) struct FeedFlags {
+    /// The service or gateway whose proxies are tapped
+    service: String,
+    /// Only requests from this service
+    #[arg(long, value_name = "SERVICE")]
+    from: Option<String>,
+    /// Only requests to this service
+    #[arg(long, value_name = "SERVICE")]
+    to: Option<String>,
+    /// Only requests with this HTTP method
+    #[arg(long)]
+    method: Option<String>,
+    /// Only requests whose path begins with this text
+    #[arg(long, value_name = "PREFIX")]
+    path: Option<String>,
+    /// Only requests with this HTTP status, or with one of a class such as 5xx
+    #[arg(long)]
+    status: Option<String>,
+    /// End after this time, such as 30s
+    #[arg(long, value_parser = GoDuration::parse)]
+    pub(super) duration: Option<GoDuration>,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+impl FeedFlags {
+    /// Passes each line of the tap to `receive`, until that returns false or the tap ends.
+    pub(super) async fn follow(
+        &self,
+        env: &Env,
+        rate_max: u16,
+        receive: impl FnMut(Value) -> Result<bool, Failure> + Send,
+    ) -> CommandResult {
+        let client = self.http.client(env)?;
+        let request =
+            client.get("/v1/weft/tap").param("service", &self.service).param("max-rps", &rate_max.to_string());
+        let filters = [
+            ("from", &self.from),
+            ("to", &self.to),
+            ("method", &self.method),
+            ("path", &self.path),
+            ("status", &self.status),
+        ];
+        let request =
+            filters.into_iter().fold(request, |request, (name, value)| request.param_if(name, value.as_deref()));
+        let mut lines = Lines { unfinished: Vec::new(), receive, stopped: None };
+        let followed = timeout(self.duration.map_or(Duration::MAX, |most| most.0), request.follow(&mut lines)).await;
+        match (lines.stopped, followed) {
+            (Some(stopped), _) => stopped,
+            (None, Err(_)) => Ok(DONE),
+            (None, Ok(Err(error))) => Err(error).context("Error tapping the proxies"),
+            (None, Ok(Ok(_))) => {
+                eprintln!(
+                    "The agent has ended the tap: ten minutes have passed, it stops, or the token is no longer valid."
+                );
+                Ok(DONE)
+            }
+        }
+    }
+}
+
+/// Splits a body into lines of JSON.
+struct Lines<F> {
+    unfinished: Vec<u8>,
+    receive: F,
+    /// The result of the command if `receive` has stopped it.
+    stopped: Option<CommandResult>,
+}
+
+impl<F: FnMut(Value) -> Result<bool, Failure>> Write for Lines<F> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
+            self.unfinished.extend_from_slice(piece);
+            if !piece.ends_with(b"\n") {
+                continue;
+            }
+            let line = serde_json::from_slice(&std::mem::take(&mut self.unfinished))?;
+            let received = (self.receive)(line);
+            if !matches!(received, Ok(true)) {
+                self.stopped = Some(received.map(|_| DONE));
+                return Err(io::ErrorKind::BrokenPipe.into());
+            }
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Says how complete the tap is; `None`: the line is a request.
+pub(super) fn status_line(line: &Value) -> Option<String> {
+    let (tapping, proxies) = (line["Tapping"].as_u64()?, line["Proxies"].as_u64()?);
+    let mut parts = vec![format!("tapping {tapping} of {proxies} proxies")];
+    if proxies == 0 {
+        parts.push("the service has no registered sidecar".to_owned());
+    } else if tapping < proxies {
+        parts.push("the others are not connected, or were not started by this version of weft".to_owned());
+    }
+    parts
+        .extend(line["Sampled"].as_u64().filter(|it| *it < 100).map(|it| format!("they send {it}% of their requests")));
+    parts.extend(line["Omitted"].as_u64().filter(|it| *it > 0).map(|it| format!("{it} requests were above --max-rps")));
+    Some(format!("{}\n{}", parts.join("; "), figures::unreported(line)).trim_end().to_owned())
+}

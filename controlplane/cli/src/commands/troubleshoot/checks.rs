@@ -1,0 +1,224 @@
+//! The checks of `weft troubleshoot proxy`: pure functions of the API's answers.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::commands::explain;
+use crate::figures::rows;
+use crate::output::{plain, printable};
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Check {
+    pub(super) outcome: Outcome,
+    message: String,
+    /// What to do about a failed check.
+    advice: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Outcome {
+    Passed,
+    Failed,
+    /// A fact that may explain a failed call.
+    Note,
+}
+
+impl Check {
+    fn passed(message: String) -> Self {
+        Self { outcome: Outcome::Passed, message, advice: None }
+    }
+
+    fn failed(message: String, advice: impl Into<String>) -> Self {
+        Self { outcome: Outcome::Failed, message, advice: Some(advice.into()) }
+    }
+
+    pub(super) fn note(message: String) -> Self {
+        Self { outcome: Outcome::Note, message, advice: None }
+    }
+
+    pub(super) fn lines(&self) -> String {
+        let mark = match self.outcome {
+            Outcome::Passed => '✓',
+            Outcome::Failed => '✕',
+            Outcome::Note => '!',
+        };
+        let advice = self.advice.as_deref().map(|advice| format!("  {}\n", printable(advice))).unwrap_or_default();
+        format!("{mark} {}\n{advice}", printable(self.message.trim_end()))
+    }
+}
+
+/// Whether the proxy has an xDS stream, and has accepted its resources.
+pub(super) fn connection(proxy: &Value) -> Vec<Check> {
+    let [id, server] = ["ID", "Server"].map(|key| plain(&proxy[key]));
+    if proxy["State"] == "away" {
+        let advice = "Start the proxy. If it runs, its log says why it cannot reach the gRPC port of its agent.";
+        return vec![Check::failed(format!("Proxy {id} is registered, but not connected to any server"), advice)];
+    }
+    let accepted = match proxy["State"].as_str() {
+        Some("refused") => Check::failed(
+            format!("Proxy has rejected its configuration: {}", plain(&proxy["Refusal"]["Message"])),
+            format!("\"weft proxy config {id} --diff\" shows what the proxy has rejected."),
+        ),
+        Some("waiting") => Check::failed(
+            "Proxy has not acknowledged its newest configuration".to_owned(),
+            "Run this command again. If the state stays, the proxy's process is suspended or overloaded.",
+        ),
+        Some(_) | None => Check::passed("Proxy has 0 rejected configurations".to_owned()),
+    };
+    vec![Check::passed(format!("Proxy {id} is connected to the server {server}")), accepted]
+}
+
+/// Whether the certificates in the held secrets, and those that the admin API's `/certs` shows, are valid at `now`.
+/// All times are whole seconds in RFC 3339 and UTC, so they can be compared as texts.
+pub(super) fn certificates(resources: &[Value], served: &Value, now: &str) -> Check {
+    let is_valid = |from: &Value, until: &Value| from.as_str() <= Some(now) && Some(now) < until.as_str();
+    let chains = rows(&served["certificates"]).iter().filter_map(|context| rows(&context["cert_chain"]).first());
+    let mut expired = chains
+        .filter(|leaf| !is_valid(&leaf["valid_from"], &leaf["expiration_time"]))
+        .map(|_| "leaf".to_owned())
+        .next();
+    for secret in resources.iter().filter(|resource| resource["Type"] == "sds") {
+        let (name, all) = (plain(&secret["Name"]), rows(&secret["Certificates"]));
+        if secret["Held"].is_null() {
+            let advice = "The log of the proxy's server says why it cannot issue or send the certificate.";
+            return Check::failed(format!("Proxy lacks the certificate {name:?}"), advice);
+        }
+        // A leaf comes first in its chain; of several roots, one is enough.
+        let decisive = if name == "leaf" { all.get(..1).unwrap_or_default() } else { all };
+        if !decisive.is_empty() && !decisive.iter().any(|one| is_valid(&one["NotBefore"], &one["NotAfter"])) {
+            expired = Some(name);
+        }
+    }
+    match expired {
+        Some(name) => Check::failed(
+            format!("Certificate {name:?} is not valid at {now}"),
+            "Compare the clocks of this machine and of the servers, and look for errors of the CA in the servers' logs.",
+        ),
+        None => Check::passed("Certificates are valid".to_owned()),
+    }
+}
+
+pub(super) fn no_upstream(wanted: &str) -> Check {
+    let advice = "Add the upstream to the sidecar's registration; a transparent proxy needs an intention that allows \
+                  the call. \"weft troubleshoot upstreams\" lists the upstreams, and \"weft lint\" invalid ones.";
+    Check::failed(format!("No listener for upstream {wanted:?}"), advice)
+}
+
+/// Follows the held resources of an upstream from its listener to its endpoints.
+pub(super) fn resources(upstream: &Value, resources: &[Value]) -> Vec<Check> {
+    let id = plain(&upstream["ID"]);
+    let held = |of: &str, name: &str| {
+        resources.iter().find(|one| one["Type"] == of && one["Name"] == name && one["Held"].is_string())
+    };
+    let lacking = |what: String| {
+        Check::failed(format!("Proxy lacks the {what}"), "\"weft proxies\" shows rejections and notices.")
+    };
+    let (mut checks, mut clusters) = (Vec::new(), BTreeSet::from_iter(upstream["Cluster"].as_str()));
+    for (what, of, key) in [("Listener", "lds", "Listener"), ("Route", "rds", "Routes")] {
+        let Some(name) = upstream[key].as_str() else { continue };
+        let Some(resource) = held(of, name) else {
+            checks.push(lacking(format!("{} {name}", what.to_lowercase())));
+            return checks;
+        };
+        checks.push(Check::passed(format!("{what} for upstream {id:?} found")));
+        clusters.extend(references(resource, "cds/").filter(|_| of == "rds"));
+    }
+    for name in clusters {
+        let Some(cluster) = held("cds", name) else {
+            checks.push(lacking(format!("cluster {name}")));
+            continue;
+        };
+        // A cluster with failover targets has the endpoints of its members.
+        let members = references(cluster, "cds/").filter_map(|member| held("cds", member)).chain([cluster]);
+        let assignments =
+            members.flat_map(|member| references(member, "eds/").filter_map(|name| held("eds", name)).chain([member]));
+        checks.push(match assignments.filter_map(|one| one["Endpoints"].as_u64()).sum::<u64>() {
+            0 => Check::failed(
+                format!("No healthy endpoints for cluster {name}"),
+                "The called service needs an instance whose checks pass, with a running sidecar.",
+            ),
+            count => Check::passed(format!("Healthy endpoints for cluster {name}: {count}")),
+        });
+    }
+    checks
+}
+
+/// The names of the resources of one type to which a resource refers.
+fn references<'a>(resource: &'a Value, of: &'a str) -> impl Iterator<Item = &'a str> {
+    rows(&resource["References"]).iter().filter_map(move |reference| reference.as_str()?.strip_prefix(of))
+}
+
+/// Judges the answer of `/v1/weft/explain`: the instances of each target, and the intentions.
+pub(super) fn call(from: &str, to: &str, explanation: &Value) -> Vec<Check> {
+    let legs = rows(&explanation["Routes"]).iter().flat_map(|route| rows(&route["Legs"]));
+    let mut checks: Vec<Check> = Vec::new();
+    for check in legs.filter_map(|leg| instances(rows(&leg["Targets"]))) {
+        if checks.iter().all(|known| known.message != check.message) {
+            checks.push(check);
+        }
+    }
+    if let Some(fault) = explanation["Fault"].as_str() {
+        checks.push(Check::failed(format!("Calls to {to} have no route: {fault}"), "Correct the config entries."));
+    }
+    let (decision, command) = (&explanation["Decision"], format!("\"weft explain {from} {to}\""));
+    checks.push(match decision["Action"].as_str() {
+        Some("allow") => Check::passed(format!("{from} may call {to}, by {}", explain::name(decision))),
+        Some(_) => Check::failed(
+            format!("{from} may not call {to}, by {}", explain::name(decision)),
+            format!("{command} lists the rules, and \"weft intention create --replace {from} {to}\" allows the calls."),
+        ),
+        None => Check::note(format!("Whether {from} may call {to} depends on the request: see {command}")),
+    });
+    checks
+}
+
+/// Checks the first of a route's targets that has a passing instance, or else its first one.
+fn instances(targets: &[Value]) -> Option<Check> {
+    let target = targets.iter().find(|target| target["Healthy"].as_u64() > Some(0)).or(targets.first())?;
+    let (service, healthy, all) =
+        (target["Service"].as_str()?, target["Healthy"].as_u64()?, target["Instances"].as_u64()?);
+    let name = match plain(&target["ServiceSubset"]).as_str() {
+        "" => service.to_owned(),
+        subset => format!("subset {subset} of {service}"),
+    };
+    let counted = format!("{healthy} of {all} instances of {name} are passing");
+    Some(match (healthy, all) {
+        (_, 0) => Check::failed(
+            format!("No instance of {name} is registered with a sidecar"),
+            "Register the service with connect { sidecar_service {} }.",
+        ),
+        (0, _) => {
+            Check::failed(counted, format!("/v1/health/connect/{service} shows the output of the failed checks."))
+        }
+        _ => Check::passed(counted),
+    })
+}
+
+/// The newest refusal in the answer of `/v1/weft/refusals`.
+pub(super) fn last_refusal(refusals: &Value) -> Option<Check> {
+    let pair = rows(&refusals["Pairs"]).iter().max_by_key(|pair| pair["Last"].as_str())?;
+    let [last, rule] = ["Last", "Rule"].map(|key| plain(&pair[key]));
+    Some(Check::note(format!("The last refused call was at {last}, by the rule {rule}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_expired_leaf_fails_and_an_expired_root_beside_a_valid_one_does_not() {
+        let until =
+            |year: u32| json!({"NotBefore": "2020-01-01T00:00:00Z", "NotAfter": format!("{year}-01-01T00:00:00Z")});
+        let outcome = |name: &str| {
+            let secret = json!({"Type": "sds", "Name": name, "Held": "1", "Certificates": [until(2021), until(2040)]});
+            certificates(&[secret], &Value::Null, "2030-01-01T00:00:00Z").outcome
+        };
+        assert_eq!([outcome("leaf"), outcome("roots")], [Outcome::Failed, Outcome::Passed]);
+    }
+}

@@ -1,0 +1,51 @@
+//! The statistics sink with which Envoy reports its calls to the control plane.
+
+use serde_json::{Value, json};
+
+use super::{Proxy, agent_service};
+
+const SINK: &str = "type.googleapis.com/envoy.extensions.stat_sinks.open_telemetry.v3.SinkConfig";
+
+/// The statistics that the control plane needs. `server.live` is sent even without traffic. The end of the cluster's
+/// name is matched exactly, because Envoy counts the same requests again below `.external.`, `.retry.` and others.
+const REPORTED: &str = concat!(
+    r"server\.live|cluster\..+\.default\.[^.]+\.(?:internal|external)\.[^.]+\.consul\.(?:",
+    r"upstream_rq_(?:[1-5]xx|total|time|retry|timeout|per_try_timeout)|",
+    r"upstream_cx_(?:total|active|connect_fail|none_healthy|[rt]x_bytes_total)|",
+    r"grpc\..+\.failure)",
+);
+
+/// An OpenTelemetry sink that sends the changes of these statistics under their full names, so that it does not depend
+/// on the tags of statistics, which users can replace.
+pub(super) fn sink(proxy: &Proxy, token: &str) -> Value {
+    let is_reported = json!({
+        "input": {
+            "name": "name",
+            "typed_config": {
+                "@type": "type.googleapis.com/envoy.extensions.matching.common_inputs.stats.v3.StatFullNameMatchInput",
+            },
+        },
+        "value_match": { "safe_regex": { "google_re2": {}, "regex": REPORTED } },
+    });
+    let drop_others = json!({
+        "predicate": { "not_matcher": { "single_predicate": is_reported } },
+        "on_match": { "action": { "name": "drop", "typed_config": { "@type": format!("{SINK}.DropAction") } } },
+    });
+    let identity = json!({
+        "@type": "type.googleapis.com/envoy.extensions.tracers.opentelemetry.resource_detectors.v3.StaticConfigResourceDetectorConfig",
+        "attributes": { "service.name": proxy.service, "service.instance.id": proxy.id, "weft.node": proxy.node },
+    });
+    json!({
+        "name": "envoy.stat_sinks.open_telemetry",
+        "typed_config": {
+            "@type": SINK,
+            "grpc_service": agent_service(token),
+            "report_counters_as_deltas": true,
+            "report_histograms_as_deltas": true,
+            "emit_tags_as_attributes": false,
+            "use_tag_extracted_name": false,
+            "resource_detectors": [{ "name": "static", "typed_config": identity }],
+            "custom_metric_conversions": { "matcher_list": { "matchers": [drop_others] } },
+        },
+    })
+}

@@ -1,0 +1,78 @@
+//! The statistics that Envoy keeps by default. Each upstream has about 250, and Envoy tries the expression of every tag
+//! on each of them.
+
+use serde_json::{Value, json};
+
+/// The groups of statistics that do not grow with the number of upstreams.
+const PREFIXES: &[&str] = &[
+    "access_logs.",
+    "cluster.local_agent.",
+    "cluster.local_app.",
+    "cluster_manager.",
+    "control_plane.",
+    "http.public_listener.",
+    "listener_manager.",
+    "overload.",
+    "runtime.",
+    "sds.",
+    "server.",
+    "tcp.public_listener.",
+    "tracing.",
+    "wasmcustom.",
+];
+
+/// The statistics of each cluster and listener.
+const SUFFIXES: &[&str] = &[
+    ".upstream_rq_total",
+    ".upstream_rq_active",
+    ".upstream_rq_timeout",
+    ".upstream_rq_per_try_timeout",
+    ".upstream_rq_retry",
+    ".upstream_rq_retry_success",
+    ".upstream_rq_pending_overflow",
+    ".upstream_cx_total",
+    ".upstream_cx_active",
+    ".upstream_cx_connect_fail",
+    ".upstream_cx_connect_timeout",
+    ".upstream_cx_none_healthy",
+    ".upstream_cx_rx_bytes_total",
+    ".upstream_cx_tx_bytes_total",
+    ".membership_healthy",
+    ".membership_total",
+    ".outlier_detection.ejections_active",
+    ".ssl.handshake",
+    ".ssl.fail_verify_san",
+    ".ssl.fail_verify_error",
+    ".downstream_rq_total",
+    ".downstream_cx_overload_reject",
+    ".downstream_global_cx_overflow",
+];
+
+/// Statistics with a variable part.
+const EXPRESSIONS: &[&str] = &[
+    // Without the copies below `.external.`, `.internal.` and `.canary.`.
+    r"cluster\..*\.consul\.(?:upstream_rq_(?:[1-5]xx|time)|grpc\..*\.(?:success|failure|total))",
+    r"cluster\.[^.]+\.upstream_rq_(?:[1-5]xx|time)",
+    r"http\.(?:ingress_upstream_|terminating_gateway\.).*\.downstream_rq_(?:[1-5]xx|time)",
+    r"tcp\..*\.downstream_cx_(?:total|[rt]x_bytes_(?:total|buffered))",
+    r"listener\..*\.expiration_unix_time_seconds",
+];
+
+/// The counters of filters that refuse requests or connections.
+const FILTERS: &[&str] = &["rbac.", "rate_limit.", ".ratelimit.", ".ext_authz.", ".jwt_authn."];
+
+/// The upper bounds of the buckets of histograms in milliseconds.
+const BUCKETS: [u32; 12] = [1, 2, 5, 10, 25, 50, 100, 250, 500, 1000, 5000, 30_000];
+
+/// Envoy's `stats_matcher`.
+pub(super) fn matcher() -> Value {
+    let patterns = |kind: &'static str, texts: &'static [&str]| texts.iter().map(move |text| json!({ kind: text }));
+    let plain = patterns("prefix", PREFIXES).chain(patterns("suffix", SUFFIXES)).chain(patterns("contains", FILTERS));
+    let expressions = json!({ "safe_regex": { "regex": EXPRESSIONS.join("|") } });
+    json!({ "inclusion_list": { "patterns": plain.chain([expressions]).collect::<Vec<_>>() } })
+}
+
+/// Envoy's `histogram_bucket_settings` for the latency of requests.
+pub(super) fn buckets() -> Value {
+    json!([{ "match": { "suffix": "_rq_time" }, "buckets": BUCKETS }])
+}

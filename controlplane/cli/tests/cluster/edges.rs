@@ -1,0 +1,100 @@
+//! Each server keeps the edges that are reported to it, and answers for all servers.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tonic::{Code, Request, Status};
+use weft_proto::otlp::collector::metrics::v1::metrics_service_client::MetricsServiceClient;
+use weft_proto::otlp::collector::metrics::v1::{ExportMetricsServiceRequest, ExportMetricsServiceResponse};
+use weft_proto::otlp::common::v1::{AnyValue, KeyValue, any_value};
+use weft_proto::otlp::metrics::v1::{
+    AggregationTemporality, Metric, NumberDataPoint, ResourceMetrics, ScopeMetrics, Sum, metric, number_data_point,
+};
+use weft_proto::otlp::resource::v1::Resource;
+
+use crate::harness::{Cluster, Server, free_port, until_ok};
+
+/// Requests without a token may do everything.
+const ACL: &str = r#"acl { enabled = true default_policy = "deny" tokens { initial_management = "root" default = "root" agent = "root" } }"#;
+
+/// Reports ten requests to the service `to` in the name of the sidecar of `from` on the node `n1`.
+async fn report(agent: &Server, token: &str, from: &str, to: &str) -> Result<ExportMetricsServiceResponse, Status> {
+    let attribute = |(key, text): (&str, &str)| KeyValue {
+        key: key.to_owned(),
+        value: Some(AnyValue { value: Some(any_value::Value::StringValue(text.to_owned())) }),
+        ..KeyValue::default()
+    };
+    let id = format!("{from}-sidecar-proxy");
+    let attributes = [("service.name", "somebody"), ("service.instance.id", &id), ("weft.node", "n1")].map(attribute);
+    let counter = |name: String| {
+        let point = NumberDataPoint { value: Some(number_data_point::Value::AsInt(10)), ..NumberDataPoint::default() };
+        let aggregation_temporality = AggregationTemporality::Delta.into();
+        let sum = Sum { data_points: vec![point], aggregation_temporality, is_monotonic: true };
+        Metric { name, data: Some(metric::Data::Sum(sum)), ..Metric::default() }
+    };
+    let metrics = [format!("cluster.{to}.default.dc1.internal.1.consul.upstream_rq_2xx"), "jobs".to_owned()];
+    let resource_metrics = vec![ResourceMetrics {
+        resource: Some(Resource { attributes: attributes.into(), ..Resource::default() }),
+        scope_metrics: vec![ScopeMetrics { metrics: metrics.map(counter).into(), ..ScopeMetrics::default() }],
+        ..ResourceMetrics::default()
+    }];
+    let mut request = Request::new(ExportMetricsServiceRequest { resource_metrics });
+    request.metadata_mut().insert("x-consul-token", token.parse().unwrap());
+    let mut client = MetricsServiceClient::connect(format!("http://{}:8502", agent.setup.address)).await.unwrap();
+    Ok(client.export(request).await?.into_inner())
+}
+
+/// Creates a token with these rules.
+async fn token(server: &Server, name: &str, rules: &str) -> String {
+    server.put("/v1/acl/policy", &json!({ "Name": name, "Rules": rules }).to_string()).await;
+    let token = json!({ "Policies": [{ "Name": name }] }).to_string();
+    server.try_send("PUT", "/v1/acl/token", &token).await.unwrap().json()["SecretID"].as_str().unwrap().to_owned()
+}
+
+fn requests(answer: &Value) -> Vec<String> {
+    let row = |edge: &Value| format!("{} {} {}", edge["From"], edge["To"], edge["Requests"]).replace('"', "");
+    answer["Edges"].as_array().unwrap().iter().map(row).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn servers_add_up_their_edges_for_those_who_may_read_them() {
+    let mut cluster = Cluster::configured(151, 3, ACL);
+    cluster.wait_formed().await;
+    let client = cluster.agent(1).await;
+    let first = &cluster.servers[0];
+    for name in ["web", "api", "db"] {
+        let service = json!({ "Name": name, "Port": 9, "Connect": { "SidecarService": { "Port": free_port() } } });
+        first.put("/v1/agent/service/register", &service.to_string()).await;
+    }
+    let web = token(first, "web", r#"service "web" { policy = "write" }"#).await;
+    let db = token(first, "db", r#"service "db" { policy = "read" }"#).await;
+    for agent in cluster.servers.iter().chain([&client]) {
+        // A read waits until the server has the tokens.
+        agent.get("/v1/catalog/services?consistent").await;
+        let answer = report(agent, &web, "web", "api").await.unwrap();
+        assert_eq!(answer.partial_success.unwrap().rejected_data_points, 1);
+        assert_eq!(report(agent, &web, "api", "db").await.unwrap_err().code(), Code::PermissionDenied);
+    }
+    report(first, "root", "api", "db").await.unwrap();
+
+    let (all, _) = until_ok("all servers answer", Duration::from_secs(10), async || {
+        let all = client.ask("/v1/weft/edges").await?;
+        if all["Servers"]["Answered"] == 3 { Ok(all) } else { Err(all.to_string()) }
+    })
+    .await;
+    assert_eq!(requests(&all), ["api db 10", "web api 40"]);
+    let reporting: Vec<_> = all["Services"].as_array().unwrap().iter().map(|one| one["Reporting"].clone()).collect();
+    assert_eq!(reporting, [1, 0, 1], "{all}");
+    let of_db = first.get(&format!("/v1/weft/edges?token={db}")).await;
+    assert_eq!(requests(&of_db), ["api db 10"]);
+    assert_eq!((of_db["Services"].as_array().unwrap().len(), &of_db["Total"]["Requests"]), (1, &json!(10)));
+
+    cluster.servers[0].kill();
+    let (rest, _) = until_ok("the other servers answer", Duration::from_secs(20), async || {
+        let rest = cluster.servers[1].ask("/v1/weft/edges").await?;
+        if rest["Servers"] == json!({ "Answered": 2, "Unreported": ["n1"] }) { Ok(rest) } else { Err(rest.to_string()) }
+    })
+    .await;
+    // The client agent has forwarded its report to any of the servers.
+    assert!(["web api 20", "web api 30"].contains(&requests(&rest).concat().as_str()), "{rest}");
+}

@@ -1,0 +1,110 @@
+//! Sidecars report their calls, and the agent shows them as edges.
+
+use bytes::Bytes;
+use http::Response;
+use http_body_util::Full;
+use serde_json::{Value, json};
+
+use crate::harness::{
+    Agent, Backend, Envoy, Http1, Line, OwnProxy, Parallelism, SECOND, Scratch, callee, caller, closing_tcp, free_port,
+    grpc, run, until, until_ok,
+};
+
+/// A backend that answers with the HTTP status in the path, and a gRPC call with the gRPC status in the method.
+async fn obedient() -> Backend {
+    Backend::answering(|head, _| {
+        let response = match head.uri.path().strip_prefix("/test.Echo/") {
+            Some(status) => {
+                Response::builder().header("content-type", "application/grpc").header("grpc-status", status)
+            }
+            None => Response::builder().status(&head.uri.path()[1..]),
+        };
+        response.body(Full::<Bytes>::default()).unwrap()
+    })
+    .await
+}
+
+/// `web` calls a subset of `api` with HTTP, `old` whose failover target is `spare`, `echo` with gRPC, `db` with TCP, and
+/// `gone`, which has no instance.
+async fn edges_count_every_call(own: OwnProxy) {
+    let scratch = Scratch::new(Parallelism::Shared).await;
+    let agent = Agent::dev(&scratch).await;
+    for (name, protocol) in [("api", "http"), ("old", "http"), ("spare", "http"), ("echo", "grpc")] {
+        agent.write_config(&json!({ "Kind": "service-defaults", "Name": name, "Protocol": protocol })).await;
+    }
+    let subsets = json!({ "v1": { "OnlyPassing": true } });
+    let resolver = json!({ "Kind": "service-resolver", "Name": "api", "DefaultSubset": "v1", "Subsets": subsets });
+    agent.write_config(&resolver).await;
+    let failover = json!({ "*": { "Service": "spare" } });
+    agent.write_config(&json!({ "Kind": "service-resolver", "Name": "old", "Failover": failover })).await;
+    for to in ["api", "idle"] {
+        agent.intend("web", to, "allow").await;
+    }
+    let (http, lines) = (obedient().await, Backend::tcp("db").await);
+    let mut sidecars = Vec::new();
+    for (name, port) in [("api", http.port), ("spare", http.port), ("echo", http.port), ("db", lines.port)] {
+        agent.register(&callee(name, name, port, free_port())).await;
+        sidecars.push(Envoy::own_sidecar_for(&scratch, &agent, name).await);
+    }
+    let ports = ["api", "old", "echo", "db", "gone"].map(|name| (name, free_port()));
+    let upstreams = ports.map(|(name, port)| json!({ "DestinationName": name, "LocalBindPort": port }));
+    agent.register(&caller("web", free_port(), &json!(upstreams))).await;
+    let web = own.sidecar_for(&scratch, &agent, "web").await;
+    until("web knows the four instances", 20 * SECOND, async || {
+        web.stats("consul\\.membership_healthy$").await.into_values().sum::<u64>() == 4
+    })
+    .await;
+
+    let [api, old, echo, db, gone] = ports.map(|(_, port)| port);
+    let (mut api, mut old) = (Http1::to(api), Http1::to(old));
+    for status in (0..200).map(|number| [503, 404, 404, 200, 200, 200, 200, 200, 200, 200][number % 10]) {
+        assert_eq!(api.get(&format!("/{status}")).await.unwrap().status, status);
+    }
+    for _ in 0..30 {
+        assert_eq!(old.get("/200").await.unwrap().status, 200);
+    }
+    for status in ["0", "13", "0", "0"] {
+        let reply = grpc(echo, &format!("/test.Echo/{status}")).await.unwrap();
+        assert_eq!((reply.status, reply.header("grpc-status")), (200, Some(status)));
+    }
+    let mut line = Line::open(db).await.unwrap();
+    line.exchange("hello").await.unwrap();
+    closing_tcp(gone).await.unwrap();
+
+    let wanted = json!({
+        "api": { "Requests": 200, "Errors": 20, "ErrorRate": 0.1, "ClientErrors": 40, "AllowedBy": "web → api" },
+        "spare": { "Requests": 30, "Errors": 0, "AllowedBy": "default policy" },
+        "echo": { "Requests": 4, "Errors": 1, "ErrorRate": 0.25 },
+        "db": { "Requests": 0, "ErrorRate": 0.0, "Connections": 1, "ConnectionsOpened": 1, "P50": null },
+        "gone": { "Requests": 0, "ErrorRate": 1.0 },
+    });
+    until_ok("the edges have all calls", 15 * SECOND, async || {
+        let answer = agent.get("/v1/weft/edges").await;
+        let edge = |to: &str| answer["Edges"].as_array().unwrap().iter().find(|edge| edge["To"] == to);
+        let has = |edge: &Value, fields: &Value| fields.as_object().unwrap().iter().all(|(key, one)| edge[key] == *one);
+        let is_complete = wanted.as_object().unwrap().iter().all(|(to, all)| edge(to).is_some_and(|one| has(one, all)));
+        let is_timed = edge("api").is_some_and(|api| api["P95"].is_number() && api["BytesSent"].as_u64() > Some(2000));
+        if is_complete && is_timed && answer["Total"]["Requests"] == 234 { Ok(()) } else { Err(answer.to_string()) }
+    })
+    .await;
+
+    let address = agent.address();
+    let listed = run(&["edges", "--http-addr", &address, "--to", "api"]).await;
+    assert!(listed.code == 2 && listed.stdout.contains(" 10.0% "), "{}{}", listed.stdout, listed.stderr);
+    let stat = run(&["stat", "--http-addr", &address, "spare", "db"]).await;
+    let states: Vec<_> = stat.stdout.lines().skip(1).filter_map(|line| line.split_whitespace().nth(1)).collect();
+    assert_eq!((stat.code, states), (0, vec!["healthy"; 2]), "{}{}", stat.stdout, stat.stderr);
+    let unused = run(&["edges", "--http-addr", &address, "--unused", "--format", "json"]).await;
+    let unused: Value = serde_json::from_str(&unused.stdout).unwrap();
+    assert_eq!(unused["Unused"], json!([{ "From": "web", "To": "idle", "LastCall": null }]));
+}
+
+#[tokio::test]
+async fn the_edges_of_envoy_count_every_call() {
+    edges_count_every_call(OwnProxy::Neither).await;
+}
+
+#[tokio::test]
+async fn the_edges_of_the_own_proxy_count_every_call() {
+    edges_count_every_call(OwnProxy::Both).await;
+}

@@ -1,0 +1,114 @@
+//! The calls that upstreams, gateways and intentions declare, each with the decision of the called service.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use weft_model::catalog::{DestinationType, ServiceKind};
+use weft_model::config_entry::{ApiGateway, IngressGateway, Kind};
+use weft_model::discovery_chain::Target;
+use weft_model::intention::Action;
+use weft_model::names::WILDCARD;
+use weft_model::{Datacenter, ServiceName};
+use weft_state::StateView;
+
+use crate::explain::Guard;
+use crate::{Mesh, gateway};
+
+/// A call from one service to another that the configuration provides for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeclaredCall {
+    pub from: ServiceName,
+    pub to: ServiceName,
+    /// The datacenter of the called service; empty for this one, and for a service of a peer.
+    pub datacenter: Datacenter,
+    pub peer: String,
+    /// Whether an upstream or a gateway's route leads there; otherwise only an intention names both services.
+    pub is_upstream: bool,
+    /// `None`: the intentions of a peer decide.
+    pub ruling: Option<Ruling>,
+}
+
+/// The decision of a service about all calls of one caller.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ruling {
+    /// `None`: the action depends on the request.
+    pub action: Option<Action>,
+    /// The source and the destination of the intention that decides; `None`: the default policy.
+    pub intention: Option<(ServiceName, ServiceName)>,
+}
+
+/// All declared calls, sorted by caller. An upstream counts for each service to which its discovery chain leads.
+#[must_use]
+pub fn declared(mesh: &Mesh, view: &StateView<'_>) -> Vec<DeclaredCall> {
+    let local = &mesh.scope().datacenter;
+    let mut is_upstream = BTreeMap::new();
+    for intention in view.intentions() {
+        if intention.source != WILDCARD && intention.destination != WILDCARD && intention.source_peer.is_empty() {
+            is_upstream.insert((intention.source, intention.destination, Datacenter::default(), String::new()), false);
+        }
+    }
+    for (from, upstream) in upstreams(mesh, view) {
+        for Target { service, datacenter, peer, .. } in targets(mesh, view, upstream) {
+            let datacenter = if peer.is_empty() && datacenter != *local { datacenter } else { Datacenter::default() };
+            is_upstream.insert((from.clone(), service, datacenter, peer), true);
+        }
+    }
+    let mut guards = BTreeMap::new();
+    let calls = is_upstream.into_iter().map(|((from, to, datacenter, peer), is_upstream)| {
+        let ruling = peer
+            .is_empty()
+            .then(|| ruling(guards.entry(to.clone()).or_insert_with(|| Guard::of(mesh, view, &to)), &from));
+        DeclaredCall { from, to, datacenter, peer, is_upstream, ruling }
+    });
+    calls.collect()
+}
+
+/// Each service or gateway with each service that it calls by name.
+fn upstreams(mesh: &Mesh, view: &StateView<'_>) -> BTreeSet<(ServiceName, Target)> {
+    let local = &mesh.scope().datacenter;
+    let here = |service: ServiceName| Target { service, datacenter: local.clone(), ..Target::default() };
+    let mut found = BTreeSet::new();
+    let sidecars = view.registered_services().filter(|service| service.kind == ServiceKind::ConnectProxy);
+    for proxy in sidecars.filter_map(|sidecar| sidecar.proxy.as_deref()) {
+        for upstream in proxy.upstreams.iter().filter(|one| one.destination_type == DestinationType::Service) {
+            let mut target =
+                Target { peer: upstream.destination_peer.clone(), ..here(upstream.destination_name.clone()) };
+            if !upstream.datacenter.is_empty() {
+                target.datacenter = upstream.datacenter.clone();
+            }
+            found.insert((proxy.destination_service_name.clone(), target));
+        }
+    }
+    for entry in [Kind::IngressGateway, Kind::ApiGateway].into_iter().flat_map(|kind| view.config_entries(kind)) {
+        let listeners = entry.value.document::<IngressGateway>().into_iter().flat_map(|gateway| &gateway.listeners);
+        let exposed = listeners.flat_map(|listener| view.ingress_services(listener).into_keys());
+        let bound = entry.value.document::<ApiGateway>().into_iter().flat_map(|own| gateway::bind(mesh, view, own));
+        let routed = bound.flat_map(|listener| listener.routes).flat_map(|route| gateway::route_services(&route));
+        found.extend(exposed.chain(routed).map(|service| (entry.value.name().into(), here(service))));
+    }
+    found.retain(|(_, target)| target.service != WILDCARD);
+    found
+}
+
+/// The targets of an upstream's routes, without failover targets.
+fn targets(mesh: &Mesh, view: &StateView<'_>, upstream: Target) -> Vec<Target> {
+    if !upstream.peer.is_empty() {
+        return vec![upstream];
+    }
+    match &mesh.chain_in(view, &upstream.service, &upstream.datacenter).value.requests {
+        Ok(routing) => routing.targets.keys().cloned().collect(),
+        Err(_) => vec![upstream],
+    }
+}
+
+fn ruling(guard: &Guard, from: &ServiceName) -> Ruling {
+    let rules = guard.rules(from);
+    let first = rules.first().map(|rule| &rule.verdict);
+    let action = match guard.decision(from, None) {
+        Some(decision) => Some(decision.rule.verdict.action),
+        None => {
+            first.map(|first| first.action).filter(|action| rules.iter().all(|rule| rule.verdict.action == *action))
+        }
+    };
+    let by = first.and_then(|first| first.by.clone());
+    Ruling { action, intention: by.map(|by| (by.source, by.destination)) }
+}

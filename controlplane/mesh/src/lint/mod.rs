@@ -1,0 +1,152 @@
+//! Finds likely mistakes in config entries and registrations that are valid one by one.
+//!
+//! ```text
+//! each config entry ─> references, shadowed rules, notices ─┐
+//! each instance ─> upstreams, protocols, ports, notices ────┴─ without the codes in its Meta ─> Findings
+//! ```
+
+mod instances;
+mod references;
+mod shadows;
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+use weft_model::ServiceName;
+use weft_model::acl::{AccessLevel, NamedResource, Permission};
+use weft_model::catalog::Meta;
+use weft_model::config_entry::{ConfigEntry, KINDS};
+use weft_state::StateView;
+
+use crate::{Mesh, Notice, Written, review};
+
+/// The key in the `Meta` of a config entry or an instance whose value lists the codes to omit, separated by commas.
+pub const IGNORE_META: &str = "weft-lint-ignore";
+
+/// The kinds of mistakes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Code {
+    /// A write of the config entry would be refused.
+    Refused,
+    UnknownService,
+    NotInMesh,
+    EmptySubset,
+    ShadowedPermission,
+    ShadowedRoute,
+    ProtocolMismatch,
+    PortClash,
+    /// Proxies ignore or replace a setting.
+    IgnoredSetting,
+    UnusedIntention,
+}
+
+/// How sure it is that a finding needs a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    Error,
+    Warning,
+    Info,
+}
+
+/// A likely mistake in one config entry or in the registration of a service.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Finding {
+    pub severity: Severity,
+    /// The kind of the config entry, or `service` for a registration.
+    pub kind: &'static str,
+    pub name: String,
+    pub code: &'static str,
+    pub message: String,
+    pub fix: &'static str,
+}
+
+impl Code {
+    /// The code's name, its severity, and what to do.
+    const fn row(self) -> (&'static str, Severity, &'static str) {
+        use Severity::{Error, Info, Warning};
+        match self {
+            Self::Refused => ("refused", Error, "Change the entry, or add the entries that it depends on"),
+            Self::UnknownService => ("unknown-service", Warning, "Correct the name, or register the service"),
+            Self::NotInMesh => {
+                ("not-in-mesh", Warning, "Register a sidecar for the service, or link it to a terminating gateway")
+            }
+            Self::EmptySubset => ("empty-subset", Warning, "Correct the subset's filter, or register such instances"),
+            Self::ShadowedPermission => ("shadowed-permission", Warning, "Move the permission up, or remove it"),
+            Self::ShadowedRoute => ("shadowed-route", Warning, "Move the route up, or remove it"),
+            Self::ProtocolMismatch => {
+                ("protocol-mismatch", Warning, "Set the protocol only in the service-defaults of the called service")
+            }
+            Self::PortClash => ("port-clash", Warning, "Change one of the ports"),
+            Self::IgnoredSetting => ("ignored-setting", Warning, "Correct or remove the setting"),
+            Self::UnusedIntention => {
+                ("unused-intention", Info, "Delete the intention if the caller no longer needs it")
+            }
+        }
+    }
+
+    /// A finding about a config entry; `None` if the entry's `Meta` omits this code.
+    #[must_use]
+    pub fn in_entry(self, entry: &ConfigEntry, message: String) -> Option<Finding> {
+        self.finding(entry.kind().as_str(), entry.name(), entry.meta(), message)
+    }
+
+    fn finding(self, kind: &'static str, name: &str, meta: &Meta, message: String) -> Option<Finding> {
+        let (code, severity, fix) = self.row();
+        let is_ignored = meta.get(IGNORE_META).is_some_and(|codes| codes.split(',').any(|other| other.trim() == code));
+        (!is_ignored || severity == Severity::Error).then(|| Finding {
+            severity,
+            kind,
+            name: name.to_owned(),
+            code,
+            message,
+            fix,
+        })
+    }
+}
+
+/// What all checks read.
+struct Context<'a> {
+    mesh: &'a Mesh,
+    view: &'a StateView<'a>,
+    allows: &'a dyn Fn(&Permission) -> bool,
+    /// The names of all registered services, and of those that only have a sidecar.
+    registered: BTreeSet<&'a ServiceName>,
+}
+
+impl Context<'_> {
+    fn may_see(&self, service: &ServiceName) -> bool {
+        (self.allows)(&Permission::Named(NamedResource::Service, service.to_string(), AccessLevel::Read))
+    }
+
+    fn notices(&self, written: &Written) -> Vec<Notice> {
+        review(self.mesh, self.view, written, &|service| self.may_see(service))
+    }
+}
+
+/// The findings in a state, the most severe first. `allows` tells the permissions of the reader: objects that it may
+/// not read are not checked, and no finding says anything about them.
+#[must_use]
+pub fn lint(mesh: &Mesh, view: &StateView<'_>, allows: &dyn Fn(&Permission) -> bool) -> BTreeSet<Finding> {
+    let names =
+        view.registered_services().flat_map(|service| service.proxy_identity().into_iter().chain([&service.name]));
+    let context = Context { mesh, view, allows, registered: names.collect() };
+    let mut findings = BTreeSet::new();
+    for entry in KINDS.iter().flat_map(|row| view.config_entries(row.kind)).map(|entry| entry.value) {
+        if entry.kind().permission(entry.name(), AccessLevel::Read).is_some_and(|need| !allows(&need)) {
+            continue;
+        }
+        let notices = context.notices(&Written::Entry { kind: entry.kind(), name: entry.name().to_owned() });
+        let mut found: Vec<_> = notices.iter().map(|notice| (Code::IgnoredSetting, notice.to_string())).collect();
+        found.extend(references::of_entry(&context, &entry));
+        found.extend(shadows::of_entry(&context, &entry));
+        findings.extend(found.into_iter().filter_map(|(code, message)| code.in_entry(&entry, message)));
+    }
+    for node in view.nodes().into_iter().map(|node| node.value) {
+        if allows(&Permission::Named(NamedResource::Node, node.name.to_string(), AccessLevel::Read)) {
+            findings.extend(instances::on_node(&context, &node));
+        }
+    }
+    findings
+}

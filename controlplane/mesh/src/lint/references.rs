@@ -1,0 +1,97 @@
+//! Names in config entries and upstreams that lead to no instance.
+
+use weft_model::ServiceName;
+use weft_model::config_entry::{
+    ConfigEntry, ExportedServices, IngressGateway, Kind, ServiceIntentions, TerminatingGateway,
+};
+use weft_model::discovery_chain::Target;
+use weft_model::names::WILDCARD;
+
+use super::{Code, Context};
+use crate::{chain, endpoints, gateway};
+
+/// The kinds that send the calls of a name elsewhere, in the order in which they apply.
+const ROUTING: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
+
+/// The findings about the services that a config entry names. There are none in a federation: all datacenters share
+/// the config entries, and the service may run in another one.
+pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code, String)> {
+    if !context.view.datacenters().is_empty() {
+        return Vec::new();
+    }
+    let name = ServiceName::from(entry.name());
+    if ROUTING.contains(&entry.kind()) {
+        let first = ROUTING.into_iter().find(|kind| context.view.config_entry(*kind, name.as_str()).is_some());
+        return if first == Some(entry.kind()) { of_chain(context, &name) } else { Vec::new() };
+    }
+    let unknown = named(entry).into_iter().filter(|(_, service)| is_unknown(context, service));
+    unknown.map(|(role, service)| (Code::UnknownService, format!("the {role} {service} is not registered"))).collect()
+}
+
+/// The services that a config entry names, each with its role there.
+fn named(entry: &ConfigEntry) -> Vec<(&'static str, ServiceName)> {
+    let mut names = Vec::new();
+    if matches!(entry.kind(), Kind::ServiceDefaults | Kind::ServiceIntentions) {
+        names.push(("service", entry.name().into()));
+    }
+    if let Some(intentions) = entry.document::<ServiceIntentions>() {
+        let own = intentions.intentions(0, 0).filter(|intention| intention.source_peer.is_empty());
+        names.extend(own.map(|intention| ("source", intention.source)));
+    }
+    let listeners = entry.document::<IngressGateway>().into_iter().flat_map(|gateway| &gateway.listeners);
+    let exposed = listeners.flat_map(|listener| &listener.services).map(|service| &service.name);
+    let linked = entry.document::<TerminatingGateway>().into_iter().flat_map(|gateway| &gateway.services);
+    let exported = entry.document::<ExportedServices>().into_iter().flat_map(|all| &all.services);
+    let listed = exposed.chain(linked.map(|linked| &linked.name)).chain(exported.map(|service| &service.name));
+    names.extend(listed.map(ServiceName::from).chain(gateway::route_services(entry)).map(|name| ("service", name)));
+    names
+}
+
+/// The findings about the service that an upstream in this datacenter calls. If config entries route its calls, the
+/// findings belong to these entries.
+pub(super) fn of_upstream(context: &Context<'_>, service: &ServiceName) -> Option<(Code, String)> {
+    if *service == WILDCARD || is_virtual(context, service) {
+        return None;
+    }
+    let datacenter = context.mesh.scope().datacenter.clone();
+    of_target(context, "upstream", &Target { service: service.clone(), datacenter, ..Target::default() })
+}
+
+fn of_chain(context: &Context<'_>, service: &ServiceName) -> Vec<(Code, String)> {
+    let local = &context.mesh.scope().datacenter;
+    let Ok(routing) = chain::chain(context.view, service, local).requests else { return Vec::new() };
+    let here = routing.all_targets().filter(|target| target.peer.is_empty() && target.datacenter == *local);
+    here.filter_map(|target| of_target(context, "target", target)).collect()
+}
+
+/// Why a target has no instance at all, healthy or not.
+fn of_target(context: &Context<'_>, role: &str, target: &Target) -> Option<(Code, String)> {
+    let Target { service, subset, datacenter, .. } = target;
+    if !context.may_see(service) || is_external(context, service) {
+        return None;
+    }
+    if !context.registered.contains(service) {
+        return Some((Code::UnknownService, format!("the {role} {service} is not registered")));
+    }
+    if context.view.connect_instances(service).is_empty() {
+        return Some((Code::NotInMesh, format!("the {role} {service} has no sidecar, so calls to it fail")));
+    }
+    let is_empty = !subset.is_empty() && endpoints::count(context.view, datacenter, target).all == 0;
+    is_empty.then(|| (Code::EmptySubset, format!("no instance of {service} is in the subset {subset}")))
+}
+
+fn is_unknown(context: &Context<'_>, service: &ServiceName) -> bool {
+    let is_known =
+        context.registered.contains(service) || is_virtual(context, service) || is_external(context, service);
+    *service != WILDCARD && !is_known && context.may_see(service)
+}
+
+/// Whether config entries route the calls to this name, so that it needs no instances of its own.
+fn is_virtual(context: &Context<'_>, service: &ServiceName) -> bool {
+    ROUTING.into_iter().any(|kind| context.view.config_entry(kind, service.as_str()).is_some())
+}
+
+/// Whether the name stands for addresses outside the catalog.
+fn is_external(context: &Context<'_>, service: &ServiceName) -> bool {
+    context.view.service_defaults(service.as_str()).is_some_and(|defaults| defaults.destination.is_some())
+}

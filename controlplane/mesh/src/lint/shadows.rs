@@ -1,0 +1,104 @@
+//! Permissions and routes whose requests all match an earlier one. Regular expressions and conditions for headers are
+//! compared only for equality, so a shadowed rule can be missed, but no other one is reported.
+
+use weft_model::config_entry::{ConfigEntry, Kind, ServiceIntentions};
+use weft_model::intention::{HttpPermission, Permission, Rule};
+
+use super::{Code, Context};
+use crate::chain;
+use crate::routing::{MILLION, PathCriterion, Route};
+
+/// The number of rules of a list that are compared, each with all earlier ones.
+const RULES_MAX: usize = 1000;
+
+pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code, String)> {
+    let mut found = Vec::new();
+    for intention in entry.document::<ServiceIntentions>().into_iter().flat_map(|entry| entry.intentions(0, 0)) {
+        let Rule::Permissions(permissions) = &intention.rule else { continue };
+        found.extend(shadowed(permissions, permission_covers).map(|(earlier, later)| {
+            let source = &intention.source;
+            let message = format!("permission {earlier} of {source} matches the requests of permission {later} first");
+            (Code::ShadowedPermission, message)
+        }));
+    }
+    if entry.kind() == Kind::ServiceRouter
+        && let Ok(routing) = chain::chain(context.view, &entry.name().into(), &context.mesh.scope().datacenter).requests
+    {
+        let routes = &routing.routes;
+        let pairs = shadowed(routes, route_covers).map(|(earlier, later)| (&routes[earlier].name, &routes[later].name));
+        // The user has not written the last route.
+        let written = pairs.filter(|(_, later)| routes.last().is_some_and(|default| default.name != **later));
+        found.extend(written.map(|(earlier, later)| {
+            (Code::ShadowedRoute, format!("route {earlier} matches the requests of route {later} first"))
+        }));
+    }
+    found
+}
+
+/// The position of each shadowed rule, after that of the first rule that covers it.
+fn shadowed<T>(rules: &[T], covers: fn(&T, &T) -> bool) -> impl Iterator<Item = (usize, usize)> {
+    let positions = 0..rules.len().min(RULES_MAX);
+    positions
+        .filter_map(move |later| Some((rules[..later].iter().position(|rule| covers(rule, &rules[later]))?, later)))
+}
+
+fn permission_covers(earlier: &Permission, later: &Permission) -> bool {
+    let any = HttpPermission::default();
+    let [wide, narrow] = [earlier, later].map(|permission| permission.http.as_ref().unwrap_or(&any));
+    !earlier.audit
+        && (earlier.jwt.is_none() || earlier.jwt == later.jwt)
+        && path_covers(&path_of(wide), &path_of(narrow))
+        && alternatives_cover(&wide.methods, &narrow.methods)
+        && conditions_cover(&wide.header, &narrow.header)
+}
+
+fn route_covers(earlier: &Route, later: &Route) -> bool {
+    let (wide, narrow) = (&earlier.criteria, &later.criteria);
+    earlier.name != later.name
+        && wide.share == MILLION
+        && (wide.ignore_case || !narrow.ignore_case || wide.path == any_path())
+        && (narrow.is_grpc || !wide.is_grpc)
+        && path_covers(&wide.path, &narrow.path)
+        && alternatives_cover(&earlier.callers, &later.callers)
+        && alternatives_cover(&wide.methods, &narrow.methods)
+        && conditions_cover(&wide.headers, &narrow.headers)
+        && conditions_cover(&wide.query, &narrow.query)
+        && conditions_cover(&wide.cookies, &narrow.cookies)
+}
+
+fn any_path() -> PathCriterion {
+    PathCriterion::Prefix("/".to_owned())
+}
+
+fn path_of(http: &HttpPermission) -> PathCriterion {
+    if !http.path_exact.is_empty() {
+        PathCriterion::Exact(http.path_exact.clone())
+    } else if !http.path_prefix.is_empty() {
+        PathCriterion::Prefix(http.path_prefix.clone())
+    } else if !http.path_regex.is_empty() {
+        PathCriterion::Regex(http.path_regex.clone())
+    } else {
+        any_path()
+    }
+}
+
+fn path_covers(wide: &PathCriterion, narrow: &PathCriterion) -> bool {
+    use PathCriterion::{Exact, Prefix, Regex, Segments};
+    match (wide, narrow) {
+        _ if wide == narrow || *wide == any_path() => true,
+        (Prefix(prefix), Prefix(path) | Segments(path) | Exact(path)) => path.starts_with(prefix),
+        (Segments(prefix), Segments(path) | Exact(path)) if prefix == path => true,
+        (Segments(prefix), Prefix(path) | Segments(path) | Exact(path)) => path.starts_with(&format!("{prefix}/")),
+        (Exact(_) | Regex(_), _) | (_, Regex(_)) => false,
+    }
+}
+
+/// For lists of which a request has to meet one element; an empty list allows all.
+fn alternatives_cover<T: PartialEq>(wide: &[T], narrow: &[T]) -> bool {
+    wide.is_empty() || (!narrow.is_empty() && conditions_cover(narrow, wide))
+}
+
+/// For lists of which a request has to meet all elements.
+fn conditions_cover<T: PartialEq>(wide: &[T], narrow: &[T]) -> bool {
+    wide.iter().all(|condition| narrow.contains(condition))
+}

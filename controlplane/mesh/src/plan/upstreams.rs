@@ -1,0 +1,59 @@
+//! The upstreams in the plan of a sidecar with the names of their xDS resources, for troubleshooting.
+
+use std::net::IpAddr;
+
+use super::{Outbound, Part, Plan, TransparentChain, TransparentListener};
+use crate::names;
+
+/// An upstream of a sidecar, with the xDS resources that its connections pass first.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlannedUpstream {
+    /// `api`, `api?dc=dc2`.
+    pub name: String,
+    pub listener: String,
+    /// The route table of an HTTP upstream.
+    pub routes: Option<String>,
+    /// The cluster of a TCP upstream.
+    pub cluster: Option<String>,
+    /// The addresses by which the application of a transparent proxy calls the upstream.
+    pub ips: Vec<IpAddr>,
+}
+
+impl Plan {
+    /// The upstreams that have a listener.
+    #[must_use]
+    pub fn upstreams(&self, trust_domain: &str) -> Vec<PlannedUpstream> {
+        let planned = |outbound: &Outbound, listener: String, ips: Vec<IpAddr>| PlannedUpstream {
+            name: outbound.name.clone(),
+            listener,
+            routes: outbound.cluster.is_none().then(|| outbound.name.clone()),
+            cluster: outbound.cluster.as_ref().map(|cluster| cluster.name(trust_domain)),
+            ips,
+        };
+        let mut found = Vec::new();
+        for part in &self.parts {
+            let part = if let Part::Patched(patched) = part { &patched.part } else { part };
+            if let Part::Outbound(outbound) = part {
+                found.push(planned(outbound, names::upstream_listener(&outbound.name, &outbound.bind), Vec::new()));
+            } else if let Part::ServerNames(listener) = part {
+                let name = names::server_name_listener(&listener.bind);
+                found.extend(listener.upstreams.values().map(|(_, one)| planned(one, name.clone(), Vec::new())));
+            } else if let Part::Transparent(listener) = part {
+                for chain in listener.chains.values() {
+                    let TransparentChain::Upstream(outbound) = chain else { continue };
+                    let ips = addresses(listener, &outbound.name);
+                    found.push(planned(outbound, names::transparent_listener(&listener.bind), ips));
+                }
+            }
+        }
+        found
+    }
+}
+
+/// The addresses that lead to a filter chain.
+fn addresses(listener: &TransparentListener, chain: &str) -> Vec<IpAddr> {
+    let addresses = listener.addresses.iter();
+    let leading =
+        addresses.filter(|(_, called)| called.by_port.values().chain(&called.others).any(|name| name == chain));
+    leading.map(|(address, _)| *address).collect()
+}

@@ -1,0 +1,206 @@
+//! Reads the entries of a proxy's access logs. Texts are shortened, and the query of a path is removed.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use weft_api::host::{Refusal, RefusedPair, ReportingProxy, RequestLine, TappedRequest};
+use weft_ca::spiffe::{Identity, SpiffeId};
+use weft_mesh::Mesh;
+use weft_mesh::authz::split_revision;
+use weft_model::catalog::ServiceKind;
+use weft_model::config_entry::{Document as _, Protocol, TerminatingGateway};
+use weft_model::{ServiceName, Timestamp};
+use weft_proto::envoy::access_log_entry::tls_properties::certificate_properties::subject_alt_name::San;
+use weft_proto::envoy::access_log_entry::{AccessLogCommon, HttpAccessLogEntry, TcpAccessLogEntry};
+use weft_proto::envoy::core::socket_address::PortSpecifier;
+use weft_proto::envoy::core::{RequestMethod, address};
+use weft_state::StateView;
+use weft_xds::resources::agent_log::RULE_HEADER;
+
+/// The rule of a refusal if the caller has no certificate that the proxy trusts.
+const CERTIFICATE_RULE: &str = "certificate";
+
+/// The rule of a refused connection if the intentions have changed since, and allow it now.
+const UNKNOWN_RULE: &str = "unknown";
+
+/// The maximum length of a text in bytes.
+const TEXT_MAX: usize = 256;
+
+/// A time of a proxy that is further from the time of this server is replaced.
+const SKEW_MAX: Duration = Duration::from_secs(60);
+
+/// Reads the entries of one proxy.
+pub(super) struct Reader<'a> {
+    mesh: &'a Mesh,
+    view: &'a StateView<'a>,
+    proxy: ReportingProxy,
+    service: &'a ServiceName,
+    /// The services for which a terminating gateway accepts calls; `None` for other proxies.
+    linked: Option<Vec<ServiceName>>,
+    now: Timestamp,
+}
+
+/// A service in a certificate.
+struct Caller {
+    service: ServiceName,
+    peer: Option<String>,
+    trust_domain: String,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(
+        mesh: &'a Mesh,
+        view: &'a StateView<'a>,
+        proxy: ReportingProxy,
+        service: &'a ServiceName,
+        now: Timestamp,
+    ) -> Self {
+        let registered = view.own_service(&proxy.node, &proxy.id.as_str().into());
+        let linked = registered.filter(|found| found.value.kind == ServiceKind::TerminatingGateway).map(|_| {
+            let entry = view.config_entry(TerminatingGateway::KIND, service.as_str());
+            let gateway = entry.as_ref().and_then(|entry| entry.value.document());
+            gateway.map(|gateway| view.linked_services(gateway).into_keys().collect()).unwrap_or_default()
+        });
+        Self { mesh, view, proxy, service, linked, now }
+    }
+
+    pub(super) fn refused_request(&self, entry: &HttpAccessLogEntry) -> Option<Refusal> {
+        let common = entry.common_properties.as_ref()?;
+        let refusal =
+            self.refusal(common, self.called(common)?, self.caller(common), rule(entry).unwrap_or(UNKNOWN_RULE));
+        Some(Refusal { request: Some(request_line(entry)?), ..refusal })
+    }
+
+    /// A listener does not contain the names of rules, because a change of it closes its connections. So the rule is the
+    /// one that denies the caller now.
+    pub(super) fn refused_connection(&self, entry: &TcpAccessLogEntry) -> Option<Refusal> {
+        let common = entry.common_properties.as_ref()?;
+        let to = self.called(common)?;
+        let Some(caller) = self.caller(common).filter(|_| is_verified(&common.downstream_transport_failure_reason))
+        else {
+            return Some(self.refusal(common, to, None, CERTIFICATE_RULE));
+        };
+        let authorization = self.mesh.authorization(self.view, &to, Protocol::Tcp);
+        let rule = authorization.value.as_ref()?.rule_that_denies(&caller.trust_domain, &caller.service);
+        Some(self.refusal(common, to, Some(caller), rule.unwrap_or(UNKNOWN_RULE)))
+    }
+
+    pub(super) fn tapped(&self, entry: &HttpAccessLogEntry) -> Option<TappedRequest> {
+        let (common, response) = (entry.common_properties.as_ref()?, entry.response.as_ref()?);
+        let is_inbound = spiffe_id(common).is_some();
+        let (from, peer, to) = match (is_inbound, self.caller(common)) {
+            (true, Some(caller)) => (Some(caller.service), caller.peer, self.called(common)),
+            (true, None) => (None, None, self.called(common)),
+            (false, _) => (Some(self.service.clone()), None, self.service_of_cluster(&common.upstream_cluster)),
+        };
+        let (rule, revision) = rule(entry).map(split_revision).unzip();
+        let duration = common.duration.or(common.time_to_last_downstream_tx_byte);
+        Some(TappedRequest {
+            time: self.time(common),
+            from,
+            peer,
+            to,
+            proxy: self.proxy.clone(),
+            is_inbound,
+            request: request_line(entry)?,
+            status: response.response_code.and_then(|code| code.value.try_into().ok()).filter(|code| *code > 0),
+            duration: duration
+                .and_then(|took| nanoseconds(took.seconds, took.nanos)?.try_into().ok())
+                .map(Duration::from_nanos),
+            details: short(&response.response_code_details),
+            rule: rule.map(short),
+            revision: revision.flatten(),
+        })
+    }
+
+    fn refusal(&self, common: &AccessLogCommon, to: ServiceName, caller: Option<Caller>, rule: &str) -> Refusal {
+        let (rule, revision) = split_revision(rule);
+        let (from, peer) = caller.map(|caller| (caller.service, caller.peer)).unzip();
+        Refusal {
+            time: self.time(common),
+            pair: RefusedPair { to, from, peer: peer.flatten(), rule: short(rule) },
+            revision,
+            address: remote(common).map(|address| address.to_string()).unwrap_or_default(),
+            proxy: self.proxy.clone(),
+            request: None,
+        }
+    }
+
+    /// The service in the client's certificate, if it belongs to this mesh or to a peer.
+    fn caller(&self, common: &AccessLogCommon) -> Option<Caller> {
+        let id: SpiffeId = spiffe_id(common)?.parse().ok()?;
+        let Identity::Service { service, .. } = id.identity() else { return None };
+        let trust_domain = id.trust_domain().to_string();
+        let peer = match self.mesh.trust(self.view).value.as_ref()?.domain == trust_domain {
+            true => None,
+            false => Some(self.view.peers().into_iter().find(|(_, peer)| peer.trust_domain == trust_domain)?.0),
+        };
+        Some(Caller { service: short(service.as_str()).as_str().into(), peer, trust_domain })
+    }
+
+    /// The service that the client of a public listener has called.
+    fn called(&self, common: &AccessLogCommon) -> Option<ServiceName> {
+        let Some(linked) = &self.linked else { return Some(self.service.clone()) };
+        let mut names = names_in(&common.tls_properties.as_ref()?.tls_sni_hostname);
+        names.find_map(|name| linked.iter().find(|service| service.as_str().eq_ignore_ascii_case(name))).cloned()
+    }
+
+    fn service_of_cluster(&self, cluster: &str) -> Option<ServiceName> {
+        let names: Vec<ServiceName> =
+            names_in(cluster.rsplit('~').next()?).map(|name| short(name).as_str().into()).collect();
+        let (shortest, longer) = names.split_last()?;
+        Some(longer.iter().find(|name| !self.view.instances(name).is_empty()).unwrap_or(shortest).clone())
+    }
+
+    fn time(&self, common: &AccessLogCommon) -> Timestamp {
+        let started = common.start_time.and_then(|time| nanoseconds(time.seconds, time.nanos)).map(Timestamp);
+        started.filter(|time| (self.now.minus(SKEW_MAX)..=self.now).contains(time)).unwrap_or(self.now)
+    }
+}
+
+/// Whether a CA of the mesh has signed the client's certificate. A proxy also reports the names in a forged certificate;
+/// it compares names only after it has verified the signature.
+fn is_verified(failure: &str) -> bool {
+    let text = failure.replace('_', " ");
+    text.is_empty() || text.split_once("verify cert failed: ").is_some_and(|(_, why)| why.starts_with("SAN match"))
+}
+
+/// The services that the server name `[<subset>.]<service>.default.…` can stand for, the longer name first.
+fn names_in(server_name: &str) -> impl Iterator<Item = &str> {
+    let target = server_name.split_once(".default.").map(|(target, _)| target);
+    target.into_iter().chain(target.and_then(|target| Some(target.split_once('.')?.1)))
+}
+
+fn spiffe_id(common: &AccessLogCommon) -> Option<&str> {
+    let names = &common.tls_properties.as_ref()?.peer_certificate_properties.as_ref()?.subject_alt_name;
+    names.iter().find_map(|name| if let Some(San::Uri(uri)) = &name.san { Some(uri.as_str()) } else { None })
+}
+
+fn remote(common: &AccessLogCommon) -> Option<SocketAddr> {
+    let address::Address::SocketAddress(socket) = common.downstream_remote_address.as_ref()?.address.as_ref()? else {
+        return None;
+    };
+    let Some(PortSpecifier::PortValue(port)) = socket.port_specifier else { return None };
+    Some(SocketAddr::new(socket.address.parse::<IpAddr>().ok()?, port.try_into().ok()?))
+}
+
+fn rule(entry: &HttpAccessLogEntry) -> Option<&str> {
+    entry.response.as_ref()?.response_headers.get(RULE_HEADER).map(String::as_str)
+}
+
+/// The access log service has names only for the standard methods.
+fn request_line(entry: &HttpAccessLogEntry) -> Option<RequestLine> {
+    let request = entry.request.as_ref()?;
+    let method =
+        RequestMethod::try_from(request.request_method).ok().filter(|it| *it != RequestMethod::MethodUnspecified);
+    let path = short(request.path.split(['?', '#']).next().unwrap_or_default());
+    Some(RequestLine { method: method.map_or("OTHER", |method| method.as_str_name()).to_owned(), path })
+}
+
+fn nanoseconds(seconds: i64, nanos: i32) -> Option<i64> {
+    seconds.checked_mul(1_000_000_000)?.checked_add(nanos.into())
+}
+
+fn short(text: &str) -> String {
+    text[..text.floor_char_boundary(TEXT_MAX)].to_owned()
+}

@@ -1,0 +1,210 @@
+//! The refusals of the last hour: a count for each caller, service and rule, and the latest refusals of each service.
+//! One service cannot displace the refusals of another.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use weft_api::host::{Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair};
+use weft_metrics::{Counter, Metrics};
+use weft_model::{ServiceName, Timestamp};
+
+const KEPT: Duration = Duration::from_secs(3600);
+
+/// Refusals are counted in steps of this many seconds.
+const STEP: i64 = 10;
+
+/// The least time between two lines of the agent's log about one pair.
+const LOG_PAUSE: Duration = Duration::from_secs(60);
+
+/// The limits for one called service and for all together.
+pub(super) const RECENT_MAX: usize = 1000;
+pub(super) const ALL_RECENT_MAX: usize = 20_000;
+pub(super) const PAIRS_MAX: usize = 500;
+const ALL_PAIRS_MAX: usize = 5000;
+
+/// The maximum number of metric series. The refusals of further pairs are counted in one series with empty labels.
+const SERIES_MAX: usize = 1000;
+
+pub(super) struct RefusalTable {
+    services: BTreeMap<ServiceName, OfService>,
+    /// The numbers of pairs and of recent refusals of all services.
+    pairs: usize,
+    recent: usize,
+    omitted: Counts,
+    expired_at: Timestamp,
+    metrics: Arc<Metrics>,
+    series: BTreeMap<Option<RefusedPair>, Counter>,
+}
+
+#[derive(Default)]
+struct OfService {
+    pairs: BTreeMap<RefusedPair, OfPair>,
+    /// The oldest is first.
+    recent: VecDeque<Refusal>,
+}
+
+#[derive(Default)]
+struct OfPair {
+    counts: Counts,
+    last: Timestamp,
+    revision: Option<u64>,
+    logged_at: Timestamp,
+    unlogged: u64,
+}
+
+/// The steps that have refusals, each with their number. The oldest is first.
+#[derive(Default)]
+struct Counts(VecDeque<(i64, u64)>);
+
+impl Counts {
+    fn add(&mut self, now: Timestamp) {
+        match self.0.back_mut().filter(|(last, _)| *last >= step(now)) {
+            Some((_, count)) => *count += 1,
+            None => self.0.push_back((step(now), 1)),
+        }
+    }
+
+    fn since(&self, start: Timestamp) -> u64 {
+        self.0.iter().filter(|(at, _)| *at >= step(start)).map(|(_, count)| count).sum()
+    }
+
+    /// Removes the steps before `start`, and returns whether any remain.
+    fn keep_since(&mut self, start: Timestamp) -> bool {
+        self.0.retain(|(at, _)| *at >= step(start));
+        !self.0.is_empty()
+    }
+}
+
+fn step(time: Timestamp) -> i64 {
+    time.seconds() / STEP
+}
+
+impl RefusalTable {
+    pub(super) fn new(metrics: Arc<Metrics>) -> Self {
+        let (services, series) = (BTreeMap::new(), BTreeMap::new());
+        Self { services, pairs: 0, recent: 0, omitted: Counts::default(), expired_at: Timestamp(0), metrics, series }
+    }
+
+    /// Counts a refusal. If a line in the agent's log is due, returns the number of the pair's refusals since the last one.
+    pub(super) fn add(&mut self, refusal: Refusal, now: Timestamp) -> Option<u64> {
+        self.expire(now);
+        self.counter(&refusal.pair).increment();
+        let due = self.count(&refusal, now);
+        self.keep(refusal);
+        due
+    }
+
+    fn count(&mut self, refusal: &Refusal, now: Timestamp) -> Option<u64> {
+        let pairs = &mut self.services.entry(refusal.pair.to.clone()).or_default().pairs;
+        if !pairs.contains_key(&refusal.pair) {
+            if pairs.len() >= PAIRS_MAX || self.pairs >= ALL_PAIRS_MAX {
+                self.omitted.add(now);
+                return None;
+            }
+            self.pairs += 1;
+        }
+        let pair = pairs.entry(refusal.pair.clone()).or_default();
+        pair.counts.add(now);
+        (pair.last, pair.revision) = (pair.last, pair.revision).max((refusal.time, refusal.revision));
+        pair.unlogged += 1;
+        (now.since(pair.logged_at) >= LOG_PAUSE).then(|| {
+            pair.logged_at = now;
+            std::mem::take(&mut pair.unlogged)
+        })
+    }
+
+    /// Keeps a refusal among the recent ones. At the limit for all services, the service that has most loses one.
+    fn keep(&mut self, refusal: Refusal) {
+        let recent = &mut self.services.entry(refusal.pair.to.clone()).or_default().recent;
+        recent.push_back(refusal);
+        if recent.len() > RECENT_MAX {
+            recent.pop_front();
+        } else if self.recent < ALL_RECENT_MAX {
+            self.recent += 1;
+        } else if let Some(largest) = self.services.values_mut().max_by_key(|service| service.recent.len()) {
+            largest.recent.pop_front();
+            if largest.recent.len() * 2 < largest.recent.capacity() {
+                largest.recent.shrink_to_fit();
+            }
+        }
+    }
+
+    fn counter(&mut self, pair: &RefusedPair) -> &Counter {
+        let key = Some(pair.clone());
+        let key = if self.series.len() < SERIES_MAX || self.series.contains_key(&key) { key } else { None };
+        self.series.entry(key).or_insert_with_key(|pair| {
+            let label =
+                |text: fn(&RefusedPair) -> Option<&str>| pair.as_ref().and_then(text).unwrap_or_default().to_owned();
+            let labels = vec![
+                ("source", label(|pair| pair.from.as_ref().map(ServiceName::as_str))),
+                ("peer", label(|pair| pair.peer.as_deref())),
+                ("destination", label(|pair| Some(pair.to.as_str()))),
+                ("rule", label(|pair| Some(&pair.rule))),
+            ];
+            self.metrics.counter("mesh.refusals", labels)
+        })
+    }
+
+    /// Removes what is older than an hour, once in each step.
+    fn expire(&mut self, now: Timestamp) {
+        if step(std::mem::replace(&mut self.expired_at, now)) == step(now) {
+            return;
+        }
+        let start = now.minus(KEPT);
+        self.omitted.keep_since(start);
+        self.services.retain(|_, service| {
+            service.pairs.retain(|_, pair| pair.counts.keep_since(start));
+            service.recent.retain(|refusal| refusal.time >= start);
+            !service.pairs.is_empty() || !service.recent.is_empty()
+        });
+        self.pairs = self.services.values().map(|service| service.pairs.len()).sum();
+        self.recent = self.services.values().map(|service| service.recent.len()).sum();
+    }
+
+    pub(super) fn select(&self, query: &RefusalQuery, now: Timestamp) -> Refusals {
+        let start = now.minus(query.window);
+        let pairs = self.services.values().flat_map(|service| &service.pairs).filter(|(pair, _)| selects(query, pair));
+        let pairs = pairs.map(|(pair, OfPair { counts, last, revision, .. })| RefusalCount {
+            pair: pair.clone(),
+            count: counts.since(start),
+            last: *last,
+            revision: *revision,
+        });
+        let recent = self.services.values().flat_map(|service| &service.recent);
+        let mut recent: Vec<_> = recent.filter(|one| one.time >= start && selects(query, &one.pair)).collect();
+        recent.sort_by_key(|refusal| Reverse(refusal.time));
+        Refusals {
+            pairs: pairs.filter(|pair| pair.count > 0).collect(),
+            recent: recent.into_iter().take(RECENT_MAX).cloned().collect(),
+            omitted: self.omitted.since(start),
+        }
+    }
+}
+
+fn selects(query: &RefusalQuery, pair: &RefusedPair) -> bool {
+    let is_caller = |name: &ServiceName| pair.from.as_ref() == Some(name);
+    query.from.as_ref().is_none_or(is_caller)
+        && query.to.as_ref().is_none_or(|to| *to == pair.to)
+        && query.service.as_ref().is_none_or(|service| is_caller(service) || *service == pair.to)
+}
+
+/// Adds up the refusals of several servers. The pair that was refused last is first.
+pub(super) fn merge(all: impl Iterator<Item = Refusals>) -> Refusals {
+    let (mut merged, mut pairs) = (Refusals::default(), BTreeMap::<RefusedPair, RefusalCount>::new());
+    for refusals in all {
+        merged.omitted += refusals.omitted;
+        merged.recent.extend(refusals.recent);
+        for one in refusals.pairs {
+            let sum = pairs.entry(one.pair.clone()).or_insert_with(|| RefusalCount { count: 0, ..one.clone() });
+            sum.count += one.count;
+            (sum.last, sum.revision) = (sum.last, sum.revision).max((one.last, one.revision));
+        }
+    }
+    merged.pairs = pairs.into_values().collect();
+    merged.pairs.sort_by_key(|pair| Reverse(pair.last));
+    merged.recent.sort_by_key(|refusal| Reverse(refusal.time));
+    merged.recent.truncate(RECENT_MAX);
+    merged
+}

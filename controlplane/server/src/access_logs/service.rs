@@ -1,0 +1,142 @@
+//! Envoy's access log service. The token of a stream is checked for each message, by the rules of xDS streams, so a proxy
+//! reports only the calls of its own service.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::timeout;
+use tonic::{Request, Response, Status, Streaming};
+use weft_api::host::{Refusal, ReportingProxy};
+use weft_mesh::Mesh;
+use weft_proto::envoy::access_log_service::access_log_service_server::{AccessLogService, AccessLogServiceServer};
+use weft_proto::envoy::access_log_service::stream_access_logs_message::{Identifier, LogEntries};
+use weft_proto::envoy::access_log_service::{StreamAccessLogsMessage, StreamAccessLogsResponse};
+use weft_state::{StateView, Store};
+use weft_xds::resources::agent_log;
+
+use super::LocalAccessLogs;
+use super::entry::Reader;
+use crate::proxies::{Authenticator, node_name};
+
+/// The size limit of a message in bytes. Envoy sends 16 KiB and one more entry, and 60 KB about itself.
+const MESSAGE_BYTES_MAX: usize = 1 << 20;
+
+/// How long a stream may wait before it says which proxy sends it.
+const IDENTIFIER_MAX: Duration = Duration::from_secs(10);
+
+/// The tonic server of the service. Cheap to clone.
+pub(crate) type ProxyAccessLogs = AccessLogServiceServer<Receiver>;
+
+pub(crate) struct Receiver {
+    logs: LocalAccessLogs,
+    authenticator: Authenticator,
+    store: Arc<Store>,
+    mesh: Arc<Mesh>,
+}
+
+pub(crate) fn service(
+    logs: LocalAccessLogs,
+    authenticator: Authenticator,
+    store: Arc<Store>,
+    mesh: Arc<Mesh>,
+) -> ProxyAccessLogs {
+    let receiver = Receiver { logs, authenticator, store, mesh };
+    AccessLogServiceServer::new(receiver).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+/// What the first message of a stream says about the stream.
+struct Sender {
+    call: Request<()>,
+    id: String,
+    node_name: String,
+    log: Log,
+}
+
+#[derive(Clone, Copy)]
+enum Log {
+    Refusals,
+    Tap,
+}
+
+#[tonic::async_trait]
+impl AccessLogService for Receiver {
+    async fn stream_access_logs(
+        &self,
+        request: Request<Streaming<StreamAccessLogsMessage>>,
+    ) -> Result<Response<StreamAccessLogsResponse>, Status> {
+        let (metadata, extensions, mut messages) = request.into_parts();
+        let receive = async {
+            let late = |_| Status::deadline_exceeded("the stream has sent no message");
+            let first = timeout(IDENTIFIER_MAX, messages.message()).await.map_err(late)??.unwrap_or_default();
+            let sender = Sender::of(Request::from_parts(metadata, extensions, ()), first.identifier)?;
+            self.receive(&sender, first.log_entries)?;
+            while let Some(message) = messages.message().await? {
+                self.receive(&sender, message.log_entries)?;
+            }
+            Ok(Response::new(StreamAccessLogsResponse {}))
+        };
+        tokio::select! {
+            ended = receive => ended,
+            () = self.store.waits_ended() => Err(Status::unavailable("the server is shutting down")),
+        }
+    }
+}
+
+impl Sender {
+    fn of(call: Request<()>, identifier: Option<Identifier>) -> Result<Self, Status> {
+        let Some(Identifier { node: Some(node), log_name }) = identifier else {
+            return Err(Status::invalid_argument("the first message has no identifier with the proxy's node"));
+        };
+        let log = match log_name.as_str() {
+            agent_log::REFUSALS => Log::Refusals,
+            agent_log::TAP => Log::Tap,
+            _ => return Err(Status::invalid_argument("log_name is unknown: expected \"refusals\" or \"tap\"")),
+        };
+        Ok(Self { call, node_name: node_name(&node).to_owned(), id: node.id, log })
+    }
+}
+
+impl Receiver {
+    fn receive(&self, sender: &Sender, entries: Option<LogEntries>) -> Result<(), Status> {
+        let (proxy, service) = self.authenticator.authenticate(&sender.call, &sender.id, &sender.node_name)?;
+        let state = self.store.current();
+        let proxy = ReportingProxy { node: proxy.node, id: proxy.id.to_string() };
+        let view = StateView::new(&state);
+        let reader = Reader::new(&self.mesh, &view, proxy, &service, weft_clock::now());
+        match (sender.log, entries) {
+            (Log::Refusals, Some(LogEntries::HttpLogs(logs))) => {
+                self.record(logs.log_entry.iter().filter_map(|entry| reader.refused_request(entry)).collect());
+            }
+            (Log::Refusals, Some(LogEntries::TcpLogs(logs))) => {
+                self.record(logs.log_entry.iter().filter_map(|entry| reader.refused_connection(entry)).collect());
+            }
+            (Log::Tap, Some(LogEntries::HttpLogs(logs))) => {
+                let requests: Vec<_> = logs.log_entry.iter().filter_map(|entry| reader.tapped(entry)).collect();
+                self.logs.taps.offer(&service, &requests);
+            }
+            (Log::Tap, Some(LogEntries::TcpLogs(_))) | (_, None) => {}
+        }
+        Ok(())
+    }
+
+    /// Counts refusals, and logs those that are due.
+    fn record(&self, refusals: Vec<Refusal>) {
+        let now = weft_clock::now();
+        for refusal in refusals {
+            let Some(count) = self.logs.refusals.lock().add(refusal.clone(), now) else { continue };
+            let Refusal { pair, revision, address, proxy, .. } = refusal;
+            tracing::info!(
+                target: "weft::refusals",
+                from = pair.from.as_ref().map(|from| from.as_str()),
+                peer = pair.peer,
+                to = pair.to.as_str(),
+                rule = pair.rule,
+                revision,
+                address,
+                proxy = proxy.id,
+                count,
+                "call refused"
+            );
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! The taps of all clients, as one server knows them. A tap is a lease: it exists while the server of its client polls it.
+//! So it ends when the client leaves, stops reading, or loses its server.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+use uuid::Uuid;
+use weft_api::host::{TapQuery, TappedRequest};
+use weft_model::ServiceName;
+use weft_state::{StateView, Store};
+use weft_xds::ledger::{Identity, Ledger, ProxyRecord};
+use weft_xds::resources::runtime;
+use weft_xds::set::{ResourceSet, ResourceType};
+
+/// How long a tap exists after its last poll.
+const LEASE: Duration = Duration::from_secs(2);
+
+/// The percentage of their requests that the proxies of each tapped service send.
+pub(crate) type TapSwitches = watch::Receiver<BTreeMap<ServiceName, u8>>;
+
+/// Begins or renews a tap, and asks for its requests.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Poll {
+    pub(super) id: Uuid,
+    pub(super) query: TapQuery,
+    pub(super) percent: u8,
+}
+
+/// What a server has received for a tap since the last poll.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Polled {
+    pub(super) requests: Vec<TappedRequest>,
+    /// The number of selected requests for which there was no room.
+    pub(super) omitted: u64,
+    /// The number of all requests that the proxies of the service have sent.
+    pub(super) received: u64,
+    /// The node and the ID of each proxy of the service that has acknowledged the tap to this server.
+    pub(super) tapping: BTreeSet<(String, String)>,
+}
+
+pub(super) struct Taps {
+    open: Mutex<BTreeMap<Uuid, Tap>>,
+    switches: watch::Sender<BTreeMap<ServiceName, u8>>,
+    store: Arc<Store>,
+    ledger: Ledger,
+}
+
+struct Tap {
+    poll: Poll,
+    ends: Instant,
+    polled: Polled,
+}
+
+impl Taps {
+    pub(super) fn new(store: Arc<Store>, ledger: Ledger) -> Arc<Self> {
+        Arc::new(Self { open: Mutex::default(), switches: watch::Sender::default(), store, ledger })
+    }
+
+    pub(super) fn switches(&self) -> TapSwitches {
+        self.switches.subscribe()
+    }
+
+    pub(super) fn poll(self: &Arc<Self>, poll: Poll) -> Polled {
+        let (id, tapping) = (poll.id, self.tapping(&poll.query.service));
+        let mut open = self.open.lock();
+        let before = open.insert(id, Tap { poll, ends: Instant::now() + LEASE, polled: Polled::default() });
+        self.switch(&open);
+        if before.is_none() {
+            tokio::spawn(Arc::clone(self).expire(id));
+        }
+        Polled { tapping, ..before.map(|tap| tap.polled).unwrap_or_default() }
+    }
+
+    /// Passes the requests that a proxy of `service` has sent to the taps that select them.
+    pub(super) fn offer(&self, service: &ServiceName, requests: &[TappedRequest]) {
+        let mut open = self.open.lock();
+        for Tap { poll, polled, .. } in open.values_mut().filter(|tap| tap.poll.query.service == *service) {
+            polled.received += requests.len() as u64;
+            for request in requests.iter().filter(|request| selects(&poll.query, request)) {
+                if polled.requests.len() < poll.query.rate_max.into() {
+                    polled.requests.push(request.clone());
+                } else {
+                    polled.omitted += 1;
+                }
+            }
+        }
+    }
+
+    /// Removes a tap when its lease has ended.
+    async fn expire(self: Arc<Self>, id: Uuid) {
+        while let Some(ends) = self.remove_if_ended(id) {
+            sleep_until(ends).await;
+        }
+    }
+
+    /// Returns the end of the lease if the tap remains.
+    fn remove_if_ended(&self, id: Uuid) -> Option<Instant> {
+        let mut open = self.open.lock();
+        let ends = open.get(&id).map(|tap| tap.ends).filter(|ends| *ends > Instant::now());
+        if ends.is_none() {
+            open.remove(&id);
+            self.switch(&open);
+        }
+        ends
+    }
+
+    fn switch(&self, open: &BTreeMap<Uuid, Tap>) {
+        let mut switches = BTreeMap::new();
+        for Tap { poll, .. } in open.values() {
+            let percent = switches.entry(poll.query.service.clone()).or_default();
+            *percent = poll.percent.max(*percent);
+        }
+        self.switches.send_if_modified(|known| std::mem::replace(known, switches) != *known);
+    }
+
+    fn tapping(&self, service: &ServiceName) -> BTreeSet<(String, String)> {
+        let mut off = ResourceSet::default();
+        off.insert(runtime::layer(0));
+        let off = off.version(ResourceType::Runtime).to_string();
+        let is_on = |record: &ProxyRecord| {
+            let layer = record.types.get(ResourceType::Runtime.kind().short);
+            layer.is_some_and(|layer| !layer.acked_version.is_empty() && layer.acked_version != off)
+        };
+        let state = self.store.current();
+        let is_of_service = |proxy: &Identity| {
+            let registered =
+                StateView::new(&state).own_service(&proxy.node_name.as_str().into(), &proxy.node.as_str().into());
+            registered.is_some_and(|registered| registered.value.proxy_identity() == Some(service))
+        };
+        let proxies = self.ledger.list().into_iter().filter(is_on).map(|record| record.identity).filter(is_of_service);
+        proxies.map(|proxy| (proxy.node_name, proxy.node)).collect()
+    }
+}
+
+fn selects(query: &TapQuery, tapped: &TappedRequest) -> bool {
+    (query.from.is_none() || query.from == tapped.from)
+        && (query.to.is_none() || query.to == tapped.to)
+        && query.method.as_ref().is_none_or(|method| *method == tapped.request.method)
+        && tapped.request.path.starts_with(&query.path_prefix)
+        && query.statuses.as_ref().is_none_or(|range| tapped.status.is_some_and(|status| range.contains(&status)))
+}

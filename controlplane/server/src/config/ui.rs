@@ -1,0 +1,23 @@
+//! Settings of the web UI: the block `ui_config`, and Consul's older keys `ui`, `ui_dir` and `ui_content_path`.
+
+use std::path::PathBuf;
+
+use weft_api::Ui;
+use weft_model::Faults;
+
+/// The configured values of the UI's keys; `None`: the key is not set.
+#[derive(Debug, Default)]
+pub(super) struct UiDraft {
+    pub(super) enabled: Option<bool>,
+    pub(super) content_path: Option<String>,
+    pub(super) dir: Option<PathBuf>,
+}
+
+/// The settings of the UI; `None`: it is off. By default it is on with `--dev`, and as in Consul also with a directory.
+pub(super) fn settings(draft: UiDraft, dev: bool, faults: &mut Faults) -> Option<Ui> {
+    if !draft.enabled.unwrap_or(dev) && draft.dir.is_none() {
+        return None;
+    }
+    let ui = Ui::new(draft.content_path.as_deref().unwrap_or(Ui::CONTENT_PATH), draft.dir);
+    ui.map_err(|reason| faults.say(format!("ui_config.content_path: {reason}"))).ok()
+}

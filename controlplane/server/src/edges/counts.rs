@@ -1,0 +1,130 @@
+//! What is counted about the calls of an edge. Counts of any intervals, proxies and servers can be added up.
+
+use std::ops::{AddAssign, Index, SubAssign};
+
+use prost::encoding::{decode_varint, encode_varint};
+use serde::{Deserialize, Serialize};
+use weft_api::host::Figures;
+
+/// The upper bounds of the latency buckets in milliseconds. One more bucket holds longer times.
+const BOUNDS_MS: [f64; 12] = [1.0, 2.0, 5.0, 10.0, 25.0, 50.0, 100.0, 250.0, 500.0, 1000.0, 5000.0, 30_000.0];
+
+/// The position of the first latency bucket in [`Counts`].
+const BUCKETS: usize = Count::Timeouts as usize + 1;
+
+/// A counter of [`Counts`].
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Count {
+    Requests,
+    /// What can fail: requests, or for TCP the attempts to connect.
+    Calls,
+    Errors,
+    ClientErrors,
+    ConnectionsOpened,
+    BytesSent,
+    BytesReceived,
+    Retries,
+    Timeouts,
+}
+
+/// The counters, followed by the latency buckets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Counts([u64; BUCKETS + BOUNDS_MS.len() + 1]);
+
+impl Counts {
+    pub(super) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    pub(super) fn count(&mut self, count: Count, more: u64) {
+        self.add_at(count as usize, more);
+    }
+
+    /// Counts requests that took up to `bound_ms`.
+    pub(super) fn time(&mut self, bound_ms: f64, requests: u64) {
+        self.add_at(BUCKETS + BOUNDS_MS.partition_point(|bound| *bound < bound_ms), requests);
+    }
+
+    fn add_at(&mut self, position: usize, more: u64) {
+        self.0[position] = self.0[position].saturating_add(more);
+    }
+
+    /// Removes and returns the share `part` of `whole`, rounded down.
+    pub(super) fn take(&mut self, part: u64, whole: u64) -> Self {
+        let share = |count: u64| u128::from(count) * u128::from(part.min(whole)) / u128::from(whole.max(1));
+        let taken = Self(self.0.map(|count| u64::try_from(share(count)).unwrap_or(count)));
+        *self -= &taken;
+        taken
+    }
+
+    /// The counts as varints, which take about 30 bytes instead of 176.
+    pub(super) fn packed(&self) -> Box<[u8]> {
+        let mut bytes = Vec::new();
+        self.0.iter().for_each(|count| encode_varint(*count, &mut bytes));
+        bytes.as_slice().into()
+    }
+
+    pub(super) fn unpacked(mut bytes: &[u8]) -> Self {
+        Self(std::array::from_fn(|_| decode_varint(&mut bytes).unwrap_or_default()))
+    }
+
+    /// The figures of calls that were counted during so many seconds.
+    pub(super) fn figures(&self, seconds: u64, connections: Option<u64>) -> Figures {
+        Figures {
+            requests: self[Count::Requests],
+            requests_per_second: ratio(self[Count::Requests], seconds),
+            errors: self[Count::Errors],
+            // A gRPC stream counts as a request when it begins, and as an error when it ends.
+            error_rate: ratio(self[Count::Errors], self[Count::Calls].max(self[Count::Errors])),
+            client_errors: self[Count::ClientErrors],
+            p50: self.quantile(0.5),
+            p95: self.quantile(0.95),
+            p99: self.quantile(0.99),
+            connections,
+            connections_opened: self[Count::ConnectionsOpened],
+            bytes_sent: self[Count::BytesSent],
+            bytes_received: self[Count::BytesReceived],
+            retries: self[Count::Retries],
+            timeouts: self[Count::Timeouts],
+        }
+    }
+
+    /// A quantile of the latency in milliseconds, interpolated within its bucket as Prometheus does.
+    fn quantile(&self, share: f64) -> Option<f64> {
+        let buckets = self.0[BUCKETS..].iter().map(|count| *count as f64);
+        let (mut wanted, mut lower) = (share * buckets.clone().sum::<f64>(), 0.0);
+        for (position, count) in buckets.enumerate() {
+            let upper = BOUNDS_MS.get(position).copied().unwrap_or(lower);
+            if count > 0.0 && count >= wanted {
+                return Some(((lower + (upper - lower) * wanted / count) * 100.0).round() / 100.0);
+            }
+            (wanted, lower) = (wanted - count, upper);
+        }
+        None
+    }
+}
+
+/// `None` if `whole` is 0.
+pub(super) fn ratio(part: u64, whole: u64) -> Option<f64> {
+    (whole > 0).then(|| part as f64 / whole as f64)
+}
+
+impl Index<Count> for Counts {
+    type Output = u64;
+
+    fn index(&self, count: Count) -> &u64 {
+        &self.0[count as usize]
+    }
+}
+
+impl AddAssign<&Self> for Counts {
+    fn add_assign(&mut self, other: &Self) {
+        self.0.iter_mut().zip(other.0).for_each(|(own, more)| *own = own.saturating_add(more));
+    }
+}
+
+impl SubAssign<&Self> for Counts {
+    fn sub_assign(&mut self, other: &Self) {
+        self.0.iter_mut().zip(other.0).for_each(|(own, less)| *own = own.saturating_sub(less));
+    }
+}

@@ -1,0 +1,65 @@
+//! Assigns the requests of an aggregate cluster to the failover targets that got them. Envoy counts responses and
+//! their latency at the aggregate cluster, and at its members only the attempts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use weft_mesh::plan::{ListenerForm, plan};
+use weft_mesh::{Mesh, Part, ProxyId};
+use weft_state::StateView;
+
+use super::counts::Count;
+use super::report::ClusterReport;
+
+/// The beginning of the names of the members of aggregate clusters.
+const MEMBER: &str = "failover-target~";
+
+/// The names of a proxy's aggregate clusters, each with the names of its members.
+pub(super) type Aggregates = Vec<(String, Vec<String>)>;
+
+pub(super) fn aggregates(mesh: &Mesh, view: &StateView<'_>, proxy: &ProxyId) -> Aggregates {
+    let trust = mesh.trust(view);
+    let (Some(trust), Some(plan)) = (&trust.value, plan(mesh, view, proxy, ListenerForm::numbered(1))) else {
+        return Vec::new();
+    };
+    let named = |part: &Part| {
+        let Part::Aggregate(cluster) = part else { return None };
+        let members = cluster.members.iter().map(|member| member.name(&trust.domain));
+        Some((cluster.id.name(&trust.domain), members.collect()))
+    };
+    plan.parts.iter().filter_map(named).collect()
+}
+
+/// Divides the counts of each aggregate cluster among its members, in the ratio of their attempts. `aggregates` is
+/// expensive, and is called only if a member may have got the requests of another target.
+pub(super) fn assign(clusters: &mut BTreeMap<String, ClusterReport>, aggregates: impl FnOnce() -> Aggregates) {
+    let is_aggregate = |cluster: &ClusterReport| cluster.attempts == 0 && cluster.counts[Count::Requests] > 0;
+    let aggregates_with_requests: BTreeSet<String> =
+        clusters.iter().filter(|(_, cluster)| is_aggregate(cluster)).map(|(name, _)| name.clone()).collect();
+    let mut has_failover = false;
+    for (name, member) in clusters.iter_mut() {
+        match name.strip_prefix(MEMBER).map(|target| aggregates_with_requests.contains(target)) {
+            Some(true) => member.forget_calls(),
+            Some(false) => has_failover |= member.attempts > 0,
+            None => {}
+        }
+    }
+    if !has_failover || aggregates_with_requests.is_empty() {
+        return;
+    }
+    for (name, members) in aggregates() {
+        let Some(mut rest) = clusters.get(&name).filter(|one| is_aggregate(one)).map(|one| one.counts) else {
+            continue;
+        };
+        let attempts = members.iter().filter_map(|member| clusters.get(member)).map(|member| member.attempts);
+        let mut left = attempts.fold(0, u64::saturating_add);
+        for member in &members {
+            let Some(member) = clusters.get_mut(member) else { continue };
+            if member.counts[Count::Requests] == 0 {
+                member.forget_calls();
+            }
+            member.counts += &rest.take(member.attempts, left);
+            left = left.saturating_sub(member.attempts);
+        }
+        clusters.entry(name).or_default().counts = rest;
+    }
+}

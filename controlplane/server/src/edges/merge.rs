@@ -1,0 +1,166 @@
+//! Adds up the answers of all servers. Percentiles come from the sums of buckets, and rates from the seconds for which
+//! there are reports.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::Duration;
+
+use weft_api::host::{EdgeHistory, EdgePoint, EdgeSummary, Figures, ObservedEdge, ObservedService, ServersAsked};
+use weft_model::{ServiceName, Timestamp};
+
+use super::counts::{Counts, ratio};
+use super::report::Callee;
+use super::series::{COARSE, Coverage};
+use super::table::{History, Question, Summary};
+
+/// A step is shown so many seconds after its beginning. Before, only some proxies have reported it.
+const SETTLED: i64 = 15;
+
+/// The sum of one or several edges.
+#[derive(Clone, Copy, Default)]
+struct Sum {
+    counts: Counts,
+    open: u64,
+    last_call: Option<Timestamp>,
+}
+
+/// The proxies of one service.
+#[derive(Clone, Copy, Default)]
+struct Heard {
+    last: Timestamp,
+    reporting: usize,
+}
+
+impl Sum {
+    fn add(&mut self, other: &Self) {
+        self.counts += &other.counts;
+        self.open = self.open.saturating_add(other.open);
+        self.last_call = self.last_call.max(other.last_call);
+    }
+
+    fn figures(&self, seconds: u64) -> Figures {
+        self.counts.figures(seconds, Some(self.open))
+    }
+}
+
+pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: ServersAsked) -> EdgeSummary {
+    let mut coverage = Coverage::default();
+    answers.iter().for_each(|answer| coverage.include(&answer.coverage));
+    let seconds = coverage.within(question.start..question.now.seconds() + 1);
+    let (edges, heard) = edges(question, &answers);
+    let heard = &heard;
+    let mut total = Sum::default();
+    edges.values().for_each(|edge| total.add(edge));
+    let service = |(name, sum): (&ServiceName, Sum)| ObservedService {
+        name: name.clone(),
+        figures: sum.figures(seconds),
+        trend: trend(question, &answers, &coverage, name),
+        reporting: heard.get(name).map_or(0, |heard| heard.reporting),
+    };
+    let edge = |((from, to), sum): (&(&ServiceName, &Callee), &Sum)| {
+        let Heard { last, reporting } = heard.get(from).copied().unwrap_or_default();
+        let seconds = if last.seconds() < question.start { 0 } else { seconds };
+        ObservedEdge {
+            from: (*from).clone(),
+            to: to.service.clone(),
+            datacenter: to.datacenter.clone(),
+            peer: to.peer.clone(),
+            figures: sum.counts.figures(seconds, (reporting > 0).then_some(sum.open)),
+            last_call: sum.last_call,
+            last_heard: last,
+        }
+    };
+    let oldest = question.now.minus(Duration::from_secs(COARSE.kept.unsigned_abs()));
+    EdgeSummary {
+        since: answers.iter().map(|answer| answer.started).fold(oldest, Timestamp::max),
+        servers,
+        omitted: answers.iter().map(|answer| answer.omitted).max().unwrap_or(0),
+        services: services(question, &edges, heard).into_iter().map(service).collect(),
+        edges: edges.iter().map(edge).collect(),
+        total: total.figures(seconds),
+    }
+}
+
+type EdgeSums<'a> = BTreeMap<(&'a ServiceName, &'a Callee), Sum>;
+
+/// The sum of each edge, and the proxies of each service. Of a proxy's reports to all servers, the newest one counts.
+fn edges<'a>(question: &Question, answers: &'a [Summary]) -> (EdgeSums<'a>, BTreeMap<&'a ServiceName, Heard>) {
+    let (mut edges, mut heard) = (EdgeSums::new(), BTreeMap::<_, Heard>::new());
+    let mut reports = Vec::new();
+    for answer in answers {
+        for edge in &answer.edges {
+            let sum = Sum { counts: edge.counts, open: 0, last_call: edge.last_call };
+            edges.entry((&edge.from, &edge.to)).or_default().add(&sum);
+        }
+        for (service, proxies) in &answer.proxies {
+            reports.extend(proxies.iter().map(|(id, report)| (service, id, report, answer)));
+        }
+    }
+    reports.sort_by_key(|(service, id, report, _)| (*service, *id, std::cmp::Reverse(report.heard)));
+    reports.dedup_by_key(|(service, id, ..)| (*service, *id));
+    for (service, _, report, answer) in reports {
+        let heard = heard.entry(service).or_default();
+        heard.last = heard.last.max(report.heard);
+        if report.valid_until < question.now {
+            continue;
+        }
+        heard.reporting += 1;
+        for (edge, open) in report.open.iter().filter_map(|(at, open)| Some((answer.edges.get(*at)?, *open))) {
+            edges.entry((&edge.from, &edge.to)).or_default().add(&Sum { open, ..Sum::default() });
+        }
+    }
+    (edges, heard)
+}
+
+/// The sum of the calls to each local service that is called or whose proxies report.
+fn services<'a>(
+    question: &Question,
+    edges: &EdgeSums<'a>,
+    heard: &BTreeMap<&'a ServiceName, Heard>,
+) -> BTreeMap<&'a ServiceName, Sum> {
+    let query = &question.query;
+    let reporting = heard.iter().filter(|(_, heard)| heard.reporting > 0 && query.from.is_none());
+    let mut services: BTreeMap<_, _> = reporting.map(|(name, _)| (*name, Sum::default())).collect();
+    for ((_, to), sum) in edges.iter().filter(|((_, to), _)| to.is_local()) {
+        services.entry(&to.service).or_default().add(sum);
+    }
+    let wanted = [&query.service, &query.to];
+    services.retain(|name, _| query.may_read(name) && wanted.into_iter().flatten().all(|wanted| wanted == *name));
+    services
+}
+
+/// The requests per second to a service in each step.
+fn trend(question: &Question, answers: &[Summary], coverage: &Coverage, service: &ServiceName) -> Vec<Option<f64>> {
+    let trends: Vec<_> = answers.iter().filter_map(|answer| answer.trends.get(service)).collect();
+    let rate = |step: Range<i64>| {
+        let requests = trends.iter().filter_map(|trend| trend.get(&step.start)).copied().fold(0, u64::saturating_add);
+        ratio(requests, coverage.within(step)).map(|rate| (rate * 1000.0).round() / 1000.0)
+    };
+    steps(question).map(rate).collect()
+}
+
+/// The services whose calls a history adds up.
+pub(super) fn callers(question: &Question, answers: &[Summary]) -> BTreeSet<ServiceName> {
+    let named = question.query.from.iter().filter(|from| question.query.may_read(from));
+    answers.iter().flat_map(|answer| &answer.edges).map(|edge| &edge.from).chain(named).cloned().collect()
+}
+
+pub(super) fn history(question: &Question, answers: Vec<History>, servers: ServersAsked) -> EdgeHistory {
+    let mut coverage = Coverage::default();
+    answers.iter().for_each(|answer| coverage.include(&answer.coverage));
+    let point = |step: Range<i64>| {
+        let mut counts = Counts::default();
+        answers.iter().filter_map(|answer| answer.points.get(&step.start)).for_each(|more| counts += more);
+        let time = Timestamp::default().plus(Duration::from_secs(step.start.unsigned_abs()));
+        let seconds = coverage.within(step);
+        EdgePoint { time, figures: (seconds > 0).then(|| counts.figures(seconds, None)) }
+    };
+    let step = Duration::from_secs(question.step.unsigned_abs());
+    EdgeHistory { step, servers, points: steps(question).map(point).collect() }
+}
+
+/// The steps that an answer shows.
+fn steps(question: &Question) -> impl Iterator<Item = Range<i64>> {
+    let starts = (0..).map(|number| question.start + number * question.step);
+    starts.take_while(|start| start + SETTLED <= question.now.seconds()).map(|start| start..start + question.step)
+}

@@ -1,0 +1,209 @@
+//! Reads the OTLP metrics of a proxy: Envoy's statistics of clusters, as deltas and under their full names.
+//!
+//! The names are parsed here and not by tags in the proxy, because users can replace Envoy's tags, and because the
+//! regular expressions of tags cannot tell a subset from a dot in the name of a service.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use weft_model::{Datacenter, ServiceName};
+use weft_proto::otlp::metrics::v1::metric::Data;
+use weft_proto::otlp::metrics::v1::number_data_point::Value;
+use weft_proto::otlp::metrics::v1::{AggregationTemporality, HistogramDataPoint, Metric, NumberDataPoint};
+
+use super::counts::{Count, Counts};
+
+/// The interval of a report that does not tell a plausible one, such as Envoy's first: Envoy's default.
+const USUAL_INTERVAL: Duration = Duration::from_secs(5);
+const INTERVAL_MAX: Duration = Duration::from_secs(600);
+
+/// The length limit of a cluster's name in bytes.
+const NAME_MAX: usize = 512;
+
+/// The end of the names of the mesh's clusters, which is that of the trust domain.
+const DOMAIN_END: &str = ".consul";
+
+/// The gauge that a proxy sends in each report, also without traffic.
+const HEARTBEAT: &str = "server.live";
+
+/// What a proxy has counted in one interval.
+#[derive(Debug, Default)]
+pub(super) struct Report {
+    interval: Option<Duration>,
+    /// By the name of the cluster.
+    pub(super) clusters: BTreeMap<String, ClusterReport>,
+    /// The number of metrics that are not about edges.
+    pub(super) rejected: i64,
+}
+
+/// What a proxy has counted about one cluster.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ClusterReport {
+    pub(super) counts: Counts,
+    /// The number of open connections.
+    pub(super) open: u64,
+    /// The number of requests that were sent to the cluster's own endpoints, with retries.
+    pub(super) attempts: u64,
+    server_errors: u64,
+    grpc_failures: u64,
+    failed_connections: u64,
+    without_endpoint: u64,
+}
+
+/// The called end of an edge. Subsets and ports are not told apart.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(super) struct Callee {
+    pub(super) service: ServiceName,
+    /// Empty for this datacenter and for peers.
+    pub(super) datacenter: Datacenter,
+    pub(super) peer: String,
+}
+
+impl Report {
+    pub(super) fn read<'a>(metrics: impl Iterator<Item = &'a Metric>) -> Self {
+        let mut report = Self::default();
+        for metric in metrics {
+            report.rejected += i64::from(report.add(metric).is_none());
+        }
+        report.clusters.values_mut().for_each(ClusterReport::count_errors);
+        report
+    }
+
+    pub(super) fn interval(&self) -> Duration {
+        self.interval.unwrap_or(USUAL_INTERVAL)
+    }
+
+    /// `None` if the metric is not about edges.
+    fn add(&mut self, metric: &Metric) -> Option<()> {
+        let delta = i32::from(AggregationTemporality::Delta);
+        match metric.data.as_ref()? {
+            Data::Gauge(gauge) if metric.name == HEARTBEAT => self.number(gauge.data_points.first()?).map(drop),
+            Data::Gauge(gauge) => {
+                let open = self.number(gauge.data_points.first()?)?;
+                let (cluster, _) = split(&metric.name).filter(|(_, stat)| *stat == "upstream_cx_active")?;
+                self.cluster(cluster).open = open;
+                Some(())
+            }
+            Data::Sum(sum) if sum.aggregation_temporality == delta => {
+                let (more, (cluster, stat)) = (self.number(sum.data_points.first()?)?, split(&metric.name)?);
+                self.cluster(cluster).count(stat, more)
+            }
+            Data::Histogram(histogram) if histogram.aggregation_temporality == delta => {
+                let (cluster, _) = split(&metric.name).filter(|(_, stat)| *stat == "upstream_rq_time")?;
+                self.cluster(cluster).time(histogram.data_points.first()?);
+                Some(())
+            }
+            Data::Sum(_) | Data::Histogram(_) | Data::ExponentialHistogram(_) | Data::Summary(_) => None,
+        }
+    }
+
+    fn cluster(&mut self, name: &str) -> &mut ClusterReport {
+        self.clusters.entry(name.to_owned()).or_default()
+    }
+
+    /// The value of a point. Only the length of its interval is used, because the proxy's clock may be wrong.
+    fn number(&mut self, point: &NumberDataPoint) -> Option<u64> {
+        let interval = point.time_unix_nano.checked_sub(point.start_time_unix_nano).map(Duration::from_nanos);
+        self.interval = self.interval.or(interval.filter(|interval| !interval.is_zero() && *interval <= INTERVAL_MAX));
+        match point.value? {
+            Value::AsInt(value) => u64::try_from(value).ok(),
+            Value::AsDouble(_) => None,
+        }
+    }
+}
+
+/// Splits `cluster.<cluster of the mesh>.<statistic>`.
+fn split(name: &str) -> Option<(&str, &str)> {
+    let name = name.strip_prefix("cluster.")?;
+    let mut ends = name.match_indices(DOMAIN_END).map(|(start, _)| start + DOMAIN_END.len());
+    let end = ends.find(|end| *end <= NAME_MAX && parts(&name[..*end]).is_some())?;
+    Some((&name[..end], name[end..].strip_prefix('.')?))
+}
+
+/// Splits `<target>.default.<place>.<internal or external>.<cluster ID>.consul` into the target, the datacenter or peer,
+/// and whether that is a peer.
+fn parts(cluster: &str) -> Option<(&str, &str, bool)> {
+    let (rest, _cluster_id) = cluster.strip_suffix(DOMAIN_END)?.rsplit_once('.')?;
+    let (rest, routing) = rest.rsplit_once('.').filter(|(_, routing)| ["internal", "external"].contains(routing))?;
+    let (rest, place) = rest.rsplit_once('.')?;
+    Some((rest.strip_suffix(".default")?, place, routing == "external"))
+}
+
+impl ClusterReport {
+    /// `None` if the statistic is not needed.
+    fn count(&mut self, stat: &str, more: u64) -> Option<()> {
+        let add = |counter: &mut u64| *counter = counter.saturating_add(more);
+        let counts = &mut self.counts;
+        match stat {
+            "upstream_rq_1xx" | "upstream_rq_2xx" | "upstream_rq_3xx" => counts.count(Count::Requests, more),
+            "upstream_rq_4xx" => {
+                counts.count(Count::Requests, more);
+                counts.count(Count::ClientErrors, more);
+            }
+            "upstream_rq_5xx" => {
+                counts.count(Count::Requests, more);
+                add(&mut self.server_errors);
+            }
+            "upstream_rq_retry" => counts.count(Count::Retries, more),
+            "upstream_rq_timeout" | "upstream_rq_per_try_timeout" => counts.count(Count::Timeouts, more),
+            "upstream_cx_total" => counts.count(Count::ConnectionsOpened, more),
+            "upstream_cx_tx_bytes_total" => counts.count(Count::BytesSent, more),
+            "upstream_cx_rx_bytes_total" => counts.count(Count::BytesReceived, more),
+            "upstream_rq_total" => add(&mut self.attempts),
+            "upstream_cx_connect_fail" => add(&mut self.failed_connections),
+            "upstream_cx_none_healthy" => add(&mut self.without_endpoint),
+            _ if stat.starts_with("grpc.") && stat.ends_with(".failure") => add(&mut self.grpc_failures),
+            _ => return None,
+        }
+        Some(())
+    }
+
+    fn time(&mut self, point: &HistogramDataPoint) {
+        let bounds = point.explicit_bounds.iter().copied().chain([f64::INFINITY]);
+        bounds.zip(&point.bucket_counts).for_each(|(bound, requests)| self.counts.time(bound, *requests));
+    }
+
+    /// Counts each failed call once. A proxy answers a reset, a timeout or a failed connection with a status of 5xx,
+    /// and for gRPC counts this answer as a failure, too.
+    fn count_errors(&mut self) {
+        let (calls, errors) = match self.counts[Count::Requests] {
+            0 => (
+                self.counts[Count::ConnectionsOpened].saturating_add(self.without_endpoint),
+                self.failed_connections.saturating_add(self.without_endpoint),
+            ),
+            requests => (requests, self.server_errors),
+        };
+        self.counts.count(Count::Calls, calls);
+        self.counts.count(Count::Errors, errors.max(self.grpc_failures));
+    }
+
+    /// Stops counting the connections of the cluster as calls, because another cluster counts their requests.
+    pub(super) fn forget_calls(&mut self) {
+        let mut calls = Counts::default();
+        calls.count(Count::Calls, self.counts[Count::Calls]);
+        calls.count(Count::Errors, self.counts[Count::Errors]);
+        self.counts -= &calls;
+    }
+}
+
+impl Callee {
+    /// The service behind the cluster `[<prefix>~…][<subset>.]<service>.default.…` of a proxy in the datacenter `local`.
+    /// `is_service` tells whether a name with a dot is that of a service.
+    pub(super) fn of(cluster: &str, local: &Datacenter, is_service: impl Fn(&ServiceName) -> bool) -> Option<Self> {
+        let (target, place, is_peer) = parts(cluster)?;
+        let mut name = target.rsplit('~').next()?;
+        if !is_peer {
+            // A port and a subset can precede the name.
+            for _ in 0..2 {
+                name = name.split_once('.').filter(|_| !is_service(&name.into())).map_or(name, |(_, rest)| rest);
+            }
+        }
+        let (datacenter, peer) = if is_peer { ("", place) } else { (if *local == place { "" } else { place }, "") };
+        Some(Self { service: name.into(), datacenter: datacenter.into(), peer: peer.to_owned() })
+    }
+
+    pub(super) fn is_local(&self) -> bool {
+        self.datacenter.is_empty() && self.peer.is_empty()
+    }
+}

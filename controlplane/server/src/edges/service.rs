@@ -1,0 +1,103 @@
+//! OTLP's gRPC service for metrics, to which proxies send their reports.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sha2::{Digest as _, Sha256};
+use tonic::{Request, Response, Status};
+use weft_mesh::{Mesh, ProxyId};
+use weft_model::ServiceName;
+use weft_model::catalog::ServiceKind;
+use weft_proto::otlp::collector::metrics::v1::metrics_service_server::{MetricsService, MetricsServiceServer};
+use weft_proto::otlp::collector::metrics::v1::{
+    ExportMetricsPartialSuccess, ExportMetricsServiceRequest, ExportMetricsServiceResponse,
+};
+use weft_proto::otlp::common::v1::any_value::Value;
+use weft_proto::otlp::metrics::v1::ResourceMetrics;
+use weft_state::{StateView, Store};
+
+use super::counts::Counts;
+use super::report::{Callee, Report};
+use super::table::Calls;
+use super::{LocalEdges, failover};
+use crate::proxies::Authenticator;
+
+/// The size limit of a report in bytes. A busy upstream takes about 1.5 KB.
+const REQUEST_BYTES_MAX: usize = 4 << 20;
+
+/// The resource attributes with the service ID of the proxy, and with its node.
+const PROXY_ID: &str = "service.instance.id";
+const NODE: &str = "weft.node";
+
+/// The tonic server of the service. Cheap to clone.
+pub(crate) type ProxyMetrics = MetricsServiceServer<Receiver>;
+
+/// Records the reports of proxies.
+pub(crate) struct Receiver {
+    edges: LocalEdges,
+    proxies: Authenticator,
+    store: Arc<Store>,
+    mesh: Arc<Mesh>,
+}
+
+pub(crate) fn service(edges: LocalEdges, proxies: Authenticator, store: Arc<Store>, mesh: Arc<Mesh>) -> ProxyMetrics {
+    MetricsServiceServer::new(Receiver { edges, proxies, store, mesh }).max_decoding_message_size(REQUEST_BYTES_MAX)
+}
+
+#[tonic::async_trait]
+impl MetricsService for Receiver {
+    async fn export(
+        &self,
+        request: Request<ExportMetricsServiceRequest>,
+    ) -> Result<Response<ExportMetricsServiceResponse>, Status> {
+        let mut rejected = 0;
+        for resource in &request.get_ref().resource_metrics {
+            let metrics = resource.scope_metrics.iter().flat_map(|scope| &scope.metrics);
+            let (Some(id), Some(node)) = (attribute(resource, PROXY_ID), attribute(resource, NODE)) else {
+                rejected += i64::try_from(metrics.count()).unwrap_or_default();
+                continue;
+            };
+            let (proxy, caller) = self.proxies.authenticate(&request, id, node)?;
+            let report = Report::read(metrics);
+            rejected += report.rejected;
+            let calls = self.calls(&proxy, caller, report);
+            self.edges.0.lock().record(calls, weft_clock::now());
+        }
+        let partial_success = (rejected > 0).then(|| ExportMetricsPartialSuccess {
+            rejected_data_points: rejected,
+            error_message: "weft keeps only the statistics that proxies report about their upstreams".to_owned(),
+        });
+        Ok(Response::new(ExportMetricsServiceResponse { partial_success }))
+    }
+}
+
+impl Receiver {
+    /// Adds up the clusters of a report by the called service.
+    fn calls(&self, proxy: &ProxyId, caller: ServiceName, mut report: Report) -> Calls {
+        let state = self.store.current();
+        let view = StateView::new(&state);
+        let registered = view.own_service(&proxy.node, &proxy.id);
+        // The callers of a terminating gateway report the same calls.
+        if registered.is_some_and(|service| service.value.kind == ServiceKind::TerminatingGateway) {
+            report.clusters.clear();
+        }
+        failover::assign(&mut report.clusters, || failover::aggregates(&self.mesh, &view, proxy));
+        let mut callees = BTreeMap::<Callee, (Counts, u64)>::new();
+        for (name, cluster) in &report.clusters {
+            let is_service = |name: &ServiceName| !view.instances(name).is_empty();
+            let Some(callee) = Callee::of(name, &self.mesh.scope().datacenter, is_service) else { continue };
+            let (counts, open) = callees.entry(callee).or_default();
+            *counts += &cluster.counts;
+            *open = open.saturating_add(cluster.open);
+        }
+        let digest = Sha256::digest(proxy.to_string());
+        let proxy = digest.iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte));
+        Calls { proxy, caller, interval: report.interval(), callees }
+    }
+}
+
+fn attribute<'a>(metrics: &'a ResourceMetrics, key: &str) -> Option<&'a str> {
+    let attribute = metrics.resource.as_ref()?.attributes.iter().find(|attribute| attribute.key == key)?;
+    let Value::StringValue(text) = attribute.value.as_ref()?.value.as_ref()? else { return None };
+    Some(text)
+}

@@ -1,0 +1,271 @@
+//! The edges that one server keeps, and its answers about them. Without IO.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use weft_api::host::EdgeQuery;
+use weft_model::{ServiceName, Timestamp};
+
+use super::counts::{Count, Counts};
+use super::report::Callee;
+use super::series::{COARSE, Coverage, FINE, Series, floor};
+
+/// The number of edges that a server keeps, and of those of one caller, so that one token cannot fill the table.
+pub(super) const EDGES_MAX: usize = 5000;
+pub(super) const CALLEES_MAX: usize = 1000;
+
+/// The number of further edges that are counted as omitted.
+const OMITTED_MAX: usize = 50_000;
+
+/// After so many missed reports, a proxy does not count as reporting.
+const MISSED_MAX: u32 = 3;
+
+/// The number of points of a service's trend.
+const TREND_POINTS: i64 = 30;
+
+/// The edges of the last hour.
+#[derive(Debug)]
+pub(super) struct Table {
+    started: Timestamp,
+    callers: BTreeMap<ServiceName, Caller>,
+    /// The number of edges of all callers.
+    edges: usize,
+    /// When each edge without room in the table was last reported, by its hash.
+    omitted: BTreeMap<u64, i64>,
+    /// The minute in which old entries were last removed.
+    swept: i64,
+}
+
+#[derive(Debug, Default)]
+struct Caller {
+    /// The seconds for which a proxy of the service has reported.
+    coverage: Coverage,
+    proxies: BTreeMap<u64, Reporter<Callee>>,
+    edges: BTreeMap<Callee, Edge>,
+}
+
+#[derive(Debug, Default)]
+struct Edge {
+    fine: Series,
+    coarse: Series,
+    last_call: Option<Timestamp>,
+    /// When the edge last had traffic or open connections.
+    last_used: i64,
+}
+
+/// The last report of a proxy. `E` identifies an edge.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Reporter<E> {
+    pub(super) heard: Timestamp,
+    /// Without another report, the proxy does not count as reporting after this time.
+    pub(super) valid_until: Timestamp,
+    /// The number of open connections, unless it is 0.
+    pub(super) open: Vec<(E, u64)>,
+}
+
+/// A report of an authenticated proxy.
+#[derive(Debug)]
+pub(super) struct Calls {
+    /// Identifies the proxy on all servers.
+    pub(super) proxy: u64,
+    pub(super) caller: ServiceName,
+    pub(super) interval: Duration,
+    /// The counts of the interval, and the number of open connections at its end.
+    pub(super) callees: BTreeMap<Callee, (Counts, u64)>,
+}
+
+/// A question to each server. Times are those of the server that asks, in seconds since the Unix epoch.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Question {
+    pub(super) query: EdgeQuery,
+    pub(super) now: Timestamp,
+    /// The beginning of the window.
+    pub(super) start: i64,
+    /// The length of the steps in the answer.
+    pub(super) step: i64,
+    /// The services whose reports decide about gaps in a history; empty: all.
+    pub(super) callers: BTreeSet<ServiceName>,
+}
+
+/// The sums of a server's edges in a window.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Summary {
+    pub(super) started: Timestamp,
+    pub(super) omitted: usize,
+    pub(super) coverage: Coverage,
+    pub(super) edges: Vec<EdgeSum>,
+    /// The requests to each local service, by the beginning of the step.
+    pub(super) trends: BTreeMap<ServiceName, BTreeMap<i64, u64>>,
+    /// The proxies of each service, which name edges by their position in `edges`.
+    pub(super) proxies: BTreeMap<ServiceName, BTreeMap<u64, Reporter<usize>>>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct EdgeSum {
+    pub(super) from: ServiceName,
+    pub(super) to: Callee,
+    pub(super) counts: Counts,
+    pub(super) last_call: Option<Timestamp>,
+}
+
+/// The sum of a server's edges for each step of a window.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct History {
+    pub(super) coverage: Coverage,
+    pub(super) points: BTreeMap<i64, Counts>,
+}
+
+impl Question {
+    /// A question with the shortest steps that are kept for the window.
+    pub(super) fn new(query: EdgeQuery, now: Timestamp) -> Self {
+        let step = if is_fine(&query) { FINE.step } else { COARSE.step };
+        let start = floor(now.minus(query.window).seconds(), step);
+        Self { query, now, start, step, callers: BTreeSet::new() }
+    }
+
+    /// A question with steps so long that a trend has about [`TREND_POINTS`].
+    pub(super) fn with_trend(query: EdgeQuery, now: Timestamp) -> Self {
+        let question = Self::new(query, now);
+        let steps = (now.seconds() - question.start) / question.step;
+        Self { step: question.step * ((steps + TREND_POINTS - 1) / TREND_POINTS).max(1), ..question }
+    }
+
+    /// The beginning of the step of the answer that contains `time`.
+    fn step_of(&self, time: i64) -> i64 {
+        self.start + floor(time - self.start, self.step.max(1))
+    }
+
+    fn selects(&self, from: &ServiceName, to: &Callee) -> bool {
+        let query = &self.query;
+        let is = |wanted: &Option<ServiceName>, name: &ServiceName| wanted.as_ref().is_none_or(|wanted| wanted == name);
+        // The names of a peer's services mean nothing to ACL rules.
+        (query.may_read(from) || to.peer.is_empty() && query.may_read(&to.service))
+            && (is(&query.service, from) || is(&query.service, &to.service))
+            && is(&query.from, from)
+            && is(&query.to, &to.service)
+    }
+
+    fn points<'a>(&self, edge: &'a Edge) -> impl Iterator<Item = (i64, Counts)> + use<'a> {
+        (if is_fine(&self.query) { &edge.fine } else { &edge.coarse }).since(self.start)
+    }
+}
+
+fn is_fine(query: &EdgeQuery) -> bool {
+    query.window.as_secs() <= FINE.kept.unsigned_abs()
+}
+
+impl Table {
+    pub(super) fn new(now: Timestamp) -> Self {
+        Self { started: now, callers: BTreeMap::new(), edges: 0, omitted: BTreeMap::new(), swept: 0 }
+    }
+
+    /// Adds a report that has arrived now.
+    pub(super) fn record(&mut self, calls: Calls, now: Timestamp) {
+        self.sweep(now.seconds());
+        let start = now.minus(calls.interval).seconds();
+        let seconds = start..now.seconds().max(start + 1);
+        let caller = self.callers.entry(calls.caller.clone()).or_default();
+        caller.coverage.add(seconds.clone());
+        let mut all_open = Vec::new();
+        for (callee, (counts, open)) in calls.callees {
+            if counts.is_empty() && open == 0 {
+                continue;
+            }
+            if !caller.edges.contains_key(&callee) {
+                if self.edges >= EDGES_MAX || caller.edges.len() >= CALLEES_MAX {
+                    omit(&mut self.omitted, (&calls.caller, &callee), now);
+                    continue;
+                }
+                self.edges += 1;
+                self.omitted.remove(&hash((&calls.caller, &callee)));
+            }
+            all_open.extend((open > 0).then(|| (callee.clone(), open)));
+            let edge = caller.edges.entry(callee).or_default();
+            edge.fine.add(FINE, seconds.clone(), counts);
+            edge.coarse.add(COARSE, seconds.clone(), counts);
+            edge.last_used = now.seconds();
+            edge.last_call = (counts[Count::Calls] > 0).then_some(now).or(edge.last_call);
+        }
+        let valid_until = now.plus(calls.interval.max(Duration::from_secs(1)) * MISSED_MAX);
+        caller.proxies.insert(calls.proxy, Reporter { heard: now, valid_until, open: all_open });
+    }
+
+    /// Removes the edges and proxies that have been silent for an hour, once a minute.
+    fn sweep(&mut self, now: i64) {
+        let oldest = COARSE.oldest(now);
+        if std::mem::replace(&mut self.swept, oldest) == oldest {
+            return;
+        }
+        self.omitted.retain(|_, last| *last >= oldest);
+        self.callers.retain(|_, caller| {
+            caller.edges.retain(|_, edge| edge.last_used >= oldest);
+            caller.proxies.retain(|_, proxy| proxy.heard.seconds() >= oldest);
+            !caller.proxies.is_empty()
+        });
+        self.edges = self.callers.values().map(|caller| caller.edges.len()).sum();
+    }
+
+    pub(super) fn summary(&mut self, question: &Question) -> Summary {
+        self.sweep(question.now.seconds());
+        let mut summary = Summary { started: self.started, omitted: self.omitted.len(), ..Summary::default() };
+        for (from, caller) in &self.callers {
+            summary.coverage.include(&caller.coverage);
+            let mut positions = BTreeMap::new();
+            for (to, edge) in caller.edges.iter().filter(|(to, _)| question.selects(from, to)) {
+                let mut trend = to.is_local().then(|| summary.trends.entry(to.service.clone()).or_default());
+                let mut counts = Counts::default();
+                for (time, point) in question.points(edge) {
+                    counts += &point;
+                    if let Some(trend) = &mut trend {
+                        let requests = trend.entry(question.step_of(time)).or_default();
+                        *requests = requests.saturating_add(point[Count::Requests]);
+                    }
+                }
+                positions.insert(to, summary.edges.len());
+                summary.edges.push(EdgeSum { from: from.clone(), to: to.clone(), counts, last_call: edge.last_call });
+            }
+            let proxies = caller.proxies.iter().map(|(id, proxy)| {
+                let open = proxy.open.iter().filter_map(|(to, open)| Some((*positions.get(to)?, *open))).collect();
+                (*id, Reporter { heard: proxy.heard, valid_until: proxy.valid_until, open })
+            });
+            summary.proxies.insert(from.clone(), proxies.collect());
+        }
+        summary
+    }
+
+    /// The memory of the counts of all edges.
+    #[cfg(test)]
+    pub(super) fn series_bytes(&self) -> usize {
+        let edges = self.callers.values().flat_map(|caller| caller.edges.values());
+        edges.map(|edge| edge.fine.bytes() + edge.coarse.bytes()).sum()
+    }
+
+    pub(super) fn history(&self, question: &Question) -> History {
+        let mut history = History::default();
+        for (from, caller) in &self.callers {
+            if question.callers.is_empty() || question.callers.contains(from) {
+                history.coverage.include(&caller.coverage);
+            }
+            let edges = caller.edges.iter().filter(|(to, _)| question.selects(from, to));
+            for (time, point) in edges.flat_map(|(_, edge)| question.points(edge)) {
+                *history.points.entry(time).or_default() += &point;
+            }
+        }
+        history
+    }
+}
+
+fn omit(omitted: &mut BTreeMap<u64, i64>, edge: (&ServiceName, &Callee), now: Timestamp) {
+    let edge = hash(edge);
+    if omitted.len() < OMITTED_MAX || omitted.contains_key(&edge) {
+        omitted.insert(edge, now.seconds());
+    }
+}
+
+fn hash(edge: (&ServiceName, &Callee)) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    edge.hash(&mut hasher);
+    hasher.finish()
+}

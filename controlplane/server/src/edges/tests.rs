@@ -1,0 +1,155 @@
+//! Reports in, rows out.
+#![allow(clippy::unwrap_used)]
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use weft_api::host::{EdgeQuery, EdgeSummary, ServersAsked};
+use weft_model::{ServiceName, Timestamp};
+
+use super::counts::{Count, Counts};
+use super::merge;
+use super::report::Callee;
+use super::table::{CALLEES_MAX, Calls, EDGES_MAX, Question, Table};
+
+fn at(second: u64) -> Timestamp {
+    Timestamp::default().plus(Duration::from_secs(1_800_000_000 + second))
+}
+
+fn callee(cluster: &str) -> Callee {
+    Callee::of(&format!("{cluster}.1-2.consul"), &"dc1".into(), |name| *name == "a.b").unwrap()
+}
+
+/// A report of five seconds with two open connections to each service, and with requests of this latency.
+fn calls(from: &str, to: impl IntoIterator<Item = String>, requests: u64, millis: f64) -> Calls {
+    let mut counts = Counts::default();
+    counts.count(Count::Requests, requests);
+    counts.count(Count::Calls, requests);
+    counts.time(millis, requests);
+    let callees = to.into_iter().map(|to| (callee(&format!("{to}.default.dc1.internal")), (counts, 2))).collect();
+    Calls { proxy: 1, caller: from.into(), interval: Duration::from_secs(5), callees }
+}
+
+fn to_api(requests: u64, millis: f64) -> Calls {
+    calls("web", ["api".to_owned()], requests, millis)
+}
+
+fn last(seconds: u64) -> EdgeQuery {
+    EdgeQuery { window: Duration::from_secs(seconds), ..EdgeQuery::default() }
+}
+
+fn summary(tables: &mut [Table], query: EdgeQuery, now: u64) -> EdgeSummary {
+    let question = Question::with_trend(query, at(now));
+    let answers = tables.iter_mut().map(|table| table.summary(&question)).collect();
+    merge::summary(&question, answers, ServersAsked::default())
+}
+
+/// The requests per second in each step of a history.
+fn rates(table: &Table, question: &Question) -> Vec<Option<f64>> {
+    let history = merge::history(question, vec![table.history(question)], ServersAsked::default());
+    history.points.into_iter().map(|point| point.figures?.requests_per_second).collect()
+}
+
+#[test]
+fn the_name_of_a_cluster_tells_the_called_service() {
+    for (cluster, wanted) in [
+        ("api.default.dc1.internal", ("api", "", "")),
+        ("failover-target~3134d57b~_admin~v1.api.default.dc2.internal", ("api", "dc2", "")),
+        ("_admin.v1.api.default.dc1.internal", ("api", "", "")),
+        ("passthrough~api.default.dc1.internal", ("api", "", "")),
+        ("a.b.default.dc1.internal", ("a.b", "", "")),
+        ("v1.a.b.default.dc1.internal", ("a.b", "", "")),
+        ("v1.consul.default.dc1.internal", ("consul", "", "")),
+        ("api.default.dc1.external", ("api", "", "dc1")),
+    ] {
+        let Callee { service, datacenter, peer } = callee(cluster);
+        assert_eq!((service.as_str(), datacenter.as_str(), peer.as_str()), wanted, "{cluster}");
+    }
+}
+
+#[test]
+fn missed_reports_are_a_gap_and_reports_without_calls_are_zero() {
+    let mut table = Table::new(at(0));
+    for (second, requests) in [(5, 50), (10, 50), (35, 0), (40, 0), (47, 70), (52, 50)] {
+        table.record(to_api(requests, 1.0), at(second));
+        table.record(calls("other", [], 0, 0.0), at(second.min(25)));
+    }
+    let mut question = Question::new(last(60), at(65));
+    question.callers.insert("web".into());
+    assert_eq!(rates(&table, &question), [Some(10.0), None, None, Some(0.0), Some(12.5), Some(10.0)]);
+
+    let tables = &mut [table];
+    let (heard, silent) = (summary(tables, last(300), 67), summary(tables, last(10), 90));
+    assert_eq!((heard.services[1].reporting, heard.edges[0].figures.connections), (1, Some(2)));
+    let edge = &silent.edges[0];
+    assert_eq!((edge.figures.requests_per_second, edge.figures.connections, edge.last_heard), (None, None, at(52)));
+    assert!(summary(tables, last(3600), 3720).edges.is_empty());
+}
+
+#[test]
+fn a_proxy_that_reports_to_each_server_in_turn_counts_once() {
+    let mut tables = [0, 1, 2].map(|second| Table::new(at(second)));
+    for number in 0..12 {
+        let millis = if number == 0 { 1000.0 } else { 10.0 };
+        tables[number % 3].record(to_api(100, millis), at(5 + 5 * number as u64));
+    }
+    for window in [300, 3600] {
+        let all = summary(&mut tables, last(window), 61);
+        let figures = &all.edges[0].figures;
+        assert_eq!((figures.requests, figures.requests_per_second, figures.connections), (1200, Some(20.0), Some(2)));
+        // One report of twelve was slow. The mean of the servers' percentiles would be far lower.
+        assert_eq!((figures.p50, figures.p95), (Some(7.73), Some(700.0)));
+        assert_eq!((&all.total, &all.services[0].figures, all.since), (figures, figures, at(2)));
+        assert_eq!((all.services[0].trend.last(), all.services[1].reporting), (Some(&Some(20.0)), 1));
+    }
+}
+
+#[test]
+fn a_token_sees_the_edges_with_a_readable_end() {
+    let mut table = Table::new(at(0));
+    table.record(calls("web", ["api", "db"].map(str::to_owned), 50, 1.0), at(5));
+    let mut to_peer = calls("job", ["db".to_owned()], 500, 1.0);
+    to_peer.callees = to_peer.callees.into_values().map(|all| (callee("db.default.east.external"), all)).collect();
+    table.record(to_peer, at(5));
+    let query = EdgeQuery { readable: Some([ServiceName::from("db")].into()), ..last(20) };
+    assert_eq!(rates(&table, &Question::new(query.clone(), at(20))), [Some(10.0)]);
+    let all = summary(&mut [table], query, 20);
+    assert_eq!((all.edges.len(), all.services.len(), all.total.requests), (1, 1, 50));
+}
+
+#[test]
+fn edges_beyond_the_limits_are_counted_as_omitted() {
+    let mut table = Table::new(at(0));
+    let callees = || (0..=CALLEES_MAX).map(|number| format!("s{number}"));
+    for caller in ["a", "b", "c", "d", "e", "f", "a"] {
+        table.record(calls(caller, callees(), 1, 1.0), at(5));
+    }
+    let tables = &mut [table];
+    let all = summary(tables, last(300), 6);
+    assert_eq!((all.edges.len(), all.omitted), (EDGES_MAX, 6 * (CALLEES_MAX + 1) - EDGES_MAX));
+    tables[0].record(to_api(1, 1.0), at(3700));
+    let later = summary(tables, last(300), 3700);
+    assert_eq!((later.edges.len(), later.omitted), (1, 0));
+}
+
+#[test]
+fn a_thousand_busy_edges_take_less_than_15_mib() {
+    let mut table = Table::new(at(0));
+    // A thousand requests per second with 10 KB in each direction, in all buckets.
+    let mut counts = Counts::default();
+    for millis in [1, 2, 5, 10, 25, 50, 100, 250, 500, 1000, 5000, 30_000, 60_000] {
+        counts.time(millis.into(), 400);
+    }
+    for count in [Count::Requests, Count::Calls, Count::Errors, Count::ClientErrors, Count::Retries, Count::Timeouts] {
+        counts.count(count, 5000);
+    }
+    counts.count(Count::BytesSent, 50_000_000);
+    counts.count(Count::BytesReceived, 50_000_000);
+    let callees = BTreeMap::from([(callee("api.default.dc1.internal"), (counts, 100))]);
+    for second in (5..=2 * 3600).step_by(5) {
+        table.record(Calls { callees: callees.clone(), ..to_api(0, 0.0) }, at(second));
+    }
+    let bytes = table.series_bytes();
+    // The rest of 15 KiB is for the names, and for a caller that has no other edge.
+    assert!((8000..11_000).contains(&bytes), "the counts of an edge take {bytes} bytes");
+}

@@ -1,0 +1,126 @@
+//! Reports the xDS resources of a proxy that is connected to this server: what it was sent, and what it holds.
+
+use prost::Message as _;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use weft_api::rfc3339;
+use weft_ca::cert::CertificateInfo;
+use weft_proto::envoy::cluster::Cluster;
+use weft_proto::envoy::core::data_source::Specifier;
+use weft_proto::envoy::endpoint::ClusterLoadAssignment;
+use weft_proto::envoy::extension::tls::{Secret, secret};
+use weft_xds::ledger::Ledger;
+use weft_xds::resources::to_json;
+use weft_xds::session::Holding;
+use weft_xds::set::{Resource, ResourceType};
+
+/// The name of the RPC that asks a server for the resources of one proxy.
+pub(crate) const PROXY_RESOURCES: &str = "proxy-resources";
+
+const PEM_END: &str = "-----END CERTIFICATE-----";
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Question {
+    pub(super) node: String,
+    pub(super) id: String,
+    pub(super) bodies: bool,
+}
+
+/// When the proxy's stream was opened, in milliseconds since 1970, and its resources; `None`: it has no stream here.
+pub(super) type Answer = Option<(u64, Vec<Value>)>;
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ResourceRow {
+    /// The short name of the type: `cds`.
+    r#type: &'static str,
+    name: String,
+    /// The newest version; `None`: the resource is being removed.
+    sent: Option<String>,
+    held: Option<String>,
+    refused: bool,
+    /// The resources that this one refers to, as `cds/NAME`. This field and the next two describe the held version.
+    references: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    endpoints: Option<usize>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    certificates: Vec<CertificateRow>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    body: Option<Value>,
+    /// The body of the held version, if that is not the newest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    held_body: Option<Value>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct CertificateRow {
+    #[serde(rename = "URI")]
+    uri: Option<String>,
+    serial_number: u64,
+    not_before: String,
+    not_after: String,
+}
+
+/// Answers [`PROXY_RESOURCES`].
+pub(crate) async fn answer(ledger: &Ledger, question: &[u8]) -> Result<Vec<u8>, String> {
+    let Question { node, id, bodies } = serde_json::from_slice(question).map_err(|error| error.to_string())?;
+    let stream = ledger.holdings(&node, &id).await;
+    let encode = move || {
+        let rows = |holdings: Vec<Holding>| holdings.iter().map(|holding| row(holding, bodies)).collect::<Vec<_>>();
+        serde_json::to_vec(&stream.map(|(opened_ms, holdings)| (opened_ms, rows(holdings))))
+    };
+    // A proxy can have thousands of resources to decode.
+    tokio::task::spawn_blocking(encode).await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+}
+
+fn row(holding: &Holding, bodies: bool) -> ResourceRow {
+    let Holding { of, name, offered, held, acked, is_rejected } = holding;
+    let sent = offered.as_ref().map(|offered| offered.version());
+    let in_use = if *held == sent { offered.as_deref() } else { acked.as_deref() };
+    let references = in_use.into_iter().flat_map(Resource::refs);
+    ResourceRow {
+        r#type: of.kind().short,
+        name: name.to_string(),
+        sent: sent.map(|version| version.to_string()),
+        held: held.map(|version| version.to_string()),
+        refused: *is_rejected,
+        references: references.map(|other| format!("{}/{}", other.of.kind().short, other.name)).collect(),
+        endpoints: in_use.and_then(endpoints),
+        certificates: in_use.and_then(certificates).unwrap_or_default(),
+        body: offered.as_deref().filter(|_| bodies).and_then(to_json),
+        held_body: in_use.filter(|_| bodies && *held != sent).and_then(to_json),
+    }
+}
+
+/// The number of endpoints in an EDS resource, or in a cluster that lists its own.
+fn endpoints(resource: &Resource) -> Option<usize> {
+    let body = resource.body().clone();
+    let assignment = if resource.resource_type() == ResourceType::Cluster {
+        Cluster::decode(body).ok()?.load_assignment?
+    } else if resource.resource_type() == ResourceType::ClusterLoadAssignment {
+        ClusterLoadAssignment::decode(body).ok()?
+    } else {
+        return None;
+    };
+    Some(assignment.endpoints.iter().map(|locality| locality.lb_endpoints.len()).sum())
+}
+
+/// The certificates in an SDS secret, the leaf first.
+fn certificates(resource: &Resource) -> Option<Vec<CertificateRow>> {
+    let is_secret = resource.resource_type() == ResourceType::Secret;
+    let source = match is_secret.then(|| Secret::decode(resource.body().clone()))?.ok()?.r#type? {
+        secret::Type::TlsCertificate(certificate) => certificate.certificate_chain?,
+        secret::Type::ValidationContext(context) => context.trusted_ca?,
+        secret::Type::SessionTicketKeys(_) | secret::Type::GenericSecret(_) => return None,
+    };
+    let Specifier::InlineString(pem) = source.specifier? else { return None };
+    let parsed = pem.split_inclusive(PEM_END).filter_map(|one| CertificateInfo::from_pem(one).ok());
+    let row = |info: CertificateInfo| CertificateRow {
+        uri: info.uris.into_iter().next(),
+        serial_number: info.serial_number,
+        not_before: rfc3339(info.not_before),
+        not_after: rfc3339(info.not_after),
+    };
+    Some(parsed.map(row).collect())
+}

@@ -1,0 +1,55 @@
+//! Reports the xDS streams of this server to the server that lists the proxies of the whole cluster.
+
+use weft_api::host::{ProxyRefusal, ProxyStream, StreamsQuery, SyncState};
+use weft_model::Timestamp;
+use weft_xds::ledger::{Ledger, ProxyRecord};
+
+/// The longest name of a proxy's program that is reported. The proxy chooses it.
+const AGENT_MAX: usize = 128;
+
+/// The name of the RPC that asks a server for its xDS streams.
+pub(crate) const PROXY_STREAMS: &str = "proxy-streams";
+
+/// Answers [`PROXY_STREAMS`]. The server that asks fills in the name of this one.
+pub(crate) fn answer(ledger: &Ledger, question: &[u8]) -> Result<Vec<u8>, String> {
+    let query: StreamsQuery = serde_json::from_slice(question).map_err(|error| error.to_string())?;
+    let streams = ledger.list_enforcing(query.index).into_iter().map(|(record, in_force)| {
+        let (state, since_ms, refusal) = sync_state(&record);
+        ProxyStream {
+            node: record.identity.node_name.as_str().into(),
+            id: record.identity.node.as_str().into(),
+            server: String::new(),
+            agent: record.identity.agent.chars().take(AGENT_MAX).collect(),
+            state,
+            since: since_ms.and_then(|ms| i64::try_from(ms).ok()).map(|ms| Timestamp(ms.saturating_mul(1_000_000))),
+            in_force,
+            refusal,
+            record: query.records.then(|| serde_json::json!(record)),
+        }
+    });
+    serde_json::to_vec(&streams.collect::<Vec<_>>()).map_err(|error| error.to_string())
+}
+
+/// The state of a stream, the time since when it has this state, and the rejection that causes it.
+pub(super) fn sync_state(record: &ProxyRecord) -> (SyncState, Option<u64>, Option<ProxyRefusal>) {
+    let types = || record.types.values();
+    let nacks = || types().filter_map(|of_type| Some((of_type, of_type.last_nack.as_ref()?)));
+    // The proxy may have accepted other resources of the same type after its rejection.
+    let lasting =
+        nacks().find(|(of_type, nack)| nack.nonce == of_type.sent_nonce || record.refusal() == Some(&nack.message));
+    if let Some((_, nack)) = lasting {
+        let refusal = ProxyRefusal { resource: nack.names.join(", "), message: nack.message.clone() };
+        return (SyncState::Refused, Some(nack.at_ms), Some(refusal));
+    }
+    if let Some(message) = record.refusal() {
+        return (SyncState::Refused, None, Some(ProxyRefusal { resource: String::new(), message: message.to_owned() }));
+    }
+    let unanswered = types().filter(|of_type| of_type.sent_version != of_type.acked_version);
+    match unanswered.map(|of_type| of_type.sent_at_ms).min() {
+        None if !record.has_pending_changes() => {
+            let last_ack = types().map(|of_type| of_type.acked_at_ms).fold(record.connected_at_ms, u64::max);
+            (SyncState::InStep, Some(last_ack), None)
+        }
+        since => (SyncState::Waiting, since, None),
+    }
+}

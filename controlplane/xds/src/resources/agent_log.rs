@@ -1,0 +1,98 @@
+//! The access logs that proxies send to their agent: refused calls, and all requests while a proxy is tapped. A request
+//! that is allowed passes none of their filters.
+
+use weft_mesh::plan::ListenerForm;
+use weft_proto::envoy::accesslog::access_log_filter::FilterSpecifier;
+use weft_proto::envoy::accesslog::{
+    AccessLog, AccessLogFilter, AndFilter, ExtensionFilter, RuntimeFilter, access_log, extension_filter,
+};
+use weft_proto::envoy::core::ApiVersion;
+use weft_proto::envoy::extension::access_log_expression::ExpressionFilter;
+use weft_proto::envoy::extension::grpc_access_log::{
+    CommonGrpcAccessLogConfig, HttpGrpcAccessLogConfig, TcpGrpcAccessLogConfig,
+};
+use weft_proto::envoy::kind::FractionalPercent;
+use weft_proto::{Any, any};
+
+use super::common::{AGENT, grpc_service};
+use super::runtime;
+
+/// The names of the logs.
+pub const REFUSALS: &str = "refusals";
+pub const TAP: &str = "tap";
+
+/// The header of a proxy's own reply that names the rule which denies the request.
+pub const RULE_HEADER: &str = "x-weft-rule";
+
+/// Sends the share of all requests that the runtime layer asks for. Listeners of the form `Uniform` have a log that stays
+/// off, and keep it because they must not change.
+pub(super) fn tap(form: ListenerForm) -> AccessLog {
+    of_requests(TAP, form, switch(runtime::TAP))
+}
+
+/// Sends the requests that RBAC denies. As with [`tap`], the log of the form `Uniform` stays off.
+pub(super) fn refused_requests(form: ListenerForm) -> AccessLog {
+    let never = || {
+        let filters = vec![switch("weft.refusals"), is_denied()];
+        AccessLogFilter { filter_specifier: Some(FilterSpecifier::AndFilter(AndFilter { filters })) }
+    };
+    of_requests(REFUSALS, form, if form.reports() { is_denied() } else { never() })
+}
+
+/// Sends the connections that RBAC denies, or whose client has no certificate that the listener accepts. Other failures
+/// of the handshake are left out: health checks of the port cause them.
+pub(super) fn refused_connections() -> AccessLog {
+    let is_refused = expression(
+        "(has(connection.transport_failure_reason) && connection.transport_failure_reason.contains('CERTIFICATE')) || \
+         (has(connection.termination_details) && connection.termination_details.startsWith('rbac_access_denied'))",
+    );
+    let config = TcpGrpcAccessLogConfig { common_config: Some(to_agent(REFUSALS)) };
+    log("envoy.access_loggers.tcp_grpc", any(&config), is_refused)
+}
+
+/// Selects the requests that RBAC denies.
+pub(super) fn is_denied() -> AccessLogFilter {
+    expression("response.code_details.startsWith('rbac_access_denied')")
+}
+
+fn expression(expression: &str) -> AccessLogFilter {
+    let config = any(&ExpressionFilter { expression: expression.to_owned(), ..ExpressionFilter::default() });
+    let filter = ExtensionFilter {
+        name: "envoy.access_loggers.extension_filters.cel".to_owned(),
+        config_type: Some(extension_filter::ConfigType::TypedConfig(config)),
+    };
+    AccessLogFilter { filter_specifier: Some(FilterSpecifier::ExtensionFilter(filter)) }
+}
+
+/// Selects the percentage of requests that the runtime layer has under this key; 0 by default.
+fn switch(key: &str) -> AccessLogFilter {
+    let filter = RuntimeFilter {
+        runtime_key: key.to_owned(),
+        percent_sampled: Some(FractionalPercent::default()),
+        use_independent_randomness: true,
+    };
+    AccessLogFilter { filter_specifier: Some(FilterSpecifier::RuntimeFilter(filter)) }
+}
+
+fn of_requests(name: &str, form: ListenerForm, filter: AccessLogFilter) -> AccessLog {
+    let config = HttpGrpcAccessLogConfig {
+        common_config: Some(to_agent(name)),
+        additional_response_headers_to_log: form.reports().then(|| RULE_HEADER.to_owned()).into_iter().collect(),
+        ..HttpGrpcAccessLogConfig::default()
+    };
+    log("envoy.access_loggers.http_grpc", any(&config), filter)
+}
+
+fn to_agent(name: &str) -> CommonGrpcAccessLogConfig {
+    CommonGrpcAccessLogConfig {
+        log_name: name.to_owned(),
+        grpc_service: Some(grpc_service(AGENT.to_owned())),
+        transport_api_version: ApiVersion::V3.into(),
+        ..CommonGrpcAccessLogConfig::default()
+    }
+}
+
+fn log(name: &str, config: Any, filter: AccessLogFilter) -> AccessLog {
+    let config_type = Some(access_log::ConfigType::TypedConfig(config));
+    AccessLog { name: name.to_owned(), filter: Some(filter), config_type }
+}

@@ -1,0 +1,40 @@
+//! The resources that a client should have, next to those that it has.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::Session;
+use crate::set::{Name, Resource, ResourceType, Version};
+
+/// One resource of a stream.
+#[derive(Debug, Clone)]
+pub struct Holding {
+    pub of: ResourceType,
+    pub name: Name,
+    /// The resource in the latest set; `None`: the client has not acknowledged its removal yet.
+    pub offered: Option<Arc<Resource>>,
+    /// The version that the client has acknowledged; `None`: it has none, or its version is unknown after a NACK.
+    pub held: Option<Version>,
+    /// The resource with the version `held`, unless the client has it from an earlier stream.
+    pub acked: Option<Arc<Resource>>,
+    pub is_rejected: bool,
+}
+
+impl Session {
+    /// The resources to which the client has subscribed, and all others that it has; sorted by type and name.
+    pub fn holdings(&self) -> Vec<Holding> {
+        let Some(offer) = &self.offer else { return Vec::new() };
+        let mut holdings = Vec::new();
+        for (of, state) in self.types.iter() {
+            let subscribed = offer.set.iter(of).map(|offered| offered.name());
+            let subscribed = subscribed.filter(|name| state.subscription.covers(name));
+            for name in subscribed.chain(state.held_names()).collect::<BTreeSet<_>>() {
+                let (offered, held) = (offer.set.get(of, name).cloned(), state.held_version(name));
+                let acked = state.last(name).filter(|_| held.is_some()).cloned();
+                let is_rejected = offered.as_ref().is_some_and(|offered| state.has_rejected(offered));
+                holdings.push(Holding { of, name: name.clone(), offered, held, acked, is_rejected });
+            }
+        }
+        holdings
+    }
+}

@@ -1,0 +1,34 @@
+# generate.py writes this file from queries.toml.
+groups:
+  - name: weft
+    rules:
+      - alert: WeftEdgeErrors
+        expr: 'clamp_max((sum by (consul_source_datacenter, consul_source_service, consul_destination_datacenter, consul_destination_service) (sum by (consul_source_datacenter, consul_source_service, consul_destination_datacenter, consul_destination_service) (rate(label_replace({__name__=~"envoy_cluster_grpc_.*failure", consul_destination_service!=""}, "method", "$1", "__name__", "(.+)")[5m:15s])) > 0 or sum by (consul_source_datacenter, consul_source_service, consul_destination_datacenter, consul_destination_service) (rate(envoy_cluster_upstream_rq_xx{consul_destination_service!="", envoy_response_code_class="5"}[5m]))) or sum by (consul_source_datacenter, consul_source_service, consul_destination_datacenter, consul_destination_service) (rate(envoy_cluster_upstream_rq_xx{consul_destination_service!=""}[5m])) * 0) / (sum by (consul_source_datacenter, consul_source_service, consul_destination_datacenter, consul_destination_service) (rate(envoy_cluster_upstream_rq_xx{consul_destination_service!=""}[5m])) > 0), 1) > 0.05'
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "More than 5 % of the calls from {{ $labels.consul_source_service }} to {{ $labels.consul_destination_service }} fail."
+      - alert: WeftNoLeader
+        expr: 'sum by (job) (consul_server_isLeader{job!=""}) == 0'
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "The servers of the job {{ $labels.job }} have no leader, so writes fail."
+      - alert: WeftProxiesNotInStep
+        expr: 'sum by (job, instance) (consul_xds_server_proxies{job!="", state="waiting"}) > 0'
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Proxies of the server {{ $labels.instance }} do not acknowledge their configuration. Run: weft proxies"
+      - alert: WeftConfigurationRejected
+        expr: 'sum by (job, instance) (consul_xds_server_proxies{job!="", state="refused"}) > 0'
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Proxies of the server {{ $labels.instance }} have rejected their configuration. Run: weft proxies --detailed"
+      - alert: WeftCertificateEnds
+        expr: 'min by (consul_source_service, instance) (envoy_listener_ssl_certificate_expiration_unix_time_seconds{job!=""}) - time() < 25920'
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The certificate of {{ $labels.consul_source_service }} on {{ $labels.instance }} was not renewed and ends soon."

@@ -1,0 +1,227 @@
+//! The access logs that go to the agent, as entries of Envoy's access log service: refused calls, and all requests while
+//! the proxy is tapped. Worker threads queue the entries, and the thread of the xDS client sends them.
+
+use std::net::SocketAddr;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::{Duration, SystemTime};
+
+use tokio::sync::{mpsc, watch};
+use tokio::time::{sleep, timeout};
+use tonic::Request;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::transport::Channel;
+use weft_proto::envoy::access_log_entry::tls_properties::CertificateProperties;
+use weft_proto::envoy::access_log_entry::tls_properties::certificate_properties::{SubjectAltName, subject_alt_name};
+use weft_proto::envoy::access_log_entry::{
+    AccessLogCommon, HttpAccessLogEntry, HttpRequestProperties, HttpResponseProperties, TcpAccessLogEntry,
+    TlsProperties,
+};
+use weft_proto::envoy::access_log_service::StreamAccessLogsMessage;
+use weft_proto::envoy::access_log_service::access_log_service_client::AccessLogServiceClient;
+use weft_proto::envoy::access_log_service::stream_access_logs_message::{
+    HttpAccessLogEntries, Identifier, LogEntries, TcpAccessLogEntries,
+};
+use weft_proto::envoy::core::socket_address::PortSpecifier;
+use weft_proto::envoy::core::{Address, Node, RequestMethod, SocketAddress, address};
+use weft_proto::google::protobuf::{self, Timestamp, UInt32Value};
+
+use super::Entry;
+use crate::config::{NetAddr, RequestAttributes};
+use crate::tls::HandshakeError;
+use crate::xds::describe;
+
+/// The names of the logs.
+pub(crate) const REFUSALS: &str = "refusals";
+pub(crate) const TAP: &str = "tap";
+
+/// The header of this proxy's own reply that names the rule which denies the request.
+pub(crate) const RULE_HEADER: &str = "x-weft-rule";
+
+/// The name of the default policy as a rule.
+pub(crate) const DEFAULT_RULE: &str = "default";
+
+/// The number of entries of one log that may wait. Further entries are dropped.
+const WAITING_MAX: usize = 4096;
+
+/// The maximum number of entries in one message, and how long the proxy collects entries for a smaller message.
+const BATCH_MAX: usize = 512;
+const BATCH_PAUSE: Duration = Duration::from_millis(50);
+
+const ANSWER_MAX: Duration = Duration::from_secs(5);
+
+/// The length in bytes to which a path is shortened.
+const PATH_MAX: usize = 256;
+
+/// The percentage of requests that are tapped.
+static TAP_PERCENT: AtomicU8 = AtomicU8::new(0);
+
+/// The queues for the only control plane of this process.
+static QUEUES: OnceLock<Queues> = OnceLock::new();
+
+/// The entries are boxed, because a queue allocates room for several of them before it has any.
+struct Queues {
+    refused_requests: mpsc::Sender<Box<HttpAccessLogEntry>>,
+    refused_connections: mpsc::Sender<Box<TcpAccessLogEntry>>,
+    tapped: mpsc::Sender<Box<HttpAccessLogEntry>>,
+}
+
+/// The method of a request, and its path without the query.
+pub(crate) struct RequestLine {
+    method: RequestMethod,
+    path: String,
+}
+
+impl RequestLine {
+    pub(crate) fn of(request: &dyn RequestAttributes) -> Self {
+        let method =
+            request.header(":method").and_then(|name| RequestMethod::from_str_name(str::from_utf8(&name).ok()?));
+        let path = request.path();
+        let path = String::from_utf8_lossy(path.get(..PATH_MAX).unwrap_or(path)).into_owned();
+        Self { method: method.unwrap_or_default(), path }
+    }
+}
+
+pub(crate) fn set_tap(percent: u8) {
+    TAP_PERCENT.store(percent, Ordering::Relaxed);
+}
+
+/// Whether the next request is tapped.
+pub(crate) fn is_sampled() -> bool {
+    let percent = TAP_PERCENT.load(Ordering::Relaxed);
+    percent > 0 && rand::random_range(0..100) < percent
+}
+
+pub(crate) fn tapped(entry: &Entry<'_>, request: &RequestLine, rule: Option<&str>) {
+    queue(|queues| &queues.tapped, || of_request(entry, request, rule));
+}
+
+pub(crate) fn refused_request(entry: &Entry<'_>, request: &RequestLine, rule: &str) {
+    queue(|queues| &queues.refused_requests, || of_request(entry, request, Some(rule)));
+}
+
+/// Reports a connection that RBAC denies.
+pub(crate) fn refused_connection(entry: &Entry<'_>) {
+    queue(|queues| &queues.refused_connections, || of_connection(common(entry)));
+}
+
+/// Reports a TLS handshake if it has failed because of the client's certificate. The reasons begin as those of Envoy.
+pub(crate) fn refused_handshake(remote: Option<SocketAddr>, why: &HandshakeError) {
+    let (reason, tls_properties) = match why {
+        HandshakeError::Unwanted(id) => ("verify cert failed: SAN matcher", Some(with_peer(id))),
+        HandshakeError::NoCertificate | HandshakeError::Certificate(_) | HandshakeError::Identity(_) => {
+            ("verify cert failed: no trusted certificate", None)
+        }
+        HandshakeError::Other(_) => return,
+    };
+    let remote = remote.map(NetAddr::Ip);
+    let common = common(&Entry { remote: remote.as_ref(), ..Entry::begun(SystemTime::now()) });
+    let common = AccessLogCommon { downstream_transport_failure_reason: reason.to_owned(), tls_properties, ..common };
+    queue(|queues| &queues.refused_connections, || of_connection(common));
+}
+
+fn queue<T>(of: fn(&Queues) -> &mpsc::Sender<Box<T>>, entry: impl FnOnce() -> T) {
+    if let Some(room) = QUEUES.get().and_then(|queues| of(queues).try_reserve().ok()) {
+        room.send(Box::new(entry()));
+    }
+}
+
+fn of_connection(common: AccessLogCommon) -> TcpAccessLogEntry {
+    TcpAccessLogEntry { common_properties: Some(common), ..TcpAccessLogEntry::default() }
+}
+
+fn of_request(entry: &Entry<'_>, request: &RequestLine, rule: Option<&str>) -> HttpAccessLogEntry {
+    let (request_method, path) = (request.method.into(), request.path.clone());
+    HttpAccessLogEntry {
+        common_properties: Some(common(entry)),
+        request: Some(HttpRequestProperties { request_method, path, ..HttpRequestProperties::default() }),
+        response: Some(HttpResponseProperties {
+            response_code: entry.status.map(|status| UInt32Value { value: status.into() }),
+            response_code_details: entry.details.unwrap_or_default().to_owned(),
+            response_headers: rule.map(|rule| (RULE_HEADER.to_owned(), rule.to_owned())).into_iter().collect(),
+            ..HttpResponseProperties::default()
+        }),
+        ..HttpAccessLogEntry::default()
+    }
+}
+
+fn common(entry: &Entry<'_>) -> AccessLogCommon {
+    let started = duration(entry.started.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
+    let remote = entry.remote.and_then(|remote| if let NetAddr::Ip(ip) = remote { Some(socket(ip)) } else { None });
+    AccessLogCommon {
+        start_time: Some(Timestamp { seconds: started.seconds, nanos: started.nanos }),
+        duration: Some(duration(entry.duration)),
+        downstream_remote_address: remote,
+        tls_properties: entry.peer.map(|peer| with_peer(&peer.id)),
+        upstream_cluster: entry.cluster.unwrap_or_default().to_owned(),
+        ..AccessLogCommon::default()
+    }
+}
+
+fn duration(time: Duration) -> protobuf::Duration {
+    protobuf::Duration { seconds: time.as_secs().cast_signed(), nanos: time.subsec_nanos().cast_signed() }
+}
+
+fn socket(ip: &SocketAddr) -> Address {
+    let port_specifier = Some(PortSpecifier::PortValue(ip.port().into()));
+    let socket = SocketAddress { address: ip.ip().to_string(), port_specifier, ..SocketAddress::default() };
+    Address { address: Some(address::Address::SocketAddress(socket)) }
+}
+
+fn with_peer(id: &str) -> TlsProperties {
+    let subject_alt_name = vec![SubjectAltName { san: Some(subject_alt_name::San::Uri(id.to_owned())) }];
+    let certificate = CertificateProperties { subject_alt_name, ..CertificateProperties::default() };
+    TlsProperties { peer_certificate_properties: Some(certificate), ..TlsProperties::default() }
+}
+
+/// Sends the entries of this process through the current connection to the control plane.
+pub(crate) struct Sender {
+    pub(crate) node: Node,
+    pub(crate) token: Option<AsciiMetadataValue>,
+    pub(crate) connection: watch::Receiver<Option<Channel>>,
+}
+
+impl Sender {
+    pub(crate) async fn run(self) {
+        let (requests, connections, tapped) =
+            (mpsc::channel(WAITING_MAX), mpsc::channel(WAITING_MAX), mpsc::channel(WAITING_MAX));
+        if QUEUES
+            .set(Queues { refused_requests: requests.0, refused_connections: connections.0, tapped: tapped.0 })
+            .is_err()
+        {
+            return;
+        }
+        let http = |log_entry| LogEntries::HttpLogs(HttpAccessLogEntries { log_entry });
+        let tcp = |log_entry| LogEntries::TcpLogs(TcpAccessLogEntries { log_entry });
+        tokio::join!(
+            self.send(REFUSALS, requests.1, http),
+            self.send(REFUSALS, connections.1, tcp),
+            self.send(TAP, tapped.1, http)
+        );
+    }
+
+    /// Entries wait for a connection. A message that fails is not repeated: the agent might count its entries twice.
+    async fn send<T>(&self, log: &str, mut queue: mpsc::Receiver<Box<T>>, entries: fn(Vec<T>) -> LogEntries) {
+        let (mut batch, mut connection) = (Vec::new(), self.connection.clone());
+        while queue.recv_many(&mut batch, BATCH_MAX).await > 0 {
+            let Some(channel) = connection.wait_for(Option::is_some).await.ok().and_then(|it| it.clone()) else {
+                return;
+            };
+            let message = StreamAccessLogsMessage {
+                identifier: Some(Identifier { node: Some(self.node.clone()), log_name: log.to_owned() }),
+                log_entries: Some(entries(batch.drain(..).map(|entry| *entry).collect())),
+            };
+            let mut request = Request::new(tokio_stream::once(message));
+            if let Some(token) = self.token.clone() {
+                request.metadata_mut().insert("x-consul-token", token);
+            }
+            let mut client = AccessLogServiceClient::new(channel);
+            if let Ok(Err(status)) = timeout(ANSWER_MAX, client.stream_access_logs(request)).await {
+                tracing::debug!("the control plane has refused entries of the log {log}: {}", describe(&status));
+            }
+            if queue.len() < BATCH_MAX {
+                sleep(BATCH_PAUSE).await;
+            }
+        }
+    }
+}

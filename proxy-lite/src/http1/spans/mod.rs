@@ -1,0 +1,112 @@
+//! The spans of requests, with the names and attributes that Envoy gives them.
+//!
+//! ```text
+//! trace headers ─> Trace::begin ─┬─> the headers for the endpoint
+//!                                └─end─> Span ─> queue of the thread ─export─> collector
+//! ```
+
+mod export;
+mod headers;
+
+use std::num::{NonZeroU64, NonZeroU128};
+use std::sync::Arc;
+use std::time::Duration;
+
+use weft_metrics::TraceParent;
+
+use super::record::Outcome;
+use super::request::ForwardedRequest;
+use crate::clock;
+use crate::config::{Http, RequestAttributes as _, Target, TraceProtocol, Tracer};
+
+pub(crate) use export::export;
+
+/// The longest URL in a span, as in Envoy.
+const URL_MAX: usize = 256;
+
+/// The place of a request in its trace.
+pub(super) struct Trace {
+    protocol: TraceProtocol,
+    own: TraceParent,
+    parent_id: Option<u64>,
+    /// `None`: the trace is not recorded.
+    span: Option<Span>,
+}
+
+/// A span with its destination.
+struct Span {
+    tracer: Arc<Tracer>,
+    collector: Arc<Target>,
+    trace_id: u128,
+    id: u64,
+    parent_id: Option<u64>,
+    name: String,
+    is_server: bool,
+    /// The time since 1970.
+    start: Duration,
+    duration: Duration,
+    has_failed: bool,
+    attributes: Vec<(&'static str, String)>,
+}
+
+impl Trace {
+    /// Continues or begins the trace of a request. `None`: the trace headers pass unchanged, because the listener has no
+    /// tracer or the caller does not record its trace.
+    pub(super) fn begin(http: &Http, request: &ForwardedRequest<'_>) -> Option<Box<Self>> {
+        let (tracer, collector) = http.tracer()?;
+        let caller = headers::read(tracer.protocol, |name| request.header(name));
+        if caller.is_sampled == Some(false) {
+            return None;
+        }
+        let (trace_id, parent_id) = caller.span.unzip();
+        let own = TraceParent {
+            trace_id: trace_id.unwrap_or_else(|| rand::random::<NonZeroU128>().get()),
+            id: rand::random::<NonZeroU64>().get(),
+            is_sampled: caller.is_sampled.unwrap_or_else(|| tracer.share.includes(rand::random())),
+        };
+        let span = own.is_sampled.then(|| {
+            let text = |name| text(&request.header(name).unwrap_or_default());
+            let url = format!("{}://{}{}", text(":scheme"), text(":authority"), text(":path"));
+            Span {
+                tracer: Arc::clone(tracer),
+                collector: Arc::clone(collector),
+                trace_id: own.trace_id,
+                id: own.id,
+                parent_id,
+                name: if request.is_secured { "ingress".to_owned() } else { format!("egress {}", text(":authority")) },
+                is_server: request.is_secured,
+                start: clock::since_1970(),
+                duration: Duration::ZERO,
+                has_failed: false,
+                attributes: vec![
+                    ("http.url", url.chars().take(URL_MAX).collect()),
+                    ("http.method", text(":method")),
+                    ("guid:x-request-id", text("x-request-id")),
+                ],
+            }
+        });
+        Some(Box::new(Self { protocol: tracer.protocol, own, parent_id, span }))
+    }
+
+    /// Notes the cluster of the request, and names this span in the head for the endpoint.
+    pub(super) fn forward(&mut self, target: &Target, head: &mut Vec<u8>) {
+        headers::write(self.protocol, self.own, self.parent_id, head);
+        if let Some(span) = &mut self.span {
+            span.attributes.push(("upstream_cluster.name", target.cluster.name.clone()));
+        }
+    }
+
+    pub(super) fn end(self, duration: Duration, outcome: &Outcome) {
+        let Some(mut span) = self.span else { return };
+        // As in Envoy, a request without a response has the status 0.
+        let status = outcome.status.unwrap_or_default();
+        span.attributes.push(("http.status_code", status.to_string()));
+        span.attributes.push(("response_flags", outcome.flags.short()));
+        export::enqueue(Span { duration, has_failed: status == 0 || status >= 500, ..span });
+    }
+}
+
+/// The beginning of a header's value, so that waiting spans take little memory.
+fn text(value: &[u8]) -> String {
+    String::from_utf8_lossy(value.get(..URL_MAX).unwrap_or(value)).into_owned()
+}

@@ -1,0 +1,59 @@
+//! Reports the calls of this proxy to the control plane over OTLP, as an Envoy of `weft connect envoy` does.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use tokio::sync::watch;
+use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
+use tonic::Request;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::transport::Channel;
+use weft_proto::envoy::core::Node;
+use weft_proto::otlp::collector::metrics::v1::ExportMetricsServiceRequest;
+use weft_proto::otlp::collector::metrics::v1::metrics_service_client::MetricsServiceClient;
+use weft_proto::otlp::common::v1::{AnyValue, KeyValue, any_value};
+use weft_proto::otlp::metrics::v1::{ResourceMetrics, ScopeMetrics};
+use weft_proto::otlp::resource::v1::Resource;
+
+use crate::stats::{Deltas, Stats};
+use crate::xds::{describe, node_name};
+
+/// Envoy's default `stats_flush_interval`.
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// Sends a report after each interval, forever. A report that cannot be sent is lost: the control plane shows a gap.
+pub(crate) async fn send(
+    node: Node,
+    token: Option<AsciiMetadataValue>,
+    stats: Arc<Stats>,
+    connection: watch::Receiver<Option<Channel>>,
+) {
+    let mut deltas = Deltas::new(SystemTime::now());
+    let mut ticks = interval_at(Instant::now() + INTERVAL, INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        let metrics = deltas.next(&stats, SystemTime::now());
+        let Some(channel) = connection.borrow().clone() else { continue };
+        let scope_metrics = vec![ScopeMetrics { metrics, ..ScopeMetrics::default() }];
+        let report = ResourceMetrics { resource: Some(resource(&node)), scope_metrics, ..ResourceMetrics::default() };
+        let mut request = Request::new(ExportMetricsServiceRequest { resource_metrics: vec![report] });
+        if let Some(token) = token.clone() {
+            request.metadata_mut().insert("x-consul-token", token);
+        }
+        if let Ok(Err(status)) = timeout(INTERVAL, MetricsServiceClient::new(channel).export(request)).await {
+            tracing::debug!("the control plane has refused a report of calls: {}", describe(&status));
+        }
+    }
+}
+
+/// The attributes that identify the proxy.
+fn resource(node: &Node) -> Resource {
+    let attribute = |(key, text): (&str, &str)| KeyValue {
+        key: key.to_owned(),
+        value: Some(AnyValue { value: Some(any_value::Value::StringValue(text.to_owned())) }),
+        ..KeyValue::default()
+    };
+    let names = [("service.name", &*node.cluster), ("service.instance.id", &node.id), ("weft.node", node_name(node))];
+    Resource { attributes: names.map(attribute).into(), ..Resource::default() }
+}

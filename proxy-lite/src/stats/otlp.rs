@@ -1,0 +1,99 @@
+//! The changes of the statistics of upstreams as OTLP metrics, in the form of Envoy's OpenTelemetry sink. Without IO.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use weft_proto::otlp::metrics::v1::metric::Data;
+use weft_proto::otlp::metrics::v1::{
+    AggregationTemporality, Gauge, Histogram, HistogramDataPoint, Metric, NumberDataPoint, Sum, number_data_point,
+};
+
+use super::histogram::{BOUNDS_US, millis};
+use super::{ClusterStats, Stats};
+
+/// The end of the names of the mesh's clusters.
+const DOMAIN_END: &str = ".consul";
+
+/// The totals of a cluster that the control plane needs.
+#[derive(Debug, Default)]
+pub(super) struct Totals {
+    /// Under Envoy's names.
+    pub(super) counters: BTreeMap<&'static str, u64>,
+    /// The number of requests in each latency bucket.
+    pub(super) buckets: [u64; BOUNDS_US.len() + 1],
+    pub(super) open: u64,
+}
+
+/// Remembers what was reported last.
+pub(crate) struct Deltas {
+    time: u64,
+    clusters: BTreeMap<String, (Arc<ClusterStats>, Totals)>,
+}
+
+impl Deltas {
+    pub(crate) fn new(now: SystemTime) -> Self {
+        Self { time: nanos(now), clusters: BTreeMap::new() }
+    }
+
+    /// The metrics of the interval that ends now.
+    pub(crate) fn next(&mut self, stats: &Stats, now: SystemTime) -> Vec<Metric> {
+        let interval = (std::mem::replace(&mut self.time, nanos(now)), nanos(now));
+        let mut metrics = vec![metric("server.live".to_owned(), gauge(1, interval))];
+        let mut before = std::mem::take(&mut self.clusters);
+        let clusters = stats.clusters.lock().clone();
+        for (name, cluster) in clusters.into_iter().filter(|(name, _)| name.ends_with(DOMAIN_END)) {
+            // The counters of a cluster that was removed and added again begin at 0.
+            let last = before.remove(&name).filter(|(known, _)| Arc::ptr_eq(known, &cluster));
+            let totals = cluster.totals();
+            let changes = changes(&last.map(|(_, last)| last).unwrap_or_default(), &totals, interval);
+            metrics.extend(changes.into_iter().map(|(stat, data)| metric(format!("cluster.{name}.{stat}"), data)));
+            self.clusters.insert(name, (cluster, totals));
+        }
+        metrics
+    }
+}
+
+fn changes(last: &Totals, now: &Totals, interval: (u64, u64)) -> Vec<(&'static str, Data)> {
+    let aggregation_temporality = AggregationTemporality::Delta.into();
+    let mut changes = Vec::new();
+    for (stat, total) in &now.counters {
+        let more = total.saturating_sub(last.counters.get(stat).copied().unwrap_or(0));
+        if more > 0 {
+            let data_points = vec![point(more, interval)];
+            changes.push((*stat, Data::Sum(Sum { data_points, aggregation_temporality, is_monotonic: true })));
+        }
+    }
+    if now.buckets != last.buckets {
+        let bucket_counts: Vec<u64> =
+            now.buckets.iter().zip(last.buckets).map(|(now, last)| now.saturating_sub(last)).collect();
+        let data_points = vec![HistogramDataPoint {
+            start_time_unix_nano: interval.0,
+            time_unix_nano: interval.1,
+            count: bucket_counts.iter().sum(),
+            bucket_counts,
+            explicit_bounds: BOUNDS_US.map(millis).into(),
+            ..HistogramDataPoint::default()
+        }];
+        changes.push(("upstream_rq_time", Data::Histogram(Histogram { data_points, aggregation_temporality })));
+    }
+    changes.extend((now.open > 0).then(|| ("upstream_cx_active", gauge(now.open, interval))));
+    changes
+}
+
+fn metric(name: String, data: Data) -> Metric {
+    Metric { name, data: Some(data), ..Metric::default() }
+}
+
+fn gauge(value: u64, interval: (u64, u64)) -> Data {
+    Data::Gauge(Gauge { data_points: vec![point(value, interval)] })
+}
+
+fn point(value: u64, (start_time_unix_nano, time_unix_nano): (u64, u64)) -> NumberDataPoint {
+    let value = Some(number_data_point::Value::AsInt(value.try_into().unwrap_or(i64::MAX)));
+    NumberDataPoint { start_time_unix_nano, time_unix_nano, value, ..NumberDataPoint::default() }
+}
+
+fn nanos(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos().try_into().unwrap_or(u64::MAX)
+}
