@@ -20,6 +20,19 @@ async fn failures(mesh: &Mesh, calls: usize) -> usize {
     failed
 }
 
+/// Like [`failures`], but an ejection takes effect before the next call. Envoy's main thread ejects an instance while
+/// the worker goes on; it answers a request for statistics only after that.
+async fn failures_with_ejection(mesh: &Mesh, calls: usize) -> usize {
+    let mut failed = 0;
+    for _ in 0..calls {
+        if mesh.call().await.is_err() {
+            failed += 1;
+            mesh.web.stats("ejections_active$").await;
+        }
+    }
+    failed
+}
+
 async fn failing_instances_are_left_out(own: OwnProxy) {
     for failure in [Failure::Status, Failure::Reset, Failure::Silence] {
         let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
@@ -27,7 +40,7 @@ async fn failing_instances_are_left_out(own: OwnProxy) {
         mesh.agent.write_config(&json!({ "Kind": "service-router", "Name": "api", "Routes": [route] })).await;
         let second = mesh.add_instance("api-2").await;
         second.backend.fail(failure);
-        let failed = failures(&mesh, 200).await;
+        let failed = failures_with_ejection(&mesh, 200).await;
         assert!((1..=FAILURES_MAX).contains(&failed), "{failure:?}: {failed}");
 
         mesh.api.backend.fail(failure);
