@@ -58,6 +58,6 @@ pub use router::router;
 pub use serve::{
     ConnectionLimit, ConnectionPermit, Handshake, Limits, PerAddress, PlainText, serve, serve_unix, serve_with,
 };
-pub use ui::Ui;
+pub use ui::{Origin, Ui};
 pub use v1::views::EventStreams;
 pub use wire::rfc3339;

@@ -44,11 +44,10 @@ export function url(endpoint, query = {}) {
 export async function send({ url, method, body }, signal = AbortSignal.timeout(DEADLINE_MS), token = state.token) {
   const headers = token ? { 'X-Consul-Token': token } : undefined;
   // The agent redirects paths with dot segments, which would turn the name of a key into another endpoint.
-  const response = await fetch(url, { method, body, headers, signal, cache: 'no-store', redirect: 'error' }).catch(
-    () => {
-      throw new ApiError(0, 'The agent does not answer.');
-    },
-  );
+  const sent = fetch(state.agent + url, { method, body, headers, signal, cache: 'no-store', redirect: 'error' });
+  const response = await sent.catch(() => {
+    throw new ApiError(0, 'The agent does not answer.');
+  });
   if (!response.ok) throw new ApiError(response.status, (await response.text()).trim() || `Status ${response.status}`);
   return response;
 }

@@ -12,6 +12,8 @@ export const state = {
   saved: null,
   /** @type {{status: 'connecting' | 'live' | 'lost' | 'polling', since?: number}} The event stream. */
   stream: { status: 'connecting' },
+  /** The origin of the agent that gets the requests. */
+  agent: location.origin,
   token: sessionStorage.getItem('weft.token') ?? '',
   theme: localStorage.getItem('weft.theme') ?? 'system',
   /** Whether single keys are shortcuts. */

@@ -11,6 +11,10 @@ const SILENCE_MS = 20_000;
 const RETRY_MAX_MS = 30_000;
 const STREAMS_MAX = 3;
 
+const configured = document.querySelector('meta[name=weft-agents]')?.getAttribute('content')?.match(/\S+/g) ?? [];
+/** The agents that the page tries in turn: its own, and those of `ui_config.agents`. */
+const AGENTS = [...new Set([location.origin, ...configured])];
+
 const tab = Math.random();
 const otherTabs = new BroadcastChannel('weft.streams');
 /** The tabs that have opened a stream after this one. */
@@ -56,7 +60,9 @@ async function keepListening(closed) {
     // An older server has no stream, and a token without any permission gets none.
     if (error && !isTemporary(error)) update({ stream: { status: 'polling' } });
     else if (state.stream.status !== 'lost') update({ stream: { status: 'lost', since: Date.now() } });
-    const pause = state.stream.status === 'polling' ? RETRY_MAX_MS : Math.min(1000 * 2 ** failures, RETRY_MAX_MS);
+    if (state.stream.status === 'lost') update({ agent: AGENTS[(AGENTS.indexOf(state.agent) + 1) % AGENTS.length] });
+    const rounds = Math.floor(failures / AGENTS.length);
+    const pause = state.stream.status === 'polling' ? RETRY_MAX_MS : Math.min(1000 * 2 ** rounds, RETRY_MAX_MS);
     await new Promise((resolve) => setTimeout(resolve, pause * (0.75 + Math.random() / 2)));
   }
 }

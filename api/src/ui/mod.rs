@@ -6,6 +6,7 @@
 //! ```
 
 mod files;
+mod origins;
 mod source;
 
 use std::convert::Infallible;
@@ -27,11 +28,14 @@ use sha2::{Digest as _, Sha256};
 use tower::service_fn;
 use tower_http::compression::Compression;
 
+pub use self::origins::Origin;
 use crate::answer::{Answer, Layout};
 use crate::error::ApiError;
 use crate::query::{Plus, unescape};
 
 const INDEX: &str = "index.html";
+/// The place in `index.html` for the origins of the agents that the page may use.
+const AGENTS: &str = r#"name="weft-agents" content=""#;
 const POLICY: &str = "default-src 'self'; frame-ancestors 'none'; base-uri 'none'; form-action 'self'";
 
 /// The settings of an agent's web UI.
@@ -41,6 +45,8 @@ pub struct Ui {
     content_path: String,
     /// A directory with files to serve instead of those in the binary.
     dir: Option<PathBuf>,
+    /// The agents whose pages may use each other's API.
+    agents: Vec<Origin>,
 }
 
 impl Ui {
@@ -51,7 +57,7 @@ impl Ui {
     ///
     /// # Errors
     /// The reason why the UI cannot be served at `content_path`.
-    pub fn new(content_path: &str, dir: Option<PathBuf>) -> Result<Self, String> {
+    pub fn new(content_path: &str, dir: Option<PathBuf>, agents: Vec<Origin>) -> Result<Self, String> {
         let names = content_path.trim_matches('/');
         let is_plain = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '_');
         if !names.split('/').all(|name| !name.is_empty() && name.chars().all(is_plain)) {
@@ -60,7 +66,7 @@ impl Ui {
         if names.split('/').next() == Some("v1") {
             return Err(format!("{content_path:?} is invalid: the HTTP API is under /v1/"));
         }
-        Ok(Self { content_path: format!("/{names}/"), dir })
+        Ok(Self { content_path: format!("/{names}/"), dir, agents })
     }
 
     /// The path of the UI, with a slash at both ends.
@@ -71,6 +77,7 @@ impl Ui {
 
     /// A router that serves the UI, and passes all other requests to `api`.
     pub fn before(self, api: Router) -> Router {
+        let api = origins::allow(&self.agents, api);
         let (path, ui) = (self.content_path.clone(), Arc::new(self));
         let home = {
             let ui = Arc::clone(&ui);
@@ -103,7 +110,7 @@ impl Ui {
         answer
             // Browsers must ask again each time, so that nobody runs old scripts after an upgrade.
             .constant(CACHE_CONTROL, "no-cache")
-            .constant(CONTENT_SECURITY_POLICY, POLICY)
+            .header(CONTENT_SECURITY_POLICY, &format!("{POLICY}; connect-src 'self'{}", origins::list(&self.agents)))
             .constant(X_CONTENT_TYPE_OPTIONS, "nosniff")
             .constant(REFERRER_POLICY, "no-referrer")
             .constant(VARY, "Accept")
@@ -124,6 +131,7 @@ impl Ui {
         }
         let index = source::read(self.dir.as_ref(), INDEX).await?;
         let index = String::from_utf8_lossy(&index).replace(Self::CONTENT_PATH, &self.content_path);
+        let index = index.replace(AGENTS, &format!("{AGENTS}{}", origins::list(&self.agents)));
         Some((source::content_type(INDEX)?, index.into()))
     }
 }

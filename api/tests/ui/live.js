@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { before, it } from 'node:test';
 import { press, shows, visit, withTab } from './support/browser.js';
-import { eventually, keepDoing, startAgent, startService } from './support/processes.js';
+import { eventually, keepDoing, startAgent, startCluster, startService } from './support/processes.js';
 
 export function live() {
   let agent;
@@ -87,4 +87,28 @@ export function live() {
       },
       { expected: /net::ERR_|status of 50\d/ },
     ));
+
+  it('the page goes on with another server when its own is killed, with its view and its token', async (test) => {
+    const agents = await startCluster({ token: '6f0d3b0e-5c1a-4c58-9d53-0a4c6f1e7b21' });
+    const [own, other] = agents;
+    const register = (Service) => other.put('/v1/catalog/register', { Node: 'n', Address: '127.0.0.2', Service });
+    const use = async (tab) => {
+      await eventually('the token is valid', () => register({ Service: 'kept-before' }));
+      await tab.goto('services?q=kept');
+      await shows(tab, 'kept-before', /Live\s+as of/);
+      const killed = Date.now();
+      await Promise.all([shows(tab, 'Not live since', 'kept-before'), own.kill()]);
+      await shows(tab, /Live through 127.0.0.1:\d+/);
+      test.diagnostic(`the page was live again ${Date.now() - killed} ms after the kill`);
+      await eventually('the cluster has a leader', () => register({ Service: 'kept-after' }));
+      await shows(tab, 'kept-before', 'kept-after', '2 services');
+    };
+    await withTab(own, use, { agents, expected: /net::ERR_|status of 50\d/ });
+    const allowed = async (Origin) => {
+      const { headers } = await fetch(`${other.origin}/v1/status/leader`, { headers: { Origin } });
+      return headers.get('Access-Control-Allow-Origin');
+    };
+    assert.deepEqual([await allowed(own.origin), await allowed(`${own.origin}0`)], [own.origin, null]);
+    await Promise.all(agents.slice(1).map((agent) => agent.kill()));
+  });
 }

@@ -30,7 +30,7 @@ export function weft(command, ...words) {
 /** @param {import('../api.js').Request} request The command names the token's variable, never its secret. */
 function curl({ url, method, body }) {
   const token = state.token ? ' -H "X-Consul-Token: $WEFT_HTTP_TOKEN"' : '';
-  return `curl${token} ${shell(method && '-X', method, body && '--data-raw', body, location.origin + url)}`;
+  return `curl${token} ${shell(method && '-X', method, body && '--data-raw', body, state.agent + url)}`;
 }
 
 /**

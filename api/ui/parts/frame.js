@@ -97,7 +97,7 @@ function liveness(answers) {
       : kept
         ? ['degraded', `Not current since ${clock(kept.at)}: ${kept.error?.message}`]
         : status === 'live'
-          ? ['healthy', 'Live']
+          ? ['healthy', state.agent === location.origin ? 'Live' : `Live through ${new URL(state.agent).host}`]
           : ['unknown', status === 'polling' ? 'No event stream: read every 10 s' : 'Connecting'];
   const age = newest && health !== 'degraded' ? html` <span class="muted">as of ${clock(newest)}</span>` : nothing;
   return html`<span role="status">${mark(health, text)}</span>${age}`;

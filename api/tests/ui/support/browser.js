@@ -24,7 +24,7 @@ export const browser = await chromium.launch({ executablePath: process.env.CHROM
  * Runs `use` with a tab. Afterwards, the context must have had no console error, no alert and no request elsewhere.
  * Chromium logs each failed request as an error: `expected` matches those that the test causes.
  */
-export async function withTab(agent, use, { token = agent.token, expected = /^$/ } = {}) {
+export async function withTab(agent, use, { token = agent.token, expected = /^$/, agents = [agent] } = {}) {
   const context = await browser.newContext({
     viewport: WIDE,
     baseURL: `${agent.origin}/ui/dc1/`,
@@ -38,10 +38,8 @@ export async function withTab(agent, use, { token = agent.token, expected = /^$/
   });
   context.on('weberror', (error) => faults.push(error.error().stack));
   context.on('dialog', (dialog) => faults.push(`alert: ${dialog.message()}`) && dialog.dismiss());
-  context.on(
-    'request',
-    (request) => request.url().startsWith(`${agent.origin}/`) || faults.push(`request to ${request.url()}`),
-  );
+  const isOwn = (url) => agents.some(({ origin }) => url.startsWith(`${origin}/`));
+  context.on('request', (request) => isOwn(request.url()) || faults.push(`request to ${request.url()}`));
   if (token)
     await context.addInitScript((token) => location.host && sessionStorage.setItem('weft.token', token), token);
   const tab = await context.newPage();

@@ -1,5 +1,6 @@
 // Real agents, sidecars and small services on 127.0.0.1. `stopAll` ends what was started here.
 import { spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { createServer as httpServer } from 'node:http';
@@ -60,10 +61,27 @@ export async function eventually(what, check, deadlineMs = 60_000) {
 
 /** A server with a data directory. With `token`, ACLs deny by default and this is the management token. */
 export async function startAgent({ token = '' } = {}) {
-  const [http, grpc, dns, server] = [await freePort(), await freePort(), await freePort(), await freePort()];
+  return startServer(1, await agentPorts(), token, ['--bootstrap-expect', 1]);
+}
+
+/** A cluster of three servers, whose pages may use each other's API. */
+export async function startCluster({ token }) {
+  const all = [await agentPorts(), await agentPorts(), await agentPorts()];
+  const origins = JSON.stringify(all.map(({ http }) => `http://127.0.0.1:${http}`));
+  const settings = `encrypt = "${randomBytes(32).toString('base64')}" ui_config { agents = ${origins} }`;
+  const joins = all.flatMap(({ server }) => ['--retry-join', `127.0.0.1:${server}`]);
+  const flags = ['--bootstrap-expect', all.length, '--hcl', settings, ...joins];
+  return Promise.all(all.map((ports, at) => startServer(at + 1, ports, token, flags)));
+}
+
+async function agentPorts() {
+  return { http: await freePort(), grpc: await freePort(), dns: await freePort(), server: await freePort() };
+}
+
+async function startServer(number, { http, grpc, dns, server }, token, flags) {
   const acl = `acl { enabled = true default_policy = "deny" tokens { initial_management = "${token}" agent = "${token}" } }`;
   const args = [
-    ...['agent', '--server', '--bootstrap-expect', 1, '--node', 'server-1', '--bind', '127.0.0.1'],
+    ...['agent', '--server', '--node', `server-${number}`, '--bind', '127.0.0.1', ...flags],
     ...['--http-port', http, '--grpc-port', grpc, '--dns-port', dns, '--server-port', server],
     ...[
       '--data-dir',

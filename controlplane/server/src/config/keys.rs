@@ -271,6 +271,7 @@ const KEYS: &[(&str, Read)] = &[
     ("tls_min_version", |draft, value| least_version(draft, |draft| &mut draft.tls, value)),
     ("translate_wan_addrs", |draft, value| read::into(&mut draft.translate_wan_addrs, read::boolean(value))),
     ("ui", |draft, value| set(&mut draft.http.ui.enabled, read::boolean(value))),
+    ("ui_config.agents", |draft, value| add(&mut draft.http.ui.agents, super::ui::origins(value))),
     ("ui_config.content_path", |draft, value| set(&mut draft.http.ui.content_path, read::text(value))),
     ("ui_config.dir", |draft, value| file(&mut draft.http.ui.dir, value)),
     ("ui_config.enabled", |draft, value| set(&mut draft.http.ui.enabled, read::boolean(value))),
