@@ -29,8 +29,6 @@ pub use v3::service::ext_proc::v3 as external_processing;
 pub use v3::service::ratelimit::v3 as rate_limits;
 pub use v3::service::runtime::v3 as runtime;
 pub use v3::r#type::matcher::v3 as matcher;
-pub use v3::r#type::metadata::v3 as metadata;
-pub use v3::r#type::tracing::v3 as tracing_tags;
 pub use v3::r#type::v3 as kind;
 
 /// The protobuf packages of Envoy's network, HTTP and listener filters.

@@ -1,5 +1,6 @@
 //! What proxies report about single calls: those that they refuse, and all requests while they are tapped.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -33,6 +34,8 @@ pub struct RefusalQuery {
     pub service: Option<ServiceName>,
     pub from: Option<ServiceName>,
     pub to: Option<ServiceName>,
+    /// The services that the token may read; `None`: all. A recent refusal needs one of them at either end.
+    pub readable: Option<BTreeSet<ServiceName>>,
 }
 
 /// The refusals in a window.

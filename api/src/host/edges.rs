@@ -5,7 +5,7 @@ use std::future::ready;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use weft_model::{Datacenter, ServiceName, Timestamp};
 
 use super::ServersAsked;
@@ -103,6 +103,14 @@ pub struct ObservedService {
     pub trend: Vec<Option<f64>>,
     /// The number of the service's own proxies that report.
     pub reporting: usize,
+    /// Since when the service's own proxies report; `None`: none does.
+    #[serde(serialize_with = "as_text")]
+    pub reporting_since: Option<Timestamp>,
+}
+
+#[allow(clippy::ref_option)] // the signature that serde calls
+fn as_text<S: Serializer>(time: &Option<Timestamp>, serializer: S) -> Result<S::Ok, S::Error> {
+    time.map(crate::wire::rfc3339).serialize(serializer)
 }
 
 /// The figures of edges over time.

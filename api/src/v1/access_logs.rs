@@ -12,12 +12,12 @@ use serde_json::{Value, json};
 use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
 
-use super::edges::window;
+use super::edges;
 use crate::access::{self, AclFilter};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::{Refusal, RefusalCount, RefusalQuery, RefusedPair, TapEvent, TapQuery, TappedRequest};
+use crate::host::{EdgeQuery, Refusal, RefusalCount, RefusalQuery, RefusedPair, TapEvent, TapQuery, TappedRequest};
 use crate::wire::rfc3339;
 
 const WINDOW_USUAL: Duration = Duration::from_secs(3600);
@@ -28,9 +28,8 @@ const RATE_MAX: u16 = 1000;
 
 /// Returns who was refused by which rule.
 pub(crate) async fn refusals(call: Call) -> Outcome {
-    let window = window(call.query.text("window"), WINDOW_USUAL)?;
-    let query =
-        RefusalQuery { window, service: name(&call, "service"), from: name(&call, "from"), to: name(&call, "to") };
+    let EdgeQuery { window, service, from, to, readable } = edges::query(&call, WINDOW_USUAL)?;
+    let query = RefusalQuery { window, service, from, to, readable };
     let (refusals, servers) = call.host.access_logs.refusals(query).await;
     let filter = call.acl_filter(&call.host.store.current())?;
     let is_shown = |pair: &RefusedPair| {

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::json;
-use weft_mesh::authz;
+use weft_mesh::calls::Rulings;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::catalog::ServiceKind;
-use weft_model::intention::{Action, DefaultPolicy, Rule};
+use weft_model::intention::Action;
 use weft_model::{Datacenter, GoDuration, ServiceName};
 use weft_state::StateView;
 
@@ -68,11 +68,10 @@ pub(crate) async fn summary(call: Call) -> Outcome {
     let state = call.host.store.current();
     let view = StateView::new(&state);
     let mesh_gateways = view.instances_of(ServiceKind::MeshGateway);
-    let judge = Judge {
-        default: call.host.mesh.default_policy(&view),
+    let mut judge = Judge {
+        rulings: Rulings::new(&call.host.mesh, &view),
         mesh_gateways: mesh_gateways.iter().map(|gateway| &gateway.service.value.name).collect(),
         filter: call.acl_filter(&state)?,
-        view: &view,
     };
     let edges = edges.into_iter().map(|edge| judge.row(edge)).collect();
     Ok(Answer::json(SummaryRow { window, since: rfc3339(since), servers, omitted, edges, services, total }))
@@ -87,7 +86,7 @@ pub(crate) async fn history(call: Call) -> Outcome {
     Ok(Answer::json(json!({ "Step": history.step.as_secs() * 1000, "Servers": history.servers, "Points": points })))
 }
 
-fn query(call: &Call, usual: Duration) -> Result<EdgeQuery, ApiError> {
+pub(super) fn query(call: &Call, usual: Duration) -> Result<EdgeQuery, ApiError> {
     let name = |parameter| Some(call.query.text(parameter)).filter(|name| !name.is_empty()).map(ServiceName::from);
     let (service, from, to) = (name("service"), name("from"), name("to"));
     let state = call.host.store.current();
@@ -103,7 +102,7 @@ fn query(call: &Call, usual: Duration) -> Result<EdgeQuery, ApiError> {
     Ok(EdgeQuery { window: window(call.query.text("window"), usual)?, service, from, to, readable })
 }
 
-pub(super) fn window(text: &str, usual: Duration) -> Result<Duration, ApiError> {
+fn window(text: &str, usual: Duration) -> Result<Duration, ApiError> {
     if text.is_empty() {
         return Ok(usual);
     }
@@ -115,14 +114,13 @@ pub(super) fn window(text: &str, usual: Duration) -> Result<Duration, ApiError> 
 
 /// Finds the rule that decides about an edge now.
 struct Judge<'a> {
-    view: &'a StateView<'a>,
-    default: DefaultPolicy,
+    rulings: Rulings<'a>,
     mesh_gateways: BTreeSet<&'a ServiceName>,
     filter: AclFilter<'a>,
 }
 
 impl Judge<'_> {
-    fn row(&self, edge: ObservedEdge) -> EdgeRow {
+    fn row(&mut self, edge: ObservedEdge) -> EdgeRow {
         let (allowed, rule) = self.decision(&edge).unzip();
         let ObservedEdge { from, to, datacenter, peer, figures, last_call, last_heard } = edge;
         let (last_call, last_heard) = (last_call.map(rfc3339), rfc3339(last_heard));
@@ -132,19 +130,13 @@ impl Judge<'_> {
 
     /// Whether at least some requests are allowed, and by which rule. `None` if the token may not read the intentions,
     /// or if they do not decide: a peer has its own, and a mesh gateway forwards the connections of others.
-    fn decision(&self, edge: &ObservedEdge) -> Option<(bool, String)> {
+    fn decision(&mut self, edge: &ObservedEdge) -> Option<(bool, String)> {
         let may_read = self.filter.allows(&Permission::Intention(edge.to.to_string(), AccessLevel::Read));
         if !may_read || !edge.peer.is_empty() || self.mesh_gateways.contains(&edge.from) {
             return None;
         }
-        let intentions = self.view.enforced_intentions_to(&edge.to);
-        let by_default = (self.default == DefaultPolicy::Allow, "default policy".to_owned());
-        let Some(intention) = authz::deciding(&intentions, &edge.from) else { return Some(by_default) };
-        let allows = match &intention.rule {
-            Rule::Action(action) => *action == Action::Allow,
-            Rule::Permissions(all) if all.iter().any(|one| !one.audit && one.action == Some(Action::Allow)) => true,
-            Rule::Permissions(_) => return Some(by_default),
-        };
-        Some((allows, format!("{} → {}", intention.source, intention.destination)))
+        let ruling = self.rulings.of(&edge.from, &edge.to);
+        let rule = ruling.intention.map_or("default policy".to_owned(), |(from, to)| format!("{from} → {to}"));
+        Some((ruling.action != Some(Action::Deny), rule))
     }
 }

@@ -49,11 +49,12 @@ export function intention(id) {
 }
 
 /** The fields of an intention that a write sets. */
-function bodyOf({ Action, Permissions, Description }) {
+function bodyOf({ Action, Permissions, Description, Audit }) {
   return {
     Action: Action || undefined,
     Permissions: Action ? undefined : Permissions,
     Description: Description || undefined,
+    Audit: Audit || undefined,
   };
 }
 

@@ -10,7 +10,7 @@ import { facts, section, tabs } from '../parts/controls.js';
 import { weft } from '../parts/equivalents.js';
 import { graph } from '../parts/graph.js';
 import { intentionTable } from '../parts/intention-table.js';
-import { chips, intentionHref, mark, nodeLink, serviceLink } from '../parts/marks.js';
+import { callerLink, chips, intentionHref, mark, nodeLink, serviceLink } from '../parts/marks.js';
 import { ofServices } from '../parts/picture.js';
 import { proxyTable, shownProxies } from '../parts/rollout.js';
 import { empty, note, shown } from '../parts/states.js';
@@ -75,7 +75,7 @@ const notRegistered = (name, answer) =>
 
 /** @returns {Tab} */
 function traffic(name) {
-  const { topology, edges, refusals, mesh } = readMesh();
+  const { topology, edges, mesh } = readMesh();
   const own = find(mesh, name);
   const view = (own) => {
     const near = around(mesh, [own]);
@@ -83,7 +83,7 @@ function traffic(name) {
       const calls = near.calls.filter((call) => call[end] === own);
       return calls.length ? section(title, callTable(title, calls, [other]), windowText()) : nothing;
     };
-    const recent = refusals.value?.Recent.filter((refusal) => refusal.To === name || refusal.From === name) ?? [];
+    const recent = endpoints.refusals({ window: currentWindow(), service: name }).value?.Recent ?? [];
     return html`
       ${missingFigures(edges)} ${edges.value ? silence(own) : nothing}
       ${
@@ -129,7 +129,7 @@ function recentRefusals(refusals) {
     'Newest refusals',
     [
       { name: 'Time', cell: (row) => clock(row.Time) },
-      { name: 'Caller', cell: (row) => html`${serviceLink(row.From)} <span class="muted">${row.Address}</span>` },
+      { name: 'Caller', cell: (row) => html`${callerLink(row)} <span class="muted">${row.Address}</span>` },
       { name: 'Callee', cell: (row) => serviceLink(row.To) },
       {
         name: 'Request',

@@ -47,6 +47,11 @@ export function serviceLink(service) {
   return html`${address ? html`<a href=${address}>${named.name}</a>` : named.name === '*' ? '* (all services)' : named.name}${place}`;
 }
 
+/** @param {{From: string | null, Peer: string | null}} call a refusal or a tapped request */
+export function callerLink({ From, Peer }) {
+  return serviceLink(From && { name: From, place: Peer ? `peer ${Peer}` : undefined });
+}
+
 /** @param {string} name */
 export function nodeLink(name) {
   return html`<a href=${href(['nodes', name])}>${name}</a>`;

@@ -2,11 +2,11 @@
 // The live requests of a service. The tap takes a connection of its own and makes the proxies report each request,
 // so it runs only after a click, and ends when the page is left or hidden.
 import { lines, send, url } from '../api.js';
-import { clock, duration, ruleName } from '../format.js';
+import { UNKNOWN, clock, duration, ruleName } from '../format.js';
 import { html, nothing } from '../lit.js';
 import { redraw, setForm, state } from '../store.js';
 import { field, form } from './controls.js';
-import { mark, serviceLink } from './marks.js';
+import { callerLink, mark, serviceLink } from './marks.js';
 import { empty, problem } from './states.js';
 import { numberColumn, table } from './table.js';
 
@@ -72,8 +72,8 @@ function requestTable(rows) {
     'Requests',
     [
       { name: 'Time', cell: (row) => clock(row.Time) },
-      { name: 'Caller', cell: (row) => serviceLink(row.From) },
-      { name: 'Callee', cell: (row) => serviceLink(row.To) },
+      { name: 'Caller', cell: callerLink },
+      { name: 'Callee', cell: (row) => (row.To ? serviceLink(row.To) : UNKNOWN) },
       { name: 'Request', cell: (row) => html`<code>${row.Method} ${row.Path}</code>`, look: 'wrap' },
       numberColumn(
         'Status',

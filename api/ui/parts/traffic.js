@@ -7,7 +7,7 @@ import { callState, healthOfErrors, isUsed, join } from '../mesh.js';
 import { href, param } from '../router.js';
 import { state } from '../store.js';
 import { choice } from './controls.js';
-import { intentionHref, mark, serviceHref, serviceLink } from './marks.js';
+import { callerLink, intentionHref, mark, serviceHref, serviceLink } from './marks.js';
 import { partlyAnswered, problem } from './states.js';
 import { numberColumn, table, textColumn } from './table.js';
 
@@ -118,14 +118,14 @@ export function remark({ from, edge, refused }) {
 
 /** @param {any[]} pairs of `/v1/weft/refusals` */
 export function refusalTable(pairs) {
-  const why = ({ From, To, Rule }) =>
-    From
+  const why = ({ From, Peer, To, Rule }) =>
+    From && !Peer
       ? html`<a href=${href(['intentions'], { view: 'explain', from: From, to: To })}>${ruleName(Rule)}</a>`
       : ruleName(Rule);
   return table(
     'Refused calls',
     [
-      { name: 'Caller', cell: (pair) => serviceLink(pair.From) },
+      { name: 'Caller', cell: callerLink },
       { name: 'Callee', cell: (pair) => serviceLink(pair.To) },
       { name: 'Refused by', cell: why },
       numberColumn('Tries', (pair) => pair.Count, number),

@@ -36,6 +36,24 @@ pub struct Ruling {
     pub intention: Option<(ServiceName, ServiceName)>,
 }
 
+/// Finds the rulings about many pairs of services, and reads the intentions of each called service once.
+pub struct Rulings<'a> {
+    mesh: &'a Mesh,
+    view: &'a StateView<'a>,
+    guards: BTreeMap<ServiceName, Guard>,
+}
+
+impl<'a> Rulings<'a> {
+    #[must_use]
+    pub fn new(mesh: &'a Mesh, view: &'a StateView<'a>) -> Self {
+        Self { mesh, view, guards: BTreeMap::new() }
+    }
+
+    pub fn of(&mut self, from: &ServiceName, to: &ServiceName) -> Ruling {
+        ruling(self.guards.entry(to.clone()).or_insert_with(|| Guard::of(self.mesh, self.view, to)), from)
+    }
+}
+
 /// All declared calls, sorted by caller. An upstream counts for each service to which its discovery chain leads.
 #[must_use]
 pub fn declared(mesh: &Mesh, view: &StateView<'_>) -> Vec<DeclaredCall> {
@@ -52,11 +70,9 @@ pub fn declared(mesh: &Mesh, view: &StateView<'_>) -> Vec<DeclaredCall> {
             is_upstream.insert((from.clone(), service, datacenter, peer), true);
         }
     }
-    let mut guards = BTreeMap::new();
+    let mut rulings = Rulings::new(mesh, view);
     let calls = is_upstream.into_iter().map(|((from, to, datacenter, peer), is_upstream)| {
-        let ruling = peer
-            .is_empty()
-            .then(|| ruling(guards.entry(to.clone()).or_insert_with(|| Guard::of(mesh, view, &to)), &from));
+        let ruling = peer.is_empty().then(|| rulings.of(&from, &to));
         DeclaredCall { from, to, datacenter, peer, is_upstream, ruling }
     });
     calls.collect()

@@ -291,6 +291,11 @@ pub(crate) fn entry(entry: &ConfigEntry) -> Vec<Notice> {
 fn values(config: &Opaque<'_>, notices: &mut Vec<Notice>) {
     config.port("bind_port", notices);
     check_tracing(config, notices);
+    let stats = config.parsed("weft_stats", notices, |text| Ok(text.to_owned()));
+    if let Some(other) = stats.filter(|text| !["", "essential", "all"].contains(&text.as_str())) {
+        let reason = format!("Config weft_stats is {other:?}, so no Envoy starts: expected \"essential\" or \"all\"");
+        notices.push(config.notice(reason));
+    }
     for number in [
         "local_connect_timeout_ms",
         "local_request_timeout_ms",

@@ -124,6 +124,19 @@ fn the_first_of_many_permissions_that_deny_is_named() {
 }
 
 #[test]
+fn the_denials_of_a_long_list_do_not_repeat_its_permissions_that_allow() {
+    let paths: Vec<String> = (0..200).map(|number| format!("/{number}/")).collect();
+    let action = |position| if position < 100 { Action::Allow } else { Action::Deny };
+    let all: Vec<_> = paths.iter().enumerate().map(|(position, path)| (action(position), path.as_str())).collect();
+    let terms = Terms { default: DefaultPolicy::Deny, protocol: Protocol::Http, guard_paths: true };
+    let compiled = compile(&permissions(&all), terms, DOMAIN);
+    assert!(!format!("{:?}", compiled.denials).contains("/7/"));
+    let request = Request { method: "GET".into(), path: "/150/x".into(), ..Request::default() };
+    let named = evaluate_denials(&compiled, &spiffe_id(&"web".into(), &"dc1".into(), DOMAIN), &request);
+    assert_eq!(named, Some(format!("web~{DESTINATION}#150@1").as_str()));
+}
+
+#[test]
 fn a_check_treats_permissions_as_denial() {
     let intentions = permissions(&[(Action::Allow, "/")]);
     let terms = Terms { default: DefaultPolicy::Allow, protocol: Protocol::Http, guard_paths: true };

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use tokio::sync::Semaphore;
 use weft_mesh::Mesh;
 use weft_mesh::lint::{self, Code, Finding};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
@@ -40,6 +41,7 @@ pub(crate) async fn lint(call: Call) -> Outcome {
 pub(crate) async fn lint_entries(call: Call) -> Outcome {
     // Only in the primary datacenter can config entries be applied.
     call.require_primary()?;
+    call.require_now(&Permission::Any(NamedResource::Service, AccessLevel::Read))?;
     on_own_thread(move || {
         let (entries, before) = (decode(&call)?, call.host.store.current());
         for need in entries.iter().filter_map(|entry| entry.kind().permission(entry.name(), AccessLevel::Read)) {
@@ -67,8 +69,12 @@ pub(crate) async fn lint_entries(call: Call) -> Outcome {
     .await
 }
 
-/// Linting plans the configuration of every proxy, which takes too long for a thread of the runtime.
+/// Linting plans the configuration of every proxy, which takes too long for a thread of the runtime. Only one
+/// request lints at a time, also after its client has left.
 async fn on_own_thread(find: impl FnOnce() -> Result<BTreeSet<Finding>, ApiError> + Send + 'static) -> Outcome {
+    static TURN: Semaphore = Semaphore::const_new(1);
+    let turn = TURN.acquire().await;
+    let find = move || (find(), turn).0;
     tokio::task::spawn_blocking(find).await.map_err(|_| ApiError::failed("internal error"))?.map(Answer::json)
 }
 

@@ -56,6 +56,9 @@ struct ProxyRow {
     since: Option<String>,
     in_force: bool,
     refusal: Option<ProxyRefusal>,
+    /// A refusal can quote resources, so it needs the permission for them.
+    #[serde(skip)]
+    shows_refusal: bool,
     /// With `detailed`: the proxy's elements in the lists of its servers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     streams: Vec<Value>,
@@ -112,6 +115,7 @@ fn registered(call: &Call, view: &StateView<'_>) -> Result<Vec<ProxyRow>, ApiErr
             since: None,
             in_force: false,
             refusal: None,
+            shows_refusal: reads_all || acl_filter.allows(&access::service(service, AccessLevel::Write)),
             streams: Vec::new(),
         })
     };
@@ -134,7 +138,7 @@ impl ProxyRow {
         self.server = Some(stream.server);
         self.state = stream.state;
         self.since = stream.since.map(rfc3339);
-        self.refusal = stream.refusal;
+        self.refusal = stream.refusal.filter(|_| self.shows_refusal);
     }
 }
 

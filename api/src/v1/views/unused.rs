@@ -18,7 +18,8 @@ use crate::host::EdgeSummary;
 pub(super) const WINDOW: Duration = Duration::from_secs(3600);
 
 /// The intentions between two services without a call in `summary`, which covers [`WINDOW`]. There are none if calls
-/// may be missing: those of a silent or restarted server, of another datacenter, or of a caller that does not report.
+/// may be missing: those of a silent or restarted server, of another datacenter, or of a caller that has not reported
+/// for the whole time.
 pub(super) fn intentions(
     view: &StateView<'_>,
     summary: &EdgeSummary,
@@ -30,7 +31,8 @@ pub(super) fn intentions(
     if !is_complete || !view.datacenters().is_empty() {
         return Vec::new();
     }
-    let reporting: BTreeSet<_> = summary.services.iter().filter(|one| one.reporting > 0).map(|one| &one.name).collect();
+    let reporting = summary.services.iter().filter(|one| one.reporting_since.is_some_and(|at| now.since(at) >= WINDOW));
+    let reporting: BTreeSet<_> = reporting.map(|one| &one.name).collect();
     let used = summary.edges.iter().filter(|edge| edge.last_call.is_some() || edge.figures.connections > Some(0));
     let used: BTreeSet<_> = used.map(|edge| (&edge.from, &edge.to)).collect();
     let mut findings = Vec::new();
@@ -74,7 +76,7 @@ mod tests {
 
     #[test]
     fn only_a_reporting_caller_without_a_call_in_a_whole_hour_is_named() {
-        let sources = [("web", "allow"), ("idle", "allow"), ("silent", "allow"), ("denied", "deny")];
+        let sources = [("web", "allow"), ("idle", "allow"), ("silent", "allow"), ("new", "allow"), ("denied", "deny")];
         let sources = sources.map(|(name, action)| json!({"Name": name, "Action": action}));
         let entry = ConfigEntry::decode(json!({"Kind": "service-intentions", "Name": "api", "Sources": sources}));
         let command = Command::ConfigUpsert { entry: entry.unwrap().into(), cas: None };
@@ -85,6 +87,7 @@ mod tests {
             figures: Figures::default(),
             trend: Vec::new(),
             reporting: 1,
+            reporting_since: Some(Timestamp((name == "new").into())),
         };
         let edge = ObservedEdge {
             from: "web".into(),
@@ -95,7 +98,7 @@ mod tests {
             last_call: Some(Timestamp(1)),
             last_heard: Timestamp(1),
         };
-        let services = ["web", "idle", "denied"].map(service).into();
+        let services = ["web", "idle", "new", "denied"].map(service).into();
         let summary = EdgeSummary { edges: vec![edge], services, ..EdgeSummary::default() };
         let found = |after: Duration| {
             let findings = intentions(&StateView::new(&state), &summary, Timestamp(0).plus(after), &|_| true);

@@ -66,16 +66,19 @@ impl Edges {
     }
 
     async fn unused(&self, client: &Client) -> Result<View, Failure> {
-        let request = self.calls.request(client, PATH).param_if("window", self.calls.window.is_none().then_some("1h"));
+        // Without `from` and `to`, the answer also says which callers report.
+        let request = client.get(PATH).param("window", self.calls.window.as_deref().unwrap_or("1h"));
         let answer = request.fetch().await.context("Error reading the calls")?;
         let intentions = client.get("/v1/connect/intentions").fetch().await.context("Error listing intentions")?;
         let is = |wanted: &Option<String>, name: &Value| wanted.as_ref().is_none_or(|wanted| name == wanted.as_str());
         let unused = rows(&intentions).iter().filter(|intention| allows_one_pair(intention)).filter_map(|intention| {
             let (from, to) = (&intention["SourceName"], &intention["DestinationName"]);
+            let caller = rows(&answer["Services"]).iter().find(|service| service["Name"] == *from)?;
+            let since = caller["ReportingSince"].as_str()?;
             let edges = rows(&answer["Edges"]).iter().filter(|edge| edge["From"] == *from && edge["To"] == *to);
             let last_call = edges.clone().filter_map(|edge| edge["LastCall"].as_str()).max();
             let is_listed = is(&self.calls.from, from) && is(&self.calls.to, to) && !edges.clone().any(is_used);
-            is_listed.then(|| json!({ "From": from, "To": to, "LastCall": last_call }))
+            is_listed.then(|| json!({ "From": from, "To": to, "LastCall": last_call, "ReportingSince": since }))
         });
         let unused: Vec<Value> = unused.collect();
         let text = unused_listing(&unused, &answer) + &figures::incomplete(&answer);
@@ -149,12 +152,12 @@ fn refused_listing(answer: &Value) -> String {
 
 fn unused_listing(unused: &[Value], answer: &Value) -> String {
     if unused.is_empty() {
-        return "Every intention that allows calls between two services has had calls.\n".to_owned();
+        return "No caller that reports has an unused intention.\n".to_owned();
     }
-    let heading = ["From", "To", "Last call"].map(str::to_owned);
-    let rows = unused
-        .iter()
-        .map(|pair| [plain(&pair["From"]), plain(&pair["To"]), pair["LastCall"].as_str().unwrap_or("-").to_owned()]);
+    let heading = ["From", "To", "Last call", "Caller reports since"].map(str::to_owned);
+    let rows = unused.iter().map(|pair| {
+        ["From", "To", "LastCall", "ReportingSince"].map(|key| pair[key].as_str().unwrap_or("-").to_owned())
+    });
     let table = output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>());
     let since = plain(&answer["Since"]);
     format!("{table}Only the calls of this datacenter's proxies since {since} are known.\n")

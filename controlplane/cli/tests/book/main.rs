@@ -42,6 +42,7 @@ fn check(is_selected: impl Fn(&Block) -> bool) {
     }
     let mut pages = vec![clone.join("README.md")];
     pages.extend(std::fs::read_dir(clone.join("docs/book")).unwrap().map(|entry| entry.unwrap().path()));
+    pages.retain(|page| page.is_file());
     pages.sort();
     let chosen = std::env::var("BOOK").unwrap_or_default();
     let chosen: Vec<_> = chosen.split(',').filter(|name| !name.is_empty()).collect();

@@ -166,9 +166,10 @@ async fn consul_configuration_files_form_a_cluster() {
         other => Err(format!("{other:?}: {}", agent.log())),
     });
     waited.await;
-    for note in ["ui_config: has no effect", "enable_syslog: has no effect", "127.0.83.1:8300 is tried as well"] {
+    for note in ["enable_syslog: has no effect", "127.0.83.1:8300 is tried as well"] {
         assert!(agent.log().contains(note), "{note}: {}", agent.log());
     }
+    assert!(agent.try_send("GET", "/ui/", "").await.unwrap().text().contains("<title>weft</title>"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -162,14 +162,15 @@ async fn a_client_agent_lists_the_proxies_of_all_servers_and_names_a_dead_one() 
     let first = sidecar.response().await;
     sidecar.acknowledge(first);
     let agent = cluster.agent(9).await;
-    let listed = agent.get("/v1/weft/proxies?all").await;
-    assert_eq!(
-        (&listed["Servers"]["Answered"], &listed["Proxies"][0]["Server"]),
-        (&json!(3), &json!("n2")),
-        "{listed}"
-    );
-    let resources = agent.get("/v1/weft/proxies/n1/web-sidecar-proxy/resources").await;
-    assert_eq!(resources["Resources"][0]["Name"], "roots", "{resources}");
+    // Each server has half a second for its answer.
+    until_ok("all servers answer", Duration::from_secs(30), async || {
+        let listed = agent.get("/v1/weft/proxies?all").await;
+        let resources = agent.get("/v1/weft/proxies/n1/web-sidecar-proxy/resources").await;
+        let found =
+            [&listed["Servers"]["Answered"], &listed["Proxies"][0]["Server"], &resources["Resources"][0]["Name"]];
+        if json!(found) == json!([3, "n2", "roots"]) { Ok(()) } else { Err(format!("{listed} {resources}")) }
+    })
+    .await;
 
     cluster.servers[1].kill();
     let address = format!("{}:8500", agent.setup.address);

@@ -96,7 +96,8 @@ async fn edges_count_every_call(own: OwnProxy) {
     assert_eq!((stat.code, states), (0, vec!["healthy"; 2]), "{}{}", stat.stdout, stat.stderr);
     let unused = run(&["edges", "--http-addr", &address, "--unused", "--format", "json"]).await;
     let unused: Value = serde_json::from_str(&unused.stdout).unwrap();
-    assert_eq!(unused["Unused"], json!([{ "From": "web", "To": "idle", "LastCall": null }]));
+    let since = unused["Unused"][0]["ReportingSince"].as_str().unwrap();
+    assert_eq!(unused["Unused"], json!([{ "From": "web", "To": "idle", "LastCall": null, "ReportingSince": since }]));
 }
 
 #[tokio::test]

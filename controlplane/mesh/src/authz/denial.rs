@@ -12,6 +12,10 @@ use super::{Authorization, Principal, Terms, by_default, compile, condition};
 /// The name of the default policy as a rule.
 pub const DEFAULT_RULE: &str = "default";
 
+/// The limit of the product of the numbers of an intention's permissions that allow and that deny, up to which denials
+/// exclude the earlier permissions that allow. Without that, denials also match some allowed requests, whose rule nobody reads.
+const EXCLUSIONS_MAX: usize = 1000;
+
 /// A rule that denies. Of the denials that match a request, the one whose name is first in lexicographic order decides, as
 /// among the policies of Envoy's RBAC filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,13 +60,17 @@ pub(super) fn of(intention: &Intention, principal: &Principal, terms: Terms) -> 
 /// The position and the condition of each permission that denies. A condition excludes the earlier permissions, except
 /// denials whose names are first anyway: otherwise the conditions of a long list would grow with the square of its length.
 fn of_permissions(intention: &Intention, permissions: &[Permission], terms: Terms) -> Vec<(usize, Expr)> {
+    let denying = permissions.iter().filter(|permission| condition::action(permission) == Action::Deny).count();
+    // A request that a permission allows can still be refused for its token.
+    let excludes_allowed = intention.jwt.is_some() || denying * (permissions.len() - denying) <= EXCLUSIONS_MAX;
     let mut conditions = Vec::new();
     let mut earlier: Vec<(Option<String>, Expr)> = Vec::new();
     for (position, permission) in permissions.iter().enumerate().filter(|(_, permission)| !permission.audit) {
         let matches = condition::permission(permission, terms.guard_paths);
         let denial = (condition::action(permission) == Action::Deny).then(|| name(intention, Some(position)));
         if let Some(own) = &denial {
-            let excluded = earlier.iter().filter(|(other, _)| other.as_ref().is_none_or(|other| other > own));
+            let excluded =
+                earlier.iter().filter(|(other, _)| other.as_ref().map_or(excludes_allowed, |other| other > own));
             let excluded = excluded.map(|(_, matches)| matches.clone().not());
             conditions.push((position, Expr::all(std::iter::once(matches.clone()).chain(excluded).collect())));
         }

@@ -113,8 +113,8 @@ pub fn header_fault(name: &str, value: &str) -> Option<String> {
     command_fault(value)
 }
 
-/// The first invalid command in a header value.
-fn command_fault(value: &str) -> Option<String> {
+/// The first invalid command in a header value or in the format of an access log.
+pub(super) fn command_fault(value: &str) -> Option<String> {
     let mut rest = value;
     while let Some(start) = rest.find('%') {
         let after = &rest[start + 1..];

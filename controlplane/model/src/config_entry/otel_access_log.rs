@@ -7,6 +7,7 @@ use std::str::FromStr;
 
 use serde::Deserialize;
 
+use super::header_edits::command_fault;
 use crate::faults::Faults;
 use crate::names::WILDCARD;
 use crate::time::GoDuration;
@@ -110,6 +111,12 @@ impl OtelAccessLog {
                 faults.add(format!("{SERVICE}.InitialMetadata[{position}]"), reason);
             }
         }
+        let attributes = self.attributes.iter().map(|(key, format)| (format!("Attributes[{key:?}]"), format));
+        for (field, format) in attributes.chain([("Body".to_owned(), &self.body)]) {
+            if let Some(reason) = command_fault(format) {
+                faults.add(format!("Arguments.Config.{field}"), format!("is invalid: {reason}"));
+            }
+        }
     }
 }
 
@@ -150,6 +157,17 @@ fn is_name(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_format_cannot_read_the_environment_of_the_proxy() {
+        let mut log = OtelAccessLog { body: "%ENVIRONMENT(CONSUL_HTTP_TOKEN)%".to_owned(), ..OtelAccessLog::default() };
+        log.grpc_service.target.uri = "otel:4317".to_owned();
+        log.attributes = [("a", "100%"), ("b", "%DURATION% 100%%")].map(|(key, text)| (key.into(), text.into())).into();
+        let mut faults = Faults::default();
+        log.validate(&mut faults);
+        let text = faults.to_string();
+        assert!(faults.0.len() == 2 && text.contains("Config.Body") && text.contains("Attributes[\"a\"]"), "{text}");
+    }
 
     #[test]
     fn the_address_of_a_collector_has_a_host_and_a_port() {

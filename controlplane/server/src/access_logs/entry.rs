@@ -17,6 +17,8 @@ use weft_proto::envoy::core::{RequestMethod, address};
 use weft_state::StateView;
 use weft_xds::resources::agent_log::RULE_HEADER;
 
+use crate::edges::Callee;
+
 /// The rule of a refusal if the caller has no certificate that the proxy trusts.
 const CERTIFICATE_RULE: &str = "certificate";
 
@@ -146,10 +148,8 @@ impl<'a> Reader<'a> {
     }
 
     fn service_of_cluster(&self, cluster: &str) -> Option<ServiceName> {
-        let names: Vec<ServiceName> =
-            names_in(cluster.rsplit('~').next()?).map(|name| short(name).as_str().into()).collect();
-        let (shortest, longer) = names.split_last()?;
-        Some(longer.iter().find(|name| !self.view.instances(name).is_empty()).unwrap_or(shortest).clone())
+        let callee = Callee::in_state(cluster.trim_end_matches('.'), self.mesh, self.view)?;
+        Some(short(callee.service.as_str()).as_str().into())
     }
 
     fn time(&self, common: &AccessLogCommon) -> Timestamp {

@@ -173,6 +173,11 @@ impl RefusalTable {
             revision: *revision,
         });
         let recent = self.services.values().flat_map(|service| &service.recent);
+        // The list is cut, so the refusals of other services would displace those that the token may read.
+        let is_readable = |pair: &RefusedPair| {
+            query.readable.as_ref().is_none_or(|names| pair.from.iter().chain([&pair.to]).any(|it| names.contains(it)))
+        };
+        let recent = recent.filter(|one| is_readable(&one.pair));
         let mut recent: Vec<_> = recent.filter(|one| one.time >= start && selects(query, &one.pair)).collect();
         recent.sort_by_key(|refusal| Reverse(refusal.time));
         Refusals {

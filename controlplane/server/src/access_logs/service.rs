@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
+use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
 use weft_api::host::{Refusal, ReportingProxy};
 use weft_mesh::Mesh;
@@ -25,7 +26,7 @@ const MESSAGE_BYTES_MAX: usize = 1 << 20;
 const IDENTIFIER_MAX: Duration = Duration::from_secs(10);
 
 /// The tonic server of the service. Cheap to clone.
-pub(crate) type ProxyAccessLogs = AccessLogServiceServer<Receiver>;
+pub(crate) type ProxyAccessLogs = InterceptedService<AccessLogServiceServer<Receiver>, Authenticator>;
 
 pub(crate) struct Receiver {
     logs: LocalAccessLogs,
@@ -40,8 +41,8 @@ pub(crate) fn service(
     store: Arc<Store>,
     mesh: Arc<Mesh>,
 ) -> ProxyAccessLogs {
-    let receiver = Receiver { logs, authenticator, store, mesh };
-    AccessLogServiceServer::new(receiver).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    let server = AccessLogServiceServer::new(Receiver { logs, authenticator: authenticator.clone(), store, mesh });
+    InterceptedService::new(server.max_decoding_message_size(MESSAGE_BYTES_MAX), authenticator)
 }
 
 /// What the first message of a stream says about the stream.

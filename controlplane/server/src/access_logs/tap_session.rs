@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 use weft_api::host::{ServersAsked, TapEvent, TapQuery, TapStatus};
@@ -32,24 +32,38 @@ const FIRST_STATUS_MAX: Duration = Duration::from_secs(1);
 const RECEIVED_RATE: u64 = 1000;
 const SAMPLING_PERIOD: Duration = Duration::from_secs(3);
 
-/// The events of a tap. `permit` is released when the stream is dropped.
+/// The events of a tap. `permit` is released when the stream is dropped, and after [`DURATION_MAX`] also if the client
+/// has stopped reading.
 pub(super) fn run(
     raft: Arc<Raft>,
     store: Arc<Store>,
     query: TapQuery,
     permit: OwnedSemaphorePermit,
 ) -> BoxStream<'static, TapEvent> {
-    let session = Session::new(query, Instant::now());
-    let polls = stream::unfold((session, raft, store, permit), async |(mut session, raft, store, permit)| {
-        let all = ask_all::<Polled>(&raft, TAP, &session.poll, ANSWER_MAX).await;
+    let (client, mut events) = mpsc::channel(1);
+    tokio::spawn(async move {
+        tokio::select! {
+            _ = poll(&raft, &store, Session::new(query, Instant::now()), &client) => {}
+            () = client.closed() => {}
+            () = sleep(DURATION_MAX) => {}
+        }
+        drop(permit);
+    });
+    stream::poll_fn(move |context| events.poll_recv(context)).boxed()
+}
+
+/// Polls all servers until the session has ended or the client has left.
+async fn poll(raft: &Arc<Raft>, store: &Store, mut session: Session, client: &mpsc::Sender<TapEvent>) -> Option<()> {
+    loop {
+        let all = ask_all::<Polled>(raft, TAP, &session.poll, ANSWER_MAX).await;
         let servers = ServersAsked { answered: all.answered.len(), unreported: all.unreported };
         let answers = all.answered.into_iter().map(|(_, answer)| answer).collect();
-        let proxies = registered_proxies(&store, &session.poll.query.service);
-        let events = session.receive(answers, servers, proxies, Instant::now())?;
-        let pause = stream::once(sleep(POLL_PAUSE)).flat_map(|()| stream::empty());
-        Some((stream::iter(events).chain(pause), (session, raft, store, permit)))
-    });
-    polls.flatten().boxed()
+        let proxies = registered_proxies(store, &session.poll.query.service);
+        for event in session.receive(answers, servers, proxies, Instant::now())? {
+            client.send(event).await.ok()?;
+        }
+        sleep(POLL_PAUSE).await;
+    }
 }
 
 fn registered_proxies(store: &Store, service: &ServiceName) -> usize {

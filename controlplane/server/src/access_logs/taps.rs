@@ -132,7 +132,7 @@ impl Taps {
                 StateView::new(&state).own_service(&proxy.node_name.as_str().into(), &proxy.node.as_str().into());
             registered.is_some_and(|registered| registered.value.proxy_identity() == Some(service))
         };
-        let proxies = self.ledger.list().into_iter().filter(is_on).map(|record| record.identity).filter(is_of_service);
+        let proxies = self.ledger.list_of(is_of_service).into_iter().filter(is_on).map(|record| record.identity);
         proxies.map(|proxy| (proxy.node_name, proxy.node)).collect()
     }
 }

@@ -72,6 +72,8 @@ fn floods_of_refusals_are_bounded_and_do_not_displace_those_of_other_services() 
     }
     let kept = |name: &str| table.select(&last(3600, Some(name)), at(3)).recent.len();
     assert_eq!(kept("quiet"), 1);
+    let of_one_token = RefusalQuery { readable: Some(["quiet".into()].into()), ..last(3600, None) };
+    assert_eq!(table.select(&of_one_token, at(3)).recent.len(), 1);
     assert_eq!(names.iter().map(|name| kept(name)).sum::<usize>() + kept("api") + 1, ALL_RECENT_MAX);
 
     // After an hour there is room for pairs again.

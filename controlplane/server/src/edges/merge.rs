@@ -1,5 +1,5 @@
 //! Adds up the answers of all servers. Percentiles come from the sums of buckets, and rates from the seconds for which
-//! there are reports.
+//! the callers have reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -17,9 +17,11 @@ use super::table::{History, Question, Summary};
 const SETTLED: i64 = 15;
 
 /// The sum of one or several edges.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 struct Sum {
     counts: Counts,
+    /// The seconds for which one of the callers has reported.
+    coverage: Coverage,
     open: u64,
     last_call: Option<Timestamp>,
 }
@@ -27,6 +29,7 @@ struct Sum {
 /// The proxies of one service.
 #[derive(Clone, Copy, Default)]
 struct Heard {
+    first: Option<Timestamp>,
     last: Timestamp,
     reporting: usize,
 }
@@ -34,38 +37,39 @@ struct Heard {
 impl Sum {
     fn add(&mut self, other: &Self) {
         self.counts += &other.counts;
+        self.coverage.include(&other.coverage);
         self.open = self.open.saturating_add(other.open);
         self.last_call = self.last_call.max(other.last_call);
     }
 
-    fn figures(&self, seconds: u64) -> Figures {
-        self.counts.figures(seconds, Some(self.open))
+    fn figures(&self, question: &Question, open: Option<u64>) -> Figures {
+        self.counts.figures(self.coverage.within(question.start..question.now.seconds() + 1), open)
     }
 }
 
 pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: ServersAsked) -> EdgeSummary {
-    let mut coverage = Coverage::default();
-    answers.iter().for_each(|answer| coverage.include(&answer.coverage));
-    let seconds = coverage.within(question.start..question.now.seconds() + 1);
     let (edges, heard) = edges(question, &answers);
     let heard = &heard;
     let mut total = Sum::default();
     edges.values().for_each(|edge| total.add(edge));
-    let service = |(name, sum): (&ServiceName, Sum)| ObservedService {
-        name: name.clone(),
-        figures: sum.figures(seconds),
-        trend: trend(question, &answers, &coverage, name),
-        reporting: heard.get(name).map_or(0, |heard| heard.reporting),
+    let service = |(name, sum): (&ServiceName, Sum)| {
+        let Heard { first, reporting, .. } = heard.get(name).copied().unwrap_or_default();
+        ObservedService {
+            name: name.clone(),
+            figures: sum.figures(question, Some(sum.open)),
+            trend: trend(question, &answers, &sum.coverage, name),
+            reporting,
+            reporting_since: first.filter(|_| reporting > 0),
+        }
     };
     let edge = |((from, to), sum): (&(&ServiceName, &Callee), &Sum)| {
-        let Heard { last, reporting } = heard.get(from).copied().unwrap_or_default();
-        let seconds = if last.seconds() < question.start { 0 } else { seconds };
+        let Heard { last, reporting, .. } = heard.get(from).copied().unwrap_or_default();
         ObservedEdge {
             from: (*from).clone(),
             to: to.service.clone(),
             datacenter: to.datacenter.clone(),
             peer: to.peer.clone(),
-            figures: sum.counts.figures(seconds, (reporting > 0).then_some(sum.open)),
+            figures: sum.figures(question, (reporting > 0).then_some(sum.open)),
             last_call: sum.last_call,
             last_heard: last,
         }
@@ -75,9 +79,9 @@ pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: Serve
         since: answers.iter().map(|answer| answer.started).fold(oldest, Timestamp::max),
         servers,
         omitted: answers.iter().map(|answer| answer.omitted).max().unwrap_or(0),
-        services: services(question, &edges, heard).into_iter().map(service).collect(),
+        services: services(question, &answers, &edges, heard).into_iter().map(service).collect(),
         edges: edges.iter().map(edge).collect(),
-        total: total.figures(seconds),
+        total: total.figures(question, Some(total.open)),
     }
 }
 
@@ -89,12 +93,17 @@ fn edges<'a>(question: &Question, answers: &'a [Summary]) -> (EdgeSums<'a>, BTre
     let mut reports = Vec::new();
     for answer in answers {
         for edge in &answer.edges {
-            let sum = Sum { counts: edge.counts, open: 0, last_call: edge.last_call };
+            let sum = Sum { counts: edge.counts, last_call: edge.last_call, ..Sum::default() };
             edges.entry((&edge.from, &edge.to)).or_default().add(&sum);
         }
         for (service, proxies) in &answer.proxies {
             reports.extend(proxies.iter().map(|(id, report)| (service, id, report, answer)));
         }
+    }
+    edges.iter_mut().for_each(|((from, _), sum)| sum.coverage = coverage(answers, from));
+    for (service, _, report, _) in &reports {
+        let first = &mut heard.entry(*service).or_default().first;
+        *first = Some(first.map_or(report.first_heard, |first| first.min(report.first_heard)));
     }
     reports.sort_by_key(|(service, id, report, _)| (*service, *id, std::cmp::Reverse(report.heard)));
     reports.dedup_by_key(|(service, id, ..)| (*service, *id));
@@ -112,17 +121,28 @@ fn edges<'a>(question: &Question, answers: &'a [Summary]) -> (EdgeSums<'a>, BTre
     (edges, heard)
 }
 
+/// The seconds for which a service has reported to any server.
+fn coverage(answers: &[Summary], service: &ServiceName) -> Coverage {
+    let mut all = Coverage::default();
+    answers.iter().filter_map(|answer| answer.coverage.get(service)).for_each(|more| all.include(more));
+    all
+}
+
 /// The sum of the calls to each local service that is called or whose proxies report.
 fn services<'a>(
     question: &Question,
+    answers: &[Summary],
     edges: &EdgeSums<'a>,
     heard: &BTreeMap<&'a ServiceName, Heard>,
 ) -> BTreeMap<&'a ServiceName, Sum> {
     let query = &question.query;
     let reporting = heard.iter().filter(|(_, heard)| heard.reporting > 0 && query.from.is_none());
-    let mut services: BTreeMap<_, _> = reporting.map(|(name, _)| (*name, Sum::default())).collect();
+    let mut services = BTreeMap::<_, Sum>::new();
     for ((_, to), sum) in edges.iter().filter(|((_, to), _)| to.is_local()) {
         services.entry(&to.service).or_default().add(sum);
+    }
+    for (name, _) in reporting {
+        services.entry(*name).or_insert_with(|| Sum { coverage: coverage(answers, name), ..Sum::default() });
     }
     let wanted = [&query.service, &query.to];
     services.retain(|name, _| query.may_read(name) && wanted.into_iter().flatten().all(|wanted| wanted == *name));

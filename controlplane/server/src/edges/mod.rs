@@ -29,6 +29,7 @@ use weft_api::host::{EdgeHistory, EdgeQuery, EdgeSummary, Edges, ServersAsked};
 use weft_raft::Raft;
 
 use crate::cluster::ask_all;
+pub(crate) use report::Callee;
 pub(crate) use service::{ProxyMetrics, service};
 use table::{Question, Summary, Table};
 

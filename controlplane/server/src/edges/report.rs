@@ -7,10 +7,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use weft_mesh::Mesh;
+use weft_model::config_entry::Kind;
 use weft_model::{Datacenter, ServiceName};
 use weft_proto::otlp::metrics::v1::metric::Data;
 use weft_proto::otlp::metrics::v1::number_data_point::Value;
 use weft_proto::otlp::metrics::v1::{AggregationTemporality, HistogramDataPoint, Metric, NumberDataPoint};
+use weft_state::StateView;
 
 use super::counts::{Count, Counts};
 
@@ -53,8 +56,8 @@ pub(super) struct ClusterReport {
 
 /// The called end of an edge. Subsets and ports are not told apart.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(super) struct Callee {
-    pub(super) service: ServiceName,
+pub(crate) struct Callee {
+    pub(crate) service: ServiceName,
     /// Empty for this datacenter and for peers.
     pub(super) datacenter: Datacenter,
     pub(super) peer: String,
@@ -188,6 +191,16 @@ impl ClusterReport {
 }
 
 impl Callee {
+    /// Like [`Self::of`], with the services and subsets of a state. Only a service with a resolver has subsets.
+    pub(crate) fn in_state(cluster: &str, mesh: &Mesh, view: &StateView<'_>) -> Option<Self> {
+        let is_prefixed = |(label, rest): (&str, &str)| {
+            label.starts_with('_') || view.config_entry(Kind::ServiceResolver, rest).is_some()
+        };
+        Self::of(cluster, &mesh.scope().datacenter, |name| {
+            !name.as_str().split_once('.').is_some_and(is_prefixed) || !view.instances(name).is_empty()
+        })
+    }
+
     /// The service behind the cluster `[<prefix>~…][<subset>.]<service>.default.…` of a proxy in the datacenter `local`.
     /// `is_service` tells whether a name with a dot is that of a service.
     pub(super) fn of(cluster: &str, local: &Datacenter, is_service: impl Fn(&ServiceName) -> bool) -> Option<Self> {

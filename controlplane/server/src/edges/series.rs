@@ -99,6 +99,11 @@ impl Coverage {
         }
     }
 
+    /// The set without the minutes that end before `start`.
+    pub(super) fn since(&self, start: i64) -> Self {
+        Self(self.0.range(floor(start, 60)..).map(|(minute, bits)| (*minute, *bits)).collect())
+    }
+
     /// How many of these seconds are in the set.
     pub(super) fn within(&self, seconds: Range<i64>) -> u64 {
         let covered = |(minute, bits): (i64, u64)| self.0.get(&minute).map_or(0, |own| (own & bits).count_ones());

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sha2::{Digest as _, Sha256};
+use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status};
 use weft_mesh::{Mesh, ProxyId};
 use weft_model::ServiceName;
@@ -30,7 +31,7 @@ const PROXY_ID: &str = "service.instance.id";
 const NODE: &str = "weft.node";
 
 /// The tonic server of the service. Cheap to clone.
-pub(crate) type ProxyMetrics = MetricsServiceServer<Receiver>;
+pub(crate) type ProxyMetrics = InterceptedService<MetricsServiceServer<Receiver>, Authenticator>;
 
 /// Records the reports of proxies.
 pub(crate) struct Receiver {
@@ -41,7 +42,8 @@ pub(crate) struct Receiver {
 }
 
 pub(crate) fn service(edges: LocalEdges, proxies: Authenticator, store: Arc<Store>, mesh: Arc<Mesh>) -> ProxyMetrics {
-    MetricsServiceServer::new(Receiver { edges, proxies, store, mesh }).max_decoding_message_size(REQUEST_BYTES_MAX)
+    let server = MetricsServiceServer::new(Receiver { edges, proxies: proxies.clone(), store, mesh });
+    InterceptedService::new(server.max_decoding_message_size(REQUEST_BYTES_MAX), proxies)
 }
 
 #[tonic::async_trait]
@@ -51,9 +53,10 @@ impl MetricsService for Receiver {
         request: Request<ExportMetricsServiceRequest>,
     ) -> Result<Response<ExportMetricsServiceResponse>, Status> {
         let mut rejected = 0;
-        for resource in &request.get_ref().resource_metrics {
+        for (position, resource) in request.get_ref().resource_metrics.iter().enumerate() {
             let metrics = resource.scope_metrics.iter().flat_map(|scope| &scope.metrics);
-            let (Some(id), Some(node)) = (attribute(resource, PROXY_ID), attribute(resource, NODE)) else {
+            // A proxy sends one resource.
+            let (0, Some(id), Some(node)) = (position, attribute(resource, PROXY_ID), attribute(resource, NODE)) else {
                 rejected += i64::try_from(metrics.count()).unwrap_or_default();
                 continue;
             };
@@ -84,8 +87,7 @@ impl Receiver {
         failover::assign(&mut report.clusters, || failover::aggregates(&self.mesh, &view, proxy));
         let mut callees = BTreeMap::<Callee, (Counts, u64)>::new();
         for (name, cluster) in &report.clusters {
-            let is_service = |name: &ServiceName| !view.instances(name).is_empty();
-            let Some(callee) = Callee::of(name, &self.mesh.scope().datacenter, is_service) else { continue };
+            let Some(callee) = Callee::in_state(name, &self.mesh, &view) else { continue };
             let (counts, open) = callees.entry(callee).or_default();
             *counts += &cluster.counts;
             *open = open.saturating_add(cluster.open);

@@ -58,6 +58,7 @@ struct Edge {
 /// The last report of a proxy. `E` identifies an edge.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Reporter<E> {
+    pub(super) first_heard: Timestamp,
     pub(super) heard: Timestamp,
     /// Without another report, the proxy does not count as reporting after this time.
     pub(super) valid_until: Timestamp,
@@ -94,7 +95,8 @@ pub(super) struct Question {
 pub(super) struct Summary {
     pub(super) started: Timestamp,
     pub(super) omitted: usize,
-    pub(super) coverage: Coverage,
+    /// The seconds of the window for which each service has reported.
+    pub(super) coverage: BTreeMap<ServiceName, Coverage>,
     pub(super) edges: Vec<EdgeSum>,
     /// The requests to each local service, by the beginning of the step.
     pub(super) trends: BTreeMap<ServiceName, BTreeMap<i64, u64>>,
@@ -189,7 +191,8 @@ impl Table {
             edge.last_call = (counts[Count::Calls] > 0).then_some(now).or(edge.last_call);
         }
         let valid_until = now.plus(calls.interval.max(Duration::from_secs(1)) * MISSED_MAX);
-        caller.proxies.insert(calls.proxy, Reporter { heard: now, valid_until, open: all_open });
+        let first_heard = caller.proxies.get(&calls.proxy).map_or(now, |known| known.first_heard);
+        caller.proxies.insert(calls.proxy, Reporter { first_heard, heard: now, valid_until, open: all_open });
     }
 
     /// Removes the edges and proxies that have been silent for an hour, once a minute.
@@ -211,7 +214,7 @@ impl Table {
         self.sweep(question.now.seconds());
         let mut summary = Summary { started: self.started, omitted: self.omitted.len(), ..Summary::default() };
         for (from, caller) in &self.callers {
-            summary.coverage.include(&caller.coverage);
+            summary.coverage.insert(from.clone(), caller.coverage.since(question.start));
             let mut positions = BTreeMap::new();
             for (to, edge) in caller.edges.iter().filter(|(to, _)| question.selects(from, to)) {
                 let mut trend = to.is_local().then(|| summary.trends.entry(to.service.clone()).or_default());
@@ -228,7 +231,8 @@ impl Table {
             }
             let proxies = caller.proxies.iter().map(|(id, proxy)| {
                 let open = proxy.open.iter().filter_map(|(to, open)| Some((*positions.get(to)?, *open))).collect();
-                (*id, Reporter { heard: proxy.heard, valid_until: proxy.valid_until, open })
+                let Reporter { first_heard, heard, valid_until, .. } = *proxy;
+                (*id, Reporter { first_heard, heard, valid_until, open })
             });
             summary.proxies.insert(from.clone(), proxies.collect());
         }

@@ -105,6 +105,22 @@ fn a_proxy_that_reports_to_each_server_in_turn_counts_once() {
 }
 
 #[test]
+fn the_rate_of_an_edge_is_that_of_the_seconds_in_which_its_caller_has_reported() {
+    let mut table = Table::new(at(0));
+    for second in (5..=300).step_by(5) {
+        table.record(calls("early", ["db".to_owned()], 50, 1.0), at(second));
+        if second > 240 {
+            table.record(to_api(100, 1.0), at(second));
+        }
+    }
+    let all = summary(&mut [table], last(300), 300);
+    let rates: Vec<_> = all.edges.iter().map(|edge| edge.figures.requests_per_second).collect();
+    assert_eq!((rates, all.services[0].figures.requests_per_second), (vec![Some(10.0), Some(20.0)], Some(20.0)));
+    let since: Vec<_> = all.services.iter().map(|service| service.reporting_since).collect();
+    assert_eq!(since, [None, None, Some(at(5)), Some(at(245))]);
+}
+
+#[test]
 fn a_token_sees_the_edges_with_a_readable_end() {
     let mut table = Table::new(at(0));
     table.record(calls("web", ["api", "db"].map(str::to_owned), 50, 1.0), at(5));

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tonic::service::Interceptor;
 use tonic::{Request, Status};
 use weft_api::OnBehalf;
 use weft_mesh::ProxyId;
@@ -24,10 +25,21 @@ impl Authenticator {
         id: &str,
         node_name: &str,
     ) -> Result<(ProxyId, ServiceName), Status> {
-        let token = request.metadata().get(TOKEN).and_then(|token| token.to_str().ok());
         let own = request.extensions().get::<OnBehalf>().map_or(&self.0.node, |agent| &agent.node);
         let proxy = proxy_id(id, node_name, own);
-        let service = self.0.admit(&self.0.store.current(), &Secret::from(token.unwrap_or_default()), &proxy)?;
+        let service = self.0.admit(&self.0.store.current(), &token(request), &proxy)?;
         Ok((proxy, service))
     }
+}
+
+/// Refuses a token that can run no proxy before a message is read: a decoded message can take a thousand times its size.
+impl Interceptor for Authenticator {
+    fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
+        self.0.admit_any(&self.0.store.current(), &token(&request))?;
+        Ok(request)
+    }
+}
+
+fn token<T>(request: &Request<T>) -> Secret {
+    Secret::from(request.metadata().get(TOKEN).and_then(|token| token.to_str().ok()).unwrap_or_default())
 }

@@ -164,26 +164,29 @@ impl Shared {
     /// Authorizes an xDS stream: the token needs `service:write` for the proxy's service, whose identity the proxy then
     /// gets.
     fn admit(&self, state: &State, token: &Secret, proxy: &ProxyId) -> Result<ServiceName, StreamRefused> {
+        // Without any `service:write` permission, do not reveal which proxies exist.
+        let service =
+            identity(state, proxy).map_err(|unknown| self.admit_any(state, token).err().unwrap_or(unknown))?;
+        let need = Permission::Named(NamedResource::Service, service.as_str().to_owned(), AccessLevel::Write);
+        self.require(state, token, &need).inspect_err(|refusal| {
+            if matches!(refusal, StreamRefused::Denied(_)) {
+                tracing::info!(target: "weft::audit", proxy = proxy.id.as_str(), lacks = %need, "xDS refused");
+            }
+        })?;
+        Ok(service)
+    }
+
+    /// Checks that the token may run the proxy of some service.
+    fn admit_any(&self, state: &State, token: &Secret) -> Result<(), StreamRefused> {
+        self.require(state, token, &Permission::Any(NamedResource::Service, AccessLevel::Write))
+    }
+
+    fn require(&self, state: &State, token: &Secret, need: &Permission) -> Result<(), StreamRefused> {
         let bearer = self.acl.enabled().then(|| self.acl.bearer(token, state)).transpose();
         let bearer = bearer.map_err(|UnknownToken| StreamRefused::Unauthenticated(with_remedy("ACL not found")))?;
-        let service = match identity(state, proxy) {
-            Ok(service) => service,
-            // Without any `service:write` permission, do not reveal which proxies exist.
-            Err(refusal) => {
-                let any = Permission::Any(NamedResource::Service, AccessLevel::Write);
-                return Err(match bearer.filter(|bearer| !bearer.authorizer.allows(&any)) {
-                    Some(bearer) => StreamRefused::Denied(with_remedy(&bearer.lacks(&any))),
-                    None => refusal,
-                });
-            }
-        };
-        let need = Permission::Named(NamedResource::Service, service.as_str().to_owned(), AccessLevel::Write);
-        match bearer.filter(|bearer| !bearer.authorizer.allows(&need)) {
-            Some(bearer) => {
-                tracing::info!(target: "weft::audit", proxy = proxy.id.as_str(), lacks = %need, "xDS refused");
-                Err(StreamRefused::Denied(with_remedy(&bearer.lacks(&need))))
-            }
-            None => Ok(service),
+        match bearer.filter(|bearer| !bearer.authorizer.allows(need)) {
+            Some(bearer) => Err(StreamRefused::Denied(with_remedy(&bearer.lacks(need)))),
+            None => Ok(()),
         }
     }
 }

@@ -150,8 +150,13 @@ impl Ledger {
 
     /// The records of all connected proxies, in the order in which their ADS streams were opened.
     pub fn list(&self) -> Vec<ProxyRecord> {
+        self.list_of(|_| true)
+    }
+
+    /// Like [`Self::list`], but only the proxies that `is_wanted` selects.
+    pub fn list_of(&self, is_wanted: impl Fn(&Identity) -> bool) -> Vec<ProxyRecord> {
         let proxies = self.shared.proxies.read();
-        proxies.values().map(|proxy| proxy.show()).collect()
+        proxies.values().filter(|proxy| is_wanted(&proxy.record.lock().identity)).map(|proxy| proxy.show()).collect()
     }
 
     /// Like [`Ledger::list`], and whether each proxy enforces the change at this Raft index.

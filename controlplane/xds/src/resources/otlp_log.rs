@@ -42,7 +42,8 @@ pub(super) fn log(OtlpLog { cluster, settings }: &OtlpLog) -> AccessLog {
 fn service(cluster: &str, service: &LogService) -> GrpcService {
     let header = |LogHeader { key, value }: &LogHeader| HeaderValue {
         key: key.to_ascii_lowercase(),
-        value: value.clone(),
+        // Envoy reads the value as a format, and fails on a worker thread if that is invalid.
+        value: value.replace('%', "%%"),
         ..HeaderValue::default()
     };
     GrpcService {

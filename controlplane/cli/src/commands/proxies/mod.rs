@@ -108,8 +108,8 @@ impl Proxies {
             let json = self.fetch(client.get(PATH).param("index", &index.to_string())).await?;
             index = json["Revision"].as_u64().unwrap_or(index);
             let lacking: Vec<_> = rows(&json["Proxies"]).iter().filter(|proxy| proxy["InForce"] != true).collect();
-            // A mistyped service has no proxies, and must not count as done.
-            let has_fault = !lacking.is_empty() || (self.service.is_some() && json["Total"] == 0);
+            // With a mistyped service or without a token, the list is empty, which must not count as done.
+            let has_fault = !lacking.is_empty() || json["Total"] == 0;
             if lacking.is_empty() || begun.elapsed() >= self.timeout.0 {
                 return Ok(View { has_fault, ..registered::view(json, true) });
             }

@@ -11,7 +11,7 @@ const HOLDERS_SHOWN: usize = 3;
 
 pub(super) fn listing(proxies: &[Value], detailed: bool) -> String {
     if proxies.is_empty() {
-        return "No proxy is connected to this agent.\n".to_owned();
+        return "No proxy is connected.\n".to_owned();
     }
     let below: String = proxies.iter().flat_map(refusals).chain(notices(proxies)).collect();
     let gap = if below.is_empty() { "" } else { "\n" };

@@ -104,6 +104,7 @@ impl Config {
             (Value::Null, body) | (body, Value::Null) => {
                 output::json_text(body, "  ").lines().map(str::to_owned).collect()
             }
+            (held, sent) if self.diff && held == sent => vec!["Only redacted fields differ.".to_owned()],
             (held, sent) if self.diff => diff::lines(held, sent),
             (_, sent) => output::json_text(sent, "  ").lines().map(str::to_owned).collect(),
         };

@@ -60,7 +60,10 @@ pub(super) fn connection(proxy: &Value) -> Vec<Check> {
     }
     let accepted = match proxy["State"].as_str() {
         Some("refused") => Check::failed(
-            format!("Proxy has rejected its configuration: {}", plain(&proxy["Refusal"]["Message"])),
+            format!(
+                "Proxy has rejected its configuration: {}",
+                proxy["Refusal"]["Message"].as_str().unwrap_or("the token may not read the reason")
+            ),
             format!("\"weft proxy config {id} --diff\" shows what the proxy has rejected."),
         ),
         Some("waiting") => Check::failed(

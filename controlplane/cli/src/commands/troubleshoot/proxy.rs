@@ -113,6 +113,11 @@ async fn of_upstream(client: &Client, proxy: &Value, answer: &Value, wanted: &Wa
         return checks;
     }
     let (from, to) = (plain(&proxy["Service"]), id.split('?').next().unwrap_or_default());
+    let is_namesake = |other: &Value| plain(&other["ID"]).split('?').next() == Some(to);
+    if id != to && rows(&answer["Upstreams"]).iter().filter(|other| is_namesake(other)).count() > 1 {
+        checks.push(Check::note(format!("Instances and intentions are not checked: several upstreams call {to}")));
+        return checks;
+    }
     let ask = async |path: &str| client.get(path).param("from", &from).param("to", to).fetch().await;
     match ask("/v1/weft/explain").await {
         Ok(explanation) => checks.extend(checks::call(&from, to, &explanation)),

@@ -1,4 +1,4 @@
-//! The filter that names the rule which denies a request, for the reply, the access logs and the statistics. It is a
+//! The filter that names the rule which denies a request, for the reply and the access logs. It is a
 //! second RBAC filter with shadow rules only: the filter that decides replies before its own shadow rules are recorded.
 
 use weft_mesh::authz::{Authorization, DEFAULT_RULE, Denial};
@@ -39,12 +39,8 @@ pub(in crate::resources) fn of_host(authorization: &Authorization) -> Option<(St
 }
 
 fn filter(shadow_rules: Option<Rbac>) -> Filter {
-    Filter {
-        shadow_rules,
-        shadow_rules_stat_prefix: PREFIX.to_owned(),
-        track_per_rule_stats: true,
-        ..Filter::default()
-    }
+    // No counter for each rule: a name contains the revision, so every write would add a counter for good.
+    Filter { shadow_rules, shadow_rules_stat_prefix: PREFIX.to_owned(), ..Filter::default() }
 }
 
 /// Adds the header to the replies of the filter that decides.
