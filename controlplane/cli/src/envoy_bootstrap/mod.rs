@@ -97,6 +97,9 @@ pub(crate) fn build(proxy: &Proxy, settings: &EnvoySettings, env: &Env) -> Resul
             }],
         },
     });
+    if !options.keeps_all_stats && options.stats_config.is_none() {
+        bootstrap["deferred_stat_options"] = json!({ "enable_deferred_creation_stats": true });
+    }
     bootstrap["stats_sinks"] =
         options.stats_sinks.into_iter().chain([edges::sink(proxy, settings.token.reveal())]).collect();
     if let Some(interval) = options.stats_flush_interval {

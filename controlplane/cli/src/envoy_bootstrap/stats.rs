@@ -13,12 +13,14 @@ use super::{Proxy, essential_stats};
 /// it.
 struct NamePart {
     end: &'static str,
-    optional: bool,
+    /// The quantifier of a part that may be missing; otherwise empty.
+    quantifier: &'static str,
 }
 
-const DOT: NamePart = NamePart { end: r"\.", optional: false };
+const DOT: NamePart = NamePart { end: r"\.", quantifier: "" };
+/// Most names have no subset. Envoy's expressions backtrack, so they try that first.
 const CLUSTER: &[NamePart] =
-    &[NamePart { end: "~", optional: true }, NamePart { end: r"\.", optional: true }, DOT, DOT, DOT, DOT, DOT];
+    &[NamePart { end: "~", quantifier: "?" }, NamePart { end: r"\.", quantifier: "??" }, DOT, DOT, DOT, DOT, DOT];
 const UPSTREAM: &[NamePart] = &[DOT, DOT, DOT, DOT];
 
 /// Tags of cluster statistics, each with the positions in [`CLUSTER`] of the first and the last name part in its value.
@@ -81,13 +83,13 @@ fn regex_tag(name: &str, regex: &str) -> Value {
 /// Builds the regular expression of a statistics tag. Envoy removes the first group from the statistic's name and takes
 /// the second group as the tag's value: here the parts from `shown.0` to `shown.1`.
 fn tag_regex(before: &str, parts: &[NamePart], after: &str, shown: (usize, usize)) -> String {
-    let part = |(position, NamePart { end, optional }): (usize, &NamePart)| {
-        let single = shown == (position, position);
+    let part = |(position, NamePart { end, quantifier }): (usize, &NamePart)| {
+        let (single, optional) = (shown == (position, position), !quantifier.is_empty());
         let open = if single || (position == shown.0 && !optional) { "(" } else { "" };
-        let outer = if !single && position == shown.0 && *optional { "(" } else { "" };
+        let outer = if !single && position == shown.0 && optional { "(" } else { "" };
         let close = if position == shown.1 { ")" } else { "" };
         let text = format!("{open}[^.]+{close}{end}");
-        if *optional { format!("{outer}(?:{text})?") } else { text }
+        if optional { format!("{outer}(?:{text}){quantifier}") } else { text }
     };
     let parts: String = parts.iter().enumerate().map(part).collect();
     format!("{before}({parts}{after})")
@@ -100,11 +102,11 @@ mod tests {
     #[test]
     fn the_second_group_is_the_value_of_the_tag() {
         let cluster = |shown| tag_regex(r"^cluster\.", CLUSTER, r"consul\.", shown);
-        let hash = r"^cluster\.((?:([^.]+)~)?(?:[^.]+\.)?[^.]+\.[^.]+\.[^.]+\.[^.]+\.[^.]+\.consul\.)";
+        let hash = r"^cluster\.((?:([^.]+)~)?(?:[^.]+\.)??[^.]+\.[^.]+\.[^.]+\.[^.]+\.[^.]+\.consul\.)";
         assert_eq!(cluster((0, 0)), hash);
-        let service = r"^cluster\.((?:[^.]+~)?(?:[^.]+\.)?([^.]+)\.[^.]+\.[^.]+\.[^.]+\.[^.]+\.consul\.)";
+        let service = r"^cluster\.((?:[^.]+~)?(?:[^.]+\.)??([^.]+)\.[^.]+\.[^.]+\.[^.]+\.[^.]+\.consul\.)";
         assert_eq!(cluster((2, 2)), service);
-        let target = r"^cluster\.(((?:[^.]+~)?(?:[^.]+\.)?[^.]+\.[^.]+\.[^.]+)\.[^.]+\.[^.]+\.consul\.)";
+        let target = r"^cluster\.(((?:[^.]+~)?(?:[^.]+\.)??[^.]+\.[^.]+\.[^.]+)\.[^.]+\.[^.]+\.consul\.)";
         assert_eq!(cluster((0, 4)), target);
     }
 }
