@@ -87,6 +87,7 @@ fn typical_consul_configurations_are_valid() {
         let config = load_files(&[(name, text)], Flags::default());
         let config = config.unwrap_or_else(|faults| panic!("{name}: {faults}"));
         assert_eq!(config.server, name.starts_with("server"), "{name}");
-        assert!(!config.cluster.retry_join.is_empty() && config.notes.len() > 2, "{name}: {:#?}", config.notes);
+        assert!(!config.cluster.retry_join.is_empty() && config.notes.len() >= 2, "{name}: {:#?}", config.notes);
+        assert!(config.http.ui.is_some() || name != "server.hcl", "ui_config has an effect instead of a note");
     }
 }
