@@ -106,8 +106,10 @@ impl OtelAccessLog {
             faults.add(format!("{SERVICE}.Authority"), "must be a host name");
         }
         for (position, LogHeader { key, value }) in initial_metadata.iter().enumerate() {
-            if !is_name(key) || !value.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic()) {
-                let reason = "must have a Key of letters, digits, '-', '_' and '.', and a Value of printable ASCII";
+            // Envoy parses a value as a format, on a worker thread, but sends it unchanged: `%` cannot be escaped.
+            if !is_name(key) || !value.bytes().all(|byte| matches!(byte, b' '..=b'~') && byte != b'%') {
+                let reason =
+                    "must have a Key of letters, digits, '-', '_' and '.', and a Value of printable ASCII without '%'";
                 faults.add(format!("{SERVICE}.InitialMetadata[{position}]"), reason);
             }
         }
@@ -159,14 +161,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_format_cannot_read_the_environment_of_the_proxy() {
+    fn formats_that_envoy_rejects_or_that_read_its_environment_are_refused() {
         let mut log = OtelAccessLog { body: "%ENVIRONMENT(CONSUL_HTTP_TOKEN)%".to_owned(), ..OtelAccessLog::default() };
         log.grpc_service.target.uri = "otel:4317".to_owned();
         log.attributes = [("a", "100%"), ("b", "%DURATION% 100%%")].map(|(key, text)| (key.into(), text.into())).into();
+        log.grpc_service.initial_metadata = vec![LogHeader { key: "key".into(), value: "a%3D".into() }];
         let mut faults = Faults::default();
         log.validate(&mut faults);
         let text = faults.to_string();
-        assert!(faults.0.len() == 2 && text.contains("Config.Body") && text.contains("Attributes[\"a\"]"), "{text}");
+        assert!(faults.0.len() == 3 && text.contains("Config.Body") && text.contains("Attributes[\"a\"]"), "{text}");
     }
 
     #[test]

@@ -73,7 +73,8 @@ async fn entries_are_checked_together_without_being_written() {
     assert_eq!(lines(&both, &FIELDS), ["unknown-service service-router api the target apj is not registered"]);
     let chain = as_root(&client, "GET", "/v1/discovery-chain/api", &Value::Null).await;
     assert_eq!(chain["Chain"]["Protocol"], "tcp");
-    let invalid = client.call("POST", "/v1/weft/lint", r#"[{"Kind": "mesh"}, {"Kind": "mash"}]"#).await;
+    let path = format!("/v1/weft/lint?token={}", crate::ROOT);
+    let invalid = client.call("POST", &path, r#"[{"Kind": "mesh"}, {"Kind": "mash"}]"#).await;
     assert!(invalid.status == 400 && invalid.body.starts_with("Config entry 1 is invalid"), "{}", invalid.body);
     agent.shutdown().await;
 }

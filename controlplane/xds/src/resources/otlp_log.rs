@@ -42,8 +42,7 @@ pub(super) fn log(OtlpLog { cluster, settings }: &OtlpLog) -> AccessLog {
 fn service(cluster: &str, service: &LogService) -> GrpcService {
     let header = |LogHeader { key, value }: &LogHeader| HeaderValue {
         key: key.to_ascii_lowercase(),
-        // Envoy reads the value as a format, and fails on a worker thread if that is invalid.
-        value: value.replace('%', "%%"),
+        value: value.clone(),
         ..HeaderValue::default()
     };
     GrpcService {

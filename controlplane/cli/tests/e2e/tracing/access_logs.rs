@@ -25,7 +25,7 @@ async fn access_logs_reach_a_collector_by_its_address_and_as_a_service() {
         "LogName": "calls",
         "GrpcService": {
             "Target": { "Service": { "Name": "otel" }, "Timeout": "2s" },
-            "InitialMetadata": [{ "Key": "X-Tenant", "Value": "shop%3D" }],
+            "InitialMetadata": [{ "Key": "X-Tenant", "Value": "shop" }],
         },
         "BufferFlushInterval": "100ms",
         "RetryPolicy": { "NumRetries": 2, "RetryBackOff": { "BaseInterval": "1m" } },
@@ -48,6 +48,6 @@ async fn access_logs_reach_a_collector_by_its_address_and_as_a_service() {
     let log = in_mesh.find(|log| log.name == "GET /orders").await;
     let found = ["log_name", "Status_Code", "version", "team", "x-tenant"].map(|name| log.attributes[name].as_str());
     assert_eq!((log.service.as_str(), log.trace.as_str()), ("web", TRACE));
-    assert_eq!(found, ["calls", "200", "2", "a", "shop%3D"]);
+    assert_eq!(found, ["calls", "200", "2", "a", "shop"]);
     assert_all_accepted(&agent).await;
 }
