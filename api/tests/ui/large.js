@@ -53,6 +53,9 @@ export function large(agent) {
         assert.equal(drawn, count, address);
         assert.ok(ms < DEADLINE_MS, `${address} took ${ms} ms`);
       }
+      await visit(tab, 'services?q=1');
+      await tab.locator('table.long').waitFor();
+      await assertAccessible(tab);
       await visit(tab, 'topology');
       await tab.locator('.box a', { hasText: 'billing' }).click();
       await shows(tab, 'billing-24', 'Show more than billing');

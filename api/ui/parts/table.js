@@ -4,6 +4,9 @@ import { byText } from '../format.js';
 import { html, nothing } from '../lit.js';
 import { param, setParams } from '../router.js';
 
+/** The columns of a longer table do not adapt to their content, so that browsers lay out only the visible rows. */
+const SHORT_MAX = 150;
+
 /**
  * @typedef {object} Column
  * @property {string} name
@@ -36,7 +39,7 @@ export function table(label, columns, rows, { sortable = false } = {}) {
       ${others.map(({ cell, look }) => html`<td class=${look ?? nothing}>${cell(row)}</td>`)}</tr>`;
   return html`
     <div class="scroll" role="group" aria-label=${label} tabindex="0">
-      <table aria-label=${label}>
+      <table aria-label=${label} class=${rows.length > SHORT_MAX ? 'long' : nothing}>
         <thead><tr>${columns.map(head)}</tr></thead>
         <tbody>${(sorting ? sorted(rows, sorting, isReversed) : rows).map(line)}</tbody>
       </table>
