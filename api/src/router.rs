@@ -407,6 +407,8 @@ async fn unknown_path(request: Request) -> Response {
     }
     let hint = if request.uri().path().starts_with("/v1/") {
         "not a recognized HTTP API endpoint"
+    } else if request.uri().path().split('/').nth(1) == Some("ui") {
+        "the web UI is off (start the agent with --ui), or ui_config.content_path has moved it"
     } else {
         "if attempting to use the HTTP API, ensure the path starts with '/v1/'"
     };

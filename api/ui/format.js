@@ -64,7 +64,7 @@ export function piped(input, command) {
 /** @param {string | null | undefined} id the name that proxies give a rule: `web~api#0` or `default` */
 export function ruleName(id) {
   if (!id) return UNKNOWN;
-  return id === 'default' ? 'default policy' : id.replace(/^(.*)~(.*?)(?:#\d+)?$/, '$1 → $2');
+  return id === 'default' ? 'default policy' : id.replace('~', ' → ').replace('#', ' #');
 }
 
 /** @type {(a: string, b: string) => number} */

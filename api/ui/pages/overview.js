@@ -37,7 +37,8 @@ export function overview() {
   const refused = ({ Pairs }) =>
     Pairs.length
       ? refusalTable(Pairs.toSorted((a, b) => b.Count - a.Count).slice(0, ROWS_MAX))
-      : html`<p class="muted">No call was refused.</p>`;
+      : html`<p class="muted">No call ${refusals.filtered ? 'of a service that the token may read ' : ''}was refused.</p>`;
+  if (topology.filtered && !topology.value?.Services.length) return { title: 'Overview', body: noServices(topology) };
   return {
     title: 'Overview',
     actions: windowChoice(),
@@ -62,7 +63,7 @@ export function overview() {
       }
       ${calls(mesh)}
       ${section('Refused calls', shown(refusals, refused), firstOf(refusals.value?.Pairs ?? [], windowText()))}
-      ${findings()}`,
+      ${topology.value ? findings() : nothing}`,
   };
 }
 

@@ -73,6 +73,10 @@ const notRegistered = (name, answer) =>
     resource: 'service',
   });
 
+const TCP_NOTE =
+  'The protocol of this service is tcp, so only its connections are counted. ' +
+  'Requests and latency need the protocol http, http2 or grpc in its service-defaults.';
+
 /** @returns {Tab} */
 function traffic(name) {
   const { topology, edges, mesh } = readMesh();
@@ -86,6 +90,7 @@ function traffic(name) {
     const recent = endpoints.refusals({ window: currentWindow(), service: name }).value?.Recent ?? [];
     return html`
       ${missingFigures(edges)} ${edges.value ? silence(own) : nothing}
+      ${own.row?.Mesh && own.row.Protocol === 'tcp' ? note('', html`<p>${TCP_NOTE}</p>`) : nothing}
       ${
         edges.value
           ? section(

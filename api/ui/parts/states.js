@@ -53,7 +53,7 @@ export function notAllowed(permission) {
     '',
     html`
     <p>${state.token ? 'This token' : 'The anonymous token'} lacks the rule below.
-      Add it to a policy of the token, or <a href=${href(['acls'])}>log in</a> with another one.</p>
+      <a href=${href(['acls'])}>Log in</a> with another token, or add the rule to a policy of this one.</p>
     ${copyable(aclRule(permission), 'the rule')}`,
   );
 }

@@ -48,9 +48,12 @@ pub(crate) fn count(value: &Value) -> String {
 }
 
 /// A TCP service has connections and no requests.
+pub(crate) fn is_tcp(figures: &Value) -> bool {
+    figures["Requests"] == 0 && figures["ErrorRate"].is_number()
+}
+
 pub(crate) fn rate(figures: &Value) -> String {
-    let is_tcp = figures["Requests"] == 0 && figures["ErrorRate"].is_number();
-    known(if is_tcp { &Value::Null } else { &figures["RequestsPerSecond"] }, |rate| match rate {
+    known(if is_tcp(figures) { &Value::Null } else { &figures["RequestsPerSecond"] }, |rate| match rate {
         0.0 => "0".to_owned(),
         ..0.1 => "<0.1".to_owned(),
         _ => format!("{rate:.1}"),

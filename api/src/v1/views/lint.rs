@@ -18,12 +18,15 @@ use crate::error::ApiError;
 use crate::host::EdgeQuery;
 use crate::v1::config_entry::drop_read_only;
 
+/// Without this permission nothing would be checked, which must not look like a result without findings.
+const ANY_SERVICE: Permission = Permission::Any(NamedResource::Service, AccessLevel::Read);
 const ENTRIES_MAX: usize = 1000;
 /// How often a refused entry is tried again, because it may depend on a later one in the list.
 const ROUNDS_MAX: usize = 8;
 
 /// Lists the findings in the current state.
 pub(crate) async fn lint(call: Call) -> Outcome {
+    call.require_now(&ANY_SERVICE)?;
     let edges = call.host.edges.summary(EdgeQuery { window: unused::WINDOW, ..EdgeQuery::default() }).await;
     on_own_thread(move || {
         let state = call.host.store.current();
@@ -41,7 +44,7 @@ pub(crate) async fn lint(call: Call) -> Outcome {
 pub(crate) async fn lint_entries(call: Call) -> Outcome {
     // Only in the primary datacenter can config entries be applied.
     call.require_primary()?;
-    call.require_now(&Permission::Any(NamedResource::Service, AccessLevel::Read))?;
+    call.require_now(&ANY_SERVICE)?;
     on_own_thread(move || {
         let (entries, before) = (decode(&call)?, call.host.store.current());
         for need in entries.iter().filter_map(|entry| entry.kind().permission(entry.name(), AccessLevel::Read)) {

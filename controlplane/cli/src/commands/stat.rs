@@ -34,6 +34,9 @@ pub(crate) struct Stat {
 
 const FAILING: &str = "failing";
 
+const TCP_HINT: &str =
+    "Requests and latency need the protocol http, http2 or grpc in the service's service-defaults.\n";
+
 /// From this share of errors on, a service is degraded, as in the web UI.
 const DEGRADED: f64 = 0.01;
 
@@ -48,7 +51,8 @@ impl Stat {
         let topology = client.get("/v1/weft/topology").fetch().await.context("Error listing services")?;
         let services = self.services(&edges, &topology)?;
         let has_fault = services.iter().any(|service| service["State"] == FAILING);
-        let text = listing(&services) + &figures::incomplete(&edges);
+        let hint = if services.iter().any(figures::is_tcp) { TCP_HINT } else { "" };
+        let text = listing(&services) + hint + &figures::incomplete(&edges);
         let json = json!({
             "Window": edges["Window"],
             "Since": edges["Since"],

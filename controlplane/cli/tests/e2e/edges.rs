@@ -92,8 +92,10 @@ async fn edges_count_every_call(own: OwnProxy) {
     let listed = run(&["edges", "--http-addr", &address, "--to", "api"]).await;
     assert!(listed.code == 2 && listed.stdout.contains(" 10.0% "), "{}{}", listed.stdout, listed.stderr);
     let stat = run(&["stat", "--http-addr", &address, "spare", "db"]).await;
-    let states: Vec<_> = stat.stdout.lines().skip(1).filter_map(|line| line.split_whitespace().nth(1)).collect();
+    let states: Vec<_> =
+        stat.stdout.lines().skip(1).take(2).filter_map(|line| line.split_whitespace().nth(1)).collect();
     assert_eq!((stat.code, states), (0, vec!["healthy"; 2]), "{}{}", stat.stdout, stat.stderr);
+    assert!(stat.stdout.contains("Requests and latency need the protocol http"), "{}", stat.stdout);
     let unused = run(&["edges", "--http-addr", &address, "--unused", "--format", "json"]).await;
     let unused: Value = serde_json::from_str(&unused.stdout).unwrap();
     let since = unused["Unused"][0]["ReportingSince"].as_str().unwrap();

@@ -37,7 +37,9 @@ pub(super) fn on_node(context: &Context<'_>, node: &Node) -> Vec<Finding> {
 fn of_proxy(context: &Context<'_>, node: &Node, proxy: &Service) -> Vec<(Code, String)> {
     let clashes = neighbours(context.view, &node.name, proxy, &|service| context.may_see(service));
     let notices = context.notices(&Written::Instance { node: node.name.clone(), id: proxy.id.clone() });
-    let coded = notices.iter().map(|notice| match clashes.contains(notice) {
+    let coded = notices.iter().filter(|notice| !context.inherited.contains(&notice.reason)).map(|notice| match clashes
+        .contains(notice)
+    {
         true => (Code::PortClash, notice.to_string()),
         false => (Code::IgnoredSetting, notice.to_string()),
     });

@@ -15,7 +15,7 @@ use serde::Serialize;
 use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::catalog::Meta;
-use weft_model::config_entry::{ConfigEntry, KINDS};
+use weft_model::config_entry::{ConfigEntry, KINDS, Kind};
 use weft_state::StateView;
 
 use crate::{Mesh, Notice, Written, review};
@@ -113,6 +113,8 @@ struct Context<'a> {
     allows: &'a dyn Fn(&Permission) -> bool,
     /// The names of all registered services, and of those that only have a sidecar.
     registered: BTreeSet<&'a ServiceName>,
+    /// The reasons of the notices about `proxy-defaults`, which every proxy would repeat.
+    inherited: BTreeSet<String>,
 }
 
 impl Context<'_> {
@@ -131,14 +133,19 @@ impl Context<'_> {
 pub fn lint(mesh: &Mesh, view: &StateView<'_>, allows: &dyn Fn(&Permission) -> bool) -> BTreeSet<Finding> {
     let names =
         view.registered_services().flat_map(|service| service.proxy_identity().into_iter().chain([&service.name]));
-    let context = Context { mesh, view, allows, registered: names.collect() };
+    let mut context = Context { mesh, view, allows, registered: names.collect(), inherited: BTreeSet::new() };
     let mut findings = BTreeSet::new();
     for entry in KINDS.iter().flat_map(|row| view.config_entries(row.kind)).map(|entry| entry.value) {
         if entry.kind().permission(entry.name(), AccessLevel::Read).is_some_and(|need| !allows(&need)) {
             continue;
         }
         let notices = context.notices(&Written::Entry { kind: entry.kind(), name: entry.name().to_owned() });
-        let mut found: Vec<_> = notices.iter().map(|notice| (Code::IgnoredSetting, notice.to_string())).collect();
+        if entry.kind() == Kind::ProxyDefaults {
+            context.inherited.extend(notices.iter().map(|notice| notice.reason.clone()));
+        }
+        let subject = format!("{} {}", entry.kind().as_str(), entry.name());
+        let message = |notice: Notice| if notice.about == subject { notice.reason } else { notice.to_string() };
+        let mut found: Vec<_> = notices.into_iter().map(|notice| (Code::IgnoredSetting, message(notice))).collect();
         found.extend(references::of_entry(&context, &entry));
         found.extend(shadows::of_entry(&context, &entry));
         findings.extend(found.into_iter().filter_map(|(code, message)| code.in_entry(&entry, message)));

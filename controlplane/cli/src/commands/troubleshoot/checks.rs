@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::commands::explain;
-use crate::figures::rows;
+use crate::figures::{self, rows};
 use crate::output::{plain, printable};
 
 #[derive(Debug, Serialize)]
@@ -201,6 +201,14 @@ fn instances(targets: &[Value]) -> Option<Check> {
     })
 }
 
+/// Judges the answer of `/v1/weft/edges` for the last minute. `None` if there was no call.
+pub(super) fn last_calls(to: &str, edges: &Value) -> Option<Check> {
+    let total = Some(&edges["Total"]).filter(|total| total["ErrorRate"].is_number())?;
+    let message = format!("{} of the calls in the last minute have failed", figures::errors(total));
+    let advice = format!("Check that {to} listens on its registered port. \"weft tap {to}\" shows its HTTP responses.");
+    Some(if figures::is_failing(total) { Check::failed(message, advice) } else { Check::passed(message) })
+}
+
 /// The newest refusal in the answer of `/v1/weft/refusals`.
 pub(super) fn last_refusal(refusals: &Value) -> Option<Check> {
     let pair = rows(&refusals["Pairs"]).iter().max_by_key(|pair| pair["Last"].as_str())?;
@@ -213,6 +221,15 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn calls_that_fail_are_a_fault_although_all_resources_are_there() {
+        let outcome = |rate: Value| Some(last_calls("api", &json!({"Total": {"ErrorRate": rate}}))?.outcome);
+        assert_eq!(
+            [json!(0.5), json!(0.0), Value::Null].map(outcome),
+            [Some(Outcome::Failed), Some(Outcome::Passed), None]
+        );
+    }
 
     #[test]
     fn an_expired_leaf_fails_and_an_expired_root_beside_a_valid_one_does_not() {

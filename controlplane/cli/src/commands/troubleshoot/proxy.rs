@@ -123,6 +123,8 @@ async fn of_upstream(client: &Client, proxy: &Value, answer: &Value, wanted: &Wa
         Ok(explanation) => checks.extend(checks::call(&from, to, &explanation)),
         Err(error) => checks.push(Check::note(format!("Instances and intentions are not checked: {error}"))),
     }
+    let edges = client.get("/v1/weft/edges").param("from", &from).param("to", to).param("window", "1m").fetch().await;
+    checks.extend(edges.ok().and_then(|edges| checks::last_calls(to, &edges)));
     checks.extend(ask("/v1/weft/refusals").await.ok().and_then(|refusals| checks::last_refusal(&refusals)));
     checks
 }
