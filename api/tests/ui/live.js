@@ -10,7 +10,7 @@ export function live() {
 
   it('a call appears as an arrow, is denied in the page, and is allowed again', (test) =>
     withTab(agent, async (tab) => {
-      const arrow = (look, text) => tab.locator(`.graph .label.${look}`, { hasText: text }).waitFor();
+      const arrow = (look, text) => tab.locator(`.graph .label${look}`, { hasText: text }).waitFor();
       await tab.goto('topology');
       await agent.put('/v1/config', { Kind: 'service-defaults', Name: 'api', Protocol: 'http' });
       await startService(agent, { name: 'api', proxy: 'envoy' });
@@ -21,7 +21,8 @@ export function live() {
         () => call('api'),
         () => 100,
       );
-      await arrow('healthy', /[1-9]\d*\/s/);
+      // The calls before the sidecars were ready have failed, so the arrow can have any colour.
+      await arrow('', /[1-9]\d*\/s/);
       test.diagnostic(`the arrow had its rate ${Date.now() - start} ms after the first call`);
 
       const decide = async (action, change) => {
@@ -36,7 +37,7 @@ export function live() {
       await decide('deny', /allowed.*denied/s);
       assert.equal(await call('api'), 403);
       await visit(tab, 'topology');
-      await arrow('refused', 'by web → api');
+      await arrow('.refused', 'by web → api');
       await visit(tab, 'overview');
       await tab.getByRole('table', { name: 'Refused calls' }).getByRole('link', { name: 'web → api' }).click();
       await shows(tab, /Refused\s+by\s+web → api/);
