@@ -33,7 +33,7 @@ pub(crate) fn print(text: &str) -> Result<(), Failure> {
     print_if_read(text).map(drop)
 }
 
-/// Like [`print`], and returns whether the pipe still has a reader.
+/// Like [`print()`], and returns whether the pipe still has a reader.
 pub(crate) fn print_if_read(text: &str) -> Result<bool, Failure> {
     let end: &[u8] = if text.is_empty() || text.ends_with('\n') { b"" } else { b"\n" };
     write(&[text.as_bytes(), end])
