@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use weft_mesh::{Notice, Written, review};
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::{Service, ServiceKind};
-use weft_model::txn::{CatalogVerb, TxnOp};
+use weft_model::txn::{CatalogVerb, ConfigOp, TxnOp};
 use weft_model::{Command, NodeName, Reply, ServiceName};
 use weft_state::StateView;
 
@@ -85,7 +85,15 @@ fn instance(node: &NodeName, service: &Service) -> Option<Written> {
 fn operation(op: &TxnOp) -> Option<Written> {
     match op {
         TxnOp::Service { verb: CatalogVerb::Set | CatalogVerb::Cas { .. }, node, service } => instance(node, service),
-        TxnOp::Service { .. } | TxnOp::Node { .. } | TxnOp::Check { .. } | TxnOp::Kv(_) | TxnOp::Invalid(_) => None,
+        TxnOp::Config(ConfigOp::Set { entry, .. }) => {
+            Some(Written::Entry { kind: entry.kind(), name: entry.name().to_owned() })
+        }
+        TxnOp::Service { .. }
+        | TxnOp::Node { .. }
+        | TxnOp::Check { .. }
+        | TxnOp::Kv(_)
+        | TxnOp::Config(_)
+        | TxnOp::Invalid(_) => None,
     }
 }
 

@@ -4,6 +4,7 @@ use serde_json::Value;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::{ConfigEntry, ENTERPRISE_KINDS, InlineCertificate, Kind, ServiceIntentions};
+use weft_model::decode::DecodeError;
 use weft_model::{Command, Reply};
 use weft_state::StateView;
 
@@ -22,19 +23,7 @@ const DECODE_FAILED: &str = "Bad request: Request decoding failed";
 /// Creates or replaces a config entry. The error lists all faults of the document.
 pub(crate) async fn put(call: Call) -> Outcome {
     let cas = cas(&call)?;
-    let mut document = call.json(DECODE_FAILED)?;
-    let refuse = |text: String| ApiError::bad_request(format!("{DECODE_FAILED}: {text}"));
-    let Some(fields) = document.as_object_mut() else {
-        return Err(refuse("the document is not an object".into()));
-    };
-    drop_read_only(fields);
-    refuse_unwritable(fields)?;
-    let entry = ConfigEntry::decode(document).map_err(|error| {
-        let place = body::place(&error, &call.body);
-        refuse(format!("{error}{place}"))
-    })?;
-    refuse_legacy(&entry).map_err(refuse)?;
-    entry.validate().map_err(|faults| ApiError::failed(faults.to_string()))?;
+    let entry = decode(call.json(DECODE_FAILED)?, |error| body::place(error, &call.body))?;
     if let Some(need) = entry.kind().permission(entry.name(), AccessLevel::Write) {
         call.require_now(&need)?;
     }
@@ -43,6 +32,20 @@ pub(crate) async fn put(call: Call) -> Outcome {
     }
     let reply = call.propose(Command::ConfigUpsert { entry: Box::new(entry), cas }).await?;
     Ok(Answer::json(swapped(&reply)))
+}
+
+/// Decodes and validates the document of a config entry. `place` describes where an error is in the request's body.
+pub(super) fn decode(mut document: Value, place: impl Fn(&DecodeError) -> String) -> Result<ConfigEntry, ApiError> {
+    let refuse = |text: String| ApiError::bad_request(format!("{DECODE_FAILED}: {text}"));
+    let Some(fields) = document.as_object_mut() else {
+        return Err(refuse("the document is not an object".into()));
+    };
+    drop_read_only(fields);
+    refuse_unwritable(fields)?;
+    let entry = ConfigEntry::decode(document).map_err(|error| refuse(format!("{error}{}", place(&error))))?;
+    refuse_legacy(&entry).map_err(refuse)?;
+    entry.validate().map_err(|faults| ApiError::failed(faults.to_string()))?;
+    Ok(entry)
 }
 
 /// Removes fields that only responses have, so that clients can send a config entry back.
@@ -171,7 +174,7 @@ fn ask(call: &Call, view: &StateView<'_>, kind: Kind, name: &str, wanted: Access
     kind.permission(name, wanted).map_or(Ok(()), |need| call.require(view.state(), &need))
 }
 
-fn kind(name: &str) -> Result<Kind, String> {
+pub(super) fn kind(name: &str) -> Result<Kind, String> {
     Kind::parse(name).ok_or_else(|| format!("invalid config entry kind: {name}"))
 }
 

@@ -41,6 +41,12 @@ enum Row<'a> {
     Node(NodeRow<'a>),
     Service(Box<ServiceRow<'a>>),
     Check(Box<CheckRow<'a>>),
+    #[serde(rename_all = "PascalCase")]
+    Config {
+        kind: &'static str,
+        name: &'a str,
+        modify_index: u64,
+    },
 }
 
 impl Serialize for Results {
@@ -52,6 +58,9 @@ impl Serialize for Results {
                 TxnResult::Node(node) => Row::Node(node.into()),
                 TxnResult::Service { service, .. } => Row::Service(Box::new(ServiceRow::from(service).with_nulls())),
                 TxnResult::Check(check) => Row::Check(Box::new(CheckRow::from(check).with_nulls())),
+                TxnResult::Config { kind, name, modify_index } => {
+                    Row::Config { kind: kind.as_str(), name, modify_index: *modify_index }
+                }
             })?;
         }
         rows.end()

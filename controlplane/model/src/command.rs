@@ -41,8 +41,8 @@ pub struct RequestId {
 
 /// A Raft log entry: a command with its request id, time and author.
 ///
-/// Older versions of weft, which know no authors, skip the fields `author` and `note`, and applying the entry reads
-/// neither. So all servers compute the same state from it, and authors need no [feature level](crate::feature).
+/// Older versions of weft, which know no authors, skip the fields `author` and `note`. Applying the entry reads them
+/// only from the feature level [`REVISIONS`](crate::feature::REVISIONS), so all servers compute the same state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Envelope {
     pub id: RequestId,

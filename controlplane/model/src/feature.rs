@@ -33,6 +33,9 @@ pub const SEVERAL_PORTS: u32 = 4;
 /// The feature level from which the state contains the other datacenters.
 pub const DATACENTERS: u32 = 5;
 
+/// The feature level from which the state contains the history of policy, and transactions may write config entries.
+pub const REVISIONS: u32 = 6;
+
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
     // `Command::Level`, which raises the feature level, is itself a feature. The leader proposes it when all servers
@@ -69,6 +72,11 @@ pub const FEATURES: &[Feature] = &[
             matches!(command, Command::Federation(_))
                 || matches!(command, Command::ConfigUpsert { entry, .. } if entry.level() >= DATACENTERS)
         },
+    },
+    Feature {
+        level: REVISIONS,
+        name: "revisions of policy",
+        is_written_by: |command| matches!(command, Command::Txn(ops) if ops.iter().any(TxnOp::is_config)),
     },
 ];
 

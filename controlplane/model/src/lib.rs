@@ -57,4 +57,4 @@ pub use names::{CheckId, Datacenter, NodeName, ServiceId, ServiceName};
 pub use session::{Session, SessionId};
 pub use time::{GoDuration, Timestamp};
 pub use topic::Topic;
-pub use txn::{TxnError, TxnOp, TxnResult};
+pub use txn::{ConfigOp, TxnError, TxnOp, TxnResult};

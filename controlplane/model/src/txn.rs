@@ -5,7 +5,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{Indexed, Node, Service};
+use crate::config_entry::{ConfigEntry, Kind};
 use crate::health::Check;
+use crate::intention::DefaultPolicy;
 use crate::kv::{Key, KvEntry, KvOp};
 use crate::names::NodeName;
 
@@ -45,6 +47,29 @@ pub enum TxnOp {
     },
     /// A malformed operation in a transaction. It keeps its position in the transaction and fails with this error.
     Invalid(String),
+    Config(ConfigOp),
+}
+
+/// A write of policy in a transaction. With `cas`, the operation fails unless the object has this modify index; 0 means
+/// that the object must not exist.
+///
+/// Discovery chains and references between entries are checked on the result of the whole transaction.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum ConfigOp {
+    Set {
+        entry: Box<ConfigEntry>,
+        cas: Option<u64>,
+    },
+    Delete {
+        kind: Kind,
+        name: String,
+        cas: Option<u64>,
+    },
+    /// Sets the default intention policy. Only rollbacks contain this operation.
+    DefaultPolicy {
+        policy: DefaultPolicy,
+        cas: Option<u64>,
+    },
 }
 
 /// The object that an operation of a transaction read or wrote. Deletes have no result.
@@ -61,6 +86,12 @@ pub enum TxnResult {
         service: Indexed<Service>,
     },
     Check(Indexed<Check>),
+    /// A config entry, without its document: results are stored for retries, and a document can hold a private key.
+    Config {
+        kind: Kind,
+        name: String,
+        modify_index: u64,
+    },
 }
 
 /// Why one operation of a transaction failed.
@@ -92,7 +123,26 @@ impl TxnOp {
         match self {
             Self::Kv(op) => op.verb.is_write(),
             Self::Node { verb, .. } | Self::Service { verb, .. } | Self::Check { verb, .. } => verb.is_write(),
+            Self::Config(_) => true,
             Self::Invalid(_) => false,
+        }
+    }
+
+    /// Whether the operation writes a config entry or the default intention policy.
+    #[must_use]
+    pub const fn is_config(&self) -> bool {
+        matches!(self, Self::Config(_))
+    }
+}
+
+impl ConfigOp {
+    /// The kind and the name of the config entry that the operation writes.
+    #[must_use]
+    pub fn entry(&self) -> Option<(Kind, &str)> {
+        match self {
+            Self::Set { entry, .. } => Some((entry.kind(), entry.name())),
+            Self::Delete { kind, name, .. } => Some((*kind, name)),
+            Self::DefaultPolicy { .. } => None,
         }
     }
 }

@@ -10,12 +10,14 @@
 
 mod acl;
 mod apply;
+mod candidate;
 mod case_index;
 mod codec;
 mod derived;
 mod diff;
 mod federation;
 mod hash;
+pub mod history;
 mod kv;
 mod lock_delay;
 mod ops;

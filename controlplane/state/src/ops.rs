@@ -53,7 +53,9 @@ impl State {
                 result.ok_or_else(|| format!("check {:?} on node {:?} doesn't exist", check.id, check.node))
             }
             TxnOp::Invalid(what) => Err(what.clone()),
-            TxnOp::Kv(_) | TxnOp::Node { .. } | TxnOp::Service { .. } | TxnOp::Check { .. } => not_read_only(),
+            TxnOp::Kv(_) | TxnOp::Node { .. } | TxnOp::Service { .. } | TxnOp::Check { .. } | TxnOp::Config(_) => {
+                not_read_only()
+            }
         }
     }
 

@@ -18,7 +18,7 @@ use weft_model::datacenter::OtherDatacenter;
 use weft_model::datacenter::{Federation, FederationOp};
 use weft_model::mutant::{self, Mutant};
 use weft_model::replication::{Change, Cursor, Feed, Listing, Origin, Row};
-use weft_model::{Command, Topic};
+use weft_model::{Command, Topic, TxnOp};
 
 use crate::state::State;
 
@@ -72,6 +72,7 @@ impl State {
             | Command::IntentionUpsert(_)
             | Command::IntentionDelete(_)
             | Command::DefaultPolicySet { .. } => true,
+            Command::Txn(ops) => ops.iter().any(TxnOp::is_config),
             Command::Acl(op) => self.writes_global_acl(op),
             Command::Federation(op) => match &**op {
                 FederationOp::Invite { .. } | FederationOp::Redeem { .. } => true,

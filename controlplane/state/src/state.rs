@@ -19,6 +19,7 @@ use weft_model::{CheckId, Key, NodeName, ServiceId, ServiceName, Session, Sessio
 use crate::acl::AclTables;
 use crate::derived::Derived;
 use crate::federation::FederationTables;
+use crate::history::History;
 use crate::kv::KvTable;
 use crate::lock_delay::LockDelay;
 use crate::pending_restore::PendingRestore;
@@ -75,6 +76,9 @@ pub struct State {
     /// Unused tables are not encoded, because older servers must get the same bytes and hashes.
     #[serde(skip_serializing_if = "FederationTables::is_unused")]
     pub(crate) federation: FederationTables,
+    /// The history is not encoded before it has begun, because older servers must get the same bytes and hashes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) history: Option<History>,
     #[serde(skip)]
     pub(crate) derived: Derived,
 }

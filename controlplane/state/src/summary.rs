@@ -19,6 +19,7 @@ pub fn summary(state: &State) -> Vec<Table> {
         table("Services", state.services.len(), &state.services),
         table("Checks", state.checks.len(), &state.checks),
         table("ConfigEntries", state.config.len(), &state.config),
+        table("Revisions", state.revisions().count(), &state.history),
         table("ConnectCA", usize::from(state.ca.is_some()), &state.ca),
         table("KVs", state.kv.entries.len(), &state.kv.entries),
         table("Tombstones", state.kv.graves.len(), &state.kv.graves),

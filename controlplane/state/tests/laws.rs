@@ -2,6 +2,8 @@
 //! that retries are applied once.
 #![allow(clippy::unwrap_used)]
 
+#[path = "laws/revisions.rs"]
+mod revisions;
 mod support;
 
 use std::pin::pin;

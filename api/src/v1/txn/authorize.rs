@@ -1,6 +1,6 @@
 //! Permissions for transactions. Each operation needs the permission of its own endpoint.
 
-use weft_model::acl::{AccessLevel, NamedResource, Permission};
+use weft_model::acl::{AccessLevel, GlobalResource, NamedResource, Permission};
 use weft_model::txn::{CatalogVerb, TxnOutcome};
 use weft_model::{KvOp, KvVerb, NodeName, TxnError, TxnOp, TxnResult};
 use weft_state::{State, StateView};
@@ -30,7 +30,12 @@ pub(super) fn reserved(state: &State, ops: &[TxnOp]) -> Vec<TxnError> {
     let view = StateView::new(state);
     let taken = |found: &TxnOp| match found {
         TxnOp::Node { verb: CatalogVerb::Set | CatalogVerb::Cas { .. }, node } => node_name::reserved(&view, node),
-        TxnOp::Node { .. } | TxnOp::Kv(_) | TxnOp::Service { .. } | TxnOp::Check { .. } | TxnOp::Invalid(_) => None,
+        TxnOp::Node { .. }
+        | TxnOp::Kv(_)
+        | TxnOp::Service { .. }
+        | TxnOp::Check { .. }
+        | TxnOp::Config(_)
+        | TxnOp::Invalid(_) => None,
     };
     ops.iter().enumerate().filter_map(|(op, found)| Some(TxnError { op, what: taken(found)? })).collect()
 }
@@ -38,6 +43,10 @@ pub(super) fn reserved(state: &State, ops: &[TxnOp]) -> Vec<TxnError> {
 fn needs(call: &Call, view: &StateView<'_>, op: &TxnOp) -> Vec<Permission> {
     match op {
         TxnOp::Kv(op) => kv_need(call, op).into_iter().collect(),
+        TxnOp::Config(op) => match op.entry() {
+            Some((kind, name)) => kind.permission(name, AccessLevel::Write).into_iter().collect(),
+            None => vec![Permission::Global(GlobalResource::Operator, AccessLevel::Write)],
+        },
         TxnOp::Node { verb: CatalogVerb::Get, .. }
         | TxnOp::Service { verb: CatalogVerb::Get, .. }
         | TxnOp::Check { verb: CatalogVerb::Get, .. }
@@ -95,6 +104,9 @@ pub(super) fn filter(call: &Call, state: &State, outcome: TxnOutcome) -> Result<
     Ok(outcome.map(|mut results| {
         results.retain(|result| match result {
             TxnResult::Kv { key, .. } => acl_filter.shows(&access::key(key, AccessLevel::Read)),
+            TxnResult::Config { kind, name, .. } => {
+                kind.permission(name, AccessLevel::Read).is_none_or(|need| acl_filter.shows(&need))
+            }
             TxnResult::Node(node) => acl_filter.shows(&read(&node.value.name)),
             TxnResult::Service { service, .. } => {
                 acl_filter.shows(&access::service(service.value.name.as_str(), AccessLevel::Read))

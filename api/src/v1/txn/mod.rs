@@ -2,6 +2,7 @@
 
 mod authorize;
 mod catalog;
+mod config;
 mod kv;
 mod request;
 
@@ -17,8 +18,6 @@ use crate::error::ApiError;
 use crate::options;
 use crate::wire::txn::{ReadMeta, Results, TxnAnswer};
 
-/// The largest number of operations in a transaction, as in later Consul versions.
-const OPS_MAX: usize = 128;
 const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
 const LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
 
@@ -27,10 +26,6 @@ const LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact")
 pub(crate) async fn run(call: Call) -> Outcome {
     let options = options::without_blocking(&call.query)?;
     let ops = request::ops(&call)?;
-    if ops.len() > OPS_MAX {
-        let text = format!("Transaction contains too many operations ({} > {OPS_MAX})", ops.len());
-        return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text));
-    }
     if ops.iter().any(|op| op.op.is_write() || op.writes) {
         return write(&call, ops).await;
     }
@@ -61,6 +56,12 @@ async fn write(call: &Call, ops: Vec<request::Op>) -> Outcome {
     }
     let ops: Vec<TxnOp> = ops.into_iter().map(|op| op.op).collect();
     let state = call.host.store.current();
+    // The primary would run the other operations on its own data.
+    if state.is_secondary() && ops.iter().any(TxnOp::is_config) && !ops.iter().all(TxnOp::is_config) {
+        return Err(ApiError::bad_request(
+            "Config entries belong to the primary datacenter: send the other operations in a transaction of their own",
+        ));
+    }
     let denied = authorize::denied(call, &state, &ops)?;
     if !denied.is_empty() {
         return Ok(answer(Err(denied), None));

@@ -1,15 +1,21 @@
-//! The body of a transaction: a list of operations of four types.
+//! The body of a transaction: a list of operations of five types.
 
+use http::StatusCode;
 use serde::Deserialize;
 use serde_json::Value;
 use weft_model::TxnOp;
 
-use super::{catalog, kv};
+use super::{catalog, config, kv};
 use crate::body;
 use crate::call::Call;
 use crate::error::ApiError;
 
 pub(super) const PARSE_FAILED: &str = "Failed to parse body";
+
+/// The largest number of operations in a transaction, as in later Consul versions.
+const OPS_MAX: usize = 128;
+/// The largest number of operations in a transaction of config entries only.
+const CONFIG_OPS_MAX: usize = 1024;
 
 /// One operation of a transaction, with at most one field set. As in Consul, empty operations are skipped.
 #[derive(Debug, Default, Deserialize)]
@@ -23,6 +29,8 @@ struct OpRequest {
     service: Option<catalog::ServiceRequest>,
     #[serde(rename = "Check")]
     check: Option<catalog::CheckRequest>,
+    #[serde(rename = "Config")]
+    config: Option<config::ConfigRequest>,
 }
 
 /// A parsed operation.
@@ -63,16 +71,28 @@ pub(super) fn ops(call: &Call) -> Result<Vec<Op>, ApiError> {
         }
     };
     let mut ops = Vec::with_capacity(items.len());
+    let mut ops_max = CONFIG_OPS_MAX;
     for item in items {
         let request: OpRequest = body::decode_value(item, PARSE_FAILED)?;
         let kinds = [request.kv.is_some(), request.node.is_some(), request.service.is_some(), request.check.is_some()];
         if kinds.iter().filter(|given| **given).count() > 1 {
             return Err(refused("an operation must have only one of KV, Node, Service and Check"));
         }
+        if kinds.contains(&true) {
+            if request.config.is_some() {
+                return Err(refused("an operation with Config must not have KV, Node, Service or Check"));
+            }
+            ops_max = OPS_MAX;
+        }
+        ops.extend(request.config.map(config::ConfigRequest::into_op));
         ops.extend(request.kv.map(|kv| kv.into_op(call.host.agent.limits.value_max_bytes)).transpose()?);
         ops.extend(request.node.map(|node| node.into_op(call)).transpose()?);
         ops.extend(request.service.map(catalog::ServiceRequest::into_op).transpose()?);
         ops.extend(request.check.map(catalog::CheckRequest::into_op).transpose()?);
+    }
+    if ops.len() > ops_max {
+        let text = format!("Transaction contains too many operations ({} > {ops_max})", ops.len());
+        return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text));
     }
     Ok(ops)
 }

@@ -5,26 +5,80 @@ use std::sync::Arc;
 use weft_model::catalog::Indexed;
 use weft_model::command::ApplyError;
 use weft_model::config_entry::{ConfigEntry, JwtProvider, Kind, ServiceIntentions};
-use weft_model::{Reply, Topic};
+use weft_model::{ConfigOp, Reply, Topic, TxnError, TxnOp, TxnResult};
 
-use super::{Txn, chains};
+use super::Txn;
+use super::chains::Chains;
+use crate::State;
+use crate::ops::OpOutcome;
 
 impl Txn {
     pub(super) fn config_upsert(&mut self, entry: &ConfigEntry, cas: Option<u64>) -> Result<Reply, ApplyError> {
         if !self.cas_holds(entry.kind(), entry.name(), cas) {
             return Ok(Reply::Swapped(false));
         }
-        chains::validate(&self.state, entry.kind(), entry.name(), Some(&Arc::new(entry.clone())))?;
-        self.check_jwt_providers(entry)?;
+        let before = self.state.clone();
         self.put_config(entry.clone());
+        self.check_written(&mut Chains::new(&before, &self.state), entry.kind(), entry.name())?;
         Ok(Reply::Swapped(true))
     }
 
     pub(super) fn config_delete(&mut self, kind: Kind, name: &str, cas: Option<u64>) -> Result<Reply, ApplyError> {
-        if cas.is_some() && !self.cas_holds(kind, name, cas) {
+        if !self.cas_holds(kind, name, cas) {
             return Ok(Reply::Swapped(false));
         }
-        chains::validate(&self.state, kind, name, None)?;
+        let before = self.state.clone();
+        self.remove_config(kind, name);
+        self.check_written(&mut Chains::new(&before, &self.state), kind, name)?;
+        Ok(Reply::Swapped(true))
+    }
+
+    /// Runs an operation of a transaction. [`Txn::check_config_ops`] checks the result of all operations.
+    pub(super) fn config_op(&mut self, op: &ConfigOp) -> OpOutcome {
+        let stale = |verb: &str, kind: Kind, name: &str| {
+            Err(format!("failed to {verb} config entry {}/{name}, index is stale", kind.as_str()))
+        };
+        match op {
+            ConfigOp::Set { entry, cas } => {
+                let (kind, name) = (entry.kind(), entry.name());
+                if !self.cas_holds(kind, name, *cas) {
+                    return stale("set", kind, name);
+                }
+                self.put_config((**entry).clone());
+                Ok(vec![TxnResult::Config { kind, name: name.to_owned(), modify_index: self.index_of(kind, name) }])
+            }
+            ConfigOp::Delete { kind, name, cas } => {
+                if !self.cas_holds(*kind, name, *cas) {
+                    return stale("delete", *kind, name);
+                }
+                self.remove_config(*kind, name);
+                Ok(vec![])
+            }
+            ConfigOp::DefaultPolicy { policy, cas } => {
+                let is_set = self.default_policy_set(*policy, *cas) == Reply::Swapped(true);
+                if is_set { Ok(vec![]) } else { Err("failed to set the default policy, index is stale".into()) }
+            }
+        }
+    }
+
+    /// Checks the config entries that a transaction has written, in the state after its last operation.
+    pub(super) fn check_config_ops(&self, before: &State, ops: &[TxnOp]) -> Result<(), Vec<TxnError>> {
+        let mut chains = Chains::new(before, &self.state);
+        let check = |(op, written): (usize, &TxnOp)| {
+            let TxnOp::Config(written) = written else { return None };
+            let (kind, name) = written.entry()?;
+            Some(TxnError { op, what: self.check_written(&mut chains, kind, name).err()?.to_string() })
+        };
+        let errors: Vec<_> = ops.iter().enumerate().filter_map(check).collect();
+        if errors.is_empty() { Ok(()) } else { Err(errors) }
+    }
+
+    /// Checks that a config entry which has been written or deleted fits the other entries.
+    fn check_written(&self, chains: &mut Chains<'_>, kind: Kind, name: &str) -> Result<(), ApplyError> {
+        chains.validate(kind, name)?;
+        if let Some(entry) = self.state.config.get(&(kind, name.to_owned())) {
+            return self.check_jwt_providers(&entry.value);
+        }
         if kind == Kind::JwtProvider
             && let Some(intentions) = self.user_of_jwt_provider(name)
         {
@@ -33,8 +87,7 @@ impl Txn {
                  name: {intentions}"
             )));
         }
-        self.remove_config(kind, name);
-        Ok(Reply::Swapped(true))
+        Ok(())
     }
 
     /// Checks that the providers whose tokens an entry's intentions need exist.
@@ -62,8 +115,11 @@ impl Txn {
     /// Whether the compare-and-set condition of a write to a config entry holds: there is none, or the entry has the
     /// expected modify index (0: the entry does not exist).
     fn cas_holds(&self, kind: Kind, name: &str, cas: Option<u64>) -> bool {
-        let current = self.state.config.get(&(kind, name.to_owned())).map_or(0, |entry| entry.modify_index);
-        cas.is_none_or(|expected| expected == current)
+        cas.is_none_or(|expected| expected == self.index_of(kind, name))
+    }
+
+    fn index_of(&self, kind: Kind, name: &str) -> u64 {
+        self.state.config.get(&(kind, name.to_owned())).map_or(0, |entry| entry.modify_index)
     }
 
     pub(super) fn put_config(&mut self, entry: ConfigEntry) {

@@ -67,6 +67,7 @@ pub fn apply(state: &State, index: u64, envelope: &Envelope) -> Applied {
             after.touched.remove(topic);
         }
     }
+    after.record_revision(state, envelope, &changed);
     after.requests.remember(envelope, index, reply.clone());
     Applied { state: after, reply, changed }
 }

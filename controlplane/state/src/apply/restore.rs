@@ -86,6 +86,8 @@ impl Txn {
         // A snapshot restore keeps the user events of the cluster, and their Lamport times continue.
         restored.events = former.events.clone();
         restored.federation = former.federation.clone();
+        // The revisions in a snapshot are named by the indexes of another log.
+        restored.history.clone_from(&former.history);
         let former = std::mem::replace(&mut self.state, restored);
         self.touch(Topic::Everything);
         self.keep_copies(&former)

@@ -30,7 +30,10 @@ impl Txn {
         if mutant::active(Mutant::ApplyInHashOrder) {
             return self.in_no_order(ops);
         }
-        gather(ops.iter().map(|op| self.try_op(op)))
+        let before = ops.iter().any(TxnOp::is_config).then(|| self.state.clone());
+        let results = gather(ops.iter().map(|op| self.try_op(op)))?;
+        before.map_or(Ok(()), |before| self.check_config_ops(&before, ops))?;
+        Ok(results)
     }
 
     /// The error that Consul reports for an operation of a transaction before it runs the transaction, for example
@@ -47,7 +50,12 @@ impl Txn {
             {
                 Some("Must provide service name with ID".into())
             }
-            TxnOp::Kv(_) | TxnOp::Node { .. } | TxnOp::Service { .. } | TxnOp::Check { .. } | TxnOp::Invalid(_) => None,
+            TxnOp::Kv(_)
+            | TxnOp::Node { .. }
+            | TxnOp::Service { .. }
+            | TxnOp::Check { .. }
+            | TxnOp::Config(_)
+            | TxnOp::Invalid(_) => None,
         }
     }
 
@@ -57,6 +65,7 @@ impl Txn {
             TxnOp::Node { verb, node } => self.node_op(*verb, node),
             TxnOp::Service { verb, node, service } => self.service_op(*verb, node, service),
             TxnOp::Check { verb, check } => self.check_op(*verb, check),
+            TxnOp::Config(op) => self.config_op(op),
             TxnOp::Invalid(what) => Err(what.clone()),
         }
     }

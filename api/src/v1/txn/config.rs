@@ -1,0 +1,49 @@
+//! The operations of a transaction on config entries.
+
+use serde::Deserialize;
+use serde_json::Value;
+use weft_model::config_entry::InlineCertificate;
+use weft_model::{ConfigOp, TxnOp};
+
+use super::request::Op;
+use crate::v1::{api_gateway, config_entry};
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct ConfigRequest {
+    verb: String,
+    /// The modify index that `cas` and `delete-cas` expect.
+    index: u64,
+    entry: Value,
+}
+
+impl ConfigRequest {
+    pub(super) fn into_op(self) -> Op {
+        self.parse().map_or_else(|what| Op::unfit(what, true), |op| Op::good(TxnOp::Config(op)))
+    }
+
+    fn parse(self) -> Result<ConfigOp, String> {
+        match self.verb.as_str() {
+            "set" => set(self.entry, None),
+            "cas" => set(self.entry, Some(self.index)),
+            "delete" => delete(&self.entry, None),
+            "delete-cas" => delete(&self.entry, Some(self.index)),
+            verb => Err(format!("unknown Config verb {verb:?}: expected set, cas, delete or delete-cas")),
+        }
+    }
+}
+
+fn set(document: Value, cas: Option<u64>) -> Result<ConfigOp, String> {
+    let entry = config_entry::decode(document, |_| String::new()).map_err(|error| error.text)?;
+    entry.document::<InlineCertificate>().map(api_gateway::check_certificate).transpose()?;
+    Ok(ConfigOp::Set { entry: Box::new(entry), cas })
+}
+
+fn delete(document: &Value, cas: Option<u64>) -> Result<ConfigOp, String> {
+    let text = |wanted: &str| {
+        let mut fields = document.as_object().into_iter().flatten();
+        let value = fields.find(|(key, _)| key.eq_ignore_ascii_case(wanted)).and_then(|(_, value)| value.as_str());
+        value.filter(|text| !text.is_empty()).ok_or_else(|| format!("Entry.{wanted} is required to delete an entry"))
+    };
+    Ok(ConfigOp::Delete { kind: config_entry::kind(text("Kind")?)?, name: text("Name")?.to_owned(), cas })
+}

@@ -1,0 +1,86 @@
+//! The rollback of a revision: the operations of a new transaction that put the former values back.
+
+use thiserror::Error;
+use weft_model::config_entry::{ConfigEntry, InlineCertificate};
+use weft_model::{ConfigOp, TxnOp};
+
+use super::setting::{is_same, key_digest};
+use super::{Difference, Revision, Setting, Subject};
+use crate::state::State;
+
+/// What a rollback does with a subject that a later revision has changed again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LaterChanges {
+    Refuse,
+    Overwrite,
+}
+
+/// Why a revision cannot be rolled back.
+#[derive(Clone, Debug, Error, PartialEq)]
+pub enum RollbackError {
+    /// These subjects no longer have the values that the revision gave them. Each has the revision of its last change.
+    #[error("later revisions have changed the same objects")]
+    Changed(Vec<(Subject, Revision)>),
+    #[error("the history keeps no private keys, and {0} has had another one: write the former entry again")]
+    KeyIsGone(Subject),
+    #[error("a rollback cannot change the settings of the CA: use `weft connect ca set-config`")]
+    CaConfig,
+    #[error("the cluster had no default policy before: use `weft operator policy set-default`")]
+    NoDefaultPolicy,
+}
+
+impl State {
+    /// The changes that a revision has made; `None` if the history does not have the revision.
+    #[must_use]
+    pub fn changes_of(&self, index: u64) -> Option<Vec<Difference>> {
+        let revision = self.revision(index)?;
+        let after = self.as_of(index)?;
+        let difference = |(subject, before): &(Subject, Option<Setting>)| Difference {
+            subject: subject.clone(),
+            before: before.clone(),
+            after: after.setting(subject),
+        };
+        Some(revision.changed.iter().map(difference).collect())
+    }
+
+    /// The operations that undo the [changes of a revision](State::changes_of). Each fails if its subject changes
+    /// before the commit. Subjects that have their former values already get none.
+    ///
+    /// # Errors
+    /// A former value cannot be written, or `later` refuses to overwrite a later change.
+    pub fn rollback(&self, changes: &[Difference], later: LaterChanges) -> Result<Vec<TxnOp>, RollbackError> {
+        let (mut ops, mut changed) = (Vec::new(), Vec::new());
+        for Difference { subject, before, after } in changes {
+            let now = self.setting(subject);
+            if is_same(now.as_ref(), before.as_ref()) {
+                continue;
+            }
+            if later == LaterChanges::Refuse && !is_same(now.as_ref(), after.as_ref()) {
+                let last = self.revisions().find(|revision| revision.before(subject).is_some());
+                changed.extend(last.map(|revision| (subject.clone(), revision.clone())));
+            }
+            let cas = Some(now.as_ref().map_or(0, Setting::modify_index));
+            ops.push(TxnOp::Config(match (subject, before) {
+                (_, Some(Setting::Entry(entry))) => {
+                    let entry = self.with_key(&entry.value).ok_or_else(|| RollbackError::KeyIsGone(subject.clone()))?;
+                    ConfigOp::Set { entry: Box::new(entry), cas }
+                }
+                (Subject::Entry(kind, name), None) => ConfigOp::Delete { kind: *kind, name: name.clone(), cas },
+                (_, Some(Setting::DefaultPolicy(policy))) => ConfigOp::DefaultPolicy { policy: *policy.value, cas },
+                (Subject::DefaultPolicy, None) => return Err(RollbackError::NoDefaultPolicy),
+                (_, Some(Setting::CaConfig(_))) | (Subject::CaConfig, None) => return Err(RollbackError::CaConfig),
+            }));
+        }
+        if changed.is_empty() { Ok(ops) } else { Err(RollbackError::Changed(changed)) }
+    }
+
+    /// A former entry as it can be written. An inline certificate gets its private key from the current entry; `None`
+    /// if that has another key.
+    fn with_key(&self, former: &ConfigEntry) -> Option<ConfigEntry> {
+        let Some(certificate) = former.document::<InlineCertificate>() else { return Some(former.clone()) };
+        let current: &InlineCertificate =
+            self.config.get(&(former.kind(), former.name().to_owned()))?.value.document()?;
+        let with_key = InlineCertificate { private_key: current.private_key.clone(), ..certificate.clone() };
+        (key_digest(current) == key_digest(certificate)).then(|| with_key.into())
+    }
+}

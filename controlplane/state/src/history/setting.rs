@@ -1,0 +1,176 @@
+//! The subjects of the history, their values without secrets, and the differences between two states.
+
+use std::fmt;
+use std::sync::Arc;
+
+use imbl::ordmap::DiffItem;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+use weft_model::ca::{CaConfig, CaState};
+use weft_model::catalog::Indexed;
+use weft_model::config_entry::{ConfigEntry, InlineCertificate, Kind};
+use weft_model::intention::DefaultPolicy;
+
+use crate::state::State;
+
+/// The beginning of the digest that replaces the private key of an inline certificate.
+const DIGEST: &str = "sha256:";
+
+/// The settings of the CA that the history keeps, in lower case and without underscores. Others may be secret.
+const PUBLIC_CA_SETTINGS: [&str; 8] = [
+    "leafcertttl",
+    "intermediatecertttl",
+    "rootcertttl",
+    "privatekeytype",
+    "privatekeybits",
+    "csrmaxpersecond",
+    "csrmaxconcurrent",
+    "rootcert",
+];
+
+/// An object whose changes the history records.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Subject {
+    Entry(Kind, String),
+    DefaultPolicy,
+    CaConfig,
+}
+
+/// The value of a [`Subject`], without private keys.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Setting {
+    Entry(Indexed<ConfigEntry>),
+    DefaultPolicy(Indexed<DefaultPolicy>),
+    CaConfig(CaConfig),
+}
+
+/// A subject that differs between two states. `None` means that the subject does not exist.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Difference {
+    pub subject: Subject,
+    pub before: Option<Setting>,
+    pub after: Option<Setting>,
+}
+
+impl Subject {
+    /// The kind and the name in the API. Subjects that are no config entries have no name.
+    #[must_use]
+    pub fn kind_and_name(&self) -> (&'static str, &str) {
+        match self {
+            Self::Entry(kind, name) => (kind.as_str(), name),
+            Self::DefaultPolicy => ("default-policy", ""),
+            Self::CaConfig => ("ca-config", ""),
+        }
+    }
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.kind_and_name() {
+            (kind, "") => f.write_str(kind),
+            (kind, name) => write!(f, "{kind}/{name}"),
+        }
+    }
+}
+
+impl Setting {
+    /// The index for a compare-and-set write; 0 for the settings of the CA, which have no such write.
+    #[must_use]
+    pub fn modify_index(&self) -> u64 {
+        match self {
+            Self::Entry(entry) => entry.modify_index,
+            Self::DefaultPolicy(policy) => policy.modify_index,
+            Self::CaConfig(_) => 0,
+        }
+    }
+}
+
+impl Difference {
+    /// Whether more than the indexes differ.
+    pub(super) fn changes_value(&self) -> bool {
+        !is_same(self.before.as_ref(), self.after.as_ref())
+    }
+}
+
+/// Whether two values of a subject are equal apart from their indexes.
+pub(super) fn is_same(one: Option<&Setting>, other: Option<&Setting>) -> bool {
+    match (one, other) {
+        (Some(Setting::Entry(one)), Some(Setting::Entry(other))) => one.value == other.value,
+        (Some(Setting::DefaultPolicy(one)), Some(Setting::DefaultPolicy(other))) => one.value == other.value,
+        _ => one == other,
+    }
+}
+
+impl State {
+    /// The value of a subject; `None` if it does not exist.
+    #[must_use]
+    pub fn setting(&self, subject: &Subject) -> Option<Setting> {
+        match subject {
+            Subject::Entry(kind, name) => {
+                let stored = self.config.get(&(*kind, name.clone()))?;
+                let value = stored.value.document().map_or_else(|| Arc::clone(&stored.value), with_digest);
+                Some(Setting::Entry(Indexed { value, ..*stored }))
+            }
+            Subject::DefaultPolicy => self.default_policy.clone().map(Setting::DefaultPolicy),
+            Subject::CaConfig => self.ca.as_ref().map(|ca| Setting::CaConfig(public(&ca.value.config))),
+        }
+    }
+
+    /// The subjects whose values differ from those in the state `older`, sorted.
+    #[must_use]
+    pub fn differences(&self, older: &Self) -> Vec<Difference> {
+        self.differences_with_indexes(older).filter(Difference::changes_value).collect()
+    }
+
+    /// As [`State::differences`], and the subjects of which only the indexes differ.
+    pub(super) fn differences_with_indexes<'a>(&'a self, older: &'a Self) -> impl Iterator<Item = Difference> + 'a {
+        let entries = older.config.diff(&self.config).map(|item| match item {
+            DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. } => {
+                Subject::Entry(key.0, key.1.clone())
+            }
+        });
+        // The creation of the CA is no change of its settings.
+        let ca = (older.ca.is_some() && self.ca.is_some()).then_some(Subject::CaConfig);
+        let subjects = entries.chain([Subject::DefaultPolicy]).chain(ca);
+        let both = |subject| Difference { before: older.setting(&subject), after: self.setting(&subject), subject };
+        subjects.map(both).filter(|difference| difference.before != difference.after)
+    }
+
+    /// Gives a subject a former value, without any other effect of a write.
+    pub(super) fn put_back(&mut self, subject: &Subject, before: Option<&Setting>) {
+        match (subject, before) {
+            (_, Some(Setting::Entry(entry))) => {
+                self.config.insert((entry.value.kind(), entry.value.name().to_owned()), entry.clone());
+            }
+            (_, Some(Setting::DefaultPolicy(policy))) => self.default_policy = Some(policy.clone()),
+            (_, Some(Setting::CaConfig(config))) => {
+                if let Some(ca) = &mut self.ca {
+                    ca.value = Arc::new(CaState { config: config.clone(), ..(*ca.value).clone() });
+                }
+            }
+            (Subject::Entry(kind, name), None) => drop(self.config.remove(&(*kind, name.clone()))),
+            (Subject::DefaultPolicy, None) => self.default_policy = None,
+            (Subject::CaConfig, None) => {}
+        }
+    }
+}
+
+fn with_digest(certificate: &InlineCertificate) -> Arc<ConfigEntry> {
+    Arc::new(InlineCertificate { private_key: key_digest(certificate).as_str().into(), ..certificate.clone() }.into())
+}
+
+/// The digest of a certificate's private key, also if the digest has replaced the key already.
+pub(super) fn key_digest(certificate: &InlineCertificate) -> String {
+    let key = certificate.private_key.reveal();
+    // A valid key has several lines, whatever text precedes its PEM block.
+    if key.starts_with(DIGEST) && !key.contains('\n') {
+        return key.to_owned();
+    }
+    Sha256::digest(key).iter().fold(DIGEST.to_owned(), |text, byte| text + &format!("{byte:02x}"))
+}
+
+fn public(config: &CaConfig) -> CaConfig {
+    let mut config = config.clone();
+    config.config.retain(|name, _| PUBLIC_CA_SETTINGS.contains(&name.to_ascii_lowercase().replace('_', "").as_str()));
+    config
+}
