@@ -115,7 +115,7 @@ nightly: clients release ui ## run slow tests: clients, release, h2spec, upgrade
 	    cargo test --workspace --test e2e --locked -- --ignored overloaded_instances
 	@api/tests/ui/run.sh endurance.js
 	@$(MAKE) upgrades
-	@$(MAKE) jepsen ONLY=wan-outage
+	@$(MAKE) jepsen ONLY=wan-outage,enforced
 
 fix: setup ## format the code and apply clippy's automatic fixes
 	@$(ENV); cargo clippy --workspace --all-targets --locked --fix --allow-dirty --allow-staged -- -D warnings

@@ -127,6 +127,11 @@ impl Answer {
         self
     }
 
+    /// The headers that will be sent, also those of a forwarded response.
+    pub(crate) fn headers_mut(&mut self) -> &mut HeaderMap {
+        if let Content::Forwarded(response) = &mut self.content { response.headers_mut() } else { &mut self.headers }
+    }
+
     /// Adds a header with a numeric value.
     #[must_use]
     pub(crate) fn number(mut self, name: HeaderName, value: u64) -> Self {

@@ -19,6 +19,7 @@ use crate::access::AuthorizationState;
 use crate::answer::Layout;
 use crate::body;
 use crate::datacenter;
+use crate::enforced::WrittenPolicy;
 use crate::error::ApiError;
 use crate::filter::{Filter, Schema};
 use crate::host::Host;
@@ -31,6 +32,7 @@ use crate::query::Query;
 const DECODE_FAILED: &str = "Request decode failed";
 
 /// An API request as its handler receives it.
+#[derive(Clone)]
 pub(crate) struct Call {
     pub(crate) host: Arc<Host>,
     /// The path parameters: the request's path without the route's fixed beginning and suffix.
@@ -61,6 +63,8 @@ pub(crate) struct Call {
     pub(crate) authorization: Arc<AuthorizationState>,
     /// Warnings about the request's writes, for example about settings that have no effect.
     pub(crate) notices: Arc<Notices>,
+    /// The policy that the request writes; `None` for routes that write none.
+    pub(crate) policy: Option<Arc<WrittenPolicy>>,
     /// The span of the request, if it has one.
     pub(crate) span: Option<TraceParent>,
 }
@@ -159,6 +163,9 @@ impl Call {
     /// Proposes a command and waits until this agent has applied it. If the primary datacenter owns what the command
     /// writes, that answers the request instead.
     pub(crate) async fn propose(&self, command: Command) -> Result<Reply, ApiError> {
+        if let Some(policy) = &self.policy {
+            policy.proposing(&command);
+        }
         if self.host.store.current().is_for_primary(&command)
             && !mutant::active(Mutant::CopyAcceptsWrites)
             && !datacenter::is_never_forwarded(&command)
@@ -172,6 +179,11 @@ impl Call {
         self.host.metrics.write(area, begun.elapsed());
         if let (Some(span), Ok((index, _))) = (span, &outcome) {
             span.applied(*index);
+        }
+        if let (Some(policy), Ok((index, reply))) = (&self.policy, &outcome)
+            && notice::took_effect(reply)
+        {
+            policy.committed(*index);
         }
         let reply = match outcome {
             Ok((_, reply)) => reply,

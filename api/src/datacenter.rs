@@ -24,6 +24,9 @@ use crate::translate;
 /// The header of a write that a secondary has forwarded to its primary.
 pub const FOR_PRIMARY: HeaderName = HeaderName::from_static("x-weft-for-primary");
 
+/// The header that tells a client whether its write for the primary can be read in this datacenter.
+pub const REPLICATED: HeaderName = HeaderName::from_static("x-weft-replicated");
+
 /// The endpoints with the parameters of a datacenter that this one always answers, because they are about all
 /// datacenters or about the agent.
 const ALWAYS_HERE: [&str; 3] = ["/v1/catalog/datacenters", "/v1/coordinate/datacenters", "/v1/event/list"];
@@ -81,12 +84,17 @@ pub(crate) async fn forward(host: &Host, datacenter: &str, mut request: Request,
 
 /// Lets another datacenter answer a request whose body has been read. The parameter `dc` is removed.
 pub(crate) async fn forward_again(host: &Host, datacenter: &str, mut head: Parts, body: Bytes) -> Answer {
+    remove_parameter(&mut head, "dc");
+    Answer::forwarded(host.datacenters.pass_on(datacenter, Request::from_parts(head, Body::from(body))).await)
+}
+
+/// Removes a query parameter from a request.
+pub(crate) fn remove_parameter(head: &mut Parts, name: &str) {
     let pairs = head.uri.query().unwrap_or_default().split('&');
-    let pairs: Vec<_> = pairs.filter(|pair| pair.split('=').next() != Some("dc")).collect();
+    let pairs: Vec<_> = pairs.filter(|pair| pair.split('=').next() != Some(name)).collect();
     if let Ok(uri) = format!("{}?{}", head.uri.path(), pairs.join("&")).parse() {
         head.uri = uri;
     }
-    Answer::forwarded(host.datacenters.pass_on(datacenter, Request::from_parts(head, Body::from(body))).await)
 }
 
 /// Lets the primary answer a write.

@@ -19,6 +19,7 @@ mod call;
 mod clean_path;
 mod consistency;
 mod datacenter;
+mod enforced;
 mod error;
 mod filter;
 mod forward;
@@ -46,7 +47,7 @@ mod ui;
 mod v1;
 mod wire;
 
-pub use datacenter::FOR_PRIMARY;
+pub use datacenter::{FOR_PRIMARY, REPLICATED};
 pub use forward::{Forward, client_router};
 pub use forwarded::{FromDatacenter, OnBehalf};
 pub use gauges::gauges;
@@ -59,5 +60,6 @@ pub use serve::{
     ConnectionLimit, ConnectionPermit, Handshake, Limits, PerAddress, PlainText, serve, serve_unix, serve_with,
 };
 pub use ui::{Origin, Ui};
+pub use v1::changes::ChangeWaits;
 pub use v1::views::EventStreams;
 pub use wire::rfc3339;

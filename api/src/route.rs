@@ -216,6 +216,8 @@ pub(crate) struct Route {
     /// Whether the response cache can hold the response: it depends only on the path, the query, the state and the
     /// caller's permissions.
     pub(crate) shared: bool,
+    /// Whether the endpoint can write policy: it then accepts `enforced`, and answers with `X-Weft-Change`.
+    pub(crate) policy: bool,
     /// The endpoint's documented HTTP statuses besides 200 and those common to all endpoints.
     pub(crate) statuses: &'static [u16],
     pub(crate) about: &'static str,
@@ -235,6 +237,7 @@ impl Route {
             answer: Shape::Empty,
             cacheable: false,
             shared: false,
+            policy: false,
             statuses: &[],
             about: "",
         }
@@ -317,6 +320,10 @@ impl Route {
 
     pub(crate) const fn shared(self) -> Self {
         Self { shared: true, ..self }
+    }
+
+    pub(crate) const fn policy(self) -> Self {
+        Self { policy: true, ..self }
     }
 
     pub(crate) const fn statuses(self, statuses: &'static [u16]) -> Self {

@@ -33,6 +33,7 @@ use crate::call::Call;
 use crate::clean_path::{clean, escape, has_dots, normalized};
 use crate::consistency::Freshness;
 use crate::datacenter;
+use crate::enforced::PolicyWrite;
 use crate::error::ApiError;
 use crate::forwarded::OnBehalf;
 use crate::host::Host;
@@ -279,6 +280,7 @@ async fn run(
         layout,
         authorization,
         notices,
+        policy: route.policy.then(Arc::default),
         span: head.extensions.get::<TraceParent>().copied(),
     };
     if let Run::Upload(task) = route.run {
@@ -303,11 +305,19 @@ async fn run(
     access::await_current_state(route, &call).await?;
     let (enabled, authorization) = (call.host.access.enabled(), Arc::clone(&call.authorization));
     let (host, body) = (Arc::clone(&call.host), call.body.clone());
+    let write = PolicyWrite::of(&call)?;
     let outcome = answer(route, &pattern.shared, call).await;
     if let Some(primary) = outcome.as_ref().err().and_then(ApiError::primary).map(str::to_owned) {
-        return datacenter::forward_to_primary(&host, &primary, head, body).await;
+        return match write {
+            Some(write) => write.forward(&primary, head, body).await,
+            None => datacenter::forward_to_primary(&host, &primary, head, body).await,
+        };
     }
-    access::verify_authorized(enabled, &authorization, outcome).map(|answer| collected.add_headers(answer))
+    let answer = collected.add_headers(access::verify_authorized(enabled, &authorization, outcome)?);
+    Ok(match write {
+        Some(write) => write.finish(answer).await,
+        None => answer,
+    })
 }
 
 async fn answer(route: &'static Route, shared: &ResponseCache, call: Call) -> Outcome {

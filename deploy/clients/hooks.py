@@ -5,8 +5,8 @@ import schemathesis
 
 @schemathesis.hook
 def map_query(context, query):
-    """Removes the parameters of blocking queries, which would wait for a change, and `dc`: there is one datacenter."""
-    return {name: value for name, value in (query or {}).items() if name not in ("index", "wait", "dc")}
+    """Removes the parameters that make a request wait, and `dc`: there is one datacenter."""
+    return {name: value for name, value in (query or {}).items() if name not in ("index", "wait", "enforced", "dc")}
 
 
 @schemathesis.check

@@ -91,7 +91,7 @@ fi
 (cd "$work" && PYTHONPATH="$here" SCHEMATHESIS_HOOKS=hooks "$work/python/bin/schemathesis" run \
     "http://$host:$port/v1/openapi.json" --checks has_reason,status_code_conformance,response_schema_conformance \
     --max-examples 10 --seed 1 --phases fuzzing --mode all --request-timeout 5 --suppress-health-check all \
-    --exclude-path-regex '/agent/(leave|monitor|metrics/stream|force-leave)|/weft/(stream|tap)|/snapshot|/operator/raft|/event/fire' \
+    --exclude-path-regex '/agent/(leave|monitor|metrics/stream|force-leave)|/weft/(stream|tap|rotation)|/snapshot|/operator/raft|/event/fire' \
     --continue-on-failure --no-shrink --no-color --generation-database none >"$work/schemathesis.log" 2>&1) ||
     { cat "$work/schemathesis.log"; exit 1; }
 echo "schemathesis: all checks passed"

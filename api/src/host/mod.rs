@@ -34,6 +34,7 @@ use crate::access::AccessControl;
 use crate::archive::SealKey;
 use crate::limits::RequestLimits;
 use crate::metrics::ApiMetrics;
+use crate::v1::changes::ChangeWaits;
 use crate::v1::views::EventStreams;
 pub use access_logs::{
     AccessLogs, Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, ReportingProxy, RequestLine, TapEvent,
@@ -42,7 +43,9 @@ pub use access_logs::{
 pub use datacenters::{DatacenterLink, Datacenters, nearest_first};
 pub use edges::{EdgeHistory, EdgePoint, EdgeQuery, EdgeSummary, Edges, Figures, ObservedEdge, ObservedService};
 pub use peerings::{PeeringRequest, Peerings, StreamStatus};
-pub use proxies::{ProxyLedger, ProxyRefusal, ProxyStream, StreamsQuery, SyncState};
+pub use proxies::{
+    Enforcement, OpenProxy, OpenStanding, ProxyLedger, ProxyRefusal, ProxyStream, StreamsQuery, SyncState,
+};
 
 /// The parts of the agent that API handlers use. Cheap to clone.
 #[derive(Clone)]
@@ -63,6 +66,7 @@ pub struct Host {
     pub reload: Arc<dyn Reload>,
     pub logs: Arc<dyn Logs>,
     pub event_streams: EventStreams,
+    pub change_waits: ChangeWaits,
     pub metrics: Arc<ApiMetrics>,
 }
 
@@ -185,11 +189,52 @@ pub trait Authority: Send + Sync {
     /// Changes the CA's configuration. Rotates the root if the change requires it.
     fn configure(&self, config: CaConfig) -> BoxFuture<'_, Result<(), AuthorityError>>;
 
+    /// Stages or activates a root, and waits a few seconds for its activation. Returns who has trusted the root by then.
+    fn change_root(&self, _change: RootChange) -> BoxFuture<'_, Result<Option<RootDistribution>, AuthorityError>> {
+        Box::pin(async { Err(AuthorityError::Unavailable("this agent cannot rotate the root".to_owned())) })
+    }
+
+    /// Asks who trusts the staged root; `None` if no root is staged.
+    fn staged_root(&self) -> BoxFuture<'_, Result<Option<RootDistribution>, AuthorityError>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    /// Returns the request for a CA certificate from an outside CA, in PEM. All requests have the same key until one is
+    /// answered, or `new_key` is set.
+    fn certificate_request(&self, _new_key: bool) -> BoxFuture<'_, Result<String, AuthorityError>> {
+        Box::pin(async { Err(AuthorityError::Unavailable("this agent cannot request a certificate".to_owned())) })
+    }
+
     /// The functions that fail because this agent lacks a key that encrypts the cluster's secrets, for example issuing
     /// certificates. Each text gives the reason.
     fn faults(&self) -> Vec<String> {
         Vec::new()
     }
+}
+
+/// A step of a root rotation that an operator asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RootChange {
+    /// Stage a generated root, unless a root is staged.
+    Generate,
+    /// Stage the root for this certificate chain of an outside CA, in PEM.
+    Install(String),
+    /// Activate the staged root, although proxies may not trust it.
+    Force,
+}
+
+/// Who trusts a staged root.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RootDistribution {
+    pub root_id: String,
+    /// The Raft index of the CA with the root.
+    pub index: u64,
+    /// The proxies of this datacenter.
+    pub proxies: Enforcement,
+    /// The secondary datacenters that have not confirmed that all their proxies trust the root.
+    pub datacenters: Vec<Datacenter>,
+    /// The time after which proxies that are not connected, and `datacenters`, no longer delay the activation.
+    pub absent_count_until: Timestamp,
 }
 
 /// An error of the certificate authority.

@@ -1,12 +1,14 @@
 //! The xDS state of proxies, which the server that has a proxy's stream keeps in memory.
 
+use std::time::Duration;
+
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use weft_mesh::ProxyId;
 use weft_metrics::Gauge;
-use weft_model::{NodeName, ServiceId, Timestamp};
+use weft_model::{NodeName, ServiceId, ServiceName, Timestamp};
 
 use super::ServersAsked;
 
@@ -24,6 +26,12 @@ pub trait ProxyLedger: Send + Sync {
     /// Asks all servers for their xDS streams. A proxy can have several.
     fn streams(&self, _query: StreamsQuery) -> BoxFuture<'_, (ServersAsked, Vec<ProxyStream>)> {
         ready(Default::default()).boxed()
+    }
+
+    /// Waits until every proxy that the change at this Raft index concerns enforces it or has refused it, for at most
+    /// `max_wait`. The local state must have the change.
+    fn enforcement(&self, _index: u64, _max_wait: Duration) -> BoxFuture<'_, Enforcement> {
+        ready(Enforcement::default()).boxed()
     }
 
     /// Asks all servers for the resources on the newest xDS stream of a proxy; `None` if no server reports a stream.
@@ -79,4 +87,40 @@ pub struct ProxyRefusal {
     pub resource: String,
     /// The proxy's error text.
     pub message: String,
+}
+
+/// How far the proxies that a change of policy concerns enforce it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Enforcement {
+    /// The number of concerned proxies that enforce the change.
+    pub enforced: usize,
+    /// All other concerned proxies.
+    pub open: Vec<OpenProxy>,
+    pub servers: ServersAsked,
+}
+
+/// A proxy that is not known to enforce a change that concerns it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct OpenProxy {
+    pub node: NodeName,
+    pub proxy: ServiceId,
+    pub service: ServiceName,
+    pub standing: OpenStanding,
+    /// The reason in words; for a refusal, the proxy's error text.
+    pub why: String,
+}
+
+/// Why a proxy is not known to enforce a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum OpenStanding {
+    /// The proxy is connected, and has not acknowledged the change.
+    Waits,
+    /// The proxy has rejected the change, and keeps its former resources.
+    Refused,
+    /// All servers have answered, and none has a stream of the proxy.
+    Away,
+    /// A server has not answered, and no other server has a stream of the proxy.
+    Unreported,
 }

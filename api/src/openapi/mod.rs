@@ -78,6 +78,12 @@ fn responses(route: &Route) -> Value {
     for status in route.statuses {
         responses.insert(status.to_string(), other(route, *status));
     }
+    if route.policy {
+        let description = "With `enforced`: the write is committed, and not all concerned proxies enforce it.";
+        let content = json!({"application/json": {"schema": reference("ChangeReport")}});
+        responses.insert("202".into(), json!({"description": description, "content": content}));
+        responses.insert("429".into(), text("With `enforced`: too many requests are waiting; nothing was written."));
+    }
     responses.insert("400".into(), text("The request is malformed; the response body gives the reason."));
     responses.insert(
         "405".into(),

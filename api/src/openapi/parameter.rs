@@ -22,6 +22,7 @@ fn in_path(path: &str) -> impl Iterator<Item = &str> {
 fn path_parameter(name: &str) -> Value {
     let schema = match name {
         "intention_id" | "session_id" | "query_id" => json!({"type": "string", "format": "uuid"}),
+        "index" => json!({"type": "integer", "minimum": 0}),
         "kind" => json!({"$ref": "#/components/schemas/ConfigKind"}),
         _ => json!({"type": "string", "minLength": 1, "pattern": TEXT}),
     };
@@ -60,6 +61,10 @@ fn options(route: &Route) -> Vec<Param> {
                 "Let any server answer that heard from the leader at most this long ago.",
             ),
         ]);
+    }
+    if route.policy {
+        let about = "Answer when all concerned proxies enforce the write, or with 202 after this time; at most 10m.";
+        options.push(param("enforced", Form::Duration, about));
     }
     if route.cacheable {
         options.push(param(

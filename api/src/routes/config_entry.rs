@@ -12,6 +12,7 @@ const COMPILE_DC: Param = param("compile-dc", Form::Text, "The datacenter of the
 
 pub(super) const ROUTES: &[Route] = &[
     Route::act(Put, "/v1/config", task!(config_entry::put))
+        .policy()
         .of_datacenter()
         .access(Access::ConfigWrite)
         .params(&[CAS])
@@ -30,6 +31,7 @@ pub(super) const ROUTES: &[Route] = &[
         .statuses(&[404])
         .about("Show a config entry"),
     Route::act(Delete, "/v1/config/{kind}/{name}", task!(config_entry::delete))
+        .policy()
         .of_datacenter()
         .access(Access::ConfigWrite)
         .params(&[CAS])

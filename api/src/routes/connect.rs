@@ -20,6 +20,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("CaConfiguration")
         .about("Show the configuration of the certificate authority, without secrets"),
     Route::act(Put, "/v1/connect/ca/configuration", task!(connect::ca::configure))
+        .policy()
         .of_datacenter()
         .access(Access::OperatorWrite)
         .body("CaConfigurationRequest")
@@ -31,6 +32,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("Intentions")
         .about("List all intentions by precedence"),
     Route::act(Post, "/v1/connect/intentions", task!(connect::intention_by_id::create))
+        .policy()
         .of_datacenter()
         .access(Access::IntentionWrite)
         .body("IntentionRequest")
@@ -44,6 +46,7 @@ pub(super) const ROUTES: &[Route] = &[
         .statuses(&[404])
         .about("Show the intention for a source and a destination"),
     Route::act(Put, "/v1/connect/intentions/exact", task!(connect::intention_exact::put))
+        .policy()
         .of_datacenter()
         .access(Access::IntentionWrite)
         .params(&[SOURCE, DESTINATION])
@@ -52,6 +55,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("True")
         .about("Create or replace the intention for a source and a destination"),
     Route::act(Delete, "/v1/connect/intentions/exact", task!(connect::intention_exact::delete))
+        .policy()
         .of_datacenter()
         .access(Access::IntentionWrite)
         .params(&[SOURCE, DESTINATION])
@@ -78,12 +82,14 @@ pub(super) const ROUTES: &[Route] = &[
         .statuses(&[404])
         .about("Show an intention"),
     Route::act(Put, "/v1/connect/intentions/{intention_id}", task!(connect::intention_by_id::update))
+        .policy()
         .of_datacenter()
         .access(Access::IntentionWrite)
         .body("IntentionRequest")
         .answers("Identified")
         .about("Replace an intention"),
     Route::act(Delete, "/v1/connect/intentions/{intention_id}", task!(connect::intention_by_id::delete))
+        .policy()
         .of_datacenter()
         .access(Access::IntentionWrite)
         .answers("True")

@@ -7,6 +7,7 @@ use crate::route::{Access, Route};
 use crate::v1::txn;
 
 pub(super) const ROUTES: &[Route] = &[Route::act(Put, "/v1/txn", task!(txn::run))
+    .policy()
     .of_datacenter()
     .access(Access::Transaction)
     .body("Transaction")

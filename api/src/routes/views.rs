@@ -4,7 +4,7 @@ use super::{param, task};
 use crate::limits::BodyLimit;
 use crate::route::Verb::{Get, Post};
 use crate::route::{Access, Form, Route};
-use crate::v1::views;
+use crate::v1::{changes, views};
 
 pub(super) const ROUTES: &[Route] = &[
     Route::act(Get, "/v1/weft/stream", task!(views::stream))
@@ -51,6 +51,13 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("Anything")
         .statuses(&[404])
         .about("List the xDS resources that a proxy was sent, and the versions that it holds"),
+    Route::act(Get, "/v1/weft/changes/{index}", task!(changes::get))
+        .of_datacenter()
+        .access(Access::ServiceRead)
+        .params(&[param("wait", Form::Duration, "Wait this long for the proxies; by default not at all, at most 10m.")])
+        .answers("ChangeReport")
+        .statuses(&[404])
+        .about("Show which of the proxies that a change of policy concerns enforce it"),
     Route::act(Get, "/v1/weft/lint", task!(views::lint))
         .of_datacenter()
         .access(Access::ServiceRead)

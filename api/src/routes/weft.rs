@@ -1,8 +1,9 @@
 //! Routes: weft's own endpoints.
 
 use super::{param, task};
-use crate::route::Verb::Put;
+use crate::route::Verb::{Get, Post, Put};
 use crate::route::{Access, Form, Route};
+use crate::v1::connect::rotation;
 use crate::v1::{explain, weft};
 
 pub(super) const ROUTES: &[Route] = &[
@@ -25,11 +26,35 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("DefaultPolicy")
         .about("Show the default intention policy, which decides if no intention matches"),
     Route::act(Put, "/v1/weft/operator/default-policy", task!(weft::set_default_policy))
+        .policy()
         .of_datacenter()
         .access(Access::OperatorWrite)
         .body("DefaultPolicy")
         .answers("Bool")
         .about("Change the default intention policy of the cluster"),
+    Route::act(Get, "/v1/weft/rotation", task!(rotation::get))
+        .of_datacenter()
+        .access(Access::OperatorRead)
+        .answers("Rotation")
+        .about("Show the CA roots, and the proxies that do not trust a new one yet"),
+    Route::act(Post, "/v1/weft/rotation", task!(rotation::rotate))
+        .of_datacenter()
+        .access(Access::OperatorWrite)
+        .params(&[param("force", Form::Bool, "Activate the staged root now, although proxies may not trust it.")])
+        .answers("Rotation")
+        .about("Replace the CA root by a generated one, once all proxies trust that"),
+    Route::act(Post, "/v1/weft/ca/request", task!(rotation::request))
+        .of_datacenter()
+        .access(Access::OperatorWrite)
+        .params(&[param("new-key", Form::Bool, "Replace the key of the pending request.")])
+        .answers_bytes("application/pkcs10")
+        .about("Create the request for a CA certificate from an outside CA, in PEM"),
+    Route::act(Put, "/v1/weft/ca/chain", task!(rotation::install))
+        .of_datacenter()
+        .access(Access::OperatorWrite)
+        .bytes("application/pem-certificate-chain")
+        .answers("Rotation")
+        .about("Replace the CA root by the certificate that an outside CA has signed, once all proxies trust that"),
     Route::look("/v1/weft/debug/raft", weft::debug_raft)
         .access(Access::OperatorRead)
         .answers("Anything")

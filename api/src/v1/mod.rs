@@ -5,6 +5,7 @@ pub(crate) mod acl;
 pub(crate) mod agent;
 mod api_gateway;
 pub(crate) mod catalog;
+pub(crate) mod changes;
 pub(crate) mod config_entry;
 pub(crate) mod connect;
 pub(crate) mod coordinate;

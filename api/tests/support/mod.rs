@@ -125,6 +125,7 @@ impl Agent {
             reload: Arc::new(NoFiles),
             logs: Arc::new(TwoLines),
             event_streams: weft_api::EventStreams::default(),
+            change_waits: weft_api::ChangeWaits::default(),
             metrics: Arc::new(ApiMetrics::new(Arc::default())),
         };
         store.propose(own_registration()).await.unwrap();
@@ -293,6 +294,7 @@ fn first_ca() -> Command {
     let config = json!({"IntermediateCertTTL": "8760h", "LeafCertTTL": "72h", "RotationPeriod": "2160h"});
     let ca = CaState {
         trust_domain: TRUST_DOMAIN.into(),
+        request_key: None,
         config: CaConfig {
             provider: "consul".into(),
             config: config.as_object().unwrap().clone(),

@@ -21,6 +21,11 @@ pub enum CaError {
         field: &'static str,
         reason: String,
     },
+    #[error("PrivateKey: a secondary datacenter has the roots of its primary: set the root there")]
+    RootInSecondary,
+    /// The certificate chain of an outside CA cannot be installed.
+    #[error("invalid certificate chain: {0}")]
+    Chain(String),
     /// The signing request was refused.
     #[error("invalid CSR: {0}")]
     Csr(#[from] CsrFault),

@@ -55,7 +55,12 @@ pub fn follow(own: &CaState, primary: &CaState) -> Result<CaState, CaError> {
         (Some(signing), None) => roots.push(signing.clone()),
         (None, _) => {}
     }
-    Ok(CaState { trust_domain: primary.trust_domain.clone(), config: without_root(&own.config)?, roots })
+    Ok(CaState {
+        trust_domain: primary.trust_domain.clone(),
+        config: without_root(&own.config)?,
+        roots,
+        request_key: None,
+    })
 }
 
 /// A root that signs nothing here: without a key, and without the intermediate of the datacenter that has listed it.
@@ -132,10 +137,7 @@ pub fn install(own: &CaState, primary: &CaState, key: &CaKey, certificate: &str)
     let mut signing = CaRoot { signing_key: key.private_pem().clone(), active: true, ..inactive(wanted)? };
     signing.signing_key_id = info.signing_key_id();
     signing.intermediate_certs.insert(0, certificate.to_owned());
-    follow(
-        &CaState { trust_domain: primary.trust_domain.clone(), config: own.config.clone(), roots: vec![signing] },
-        primary,
-    )
+    follow(&CaState { trust_domain: primary.trust_domain.clone(), roots: vec![signing], ..own.clone() }, primary)
 }
 
 fn parse(certificate: &str) -> Result<CertificateInfo, CaError> {

@@ -22,6 +22,7 @@ pub mod intermediate;
 mod issue;
 pub mod key;
 pub mod leaf;
+pub mod outside;
 mod pem;
 pub mod renewal;
 pub mod root;

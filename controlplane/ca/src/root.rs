@@ -37,11 +37,14 @@ pub struct RootParams<'a> {
 /// The certificate cannot be encoded.
 pub fn generate(params: &RootParams<'_>, key: &CaKey) -> Result<CaRoot, CaError> {
     let name = issue::common_name(&format!("pri-{}.consul.ca.{}.consul", params.tag, params.trust_domain.short()));
-    let public_key = key.public_key();
-    let authority = Authority { name: name.clone(), key_id: key_id(&public_key), key };
+    self_signed(params, &Authority { name, key_id: key_id(&key.public_key()), key })
+}
+
+/// Creates a self-signed root with the name and the key of `authority`. The root is not active yet.
+pub(crate) fn self_signed(params: &RootParams<'_>, authority: &Authority<'_>) -> Result<CaRoot, CaError> {
     let template = Template {
         serial_number: params.serial_number,
-        subject: name,
+        subject: authority.name.clone(),
         not_before: params.now.minus(BACK_DATE),
         not_after: params.now.plus(params.ttl),
         usage: Usage::Authority { path_len: None },
@@ -49,10 +52,10 @@ pub fn generate(params: &RootParams<'_>, key: &CaKey) -> Result<CaRoot, CaError>
         dns_names: &[],
         ip_addresses: &[],
         key_id: authority.key_id.clone(),
-        public_key,
+        public_key: authority.key.public_key(),
     };
-    let info = CertificateInfo::from_der(&issue::issue(&template, &authority)?).map_err(CaError::Internal)?;
-    Ok(describe(&info, key, params.trust_domain))
+    let info = CertificateInfo::from_der(&issue::issue(&template, authority)?).map_err(CaError::Internal)?;
+    Ok(describe(&info, authority.key, params.trust_domain))
 }
 
 /// Imports the operator's root if key and certificate can serve as one. The root is not active yet.
@@ -71,6 +74,9 @@ pub fn import(
     let der = pem::decode_one(certificate, SectionKind::Certificate).map_err(bad_certificate)?;
     let info = CertificateInfo::from_der(&der).map_err(bad_certificate)?;
     check_authority(&info, now).map_err(bad_certificate)?;
+    if !info.is_self_signed() {
+        return Err(bad_certificate("is not self-signed with a supported signature".into()));
+    }
     check_extensions(&der).map_err(bad_certificate)?;
     if info.public_key != key.public_key() {
         return Err(bad_key("does not belong to RootCert".into()));
@@ -105,7 +111,7 @@ fn describe(info: &CertificateInfo, key: &CaKey, trust_domain: &TrustDomain) -> 
     }
 }
 
-fn check_authority(info: &CertificateInfo, now: Timestamp) -> Result<(), String> {
+pub(crate) fn check_authority(info: &CertificateInfo, now: Timestamp) -> Result<(), String> {
     if !info.is_ca {
         return Err("is not a CA certificate".into());
     }
@@ -118,15 +124,12 @@ fn check_authority(info: &CertificateInfo, now: Timestamp) -> Result<(), String>
     if now < info.not_before {
         return Err("is not valid yet".into());
     }
-    if !info.is_self_signed() {
-        return Err("is not self-signed with a supported signature".into());
-    }
     Ok(())
 }
 
 /// Refuses an operator's root with extensions that would make every leaf below it unusable.
 #[allow(clippy::wildcard_enum_match_arm, reason = "the other extensions do not limit leaves")]
-fn check_extensions(der: &[u8]) -> Result<(), String> {
+pub(crate) fn check_extensions(der: &[u8]) -> Result<(), String> {
     for extension in cert::parse(der)?.iter_extensions() {
         match extension.parsed_extension() {
             ParsedExtension::KeyUsage(usage) if !usage.key_cert_sign() => {

@@ -13,6 +13,8 @@
 
 mod plan_inputs;
 
+use std::time::Duration;
+
 use weft_model::Timestamp;
 use weft_model::ca::{CaConfig, CaRoot, CaSettings, CaState, PrivateKeyPem};
 use weft_model::mutant::{self, Mutant};
@@ -69,7 +71,12 @@ pub fn bootstrap(
     let checked = config::check(config)?;
     let mut first = new_root(trust_domain, &checked.settings, inputs, make_key)?;
     first.active = true;
-    Ok(CaState { trust_domain: trust_domain.to_string(), config: checked.config, roots: vec![first] })
+    Ok(CaState {
+        trust_domain: trust_domain.to_string(),
+        config: checked.config,
+        roots: vec![first],
+        request_key: None,
+    })
 }
 
 /// Plans the change to a CA configuration that a user has sent.
@@ -109,19 +116,30 @@ pub fn rotate(
     inputs: &PlanInputs,
     make_key: MakeKey<'_>,
 ) -> Result<CaState, CaError> {
+    add_root(state, without_operator_root(state)?, activation, inputs, make_key)
+}
+
+/// The CA's configuration for a root that the operator has not provided.
+pub(crate) fn without_operator_root(state: &CaState) -> Result<CheckedConfig, CaError> {
     let mut config = state.config.clone();
-    config.config.retain(|key, _| key != "PrivateKey" && key != "RootCert");
-    add_root(state, config::check(&config)?, activation, inputs, make_key)
+    config.config.retain(|key, _| !config::is_root_key(key));
+    config::check(&config)
+}
+
+/// The root that [`activate`] would activate.
+#[must_use]
+pub fn staged(state: &CaState) -> Option<&CaRoot> {
+    // A promoted secondary has only the public part of a root that its former primary has staged.
+    state.roots.iter().find(|root| is_staged(root) && !root.signing_key.0.is_empty())
 }
 
 /// Activates a root planned with [`Activation::Later`]; `None` when no root is planned.
 #[must_use]
 pub fn activate(state: &CaState, now: Timestamp) -> Option<CaState> {
-    // A promoted secondary has only the public part of a root that its former primary has staged.
-    let staged = state.roots.iter().position(|root| is_staged(root) && !root.signing_key.0.is_empty())?;
+    let staged = staged(state)?;
     let mut next = state.clone();
     retire_active(&mut next.roots, now);
-    next.roots[staged].active = true;
+    next.roots.iter_mut().find(|root| root.id == staged.id)?.active = true;
     Some(next)
 }
 
@@ -141,7 +159,7 @@ pub fn retire_foreign(state: &CaState, now: Timestamp) -> Option<CaState> {
 /// # Errors
 /// The stored state cannot be parsed.
 pub fn prune(state: &CaState, now: Timestamp) -> Result<Option<CaState>, CaError> {
-    let retention = config::settings(&state.config)?.leaf_cert_ttl.0.saturating_mul(2);
+    let retention = retention(state)?;
     let is_needed = |root: &CaRoot| root.active || root.rotated_out_at.is_none_or(|at| now.since(at) < retention);
     let (mut kept, gone): (Vec<_>, Vec<_>) = state.roots.iter().cloned().partition(is_needed);
     if gone.is_empty() {
@@ -154,6 +172,14 @@ pub fn prune(state: &CaState, now: Timestamp) -> Result<Option<CaState>, CaError
     Ok(Some(CaState { roots: kept, ..state.clone() }))
 }
 
+/// How long a root stays trusted after it was rotated out: 2 x `LeafCertTTL`.
+///
+/// # Errors
+/// The stored configuration cannot be parsed.
+pub fn retention(state: &CaState) -> Result<Duration, CaError> {
+    Ok(config::settings(&state.config)?.leaf_cert_ttl.0.saturating_mul(2))
+}
+
 /// Whether the active root should be replaced soon: less than a tenth of its lifetime is left, or
 /// less than 2 x `LeafCertTTL`.
 ///
@@ -161,15 +187,21 @@ pub fn prune(state: &CaState, now: Timestamp) -> Result<Option<CaState>, CaError
 /// The stored configuration cannot be parsed.
 pub fn is_root_ageing(state: &CaState, now: Timestamp) -> Result<bool, CaError> {
     let active = state.active_root().ok_or(CaError::NoActiveRoot)?;
-    let leaf_life = config::settings(&state.config)?.leaf_cert_ttl.0;
     let tenth = active.not_after.since(active.not_before) / 10;
-    Ok(active.not_after.since(now) < tenth.max(leaf_life.saturating_mul(2)))
+    Ok(active.not_after.since(now) < tenth.max(retention(state)?))
 }
 
 /// Whether the operator provided the current CA root, and so must replace it.
 #[must_use]
 pub fn has_operator_root(state: &CaState) -> bool {
     state.config.config.contains_key("PrivateKey")
+}
+
+/// Whether weft may replace the active root by a generated one before it ends. A root of the operator or of an outside CA
+/// is replaced by the operator.
+#[must_use]
+pub fn replaces_itself(state: &CaState) -> bool {
+    !has_operator_root(state) && !state.active_root().is_some_and(crate::outside::has_signed)
 }
 
 /// The root that a new CA configuration is compared with: the staged root (not active yet) if there is one, else the
@@ -216,22 +248,42 @@ fn add_root(
     inputs: &PlanInputs,
     make_key: MakeKey<'_>,
 ) -> Result<CaState, CaError> {
-    let CheckedConfig { config, settings } = checked;
+    let successor = new_root(&state.trust_domain.parse()?, &checked.settings, inputs, make_key)?;
+    add_successor(state, checked, successor, activation, inputs)
+}
+
+/// Adds a root to the CA's state, and lets the active root cross-sign it.
+pub(crate) fn add_successor(
+    state: &CaState,
+    CheckedConfig { config, settings }: CheckedConfig,
+    mut successor: CaRoot,
+    activation: Activation,
+    inputs: &PlanInputs,
+) -> Result<CaState, CaError> {
     let trust_domain: TrustDomain = state.trust_domain.parse()?;
-    let mut successor = new_root(&trust_domain, &settings, inputs, make_key)?;
+    let with = |config, roots| CaState {
+        trust_domain: state.trust_domain.clone(),
+        config,
+        roots,
+        request_key: state.request_key.clone(),
+    };
     let active = state.active_root().ok_or(CaError::NoActiveRoot)?;
     // A staged root (not active yet) has signed nothing, so it can be removed.
     let mut roots: Vec<_> = state.roots.iter().filter(|root| !is_staged(root)).cloned().collect();
     if successor.id == active.id {
-        return Ok(CaState { trust_domain: state.trust_domain.clone(), config, roots });
+        return Ok(with(config, roots));
     }
     // A promoted secondary has only an intermediate of the active root, which cannot sign another CA.
     let can_cross_sign = crate::intermediate::of_root(active).is_none();
     if can_cross_sign && !config.force_without_cross_signing && !mutant::active(Mutant::RootWithoutCrossSigning) {
         let ttl = settings.intermediate_cert_ttl.0;
         let params = CrossSignParams { serial_number: inputs.cross_serial, now: inputs.now, ttl };
-        successor.intermediate_certs = vec![cross_sign(&successor, active, &trust_domain, params)?];
-        successor.intermediate_certs.extend(earlier_cross_certs(active));
+        let cross_signed = cross_sign(&successor, active, &trust_domain, params)?;
+        for certificate in std::iter::once(cross_signed).chain(earlier_cross_certs(active)) {
+            if !successor.intermediate_certs.contains(&certificate) {
+                successor.intermediate_certs.push(certificate);
+            }
+        }
     }
     // An operator's root that is imported again is listed once.
     roots.retain(|root| root.id != successor.id);
@@ -240,7 +292,7 @@ fn add_root(
         successor.active = true;
     }
     roots.push(successor);
-    Ok(CaState { trust_domain: state.trust_domain.clone(), config, roots })
+    Ok(with(config, roots))
 }
 
 /// The cross-signed certificates that link the active root to earlier roots, for verifiers that are

@@ -19,6 +19,7 @@ mod lock;
 mod output;
 mod usage;
 mod view;
+mod wait;
 
 use std::process::ExitCode;
 

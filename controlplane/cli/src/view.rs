@@ -10,7 +10,7 @@ use crate::failure::{CommandResult, DONE, Failure};
 use crate::output::{self, Format, FormatFlag};
 
 /// The exit code if a command has found something wrong.
-const FOUND_FAULT: u8 = 2;
+pub(crate) const FOUND_FAULT: u8 = 2;
 
 /// The pause between two outputs of `--watch`.
 const WATCH_EVERY: Duration = Duration::from_secs(2);

@@ -106,6 +106,9 @@ pub struct CaState {
     pub config: CaConfig,
     /// The trusted root certificates. At most one is active.
     pub roots: Vec<CaRoot>,
+    /// The private key of the certificate request for an outside CA, until the signed certificate is installed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request_key: Option<PrivateKeyPem>,
 }
 
 impl CaState {

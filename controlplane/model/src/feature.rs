@@ -76,7 +76,10 @@ pub const FEATURES: &[Feature] = &[
     Feature {
         level: REVISIONS,
         name: "revisions of policy",
-        is_written_by: |command| matches!(command, Command::Txn(ops) if ops.iter().any(TxnOp::is_config)),
+        is_written_by: |command| {
+            matches!(command, Command::Txn(ops) if ops.iter().any(TxnOp::is_config))
+                || matches!(command, Command::CaUpdate { ca, .. } if ca.request_key.is_some())
+        },
     },
 ];
 

@@ -3,7 +3,7 @@
 //! With the feature `mutants`, `WEFT_MUTANT=M3` activates mutant M3 in this process, and its test must fail. Release
 //! builds refuse the feature; without it, [`active`] is a constant and the binary contains no mutants.
 
-/// The mutants, in the order of their numbers M1 to M24.
+/// The mutants, in the order of their numbers M1 to M27.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
     /// Bug: a log append is acknowledged before it is synced to disk.
@@ -54,11 +54,17 @@ pub enum Mutant {
     CopyKeepsDeletedRows,
     /// Bug: a secondary datacenter applies a write that belongs to the primary to its own copy.
     CopyAcceptsWrites,
+    /// Bug: a proxy's ACK of an earlier resource set counts for the newest one.
+    AckOfEarlierSet,
+    /// Bug: an xDS stream begins with a state that the leader has not confirmed.
+    UnconfirmedStream,
+    /// Bug: a proxy without an xDS stream counts as enforcing every change.
+    AbsentProxyEnforces,
 }
 
 /// The mutants by number, as `WEFT_MUTANT` names them.
 #[cfg(feature = "mutants")]
-const NUMBERS: [(&str, Mutant); 24] = [
+const NUMBERS: [(&str, Mutant); 27] = [
     ("M1", Mutant::AckAppendBeforeSync),
     ("M2", Mutant::AckVoteBeforeSync),
     ("M3", Mutant::AckWriteBeforeCommit),
@@ -83,6 +89,9 @@ const NUMBERS: [(&str, Mutant); 24] = [
     ("M22", Mutant::CursorWithoutRows),
     ("M23", Mutant::CopyKeepsDeletedRows),
     ("M24", Mutant::CopyAcceptsWrites),
+    ("M25", Mutant::AckOfEarlierSet),
+    ("M26", Mutant::UnconfirmedStream),
+    ("M27", Mutant::AbsentProxyEnforces),
 ];
 
 /// Whether the mutant is active in this process: never without the feature `mutants`.

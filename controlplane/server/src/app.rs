@@ -112,15 +112,23 @@ impl Agent {
         let (checks, runner) = Checks::new(node.name.clone(), Arc::clone(&store), config.checks.clone());
         let acl = Acl::new(&config)?;
         let mesh = mesh(&config, &node);
-        let datacenters = datacenters(&config, &cluster, to_datacenters, &acl, &mesh);
+        let rollouts = Rollouts::new(Arc::downgrade(&raft), Arc::clone(&store), Arc::clone(&mesh));
+        let datacenters = datacenters(&config, &cluster, to_datacenters, &acl, &mesh, rollouts.clone());
         let peerings = Peerings::new(&config, datacenters.registry().clone(), Arc::clone(&mesh));
         let edges = LocalEdges::new();
         let metrics = Arc::<Metrics>::default();
         let access_logs = LocalAccessLogs::new(Arc::clone(&store), ledger.clone(), Arc::clone(&metrics));
-        cluster::serve_members(&raft, ledger.clone(), peerings.streams(), edges.clone(), access_logs.clone());
+        cluster::serve_members(
+            &raft,
+            Arc::clone(&store),
+            ledger.clone(),
+            peerings.streams(),
+            edges.clone(),
+            access_logs.clone(),
+        );
         let authority =
-            LocalAuthority::new(Arc::clone(&store), Rollouts::new(&raft), datacenter, data_dir, seal_keys.clone())
-                .with_datacenters(datacenters.downgrade());
+            LocalAuthority::new(Arc::clone(&store), rollouts.clone(), datacenter, data_dir, seal_keys.clone())
+                .with_rotation(datacenters.downgrade(), config.ca_rotation_wait_max);
         let proxies = Proxies::new(
             Arc::clone(&store),
             &node,
@@ -165,6 +173,7 @@ impl Agent {
             watches: watches.clone(),
         };
         let (reloads, reloader) = Reloader::new(&config, parts);
+        tasks.push(spawn(authority.clone().activate_staged_roots(Arc::clone(&raft))));
         let host = Host {
             store: Arc::clone(&store),
             mesh,
@@ -176,11 +185,12 @@ impl Agent {
             edges: Arc::new(ClusterEdges(Arc::clone(&raft))),
             access_logs: Arc::new(ClusterAccessLogs::new(Arc::clone(&raft), Arc::clone(&store))),
             peerings: Arc::new(peerings.clone()),
-            proxies: Arc::new(LedgerView { ledger, store: Arc::clone(&store), raft: Arc::downgrade(&raft) }),
+            proxies: Arc::new(LedgerView { ledger, store: Arc::clone(&store), raft: Arc::downgrade(&raft), rollouts }),
             access: Arc::new(acl.clone()),
             reload: Arc::new(reloads.clone()),
             logs: Arc::new(monitors),
             event_streams: weft_api::EventStreams::default(),
+            change_waits: weft_api::ChangeWaits::default(),
             metrics: Arc::new(ApiMetrics::new(Arc::clone(&metrics))),
         };
 
@@ -372,9 +382,10 @@ fn datacenters(
     tls: DatacenterTls,
     acl: &Acl,
     mesh: &Arc<Mesh>,
+    rollouts: Rollouts,
 ) -> Datacenters {
     let LocalCluster { raft, store, node, formation, .. } = cluster.clone();
-    let (rollouts, federation) = (Rollouts::new(&raft), Arc::new(config.federation.clone()));
+    let federation = Arc::new(config.federation.clone());
     Datacenters::new(datacenters::Parts {
         registry: Registry { store, raft, formation, node, tls, config: federation, has_acls: config.acl.enabled },
         acl: acl.clone(),

@@ -112,7 +112,8 @@ async fn after_a_restart_a_reconnecting_proxy_gets_only_changes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_root_reaches_proxies_before_the_leaves_that_it_signs() {
     let agent = Agent::start(dev()).await.unwrap();
-    let client = mesh(&agent).await;
+    let client = Client::of(&agent);
+    client.put("/v1/agent/service/register", &service("web", &json!([]))).await;
     let mut web = open(&agent, "web-sidecar-proxy").await;
     web.until::<Secret>(|secrets| secrets.len() >= 2).await;
     web.quiet(Duration::from_millis(200)).await;

@@ -166,7 +166,12 @@ impl State {
         let ca = &self.ca.as_ref()?.value;
         let public = |root: &CaRoot| CaRoot { signing_key: PrivateKeyPem::default(), ..root.clone() };
         let roots = ca.roots.iter().map(public).collect();
-        Some(Arc::new(CaState { trust_domain: ca.trust_domain.clone(), config: CaConfig::default(), roots }))
+        Some(Arc::new(CaState {
+            trust_domain: ca.trust_domain.clone(),
+            config: CaConfig::default(),
+            roots,
+            request_key: None,
+        }))
     }
 }
 

@@ -3,12 +3,14 @@
 //!
 //! [`StaticSource`]: crate::StaticSource
 
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tokio::sync::Notify;
 use weft_mesh::Notice;
+use weft_model::Topic;
 use weft_model::secret::Secret;
 use weft_proto::envoy::core::Node;
 
@@ -25,6 +27,8 @@ pub struct Opening {
     pub peer: Option<SocketAddr>,
     /// The xDS variant of the stream, which follows from the gRPC method.
     pub protocol: Protocol,
+    /// Whether the xDS client has resources from an earlier stream.
+    pub resumes: bool,
     /// Data that the listener attached to the connection, such as a verified certificate.
     pub extensions: tonic::Extensions,
 }
@@ -71,6 +75,8 @@ pub struct Freshness {
     /// Returns the Raft index until which the resource set is known to be current. Can be called from any thread at any
     /// time.
     pub index: Arc<dyn Fn() -> u64 + Send + Sync>,
+    /// Returns the topics of the state from which the resource set was built; `None` if they are not known yet.
+    pub topics: Arc<dyn Fn() -> Option<Arc<BTreeSet<Topic>>> + Send + Sync>,
     /// Notified when the source has found that the resource set is still current after a change that could have
     /// affected it.
     pub moved: Arc<Notify>,

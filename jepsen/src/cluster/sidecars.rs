@@ -1,5 +1,5 @@
 //! The services of the workload W6: a client agent with which they are registered, and for each service a sidecar and a
-//! small TCP application. No fault hits these processes.
+//! small TCP application.
 //!
 //! ```text
 //! caller -> upstream port of the source's sidecar -> mTLS -> the destination's sidecar -> application
@@ -9,11 +9,13 @@
 //! configuration from the client agent, the others from any server.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use http::Method;
+use parking_lot::Mutex;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
@@ -34,7 +36,8 @@ pub enum Service {
     Db,
 }
 
-const SERVICES: [Service; 3] = [Service::Web, Service::Api, Service::Db];
+/// All services with sidecars.
+pub const SERVICES: [Service; 3] = [Service::Web, Service::Api, Service::Db];
 
 /// The address of all sidecars and applications.
 const HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 30, 250);
@@ -104,8 +107,17 @@ impl Service {
 
 /// The running client agent, sidecars and applications. Dropping the value ends them.
 pub struct Sidecars {
-    processes: Vec<Process>,
+    /// The client agent, then the sidecars in the order of [`SERVICES`].
+    programs: Vec<Program>,
     applications: JoinSet<()>,
+}
+
+/// A process that can be started again.
+struct Program {
+    command_line: Vec<String>,
+    env: Vec<(String, String)>,
+    log: PathBuf,
+    process: Mutex<Process>,
 }
 
 impl Sidecars {
@@ -114,7 +126,7 @@ impl Sidecars {
     /// # Errors
     /// When a process cannot be started, a port is in use, or a registration does not reach the catalog.
     pub async fn start(cluster: &Cluster, envoy: Option<&Path>) -> Result<Self> {
-        let mut all = Self { processes: Vec::new(), applications: JoinSet::new() };
+        let mut all = Self { programs: Vec::new(), applications: JoinSet::new() };
         let agent = all.start_agent(cluster)?;
         let servers = cluster.members().iter().map(|name| cluster.address(name)).collect::<Result<Vec<_>>>()?;
         for service in SERVICES {
@@ -129,6 +141,28 @@ impl Sidecars {
             all.start_weft(cluster, &service.proxy_id(), None, args)?;
         }
         Ok(all)
+    }
+
+    /// Suspends or resumes the client agent. Its sidecar goes on with its calls, but gets no updates.
+    pub fn pause_agent(&self, is_paused: bool) {
+        self.programs[0].process.lock().signal(if is_paused { Signal::STOP } else { Signal::CONT });
+    }
+
+    /// Kills a service's sidecar, starts it again after a pause, and waits until it is ready.
+    ///
+    /// # Errors
+    /// When the sidecar cannot be started, or does not become ready.
+    pub async fn restart(&self, service: Service, pause: Duration) -> Result<()> {
+        let program = &self.programs[1 + service as usize];
+        program.process.lock().signal(Signal::KILL);
+        tokio::time::sleep(pause).await;
+        *program.process.lock() = Process::start(&program.command_line, &program.env, &program.log)?;
+        let deadline = Instant::now() + START;
+        while !ask(service.admin(), Method::GET, "/ready", "").await.is_ok_and(|reply| reply.status == 200) {
+            ensure!(Instant::now() < deadline, "the sidecar of {} is not ready after {START:?}", service.name());
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        Ok(())
     }
 
     /// Starts the client agent, and returns the address of its HTTP API.
@@ -155,7 +189,9 @@ impl Sidecars {
         command_line.push(setup.system.program().display().to_string());
         command_line.extend(args);
         let log = setup.dir.join("logs").join(format!("{name}.log"));
-        self.processes.push(Process::start(&command_line, &setup.system.env(), &log)?);
+        let env = setup.system.env();
+        let process = Mutex::new(Process::start(&command_line, &env, &log)?);
+        self.programs.push(Program { command_line, env, log, process });
         Ok(())
     }
 }

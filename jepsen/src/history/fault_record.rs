@@ -6,7 +6,7 @@ use serde_json::Value;
 /// One line of `nemesis.jsonl`: a fault, and the period in which it was in force.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct FaultRecord {
-    /// `F1` to `F19`.
+    /// `F1` to `F21`.
     pub fault: String,
     /// A description of the fault, e.g. `partition: halves`.
     pub what: String,
@@ -66,6 +66,9 @@ pub struct Link {
 impl FaultRecord {
     /// The description of a cut between the datacenters, by which checkers recognize it.
     pub const WAN_CUT: &str = "partition: datacenters";
+
+    /// The description of the restart of a sidecar. Its target is the sidecar's service.
+    pub const SIDECAR_RESTART: &str = "restart a sidecar";
 
     /// Whether the fault was in force at this time.
     #[must_use]

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use super::fault_run::Aim;
 use super::table::Row;
 use crate::cluster::Cluster;
+use crate::cluster::sidecars::Sidecars;
 use crate::history::{FaultRecord, FaultState, JsonLines, LeaderCase, Recorder};
 use crate::net::{Feature, Pair};
 
@@ -29,6 +30,8 @@ pub enum Need {
     Released,
     /// Several datacenters.
     Datacenters,
+    /// The sidecars of the workload W6.
+    Sidecars,
 }
 
 impl Need {
@@ -43,6 +46,7 @@ impl Need {
 pub struct NemesisContext {
     pub cluster: Arc<Cluster>,
     pub recorder: Recorder,
+    pub sidecars: Option<Arc<Sidecars>>,
     records: JsonLines,
     injected: Mutex<Vec<FaultRecord>>,
     claims: Arc<Mutex<BTreeSet<String>>>,
@@ -69,7 +73,13 @@ impl NemesisContext {
     pub fn new(cluster: Arc<Cluster>, dir: &Path) -> Result<Self> {
         let recorder = cluster.setup.recorder.clone();
         let records = JsonLines::create(&dir.join("nemesis.jsonl"))?;
-        Ok(Self { cluster, recorder, records, injected: Mutex::default(), claims: Arc::default() })
+        Ok(Self { cluster, recorder, sidecars: None, records, injected: Mutex::default(), claims: Arc::default() })
+    }
+
+    /// Lets faults hit these sidecars and their client agent.
+    #[must_use]
+    pub fn with_sidecars(self, sidecars: Option<Arc<Sidecars>>) -> Self {
+        Self { sidecars, ..self }
     }
 
     /// Records an injected fault that has ended.
@@ -107,6 +117,7 @@ impl NemesisContext {
             Need::Weft => setup.system.name() == "weft",
             Need::Released => setup.released.is_some(),
             Need::Datacenters => self.cluster.datacenters().len() > 1,
+            Need::Sidecars => self.sidecars.is_some(),
         };
         (!met).then(|| {
             format!("{} on the backend {} does not provide {need:?}", setup.system.name(), setup.network.name())

@@ -20,6 +20,7 @@ mod pause;
 mod power;
 mod rolling;
 mod rot;
+mod sidecar;
 mod stall;
 mod table;
 mod upgrade;

@@ -16,6 +16,7 @@ use super::pause::Pause;
 use super::power::Power;
 use super::rolling::Rolling;
 use super::rot::Rot;
+use super::sidecar::SidecarFault;
 use super::stall::Stall;
 use super::upgrade::Upgrade;
 use crate::net::Feature;
@@ -26,7 +27,7 @@ pub(super) const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// A fault that the nemesis can inject, with its name, its number and its requirements.
 pub struct Row {
     pub name: &'static str,
-    /// `F1` to `F19`.
+    /// `F1` to `F21`.
     pub number: &'static str,
     pub fault: &'static dyn Fault,
     pub needs: &'static [Need],
@@ -76,6 +77,8 @@ pub static FAULTS: &[Row] = &[
     row("rolling", "F15", &Rolling, &[]),
     row("stall", "F17", &Stall, WEFT),
     row("upgrade", "F19", &Upgrade, &[Need::Weft, Need::Released]),
+    row("pause-agent", "F20", &SidecarFault::PauseAgent, &[Need::Sidecars]),
+    row("restart-sidecar", "F21", &SidecarFault::Restart, &[Need::Sidecars]),
 ];
 
 /// The fault with this name.

@@ -76,8 +76,8 @@ async fn run_test(plan: &Plan, cluster: &Arc<Cluster>, recorder: &Recorder, conf
     cluster.await_leader(FORMATION).await.context("the cluster did not elect a first leader")?;
     healing::all_answer(cluster, FORMATION).await?;
     let workloads = plan.workloads()?;
-    let _sidecars = if plan.scenario.has_sidecars() {
-        Some(Sidecars::start(cluster, plan.envoy.as_deref()).await.context("start the sidecars")?)
+    let sidecars = if plan.scenario.has_sidecars() {
+        Some(Arc::new(Sidecars::start(cluster, plan.envoy.as_deref()).await.context("start the sidecars")?))
     } else {
         None
     };
@@ -99,7 +99,7 @@ async fn run_test(plan: &Plan, cluster: &Arc<Cluster>, recorder: &Recorder, conf
     tokio::time::sleep(WARM_UP).await;
 
     config.faults_ns = recorder.now_ns();
-    let context = Arc::new(NemesisContext::new(cluster.clone(), &plan.dir)?);
+    let context = Arc::new(NemesisContext::new(cluster.clone(), &plan.dir)?.with_sidecars(sidecars));
     inject_faults(plan, &context, recorder).await;
 
     healing::heal(cluster)?;

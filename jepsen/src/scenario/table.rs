@@ -19,6 +19,7 @@ pub static SCENARIOS: &[(&str, bool, Build)] = &[
     ("S9", true, s9),
     ("federation", true, federation),
     ("wan-outage", false, wan_outage),
+    ("enforced", false, enforced),
     ("clock", false, clock),
     ("wake", false, wake),
     ("reconnect", false, reconnect),
@@ -103,6 +104,16 @@ fn wan_outage() -> Scenario {
     let mut scenario = Scenario::new("wan-outage", what, &["federation"], &["wan-cut", "kill-leaders"], 150);
     (scenario.tracks, scenario.rest_ms) = (2, 20_000);
     scenario.hold(180_000, 180_000)
+}
+
+fn enforced() -> Scenario {
+    let what =
+        "a thousand writes that wait for the sidecars, while servers lag, are cut off or die, and sidecars restart";
+    let faults = ["pause", "partition", "kill", "pause-agent", "restart-sidecar"];
+    let mut scenario = Scenario::new("enforced", what, &["authz"], &faults, 240);
+    // The pause lets a restarted sidecar's callers recover. A longer suspension would mark the client agent as failed.
+    scenario.rest_ms = 2500;
+    scenario.hold(1000, 2500).both(&["F1", "F3"])
 }
 
 fn clock() -> Scenario {

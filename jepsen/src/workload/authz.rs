@@ -3,7 +3,7 @@
 //!
 //! The rules of a route are numbered versions, and version 0 is "no intention". The next version is written only after
 //! the current one was acknowledged and calls have shown it. A sidecar that gets no updates therefore stops the flips,
-//! instead of being right by chance half of the time.
+//! instead of being right by chance half of the time. Each write waits for the sidecars with `?enforced`.
 
 use std::io::{self, ErrorKind};
 use std::time::Duration;
@@ -52,8 +52,9 @@ const ROUTES: [Route; 6] = [
     Route { source: Db, destination: Web, rules: &[Rule::Allow] },
 ];
 
-/// The number of calls that must show a rule before it is replaced.
+/// The number of calls that must show a rule before it is replaced; fewer if the write was reported as enforced.
 const CALLS_PER_RULE: u32 = 8;
+const CALLS_PER_ENFORCED_RULE: u32 = 2;
 const PAUSE: Duration = Duration::from_millis(100);
 /// The timeout of calls and writes. A write that is given up early could take effect after the next version.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -75,6 +76,8 @@ struct Progress {
     version: usize,
     /// Whether no write of this version was acknowledged yet.
     is_pending: bool,
+    /// Whether a write of this version was reported as enforced.
+    is_enforced: bool,
     /// The number of calls that have shown this version.
     calls: u32,
 }
@@ -93,7 +96,7 @@ impl Workload for AuthzWorkload {
         Box::pin(async move {
             let deadline = Instant::now() + SETTLE;
             for (route, progress) in ROUTES.iter().zip(&self.progress).filter(|(route, _)| route.rules.len() == 1) {
-                *progress.lock() = Progress { version: 1, is_pending: true, calls: 0 };
+                *progress.lock() = Progress { version: 1, is_pending: true, ..Progress::default() };
                 loop {
                     route.write_pending(session, progress).await;
                     let passed = route.dial().await;
@@ -125,7 +128,8 @@ impl Workload for AuthzWorkload {
             match session.worker / ROUTES.len() {
                 0 => route.call(session, progress).await,
                 1 => {
-                    route.flip_after(CALLS_PER_RULE, progress);
+                    let calls = if progress.lock().is_enforced { CALLS_PER_ENFORCED_RULE } else { CALLS_PER_RULE };
+                    route.flip_after(calls, progress);
                     route.write_pending(session, progress).await;
                 }
                 _ => self.rotate_if_due(session).await?,
@@ -181,7 +185,7 @@ impl Route {
     fn flip_after(&self, calls: u32, progress: &Mutex<Progress>) {
         let mut progress = progress.lock();
         if self.rules.len() > 1 && progress.calls >= calls {
-            *progress = Progress { version: progress.version + 1, is_pending: true, calls: 0 };
+            *progress = Progress { version: progress.version + 1, is_pending: true, ..Progress::default() };
         }
     }
 
@@ -189,7 +193,7 @@ impl Route {
     async fn write_pending(&self, session: &mut Session, progress: &Mutex<Progress>) {
         let Progress { version, is_pending: true, .. } = *progress.lock() else { return };
         let (source, destination) = (self.source.name(), self.destination.name());
-        let path = format!("/v1/connect/intentions/exact?source={source}&destination={destination}");
+        let path = format!("/v1/connect/intentions/exact?source={source}&destination={destination}&enforced=2s");
         let (method, rule) = match self.rule(version) {
             Rule::Allow => (Method::PUT, "allow"),
             Rule::Deny => (Method::PUT, "deny"),
@@ -198,8 +202,10 @@ impl Route {
         let body = if method == Method::PUT { json!({"Action": rule}).to_string() } else { String::new() };
         let pending = session.invoke("authz.write", &self.key(), json!({"version": version, "rule": rule}));
         let response = session.ask_within(method, &path, body, TIMEOUT).await;
-        if consul(response, &[], |_| Ok(())).end(session, pending, |()| json!(true)).is_some() {
-            progress.lock().is_pending = false;
+        let is_enforced = consul(response, &[202], |reply| Ok(reply.status == 200));
+        if let Some(is_enforced) = is_enforced.end(session, pending, |is_enforced| json!({"enforced": is_enforced})) {
+            let mut progress = progress.lock();
+            (progress.is_pending, progress.is_enforced) = (false, is_enforced);
         }
     }
 

@@ -13,6 +13,9 @@ use crate::wire::ca::{Configuration, RootList};
 
 const PEM: &str = "application/pem-certificate-chain";
 
+const STAGED: &str =
+    "the new root does not sign until all proxies trust it: \"weft connect ca rotation\" names the others";
+
 /// Lists all CA roots, or only their PEM certificates.
 pub(crate) fn roots(call: &Call, view: &StateView<'_>) -> Outcome {
     let ca =
@@ -53,5 +56,12 @@ pub(crate) async fn configure(call: Call) -> Outcome {
     let ConfigureRequest { provider, config, force_without_cross_signing, .. } =
         call.decode_as("Bad request: Request decode failed")?;
     call.host.authority.configure(CaConfig { provider, config, force_without_cross_signing }).await?;
-    Ok(Answer::empty())
+    if let Some(policy) = &call.policy {
+        policy.wrote_ca();
+    }
+    let ca = StateView::new(&call.host.store.current()).ca();
+    Ok(match ca.is_some_and(|ca| weft_ca::rotation::staged(&ca.value).is_some()) {
+        true => Answer::empty().notice(STAGED),
+        false => Answer::empty(),
+    })
 }

@@ -6,5 +6,6 @@ pub(crate) mod intention;
 pub(crate) mod intention_by_id;
 pub(crate) mod intention_exact;
 mod names;
+pub(crate) mod rotation;
 
 pub(crate) use names::{decide, required, service};

@@ -11,10 +11,13 @@
 use std::ops::Deref;
 
 use serde_json::Value;
-use weft_model::ca::{CaConfig, CaRoot, CaState};
+use weft_model::ca::{CaConfig, CaRoot, CaState, PrivateKeyPem};
 use zeroize::Zeroize;
 
 use super::{Keyring, SealError, is_sealed, sealed_with};
+
+/// Takes the place of a root's id when the key of a certificate request is sealed.
+const REQUEST: &str = "certificate request";
 
 /// Whether a server can decrypt the private keys of the CA, and whether it can encrypt them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +48,7 @@ impl WithKeys for CaRoot {
 
 impl WithKeys for CaState {
     fn wipe(&mut self) {
-        self.roots.iter_mut().for_each(WithKeys::wipe);
+        keys_of(self).for_each(|(_, key)| key.0.zeroize());
     }
 }
 
@@ -80,6 +83,20 @@ impl<T: WithKeys> Drop for Decrypted<T> {
     }
 }
 
+/// The private keys of the CA, each with the place for which it is sealed.
+fn keys_of(state: &mut CaState) -> impl Iterator<Item = (&str, &mut PrivateKeyPem)> {
+    let of_roots = state.roots.iter_mut().map(|root| (root.id.as_str(), &mut root.signing_key));
+    of_roots.chain(state.request_key.iter_mut().map(|key| (REQUEST, key))).filter(|(_, key)| !key.0.is_empty())
+}
+
+/// The decrypted key of the pending certificate request for an outside CA.
+///
+/// # Errors
+/// As [`Keyring::open`].
+pub fn open_request(keys: &Keyring, state: &CaState) -> Result<Option<PrivateKeyPem>, SealError> {
+    state.request_key.as_ref().map(|key| keys.open(REQUEST, key)).transpose()
+}
+
 /// A copy of the root with its private key decrypted, for signing.
 ///
 /// # Errors
@@ -93,9 +110,9 @@ pub fn open_root(keys: &Keyring, root: &CaRoot) -> Result<Decrypted<CaRoot>, Sea
 #[must_use]
 pub fn open(keys: &Keyring, state: &CaState) -> Decrypted<CaState> {
     let mut opened = state.clone();
-    for root in &mut opened.roots {
-        if let Ok(key) = keys.open(&root.id, &root.signing_key) {
-            root.signing_key = key;
+    for (place, key) in keys_of(&mut opened) {
+        if let Ok(open) = keys.open(place, key) {
+            *key = open;
         }
     }
     Decrypted(opened)
@@ -108,15 +125,14 @@ pub fn open(keys: &Keyring, state: &CaState) -> Decrypted<CaState> {
 pub fn seal(keys: &Keyring, present: &CaState, next: CaState) -> Result<CaState, SealError> {
     // Wipes the clear-text keys if sealing fails.
     let mut next = Decrypted(next);
-    let is_clear = |root: &CaRoot| !root.signing_key.0.is_empty() && !is_sealed(&root.signing_key);
     let must_seal = present.roots.iter().any(|root| is_sealed(&root.signing_key));
-    if keys.is_empty() && must_seal && next.roots.iter().any(is_clear) {
-        return Err(SealError::Unsealed);
-    }
-    for root in next.0.roots.iter_mut().filter(|root| is_clear(root)) {
-        let sealed = keys.seal(&root.id, &root.signing_key)?;
-        root.wipe();
-        root.signing_key = sealed;
+    for (place, key) in keys_of(&mut next.0).filter(|(_, key)| !is_sealed(key)) {
+        if keys.is_empty() && must_seal {
+            return Err(SealError::Unsealed);
+        }
+        let sealed = keys.seal(place, key)?;
+        key.0.zeroize();
+        *key = sealed;
     }
     Ok(std::mem::take(&mut next.0))
 }
@@ -130,12 +146,11 @@ pub fn reseal(keys: &Keyring, state: &CaState) -> Result<Option<CaState>, SealEr
     let Some(first) = keys.first_id() else { return Ok(None) };
     let mut next = state.clone();
     let mut changed = false;
-    for root in next.roots.iter_mut().filter(|root| !root.signing_key.0.is_empty()) {
-        if sealed_with(&root.signing_key) == Some(first) {
-            continue;
-        }
-        if let Ok(open) = open_root(keys, root) {
-            root.signing_key = keys.seal(&root.id, &open.signing_key)?;
+    for (place, key) in keys_of(&mut next).filter(|(_, key)| sealed_with(key) != Some(first)) {
+        if let Ok(mut open) = keys.open(place, key) {
+            let sealed = keys.seal(place, &open);
+            open.0.zeroize();
+            *key = sealed?;
             changed = true;
         }
     }

@@ -66,6 +66,7 @@ impl HttpFlags {
             token_source: TokenSource::read(self.token.as_ref(), non_empty(&self.token_file), env)?,
             authorization: env.get("HTTP_AUTH").map(credentials::basic_auth),
             notices: Notices::default(),
+            changes: std::sync::Arc::default(),
             datacenter: non_empty(&self.datacenter).map(str::to_owned),
             stale: self.stale,
         })

@@ -17,7 +17,9 @@ mod send;
 mod tls;
 mod url;
 
+use std::collections::BTreeSet;
 use std::io::Write;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -50,6 +52,8 @@ pub(crate) struct Client {
     /// The header `Authorization`, for a reverse proxy in front of the agent.
     authorization: Option<Secret>,
     notices: Notices,
+    /// The changes of policy that responses have named in `X-Weft-Change`.
+    changes: Arc<Mutex<BTreeSet<u64>>>,
     datacenter: Option<String>,
     stale: bool,
 }
@@ -93,6 +97,11 @@ impl Client {
     /// The agent's address.
     pub(crate) fn address(&self) -> &Address {
         &self.address
+    }
+
+    /// The indexes of the changes of policy that this client has made.
+    pub(crate) fn changes(&self) -> BTreeSet<u64> {
+        self.changes.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     pub(crate) fn get(&self, path: impl AsRef<str>) -> Request<'_> {
@@ -231,6 +240,11 @@ impl Answer {
     /// The body is not JSON.
     pub(crate) fn json(&self) -> Result<Value, ClientError> {
         serde_json::from_slice(&self.body).map_err(|error| ClientError::NotJson(error.to_string()))
+    }
+
+    /// The response's body as text.
+    pub(crate) fn text(&self) -> String {
+        String::from_utf8_lossy(&self.body).into_owned()
     }
 
     /// The response's `X-Consul-Index`, for the next blocking query.

@@ -1,6 +1,7 @@
 //! Sends a request to an agent over a new connection, with timeouts.
 
 use std::io::{self, Write};
+use std::sync::PoisonError;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,6 +21,7 @@ use crate::failure::plain_io;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const INDEX: &str = "x-consul-index";
+const CHANGE: &str = "x-weft-change";
 
 /// Sends the request to the agent and reads the whole response.
 pub(super) async fn exchange(request: &Request<'_>) -> Result<Answer, ClientError> {
@@ -53,7 +55,9 @@ pub(super) async fn download(
 async fn check_status(request: &Request<'_>, answer: http::Response<Incoming>) -> Result<(Incoming, u64), ClientError> {
     let token_source = &request.client.token_source;
     request.client.notices.print_new(answer.headers(), token_source);
-    let index = answer.headers().get(INDEX).and_then(|index| index.to_str().ok()?.parse().ok()).unwrap_or(0);
+    let number = |name| answer.headers().get(name).and_then(|number| number.to_str().ok()?.parse::<u64>().ok());
+    request.client.changes.lock().unwrap_or_else(PoisonError::into_inner).extend(number(CHANGE));
+    let index = number(INDEX).unwrap_or(0);
     let status = answer.status();
     if status == StatusCode::OK {
         return Ok((answer.into_body(), index));

@@ -1,9 +1,9 @@
-//! Proxies that are connected to any server of a cluster get a new CA root before it signs certificates, and never get
-//! an older configuration from another server.
+//! Writes and root rotations wait for the proxies of all servers of a cluster, and no proxy gets an older configuration
+//! from another server.
 
 use std::time::{Duration, Instant};
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval};
 use tonic::transport::Endpoint;
 use weft_proto::Name;
@@ -14,10 +14,7 @@ use weft_proto::envoy::rate_limits::RateLimitRequest;
 use weft_proto::envoy::rate_limits::rate_limit_response::Code;
 use weft_proto::envoy::rate_limits::rate_limit_service_client::RateLimitServiceClient;
 
-use crate::harness::{Cluster, Server, XdsClient, free_port, run, until_ok};
-
-/// The warning that a new CA root is activated although a proxy has not acknowledged it within the time limit.
-const NOT_ACKNOWLEDGED: &str = "activating the new CA root although not all proxies have acknowledged it";
+use crate::harness::{Cluster, Server, Sidecar, XdsClient, free_port, run, until_ok};
 
 /// Repetitions of the test with a suspended server.
 const ROUNDS: u32 = 8;
@@ -33,39 +30,62 @@ async fn active_root(server: &Server) -> String {
     server.get("/v1/connect/ca/roots").await["ActiveRootID"].as_str().unwrap().to_owned()
 }
 
+async fn intend(agent: &Server, action: &str, wait: &str) -> (u16, Value) {
+    let path = format!("/v1/connect/intentions/exact?source=cron&destination=web&enforced={wait}");
+    let reply = agent.try_send("PUT", &path, &json!({ "Action": action }).to_string()).await.unwrap();
+    (reply.status, serde_json::from_slice(&reply.body).unwrap_or_else(|_| reply.text().into()))
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_root_is_active_only_after_a_proxy_of_another_server_has_it() {
-    let cluster = Cluster::formed(66, 3).await;
-    let (asked, other) = (&cluster.servers[0], &cluster.servers[1]);
-    register_web(asked).await;
-    let mut sidecar = XdsClient::open(&other.setup.address, Secret::type_url(), &["roots"]).await;
-    let first = sidecar.response().await;
-    sidecar.acknowledge(first);
+async fn writes_and_a_new_root_wait_for_the_proxy_of_another_server() {
+    let mut cluster = Cluster::formed(66, 3).await;
+    let leader = cluster.leader(0).await;
+    let (with_proxy, without) = ((leader + 1) % 3, (leader + 2) % 3);
+    register_web(&cluster.servers[with_proxy]).await;
+    let _sidecar = Sidecar::start_own(cluster.path(), "web", &cluster.servers[with_proxy].setup.address).await;
+    let agent = cluster.agent(1).await;
+    assert_eq!(intend(&agent, "deny", "9s").await, (200, json!(true)));
+
+    let (asked, silent) = (&cluster.servers[leader], &cluster.servers[with_proxy]);
     let before = active_root(asked).await;
+    silent.signal("STOP");
+    let (status, report) = intend(asked, "allow", "100ms").await;
+    assert_eq!((status, &report["Open"][0]["Standing"]), (202, &json!("unreported")), "{report}");
+    assert!(report["Open"][0]["Why"].as_str().unwrap().contains(&silent.setup.name), "{report}");
+    let rotation = asked.try_send("POST", "/v1/weft/rotation", "").await.unwrap().json();
+    assert_eq!((&rotation["Phase"], active_root(asked).await), (&json!("staged"), before.clone()), "{rotation}");
+    silent.signal("CONT");
+    until_ok("the root is active", Duration::from_secs(30), async || {
+        let rotation = agent.ask("/v1/weft/rotation").await?;
+        if rotation["Phase"] == "active" { Ok(()) } else { Err(rotation.to_string()) }
+    })
+    .await;
+    assert_eq!(agent.get(&format!("/v1/weft/changes/{}?wait=9s", report["Change"])).await["Complete"], true);
 
-    let key = rcgen::KeyPair::generate().unwrap().serialize_pem();
-    let config = json!({"Provider": "consul", "Config": {"PrivateKey": key}}).to_string();
-    let api = asked.api();
-    let rotation = tokio::spawn(async move { api.send("PUT", "/v1/connect/ca/configuration", config).await });
-    let staged = sidecar.response().await;
-    assert_eq!(staged.text.matches("BEGIN CERTIFICATE").count(), 2, "expected the old and the new root");
+    // A dead server without proxies delays nothing. The leader may have changed, so the write may fail at first.
+    cluster.servers[without].kill();
+    until_ok("a write is enforced", Duration::from_secs(30), async || {
+        match intend(&cluster.servers[with_proxy], "deny", "2s").await {
+            (200, _) => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await;
+}
 
-    // If the new CA root were activated without waiting for the proxy, its activation would precede these writes in the
-    // Raft log.
-    for number in 0..5 {
-        asked.put(&format!("/v1/kv/later/{number}"), "x").await;
-    }
-    let active = active_root(asked).await;
-    // On a very slow machine, the time limit for the proxy's acknowledgement may have passed already.
-    assert!(active == before || asked.log().contains(NOT_ACKNOWLEDGED), "the proxy has not acknowledged the new root");
-
-    sidecar.acknowledge(staged);
-    let rotated = rotation.await.unwrap().unwrap();
-    assert_eq!(rotated.status, 200, "{}", rotated.text());
-    assert_ne!(active_root(asked).await, before);
-    let log = asked.log();
-    let warning = log.lines().find(|line| line.contains(NOT_ACKNOWLEDGED));
-    assert!(warning.is_none_or(|line| line.contains("n1/web-sidecar-proxy")), "a server has not answered: {warning:?}");
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_without_a_quorum_configures_only_a_proxy_that_has_nothing() {
+    let mut cluster = Cluster::formed(142, 3).await;
+    register_web(&cluster.servers[0]).await;
+    let address = cluster.servers[0].setup.address.clone();
+    // While this stream is open, the server has a leaf certificate for the sidecar.
+    let mut earlier = XdsClient::open(&address, Listener::type_url(), &[]).await;
+    earlier.response().await;
+    cluster.servers[1..].iter_mut().for_each(Server::kill);
+    let fresh = async { XdsClient::open(&address, Listener::type_url(), &[]).await.response().await };
+    let (fresh, refusal) = tokio::join!(fresh, XdsClient::refusal_of_resuming(&address, Listener::type_url()));
+    assert!(fresh.text.contains("public_listener"));
+    assert!(refusal.contains("may have an older configuration"), "{refusal}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,6 +9,7 @@
 
 mod bootstrap;
 mod csr;
+mod distribution;
 mod host_leaf;
 mod issue;
 mod leaf_files;
@@ -23,9 +24,10 @@ mod tests;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
-use weft_api::host::{Authority, AuthorityError, IssuedLeaf};
+use weft_api::host::{Authority, AuthorityError, IssuedLeaf, RootChange, RootDistribution};
 use weft_ca::seal::Keyring;
 use weft_ca::seal::state::{Condition, condition};
 use weft_model::ca::CaConfig;
@@ -34,9 +36,9 @@ use weft_state::{ProposeError, StateView, Store};
 
 pub(crate) use bootstrap::create_first_root;
 pub(crate) use csr::CsrResponse;
+use distribution::FirstSeen;
 pub(crate) use leaves::LeafWatch;
 use leaves::Leaves;
-pub(crate) use root_rotation::{DISTRIBUTE_MAX, activate};
 pub(crate) use sealing::log_key_encryption;
 
 use crate::datacenters::WeakDatacenters;
@@ -49,6 +51,9 @@ pub(crate) struct LocalAuthority {
     rollouts: Rollouts,
     /// The secondaries, whose proxies must trust a new root too.
     datacenters: WeakDatacenters,
+    /// `connect.ca_rotation_wait_max`.
+    rotation_wait_max: Option<Duration>,
+    first_seen: FirstSeen,
     keys: Keyring,
     leaves: Leaves,
 }
@@ -64,12 +69,13 @@ impl LocalAuthority {
         keys: Keyring,
     ) -> Self {
         let leaves = Leaves::new(Arc::clone(&store), datacenter, data_dir, keys.clone());
-        Self { store, rollouts, datacenters: WeakDatacenters::default(), keys, leaves }
+        let (datacenters, first_seen) = (WeakDatacenters::default(), FirstSeen::default());
+        Self { store, rollouts, datacenters, rotation_wait_max: None, first_seen, keys, leaves }
     }
 
-    /// Lets root rotations wait for the proxies of the secondary datacenters too.
-    pub(crate) fn with_datacenters(self, datacenters: WeakDatacenters) -> Self {
-        Self { datacenters, ..self }
+    /// Lets root rotations wait for the proxies of the secondary datacenters too, and for at most `wait_max`.
+    pub(crate) fn with_rotation(self, datacenters: WeakDatacenters, wait_max: Option<Duration>) -> Self {
+        Self { datacenters, rotation_wait_max: wait_max, ..self }
     }
 
     /// Watches the leaf of a service, which is issued if it does not exist.
@@ -91,10 +97,29 @@ impl Authority for LocalAuthority {
     }
 
     fn configure(&self, config: CaConfig) -> BoxFuture<'_, Result<(), AuthorityError>> {
-        // Change the CA configuration in a separate task, so that a cancelled request cannot interrupt a root rotation.
-        let (store, rollouts, keys) = (Arc::clone(&self.store), self.rollouts.clone(), self.keys.clone());
-        let change = tokio::spawn(root_rotation::configure(store, rollouts, self.datacenters.upgrade(), keys, config));
-        Box::pin(async { change.await.map_err(|error| AuthorityError::Unavailable(error.to_string()))? })
+        Box::pin(async move {
+            self.reconfigure(config).await?;
+            self.activate_if_trusted().await.map(drop)
+        })
+    }
+
+    fn change_root(&self, change: RootChange) -> BoxFuture<'_, Result<Option<RootDistribution>, AuthorityError>> {
+        Box::pin(async move {
+            match change {
+                RootChange::Generate => self.stage_generated().await?,
+                RootChange::Install(chain) => self.stage_outside(chain).await?,
+                RootChange::Force => return self.force_activation().await,
+            }
+            self.activate_if_trusted().await
+        })
+    }
+
+    fn staged_root(&self) -> BoxFuture<'_, Result<Option<RootDistribution>, AuthorityError>> {
+        Box::pin(self.distribution(Duration::ZERO))
+    }
+
+    fn certificate_request(&self, new_key: bool) -> BoxFuture<'_, Result<String, AuthorityError>> {
+        Box::pin(self.outside_request(new_key))
     }
 
     fn faults(&self) -> Vec<String> {

@@ -1,153 +1,128 @@
-//! Changes the CA configuration, and rotates the root if that requires it.
+//! Changes of the CA: a new configuration, a generated root, and a certificate from an outside CA.
 //!
-//! A new root is staged first: it is distributed and trusted while the old root still signs. It becomes active when all
-//! connected proxies of all servers have acknowledged it, so that no proxy sees a leaf from a root that it does not
-//! trust. A proxy or a server that does not respond delays this by at most `DISTRIBUTE_MAX`; new leaves also carry a
-//! cross-signed intermediate to the old root.
-//!
+//! A new root is staged first: it is distributed and trusted while the old root still signs. `distribution` activates it.
 //! Plans use the decrypted CA state, and are encrypted again before they leave this file.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use weft_api::host::AuthorityError;
 use weft_ca::rotation::{self, Activation, Plan, PlanInputs};
+use weft_ca::seal;
 use weft_ca::seal::state::Decrypted;
-use weft_ca::seal::{self, Keyring};
-use weft_ca::{CaError, CaKey};
+use weft_ca::{CaError, CaKey, config, outside};
+use weft_clock::now;
 use weft_model::ca::{CaConfig, CaState};
 use weft_model::catalog::Indexed;
 use weft_model::{ApplyError, Command};
-use weft_state::{ProposeError, StateView, Store};
+use weft_state::{ProposeError, StateView};
 
-use super::unavailable;
-use crate::datacenters::Datacenters;
-use crate::proxies::rollout::Rollouts;
-use weft_clock::now;
-
-/// How long connected proxies may take to acknowledge a new root.
-pub(crate) const DISTRIBUTE_MAX: Duration = Duration::from_secs(5);
+use super::{LocalAuthority, unavailable};
 
 /// The maximum number of attempts if the CA changes concurrently.
 const TRIES: usize = 8;
 
-/// The result of writing a planned change of the CA. `Stale`: the CA has changed since the plan was made.
-enum Written {
-    At(u64),
-    Stale,
-}
+impl LocalAuthority {
+    /// Applies a new CA configuration, which can stage a root.
+    pub(super) async fn reconfigure(&self, wanted: CaConfig) -> Result<(), AuthorityError> {
+        // The CA configuration may contain a private key, which `Decrypted` erases from memory.
+        let wanted = Decrypted::new(wanted);
+        let (keys, store) = (self.keys.clone(), Arc::clone(&self.store));
+        self.change(move |ca| {
+            if store.current().is_secondary() {
+                return without_rotation(ca, &wanted).map(Some);
+            }
+            let (open, inputs) = (seal::state::open(&keys, ca), PlanInputs::new(now()));
+            match rotation::plan(&open, &wanted, Activation::Later, &inputs, &mut CaKey::generate)? {
+                Plan::Unchanged => Ok(None),
+                Plan::Reconfigure(next) | Plan::Rotate(next) => Ok(Some(seal::state::seal(&keys, ca, next)?)),
+            }
+        })
+        .await
+        .map(drop)
+    }
 
-/// Applies a new CA configuration, and activates the new root if there is one.
-pub(super) async fn configure(
-    store: Arc<Store>,
-    rollouts: Rollouts,
-    datacenters: Option<Datacenters>,
-    keys: Keyring,
-    wanted: CaConfig,
-) -> Result<(), AuthorityError> {
-    // The CA configuration may contain a private key, which `Decrypted` erases from memory.
-    let wanted = Arc::new(Decrypted::new(wanted));
-    for _ in 0..TRIES {
-        let ca = current(&store)?;
-        if store.current().is_secondary() {
-            match write(&store, &ca, without_rotation(&ca.value, &wanted)?).await? {
-                Written::At(_) => return Ok(()),
-                Written::Stale => continue,
+    /// Stages a generated root, unless a root is staged already.
+    pub(super) async fn stage_generated(&self) -> Result<(), AuthorityError> {
+        let keys = self.keys.clone();
+        self.change(move |ca| {
+            if rotation::staged(ca).is_some() {
+                return Ok(None);
+            }
+            let (open, inputs) = (seal::state::open(&keys, ca), PlanInputs::new(now()));
+            let next = rotation::rotate(&open, Activation::Later, &inputs, &mut CaKey::generate)?;
+            Ok(Some(seal::state::seal(&keys, ca, next)?))
+        })
+        .await
+        .map(drop)
+    }
+
+    /// Returns the certificate request for an outside CA. Its key is generated if there is none, or if `new_key` is set.
+    pub(super) async fn outside_request(&self, new_key: bool) -> Result<String, AuthorityError> {
+        let keys = self.keys.clone();
+        self.change(move |ca| {
+            if ca.request_key.is_some() && !new_key {
+                return Ok(None);
+            }
+            let key = CaKey::generate(config::key_spec(&config::settings(&ca.config)?)?)?;
+            let next = CaState { request_key: Some(key.private_pem().clone()), ..ca.clone() };
+            Ok(Some(seal::state::seal(&keys, ca, next)?))
+        })
+        .await?;
+        let ca = self.ca()?.value;
+        let key = seal::state::open_request(&self.keys, &ca).map_err(|error| refused(&error.into()))?;
+        let key = CaKey::from_pem(&key.ok_or_else(contended)?).map_err(AuthorityError::Unavailable)?;
+        let request = || outside::request(&ca.trust_domain.parse()?, &key);
+        request().map_err(|error| refused(&error))
+    }
+
+    /// Stages the root for the certificate that an outside CA has signed.
+    pub(super) async fn stage_outside(&self, chain: String) -> Result<(), AuthorityError> {
+        let keys = self.keys.clone();
+        self.change(move |ca| {
+            // This error names the missing sealing key.
+            seal::state::open_request(&keys, ca)?;
+            let next = outside::install(&seal::state::open(&keys, ca), &chain, &PlanInputs::new(now()))?;
+            Ok(Some(seal::state::seal(&keys, ca, next)?))
+        })
+        .await
+        .map(drop)
+    }
+
+    /// Writes the CA that `plan` makes of the current one, and plans again if the CA has changed meanwhile. Returns the
+    /// index of the write; `None` if the plan changes nothing.
+    pub(super) async fn change(
+        &self,
+        plan: impl Fn(&CaState) -> Result<Option<CaState>, CaError> + Send + Sync + 'static,
+    ) -> Result<Option<u64>, AuthorityError> {
+        let plan = Arc::new(plan);
+        for _ in 0..TRIES {
+            let (Indexed { value, modify_index, .. }, plan) = (self.ca()?, Arc::clone(&plan));
+            let next = tokio::task::spawn_blocking(move || plan(&value)).await;
+            let next = next.map_err(|error| AuthorityError::Unavailable(error.to_string()))?;
+            let Some(next) = next.map_err(|error| refused(&error))? else { return Ok(None) };
+            let command = Command::CaUpdate { expected_modify_index: modify_index, ca: Box::new(next) };
+            match self.store.propose(command).await {
+                Ok((index, _)) => return Ok(Some(index)),
+                Err(ProposeError::Refused(ApplyError::Stale)) => {}
+                Err(error) => return Err(unavailable(&error)),
             }
         }
-        let next = match plan(&ca, &keys, &wanted).await? {
-            Plan::Unchanged => return activate(&store, &rollouts, datacenters.as_ref(), ca.modify_index).await,
-            Plan::Reconfigure(next) | Plan::Rotate(next) => next,
-        };
-        if let Written::At(index) = write(&store, &ca, next).await? {
-            return activate(&store, &rollouts, datacenters.as_ref(), index).await;
-        }
+        Err(contended())
     }
-    Err(contended())
+
+    pub(super) fn ca(&self) -> Result<Indexed<CaState>, AuthorityError> {
+        let missing = || AuthorityError::Unavailable("CA is uninitialized".to_owned());
+        StateView::new(&self.store.current()).ca().ok_or_else(missing)
+    }
 }
 
 /// The CA of a secondary datacenter with new settings. Its roots are those of the primary.
-fn without_rotation(ca: &CaState, wanted: &CaConfig) -> Result<CaState, AuthorityError> {
-    let checked = weft_ca::config::check(wanted).map_err(|error| refused(&error))?;
+fn without_rotation(ca: &CaState, wanted: &CaConfig) -> Result<CaState, CaError> {
+    let checked = config::check(wanted)?;
     if checked.settings.private_key.is_some() {
-        let why = "PrivateKey: a secondary datacenter has the roots of its primary: set the root there";
-        return Err(AuthorityError::Invalid(why.to_owned()));
+        return Err(CaError::RootInSecondary);
     }
     Ok(CaState { config: checked.config, ..ca.clone() })
-}
-
-async fn plan(
-    ca: &Indexed<CaState>,
-    keys: &Keyring,
-    wanted: &Arc<Decrypted<CaConfig>>,
-) -> Result<Plan, AuthorityError> {
-    let (state, keys, wanted) = (Arc::clone(&ca.value), keys.clone(), Arc::clone(wanted));
-    let plan = tokio::task::spawn_blocking(move || sealed_plan(&state, &keys, &wanted));
-    let plan = plan.await.map_err(|error| AuthorityError::Unavailable(error.to_string()))?;
-    plan.map_err(|error| refused(&error))
-}
-
-fn sealed_plan(state: &CaState, keys: &Keyring, wanted: &CaConfig) -> Result<Plan, CaError> {
-    let open = seal::state::open(keys, state);
-    let plan = rotation::plan(&open, wanted, Activation::Later, &PlanInputs::new(now()), &mut CaKey::generate)?;
-    Ok(match plan {
-        Plan::Unchanged => Plan::Unchanged,
-        Plan::Reconfigure(next) => Plan::Reconfigure(seal::state::seal(keys, state, next)?),
-        Plan::Rotate(next) => Plan::Rotate(seal::state::seal(keys, state, next)?),
-    })
-}
-
-/// Activates the staged root, if there is one, once the proxies of all servers and secondaries have acknowledged it.
-pub(crate) async fn activate(
-    store: &Store,
-    rollouts: &Rollouts,
-    datacenters: Option<&Datacenters>,
-    staged_at: u64,
-) -> Result<(), AuthorityError> {
-    let Some(activated) = rotation::activate(&current(store)?.value, now()) else { return Ok(()) };
-    let elsewhere = async {
-        match datacenters.zip(activated.active_root()) {
-            Some((datacenters, root)) => datacenters.distribute_root(&root.id).await,
-            None => Vec::new(),
-        }
-    };
-    let (rollout, unreported_datacenters) = tokio::join!(rollouts.of_change(staged_at, DISTRIBUTE_MAX), elsewhere);
-    if !rollout.is_complete() || !unreported_datacenters.is_empty() {
-        let proxies: Vec<_> = rollout.pending.iter().map(|late| format!("{}/{}", late.node, late.proxy)).collect();
-        tracing::warn!(
-            enforcing = rollout.enforcing,
-            ?proxies,
-            unnamed = rollout.unnamed,
-            unreported_servers = ?rollout.unreported,
-            ?unreported_datacenters,
-            "activating the new CA root although not all proxies have acknowledged it"
-        );
-    }
-    for _ in 0..TRIES {
-        let ca = current(store)?;
-        // A datacenter that has become a secondary meanwhile follows the rotation of its primary.
-        let next = rotation::activate(&ca.value, now()).filter(|_| !store.current().is_secondary());
-        let Some(next) = next else { return Ok(()) };
-        if let Written::At(index) = write(store, &ca, next).await? {
-            tracing::info!(index, "a new CA root is active");
-            return Ok(());
-        }
-    }
-    Err(contended())
-}
-
-async fn write(store: &Store, planned_on: &Indexed<CaState>, next: CaState) -> Result<Written, AuthorityError> {
-    let command = Command::CaUpdate { expected_modify_index: planned_on.modify_index, ca: Box::new(next) };
-    match store.propose(command).await {
-        Ok((index, _)) => Ok(Written::At(index)),
-        Err(ProposeError::Refused(ApplyError::Stale)) => Ok(Written::Stale),
-        Err(error) => Err(unavailable(&error)),
-    }
-}
-
-fn current(store: &Store) -> Result<Indexed<CaState>, AuthorityError> {
-    let missing = || AuthorityError::Unavailable("CA is uninitialized".to_owned());
-    StateView::new(&store.current()).ca().ok_or_else(missing)
 }
 
 fn contended() -> AuthorityError {
@@ -155,13 +130,15 @@ fn contended() -> AuthorityError {
 }
 
 /// Converts an error of the CA. An error in the configuration is the client's fault, any other one the server's.
-fn refused(error: &CaError) -> AuthorityError {
+pub(super) fn refused(error: &CaError) -> AuthorityError {
     let text = error.to_string();
     match error {
         CaError::NoActiveRoot | CaError::Sealed(_) | CaError::Internal(_) => AuthorityError::Unavailable(text),
         CaError::UnknownProvider(_)
         | CaError::Config(_)
         | CaError::Material { .. }
+        | CaError::RootInSecondary
+        | CaError::Chain(_)
         | CaError::Csr(_)
         | CaError::Spiffe(_)
         | CaError::CrossSigning(_)

@@ -130,6 +130,7 @@ impl ClientAgent {
             reload: Arc::new(reloads.clone()),
             logs: Arc::new(monitors),
             event_streams: weft_api::EventStreams::default(),
+            change_waits: weft_api::ChangeWaits::default(),
             metrics: Arc::new(ApiMetrics::new(Arc::clone(&metrics))),
         };
 

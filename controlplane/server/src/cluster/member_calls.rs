@@ -9,16 +9,18 @@ use futures::future::join_all;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use weft_raft::Raft;
+use weft_state::Store;
 use weft_xds::ledger::Ledger;
 
 use crate::access_logs::{self, LocalAccessLogs};
 use crate::edges::{EDGE_HISTORY, EDGES, LocalEdges};
 use crate::peering::{PEERING_STREAMS, Streams};
-use crate::proxies::{resources, rollout};
+use crate::proxies::{resources, standings};
 
 /// Answers the requests that servers send to any member. `ledger` has the proxies that are connected to this server.
 pub(crate) fn serve_members(
     raft: &Arc<Raft>,
+    store: Arc<Store>,
     ledger: Ledger,
     streams: Streams,
     edges: LocalEdges,
@@ -27,11 +29,12 @@ pub(crate) fn serve_members(
     let weak = Arc::downgrade(raft);
     raft.on_call(move |name, body| {
         let (raft, ledger, streams) = (weak.upgrade(), ledger.clone(), streams.clone());
-        let (edges, logs) = (edges.clone(), logs.clone());
+        let (store, edges, logs) = (Arc::clone(&store), edges.clone(), logs.clone());
         async move {
             let raft = raft.ok_or_else(|| "this server is shutting down".to_owned())?;
             let answer = match name.as_str() {
-                rollout::PROXIES_PENDING => rollout::answer(&raft, &ledger, &body).await?,
+                standings::PROXY_STANDINGS => standings::answer(&raft, &store, &ledger, &body).await?,
+                standings::PROXIES_PENDING => standings::answer_pending(&raft, &ledger, &body).await?,
                 crate::proxies::streams::PROXY_STREAMS => crate::proxies::streams::answer(&ledger, &body)?,
                 resources::PROXY_RESOURCES => resources::answer(&ledger, &body).await?,
                 EDGES | EDGE_HISTORY => edges.answer(&name, &body)?,

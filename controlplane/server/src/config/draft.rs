@@ -75,6 +75,7 @@ pub(super) struct Draft {
     pub(super) default_intention_policy: Option<DefaultPolicy>,
     pub(super) ca_provider: Option<String>,
     pub(super) ca_config: Option<Map<String, Value>>,
+    pub(super) ca_rotation_wait_max: Option<Duration>,
     pub(super) ca_seal_key_file: Option<PathBuf>,
     pub(super) retry_join: Vec<String>,
     pub(super) retry_join_wan: Vec<String>,

@@ -115,6 +115,7 @@ const KEYS: &[(&str, Read)] = &[
     ("client_addr", |draft, value| set(&mut draft.client, read::addresses(value))),
     ("connect.ca_config", |draft, value| set(&mut draft.ca_config, read::map(value))),
     ("connect.ca_provider", |draft, value| set(&mut draft.ca_provider, read::text(value))),
+    ("connect.ca_rotation_wait_max", |draft, value| set(&mut draft.ca_rotation_wait_max, read::duration(value))),
     ("connect.ca_seal_key_file", |draft, value| set(&mut draft.ca_seal_key_file, read::text(value).map(Into::into))),
     ("connect.enable_mesh_gateway_wan_federation", |draft, value| {
         read::into(&mut draft.wan_federation_by_gateways, read::boolean(value))

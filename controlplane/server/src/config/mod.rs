@@ -86,6 +86,8 @@ pub struct Config {
     pub acl: AclConfig,
     /// The CA configuration of a new cluster.
     pub ca: CaConfig,
+    /// How long a new CA root waits for the proxies at most; `None`: until they trust it.
+    pub ca_rotation_wait_max: Option<Duration>,
     /// The keys that encrypt the CA's private keys; empty: those are stored unencrypted.
     pub ca_seal_keys: Keyring,
     /// `config_entries.bootstrap`: config entries that the leader writes if they do not exist.

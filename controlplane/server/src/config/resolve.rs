@@ -89,6 +89,7 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
         },
         default_policy: draft.default_intention_policy.or(draft.acl_default_policy).unwrap_or_default(),
         ca: ca?,
+        ca_rotation_wait_max: draft.ca_rotation_wait_max,
         ca_seal_keys,
         entries: draft.entries,
         definitions: draft.definitions,

@@ -19,7 +19,6 @@ use weft_state::StateView;
 
 use super::feeds::check_secondary;
 use super::{Backoff, Datacenters, LEADER_CHECK};
-use crate::authority::{self, DISTRIBUTE_MAX};
 
 /// The HTTP path at which the primary signs an intermediate. The body is the public key, the answer the certificate.
 pub(super) const INTERMEDIATE: &str = "/weft/datacenter/intermediate";
@@ -33,6 +32,9 @@ const SIGNING_MAX: Duration = Duration::from_secs(5);
 /// How often the leader checks the age of the intermediate, and the longest pause after a failure.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const RETRY_MAX: Duration = Duration::from_secs(2);
+
+/// How long a secondary waits for its proxies before it answers [`ROOT_ROLLOUT`]. The primary asks again.
+const PROXIES_MAX: Duration = Duration::from_secs(2);
 
 /// The time that a secondary gets to copy a new root, besides the time for its proxies.
 const COPY_MAX: Duration = Duration::from_secs(2);
@@ -102,18 +104,14 @@ impl Datacenters {
         Ok(seal::state::seal(&self.0.parts.ca_seal_keys, own, next)?)
     }
 
-    /// After a promotion, the key of the active root is in another datacenter. The intermediate signs until all proxies
-    /// trust a new root.
+    /// After a promotion, the key of the active root is in another datacenter. So a new root is staged; the
+    /// intermediate signs until that is active.
     async fn replace_root_of_former_primary(&self, ca: &Indexed<CaState>) -> anyhow::Result<()> {
         if let Some(next) = rotation::retire_foreign(&ca.value, now()) {
             return self.write_ca(ca.modify_index, next).await;
         }
-        if ca.value.active_root().and_then(intermediate::of_root).is_none() {
+        if ca.value.active_root().and_then(intermediate::of_root).is_none() || rotation::staged(&ca.value).is_some() {
             return Ok(());
-        }
-        if rotation::activate(&ca.value, now()).is_some() {
-            let (store, rollouts) = (&self.registry().store, &self.0.parts.rollouts);
-            return Ok(authority::activate(store, rollouts, Some(self), ca.modify_index).await?);
         }
         let (present, keys) = (Arc::clone(&ca.value), self.0.parts.ca_seal_keys.clone());
         let staging = move || -> Result<CaState, CaError> {
@@ -151,7 +149,7 @@ impl Datacenters {
         let others = self.registry().others();
         let asking = others.values().filter(|other| other.is_member()).map(async |other| {
             let (link, no_token) = (self.link(&other.name)?, Secret::default());
-            let confirmed = link.ask(ROOT_ROLLOUT, &root_id, &no_token, DISTRIBUTE_MAX + 2 * COPY_MAX).await;
+            let confirmed = link.ask(ROOT_ROLLOUT, &root_id, &no_token, PROXIES_MAX + 2 * COPY_MAX).await;
             (confirmed != Ok(true)).then(|| other.name.clone())
         });
         join_all(asking).await.into_iter().flatten().collect()
@@ -171,6 +169,6 @@ impl Datacenters {
             }
         };
         let Ok(index) = timeout(COPY_MAX, copied).await else { return false };
-        self.0.parts.rollouts.of_change(index, DISTRIBUTE_MAX).await.is_complete()
+        self.0.parts.rollouts.of_change(index, PROXIES_MAX).await.open.is_empty()
     }
 }

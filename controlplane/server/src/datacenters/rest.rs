@@ -11,7 +11,7 @@ use http_body_util::BodyExt as _;
 use hyper::body::Body as _;
 use tokio::time::timeout;
 use tower::ServiceExt as _;
-use weft_api::{FOR_PRIMARY, Forward as _, FromDatacenter};
+use weft_api::{FOR_PRIMARY, Forward as _, FromDatacenter, REPLICATED};
 use weft_model::Datacenter;
 
 use super::Datacenters;
@@ -20,9 +20,6 @@ use crate::forward::{KEPT_MAX, add_default_token, remove_default_token};
 
 /// The header in which the primary says which index a secondary must copy to have a write.
 const PRIMARY_INDEX: HeaderName = HeaderName::from_static("x-weft-primary-index");
-
-/// The header that tells a client whether its write can be read in this datacenter.
-const REPLICATED: HeaderName = HeaderName::from_static("x-weft-replicated");
 
 /// How long a client may take to send a body that is not large.
 const BODY_MAX: Duration = Duration::from_secs(30);
@@ -35,7 +32,8 @@ impl Datacenters {
         let Some(link) = self.link(&name) else {
             return text(StatusCode::INTERNAL_SERVER_ERROR, "No path to datacenter");
         };
-        let blocks = request.uri().query().is_some_and(|query| query.split('&').any(|pair| pair.starts_with("index=")));
+        let waits = |pair: &str| matches!(pair.split('=').next(), Some("index" | "wait" | "enforced"));
+        let blocks = request.uri().query().is_some_and(|query| query.split('&').any(waits));
         // The request has not been authorized, so a body that never arrives must not take the place of other requests.
         let (mut head, mut body) = request.into_parts();
         let is_upload = body.size_hint().upper().is_none_or(|most| most > KEPT_MAX);

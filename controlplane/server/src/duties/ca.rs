@@ -1,7 +1,5 @@
 //! Duties of the leader for the mesh's certificate authority.
 
-use std::time::Duration;
-
 use weft_ca::CaKey;
 use weft_ca::rotation::{self, Activation, PlanInputs};
 use weft_ca::seal;
@@ -12,25 +10,17 @@ use weft_state::{State, StateView};
 
 use super::PlanContext;
 
-/// The request that stages a root activates it within seconds. After this time, the request has failed.
-const STAGED_MAX: Duration = Duration::from_secs(30);
-
 /// Encrypts the CA's private keys that are in clear text or not encrypted with the first key of the keyring.
 pub(super) fn seal_keys(state: &State, context: PlanContext<'_>) -> anyhow::Result<Option<Command>> {
     let Some(ca) = StateView::new(state).ca() else { return Ok(None) };
     Ok(seal::state::reseal(context.keys, &ca.value)?.map(|next| update(&ca, next)))
 }
 
-pub(super) fn activate_staged(state: &State, context: PlanContext<'_>) -> anyhow::Result<Option<Command>> {
-    let Some(ca) = own_roots(state).filter(|_| context.ca_unchanged >= STAGED_MAX) else { return Ok(None) };
-    Ok(rotation::activate(&ca.value, context.now).map(|next| update(&ca, next)))
-}
-
 /// Replaces a generated root before it expires. Operators replace their own roots.
 pub(super) fn replace_ageing(state: &State, context: PlanContext<'_>) -> anyhow::Result<Option<Command>> {
     let Some(ca) = own_roots(state) else { return Ok(None) };
-    let is_staged = rotation::activate(&ca.value, context.now).is_some();
-    if is_staged || rotation::has_operator_root(&ca.value) || !rotation::is_root_ageing(&ca.value, context.now)? {
+    let is_staged = rotation::staged(&ca.value).is_some();
+    if is_staged || !rotation::replaces_itself(&ca.value) || !rotation::is_root_ageing(&ca.value, context.now)? {
         return Ok(None);
     }
     let open = seal::state::open(context.keys, &ca.value);

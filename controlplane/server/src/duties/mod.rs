@@ -14,13 +14,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use weft_ca::seal::Keyring;
 use weft_model::acl::AclTable;
 use weft_model::intention::DefaultPolicy;
 use weft_model::{ApplyError, Author, Command, Timestamp, Topic};
 use weft_raft::{Raft, Role};
-use weft_state::{ProposeError, State, StateView, Store};
+use weft_state::{ProposeError, State, Store};
 
 use crate::formation::Formation;
 use weft_clock::now;
@@ -37,8 +37,6 @@ struct Duty {
 #[derive(Clone, Copy, Debug)]
 struct PlanContext<'a> {
     now: Timestamp,
-    /// For how long this leader has seen the CA unchanged.
-    ca_unchanged: Duration,
     /// The highest feature level that every server supports.
     level: u32,
     /// The default intention policy of this server's configuration.
@@ -54,7 +52,6 @@ const DUTIES: &[Duty] = &[
     Duty { name: "seal the secrets of peerings", plan: peering_secrets::seal },
     // Encrypting the CA's private keys comes before the other duties of the CA, which copy the private keys unchanged.
     Duty { name: "seal the CA's private keys", plan: ca::seal_keys },
-    Duty { name: "activate a staged root", plan: ca::activate_staged },
     Duty { name: "replace an ageing root", plan: ca::replace_ageing },
     Duty { name: "prune old roots", plan: ca::prune },
 ];
@@ -68,19 +65,13 @@ pub(crate) async fn run(
     keys: Keyring,
 ) {
     let mut subscription = store.subscribe(BTreeSet::from([Topic::Ca, Topic::Acl(AclTable::Methods)]));
-    let mut ca_seen = (0, Instant::now());
     loop {
         // A new round of duties starts after a change of the CA or of an auth method as well as after the timeout.
         drop(timeout(ROUND_INTERVAL, subscription.changed()).await);
         let state = store.current();
-        let ca_index = StateView::new(&state).ca().map_or(0, |ca| ca.modify_index);
-        if ca_seen.0 != ca_index {
-            ca_seen = (ca_index, Instant::now());
-        }
         if raft.status().role == Role::Leader {
             let level = formation.common_level(&raft);
-            let ca_unchanged = ca_seen.1.elapsed();
-            let context = PlanContext { now: now(), ca_unchanged, level, default_policy, keys: &keys };
+            let context = PlanContext { now: now(), level, default_policy, keys: &keys };
             for duty in DUTIES {
                 perform(duty, &state, context, &store).await;
             }

@@ -6,6 +6,7 @@ use weft_ca::rotation::{self, Activation, PlanInputs};
 use weft_model::ca::CaState;
 use weft_model::feature::LEVEL;
 use weft_model::{Envelope, RequestId};
+use weft_state::StateView;
 
 use super::*;
 use weft_clock::now;
@@ -33,13 +34,13 @@ fn ca_of(state: &State) -> Arc<CaState> {
 
 /// The inputs for planning duties in a cluster whose servers support no feature level.
 fn context(keys: &Keyring) -> PlanContext<'_> {
-    PlanContext { now: now(), ca_unchanged: HOUR, level: 0, default_policy: DefaultPolicy::Deny, keys }
+    PlanContext { now: now(), level: 0, default_policy: DefaultPolicy::Deny, keys }
 }
 
 /// The state after one round of all duties.
-fn perform_all(mut state: State, at: Timestamp, ca_unchanged: Duration) -> State {
+fn perform_all(mut state: State, at: Timestamp) -> State {
     let keys = Keyring::default();
-    let context = PlanContext { now: at, ca_unchanged, ..context(&keys) };
+    let context = PlanContext { now: at, ..context(&keys) };
     for duty in DUTIES {
         if let Some(command) = (duty.plan)(&state, context).unwrap() {
             state = after(&state, command);
@@ -52,21 +53,7 @@ fn perform_all(mut state: State, at: Timestamp, ca_unchanged: Duration) -> State
 fn a_new_ca_needs_no_duty() {
     let start = now();
     let state = with_ca(start);
-    assert_eq!(ca_of(&perform_all(state.clone(), start, HOUR)), ca_of(&state));
-}
-
-#[test]
-fn a_root_that_stays_staged_is_activated_after_30_seconds() {
-    let start = now();
-    let state = with_ca(start);
-    let ca = ca_of(&state);
-    let staged = rotation::rotate(&ca, Activation::Later, &PlanInputs::new(start), &mut CaKey::generate).unwrap();
-    let state = after(&state, Command::CaUpdate { expected_modify_index: 1, ca: Box::new(staged) });
-    let first = ca.active_root().unwrap().id.clone();
-    let soon = perform_all(state.clone(), start, Duration::from_secs(5));
-    assert_eq!(ca_of(&soon).active_root().unwrap().id, first);
-    let later = perform_all(state, start, Duration::from_secs(31));
-    assert_ne!(ca_of(&later).active_root().unwrap().id, first);
+    assert_eq!(ca_of(&perform_all(state.clone(), start)), ca_of(&state));
 }
 
 #[test]
@@ -74,12 +61,14 @@ fn an_ageing_root_is_replaced_and_then_pruned() {
     let start = now();
     let state = with_ca(start);
     let late = start.plus(HOUR * 24 * 365 * 10 - HOUR * 24 * 30);
-    let state = perform_all(state, late, HOUR);
+    let state = perform_all(state, late);
     assert_eq!(ca_of(&state).roots.len(), 2);
-    let state = perform_all(state, late, HOUR);
+    assert_eq!(ca_of(&perform_all(state.clone(), late)), ca_of(&state), "no duty activates a root");
+    let activated = Box::new(rotation::activate(&ca_of(&state), late).unwrap());
+    let state = after(&state, Command::CaUpdate { expected_modify_index: state.index(), ca: activated });
     let ca = ca_of(&state);
     assert_eq!((ca.roots.len(), ca.roots.iter().position(|root| root.active)), (2, Some(1)));
-    let state = perform_all(state, late.plus(HOUR * 145), HOUR);
+    let state = perform_all(state, late.plus(HOUR * 145));
     assert_eq!(ca_of(&state).roots.len(), 1);
 }
 
@@ -106,7 +95,12 @@ fn clear_keys_are_sealed_once_and_an_ageing_root_is_replaced_by_a_sealed_one() {
     let keys = Keyring::read(&base64::engine::general_purpose::STANDARD.encode([7; 32])).unwrap();
     let context = PlanContext { now: start, ..context(&keys) };
     let state = with_ca(start);
+    let key = CaKey::generate(weft_ca::KeySpec::EcP256).unwrap().private_pem().clone();
+    let requesting = Box::new(CaState { request_key: Some(key.clone()), ..CaState::clone(&ca_of(&state)) });
+    let state = after(&state, Command::CaUpdate { expected_modify_index: 1, ca: requesting });
     let state = after(&state, ca::seal_keys(&state, context).unwrap().unwrap());
+    assert!(ca_of(&state).request_key.as_ref().is_some_and(weft_ca::seal::is_sealed));
+    assert_eq!(weft_ca::seal::state::open_request(&keys, &ca_of(&state)).unwrap(), Some(key));
     assert!(ca_of(&state).roots[0].signing_key.0.starts_with("weft-sealed:"));
     assert_eq!(ca::seal_keys(&state, context).unwrap(), None);
     let none = Keyring::default();

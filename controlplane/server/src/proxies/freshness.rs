@@ -51,6 +51,8 @@ impl Freshness {
             }
             read.at
         };
-        source::Freshness { index: Arc::new(index), moved: Arc::clone(&self.moved) }
+        let read = Arc::clone(&self.read);
+        let topics = Arc::new(move || read.lock().topics.clone());
+        source::Freshness { index: Arc::new(index), topics, moved: Arc::clone(&self.moved) }
     }
 }

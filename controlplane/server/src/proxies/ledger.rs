@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
-use weft_api::host::{ProxyLedger, ProxyStream, ServersAsked, StreamsQuery, SyncState};
+use weft_api::host::{Enforcement, ProxyLedger, ProxyStream, ServersAsked, StreamsQuery, SyncState};
 use weft_mesh::ProxyId;
 use weft_metrics::Gauge;
 use weft_model::health::CheckStatus;
@@ -16,6 +16,7 @@ use weft_xds::ledger::Ledger;
 use weft_xds::set::ResourceType;
 
 use super::resources::{self, PROXY_RESOURCES};
+use super::rollout::Rollouts;
 use super::streams::{PROXY_STREAMS, sync_state};
 use crate::cluster::{Answers, ask_all};
 
@@ -28,6 +29,7 @@ pub(crate) struct LedgerView {
     pub(crate) ledger: Ledger,
     pub(crate) store: Arc<Store>,
     pub(crate) raft: Weak<Raft>,
+    pub(crate) rollouts: Rollouts,
 }
 
 impl ProxyLedger for LedgerView {
@@ -63,6 +65,10 @@ impl ProxyLedger for LedgerView {
             (servers, all)
         }
         .boxed()
+    }
+
+    fn enforcement(&self, index: u64, max_wait: Duration) -> BoxFuture<'_, Enforcement> {
+        self.rollouts.of_change(index, max_wait).boxed()
     }
 
     fn resources(&self, proxy: ProxyId, bodies: bool) -> BoxFuture<'_, (ServersAsked, Option<Vec<Value>>)> {

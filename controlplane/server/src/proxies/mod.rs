@@ -5,7 +5,7 @@
 //! ```
 //!
 //! A proxy may have had a newer configuration from another server. So a stream begins only when the leader has confirmed
-//! that this server's state is current.
+//! that this server's state is current. Without a leader, only a proxy that has no configuration gets one.
 //!
 //! The xDS node ID is the service ID of the sidecar or gateway. Its catalog node is the one in the xDS node metadata, or else that
 //! of the client agent that forwards the stream, or of this agent. When a proxy is deregistered, its stream ends with
@@ -16,12 +16,14 @@
 mod authenticator;
 mod certificate_quota;
 mod certificates;
+mod concerned;
 mod freshness;
 mod gateway_leaves;
 mod ledger;
 mod notices;
 pub(crate) mod resources;
 pub(crate) mod rollout;
+pub(crate) mod standings;
 mod stream;
 pub(crate) mod streams;
 mod tap;
@@ -38,6 +40,7 @@ use weft_mesh::{Mesh, Notice, ProxyId};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::catalog::Node;
 use weft_model::envoy::LISTENER_FORM;
+use weft_model::mutant::{self, Mutant};
 use weft_model::secret::Secret;
 use weft_model::{NodeName, ServiceName};
 use weft_proto::certificate::OWN_KEY;
@@ -62,8 +65,8 @@ use tap::Tap;
 /// The key in the xDS node metadata for the catalog node of a proxy that is registered on another node.
 const NODE_NAME: &str = "node_name";
 
-/// How long a new xDS stream waits for a current state. After this time it begins with the newest state of this server,
-/// so that proxies start without a leader too.
+/// How long a new xDS stream waits for a current state. After this time, a proxy without resources gets the newest
+/// state of this server, so that proxies start without a leader too. Any other proxy keeps its resources.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 
 /// Waits until the store has every Raft entry that was committed before the wait began.
@@ -127,7 +130,7 @@ impl ResourceSource for Proxies {
 
     async fn open(&self, opening: Opening) -> Result<ProxyStream, StreamRefused> {
         let shared = Arc::clone(&self.shared);
-        shared.wait_current(&opening.node.id).await;
+        shared.wait_current(&opening).await?;
         let behalf = opening.extensions.get::<OnBehalf>();
         let proxy = identify(&opening.node, behalf.map_or(&shared.node, |agent| &agent.node));
         let token = opening.token.unwrap_or_default();
@@ -146,13 +149,21 @@ impl ResourceSource for Proxies {
 
 impl Shared {
     /// Waits until this server's state is current, for at most [`CATCH_UP_MAX`].
-    async fn wait_current(&self, proxy: &str) {
+    async fn wait_current(&self, opening: &Opening) -> Result<(), StreamRefused> {
+        if mutant::active(Mutant::UnconfirmedStream) {
+            return Ok(());
+        }
         let why = match timeout(CATCH_UP_MAX, (self.catch_up)()).await {
-            Ok(Ok(())) => return,
+            Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("no confirmation within {CATCH_UP_MAX:?}"),
         };
-        tracing::debug!(proxy, why, "the xDS stream begins with a state that may not be current");
+        if opening.resumes {
+            let why = format!("this server may have an older configuration than the proxy, which keeps its own: {why}");
+            return Err(StreamRefused::Unavailable(why));
+        }
+        tracing::debug!(proxy = opening.node.id, why, "the xDS stream begins with a state that may not be current");
+        Ok(())
     }
 
     /// Logs the notices about a proxy's ignored settings that were not logged before.

@@ -1,212 +1,199 @@
-//! Finds the proxies on all servers of the cluster that do not enforce a configuration change yet.
+//! Finds out which of the proxies that a change of policy concerns enforce it, on all servers of the cluster.
 //!
 //! ```text
-//! Rollouts ─question─> each member ─> its state has the change ─> its ledger ─answer─> merge ─> Rollout
+//! each member: its state has the change ─> its ledger ─> standings of its streams ─┐
+//! proxies in the catalog ──────────────────────────────────────────────────────────┴─> Enforcement
 //! ```
 //!
 //! The ledger of a server has only the proxies that are connected to that server. So every member is asked, including
-//! learners and this server.
+//! learners and this server. Proxies move between servers, so the question is repeated in rounds.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures::future::join_all;
-use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, timeout};
-use weft_raft::{Member, Raft};
-use weft_xds::ledger::{ChangeStatus, Ledger, PendingProxy};
+use tokio::time::{Instant, sleep_until};
+use weft_api::host::{Enforcement, OpenProxy, OpenStanding, ServersAsked};
+use weft_mesh::{Mesh, ProxyId};
+use weft_model::mutant::{self, Mutant};
+use weft_raft::Raft;
+use weft_state::{State, Store};
+use weft_xds::ledger::{Standing, StreamStanding};
+use weft_xds::resources::SharedResources;
 
-/// The name of the RPC that asks a server which of its proxies do not enforce a configuration change yet.
-pub(crate) const PROXIES_PENDING: &str = "proxies-pending";
+use super::concerned::{self, Registered};
+use super::standings::{PROXY_STANDINGS, Question};
+use crate::cluster::{Answers, ask_all};
 
-/// The maximum number of proxies that a server's answer names as not enforcing the change yet. Further ones are only
-/// counted.
-const NAMED_MAX: usize = 1000;
+/// How long servers wait for their proxies in the first round, and at most in a later one. A silent server delays the
+/// result until the end of the round.
+const ROUND_FIRST: Duration = Duration::from_millis(100);
+const ROUND_MAX: Duration = Duration::from_secs(2);
 
-/// The part of the time limit for asking a server about its proxies that is reserved for sending the answer back.
+/// The time for a question to a server and its answer, besides the wait for the proxies.
 const TRANSIT: Duration = Duration::from_millis(500);
 
-/// The pause before a server that has not answered is asked about its proxies again.
-const RETRY: Duration = Duration::from_secs(1);
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Question {
-    /// The Raft index of the configuration change that proxies must enforce.
-    index: u64,
-    /// How long the server may wait for its proxies before it answers.
-    timeout_ms: u64,
+/// Asks all servers which of their proxies enforce a change. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Rollouts {
+    /// Weak, because open xDS streams must not keep the Raft of a stopped server alive. Without Raft, no server is asked.
+    raft: Weak<Raft>,
+    store: Arc<Store>,
+    resources: Arc<SharedResources>,
 }
-
-/// The answer of one server: which of its proxies enforce a configuration change.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Answer {
-    #[serde(flatten)]
-    status: ChangeStatus,
-    /// The number of proxies without the change that `status` does not name.
-    #[serde(default)]
-    unnamed: u64,
-}
-
-/// How far the proxies of all servers enforce a configuration change.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Rollout {
-    /// The number of proxies that enforce the change. A proxy with streams to two servers counts on both.
-    pub(crate) enforcing: u64,
-    /// The proxies that do not enforce the change on at least one of their streams.
-    pub(crate) pending: Vec<PendingProxy>,
-    /// The number of further proxies that do not enforce the change, whose names are not known here.
-    pub(crate) unnamed: u64,
-    /// The names of the servers that have not answered in time. Nothing is known about their proxies.
-    pub(crate) unreported: Vec<String>,
-}
-
-/// Asks all servers which of their proxies enforce a configuration change. Cheap to clone.
-///
-/// The reference is weak, because open xDS streams must not keep the Raft of a stopped server alive. Without Raft, no
-/// server is asked.
-#[derive(Clone, Default)]
-pub(crate) struct Rollouts(Weak<Raft>);
 
 impl Rollouts {
-    pub(crate) fn new(raft: &Arc<Raft>) -> Self {
-        Self(Arc::downgrade(raft))
+    pub(crate) fn new(raft: Weak<Raft>, store: Arc<Store>, mesh: Arc<Mesh>) -> Self {
+        Self { raft, store, resources: SharedResources::new(mesh) }
     }
 
-    /// Waits until the connected proxies of all servers enforce or refuse the configuration change at this Raft index,
-    /// for at most `max_wait`.
-    pub(crate) async fn of_change(&self, index: u64, max_wait: Duration) -> Rollout {
-        let Some(raft) = self.0.upgrade() else { return Rollout::default() };
+    /// Waits until every concerned proxy enforces or has refused the change at this Raft index, for at most `max_wait`.
+    /// This server's state must have the change.
+    pub(crate) async fn of_change(&self, index: u64, max_wait: Duration) -> Enforcement {
         let deadline = Instant::now() + max_wait;
-        let members = raft.cluster_state().members;
-        let answers = members.into_iter().map(|member| ask(&raft, member, index, deadline));
-        merge(join_all(answers).await)
-    }
-}
+        // Whether the change concerns each proxy that was absent in a round.
+        let mut is_concerned = BTreeMap::new();
+        let mut round = ROUND_FIRST;
+        loop {
+            let round_end = deadline.min(Instant::now() + round);
+            let answers = self.ask(index, round_end.saturating_duration_since(Instant::now())).await;
+            let state = self.store.current();
+            let (mut enforcement, absent) = merge(concerned::registered(&state), answers);
+            let unknown: Vec<_> =
+                absent.iter().filter(|proxy| !is_concerned.contains_key(&proxy.id)).cloned().collect();
+            is_concerned.extend(self.concerns(state, index, unknown).await);
+            let absent = absent.into_iter().filter(|proxy| is_concerned.get(&proxy.id) != Some(&false));
+            add_absent(&mut enforcement, absent);
 
-impl Rollout {
-    /// Whether every server has answered, and every connected proxy enforces the configuration change.
-    pub(crate) fn is_complete(&self) -> bool {
-        self.pending.is_empty() && self.unnamed == 0 && self.unreported.is_empty()
-    }
-}
-
-impl From<ChangeStatus> for Answer {
-    fn from(mut status: ChangeStatus) -> Self {
-        let unnamed = status.pending.len().saturating_sub(NAMED_MAX) as u64;
-        status.pending.truncate(NAMED_MAX);
-        Self { status, unnamed }
-    }
-}
-
-/// Asks a server which of its proxies enforce a change, until it answers or the deadline is near. Returns the server's
-/// name and its answer.
-async fn ask(raft: &Raft, member: Member, index: u64, deadline: Instant) -> (String, Option<Answer>) {
-    let server = member.server.name;
-    loop {
-        let left = deadline.saturating_duration_since(Instant::now());
-        match ask_once(raft, member.id, index, left).await {
-            Ok(answer) => return (server, Some(answer)),
-            Err(error) => tracing::debug!(server, %error, "a server has not reported its proxies"),
+            let is_decided = enforcement.open.iter().all(|open| open.standing == OpenStanding::Refused);
+            if is_decided || Instant::now() >= deadline {
+                return enforcement;
+            }
+            tokio::select! {
+                () = sleep_until(round_end) => round = ROUND_MAX.min(round * 2),
+                () = self.store.waits_ended() => return enforcement,
+            }
         }
-        if deadline.saturating_duration_since(Instant::now()) <= RETRY {
-            return (server, None);
-        }
-        sleep(RETRY).await;
     }
-}
 
-async fn ask_once(raft: &Raft, member: u64, index: u64, max_wait: Duration) -> anyhow::Result<Answer> {
-    let timeout_ms = u64::try_from(max_wait.saturating_sub(TRANSIT).as_millis()).unwrap_or(u64::MAX);
-    let question = serde_json::to_vec(&Question { index, timeout_ms })?;
-    let answer = raft.ask(member, PROXIES_PENDING, question.into(), max_wait).await?;
-    Ok(serde_json::from_slice(&answer)?)
-}
+    async fn ask(&self, index: u64, max_wait: Duration) -> Answers<Vec<StreamStanding>> {
+        let Some(raft) = self.raft.upgrade() else { return Answers { answered: Vec::new(), unreported: Vec::new() } };
+        let question = Question { index, timeout_ms: u64::try_from(max_wait.as_millis()).unwrap_or_default() };
+        ask_all(&raft, PROXY_STANDINGS, &question, max_wait + TRANSIT).await
+    }
 
-/// Answers another server's question about which proxies do not enforce a configuration change yet. A server whose
-/// state lacks the change refuses to answer, because it cannot know which of its proxies the change concerns.
-pub(crate) async fn answer(raft: &Raft, ledger: &Ledger, question: &[u8]) -> Result<Vec<u8>, String> {
-    let question: Question = serde_json::from_slice(question).map_err(|error| error.to_string())?;
-    let (index, max_wait) = (question.index, Duration::from_millis(question.timeout_ms));
-    let started = Instant::now();
-    let applied = timeout(max_wait, raft.wait_applied(index)).await;
-    applied.map_err(|_| format!("this server has not applied the log entry {index} yet"))?;
-    // If the time runs out, the answer names the proxies that have neither accepted nor refused the change.
-    drop(timeout(max_wait.saturating_sub(started.elapsed()), ledger.wait_decided(index)).await);
-    serde_json::to_vec(&Answer::from(ledger.change_status(index))).map_err(|error| error.to_string())
-}
-
-/// Merges the answers of the servers by proxy. If a proxy has streams to two servers, the worse status counts: refused,
-/// then waiting, then enforcing.
-fn merge(answers: Vec<(String, Option<Answer>)>) -> Rollout {
-    let mut rollout = Rollout::default();
-    let mut refusals = BTreeMap::<(String, String), Option<String>>::new();
-    for (server, answer) in answers {
-        let Some(Answer { status, unnamed }) = answer else {
-            rollout.unreported.push(server);
-            continue;
+    /// Whether the change concerns each of these absent proxies.
+    async fn concerns(&self, state: Arc<State>, index: u64, absent: Vec<Registered>) -> Vec<(ProxyId, bool)> {
+        if absent.is_empty() {
+            return Vec::new();
+        }
+        let resources = Arc::clone(&self.resources);
+        let judge = move |proxy: Registered| {
+            let is_concerned = concerned::concerns_absent(&resources, &state, index, &proxy);
+            (proxy.id, is_concerned)
         };
-        rollout.enforcing += status.enforcing;
-        rollout.unnamed += unnamed;
-        for PendingProxy { node, proxy, refusal } in status.pending {
-            let known = refusals.entry((node, proxy)).or_default();
-            *known = known.take().or(refusal);
+        tokio::task::spawn_blocking(move || absent.into_iter().map(judge).collect()).await.unwrap_or_default()
+    }
+}
+
+/// Merges the answers of the servers by proxy, and returns the proxies without a stream too. Of two streams of a proxy,
+/// the worse one counts.
+fn merge(registered: Vec<Registered>, answers: Answers<Vec<StreamStanding>>) -> (Enforcement, Vec<Registered>) {
+    let servers = ServersAsked { answered: answers.answered.len(), unreported: answers.unreported };
+    let key = |node: &str, id: &str| (node.to_ascii_lowercase(), id.to_owned());
+    let mut worst = BTreeMap::<_, (Option<Standing>, &str)>::new();
+    for (server, streams) in &answers.answered {
+        for StreamStanding { node, proxy, standing } in streams {
+            let known = worst.entry(key(node, proxy)).or_default();
+            if *standing > known.0 {
+                *known = (standing.clone(), server);
+            }
         }
     }
-    let pending = refusals.into_iter().map(|((node, proxy), refusal)| PendingProxy { node, proxy, refusal });
-    rollout.pending = pending.collect();
-    rollout
+    let (mut enforcement, mut absent) = (Enforcement { servers, ..Enforcement::default() }, Vec::new());
+    for proxy in registered {
+        match worst.get(&key(proxy.id.node.as_str(), proxy.id.id.as_str())) {
+            None => absent.push(proxy),
+            Some((None, _)) => {}
+            Some((Some(Standing::Enforcing), _)) => enforcement.enforced += 1,
+            Some((Some(Standing::Pending), server)) => {
+                let why = format!("the proxy has not acknowledged the change to the server {server}");
+                enforcement.open.push(open(proxy, OpenStanding::Waits, why));
+            }
+            Some((Some(Standing::Refused(text)), _)) => {
+                enforcement.open.push(open(proxy, OpenStanding::Refused, text.to_string()));
+            }
+        }
+    }
+    (enforcement, absent)
+}
+
+/// Adds the concerned proxies of which no server has reported a stream.
+fn add_absent(enforcement: &mut Enforcement, absent: impl Iterator<Item = Registered>) {
+    if mutant::active(Mutant::AbsentProxyEnforces) {
+        enforcement.enforced += absent.count();
+        return;
+    }
+    let (standing, why) = match enforcement.servers.unreported.join(", ").as_str() {
+        "" => (OpenStanding::Away, "the proxy is connected to no server".to_owned()),
+        names => {
+            (OpenStanding::Unreported, format!("the proxy may be connected to a server that has not answered: {names}"))
+        }
+    };
+    enforcement.open.extend(absent.map(|proxy| open(proxy, standing, why.clone())));
+}
+
+fn open(proxy: Registered, standing: OpenStanding, why: String) -> OpenProxy {
+    OpenProxy { node: proxy.id.node, proxy: proxy.id.id, service: proxy.service, standing, why }
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 
-    fn pending(node: &str, proxy: &str, refusal: Option<&str>) -> PendingProxy {
-        PendingProxy { node: node.to_owned(), proxy: proxy.to_owned(), refusal: refusal.map(str::to_owned) }
+    fn registered(ids: &[&str]) -> Vec<Registered> {
+        let proxy = |id: &&str| Registered {
+            id: ProxyId { node: "n1".into(), id: (*id).into() },
+            service: "web".into(),
+            create_index: 1,
+            modify_index: 1,
+        };
+        ids.iter().map(proxy).collect()
     }
 
-    fn answered(server: &str, enforcing: u64, pending: Vec<PendingProxy>) -> (String, Option<Answer>) {
-        (server.to_owned(), Some(ChangeStatus { enforcing, pending }.into()))
+    fn stream(node: &str, proxy: &str, standing: Option<Standing>) -> StreamStanding {
+        StreamStanding { node: node.to_owned(), proxy: proxy.to_owned(), standing }
     }
 
-    #[test]
-    fn a_change_is_complete_if_no_proxy_of_any_server_is_pending() {
-        let all = merge(vec![answered("n1", 2, vec![]), answered("n2", 0, vec![]), answered("n3", 1, vec![])]);
-        assert!(all.is_complete());
-        assert_eq!(all.enforcing, 3);
-        let waiting = pending("n2", "web", None);
-        let some = merge(vec![answered("n1", 2, vec![]), answered("n2", 0, vec![waiting.clone()])]);
-        assert!(!some.is_complete());
-        assert_eq!(some.pending, [waiting]);
+    fn merged(ids: &[&str], streams: Vec<Vec<StreamStanding>>, unreported: &[&str]) -> (usize, Vec<OpenStanding>) {
+        let answered = streams.into_iter().map(|streams| ("server".to_owned(), streams)).collect();
+        let unreported = unreported.iter().map(|name| (*name).to_owned()).collect();
+        let (mut enforcement, absent) = merge(registered(ids), Answers { answered, unreported });
+        add_absent(&mut enforcement, absent.into_iter());
+        (enforcement.enforced, enforcement.open.iter().map(|open| open.standing).collect())
     }
 
     #[test]
     fn the_worse_of_two_streams_of_a_proxy_counts() {
-        let refused = pending("n1", "web", Some("no such cluster"));
-        let (waiting, other) = (pending("n1", "web", None), pending("n2", "web", None));
-        let answers = [vec![waiting], vec![refused.clone(), other.clone()]].map(|pending| answered("n", 1, pending));
-        for answers in [answers.to_vec(), answers.iter().rev().cloned().collect()] {
-            assert_eq!(merge(answers).pending, [refused.clone(), other.clone()]);
+        let ranks = [
+            (None, (0, vec![])),
+            (Some(Standing::Enforcing), (1, vec![])),
+            (Some(Standing::Pending), (0, vec![OpenStanding::Waits])),
+            (Some(Standing::Refused("bad".into())), (0, vec![OpenStanding::Refused])),
+        ];
+        for (first, (one, _)) in ranks.iter().enumerate() {
+            for (second, (other, _)) in ranks.iter().enumerate() {
+                let streams = vec![vec![stream("n1", "a", one.clone())], vec![stream("N1", "a", other.clone())]];
+                assert_eq!(merged(&["a"], streams, &[]), ranks[first.max(second)].1);
+            }
         }
     }
 
     #[test]
-    fn a_server_without_an_answer_is_unreported() {
-        let rollout = merge(vec![answered("n1", 5, vec![]), ("n2".to_owned(), None)]);
-        assert_eq!(rollout.unreported, ["n2"]);
-        assert!(!rollout.is_complete());
-    }
-
-    #[test]
-    fn an_answer_names_a_thousand_proxies_and_counts_the_others() {
-        let many = (0..1003).map(|number| pending("n1", &format!("web-{number:04}"), None)).collect();
-        let answer = Answer::from(ChangeStatus { enforcing: 7, pending: many });
-        assert_eq!((answer.status.pending.len(), answer.unnamed), (1000, 3));
-        let sent = serde_json::to_vec(&answer).unwrap();
-        assert_eq!(serde_json::from_slice::<Answer>(&sent).unwrap(), answer);
-        let rollout = merge(vec![("n1".to_owned(), Some(answer))]);
-        assert_eq!((rollout.pending.len(), rollout.unnamed, rollout.enforcing), (1000, 3, 7));
+    fn a_proxy_without_a_stream_is_open_and_a_silent_server_alone_is_not() {
+        let streams = || vec![vec![stream("n1", "a", Some(Standing::Enforcing)), stream("n2", "b", None)]];
+        assert_eq!(merged(&["a", "b"], streams(), &[]), (1, vec![OpenStanding::Away]));
+        assert_eq!(merged(&["a", "b"], streams(), &["n3"]), (1, vec![OpenStanding::Unreported]));
+        assert_eq!(merged(&["a"], streams(), &["n3"]), (1, vec![]));
     }
 }

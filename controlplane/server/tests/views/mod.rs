@@ -7,6 +7,7 @@ mod ui;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use weft_model::config_entry::Kind;
 use weft_proto::envoy::extension::tls::Secret;
 
 use crate::support::Client;
@@ -46,6 +47,33 @@ fn lines(rows: &Value, fields: &[&str]) -> Vec<String> {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let line = |row: &Value| fields.iter().map(|field| text(&row[field])).collect::<Vec<_>>().join(" ");
     rows.as_array().unwrap().iter().map(line).collect()
+}
+
+#[tokio::test]
+async fn a_report_counts_all_open_proxies_and_names_those_that_the_token_may_read() {
+    let (agent, client, _dir) = start().await;
+    for name in ["web", "api"] {
+        register(&client, &service(name, &json!([]))).await;
+    }
+    let rules = format!("mesh = \"write\" service \"web\" {{ policy = \"read\" }} {NODES}");
+    let secret = token_with(&client, "mesh", &rules).await;
+    let entry = json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}).to_string();
+    let write =
+        async |wait: &str| client.call("PUT", &format!("/v1/config?enforced={wait}&token={secret}"), &entry).await;
+
+    let index = agent.store().current().touched_at(&weft_model::Topic::ConfigKind(Kind::ProxyDefaults));
+    let refused = write("soon").await;
+    assert!(refused.status == 400 && refused.body.contains("Invalid ?enforced"), "{}", refused.body);
+    assert_eq!(agent.store().current().touched_at(&weft_model::Topic::ConfigKind(Kind::ProxyDefaults)), index);
+
+    let written = write("0s").await;
+    let asked = client.get(&format!("/v1/weft/changes/{}?token={secret}", written.json()["Change"])).await;
+    assert_eq!((written.status, asked.status), (202, 200));
+    for report in [written.json(), asked.json()] {
+        assert_eq!((&report["Concerned"], lines(&report["Open"], &["Service"])), (&json!(2), vec!["web".to_owned()]));
+    }
+    assert_eq!(client.get(&format!("/v1/weft/changes/999999?token={secret}")).await.status, 404);
+    agent.shutdown().await;
 }
 
 #[tokio::test]

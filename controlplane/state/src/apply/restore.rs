@@ -8,7 +8,7 @@ use imbl::OrdMap;
 use uuid::Uuid;
 use weft_model::catalog::Indexed;
 use weft_model::datacenter::OtherDatacenter;
-use weft_model::feature::{DEFAULT_POLICY, ENTRY_ADDITIONS};
+use weft_model::feature::{DEFAULT_POLICY, ENTRY_ADDITIONS, REVISIONS};
 use weft_model::mutant::{self, Mutant};
 use weft_model::{ApplyError, Reply, Topic};
 
@@ -82,6 +82,10 @@ impl Txn {
         if former.level < ENTRY_ADDITIONS {
             // Older servers drop the keys of JWT providers. The leader fetches them again.
             restored.jwt_keys.clear();
+        }
+        if let Some(ca) = restored.ca.as_mut().filter(|_| former.level < REVISIONS) {
+            // Older servers drop the key of a certificate request.
+            Arc::make_mut(&mut ca.value).request_key = None;
         }
         // A snapshot restore keeps the user events of the cluster, and their Lamport times continue.
         restored.events = former.events.clone();

@@ -104,12 +104,13 @@ impl Caller {
         }
     }
 
-    pub(super) fn open<V: Variant>(&self, node: weft_proto::envoy::core::Node) -> Opening {
+    pub(super) fn open<V: Variant>(&self, node: weft_proto::envoy::core::Node, resumes: bool) -> Opening {
         Opening {
             node,
             token: self.token.clone(),
             peer: self.peer,
             protocol: V::PROTOCOL,
+            resumes,
             extensions: self.extensions.clone(),
         }
     }

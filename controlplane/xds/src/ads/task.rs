@@ -44,7 +44,8 @@ async fn serve<S: ResourceSource, V: Variant>(
         Continue(first) => first,
         Break(end) => return end,
     };
-    let opened = shared.source.open(caller.open::<V>(node.clone())).await;
+    let resumes = first.request.as_ref().is_some_and(Request::resumes);
+    let opened = shared.source.open(caller.open::<V>(node.clone(), resumes)).await;
     let mut subscription = match opened {
         Ok(subscription) => subscription,
         Err(refusal) => return Some(refused(&node.id, refusal)),
@@ -63,7 +64,6 @@ async fn serve<S: ResourceSource, V: Variant>(
     };
     let mut stream = Stream::new(shared, identity, &subscription);
     stream.offer(offer);
-    let resumes = first.request.as_ref().is_some_and(Request::resumes);
     if let Break(end) = stream.handle(first) {
         return end;
     }

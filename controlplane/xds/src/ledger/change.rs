@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use weft_model::Topic;
 
 /// How far a change of the replicated state has reached the proxies that are connected to this server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,10 +25,32 @@ pub struct PendingProxy {
     pub refusal: Option<String>,
 }
 
-/// Whether one proxy enforces one change.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Standing {
+/// A change of policy.
+#[derive(Clone, Copy)]
+pub struct PolicyChange<'a> {
+    /// The Raft index of the change.
+    pub index: u64,
+    /// Whether the change may have touched a topic of the state.
+    pub touches: &'a (dyn Fn(&Topic) -> bool + Sync),
+}
+
+/// Whether the proxy of one ADS stream enforces a change of policy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StreamStanding {
+    /// The catalog node on which the proxy is registered.
+    pub node: String,
+    /// The service ID of the proxy.
+    pub proxy: String,
+    /// `None`: the change does not concern the proxy.
+    pub standing: Option<Standing>,
+}
+
+/// Whether one proxy enforces one change, from best to worst.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Standing {
+    /// The proxy has acknowledged all resources that the change has altered.
     Enforcing,
+    /// The proxy has not answered yet.
     Pending,
     /// The proxy has refused the change with this error text.
     Refused(Arc<str>),

@@ -12,14 +12,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
 use tokio::sync::{Notify, mpsc, oneshot};
+use weft_model::mutant::{self, Mutant};
 
-pub use change::{ChangeStatus, PendingProxy};
+pub use change::{ChangeStatus, PendingProxy, PolicyChange, Standing, StreamStanding};
 pub use record::{Identity, NackRecord, ProxyRecord, TypeRecord, unix_ms};
 
 use crate::session::{Holding, Nack, Response, Session};
 use crate::set::{PerType, ResourceType};
 use crate::source::{Freshness, Notices};
-use change::Standing;
 
 /// The records of all open ADS streams. Clones share the records.
 #[derive(Clone, Default)]
@@ -87,6 +87,25 @@ impl Proxy {
         let fresh_until = self.fresh_until();
         self.record.lock().standing(index, fresh_until)
     }
+
+    /// The standing for a change of policy; `None` if the change does not concern the proxy.
+    fn policy_standing(&self, change: PolicyChange<'_>) -> Option<Standing> {
+        if mutant::active(Mutant::AckOfEarlierSet) && self.record.lock().offered_index >= change.index {
+            return Some(Standing::Enforcing);
+        }
+        let standing = self.standing(change.index);
+        if standing != Standing::Enforcing {
+            return Some(standing);
+        }
+        let topics = self.freshness.as_ref().and_then(|freshness| (freshness.topics)());
+        if topics.is_some_and(|topics| !topics.iter().any(change.touches)) {
+            return None;
+        }
+        // A change can leave the resources as an earlier change has made them, for example the deletion of a denial
+        // under the default policy deny. Then the earlier change must have arrived.
+        let lacks_earlier = self.record.lock().unsettled.has_pending_until(change.index);
+        Some(if lacks_earlier { Standing::Pending } else { Standing::Enforcing })
+    }
 }
 
 impl Ledger {
@@ -137,15 +156,22 @@ impl Ledger {
     /// Waits until each connected proxy enforces or has refused the change at this Raft index, which must already be in
     /// this server's state. A proxy that does not answer can delay this forever, so callers need a timeout.
     pub async fn wait_decided(&self, index: u64) {
-        loop {
-            let undecided = self.undecided(index);
-            if undecided.is_empty() {
-                return;
-            }
-            for (stream, proxy) in undecided {
-                self.wait_for(stream, &proxy, index).await;
-            }
-        }
+        self.wait_while(&|proxy| proxy.standing(index) == Standing::Pending).await;
+    }
+
+    /// Like [`Ledger::wait_decided`], for the standings of [`Ledger::policy_standings`].
+    pub async fn wait_policy_decided(&self, change: PolicyChange<'_>) {
+        self.wait_while(&|proxy| proxy.policy_standing(change) == Some(Standing::Pending)).await;
+    }
+
+    /// For each ADS stream, whether a change of policy concerns its proxy, and whether the proxy enforces the change.
+    pub fn policy_standings(&self, change: PolicyChange<'_>) -> Vec<StreamStanding> {
+        let of_stream = |proxy: &Arc<Proxy>| {
+            let standing = proxy.policy_standing(change);
+            let record = proxy.record.lock();
+            StreamStanding { node: record.identity.node_name.clone(), proxy: record.identity.node.clone(), standing }
+        };
+        self.shared.proxies.read().values().map(of_stream).collect()
     }
 
     /// The records of all connected proxies, in the order in which their ADS streams were opened.
@@ -195,20 +221,27 @@ impl Ledger {
         self.shared.counts.nacks[of].load(Ordering::Relaxed)
     }
 
-    fn undecided(&self, index: u64) -> Vec<(u64, Arc<Proxy>)> {
-        let proxies = self.shared.proxies.read();
-        let undecided = proxies.iter().filter(|(_, proxy)| proxy.standing(index) == Standing::Pending);
-        undecided.map(|(stream, proxy)| (*stream, proxy.clone())).collect()
-    }
-
-    async fn wait_for(&self, stream: u64, proxy: &Proxy, index: u64) {
+    /// Waits until `is_pending` holds for no connected proxy.
+    async fn wait_while(&self, is_pending: &(dyn Fn(&Proxy) -> bool + Sync)) {
         loop {
-            let moved = proxy.moved.notified();
-            let connected = self.shared.proxies.read().contains_key(&stream);
-            if !connected || proxy.standing(index) != Standing::Pending {
+            let pending: Vec<_> = {
+                let proxies = self.shared.proxies.read();
+                let pending = proxies.iter().filter(|(_, proxy)| is_pending(proxy));
+                pending.map(|(stream, proxy)| (*stream, Arc::clone(proxy))).collect()
+            };
+            if pending.is_empty() {
                 return;
             }
-            moved.await;
+            for (stream, proxy) in pending {
+                loop {
+                    let moved = proxy.moved.notified();
+                    let connected = self.shared.proxies.read().contains_key(&stream);
+                    if !connected || !is_pending(&proxy) {
+                        break;
+                    }
+                    moved.await;
+                }
+            }
         }
     }
 }
@@ -295,7 +328,7 @@ mod tests {
         let (index, moved) = (Arc::new(AtomicU64::new(1)), Arc::new(Notify::new()));
         let reader = Arc::clone(&index);
         let read = Arc::new(move || reader.load(Ordering::Relaxed));
-        let freshness = Freshness { index: read, moved: Arc::clone(&moved) };
+        let freshness = Freshness { index: read, topics: Arc::new(|| None), moved: Arc::clone(&moved) };
         let identity = Identity {
             node: "web".to_owned(),
             node_name: "n1".to_owned(),

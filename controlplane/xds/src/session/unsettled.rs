@@ -211,6 +211,11 @@ impl UnsettledChanges {
         refused.map(|(_, error)| error)
     }
 
+    /// Whether the client lacks a change up to this Raft index that it has not rejected.
+    pub(crate) fn has_pending_until(&self, index: u64) -> bool {
+        self.pending.first().is_some_and(|span| span.first <= index)
+    }
+
     /// Whether the client lacks any change that it has not rejected.
     pub(crate) fn has_pending(&self) -> bool {
         !self.pending.is_empty()

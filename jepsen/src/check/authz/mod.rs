@@ -3,7 +3,7 @@
 //!
 //! The rules of a route are a sequence of versions, and its calls follow each other. Each call must agree with a
 //! version whose write had begun. This version is no older than that of the previous call, and no older than a version
-//! that the sidecars had enough time to receive.
+//! that the sidecars had enough time to receive. After a write was reported as enforced, no time is allowed.
 
 #[cfg(test)]
 mod tests;
@@ -25,6 +25,10 @@ pub struct Authz;
 const ENFORCED_NS: u64 = 5_000_000_000;
 /// The time after a fault in which the servers elect a leader and the sidecars connect again.
 const RECONNECT_NS: u64 = 5_000_000_000;
+/// The time after the restart of a sidecar in which its calls may still fail.
+const RESTARTED_NS: u64 = 2_000_000_000;
+/// The number of writes that must be reported as enforced in a run with restarts of sidecars.
+const ENFORCED_WRITES_MIN: usize = 1000;
 
 /// One version of the rule of a route.
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +38,8 @@ struct Version<'a> {
     write: Option<&'a Op>,
     /// From when on no call may use an older version.
     due_ns: u64,
+    /// When a write of this version was first reported as enforced.
+    enforced_ns: u64,
 }
 
 impl Checker for Authz {
@@ -57,6 +63,10 @@ impl Checker for Authz {
                 findings.push(Finding::new(INCONCLUSIVE, "authz", format!("no call {verb} while no server ran"), []));
             }
         }
+        let enforced = run.of("authz").filter_map(enforced_ns).count();
+        if run.config.injects("restart-sidecar") && enforced < ENFORCED_WRITES_MIN {
+            findings.push(Finding::new(INCONCLUSIVE, "authz", format!("only {enforced} writes were enforced"), []));
+        }
         Verdict::of(findings)
     }
 }
@@ -71,6 +81,10 @@ fn check_route(run: &RunData, route: &str, slow: Slowness) -> Vec<Finding> {
     // The oldest version that explains the calls so far.
     let (mut current, mut findings) = (0, Vec::new());
     for call in calls(run).filter(|call| call.key == route) {
+        // A sidecar that restarts closes connections, but it must not let a denied call pass.
+        if call.ok() != Some(&Value::Bool(true)) && meets_restart(run, call) {
+            continue;
+        }
         let Some(passed) = call.ok().and_then(Value::as_bool) else {
             let text = format!("the call at {} ns ended with {:?}", call.invoke_ns, call.outcome);
             findings.push(Finding::new(timed("call-failed"), route, text, [call.index]));
@@ -79,12 +93,15 @@ fn check_route(run: &RunData, route: &str, slow: Slowness) -> Vec<Finding> {
         let is_begun = |version: &Version<'_>| version.write.is_none_or(|write| write.invoke_ns < call.end_ns());
         let agreeing =
             |from| (from..versions.len()).find(|&at| is_begun(&versions[at]) && versions[at].allows == passed);
-        let due = versions.iter().rposition(|version| version.due_ns <= call.invoke_ns).unwrap_or(0).max(current);
+        let enforced = versions.iter().rposition(|version| version.enforced_ns <= call.invoke_ns).unwrap_or(0);
+        let due = versions.iter().rposition(|version| version.due_ns <= call.invoke_ns).unwrap_or(0);
+        let due = due.max(enforced).max(current);
         if let Some(at) = agreeing(due) {
             current = at;
             continue;
         }
         let what = match (agreeing(current), passed) {
+            (Some(_), _) if agreeing(enforced.max(current)).is_none() => "old-rule-after-enforced",
             (Some(_), _) => timed("late-rule"),
             (None, true) => "passed-without-allow",
             (None, false) => "refused-despite-allow",
@@ -102,14 +119,31 @@ fn check_route(run: &RunData, route: &str, slow: Slowness) -> Vec<Finding> {
 
 /// The versions of a route's rule that may have been committed, in their order.
 fn versions<'a>(run: &'a RunData, route: &str, slow: Slowness) -> Vec<Version<'a>> {
-    let mut versions = BTreeMap::from([(0, Version { allows: false, write: None, due_ns: 0 })]);
+    let mut versions = BTreeMap::from([(0, Version { allows: false, write: None, due_ns: 0, enforced_ns: 0 })]);
     for write in run.of("authz").filter(|op| op.call() == "write" && op.key == route && !op.failed()) {
         let Some(number) = write.input["version"].as_u64() else { continue };
-        let first = Version { allows: write.input["rule"] == "allow", write: Some(write), due_ns: u64::MAX };
+        let allows = write.input["rule"] == "allow";
+        let first = Version { allows, write: Some(write), due_ns: u64::MAX, enforced_ns: u64::MAX };
         let version = versions.entry(number).or_insert(first);
         version.due_ns = version.due_ns.min(due_ns(run, write, slow).unwrap_or(u64::MAX));
+        version.enforced_ns = version.enforced_ns.min(enforced_ns(write).unwrap_or(u64::MAX));
     }
     versions.into_values().collect()
+}
+
+/// When a write was reported as enforced.
+fn enforced_ns(write: &Op) -> Option<u64> {
+    write.return_ns.filter(|_| write.ok().is_some_and(|result| result["enforced"] == true))
+}
+
+/// Whether a sidecar of a call's route was restarted during the call, or shortly before.
+fn meets_restart(run: &RunData, call: &Op) -> bool {
+    let mut restarts = run.nemesis.iter().filter(|fault| fault.what == FaultRecord::SIDECAR_RESTART);
+    restarts.any(|fault| {
+        call.key.split("-to-").any(|service| fault.targets.iter().any(|target| target == service))
+            && fault.start_ns <= call.end_ns()
+            && fault.end_ns.is_none_or(|end_ns| call.invoke_ns <= end_ns + RESTARTED_NS)
+    })
 }
 
 /// When the sidecars must enforce a write; `None`: it was not acknowledged.

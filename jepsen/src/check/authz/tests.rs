@@ -62,6 +62,33 @@ fn a_rule_is_enforced_in_time_unless_a_fault_delays_it() {
 }
 
 #[test]
+fn after_the_answer_enforced_no_call_meets_the_old_rule() {
+    let with = |enforced: bool, faults: Vec<FaultRecord>| {
+        let mut script = history(&[(1, "allow")], &[(2, true), (4, true), (5, false)]);
+        let deny = json!({"version": 2, "rule": "deny"});
+        script.ok(3 * SECOND, 4 * SECOND - 1, "authz.write", ROUTE, deny, json!({"enforced": enforced}));
+        Authz.check(&RunData { nemesis: faults, ..script.run(&["s1"]) })
+    };
+    assert_eq!(with(false, vec![]), Verdict::True);
+    for faults in [vec![], vec![kill(3, 9)], vec![restart("api", 3, 4)]] {
+        assert_eq!(anomalies(&with(true, faults))[0], "old-rule-after-enforced");
+    }
+}
+
+#[test]
+fn the_restart_of_a_sidecar_excuses_only_its_own_refusals() {
+    let run = history(&[(1, "allow")], &[(2, true), (4, false), (9, true)]).run(&["s1"]);
+    let with = |fault| Authz.check(&RunData { nemesis: vec![fault], ..run.clone() });
+    assert!(!matches!(with(restart("api", 3, 5)), Verdict::False(_)));
+    assert_eq!(anomalies(&with(restart("db", 3, 5))), ["refused-despite-allow"]);
+    assert_eq!(anomalies(&with(restart("api", 6, 7))), ["refused-despite-allow"]);
+}
+
+fn restart(service: &str, from: u64, to: u64) -> FaultRecord {
+    FaultRecord { what: FaultRecord::SIDECAR_RESTART.to_owned(), targets: vec![service.to_owned()], ..kill(from, to) }
+}
+
+#[test]
 fn no_fault_excuses_a_call_that_is_refused_or_fails() {
     let mut script = history(&[(1, "allow")], &[(2, true), (4, false)]);
     script.fail(5 * SECOND, 6 * SECOND, "authz.call", ROUTE, Value::Null);

@@ -3,8 +3,9 @@
 use super::{CasFlags, EntryFlags};
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
+use crate::wait::WaitFlags;
 
 /// Delete a config entry
 #[derive(Debug, clap::Args)]
@@ -14,6 +15,8 @@ pub(crate) struct Delete {
     entry: EntryFlags,
     #[command(flatten)]
     cas: CasFlags,
+    #[command(flatten)]
+    wait: WaitFlags,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -30,6 +33,6 @@ impl Delete {
             return Err(Failure::new(format!("Config entry not deleted: {title}")));
         }
         output::print(&format!("Config entry deleted: {title}"))?;
-        Ok(DONE)
+        self.wait.finish(&client).await
     }
 }

@@ -8,8 +8,9 @@ use super::CasFlags;
 use crate::client::HttpFlags;
 use crate::document;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
+use crate::wait::WaitFlags;
 
 /// Create or replace a config entry
 #[derive(Debug, clap::Args)]
@@ -32,6 +33,8 @@ pub(crate) struct Write {
     file: String,
     #[command(flatten)]
     cas: CasFlags,
+    #[command(flatten)]
+    wait: WaitFlags,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -64,6 +67,6 @@ impl Write {
             return Err(Failure::new(format!("Config entry not updated: {title}")));
         }
         output::print(&format!("Config entry written: {title}"))?;
-        Ok(DONE)
+        self.wait.finish(&client).await
     }
 }

@@ -2,17 +2,22 @@
 
 use clap::Subcommand;
 
+use super::rotation::{Install, Request, Rotate, Rotation};
 use crate::client::HttpFlags;
 use crate::document;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE};
 use crate::output;
 
-/// Read and change the certificate authority's configuration
+/// Configure the certificate authority, and replace its root
 #[derive(Debug, Subcommand)]
 pub(crate) enum Ca {
     GetConfig(GetConfig),
     SetConfig(SetConfig),
+    Rotate(Rotate),
+    Rotation(Rotation),
+    Request(Request),
+    Install(Install),
 }
 
 /// Print the CA configuration as JSON
@@ -44,6 +49,10 @@ impl Ca {
         match self {
             Self::GetConfig(get) => get.run(env).await,
             Self::SetConfig(set) => set.run(env).await,
+            Self::Rotate(rotate) => rotate.run(env).await,
+            Self::Rotation(rotation) => rotation.run(env).await,
+            Self::Request(request) => request.run(env).await,
+            Self::Install(install) => install.run(env).await,
         }
     }
 }

@@ -4,8 +4,9 @@ use serde_json::{Value, json};
 
 use crate::client::{Client, HttpFlags, encode_segment};
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
+use crate::wait::WaitFlags;
 
 /// Expose a service through an ingress gateway
 ///
@@ -32,6 +33,8 @@ pub(crate) struct Expose {
     #[arg(long, value_name = "HOST")]
     host: Vec<String>,
     #[command(flatten)]
+    wait: WaitFlags,
+    #[command(flatten)]
     http: HttpFlags,
 }
 
@@ -50,7 +53,8 @@ impl Expose {
             )));
         }
         output::print(&format!("Successfully updated config entry for ingress service {gateway:?}"))?;
-        self.allow(&client).await
+        self.allow(&client).await?;
+        self.wait.finish(&client).await
     }
 
     /// The config entry with the service. An item of the service on this port keeps its other fields.
@@ -71,18 +75,16 @@ impl Expose {
         Ok(entry)
     }
 
-    async fn allow(&self, client: &Client) -> CommandResult {
+    async fn allow(&self, client: &Client) -> Result<(), Failure> {
         let (gateway, service) = (&self.ingress_gateway, &self.service);
         let [read, write] = [Client::get, Client::put].map(|request| {
             request(client, "/v1/connect/intentions/exact").param("source", gateway).param("destination", service)
         });
         if read.send_optional().await.context("Error looking up the intention")?.is_some() {
-            output::print(&format!("Intention already exists for {gateway:?} -> {service:?}"))?;
-            return Ok(DONE);
+            return output::print(&format!("Intention already exists for {gateway:?} -> {service:?}"));
         }
         write.json(json!({"Action": "allow"})).send().await.context("Error creating the intention")?;
-        output::print(&format!("Successfully set up intention for {gateway:?} -> {service:?}"))?;
-        Ok(DONE)
+        output::print(&format!("Successfully set up intention for {gateway:?} -> {service:?}"))
     }
 }
 

@@ -7,6 +7,7 @@ mod expose;
 mod lookup;
 mod proxy;
 mod redirect_traffic;
+mod rotation;
 mod saved_config;
 mod sidecar;
 mod supervisor;

@@ -10,8 +10,9 @@ use crate::client::{Client, ClientError, HttpFlags};
 use crate::commands::key_value;
 use crate::document;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
+use crate::wait::WaitFlags;
 
 /// Create an intention that allows connections, or denies them with --deny
 ///
@@ -21,6 +22,7 @@ use crate::output;
 Examples:
   weft intention create web api
   weft intention create --deny --replace '*' api
+  weft intention create --deny --wait web api
   weft intention create --file one.json two.hcl
   echo '{\"SourceName\":\"web\",\"DestinationName\":\"api\",\"Action\":\"allow\"}' | weft intention create --file -
 
@@ -49,6 +51,8 @@ pub(crate) struct Create {
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
+    wait: WaitFlags,
+    #[command(flatten)]
     http: HttpFlags,
 }
 
@@ -65,7 +69,7 @@ impl Create {
             created.context(format!("Error creating intention {line:?}{origin}"))?;
             output::print(&format!("Created: {line}"))?;
         }
-        Ok(DONE)
+        self.wait.finish(&client).await
     }
 
     /// Builds the intention from the command's arguments and flags.

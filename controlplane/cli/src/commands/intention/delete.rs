@@ -3,8 +3,9 @@
 use super::selector::IntentionSelector;
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use crate::failure::{CommandResult, Context};
 use crate::output;
+use crate::wait::WaitFlags;
 
 /// Delete an intention, by its two services or by its ID
 #[derive(Debug, clap::Args)]
@@ -13,6 +14,8 @@ pub(crate) struct Delete {
     /// Source and destination service, or the ID of the intention
     #[arg(value_name = "SRC DST | ID", num_args = 0..)]
     target: Vec<String>,
+    #[command(flatten)]
+    wait: WaitFlags,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -26,6 +29,6 @@ impl Delete {
         found.ok_or_else(|| selector.not_found())?;
         selector.delete(&client).await.context("Error deleting the intention")?;
         output::print("Intention deleted.")?;
-        Ok(DONE)
+        self.wait.finish(&client).await
     }
 }

@@ -16,6 +16,34 @@ async fn new_token(server: &Server, is_local: bool) -> (String, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_secondary_answers_for_its_own_proxies_and_delays_the_primarys_new_root() {
+    let cluster = federation(143, 2, "").await;
+    let [dc1, dc2] = &cluster.servers[..] else { panic!("two servers") };
+    let web = json!({ "Name": "web", "Port": 9, "Connect": { "SidecarService": {} } });
+    ok(dc2, "PUT", "/v1/agent/service/register", &web).await;
+    let write = async |server: &Server, protocol: &str| {
+        server.try_send("PUT", "/v1/config?enforced=0s", &defaults("web", protocol).to_string()).await.unwrap()
+    };
+    let (report, _) = until_ok("the write is copied in time", 30 * SECOND, async || {
+        let reply = write(dc2, "http").await;
+        assert_eq!((reply.status, &reply.json()["Result"]), (202, &json!(true)), "{}", reply.text());
+        if reply.json()["Change"] == 0 { Err(reply.text()) } else { Ok(reply.json()) }
+    })
+    .await;
+    assert_eq!((&report["Open"][0]["Node"], &report["Concerned"]), (&json!("n2"), &json!(1)), "{report}");
+    assert_eq!(
+        ok(dc2, "GET", &format!("/v1/weft/changes/{}", report["Change"]), NOTHING).await["Open"],
+        report["Open"]
+    );
+    assert_eq!(write(dc1, "grpc").await.header("x-weft-enforced"), Some("0/0"));
+
+    let rotation = ok(dc2, "POST", "/v1/weft/rotation", NOTHING).await;
+    assert_eq!((&rotation["Phase"], &rotation["Distribution"]["OpenDatacenters"]), (&json!("staged"), &json!(["dc2"])));
+    ok(dc2, "PUT", "/v1/agent/service/deregister/web", NOTHING).await;
+    until(dc1, "/v1/weft/rotation", |rotation| rotation["Phase"] == "active").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_write_through_a_secondary_can_be_read_there_at_once() {
     let cluster = federation(121, 2, ACLS).await;
     let [dc1, dc2] = &cluster.servers[..] else { panic!("two servers") };

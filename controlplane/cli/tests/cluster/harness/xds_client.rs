@@ -33,17 +33,26 @@ impl XdsClient {
     /// Connects to the server at this address, and subscribes to xDS resources of one type. Without names, it
     /// subscribes to all of them.
     pub(crate) async fn open(address: &str, type_url: String, names: &[&str]) -> Self {
+        let resource_names_subscribe = names.iter().map(|name| (*name).to_owned()).collect();
+        let first = DeltaDiscoveryRequest { type_url, resource_names_subscribe, ..DeltaDiscoveryRequest::default() };
+        Self::begin(address, first).await
+    }
+
+    /// Connects as a proxy that has a resource of this type, and returns the error with which the server ends the stream.
+    pub(crate) async fn refusal_of_resuming(address: &str, type_url: String) -> String {
+        let initial_resource_versions = [("held".to_owned(), "1".to_owned())].into();
+        let first = DeltaDiscoveryRequest { type_url, initial_resource_versions, ..DeltaDiscoveryRequest::default() };
+        let mut client = Self::begin(address, first).await;
+        let response = timeout(RESPONSE, client.responses.message()).await.expect("the server answers");
+        response.expect_err("the server sends no resources").message().to_owned()
+    }
+
+    async fn begin(address: &str, first: DeltaDiscoveryRequest) -> Self {
         let node_name = Value { kind: Some(Kind::StringValue("n1".to_owned())) };
         let metadata = Struct { fields: [("node_name".to_owned(), node_name)].into() };
         let node = Node { id: "web-sidecar-proxy".to_owned(), metadata: Some(metadata), ..Node::default() };
         let (mut requests, sent) = mpsc::channel(8);
-        let first = DeltaDiscoveryRequest {
-            node: Some(node),
-            type_url,
-            resource_names_subscribe: names.iter().map(|name| (*name).to_owned()).collect(),
-            ..DeltaDiscoveryRequest::default()
-        };
-        requests.try_send(first).unwrap();
+        requests.try_send(DeltaDiscoveryRequest { node: Some(node), ..first }).unwrap();
         let channel = Endpoint::from_shared(format!("http://{address}:8502")).unwrap().connect().await.unwrap();
         let mut client = AggregatedDiscoveryServiceClient::new(channel);
         let opened = timeout(RESPONSE, client.delta_aggregated_resources(sent)).await.expect("the server answers");

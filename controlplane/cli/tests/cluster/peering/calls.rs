@@ -166,7 +166,9 @@ async fn the_ca_of_a_peer_cannot_sign_our_identities_with_default_allow() {
 }
 
 async fn forged_identities_are_refused(net: u8, policy: &str) {
-    let clusters = two_clusters(net, &format!("default_intention_policy = \"{policy}\"")).await;
+    // The roots are replaced before the registered sidecars run.
+    let hcl = format!("default_intention_policy = \"{policy}\"\nconnect {{ ca_rotation_wait_max = \"0s\" }}");
+    let clusters = two_clusters(net, &hcl).await;
     let ([east, west], dir) = (&clusters.servers[..], clusters.path()) else { unreachable!() };
     let backend = Backend::http("east").await;
     let mut ports = Vec::new();

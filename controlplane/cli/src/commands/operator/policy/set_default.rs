@@ -5,8 +5,9 @@ use serde_json::json;
 use super::DEFAULT_POLICY;
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use crate::failure::{CommandResult, Context};
 use crate::output;
+use crate::wait::WaitFlags;
 
 /// Change the default intention policy of the cluster, for all sidecars at once
 #[derive(Debug, clap::Args)]
@@ -19,6 +20,8 @@ pub(crate) struct SetDefault {
     #[arg(value_name = "POLICY", value_parser = ["allow", "deny"])]
     policy: String,
     #[command(flatten)]
+    wait: WaitFlags,
+    #[command(flatten)]
     http: HttpFlags,
 }
 
@@ -28,6 +31,6 @@ impl SetDefault {
         let request = client.put(DEFAULT_POLICY).json(json!({"DefaultPolicy": self.policy}));
         request.send().await.context("Error setting the default intention policy")?;
         output::print(&format!("Default intention policy set to {}", self.policy))?;
-        Ok(DONE)
+        self.wait.finish(&client).await
     }
 }

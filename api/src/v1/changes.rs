@@ -1,0 +1,134 @@
+//! `/v1/weft/changes/N`: which of the proxies that a change of policy concerns enforce it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::header::HeaderName;
+use http::{HeaderValue, StatusCode};
+use serde::Serialize;
+use serde_json::Value;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use weft_model::GoDuration;
+use weft_model::acl::AccessLevel::Read;
+use weft_model::acl::{GlobalResource, NamedResource, Permission};
+
+use crate::access;
+use crate::answer::{Answer, Outcome};
+use crate::call::Call;
+use crate::error::ApiError;
+use crate::host::{Enforcement, OpenProxy, ServersAsked};
+
+/// The header with the numbers of enforcing and of concerned proxies: `11/12`.
+pub(crate) const ENFORCED: HeaderName = HeaderName::from_static("x-weft-enforced");
+
+const OPERATOR: Permission = Permission::Global(GlobalResource::Operator, Read);
+
+const WAITS_MAX: usize = 1000;
+/// The time of a wait whose parameter has no value, and the longest time.
+const WAIT_DEFAULT: Duration = Duration::from_secs(10);
+const WAIT_MAX: Duration = Duration::from_secs(600);
+
+/// The largest number of open proxies that a response names.
+const NAMED_MAX: usize = 1000;
+
+/// Limits the number of requests that wait for proxies on one server. Clones share the limit.
+#[derive(Clone, Debug)]
+pub struct ChangeWaits(Arc<Semaphore>);
+
+impl Default for ChangeWaits {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(WAITS_MAX)))
+    }
+}
+
+/// A request's wait for proxies.
+pub(crate) struct Wait {
+    pub(crate) duration: Duration,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Wait {
+    /// The wait that a query parameter asks for; `None` without the parameter.
+    pub(crate) fn of(call: &Call, parameter: &str) -> Result<Option<Self>, ApiError> {
+        let invalid = |text: &str| {
+            ApiError::bad_request(format!("Invalid ?{parameter}: expected a duration such as 10s, found {text:?}"))
+        };
+        let duration = match call.query.get(parameter) {
+            None => return Ok(None),
+            Some("") => WAIT_DEFAULT,
+            Some(text) => GoDuration::parse(text).map_err(|_| invalid(text))?.0.min(WAIT_MAX),
+        };
+        let permit = Arc::clone(&call.host.change_waits.0).try_acquire_owned().map_err(|_| {
+            let text = format!("{WAITS_MAX} requests are waiting for proxies on this server: try again later");
+            ApiError::new(StatusCode::TOO_MANY_REQUESTS, text)
+        })?;
+        Ok(Some(Self { duration, _permit: permit }))
+    }
+}
+
+/// How far a change is enforced. The numbers count all proxies; `open` names those that the token may read.
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct ChangeReport {
+    /// The Raft index of the change; 0 if a secondary datacenter has not copied the write yet.
+    change: u64,
+    pub(crate) complete: bool,
+    enforced: usize,
+    concerned: usize,
+    open: Vec<OpenProxy>,
+    servers: ServersAsked,
+    /// In the response to a write: the body that it has without `enforced`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) result: Option<Value>,
+}
+
+impl ChangeReport {
+    /// Waits for the proxies that the change at this Raft index concerns.
+    pub(crate) async fn of(call: &Call, index: u64, max_wait: Duration) -> Self {
+        Self::new(call, index, call.host.proxies.enforcement(index, max_wait).await)
+    }
+
+    pub(crate) fn new(call: &Call, change: u64, enforcement: Enforcement) -> Self {
+        let Enforcement { enforced, mut open, servers } = enforcement;
+        let (complete, concerned) = (open.is_empty(), enforced + open.len());
+        // The token may have been deleted during the wait.
+        let acl_filter = call.acl_filter(&call.host.store.current()).ok();
+        open.retain(|open| {
+            let needs = [access::node(&open.node, Read), access::service(&open.service, Read)];
+            acl_filter.as_ref().is_some_and(|acl| acl.allows(&OPERATOR) || needs.iter().all(|need| acl.shows(need)))
+        });
+        open.truncate(NAMED_MAX);
+        Self { change, complete, enforced, concerned, open, servers, result: None }
+    }
+
+    /// The value of the header [`ENFORCED`].
+    pub(crate) fn counts(&self) -> Option<HeaderValue> {
+        HeaderValue::from_str(&format!("{}/{}", self.enforced, self.concerned)).ok()
+    }
+}
+
+/// Reports how far a change is enforced. Every token that can write policy may ask.
+pub(crate) async fn get(call: Call) -> Outcome {
+    let index: u64 = call.rest.parse().map_err(|_| {
+        ApiError::bad_request(format!("Invalid change {:?}: expected the index in X-Weft-Change", call.rest))
+    })?;
+    let is_allowed = {
+        let acl_filter = call.acl_filter(&call.host.store.current())?;
+        [OPERATOR, Permission::Global(GlobalResource::Mesh, Read)].iter().any(|need| acl_filter.allows(need))
+    };
+    if !is_allowed {
+        call.require_now(&Permission::Any(NamedResource::Service, Read))?;
+    }
+    let wait = Wait::of(&call, "wait")?;
+    if call.host.store.current().index() < index {
+        let newest = call.caught_up().await?.index();
+        if newest < index {
+            return Err(ApiError::not_found(format!("Change {index} not found: the newest index is {newest}")));
+        }
+    }
+    let report = ChangeReport::of(&call, index, wait.as_ref().map_or(Duration::ZERO, |wait| wait.duration)).await;
+    let counts = report.counts();
+    let mut answer = Answer::json(report);
+    answer.headers.extend(counts.map(|counts| (ENFORCED, counts)));
+    Ok(answer)
+}

@@ -1,0 +1,118 @@
+//! `/v1/weft/rotation` and `/v1/weft/ca`: the rotation of the CA root, and certificates from an outside CA. The roots
+//! belong to the primary datacenter.
+
+use serde::Serialize;
+use weft_ca::{outside, rotation};
+use weft_model::Datacenter;
+use weft_model::ca::CaRoot;
+use weft_model::feature::REVISIONS;
+use weft_state::StateView;
+
+use crate::answer::{Answer, Outcome};
+use crate::call::Call;
+use crate::error::ApiError;
+use crate::host::{AuthorityError, RootChange, RootDistribution};
+use crate::v1::changes::ChangeReport;
+use crate::wire::rfc3339;
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Rotation {
+    phase: &'static str,
+    roots: Vec<RootRow>,
+    request_pending: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    distribution: Option<Distribution>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct RootRow {
+    #[serde(rename = "ID")]
+    id: String,
+    role: &'static str,
+    not_after: String,
+    #[serde(rename = "OutsideCA")]
+    outside_ca: bool,
+    /// When a former root is removed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trusted_until: Option<String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Distribution {
+    proxies: ChangeReport,
+    open_datacenters: Vec<Datacenter>,
+    absent_count_until: String,
+}
+
+/// Shows the roots, and who does not trust a staged one yet.
+pub(crate) async fn get(call: Call) -> Outcome {
+    call.require_primary()?;
+    crate::consistency::Freshness::reach(&*call.host.cluster, &call.options).await?;
+    describe(&call, call.host.authority.staged_root().await?)
+}
+
+/// Begins a rotation to a generated root, or with `force` activates the staged root.
+pub(crate) async fn rotate(call: Call) -> Outcome {
+    change(&call, if call.flag("force")? { RootChange::Force } else { RootChange::Generate }).await
+}
+
+/// Returns the request for a CA certificate from an outside CA.
+pub(crate) async fn request(call: Call) -> Outcome {
+    call.require_primary()?;
+    if call.caught_up().await?.level() < REVISIONS {
+        return Err(call.too_early("a certificate from an outside CA", REVISIONS));
+    }
+    let request = call.host.authority.certificate_request(call.flag("new-key")?).await.map_err(refused)?;
+    Ok(Answer::bytes("application/pkcs10", request))
+}
+
+/// Begins a rotation to the certificate that an outside CA has signed.
+pub(crate) async fn install(call: Call) -> Outcome {
+    let chain = weft_model::decode::text(&call.body).map_err(|error| ApiError::bad_request(error.to_string()))?;
+    change(&call, RootChange::Install(chain.into())).await
+}
+
+async fn change(call: &Call, change: RootChange) -> Outcome {
+    call.require_primary()?;
+    call.caught_up().await?;
+    describe(call, call.host.authority.change_root(change).await.map_err(refused)?)
+}
+
+fn refused(error: AuthorityError) -> ApiError {
+    match error {
+        AuthorityError::Invalid(why) => ApiError::bad_request(why),
+        AuthorityError::Unavailable(why) => ApiError::failed(why),
+    }
+}
+
+fn describe(call: &Call, distribution: Option<RootDistribution>) -> Outcome {
+    let ca = StateView::new(&call.host.store.current()).ca();
+    let ca = ca.ok_or_else(|| ApiError::failed("CA is uninitialized"))?.value;
+    let retention = rotation::retention(&ca).map_err(|error| ApiError::failed(error.to_string()))?;
+    let row = |root: &CaRoot| RootRow {
+        id: root.id.clone(),
+        role: match (root.active, root.rotated_out_at) {
+            (true, _) => "active",
+            (false, None) => "staged",
+            (false, Some(_)) => "former",
+        },
+        not_after: rfc3339(root.not_after),
+        outside_ca: outside::has_signed(root),
+        trusted_until: root.rotated_out_at.map(|at| rfc3339(at.plus(retention))),
+    };
+    let phase = match (rotation::staged(&ca), ca.roots.len()) {
+        (Some(_), _) => "staged",
+        (None, 2..) => "active",
+        (None, _) => "done",
+    };
+    let distribution = distribution.map(|found| Distribution {
+        proxies: ChangeReport::new(call, found.index, found.proxies),
+        open_datacenters: found.datacenters,
+        absent_count_until: rfc3339(found.absent_count_until),
+    });
+    let roots = ca.roots.iter().map(row).collect();
+    Ok(Answer::json(Rotation { phase, roots, request_pending: ca.request_key.is_some(), distribution }))
+}

@@ -1,0 +1,124 @@
+//! A CA certificate from an outside CA, whose private key weft never sees.
+//!
+//! ```text
+//! new key ─request─> CSR ─outside CA─> chain ─install─> staged root, whose leaves carry the chain
+//! ```
+//!
+//! Proxies do not trust the outside root: every other CA below it could then issue identities of the mesh. They trust a
+//! self-signed certificate with the name and the key of the signed one, which ends when the chain ends. A verifier
+//! outside the mesh finds its way to the outside root through the chain that each leaf carries.
+
+use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, KeyUsagePurpose, SanType};
+use rustls_pki_types::pem::SectionKind;
+use weft_model::ca::{CaRoot, CaState};
+use weft_model::{GoDuration, Timestamp};
+
+use crate::cert::CertificateInfo;
+use crate::error::CaError;
+use crate::id::{colon_hex, key_id};
+use crate::issue::{Authority, ia5};
+use crate::key::CaKey;
+use crate::pem;
+use crate::root::{self, RootParams};
+use crate::rotation::{self, Activation, PlanInputs};
+use crate::spiffe::{SpiffeId, TrustDomain};
+
+/// The name of the roots that an outside CA has signed.
+const ROOT_NAME: &str = "Intermediate of an outside CA";
+
+/// The longest chain, with its root. Each TLS handshake in the mesh carries the chain.
+const CHAIN_MAX: usize = 5;
+
+/// Whether an outside CA has signed the key of this root.
+#[must_use]
+pub fn has_signed(root: &CaRoot) -> bool {
+    root.name == ROOT_NAME
+}
+
+/// Creates the request for a CA certificate with this key, in PEM.
+///
+/// # Errors
+/// The request cannot be encoded.
+pub fn request(trust_domain: &TrustDomain, key: &CaKey) -> Result<String, CaError> {
+    // Each key gets a name of its own, because some verifiers choose an issuer by its name alone.
+    let tag: String = colon_hex(&key_id(&key.public_key())).chars().filter(|one| *one != ':').take(8).collect();
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, format!("int-{tag}.consul.ca.{}.consul", trust_domain.short()));
+    params.subject_alt_names = vec![SanType::URI(ia5(&SpiffeId::signing(trust_domain.clone()).to_string())?)];
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    Ok(pem::encode(pem::REQUEST, params.serialize_request(key.pair())?.der()))
+}
+
+/// Stages the root for a signed certificate. `chain` has this certificate, the intermediates of the outside CA, and its
+/// root, in PEM. `state` must be decrypted.
+///
+/// # Errors
+/// [`CaError::Chain`] names the faulty certificate. The active root may be unable to cross-sign.
+pub fn install(state: &CaState, chain: &str, inputs: &PlanInputs) -> Result<CaState, CaError> {
+    let no_request = || CaError::Chain("no request is pending: create one with \"weft connect ca request\"".to_owned());
+    let key = CaKey::from_pem(state.request_key.as_ref().ok_or_else(no_request)?).map_err(CaError::Internal)?;
+    let chain = read_chain(chain).map_err(CaError::Chain)?;
+    check_chain(&chain, &key, inputs.now).map_err(CaError::Chain)?;
+    let ttl = chain.iter().map(|info| info.not_after.since(inputs.now)).min().unwrap_or_default();
+    let retention = rotation::retention(state)?;
+    if ttl <= retention {
+        return Err(CaError::Chain(format!("the chain ends within twice LeafCertTTL ({})", GoDuration(retention))));
+    }
+    let trust_domain = state.trust_domain.parse()?;
+    let (now, serial_number) = (inputs.now, inputs.root_serial);
+    let params = RootParams { trust_domain: &trust_domain, tag: &inputs.tag, serial_number, now, ttl };
+    let authority = Authority { name: chain[0].subject.clone(), key_id: chain[0].key_id.clone(), key: &key };
+    let without_root = chain[..chain.len() - 1].iter().map(|info| pem::encode(pem::CERTIFICATE, &info.der));
+    let successor = CaRoot {
+        name: ROOT_NAME.to_owned(),
+        // OpenSSL tries only the first certificate with the issuer's name, so these precede the cross-signed one.
+        intermediate_certs: without_root.collect(),
+        ..root::self_signed(&params, &authority)?
+    };
+    let config = rotation::without_operator_root(state)?;
+    Ok(CaState { request_key: None, ..rotation::add_successor(state, config, successor, Activation::Later, inputs)? })
+}
+
+/// Parses two or more certificates.
+fn read_chain(text: &str) -> Result<Vec<CertificateInfo>, String> {
+    let sections = pem::decode_all(text)?;
+    if let Some((kind, _)) = sections.iter().find(|(kind, _)| *kind != SectionKind::Certificate) {
+        return Err(format!("expected only certificates, found a PEM block of type {kind:?}"));
+    }
+    if !(2..=CHAIN_MAX).contains(&sections.len()) {
+        return Err(format!(
+            "expected 2 to {CHAIN_MAX} certificates in PEM, from the signed one to the root of the outside CA, found {}",
+            sections.len()
+        ));
+    }
+    let read = |(number, (_, der)): (u32, &(SectionKind, Vec<u8>))| {
+        CertificateInfo::from_der(der).map_err(|fault| format!("certificate {number}: {fault}"))
+    };
+    (1..).zip(&sections).map(read).collect()
+}
+
+/// Checks that a verifier with the last certificate of `chain` would accept the leaves that `key` signs.
+fn check_chain(chain: &[CertificateInfo], key: &CaKey, now: Timestamp) -> Result<(), String> {
+    match chain.iter().position(|info| info.public_key == key.public_key()) {
+        Some(0) => {}
+        Some(at) => return Err(format!("the signed certificate must be the first one, but is number {}", at + 1)),
+        None => return Err("no certificate has the key of the pending request".to_owned()),
+    }
+    for (below, info) in chain.iter().enumerate() {
+        let fault = |reason: &str| format!("certificate {}: {reason}", below + 1);
+        root::check_authority(info, now).and_then(|()| root::check_extensions(&info.der)).map_err(|why| fault(&why))?;
+        if info.path_len.is_some_and(|limit| (limit as usize) < below) {
+            return Err(fault(&format!("its path length constraint allows fewer than {below} CAs below it")));
+        }
+        match chain.get(below + 1) {
+            Some(issuer) if !info.is_issued_by(issuer) => {
+                return Err(fault("is not signed by the next certificate with a supported signature"));
+            }
+            None if !info.is_self_signed() => return Err(fault("is not self-signed: end the chain with the root")),
+            Some(_) | None => {}
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,152 @@
+//! `weft connect ca rotate`, `rotation`, `request` and `install`: the replacement of the CA root.
+
+use serde_json::Value;
+
+use crate::client::HttpFlags;
+use crate::env::Env;
+use crate::failure::{CommandResult, Context, DONE};
+use crate::figures::rows;
+use crate::output::{self, plain, printable};
+use crate::view::{FOUND_FAULT, View, ViewFlags};
+use crate::{input, wait};
+
+const ROTATION: &str = "/v1/weft/rotation";
+
+/// Replace the CA root by a generated one
+///
+/// The new root signs when all proxies trust it. Exit code 2 means that some do not yet; the servers go on without this
+/// command.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  weft connect ca rotate
+  weft connect ca rotate --force     # do not wait for the proxies that \"weft connect ca rotation\" names")]
+pub(crate) struct Rotate {
+    /// Activate the staged root now, although proxies may not trust it
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+/// Show the CA roots, and the proxies that do not trust a new one yet
+///
+/// Exit code 2 means that a new root waits for proxies.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  weft connect ca rotation --watch")]
+pub(crate) struct Rotation {
+    #[command(flatten)]
+    view: ViewFlags,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+/// Print a certificate request (CSR) for an outside CA to sign
+///
+/// The private key stays on the servers. All requests have the same key until a certificate is installed.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  weft connect ca request > weft.csr")]
+pub(crate) struct Request {
+    /// Replace the key, so that certificates for earlier requests cannot be installed
+    #[arg(long)]
+    new_key: bool,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+/// Replace the CA root by the certificate that an outside CA has signed
+///
+/// The certificate signs when all proxies trust it. Exit code 2 means that some do not yet; the servers go on without
+/// this command.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  cat weft.crt company-root.crt | weft connect ca install -")]
+pub(crate) struct Install {
+    /// PEM file with the signed certificate, the intermediates and the root of the outside CA; "-" is standard input
+    #[arg(value_name = "FILE")]
+    file: String,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+impl Rotate {
+    pub(super) async fn run(&self, env: &Env) -> CommandResult {
+        let client = self.http.client(env)?;
+        let rotation = client.post(ROTATION).param_if("force", self.force.then_some("")).fetch().await;
+        print(rotation.context("Error rotating the CA root")?)
+    }
+}
+
+impl Rotation {
+    pub(super) async fn run(&self, env: &Env) -> CommandResult {
+        let client = self.http.client(env)?;
+        let read = async || client.get(ROTATION).fetch().await.context("Error querying the CA roots").map(view);
+        self.view.show(read).await
+    }
+}
+
+impl Request {
+    pub(super) async fn run(&self, env: &Env) -> CommandResult {
+        let client = self.http.client(env)?;
+        let request = client.post("/v1/weft/ca/request").param_if("new-key", self.new_key.then_some("")).send().await;
+        output::print(&request.context("Error creating the certificate request")?.text())?;
+        Ok(DONE)
+    }
+}
+
+impl Install {
+    pub(super) async fn run(&self, env: &Env) -> CommandResult {
+        let chain = input::text(&self.file).context(format!("Error reading {}", self.file))?;
+        // The agent refuses a private key too, but it must not even be sent there.
+        let has_no_key = if chain.contains("PRIVATE KEY-----") { Err("it contains a private key") } else { Ok(()) };
+        has_no_key.context(format!("Error reading {}", self.file))?;
+        let rotation = self.http.client(env)?.put("/v1/weft/ca/chain").bytes(chain).fetch().await;
+        print(rotation.context("Error installing the certificate")?)
+    }
+}
+
+fn print(rotation: Value) -> CommandResult {
+    let view = view(rotation);
+    output::print(&view.text)?;
+    Ok(if view.has_fault { FOUND_FAULT } else { DONE })
+}
+
+fn view(json: Value) -> View {
+    let heading = ["Root", "Role", "Signed by", "Ends", "Trusted until"].map(str::to_owned);
+    let roots = rows(&json["Roots"]).iter().map(|root| {
+        let signer = if root["OutsideCA"] == true { "outside CA" } else { "itself" }.to_owned();
+        [plain(&root["ID"]), plain(&root["Role"]), signer, time(&root["NotAfter"]), time(&root["TrustedUntil"])]
+    });
+    let mut text = output::table(&std::iter::once(heading).chain(roots).collect::<Vec<_>>());
+    let is_staged = json["Phase"] == "staged";
+    if let Some(distribution) = json.get("Distribution") {
+        text += &describe(distribution, is_staged);
+    }
+    if json["RequestPending"] == true {
+        text += "\nA certificate request waits for \"weft connect ca install\".\n";
+    }
+    View { json, text, has_fault: is_staged }
+}
+
+fn describe(distribution: &Value, is_staged: bool) -> String {
+    let proxies = &distribution["Proxies"];
+    let mut open = wait::open_proxies(proxies);
+    for datacenter in rows(&distribution["OpenDatacenters"]) {
+        open += &format!("  The datacenter {} has not confirmed it for its proxies.\n", printable(&plain(datacenter)));
+    }
+    let trust = format!("{} of {} proxies trust the new root", proxies["Enforced"], proxies["Concerned"]);
+    let until = time(&distribution["AbsentCountUntil"]);
+    match (is_staged, open.is_empty()) {
+        (true, true) => format!("\nStaged: {trust}.\n"),
+        (false, true) => format!("\nActive: {trust}.\n"),
+        (true, false) => {
+            format!("\nStaged: {trust}. Waiting for:\n{open}Proxies that are not connected count until {until}.\n")
+        }
+        (false, false) => format!("\nActive: {trust}. Calls of these may fail until they have it:\n{open}"),
+    }
+}
+
+/// A time of the API in whole seconds.
+fn time(value: &Value) -> String {
+    let time = plain(value);
+    time.split_once('.').map_or_else(|| time.clone(), |(seconds, _)| format!("{seconds}Z"))
+}

@@ -1,0 +1,75 @@
+//! The flag `--wait` of commands that write policy.
+//!
+//! The command writes first, and then asks `/v1/weft/changes/N`. Unlike the write, a client agent can repeat this request
+//! with another server.
+
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::time::Instant;
+use weft_model::GoDuration;
+
+use crate::client::Client;
+use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::figures::rows;
+use crate::output::{self, plain};
+use crate::view::FOUND_FAULT;
+
+/// The flags `--wait` and `--timeout`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct WaitFlags {
+    /// Wait until all concerned proxies enforce the change; exit code 2 if some do not
+    #[arg(long)]
+    wait: bool,
+    /// How long --wait waits at most
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = GoDuration::parse)]
+    timeout: GoDuration,
+}
+
+impl WaitFlags {
+    /// Ends a command that has written policy through `client`: with `--wait`, waits for the proxies and prints the result.
+    pub(crate) async fn finish(&self, client: &Client) -> CommandResult {
+        if !self.wait {
+            return Ok(DONE);
+        }
+        let (changes, begun, mut code) = (client.changes(), Instant::now(), DONE);
+        if changes.is_empty() {
+            let why = "the server is too old, or this datacenter has not copied the write from its primary yet";
+            return Err(Failure::new(format!("Committed, but cannot wait: {why}")).with_code(FOUND_FAULT));
+        }
+        for change in changes {
+            let request = client.get(format!("/v1/weft/changes/{change}"));
+            let report = request.wait(self.timeout.0.saturating_sub(begun.elapsed())).fetch().await;
+            let report = report.context(format!("Committed as {change}, but cannot wait for the proxies"));
+            let report = report.map_err(|failure| failure.with_code(FOUND_FAULT))?;
+            output::print(&describe(&report, begun.elapsed()))?;
+            if report["Complete"] != true {
+                code = FOUND_FAULT;
+            }
+        }
+        Ok(code)
+    }
+}
+
+fn describe(report: &Value, took: Duration) -> String {
+    let [change, enforced, concerned] = ["Change", "Enforced", "Concerned"].map(|key| &report[key]);
+    if concerned == 0 {
+        return format!("Committed as {change}. The change concerns no proxy.");
+    }
+    let (seconds, open) = (took.as_secs_f64(), open_proxies(report));
+    format!("Committed as {change}. Enforced by {enforced} of {concerned} proxies after {seconds:.2} s.\n{open}")
+}
+
+/// One line for each proxy in the report about a change that does not enforce the change.
+pub(crate) fn open_proxies(report: &Value) -> String {
+    let row = |open: &Value| {
+        let [node, proxy, standing, why] = ["Node", "Proxy", "Standing", "Why"].map(|key| plain(&open[key]));
+        [format!("  {node}/{proxy}"), standing, why.trim_end().to_owned()]
+    };
+    let named: Vec<_> = rows(&report["Open"]).iter().map(row).collect();
+    let [enforced, concerned] = ["Enforced", "Concerned"].map(|key| report[key].as_u64().unwrap_or_default());
+    match concerned.saturating_sub(enforced + named.len() as u64) {
+        0 => output::table(&named),
+        more => format!("{}  Open proxies that are not named: {more}\n", output::table(&named)),
+    }
+}

@@ -1,0 +1,125 @@
+//! Writes that wait until the proxies enforce them, and the rotation of the root, which waits for them too.
+
+use std::net::TcpListener;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::harness::{BackgroundCalls, Mesh, OwnProxy, Plan, Protocol, Reply, caller, free_port, run, until, until_ok};
+
+const SOON: Duration = Duration::from_secs(30);
+
+/// Runs a command, and returns its exit code and all that it has printed.
+pub(crate) async fn weft(mesh: &Mesh, command: &str) -> (i32, String) {
+    let address = mesh.agent.address();
+    let ended = run(&command.split(' ').chain(["--http-addr", &address]).collect::<Vec<_>>()).await;
+    (ended.code, ended.stdout + &ended.stderr)
+}
+
+async fn intend(mesh: &Mesh, action: &str, wait: &str) -> Reply {
+    let path = format!("/v1/connect/intentions/exact?source=web&destination=api&enforced={wait}");
+    mesh.agent.send("PUT", &path, json!({ "Action": action }).to_string()).await
+}
+
+/// The only open proxy of a report, and its standing.
+fn open(report: &Value) -> (&str, &str) {
+    let [open] = &report["Open"].as_array().unwrap()[..] else { panic!("expected one open proxy: {report}") };
+    (open["Proxy"].as_str().unwrap(), open["Standing"].as_str().unwrap())
+}
+
+#[tokio::test]
+async fn the_first_call_after_an_enforced_write_meets_the_new_rule() {
+    for (protocol, own) in
+        [Protocol::Http, Protocol::Tcp].into_iter().flat_map(|of| [(of, OwnProxy::Neither), (of, OwnProxy::Both)])
+    {
+        let mesh = Plan::of(protocol).with_own(own).start().await;
+        for round in 0..20 {
+            let allows = round % 2 == 1;
+            let reply = intend(&mesh, if allows { "allow" } else { "deny" }, "9s").await;
+            let call = mesh.call().await;
+            assert_eq!((reply.status, reply.text().trim()), (200, "true"));
+            assert!(reply.header("x-weft-enforced").is_some_and(|counts| ["1/1", "2/2"].contains(&counts)));
+            assert_eq!(call.is_ok(), allows, "{protocol:?}, {own:?}, round {round}: {call:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_proxy_that_is_stuck_or_away_is_named_and_delays_only_its_own_changes() {
+    for own in [OwnProxy::Neither, OwnProxy::Both] {
+        let mut mesh = Plan::of(Protocol::Http).denying().with_own(own).start().await;
+        assert_eq!(intend(&mesh, "allow", "9s").await.status, 200);
+        mesh.api.envoy.process.signal("STOP");
+        let first = intend(&mesh, "deny", "200ms").await;
+        assert_eq!((first.status, open(&first.json())), (202, ("api-1-sidecar-proxy", "waits")));
+        assert_eq!((&first.json()["Result"], first.header("x-weft-enforced")), (&json!(true), Some("0/1")));
+
+        // The same write names the first one's change. The deletion changes no resource again, but is not enforced either.
+        let again = intend(&mesh, "deny", "0s").await;
+        assert_eq!((again.status, again.header("x-weft-change")), (202, first.header("x-weft-change")));
+        let (code, text) = weft(&mesh, "intention delete web api --wait --timeout 200ms").await;
+        assert!(code == 2 && text.contains("Enforced by 0 of 1 proxies") && text.contains("waits"), "{text}");
+        let (code, text) = weft(&mesh, "intention create api web --wait").await;
+        assert!(code == 0 && text.contains("Enforced by 1 of 1 proxies"), "{text}");
+
+        mesh.api.envoy.process.signal("CONT");
+        let path = format!("/v1/weft/changes/{}", first.header("x-weft-change").unwrap());
+        assert_eq!(mesh.agent.get(&format!("{path}?wait=9s")).await["Complete"], true);
+        assert!(mesh.call().await.unwrap_err().starts_with("403"));
+
+        mesh.api.envoy.kill();
+        until("the proxy is away", SOON, async || mesh.agent.get(&path).await["Open"][0]["Standing"] == "away").await;
+        assert_eq!(open(&intend(&mesh, "allow", "200ms").await.json()), ("api-1-sidecar-proxy", "away"));
+        let (code, text) = weft(&mesh, "intention create web nobody --wait").await;
+        assert!(code == 0 && text.contains("The change concerns no proxy."), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_is_reported_with_the_proxys_text_and_blocks_no_later_change() {
+    for own in [OwnProxy::Neither, OwnProxy::Both] {
+        let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = taken.local_addr().unwrap().port();
+        let paths = json!([{ "Path": "/health", "LocalPathPort": free_port(), "ListenerPort": port }]);
+        let entry =
+            json!({ "Kind": "service-defaults", "Name": "api", "Protocol": "http", "Expose": { "Paths": paths } });
+        let reply = mesh.agent.send("PUT", "/v1/config?enforced=9s", entry.to_string()).await;
+        assert_eq!((reply.status, open(&reply.json())), (202, ("api-1-sidecar-proxy", "refused")));
+        assert!(reply.json()["Open"][0]["Why"].as_str().unwrap().contains(&port.to_string()), "{}", reply.text());
+        assert_eq!(intend(&mesh, "deny", "9s").await.status, 200);
+    }
+}
+
+#[tokio::test]
+async fn a_new_root_signs_only_when_every_proxy_trusts_it_or_an_operator_forces_it() {
+    let mesh = Plan::of(Protocol::Tcp).with_own(OwnProxy::Caller).start().await;
+    let active = async || mesh.agent.get("/v1/connect/ca/roots").await["ActiveRootID"].clone();
+    let (first, background) = (active().await, BackgroundCalls::tcp(mesh.upstream));
+    mesh.agent.register(&caller("late", free_port(), &json!([]))).await;
+    let (code, text) = weft(&mesh, "connect ca rotate").await;
+    assert!(code == 2 && text.contains("/late-sidecar-proxy  away"), "{text}");
+    until_ok("the connected proxies trust the root", SOON, async || match weft(&mesh, "connect ca rotation").await {
+        (2, text) if text.contains("Staged: 2 of 3 proxies trust the new root") => Ok(()),
+        other => Err(format!("{other:?}")),
+    })
+    .await;
+    assert_eq!(active().await, first);
+
+    let mut late = OwnProxy::Neither.sidecar_for(&mesh.scratch, &mesh.agent, "late").await;
+    until("the leader activates the root", SOON, async || weft(&mesh, "connect ca rotation").await.0 == 0).await;
+    let second = active().await;
+    assert_ne!(second, first);
+    let (code, text) = weft(&mesh, "connect ca rotate --force").await;
+    assert!(code == 1 && text.contains("No root is staged"), "{text}");
+
+    late.kill();
+    let forcing = async {
+        until("a root is staged", SOON, async || mesh.agent.get("/v1/weft/rotation").await["Phase"] == "staged").await;
+        weft(&mesh, "connect ca rotate --force").await
+    };
+    let (_, (code, text)) = tokio::join!(weft(&mesh, "connect ca rotate"), forcing);
+    assert!(code == 0 && text.contains("may fail") && text.contains("late-sidecar-proxy"), "{text}");
+    assert_ne!(active().await, second);
+    background.end().await.assert_none_failed(50);
+}

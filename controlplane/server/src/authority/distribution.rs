@@ -1,0 +1,231 @@
+//! Activates a staged root when every registered proxy of every server and of every secondary datacenter trusts it, so
+//! that no proxy meets a leaf of a root that it does not know.
+//!
+//! A proxy that is not connected stops counting after `LeafCertTTL`: its leaf has ended by then, and it gets the new root
+//! with its next leaf.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout};
+use weft_api::host::{AuthorityError, OpenStanding, RootDistribution};
+use weft_ca::{CaError, config, intermediate, rotation};
+use weft_clock::now;
+use weft_model::ca::CaState;
+use weft_model::{Timestamp, Topic};
+use weft_raft::Raft;
+
+use super::LocalAuthority;
+use super::root_rotation::refused;
+
+/// How long one attempt to activate a root waits for the proxies. After a promotion, the root is activated after this
+/// time in any case: the other datacenters get no intermediates until then, and the former primary may never answer.
+pub(super) const ATTEMPT: Duration = Duration::from_secs(5);
+
+/// The pause between two attempts, and between two warnings about a root.
+const PAUSE: Duration = Duration::from_secs(1);
+const WARN_EVERY: Duration = Duration::from_secs(600);
+
+/// The number of open proxies that a line of the log names.
+const LOGGED_MAX: usize = 20;
+
+/// The ID of the staged root, and when this server has first seen it. Clones share the value.
+#[derive(Clone, Default)]
+pub(super) struct FirstSeen(Arc<Mutex<(String, Timestamp)>>);
+
+impl FirstSeen {
+    fn of(&self, root_id: &str) -> Timestamp {
+        let mut seen = self.0.lock();
+        if seen.0 != root_id {
+            *seen = (root_id.to_owned(), now());
+        }
+        seen.1
+    }
+}
+
+/// Whether a staged root may be activated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    Wait,
+    Proven,
+    /// The root is activated without proof, for this reason.
+    Unproven(&'static str),
+}
+
+impl LocalAuthority {
+    /// On the leader, activates each staged root as soon as it may. Runs forever.
+    pub(crate) async fn activate_staged_roots(self, raft: Arc<Raft>) {
+        let mut changes = self.store.subscribe(BTreeSet::from([Topic::Ca]));
+        let mut warn_at = Instant::now();
+        loop {
+            let ca = self.ca().ok().map(|ca| ca.value);
+            // Followers note the time too, so that a change of the leader does not extend the wait for absent proxies.
+            let is_staged = ca.as_deref().and_then(rotation::staged).map(|root| self.first_seen.of(&root.id)).is_some();
+            let attempt = if is_staged && raft.leads() { self.activate_if_trusted().await } else { Ok(None) };
+            if raft.leads() && Instant::now() >= warn_at && self.warn(attempt) {
+                warn_at = Instant::now() + WARN_EVERY;
+            }
+            drop(timeout(if is_staged { PAUSE } else { WARN_EVERY }, changes.changed()).await);
+        }
+    }
+
+    /// Logs what keeps the CA from a new root. Returns whether there is such a thing.
+    fn warn(&self, attempt: Result<Option<RootDistribution>, AuthorityError>) -> bool {
+        let Ok(ca) = self.ca().map(|ca| ca.value) else { return false };
+        match attempt {
+            Err(error) => tracing::warn!(%error, "cannot activate the new CA root"),
+            Ok(Some(open)) if rotation::staged(&ca).is_some() => tracing::warn!(
+                proxies = ?names(&open),
+                datacenters = ?open.datacenters,
+                "the new CA root does not sign until these trust it: see \"weft connect ca rotation\""
+            ),
+            Ok(_) if !rotation::replaces_itself(&ca) && rotation::is_root_ageing(&ca, now()) == Ok(true) => {
+                tracing::warn!("the CA root ends soon, and weft does not replace it: see \"weft connect ca rotation\"");
+            }
+            Ok(_) => return false,
+        }
+        true
+    }
+
+    /// Asks who trusts the staged root, and waits for the others for at most `max_wait`. `None` if no root is staged.
+    pub(super) async fn distribution(&self, max_wait: Duration) -> Result<Option<RootDistribution>, AuthorityError> {
+        let ca = self.ca()?;
+        let Some(root) = rotation::staged(&ca.value) else { return Ok(None) };
+        let leaf_life = config::settings(&ca.value.config).map_err(|error| refused(&error))?.leaf_cert_ttl.0;
+        let absent_count_until = self.first_seen.of(&root.id).plus(leaf_life);
+        let elsewhere = async {
+            match self.datacenters.upgrade() {
+                Some(datacenters) => datacenters.distribute_root(&root.id).await,
+                None => Vec::new(),
+            }
+        };
+        let (proxies, datacenters) = tokio::join!(self.rollouts.of_change(ca.modify_index, max_wait), elsewhere);
+        let (root_id, index) = (root.id.clone(), ca.modify_index);
+        Ok(Some(RootDistribution { root_id, index, proxies, datacenters, absent_count_until }))
+    }
+
+    /// Makes one attempt to activate the staged root. Returns who trusted it; `None` if no root was staged.
+    pub(super) async fn activate_if_trusted(&self) -> Result<Option<RootDistribution>, AuthorityError> {
+        let max_wait = self.rotation_wait_max.map_or(ATTEMPT, |limit| limit.min(ATTEMPT));
+        let Some(distribution) = self.distribution(max_wait).await? else { return Ok(None) };
+        let waited = now().since(self.first_seen.of(&distribution.root_id));
+        let is_overdue = self.rotation_wait_max.is_some_and(|limit| waited >= limit);
+        let verdict = judge(&self.ca()?.value, &distribution, now(), waited, is_overdue);
+        self.activate(&distribution, verdict.map_err(|error| refused(&error))?).await?;
+        Ok(Some(distribution))
+    }
+
+    /// Activates the staged root without proof. Returns who trusted it.
+    pub(super) async fn force_activation(&self) -> Result<Option<RootDistribution>, AuthorityError> {
+        let missing = || AuthorityError::Invalid("No root is staged, so there is no rotation to force".to_owned());
+        let distribution = self.distribution(Duration::ZERO).await?.ok_or_else(missing)?;
+        self.activate(&distribution, Verdict::Unproven("an operator has forced it")).await?;
+        Ok(Some(distribution))
+    }
+
+    async fn activate(&self, distribution: &RootDistribution, verdict: Verdict) -> Result<(), AuthorityError> {
+        if verdict == Verdict::Wait {
+            return Ok(());
+        }
+        let (root_id, store) = (distribution.root_id.clone(), Arc::clone(&self.store));
+        let activated = self.change(move |ca| {
+            // Another root may have been staged meanwhile, and a new secondary follows the rotation of its primary.
+            let is_same = rotation::staged(ca).is_some_and(|root| root.id == root_id);
+            Ok(rotation::activate(ca, now()).filter(|_| is_same && !store.current().is_secondary()))
+        });
+        match (activated.await?, verdict) {
+            (None, _) => {}
+            (Some(index), Verdict::Unproven(why)) => tracing::error!(
+                index,
+                why,
+                proxies = ?names(distribution),
+                datacenters = ?distribution.datacenters,
+                "a new CA root is active although not all proxies have acknowledged it"
+            ),
+            (Some(index), Verdict::Proven | Verdict::Wait) => tracing::info!(index, "a new CA root is active"),
+        }
+        Ok(())
+    }
+}
+
+/// Decides about a root that was staged `waited` ago. `is_overdue`: the configured limit of the wait has passed.
+fn judge(
+    ca: &CaState,
+    distribution: &RootDistribution,
+    now: Timestamp,
+    waited: Duration,
+    is_overdue: bool,
+) -> Result<Verdict, CaError> {
+    let absent_count = now < distribution.absent_count_until;
+    let blocks = |standing| absent_count || matches!(standing, OpenStanding::Waits | OpenStanding::Refused);
+    let is_blocked = distribution.proxies.open.iter().any(|open| blocks(open.standing))
+        || (absent_count && !distribution.datacenters.is_empty());
+    let active = ca.active_root().ok_or(CaError::NoActiveRoot)?;
+    Ok(if !is_blocked {
+        Verdict::Proven
+    } else if is_overdue {
+        Verdict::Unproven("connect.ca_rotation_wait_max has passed")
+    } else if intermediate::of_root(active).is_some() && waited >= ATTEMPT {
+        Verdict::Unproven("this datacenter was promoted, and needs a root of its own")
+    } else if active.not_after.since(now) < rotation::retention(ca)? {
+        Verdict::Unproven("the old root ends within twice LeafCertTTL")
+    } else {
+        Verdict::Wait
+    })
+}
+
+fn names(distribution: &RootDistribution) -> Vec<String> {
+    distribution.proxies.open.iter().take(LOGGED_MAX).map(|open| format!("{}/{}", open.node, open.proxy)).collect()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use weft_api::host::{Enforcement, OpenProxy};
+    use weft_ca::rotation::PlanInputs;
+    use weft_ca::{CaKey, TrustDomain};
+
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    #[test]
+    fn a_root_waits_for_connected_proxies_always_and_for_absent_ones_until_their_leaves_end() {
+        let (start, domain) = (now(), TrustDomain::of_cluster("30976b10-1e07-f80a-d0c2-d985611970e8").unwrap());
+        let inputs = PlanInputs::new(start);
+        let ca = rotation::bootstrap(&domain, &config::default_config(), &inputs, &mut CaKey::generate).unwrap();
+        let verdict = |standing: Option<OpenStanding>, datacenter: Option<&str>, hours: u32, is_overdue| {
+            let open = standing.map(|standing| OpenProxy {
+                node: "n1".into(),
+                proxy: "web".into(),
+                service: "web".into(),
+                standing,
+                why: String::new(),
+            });
+            let distribution = RootDistribution {
+                root_id: String::new(),
+                index: 1,
+                proxies: Enforcement { open: open.into_iter().collect(), ..Enforcement::default() },
+                datacenters: datacenter.into_iter().map(Into::into).collect(),
+                absent_count_until: start.plus(HOUR * 72),
+            };
+            judge(&ca, &distribution, start.plus(HOUR * hours), HOUR * hours, is_overdue).unwrap()
+        };
+        assert_eq!(verdict(None, None, 0, false), Verdict::Proven);
+        for (standing, datacenter, later) in [
+            (Some(OpenStanding::Waits), None, Verdict::Wait),
+            (Some(OpenStanding::Refused), None, Verdict::Wait),
+            (Some(OpenStanding::Away), None, Verdict::Proven),
+            (Some(OpenStanding::Unreported), None, Verdict::Proven),
+            (None, Some("dc2"), Verdict::Proven),
+        ] {
+            assert_eq!(verdict(standing, datacenter, 71, false), Verdict::Wait, "{standing:?}");
+            assert_eq!(verdict(standing, datacenter, 72, false), later, "{standing:?}");
+            assert!(matches!(verdict(standing, datacenter, 0, true), Verdict::Unproven(_)));
+        }
+        assert_eq!(verdict(Some(OpenStanding::Refused), None, 87600 - 145, false), Verdict::Wait);
+        assert!(matches!(verdict(Some(OpenStanding::Refused), None, 87600 - 143, false), Verdict::Unproven(_)));
+    }
+}

@@ -1,0 +1,66 @@
+//! Answers another server's question about which proxies of this server enforce a change.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, timeout, timeout_at};
+use weft_raft::Raft;
+use weft_state::Store;
+use weft_xds::ledger::{Ledger, PolicyChange, Standing};
+
+use super::concerned;
+
+/// The name of the RPC that asks a server for the standing of each of its xDS streams.
+pub(crate) const PROXY_STANDINGS: &str = "proxy-standings";
+
+/// The name of the RPC with which servers of earlier versions ask during a root rotation. Its answer does not name the
+/// proxies that enforce the change.
+pub(crate) const PROXIES_PENDING: &str = "proxies-pending";
+
+/// The time that a follower gets to apply the change, even if the question allows no wait.
+const APPLY_MIN: Duration = Duration::from_millis(250);
+
+/// The longest error text of a proxy that is reported, in bytes. The proxy chooses the text.
+const REFUSAL_MAX: usize = 1024;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Question {
+    /// The Raft index of the change.
+    pub(super) index: u64,
+    /// How long the server may wait for its proxies before it answers.
+    pub(super) timeout_ms: u64,
+}
+
+/// Answers [`PROXY_STANDINGS`] when each concerned proxy has accepted or refused the change, or the time is over.
+pub(crate) async fn answer(raft: &Raft, store: &Store, ledger: &Ledger, question: &[u8]) -> Result<Vec<u8>, String> {
+    let (index, deadline) = applied(raft, question).await?;
+    let state = store.current();
+    let touches = concerned::touched_by(&state, index);
+    let change = PolicyChange { index, touches: &touches };
+    drop(timeout_at(deadline, ledger.wait_policy_decided(change)).await);
+    let mut streams = ledger.policy_standings(change);
+    for stream in &mut streams {
+        if let Some(Standing::Refused(text)) = &mut stream.standing {
+            *text = text[..text.floor_char_boundary(REFUSAL_MAX)].into();
+        }
+    }
+    serde_json::to_vec(&streams).map_err(|error| error.to_string())
+}
+
+/// Answers [`PROXIES_PENDING`].
+pub(crate) async fn answer_pending(raft: &Raft, ledger: &Ledger, question: &[u8]) -> Result<Vec<u8>, String> {
+    let (index, deadline) = applied(raft, question).await?;
+    drop(timeout_at(deadline, ledger.wait_decided(index)).await);
+    serde_json::to_vec(&ledger.change_status(index)).map_err(|error| error.to_string())
+}
+
+/// Waits until this server has the change of a question: without it, the server cannot know which proxies it concerns.
+/// Returns the index of the change and the deadline of the answer.
+async fn applied(raft: &Raft, question: &[u8]) -> Result<(u64, Instant), String> {
+    let Question { index, timeout_ms } = serde_json::from_slice(question).map_err(|error| error.to_string())?;
+    let max_wait = Duration::from_millis(timeout_ms);
+    let deadline = Instant::now() + max_wait;
+    let applied = timeout(max_wait.max(APPLY_MIN), raft.wait_applied(index)).await;
+    applied.map_err(|_| format!("this server has not applied the log entry {index} yet"))?;
+    Ok((index, deadline))
+}
