@@ -109,14 +109,14 @@ fi
 held "the sidecar refuses clients without a certificate"
 
 step "an intention denies calls from web to api"
-show "$weft" intention create --deny web api || fail "the intention was refused"
-eventually 2 "the call is still allowed" answers "403 RBAC: access denied"
+show "$weft" intention create --deny web api --wait || fail "the intention is not enforced"
+answers "403 RBAC: access denied" || fail "the call is still allowed"
 call
 held "api's sidecar denies the call"
 
 step "an intention allows calls from web to api"
-show "$weft" intention create --allow --replace web api || fail "the intention was refused"
-eventually 2 "the call is still denied" answers "hello from api-1"
+show "$weft" intention create --allow --replace web api --wait || fail "the intention is not enforced"
+answers "hello from api-1" || fail "the call is still denied"
 call
 held "api's sidecar allows the call again"
 

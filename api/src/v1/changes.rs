@@ -109,7 +109,7 @@ impl ChangeReport {
 
 /// Reports how far a change is enforced. Every token that can write policy may ask.
 pub(crate) async fn get(call: Call) -> Outcome {
-    let index: u64 = call.rest.parse().map_err(|_| {
+    let index = call.rest.parse::<u64>().ok().filter(|index| *index > 0).ok_or_else(|| {
         ApiError::bad_request(format!("Invalid change {:?}: expected the index in X-Weft-Change", call.rest))
     })?;
     let is_allowed = {
