@@ -59,6 +59,11 @@ impl WrittenPolicy {
         *self.0.lock() = Written { topics: vec![Topic::Ca], committed_until: Some(u64::MAX) };
     }
 
+    /// Records that these topics have the wanted values already, so that the request waits for their last change.
+    pub(crate) fn found_written(&self, topics: Vec<Topic>) {
+        *self.0.lock() = Written { topics, committed_until: Some(u64::MAX) };
+    }
+
     /// The index of the change: the newest one at which something that the write names was changed. So a write that is
     /// repeated waits for the effect of the first one. `None` if the request has written no policy.
     fn index(&self, state: &State) -> Option<u64> {

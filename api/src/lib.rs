@@ -12,6 +12,7 @@ mod accept;
 pub mod access;
 mod answer;
 pub mod archive;
+mod as_of;
 mod author;
 mod blocking;
 mod body;

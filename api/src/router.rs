@@ -26,6 +26,7 @@ use weft_state::StateView;
 use crate::accept::Accept;
 use crate::access;
 use crate::answer::{Answer, Layout, Outcome};
+use crate::as_of;
 use crate::author;
 use crate::blocking;
 use crate::body;
@@ -264,7 +265,7 @@ async fn run(
     let body = Bytes::new();
     let collected = Arc::clone(&notices);
     let mut call = Call {
-        host,
+        host: as_of::host(host, route, &query),
         rest,
         query,
         may_move,
@@ -329,9 +330,10 @@ async fn answer(route: &'static Route, shared: &ResponseCache, call: Call) -> Ou
             }
             let evaluate = |state: &StateView<'_>| {
                 access::authorize(route, &call, state.state())?;
-                view(&call, state)
+                as_of::evaluate(route, &call, state, |state| view(&call, state))
             };
-            blocking::once(&call.host.store, evaluate).map(|(answer, _)| answer)
+            let (answer, _) = blocking::once(&call.host.store, evaluate)?;
+            Ok(answer.completed().await)
         }
         Run::Act(task) => {
             access::authorize(route, &call, &call.host.store.current())?;
@@ -375,7 +377,7 @@ async fn read(
     let (store, asked) = (&call.host.store, call.options.index);
     let evaluate = |state: &StateView<'_>| {
         access::authorize(route, call, state.state())?;
-        shared.answer(route, call, state, view)
+        as_of::evaluate(route, call, state, |state| shared.answer(route, call, state, view))
     };
     let (answer, reads) = if asked == 0 {
         blocking::once(store, evaluate)?

@@ -9,6 +9,7 @@ import { read } from './reads.js';
 /** @type {(topics: string[], endpoint: string, query?: Query) => import('./reads.js').Answer} */
 const get = (topics, endpoint, query) => read({ url: url(endpoint, query) }, topics);
 
+const POLICY = ['config', 'intentions'];
 const MESH = ['services', 'intentions', 'config'];
 
 export const datacenters = () => get([], '/v1/catalog/datacenters', { dc: null });
@@ -29,8 +30,13 @@ export const refusals = (/** @type {Query} */ query) => get(['edges'], '/v1/weft
 
 export const intentions = () => get(['intentions'], '/v1/connect/intentions');
 export const explain = (/** @type {Query} */ query) => get(MESH, '/v1/weft/explain', query);
-export const entries = (kind) => get(['config', 'intentions'], path`/v1/config/${kind}`);
+export const entries = (kind, /** @type {Query} */ query = {}) => get(POLICY, path`/v1/config/${kind}`, query);
 export const chain = (service) => get(['config'], path`/v1/discovery-chain/${service}`);
+
+export const revisions = (/** @type {Query} */ query) => get(POLICY, '/v1/weft/revisions', query);
+export const revision = (index) => get(POLICY, path`/v1/weft/revisions/${index}`);
+export const rollbackPlan = (index, force) =>
+  read({ url: url(path`/v1/weft/rollback/${index}`, { 'dry-run': 'true', force }), method: 'PUT' }, MESH);
 
 export const proxies = (/** @type {Query} */ query = {}) =>
   get(['proxies'], '/v1/weft/proxies', { all: 'true', ...query });

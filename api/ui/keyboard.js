@@ -13,6 +13,7 @@ const PAGES = {
   n: 'nodes',
   k: 'kv',
   c: 'config',
+  h: 'history',
   p: 'proxies',
   a: 'acls',
 };

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# The demo: two services communicate through their sidecars with mutual TLS, intentions deny and allow the calls, and a
-# second instance joins. The script checks every step and then runs until Ctrl-C. With --once it exits instead, with
-# code 0 if all steps succeeded. It removes its processes and files at the end.
+# The demo: two services communicate through their sidecars with mutual TLS, intentions deny and allow the calls, a second
+# instance joins, and a wrong rule is rolled back. The script checks every step and then runs until Ctrl-C. With --once it
+# exits instead, with code 0 if all steps succeeded. It removes its processes and files at the end.
 #
 #   web ──> sidecar of web ══ mutual TLS ══> sidecar of api ──> api    both sidecars <── xDS ── weft agent
 #
@@ -128,6 +128,20 @@ eventually 20 "the second instance gets no calls" answers "hello from api-2"
 eventually 5 "the first instance gets no more calls" answers "hello from api-1"
 for _ in 1 2 3 4; do ask; done
 held "both instances get calls"
+
+step "a wrong rule: wait until it is in force, find out who wrote it, and roll it back"
+show "$weft" intention create --deny --replace --note "INC-4711: block web" --wait web api ||
+    fail "the intention is not in force"
+answers "403 RBAC: access denied" || fail "the first call after --wait is allowed"
+held "the first call after --wait is denied"
+explained=$(show "$weft" explain web api) && fail "explain says that the call is allowed"
+echo "$explained"
+[[ $explained =~ written\ +in\ revision\ ([0-9]+).*INC-4711.*on\ 2\ of\ 2\ proxies ]] ||
+    fail "explain does not name the revision, its note and both proxies"
+show "$weft" rollback "${BASH_REMATCH[1]}" --wait || fail "the rollback is not in force"
+answers "hello from api-" || fail "the first call after the rollback is denied"
+show "$weft" history api || fail "the history cannot be read"
+held "the first call after the rollback is allowed"
 
 passed=true
 step "all steps succeeded"

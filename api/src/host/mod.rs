@@ -44,7 +44,8 @@ pub use datacenters::{DatacenterLink, Datacenters, nearest_first};
 pub use edges::{EdgeHistory, EdgePoint, EdgeQuery, EdgeSummary, Edges, Figures, ObservedEdge, ObservedService};
 pub use peerings::{PeeringRequest, Peerings, StreamStatus};
 pub use proxies::{
-    Enforcement, OpenProxy, OpenStanding, ProxyLedger, ProxyRefusal, ProxyStream, StreamsQuery, SyncState,
+    Enforcement, OpenProxy, OpenStanding, PlanRefused, ProxyLedger, ProxyRefusal, ProxyStream, ServiceImpact,
+    StreamsQuery, SyncState,
 };
 
 /// The parts of the agent that API handlers use. Cheap to clone.

@@ -1,5 +1,7 @@
 //! The xDS state of proxies, which the server that has a proxy's stream keeps in memory.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -9,6 +11,7 @@ use serde_json::Value;
 use weft_mesh::ProxyId;
 use weft_metrics::Gauge;
 use weft_model::{NodeName, ServiceId, ServiceName, Timestamp};
+use weft_state::State;
 
 use super::ServersAsked;
 
@@ -17,6 +20,11 @@ pub trait ProxyLedger: Send + Sync {
     /// One JSON object for each proxy of this server: its ID, the resource types with sent and acknowledged versions,
     /// and the last rejection.
     fn proxies(&self) -> Value;
+
+    /// The effect of the change from a state to a candidate state on the registered proxies, by service.
+    fn impact(&self, _before: Arc<State>, _after: State) -> BoxFuture<'_, Result<Vec<ServiceImpact>, PlanRefused>> {
+        ready(Ok(Vec::new())).boxed()
+    }
 
     /// The metrics of this server's proxies.
     fn gauges(&self) -> Vec<Gauge> {
@@ -39,6 +47,24 @@ pub trait ProxyLedger: Send + Sync {
         ready(Default::default()).boxed()
     }
 }
+
+/// The effect of a change on the proxies of one service.
+#[derive(Clone, Debug, Default, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ServiceImpact {
+    pub service: ServiceName,
+    /// The number of proxies that get other xDS resources.
+    pub changed: usize,
+    /// The number of proxies of which a listener is replaced or removed, which closes its connections.
+    pub reconnecting: usize,
+    /// The new notices of the proxies, about settings that they omit or replace.
+    pub notices: BTreeSet<String>,
+}
+
+/// The server has not made a plan in time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("The plan took more than 5s, or the server is busy with other plans: try again")]
+pub struct PlanRefused;
 
 /// What to report about each xDS stream.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

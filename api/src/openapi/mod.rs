@@ -4,7 +4,8 @@ mod parameter;
 
 use serde_json::{Map, Value, json};
 
-use crate::route::{Options, Payload, Route, Run, Shape};
+use crate::as_of;
+use crate::route::{Access, Options, Payload, Route, Run, Shape};
 use crate::routes::routes;
 
 const SCHEMAS: &str = include_str!("schemas.json");
@@ -78,6 +79,9 @@ fn responses(route: &Route) -> Value {
     for status in route.statuses {
         responses.insert(status.to_string(), other(route, *status));
     }
+    if as_of::is_taken_by(route) {
+        responses.insert("410".into(), other(route, 410));
+    }
     if route.policy {
         let description = "With `enforced`: the write is committed, and not all concerned proxies enforce it.";
         let content = json!({"application/json": {"schema": reference("ChangeReport")}});
@@ -139,13 +143,14 @@ fn other(route: &Route, status: u16) -> Value {
     if is_health && matches!(route.answer, Shape::JsonOr(_, "text/plain")) {
         return json!({"description": "The aggregated status is not `passing`.", "content": content(route)});
     }
-    if status == 409 || status == 429 {
+    if (status == 409 && route.access != Access::ConfigWrite) || status == 429 {
         return json!({"description": "The response body gives the reason.", "content": content(route)});
     }
     text(match status {
         403 => "Only clients on the server's own host may call this endpoint.",
         404 => "The requested object does not exist.",
         401 => "ACLs are disabled.",
+        410 => "The history does not reach back that far.",
         415 => "Prometheus metrics are disabled.",
         _ => "The request was refused.",
     })

@@ -22,7 +22,7 @@ fn in_path(path: &str) -> impl Iterator<Item = &str> {
 fn path_parameter(name: &str) -> Value {
     let schema = match name {
         "intention_id" | "session_id" | "query_id" => json!({"type": "string", "format": "uuid"}),
-        "index" => json!({"type": "integer", "minimum": 1}),
+        "index" | "revision" => json!({"type": "integer", "minimum": 1}),
         "kind" => json!({"$ref": "#/components/schemas/ConfigKind"}),
         _ => json!({"type": "string", "minLength": 1, "pattern": TEXT}),
     };

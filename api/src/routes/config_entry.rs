@@ -1,6 +1,6 @@
 //! Routes: config entries.
 
-use super::{CAS, FILTER, param, task};
+use super::{AS_OF, CAS, FILTER, param, task};
 use crate::limits::BodyLimit;
 use crate::route::Verb::{Delete, Put};
 use crate::route::{Access, Form, Param, Route};
@@ -22,11 +22,12 @@ pub(super) const ROUTES: &[Route] = &[
         .about("Create or replace a config entry"),
     Route::read("/v1/config/{kind}", config_entry::list)
         .access(Access::ConfigRead)
-        .params(&[FILTER])
+        .params(&[FILTER, AS_OF])
         .answers("ConfigEntries")
         .about("List the config entries of one kind"),
     Route::read("/v1/config/{kind}/{name}", config_entry::get)
         .access(Access::ConfigRead)
+        .params(&[AS_OF])
         .answers("ConfigEntryShown")
         .statuses(&[404])
         .about("Show a config entry"),

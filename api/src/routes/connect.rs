@@ -1,6 +1,6 @@
 //! Routes: connect.
 
-use super::{FILTER, PEM, REGISTRATION_MAX_BYTES, param, task};
+use super::{AS_OF, FILTER, PEM, REGISTRATION_MAX_BYTES, param, task};
 use crate::limits::BodyLimit;
 use crate::route::Verb::{Delete, Post, Put};
 use crate::route::{Access, Form, Param, Route};
@@ -28,7 +28,7 @@ pub(super) const ROUTES: &[Route] = &[
         .about("Configure the certificate authority; rotates the root if the change requires it"),
     Route::read("/v1/connect/intentions", connect::intention::list)
         .access(Access::IntentionRead)
-        .params(&[FILTER])
+        .params(&[FILTER, AS_OF])
         .answers("Intentions")
         .about("List all intentions by precedence"),
     Route::act(Post, "/v1/connect/intentions", task!(connect::intention_by_id::create))
@@ -41,7 +41,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route::look("/v1/connect/intentions/exact", connect::intention_exact::get)
         .of_datacenter()
         .access(Access::IntentionRead)
-        .params(&[SOURCE, DESTINATION])
+        .params(&[SOURCE, DESTINATION, AS_OF])
         .answers("Intention")
         .statuses(&[404])
         .about("Show the intention for a source and a destination"),
@@ -66,13 +66,19 @@ pub(super) const ROUTES: &[Route] = &[
         .params(&[
             param("by", Form::RequiredOneOf(&["source", "destination"]), "The side that `name` must match."),
             param("name", Form::RequiredTexts, "The name of a service; repeat for several services."),
+            AS_OF,
         ])
         .answers("IntentionMatches")
         .about("List the intentions that match services, by precedence"),
     Route::look("/v1/connect/intentions/check", connect::intention::check)
         .of_datacenter()
         .access(Access::IntentionRead)
-        .params(&[SOURCE, DESTINATION, param("source-type", Form::OneOf(&["consul"]), "The only type is `consul`.")])
+        .params(&[
+            SOURCE,
+            DESTINATION,
+            param("source-type", Form::OneOf(&["consul"]), "The only type is `consul`."),
+            AS_OF,
+        ])
         .answers("IntentionVerdict")
         .about("Check whether one service may call another"),
     Route::look("/v1/connect/intentions/{intention_id}", connect::intention_by_id::get)

@@ -15,6 +15,7 @@ mod kv;
 mod operator;
 mod peering;
 mod query;
+mod revisions;
 mod session;
 mod snapshot;
 mod status;
@@ -24,6 +25,7 @@ mod views;
 mod virtual_ip;
 mod weft;
 
+use crate::as_of::PARAM as AS_OF;
 use crate::route::{Form, Param, Route};
 
 /// Wraps an async handler for [`Route::act`].
@@ -63,6 +65,7 @@ const TAG: Param =
     param("tag", Form::Texts, "Only instances with this tag (case-insensitive); repeat to require several.");
 const CAS: Param =
     param("cas", Form::Number, "Write only if the ModifyIndex still has this value; 0: only if nothing is stored yet.");
+const DRY_RUN: Param = param("dry-run", Form::Bool, "Write nothing, and answer with the plan of what would change.");
 const PEM: Param = param("pem", Form::Bool, "Return only the certificates, PEM-encoded.");
 
 /// The rows of the route table, by area of the API.
@@ -79,6 +82,7 @@ static AREAS: &[&[Route]] = &[
     event::ROUTES,
     coordinate::ROUTES,
     txn::ROUTES,
+    revisions::ROUTES,
     acl::ROUTES,
     datacenter::ROUTES,
     edges::ROUTES,

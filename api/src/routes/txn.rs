@@ -1,6 +1,6 @@
 //! Routes: transactions.
 
-use super::task;
+use super::{DRY_RUN, task};
 use crate::limits::BodyLimit;
 use crate::route::Verb::Put;
 use crate::route::{Access, Route};
@@ -10,8 +10,9 @@ pub(super) const ROUTES: &[Route] = &[Route::act(Put, "/v1/txn", task!(txn::run)
     .policy()
     .of_datacenter()
     .access(Access::Transaction)
+    .params(&[DRY_RUN])
     .body("Transaction")
     .body_max(BodyLimit::Transaction)
-    .answers("TransactionOutcome")
-    .statuses(&[409])
+    .answers("TransactionAnswer")
+    .statuses(&[409, 503])
     .about("Run several operations as one transaction: all are applied, or none")];

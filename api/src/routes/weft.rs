@@ -1,6 +1,6 @@
 //! Routes: weft's own endpoints.
 
-use super::{param, task};
+use super::{AS_OF, param, task};
 use crate::route::Verb::{Get, Post, Put};
 use crate::route::{Access, Form, Route};
 use crate::v1::connect::rotation;
@@ -17,6 +17,8 @@ pub(super) const ROUTES: &[Route] = &[
             param("path", Form::Text, "The path of an HTTP request, which can have a query; by default `/`."),
             param("header", Form::Texts, "A header of an HTTP request, as `name:value`; repeat for several headers."),
             param("claim", Form::Texts, "A valid JWT of the request, as `provider` or `provider:claim=value`."),
+            param("in-force", Form::Bool, "Also ask all servers how many proxies enforce the intentions."),
+            AS_OF,
         ])
         .answers("Explanation")
         .about("Explain which rule allows or refuses a request between two services, and which route it takes"),

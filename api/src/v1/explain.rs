@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use http::Method;
 use http::header::{HeaderName, HeaderValue};
 use serde_json::{Value, json};
+use weft_mesh::Mesh;
 use weft_mesh::explain::{Action, Decision, Explanation, Leg, Route};
 use weft_mesh::request::Request;
 use weft_model::ServiceName;
@@ -18,6 +19,7 @@ use crate::call::Call;
 use crate::error::ApiError;
 use crate::query::hex;
 use crate::v1::connect::{required, service};
+use crate::v1::{provenance, revisions};
 use crate::wire::explain::{ExplanationRow, LegRow, RouteRow, RuleRow, TargetRow, UpstreamRow};
 
 /// The maximum number of names in the path of a claim.
@@ -29,8 +31,28 @@ pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> Outcome {
     call.require(view.state(), &intentions(&to))?;
     let request = request(call)?;
     let explanation = weft_mesh::explain::explain(&call.host.mesh, view, &from, &to, request.as_ref());
-    let reader = Reader(call.acl_filter(view.state())?);
-    Ok(Answer::json(reader.explanation(explanation, &from, &to)))
+    let (reader, decision) = (Reader(call.acl_filter(view.state())?), explanation.decision.clone());
+    let mut row = reader.explanation(explanation, &from, &to);
+    let decision = decision.filter(|decision| reader.0.allows(&intentions(&decision.service)));
+    if let Some(decision) = &decision
+        && let Some((subject, revision)) = provenance::last_change(view.state(), decision)
+        && reader.0.allows(&revisions::permission(&subject, AccessLevel::Read))
+    {
+        row.revision = Some(revisions::row(&reader.0, revision));
+        let former = view.state().as_of(revision.index - 1).and_then(|past| {
+            // The shared cache must not get values of a former state.
+            let mesh = Mesh::new(call.host.mesh.scope().clone());
+            weft_mesh::explain::explain(&mesh, &StateView::new(&past), &from, &to, request.as_ref()).decision
+        });
+        row.before = former.filter(|former| former != decision).map(|former| reader.decision(former));
+    }
+    // Proxies enforce the current intentions, not former ones.
+    if !call.flag("in-force")? || !call.query.text("as-of").is_empty() {
+        return Ok(Answer::json(row));
+    }
+    let service = decision.map_or(to, |decision| decision.service);
+    let in_force = provenance::in_force(&call.host, view, &reader.0, &service);
+    Ok(Answer::later(async move { Answer::json(ExplanationRow { in_force: Some(in_force.await), ..row }) }))
 }
 
 fn intentions(service: &ServiceName) -> Permission {
@@ -149,6 +171,9 @@ impl Reader<'_> {
             upstream: self.may_read(from).then_some(upstream),
             routes,
             fault,
+            revision: None,
+            before: None,
+            in_force: None,
         }
     }
 

@@ -8,6 +8,9 @@ use weft_mesh::routing::{Retries, Timeouts};
 use weft_model::intention::Action;
 use weft_model::{Datacenter, GoDuration, ServiceName};
 
+use super::revision::RevisionRow;
+use crate::host::ServersAsked;
+
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ExplanationRow {
@@ -20,6 +23,24 @@ pub(crate) struct ExplanationRow {
     /// Why the discovery chain does not compile.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) fault: String,
+    /// The revision that last changed the deciding rule, if the history has it and the token may read it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) revision: Option<RevisionRow>,
+    /// The decision before that revision, if it was another one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) before: Option<RuleRow>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) in_force: Option<InForce>,
+}
+
+/// How many proxies of a service enforce its current intentions.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct InForce {
+    pub(crate) service: ServiceName,
+    pub(crate) enforcing: usize,
+    pub(crate) total: usize,
+    pub(crate) servers: ServersAsked,
 }
 
 /// A rule that allows or denies calls.

@@ -6,6 +6,7 @@ import { startShop } from './support/shop.js';
 import { access } from './access.js';
 import { editors } from './editors.js';
 import { functions } from './functions.js';
+import { history } from './history.js';
 import { large } from './large.js';
 import { live } from './live.js';
 import { pages } from './pages.js';
@@ -26,6 +27,7 @@ describe('the web UI', () => {
     describe('at rest', { concurrency: 1 }, () => {
       describe('states', () => states(plain));
       describe('editors', () => editors(plain));
+      describe('history', () => history(plain));
       describe('pages', () => pages(shop));
       describe('access', () => access(shop));
     });

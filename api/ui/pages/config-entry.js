@@ -9,6 +9,7 @@ import { field, form, section, select, textField } from '../parts/controls.js';
 import { weft } from '../parts/equivalents.js';
 import { findingTable } from '../parts/findings.js';
 import { mark, serviceLink, some } from '../parts/marks.js';
+import { asOf, asOfFlag, asOfNotice } from '../parts/revision.js';
 import { empty, lacking, note, shown } from '../parts/states.js';
 import { href } from '../router.js';
 import { setForm, state } from '../store.js';
@@ -30,14 +31,15 @@ const FIELDS = {
  */
 export function configEntry(kind, name) {
   const parents = /** @type {[string, string][]} */ ([
-    ['Config entries', href(['config'])],
-    [kind, href(['config', kind])],
+    ['Config entries', href(['config'], asOf())],
+    [kind, href(['config', kind], asOf())],
   ]);
-  const read = weft('config read', `--kind=${kind}`, `--name=${name}`);
+  const read = weft('config read', `--kind=${kind}`, `--name=${name}`, asOfFlag());
   if (!KINDS.has(kind))
     return { title: name, parents, body: empty(`The page does not show entries of the kind ${kind}.`, read) };
   const view = (entries) => {
     const current = entries.find((entry) => nameOf(entry) === name);
+    if (asOfFlag()) return current ? html`<pre>${documentOf(current)}</pre>` : empty('The entry did not exist.');
     // The edit begins at the version that the user saw, so that a write of somebody else is noticed.
     const stored = 'text' in state.form ? state.form.stored : current;
     return html`
@@ -55,8 +57,9 @@ export function configEntry(kind, name) {
   return {
     title: name === NEW ? 'New entry' : name,
     parents,
+    actions: name === NEW ? nothing : html`<a class="button" href=${href(['history'], { kind, name })}>History</a>`,
     commands: name === NEW ? [] : [read],
-    body: shown(endpoints.entries(kind), view),
+    body: html`${asOfNotice()}${shown(endpoints.entries(kind, asOf()), view)}`,
   };
 }
 

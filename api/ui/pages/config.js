@@ -6,6 +6,7 @@ import { html, nothing } from '../lit.js';
 import { filterField, fits, section, select } from '../parts/controls.js';
 import { weft } from '../parts/equivalents.js';
 import { findingTable } from '../parts/findings.js';
+import { asOf, asOfFlag, asOfNotice } from '../parts/revision.js';
 import { empty, noneFits, shown } from '../parts/states.js';
 import { numberColumn, table, textColumn } from '../parts/table.js';
 import { go, href } from '../router.js';
@@ -57,10 +58,10 @@ function summary(entry) {
 /** @returns {import('../parts/frame.js').Page} */
 export function config(kind = '') {
   const kinds = KINDS.has(kind) ? [kind] : [...KINDS.keys()];
-  const answers = kinds.map(endpoints.entries);
+  const answers = kinds.map((name) => endpoints.entries(name, asOf()));
   const all = answers.flatMap((answer) => answer.value ?? []);
   const rows = all.filter((entry) => fits(nameOf(entry), entry.Kind));
-  const findings = endpoints.lint().value ?? [];
+  const findings = asOfFlag() ? [] : (endpoints.lint().value ?? []);
   const list = () =>
     table(
       'Config entries',
@@ -68,7 +69,7 @@ export function config(kind = '') {
         textColumn(
           'Name',
           nameOf,
-          (entry) => html`<a href=${href(['config', entry.Kind, nameOf(entry)])}>${nameOf(entry)}</a>`,
+          (entry) => html`<a href=${href(['config', entry.Kind, nameOf(entry)], asOf())}>${nameOf(entry)}</a>`,
         ),
         textColumn('Kind', (entry) => entry.Kind),
         { name: 'Settings', cell: (entry) => html`<span class="muted">${summary(entry)}</span>`, look: 'wrap' },
@@ -90,11 +91,12 @@ export function config(kind = '') {
   return {
     title: 'Config entries',
     actions: html`<a class="button primary" href=${href(['config', kinds[0], '+'])}>New entry</a>`,
-    commands: [...kinds.map((name) => weft('config list', `--kind=${name}`)), weft('lint')],
+    commands: [...kinds.map((name) => weft('config list', `--kind=${name}`, asOfFlag())), weft('lint')],
     body: html`
+      ${asOfNotice()}
       <div class="toolbar">
         ${filterField('Filter by name')}
-        ${select('Kind', kind, (name) => go(href(['config', name])), options)}
+        ${select('Kind', kind, (name) => go(href(['config', name], asOf())), options)}
       </div>
       ${rows.length ? list() : all.length ? noneFits(all.length) : shown(answer, none)}
       <p class="legend">Entries of the kind inline-certificate contain private keys, so the page does not read them.</p>

@@ -16,6 +16,7 @@ import { note, problem } from './states.js';
  * @property {string} subject such as `the key a/b`
  * @property {string} [before] missing if the object is new
  * @property {string} [after] missing if the change deletes the object
+ * @property {[string, string]} [verbs] the button's text and its past tense, for a change whose `effects` show its diff
  * @property {import('../api.js').Request} request
  * @property {string} [command]
  * @property {() => unknown} [effects] what else the user should know before
@@ -25,9 +26,9 @@ import { note, problem } from './states.js';
 
 /** @param {Change} change */
 export function propose(change) {
-  const verb = change.after === undefined ? 'Delete' : 'Save';
+  const [verb, done] = change.verbs ?? (change.after === undefined ? ['Delete', 'Deleted'] : ['Save', 'Saved']);
   const view = () => html`
-    ${diff(change.before, change.after)}
+    ${change.verbs ? nothing : diff(change.before, change.after)}
     ${change.effects?.()}
     <details>
       <summary>As command and as request</summary>
@@ -36,7 +37,7 @@ export function propose(change) {
     <div role="alert">${state.dialog?.error ? problem(state.dialog.error, change.request) : nothing}</div>
     <div class="actions">
       <button class=${verb === 'Save' ? 'primary' : 'danger'}
-        @click=${() => state.dialog?.isSending || write(change, verb)}>${verb}</button>
+        @click=${() => state.dialog?.isSending || write(change, done)}>${verb}</button>
       <button @click=${() => update({ dialog: null })}>Cancel</button>
     </div>`;
   update({ dialog: { title: `${verb} ${change.subject}?`, view } });
@@ -44,9 +45,9 @@ export function propose(change) {
 
 /**
  * @param {Change} change
- * @param {string} verb
+ * @param {string} done the first word of the message after the write
  */
-async function write({ subject, request, reachesProxies, next }, verb) {
+async function write({ subject, request, reachesProxies, next }, done) {
   setDialog({ isSending: true, error: undefined });
   try {
     const response = await send(request);
@@ -58,7 +59,7 @@ async function write({ subject, request, reachesProxies, next }, verb) {
     }
     go(next);
     const notices = response.headers.get('X-Weft-Notice');
-    update({ form: {}, saved: { text: `${verb}d ${subject}.`, at: Date.now(), notices, reachesProxies } });
+    update({ form: {}, saved: { text: `${done} ${subject}.`, at: Date.now(), notices, reachesProxies } });
     refresh();
   } catch (error) {
     const unknown = new ApiError(0, 'The agent did not answer. The change may or may not have been written.');

@@ -1,18 +1,19 @@
 // @ts-check
 // The explain box: the answer of `weft explain` for the call in the address.
 import * as endpoints from '../endpoints.js';
-import { count, percent } from '../format.js';
+import { clock, count, percent } from '../format.js';
 import { html, nothing } from '../lit.js';
 import { param, setParams } from '../router.js';
 import { setForm, state } from '../store.js';
 import { field, form, section } from './controls.js';
 import { weft } from './equivalents.js';
 import { intentionHref, mark, serviceLink } from './marks.js';
+import { asOfNotice, authorOf, revisionLink } from './revision.js';
 import { inForce, shownProxies } from './rollout.js';
 import { empty, note, shown } from './states.js';
 import { table } from './table.js';
 
-const FIELDS = ['from', 'to', 'method', 'path', 'header'];
+const FIELDS = ['from', 'to', 'method', 'path', 'header', 'as-of'];
 const asked = () => Object.fromEntries(FIELDS.map((name) => [name, param(name)]));
 
 export function explainCommand() {
@@ -44,6 +45,7 @@ export function explainBox() {
         ${input('method', 'Method', { hint: 'any' })}
         ${input('path', 'Path', { hint: 'any' })}
         ${input('header', 'Header', { hint: 'name:value' })}
+        ${input('as-of', 'As of', { hint: 'revision or time' })}
         <button class="primary">Explain</button>
       </div>`,
     )}
@@ -54,11 +56,13 @@ export function explainBox() {
     }`;
 }
 
-function answer(from, to, { Decision, Rules, Upstream, Routes, Fault }) {
+function answer(from, to, { Decision, Rules, Upstream, Routes, Fault, Revision }) {
   const verdict = Decision
     ? html`${mark(Decision.Action, Decision.Action === 'allow' ? 'Allowed' : 'Refused')} by ${ruleLink(Decision)}
         ${Decision.Text && Decision.Text !== Decision.Action ? html`<code>${Decision.Text}</code>` : nothing}`
     : mark('depends', 'Depends on the request, its route or a cluster peer');
+  const enforcing = (proxies) =>
+    html`<p>${proxies.Total ? inForce(proxies, ` of ${to}`) : `${to} has no proxy that could enforce the rule.`}</p>`;
   const rules = () =>
     table(
       'Rules',
@@ -71,11 +75,8 @@ function answer(from, to, { Decision, Rules, Upstream, Routes, Fault }) {
     );
   return html`
     <p class="verdict" role="status">${verdict}</p>
-    ${shownProxies(
-      endpoints.proxies({ service: to }),
-      (proxies) =>
-        html`<p>${proxies.Total ? inForce(proxies, ` of ${to}`) : `${to} has no proxy that could enforce the rule.`}</p>`,
-    )}
+    ${Revision ? written(Revision) : nothing}
+    ${param('as-of') ? asOfNotice() : shownProxies(endpoints.proxies({ service: to }), enforcing)}
     ${
       Upstream && (!Upstream.Sidecars || Upstream.Configured < Upstream.Sidecars)
         ? note(
@@ -87,6 +88,11 @@ function answer(from, to, { Decision, Rules, Upstream, Routes, Fault }) {
     ${Rules.length ? section('Rules', rules(), 'the first match decides') : nothing}
     ${Fault ? note('failing', html`<p>No route: ${Fault}</p>`) : nothing}
     ${Routes ? section('Routes', routeTable(Routes, to)) : nothing}`;
+}
+
+function written(revision) {
+  const { Index, Time, Note } = revision;
+  return html`<p>Written in revision ${revisionLink(Index)} by ${authorOf(revision)} at ${clock(Time)}${Note ? `: ${Note}` : '.'}</p>`;
 }
 
 function ruleLink({ By, Source, Destination, Permission }) {

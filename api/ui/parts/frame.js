@@ -30,6 +30,7 @@ const SECTIONS = [
   ['nodes', 'Nodes'],
   ['kv', 'Key/value'],
   ['config', 'Config entries'],
+  ['history', 'History'],
   ['proxies', 'Proxies'],
   ['acls', 'Access'],
 ];

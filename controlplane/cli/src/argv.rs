@@ -18,6 +18,12 @@ pub(crate) fn normalize(root: &Command, args: impl IntoIterator<Item = OsString>
     let mut line: Vec<OsString> = words.pop_front().into_iter().collect();
     let mut command = root;
     while command.has_subcommands() {
+        // A command that also runs without a subcommand has arguments of its own.
+        if command.is_args_conflicts_with_subcommands_set()
+            && words.front().is_none_or(|word| command.find_subcommand(word).is_none())
+        {
+            break;
+        }
         let Some(word) = words.pop_front() else { return line };
         match command.find_subcommand(&word) {
             Some(below) => {

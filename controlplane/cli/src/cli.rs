@@ -7,6 +7,7 @@ use crate::commands::{
     info, intention, join, keygen, keyring, kv, leave, lock, login, logout, maint, man, members, monitor, operator,
     peering, proxies, reload, rtt, services, session, snapshot, tap, tls, validate, version, watch,
 };
+use crate::commands::{apply, history, rollback};
 use crate::commands::{edges, stat};
 use crate::commands::{lint, proxy, troubleshoot};
 use crate::env::Env;
@@ -42,6 +43,7 @@ enum Command {
     #[command(subcommand)]
     Acl(acl::Acl),
     Agent(Box<agent::Agent>),
+    Apply(apply::Apply),
     #[command(subcommand)]
     Catalog(catalog::Catalog),
     Completion(completion::Completion),
@@ -59,6 +61,7 @@ enum Command {
     Exec(exec::Exec),
     Explain(explain::Explain),
     ForceLeave(force_leave::ForceLeave),
+    History(history::History),
     Info(info::Info),
     #[command(subcommand)]
     Intention(intention::Intention),
@@ -85,6 +88,7 @@ enum Command {
     #[command(subcommand)]
     Proxy(proxy::Proxy),
     Reload(reload::Reload),
+    Rollback(rollback::Rollback),
     Rtt(rtt::Rtt),
     #[command(subcommand)]
     Services(services::Services),
@@ -110,6 +114,7 @@ impl Cli {
         match &self.command {
             Command::Acl(acl) => run_async(acl.run(env)),
             Command::Agent(agent) => agent.run(env),
+            Command::Apply(apply) => run_async(apply.run(env)),
             Command::Catalog(catalog) => run_async(catalog.run(env)),
             Command::Completion(completion) => completion.run(),
             Command::Config(config) => run_async(config.run(env)),
@@ -122,6 +127,7 @@ impl Cli {
             Command::Exec(exec) => exec.run(),
             Command::Explain(explain) => run_async(explain.run(env)),
             Command::ForceLeave(force_leave) => run_async(force_leave.run(env)),
+            Command::History(history) => run_async(history.run(env)),
             Command::Info(info) => run_async(info.run(env)),
             Command::Intention(intention) => run_async(intention.run(env)),
             Command::Join(join) => run_async(join.run(env)),
@@ -142,6 +148,7 @@ impl Cli {
             Command::Proxies(proxies) => run_async(proxies.run(env)),
             Command::Proxy(proxy) => run_async(proxy.run(env)),
             Command::Reload(reload) => run_async(reload.run(env)),
+            Command::Rollback(rollback) => run_async(rollback.run(env)),
             Command::Rtt(rtt) => run_async(rtt.run(env)),
             Command::Services(services) => run_async(services.run(env)),
             Command::Session(session) => run_async(session.run(env)),

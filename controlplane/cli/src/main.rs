@@ -5,6 +5,7 @@
 //! ```
 
 mod argv;
+mod changes;
 mod cli;
 mod client;
 mod commands;

@@ -20,7 +20,7 @@ use crate::view::FOUND_FAULT;
 pub(crate) struct WaitFlags {
     /// Wait until all concerned proxies enforce the change; exit code 2 if some do not
     #[arg(long)]
-    wait: bool,
+    pub(crate) wait: bool,
     /// How long --wait waits at most
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = GoDuration::parse)]
     timeout: GoDuration,

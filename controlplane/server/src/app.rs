@@ -139,6 +139,7 @@ impl Agent {
             catch_up(&raft),
         )
         .with_taps(access_logs.switches());
+        let planner = proxies.planner();
         let services = grpc::Services {
             metrics: edges::service(edges, proxies.authenticator(), Arc::clone(&store), Arc::clone(&mesh)),
             access_logs: access_logs::service(
@@ -185,7 +186,13 @@ impl Agent {
             edges: Arc::new(ClusterEdges(Arc::clone(&raft))),
             access_logs: Arc::new(ClusterAccessLogs::new(Arc::clone(&raft), Arc::clone(&store))),
             peerings: Arc::new(peerings.clone()),
-            proxies: Arc::new(LedgerView { ledger, store: Arc::clone(&store), raft: Arc::downgrade(&raft), rollouts }),
+            proxies: Arc::new(LedgerView {
+                ledger,
+                store: Arc::clone(&store),
+                raft: Arc::downgrade(&raft),
+                rollouts,
+                planner,
+            }),
             access: Arc::new(acl.clone()),
             reload: Arc::new(reloads.clone()),
             logs: Arc::new(monitors),

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::bail;
 use tokio::time::sleep;
-use weft_model::Command;
 use weft_model::config_entry::ConfigEntry;
+use weft_model::{Author, Command};
 use weft_raft::{Raft, Role};
 use weft_state::{ProposeError, StateView, Store};
 
@@ -51,7 +51,8 @@ pub(crate) async fn write(store: &Store, entries: &[ConfigEntry]) -> anyhow::Res
                 continue;
             }
             let command = Command::ConfigUpsert { entry: Box::new(entry.clone()), cas: Some(0) };
-            match store.propose(command).await {
+            let author = Author { accessor: String::new(), name: "config_entries.bootstrap".to_owned() };
+            match store.propose_as(author, String::new(), command).await {
                 Ok(_) => {}
                 Err(ProposeError::Refused(why)) => {
                     reasons.push(format!("{} {:?}: {why}", entry.kind().as_str(), entry.name()));

@@ -14,7 +14,7 @@ use weft_ca::seal::Keyring;
 use weft_model::ca::CaConfig;
 use weft_model::health::SERF_HEALTH;
 use weft_model::intention::DefaultPolicy;
-use weft_model::{Command, Datacenter, Topic};
+use weft_model::{Author, Command, Datacenter, Topic};
 use weft_raft::Raft;
 use weft_state::{StateView, Store};
 
@@ -137,7 +137,8 @@ impl SelfRegistration {
             // Write the default intention policy before the first CA root: proxies get no rules until that exists, so the
             // policies configured on other servers never apply in a new cluster.
             if let Some(command) = duties::default_policy::initial(&self.store.current(), self.default_policy) {
-                self.store.propose(command).await?;
+                let name = "duty: write the default intention policy".to_owned();
+                self.store.propose_as(Author { accessor: String::new(), name }, String::new(), command).await?;
             }
             authority::create_first_root(&self.store, &self.ca, &self.ca_seal_keys).await?;
         }

@@ -265,6 +265,41 @@ async fn an_explanation_names_no_service_that_the_token_may_not_read() {
 }
 
 #[tokio::test]
+async fn revisions_need_the_permissions_of_their_entries() {
+    let (agent, client, _dir) = start().await;
+    let set = |name: &str| json!({"Config": {"Verb": "set", "Entry": {"Kind": "service-defaults", "Name": name}}});
+    let mut written = Vec::new();
+    for ops in [json!([set("vault")]), json!([set("web"), set("vault-2")]), json!([set("web-2")])] {
+        let outcome = as_root(&client, "PUT", "/v1/txn", &ops).await;
+        written.push(outcome["Results"][0]["Config"]["ModifyIndex"].as_u64().unwrap());
+    }
+    let [hidden, mixed, own] = written[..] else { panic!() };
+    for (policy, rollback) in [("read", 403), ("write", 200)] {
+        let rules = format!("service_prefix \"web\" {{ policy = \"{policy}\" }}");
+        as_root(&client, "PUT", "/v1/acl/policy", &json!({"Name": policy, "Rules": rules})).await;
+        let secret = token(&client, json!({"Policies": [{"Name": policy}]})).await;
+        for (verb, path, status, shows_web) in [
+            ("GET", "weft/revisions?".to_owned(), 200, true),
+            ("GET", format!("weft/revisions/{hidden}?"), 404, false),
+            ("GET", format!("weft/revisions/{mixed}?"), 200, true),
+            ("GET", format!("weft/diff?from={}&", hidden - 1), 200, true),
+            ("GET", format!("config/service-defaults?as-of={mixed}&"), 200, true),
+            ("PUT", format!("weft/rollback/{hidden}?"), 404, false),
+            ("PUT", format!("weft/rollback/{mixed}?dry-run&"), 403, false),
+            ("PUT", format!("weft/rollback/{own}?"), rollback, true),
+        ] {
+            let answer = client.call(verb, &format!("/v1/{path}token={secret}"), "").await;
+            assert_eq!((answer.status, answer.body.contains("web")), (status, shows_web), "{path}: {}", answer.body);
+            let leaks = ["vault", "default-policy", "\"AccessorID\""].iter().any(|text| answer.body.contains(text));
+            assert!(!leaks, "{path}: {}", answer.body);
+        }
+        let denied = client.call("PUT", &format!("/v1/txn?token={secret}"), &json!([set("vault")]).to_string()).await;
+        assert!(denied.status == 409 && denied.body.contains("Permission denied"), "{}", denied.body);
+    }
+    agent.shutdown().await;
+}
+
+#[tokio::test]
 async fn virtual_ips_need_write_permission_for_the_mesh() {
     let (agent, client, _dir) = start().await;
     let body = json!({"Service": "web", "ManualVIPs": ["10.9.9.9"]}).to_string();

@@ -16,6 +16,7 @@ use crate::call::Call;
 use crate::consistency::Freshness;
 use crate::error::ApiError;
 use crate::options;
+use crate::v1::plan;
 use crate::wire::txn::{ReadMeta, Results, TxnAnswer};
 
 const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
@@ -26,7 +27,7 @@ const LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact")
 pub(crate) async fn run(call: Call) -> Outcome {
     let options = options::without_blocking(&call.query)?;
     let ops = request::ops(&call)?;
-    if ops.iter().any(|op| op.op.is_write() || op.writes) {
+    if call.flag("dry-run")? || ops.iter().any(|op| op.op.is_write() || op.writes) {
         return write(&call, ops).await;
     }
     let ops: Vec<_> = ops.into_iter().map(|op| op.op).collect();
@@ -66,6 +67,9 @@ async fn write(call: &Call, ops: Vec<request::Op>) -> Outcome {
     if !denied.is_empty() {
         return Ok(answer(Err(denied), None));
     }
+    if call.flag("dry-run")? {
+        return dry_run(call, &ops).await;
+    }
     let reserved = authorize::reserved(&state, &ops);
     if !reserved.is_empty() {
         return Ok(answer(Err(reserved), None));
@@ -75,6 +79,19 @@ async fn write(call: &Call, ops: Vec<request::Op>) -> Outcome {
         Reply::Done | Reply::Swapped(_) | Reply::Serial(_) | Reply::Assigned(_) => {
             Err(ApiError::failed("internal error: the transaction returned no results"))
         }
+    }
+}
+
+/// Answers with the plan of a transaction, or with the errors that it would have.
+async fn dry_run(call: &Call, ops: &[TxnOp]) -> Outcome {
+    if !ops.iter().all(TxnOp::is_config) {
+        return Err(ApiError::bad_request("dry-run is invalid: expected a transaction of Config operations only"));
+    }
+    call.require_primary()?;
+    let before = call.caught_up().await?;
+    match before.with(ops, weft_clock::now()) {
+        Ok(after) => plan::answer(call, before, after).await,
+        Err(errors) => Ok(answer(Err(errors), None)),
     }
 }
 

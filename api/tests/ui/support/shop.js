@@ -87,6 +87,7 @@ export const PAGES = [
   ['kv', 'kv/shop/checkout/limits/edit', 'Valid JSON'],
   ['config', 'config', 'Routes (1)'],
   ['config-entry', 'config/service-resolver/payments', 'ConnectTimeout'],
+  ['history', 'history', 'service-intentions/payments'],
   ['proxies', 'proxies', 'in step'],
   ['proxy', 'proxies/server-1/cart-sidecar-proxy', 'public_listener'],
   ['access', 'acls/tokens', 'Dashboard'],

@@ -63,6 +63,7 @@ impl HttpFlags {
             tls: if address.is_secure() { Some(Tls::new(&self.tls(env)?, env)?) } else { None },
             address,
             path_prefix: path_prefix.to_owned(),
+            note: None,
             token_source: TokenSource::read(self.token.as_ref(), non_empty(&self.token_file), env)?,
             authorization: env.get("HTTP_AUTH").map(credentials::basic_auth),
             notices: Notices::default(),

@@ -48,6 +48,8 @@ pub(crate) struct Client {
     tls: Option<Tls>,
     /// The prefix of every request path, for an agent behind a reverse proxy.
     path_prefix: String,
+    /// The user's reason for the writes of the command.
+    note: Option<String>,
     token_source: TokenSource,
     /// The header `Authorization`, for a reverse proxy in front of the agent.
     authorization: Option<Secret>,
@@ -88,6 +90,11 @@ impl Client {
         Self { datacenter: Some(datacenter.to_owned()), ..self }
     }
 
+    /// The client that sends this note with each write.
+    pub(crate) fn with_note(self, note: Option<String>) -> Self {
+        Self { note, ..self }
+    }
+
     /// The client with the ACL token from another flag, if that flag was given.
     pub(crate) fn with_token(self, flag: &str, token: Option<&str>) -> Self {
         let Some(token) = token else { return self };
@@ -123,8 +130,9 @@ impl Client {
 
     fn request(&self, method: http::Method, path: &str) -> Request<'_> {
         let (target, body) = (format!("{}{path}", self.path_prefix), Body::Empty);
+        let note = self.note.as_deref().filter(|_| method != http::Method::GET);
         let request = Request { client: self, method, target, body, timeout: REQUEST_TIMEOUT };
-        request.param_if("dc", self.datacenter.as_deref())
+        request.param_if("dc", self.datacenter.as_deref()).param_if("note", note)
     }
 }
 

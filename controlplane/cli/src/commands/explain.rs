@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use crate::changes::{self, AsOfFlag};
 use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE};
@@ -45,6 +46,8 @@ pub(crate) struct Explain {
     #[arg(long, value_name = "CLAIM")]
     claim: Vec<String>,
     #[command(flatten)]
+    as_of: AsOfFlag,
+    #[command(flatten)]
     format: FormatFlag,
     #[command(flatten)]
     http: HttpFlags,
@@ -64,6 +67,7 @@ impl Explain {
         for claim in &self.claim {
             request = request.param("claim", claim);
         }
+        let request = self.as_of.add_to(request).param("in-force", "");
         let explanation = request.fetch().await.context("Error explaining the call")?;
         let (result, code) = self.result(&explanation);
         match self.format.format {
@@ -85,6 +89,7 @@ impl Explain {
 
     fn listing(&self, result: Line, explanation: &Value) -> String {
         let mut lines = vec![result];
+        lines.extend(provenance(explanation));
         let rules = items(&explanation["Rules"]);
         lines.extend(rules.map(|rule| ("rule", format!("{}   {}", name(rule), plain(&rule["Text"])))));
         lines.extend(self.upstream(&explanation["Upstream"]));
@@ -163,6 +168,24 @@ impl Explain {
     fn has_request(&self) -> bool {
         self.method.is_some() || self.path.is_some() || !self.header.is_empty()
     }
+}
+
+/// Who wrote the deciding rule, what the decision was before, and how many proxies enforce the intentions.
+fn provenance(explanation: &Value) -> impl Iterator<Item = Line> {
+    let (revision, in_force) = (&explanation["Revision"], &explanation["InForce"]);
+    let written = revision.is_object().then(|| ("written", format!("in {}", changes::revision(revision))));
+    let before = decided(&explanation["Before"]).map(|(word, by)| ("before", format!("{word} {by}")));
+    let enforced = in_force["Total"].as_u64().map(|total| {
+        let service = plain(&in_force["Service"]);
+        let silent: Vec<_> = items(&in_force["Servers"]["Unreported"]).map(plain).collect();
+        let silent = if silent.is_empty() { String::new() } else { format!("; no answer from {}", silent.join(", ")) };
+        let text = match total {
+            0 => format!("nowhere: {service} has no proxy"),
+            total => format!("on {} of {total} proxies of {service}{silent}", in_force["Enforcing"]),
+        };
+        ("in force", text)
+    });
+    [written, before, enforced].into_iter().flatten()
 }
 
 /// `, through remote mesh gateways`; empty for a target that is called directly.

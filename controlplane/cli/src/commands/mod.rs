@@ -4,6 +4,7 @@
 
 pub(crate) mod acl;
 pub(crate) mod agent;
+pub(crate) mod apply;
 pub(crate) mod catalog;
 pub(crate) mod completion;
 pub(crate) mod config;
@@ -16,6 +17,7 @@ pub(crate) mod event;
 pub(crate) mod exec;
 pub(crate) mod explain;
 pub(crate) mod force_leave;
+pub(crate) mod history;
 pub(crate) mod info;
 pub(crate) mod intention;
 pub(crate) mod join;
@@ -37,6 +39,7 @@ pub(crate) mod peering;
 pub(crate) mod proxies;
 pub(crate) mod proxy;
 pub(crate) mod reload;
+pub(crate) mod rollback;
 pub(crate) mod rtt;
 pub(crate) mod services;
 pub(crate) mod session;

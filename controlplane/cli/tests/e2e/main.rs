@@ -31,6 +31,7 @@ mod proxies;
 mod rate_limits;
 mod refusals;
 mod restart;
+mod revisions;
 mod rotation;
 mod secure_xds;
 mod server_names;

@@ -6,15 +6,18 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
-use weft_api::host::{Enforcement, ProxyLedger, ProxyStream, ServersAsked, StreamsQuery, SyncState};
+use weft_api::host::{
+    Enforcement, PlanRefused, ProxyLedger, ProxyStream, ServersAsked, ServiceImpact, StreamsQuery, SyncState,
+};
 use weft_mesh::ProxyId;
 use weft_metrics::Gauge;
 use weft_model::health::CheckStatus;
 use weft_raft::Raft;
-use weft_state::{StateView, Store};
+use weft_state::{State, StateView, Store};
 use weft_xds::ledger::Ledger;
 use weft_xds::set::ResourceType;
 
+use super::impact::Planner;
 use super::resources::{self, PROXY_RESOURCES};
 use super::rollout::Rollouts;
 use super::streams::{PROXY_STREAMS, sync_state};
@@ -26,6 +29,7 @@ const RESOURCES_WAIT: Duration = Duration::from_secs(3);
 
 /// See [`ProxyLedger`].
 pub(crate) struct LedgerView {
+    pub(crate) planner: Planner,
     pub(crate) ledger: Ledger,
     pub(crate) store: Arc<Store>,
     pub(crate) raft: Weak<Raft>,
@@ -35,6 +39,10 @@ pub(crate) struct LedgerView {
 impl ProxyLedger for LedgerView {
     fn proxies(&self) -> Value {
         self.ledger.list().into_iter().map(|record| self.with_health(json!(record))).collect()
+    }
+
+    fn impact(&self, before: Arc<State>, after: State) -> BoxFuture<'_, Result<Vec<ServiceImpact>, PlanRefused>> {
+        self.planner.impact(before, after).boxed()
     }
 
     fn gauges(&self) -> Vec<Gauge> {

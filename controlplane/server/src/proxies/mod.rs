@@ -19,6 +19,7 @@ mod certificates;
 mod concerned;
 mod freshness;
 mod gateway_leaves;
+mod impact;
 mod ledger;
 mod notices;
 pub(crate) mod resources;
@@ -117,6 +118,11 @@ impl Proxies {
     /// Authenticates the other gRPC calls of proxies.
     pub(crate) fn authenticator(&self) -> Authenticator {
         Authenticator(Arc::clone(&self.shared))
+    }
+
+    /// Makes the plans of dry runs.
+    pub(crate) fn planner(&self) -> impact::Planner {
+        impact::Planner::new(Arc::clone(&self.shared.resources))
     }
 
     /// The service that issues certificates for proxies with their own keys.

@@ -215,6 +215,12 @@ impl ProxyCompiler {
         self.offered.as_ref()
     }
 
+    /// The resources that have been compiled, even if the set is not complete without certificates.
+    #[must_use]
+    pub fn compiled(&self) -> &ResourceSet {
+        &self.set
+    }
+
     /// The topics of the state on which the resource set depends. Call [`update`](Self::update) after one of them has
     /// changed.
     #[must_use]

@@ -1,6 +1,7 @@
 //! `weft config delete`.
 
 use super::{CasFlags, EntryFlags};
+use crate::changes::NoteFlag;
 use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
@@ -16,6 +17,8 @@ pub(crate) struct Delete {
     #[command(flatten)]
     cas: CasFlags,
     #[command(flatten)]
+    note: NoteFlag,
+    #[command(flatten)]
     wait: WaitFlags,
     #[command(flatten)]
     http: HttpFlags,
@@ -24,7 +27,7 @@ pub(crate) struct Delete {
 impl Delete {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let title = self.entry.title();
-        let client = self.http.client(env)?;
+        let client = self.note.add_to(self.http.client(env)?);
         let cas = self.cas.index();
         let request = client.delete(self.entry.path()).param_if("cas", cas.as_deref());
         let answer = request.send().await.context(format!("Error deleting config entry {title}"))?;

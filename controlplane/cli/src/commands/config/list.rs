@@ -1,5 +1,6 @@
 //! `weft config list`.
 
+use crate::changes::AsOfFlag;
 use crate::client::{HttpFlags, encode_segment};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE};
@@ -15,6 +16,8 @@ pub(crate) struct List {
     #[arg(long, value_name = "KIND")]
     kind: String,
     #[command(flatten)]
+    as_of: AsOfFlag,
+    #[command(flatten)]
     format: FormatFlag,
     #[command(flatten)]
     http: HttpFlags,
@@ -22,7 +25,8 @@ pub(crate) struct List {
 
 impl List {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let entries = self.http.client(env)?.get(format!("/v1/config/{}", encode_segment(&self.kind))).fetch().await;
+        let client = self.http.client(env)?;
+        let entries = self.as_of.add_to(client.get(format!("/v1/config/{}", encode_segment(&self.kind)))).fetch().await;
         let entries = entries.context(format!("Error listing config entries for kind {:?}", self.kind))?;
         match self.format.format {
             Format::Json => output::print_json(&entries)?,

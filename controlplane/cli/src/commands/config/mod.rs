@@ -10,7 +10,7 @@ use clap::Subcommand;
 use crate::client::encode_segment;
 use crate::env::Env;
 use crate::failure::CommandResult;
-pub(crate) use write::validate;
+pub(crate) use write::{decode, validate};
 
 /// Write, read, list and delete config entries
 #[derive(Debug, Subcommand)]

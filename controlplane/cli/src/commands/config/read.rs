@@ -1,6 +1,7 @@
 //! `weft config read`.
 
 use super::EntryFlags;
+use crate::changes::AsOfFlag;
 use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE};
@@ -13,12 +14,15 @@ pub(crate) struct Read {
     #[command(flatten)]
     entry: EntryFlags,
     #[command(flatten)]
+    as_of: AsOfFlag,
+    #[command(flatten)]
     http: HttpFlags,
 }
 
 impl Read {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let entry = self.http.client(env)?.get(self.entry.path()).fetch().await;
+        let client = self.http.client(env)?;
+        let entry = self.as_of.add_to(client.get(self.entry.path())).fetch().await;
         output::print_json(&entry.context(format!("Error reading config entry {}", self.entry.title()))?)?;
         Ok(DONE)
     }

@@ -5,6 +5,7 @@ use weft_model::Faults;
 use weft_model::config_entry::ConfigEntry;
 
 use super::CasFlags;
+use crate::changes::NoteFlag;
 use crate::client::HttpFlags;
 use crate::document;
 use crate::env::Env;
@@ -34,6 +35,8 @@ pub(crate) struct Write {
     #[command(flatten)]
     cas: CasFlags,
     #[command(flatten)]
+    note: NoteFlag,
+    #[command(flatten)]
     wait: WaitFlags,
     #[command(flatten)]
     http: HttpFlags,
@@ -41,13 +44,19 @@ pub(crate) struct Write {
 
 /// Validates a config entry as the agent does.
 pub(crate) fn validate(entry: &Value) -> Result<(), Faults> {
+    decode(entry).map(drop)
+}
+
+/// Decodes and validates a config entry as the agent does.
+pub(crate) fn decode(entry: &Value) -> Result<ConfigEntry, Faults> {
     /// Fields that the API returns with a config entry. The agent ignores them in a write.
     const READ_ONLY: [&str; 5] = ["CreateIndex", "ModifyIndex", "Hash", "Namespace", "Partition"];
     let mut entry = entry.clone();
     if let Some(fields) = entry.as_object_mut() {
         fields.retain(|key, _| !READ_ONLY.iter().any(|name| name.eq_ignore_ascii_case(key)));
     }
-    ConfigEntry::decode(entry).map_err(|error| error.faults())?.validate()
+    let entry = ConfigEntry::decode(entry).map_err(|error| error.faults())?;
+    entry.validate().map(|()| entry)
 }
 
 impl Write {
@@ -59,7 +68,7 @@ impl Write {
             )
         })?;
         let title = format!("{kind}/{}", document::text(&entry.value, "Name").unwrap_or_default());
-        let client = self.http.client(env)?;
+        let client = self.note.add_to(self.http.client(env)?);
         let request = client.put("/v1/config").param_if("cas", self.cas.index().as_deref()).json(entry.value.clone());
         let answer = request.send().await.map_err(|error| entry.explain(&error, validate));
         let answer = answer.context(format!("Error writing config entry {title}"))?;

@@ -36,7 +36,7 @@ pub(super) enum Sidecars {
     /// The sidecar that the command line selects, by this ID.
     One(String),
     /// All sidecars that are registered with the agent.
-    All(Client),
+    All(Box<Client>),
 }
 
 /// The path and arguments with which the supervisor was started.

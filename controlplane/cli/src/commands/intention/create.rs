@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::selector::{IntentionSelector, service, with_services};
 use super::show;
+use crate::changes::NoteFlag;
 use crate::client::{Client, ClientError, HttpFlags};
 use crate::commands::key_value;
 use crate::document;
@@ -51,6 +52,8 @@ pub(crate) struct Create {
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
+    note: NoteFlag,
+    #[command(flatten)]
     wait: WaitFlags,
     #[command(flatten)]
     http: HttpFlags,
@@ -62,7 +65,7 @@ impl Create {
             return Err(Failure::new("Only one of -allow or -deny may be specified."));
         }
         let intentions = if self.file { from_files(&self.words)? } else { vec![(String::new(), self.described()?)] };
-        let client = self.http.client(env)?;
+        let client = self.note.add_to(self.http.client(env)?);
         for (origin, intention) in intentions {
             let line = show::line(&intention);
             let created = create(&client, intention, self.replace).await;

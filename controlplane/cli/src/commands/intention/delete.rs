@@ -1,6 +1,7 @@
 //! `weft intention delete`.
 
 use super::selector::IntentionSelector;
+use crate::changes::NoteFlag;
 use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context};
@@ -15,6 +16,8 @@ pub(crate) struct Delete {
     #[arg(value_name = "SRC DST | ID", num_args = 0..)]
     target: Vec<String>,
     #[command(flatten)]
+    note: NoteFlag,
+    #[command(flatten)]
     wait: WaitFlags,
     #[command(flatten)]
     http: HttpFlags,
@@ -23,7 +26,7 @@ pub(crate) struct Delete {
 impl Delete {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let selector = IntentionSelector::read(&self.target)?;
-        let client = self.http.client(env)?;
+        let client = self.note.add_to(self.http.client(env)?);
         // The API accepts the deletion of a missing intention, but a mistyped name should be an error.
         let found = selector.fetch(&client).await.context("Error reading the intention")?;
         found.ok_or_else(|| selector.not_found())?;

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::show;
+use crate::changes::AsOfFlag;
 use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE};
@@ -16,6 +17,8 @@ pub(crate) struct List {
     #[arg(long, value_name = "EXPRESSION")]
     filter: Option<String>,
     #[command(flatten)]
+    as_of: AsOfFlag,
+    #[command(flatten)]
     format: FormatFlag,
     #[command(flatten)]
     http: HttpFlags,
@@ -25,7 +28,7 @@ impl List {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
         let request = client.get("/v1/connect/intentions").param_if("filter", self.filter.as_deref());
-        let intentions = request.fetch().await.context("Failed to retrieve the intentions list")?;
+        let intentions = self.as_of.add_to(request).fetch().await.context("Failed to retrieve the intentions list")?;
         match self.format.format {
             Format::Json => output::print_json(&intentions)?,
             Format::Pretty => output::print(&table(intentions.as_array().map(Vec::as_slice).unwrap_or_default()))?,

@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::DEFAULT_POLICY;
+use crate::changes::NoteFlag;
 use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context};
@@ -20,6 +21,8 @@ pub(crate) struct SetDefault {
     #[arg(value_name = "POLICY", value_parser = ["allow", "deny"])]
     policy: String,
     #[command(flatten)]
+    note: NoteFlag,
+    #[command(flatten)]
     wait: WaitFlags,
     #[command(flatten)]
     http: HttpFlags,
@@ -27,7 +30,7 @@ pub(crate) struct SetDefault {
 
 impl SetDefault {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let client = self.http.client(env)?;
+        let client = self.note.add_to(self.http.client(env)?);
         let request = client.put(DEFAULT_POLICY).json(json!({"DefaultPolicy": self.policy}));
         request.send().await.context("Error setting the default intention policy")?;
         output::print(&format!("Default intention policy set to {}", self.policy))?;

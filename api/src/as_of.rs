@@ -1,0 +1,85 @@
+//! `?as-of`: reads of config entries and intentions as they were at a revision or at a time.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use weft_mesh::Mesh;
+use weft_model::Timestamp;
+use weft_model::feature::REVISIONS;
+use weft_state::history::Floor;
+use weft_state::{State, StateView};
+
+use crate::answer::Outcome;
+use crate::call::Call;
+use crate::error::ApiError;
+use crate::host::Host;
+use crate::query::Query;
+use crate::route::{Form, Param, Route};
+use crate::wire::rfc3339;
+
+pub(crate) const PARAM: Param = Param {
+    name: "as-of",
+    form: Form::Text,
+    about: "Read the policy as it was at this revision or time (RFC 3339). Status 410 if the history is shorter.",
+};
+
+/// Whether a route has the parameter.
+pub(crate) fn is_taken_by(route: &Route) -> bool {
+    route.params.iter().any(|param| param.name == PARAM.name)
+}
+
+fn is_asked(route: &Route, query: &Query) -> bool {
+    !query.text(PARAM.name).is_empty() && is_taken_by(route)
+}
+
+/// The host for a request. A read of the past gets a cache of its own, because the shared one would serve its values to
+/// proxies.
+pub(crate) fn host(host: Arc<Host>, route: &Route, query: &Query) -> Arc<Host> {
+    if !is_asked(route, query) {
+        return host;
+    }
+    Arc::new(Host { mesh: Arc::new(Mesh::new(host.mesh.scope().clone())), ..Host::clone(&host) })
+}
+
+/// Evaluates a read in the state that the request asks for.
+pub(crate) fn evaluate(
+    route: &Route,
+    call: &Call,
+    view: &StateView<'_>,
+    read: impl FnOnce(&StateView<'_>) -> Outcome,
+) -> Outcome {
+    if !is_asked(route, &call.query) {
+        return read(view);
+    }
+    let (_, past) = state(call, view.state(), PARAM.name)?;
+    let past = StateView::new(&past);
+    let answer = read(&past);
+    past.reads().topics.into_iter().for_each(|topic| view.note(topic));
+    answer
+}
+
+/// The log index that a query parameter names, by itself or by a time, and the state as of this index.
+pub(crate) fn state(call: &Call, current: &State, parameter: &str) -> Result<(u64, State), ApiError> {
+    let (text, floor) = (call.query.text(parameter), floor(call, current)?);
+    let invalid = |expected: &str| ApiError::bad_request(format!("{parameter} {text:?} is invalid: {expected}"));
+    let time = || text.parse::<jiff::Timestamp>().ok().and_then(|time| i64::try_from(time.as_nanosecond()).ok());
+    let index = match (text.parse::<u64>(), time()) {
+        (Ok(index), _) if index > current.index() => {
+            return Err(invalid(&format!("the newest index is {}", current.index())));
+        }
+        (Ok(index), _) => Some(index),
+        (Err(_), Some(time)) => current.index_at(Timestamp(time)),
+        (Err(_), None) => return Err(invalid("expected a revision, or a time such as 2026-12-18T14:00:00Z")),
+    };
+    index.and_then(|index| Some((index, current.as_of(index)?))).ok_or_else(|| gone(floor))
+}
+
+/// The oldest state in the history, or the error of a cluster without a history.
+pub(crate) fn floor(call: &Call, state: &State) -> Result<Floor, ApiError> {
+    state.history_floor().ok_or_else(|| call.too_early("revisions of policy", REVISIONS))
+}
+
+/// The error for a revision or a time before the beginning of the history.
+pub(crate) fn gone(Floor { index, at }: Floor) -> ApiError {
+    ApiError::new(StatusCode::GONE, format!("The history begins at index {index}, at {}", rfc3339(at)))
+}

@@ -1,0 +1,41 @@
+//! Routes: the history of policy.
+
+use super::{DRY_RUN, param, task};
+use crate::route::Verb::Put;
+use crate::route::{Access, Form, Route};
+use crate::v1::revisions;
+
+pub(super) const ROUTES: &[Route] = &[
+    Route::read("/v1/weft/revisions", revisions::list)
+        .access(Access::ConfigRead)
+        .params(&[
+            param("kind", Form::Text, "Only objects of this kind of config entry, `default-policy` or `ca-config`."),
+            param("name", Form::Text, "Only config entries with this name."),
+            param("before", Form::Number, "Only revisions with a lower index, for the next page."),
+            param("limit", Form::Number, "The largest number of revisions, up to 1000; by default 50."),
+        ])
+        .answers("Revisions")
+        .about("List who changed config entries, intentions, the default policy or the CA's settings, newest first"),
+    Route::read("/v1/weft/revisions/{revision}", revisions::get)
+        .access(Access::ConfigRead)
+        .answers("Revision")
+        .statuses(&[404, 410])
+        .about("Show a revision with the values before and after it"),
+    Route::read("/v1/weft/diff", revisions::diff)
+        .access(Access::ConfigRead)
+        .params(&[
+            param("from", Form::Required, "A revision, or a time (RFC 3339)."),
+            param("to", Form::Text, "A revision, or a time (RFC 3339); by default now."),
+        ])
+        .answers("PolicyDiff")
+        .statuses(&[410])
+        .about("Show the differences between the policy at two revisions or times"),
+    Route::act(Put, "/v1/weft/rollback/{revision}", task!(revisions::rollback))
+        .of_datacenter()
+        .policy()
+        .access(Access::ConfigWrite)
+        .params(&[param("force", Form::Bool, "Also overwrite the changes of later revisions."), DRY_RUN])
+        .answers("Plan")
+        .statuses(&[404, 409, 410, 503])
+        .about("Undo a revision with a new one"),
+];

@@ -1,0 +1,64 @@
+//! The plan of a dry run: which objects a write would change, and which proxies would get other resources.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use serde::Serialize;
+use weft_model::acl::AccessLevel;
+use weft_state::State;
+use weft_state::history::{Difference, Setting, Subject};
+
+use crate::access;
+use crate::answer::{Answer, Outcome};
+use crate::call::Call;
+use crate::error::ApiError;
+use crate::host::ServiceImpact;
+use crate::wire::revision::ChangeRow;
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Plan {
+    /// The log index of the state on which the plan was made.
+    index: u64,
+    changes: Vec<PlannedChange>,
+    proxies: Proxies,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct PlannedChange {
+    #[serde(flatten)]
+    change: ChangeRow,
+    /// The index with which a compare-and-set write fails if the object changes after the plan.
+    modify_index: u64,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Proxies {
+    /// The totals include the services that the token may not read.
+    changed: usize,
+    reconnecting: usize,
+    services: Vec<ServiceImpact>,
+}
+
+/// Answers with the plan for the change from a state to its candidate. The token has the permissions for the write.
+pub(super) async fn answer(call: &Call, before: Arc<State>, after: State) -> Outcome {
+    let (index, differences) = (before.index(), after.differences(&before));
+    let impact = call.host.proxies.impact(Arc::clone(&before), after).await;
+    let mut services = impact.map_err(|why| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, why.to_string()))?;
+    let changed = services.iter().map(|service| service.changed).sum();
+    let reconnecting = services.iter().map(|service| service.reconnecting).sum();
+    let acl_filter = call.acl_filter(&before)?;
+    acl_filter.retain(&mut services, |row| access::service(&row.service, AccessLevel::Read));
+    let planned = |difference: Difference| {
+        let modify_index = difference.before.as_ref().map_or(0, Setting::modify_index);
+        // A token can have the permission to write a gateway's entry without the one to read it.
+        let is_hidden = matches!(&difference.subject, Subject::Entry(kind, name)
+            if kind.permission(name, AccessLevel::Read).is_some_and(|need| !acl_filter.shows(&need)));
+        let shown = Difference { before: difference.before.filter(|_| !is_hidden), ..difference };
+        PlannedChange { change: ChangeRow::from(&shown), modify_index }
+    };
+    let changes = differences.into_iter().map(planned).collect();
+    Ok(Answer::json(Plan { index, changes, proxies: Proxies { changed, reconnecting, services } }))
+}

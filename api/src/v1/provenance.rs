@@ -1,0 +1,65 @@
+//! The parts of `/v1/weft/explain` about the deciding rule: who wrote it, and which proxies enforce it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use weft_mesh::authz::RuleId;
+use weft_mesh::explain::Decision;
+use weft_model::acl::AccessLevel;
+use weft_model::config_entry::{Kind, ServiceIntentions};
+use weft_model::names::WILDCARD;
+use weft_model::{ServiceName, Topic};
+use weft_state::history::{Revision, Setting, Subject};
+use weft_state::{Instance, State, StateView};
+
+use crate::access::{self, AclFilter};
+use crate::host::{Host, StreamsQuery};
+use crate::wire::explain::InForce;
+
+/// The object with the rule of a decision, and the revision that last changed this rule. The revisions of other sources
+/// in the same config entry do not count. `None` if the rule is older than the history.
+pub(super) fn last_change<'a>(state: &'a State, decision: &Decision) -> Option<(Subject, &'a Revision)> {
+    let Some(RuleId { source, destination, .. }) = &decision.rule.verdict.by else {
+        let policy =
+            |setting: &Setting| if let Setting::DefaultPolicy(one) = setting { Some(*one.value) } else { None };
+        return Some((Subject::DefaultPolicy, state.last_change(&Subject::DefaultPolicy, policy)?));
+    };
+    let rule = |setting: &Setting| {
+        let Setting::Entry(entry) = setting else { return None };
+        let entry = entry.value.document::<ServiceIntentions>()?;
+        let found = entry.sources.iter().find(|known| known.name == *source && known.peer.is_empty())?;
+        Some((found.action, found.permissions.clone(), found.audit, entry.jwt.clone()))
+    };
+    let subject = Subject::Entry(Kind::ServiceIntentions, destination.to_string());
+    let revision = state.last_change(&subject, rule)?;
+    Some((subject, revision))
+}
+
+/// Asks all servers which proxies of a service enforce the last change of the rules that can apply to it. Proxies on
+/// nodes that the token may not read do not count.
+pub(super) fn in_force(
+    host: &Arc<Host>,
+    view: &StateView<'_>,
+    acl_filter: &AclFilter<'_>,
+    service: &ServiceName,
+) -> impl Future<Output = InForce> + Send + use<> {
+    let rules = [Topic::Intentions(service.clone()), Topic::Intentions(WILDCARD.into()), Topic::DefaultPolicy];
+    let index = rules.iter().map(|topic| view.state().touched_at(topic)).max().unwrap_or(0);
+    let mut instances = view.connect_instances(service);
+    instances.retain(|instance| instance.service.value.proxy_identity().is_some());
+    acl_filter.retain(&mut instances, |instance| access::node(&instance.node.value.name, AccessLevel::Read));
+    let id = |instance: &Instance| (instance.node.value.name.clone(), instance.service.value.id.clone());
+    // `None` until a server reports a stream. Of two streams, the worse one counts.
+    let mut proxies: BTreeMap<_, Option<bool>> = instances.iter().map(|instance| (id(instance), None)).collect();
+    let (host, service) = (Arc::clone(host), service.clone());
+    async move {
+        let (servers, streams) = host.proxies.streams(StreamsQuery { index, records: false }).await;
+        for stream in streams {
+            if let Some(known) = proxies.get_mut(&(stream.node, stream.id)) {
+                *known = Some(known.unwrap_or(true) && stream.in_force);
+            }
+        }
+        let enforcing = proxies.values().filter(|known| **known == Some(true)).count();
+        InForce { service, enforcing, total: proxies.len(), servers }
+    }
+}

@@ -1,0 +1,146 @@
+//! `/v1/weft/revisions` and `/v1/weft/diff`: who changed which policy, when and why.
+
+mod rollback;
+
+use serde::Serialize;
+use serde_json::json;
+use weft_model::Topic;
+use weft_model::acl::{AccessLevel, GlobalResource, Permission};
+use weft_model::config_entry::{KINDS, Kind};
+use weft_state::history::{Difference, Revision, Subject};
+use weft_state::{State, StateView};
+
+use crate::access::AclFilter;
+use crate::answer::{Answer, Outcome};
+use crate::as_of;
+use crate::call::Call;
+use crate::error::ApiError;
+use crate::wire::revision::{ChangeRow, RevisionRow, SubjectRow};
+use crate::wire::rfc3339;
+pub(crate) use rollback::rollback;
+
+/// The default and the maximum of `limit`.
+const LIMIT_USUAL: usize = 50;
+const LIMIT_MAX: usize = 1000;
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Listed {
+    #[serde(flatten)]
+    revision: RevisionRow,
+    objects: Vec<SubjectRow>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Shown {
+    #[serde(flatten)]
+    revision: RevisionRow,
+    changes: Vec<ChangeRow>,
+}
+
+/// Lists revisions, newest first.
+pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
+    let (state, reader) = (view.state(), Reader::of(call, view)?);
+    let floor = as_of::floor(call, state)?;
+    let (kind, name) = (call.query.text("kind"), call.query.text("name"));
+    let others = [Subject::DefaultPolicy, Subject::CaConfig].map(|subject| subject.kind_and_name().0);
+    if !kind.is_empty() && Kind::parse(kind).is_none() && !others.contains(&kind) {
+        return Err(invalid("kind", kind, &format!("a kind of config entry, {}", others.join(" or "))));
+    }
+    let before = match call.query.text("before") {
+        "" => u64::MAX,
+        text => index("before", text)?,
+    };
+    let limit = match call.query.text("limit") {
+        "" => LIMIT_USUAL,
+        text => (text.parse().ok().filter(|limit| (1..=LIMIT_MAX).contains(limit)))
+            .ok_or_else(|| invalid("limit", text, &format!("a number from 1 to {LIMIT_MAX}")))?,
+    };
+    let is_wanted = |subject: &&Subject| {
+        let found = subject.kind_and_name();
+        (kind.is_empty() || kind == found.0) && (name.is_empty() || name == found.1) && reader.shows(subject)
+    };
+    let listed = |revision: &Revision| {
+        let objects: Vec<_> = revision.subjects().filter(is_wanted).map(SubjectRow::from).collect();
+        (!objects.is_empty()).then(|| Listed { revision: row(&reader.0, revision), objects })
+    };
+    let mut found = state.revisions().filter(|revision| revision.index < before).filter_map(listed);
+    let revisions: Vec<_> = found.by_ref().take(limit).collect();
+    let floor = json!({ "Index": floor.index, "Time": rfc3339(floor.at) });
+    Ok(Answer::json(json!({ "Floor": floor, "Revisions": revisions, "More": found.next().is_some() })))
+}
+
+/// Returns one revision, with the values before and after it.
+pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
+    let reader = Reader::of(call, view)?;
+    let (revision, changes) = find(call, view.state(), &reader)?;
+    Ok(Answer::json(Shown { revision: row(&reader.0, revision), changes: reader.changes(&changes) }))
+}
+
+/// Returns the differences between the policy at two revisions or times.
+pub(crate) fn diff(call: &Call, view: &StateView<'_>) -> Outcome {
+    let (state, reader) = (view.state(), Reader::of(call, view)?);
+    let (from, older) = as_of::state(call, state, "from")?;
+    let (to, newer) = match call.query.text("to") {
+        "" => (state.index(), state.clone()),
+        _ => as_of::state(call, state, "to")?,
+    };
+    Ok(Answer::json(json!({ "From": from, "To": to, "Changes": reader.changes(&newer.differences(&older)) })))
+}
+
+/// The revision in the path, and all its changes. A revision of which the token may read nothing is not found.
+fn find<'a>(call: &Call, state: &'a State, reader: &Reader<'_>) -> Result<(&'a Revision, Vec<Difference>), ApiError> {
+    let (index, floor) = (index("revision", &call.rest)?, as_of::floor(call, state)?);
+    if index <= floor.index {
+        return Err(as_of::gone(floor));
+    }
+    let revision = state.revision(index).filter(|revision| revision.subjects().any(|subject| reader.shows(subject)));
+    let missing = || ApiError::not_found(format!("Revision {index} not found: `weft history` lists the revisions"));
+    revision.and_then(|revision| Some((revision, state.changes_of(index)?))).ok_or_else(missing)
+}
+
+fn index(parameter: &str, text: &str) -> Result<u64, ApiError> {
+    text.parse().map_err(|_| invalid(parameter, text, "the index of a revision"))
+}
+
+fn invalid(parameter: &str, text: &str, expected: &str) -> ApiError {
+    ApiError::bad_request(format!("{parameter} {text:?} is invalid: expected {expected}"))
+}
+
+/// The permission to read the revisions of a subject, or to roll them back.
+pub(super) fn permission(subject: &Subject, wanted: AccessLevel) -> Permission {
+    match subject {
+        // Everybody may read the entries that all proxies use, but not their authors and notes.
+        Subject::Entry(kind, name) => {
+            kind.permission(name, wanted).unwrap_or(Permission::Global(GlobalResource::Mesh, wanted))
+        }
+        Subject::DefaultPolicy => Permission::Global(GlobalResource::Operator, wanted),
+        Subject::CaConfig => Permission::Global(GlobalResource::Operator, AccessLevel::Write),
+    }
+}
+
+/// The row of a revision. It has the accessor ID of the author if the token may list tokens.
+pub(super) fn row(acl_filter: &AclFilter<'_>, revision: &Revision) -> RevisionRow {
+    RevisionRow::new(revision, acl_filter.allows(&Permission::Global(GlobalResource::Acl, AccessLevel::Read)))
+}
+
+/// Converts the history to JSON, without the objects that the token may not read.
+struct Reader<'a>(AclFilter<'a>);
+
+impl<'a> Reader<'a> {
+    /// Also notes the topics whose changes make revisions.
+    fn of(call: &'a Call, view: &StateView<'_>) -> Result<Self, ApiError> {
+        let topics = KINDS.iter().map(|row| Topic::ConfigKind(row.kind)).chain([Topic::DefaultPolicy, Topic::Ca]);
+        topics.for_each(|topic| view.note(topic));
+        call.acl_filter(view.state()).map(Self)
+    }
+
+    fn shows(&self, subject: &Subject) -> bool {
+        self.0.shows(&permission(subject, AccessLevel::Read))
+    }
+
+    fn changes(&self, changes: &[Difference]) -> Vec<ChangeRow> {
+        changes.iter().filter(|change| self.shows(&change.subject)).map(ChangeRow::from).collect()
+    }
+}

@@ -1,0 +1,83 @@
+//! `/v1/weft/rollback`: undoes a revision with a new transaction.
+
+use http::StatusCode;
+use serde_json::json;
+use weft_model::acl::AccessLevel;
+use weft_model::{Command, Reply, Topic, TxnError};
+use weft_state::history::{LaterChanges, Revision, RollbackError, Subject};
+
+use super::{Reader, find, permission};
+use crate::answer::{Answer, Outcome};
+use crate::call::Call;
+use crate::error::ApiError;
+use crate::v1::plan;
+use crate::wire::rfc3339;
+
+/// The largest number of later changes that an error names.
+const NAMED_MAX: usize = 16;
+
+/// Puts back the values that a revision has replaced, or with `dry-run` returns the plan for that.
+pub(crate) async fn rollback(mut call: Call) -> Outcome {
+    let later = if call.flag("force")? { LaterChanges::Overwrite } else { LaterChanges::Refuse };
+    let state = call.caught_up().await?;
+    // The request is not forwarded, because the same index is another revision in the primary datacenter.
+    if let Some(place) = state.place().filter(|place| place.is_secondary()) {
+        return Err(ApiError::bad_request(format!(
+            "Policy belongs to the primary datacenter, which has its own revisions: use `weft history` and `weft \
+             rollback` with --datacenter {}",
+            place.primary
+        )));
+    }
+    let reader = Reader(call.acl_filter(&state)?);
+    let (revision, changes) = find(&call, &state, &reader)?;
+    // The error for a missing permission names the object.
+    if !revision.subjects().all(|subject| reader.shows(subject)) {
+        return Err(ApiError::forbidden("Permission denied: the revision has objects that the token may not read"));
+    }
+    for change in &changes {
+        call.require(&state, &permission(&change.subject, AccessLevel::Write))?;
+    }
+    let ops = state.rollback(&changes, later).map_err(|error| refused(&error))?;
+    let after = state.with(&ops, weft_clock::now()).map_err(|errors| failed(&errors))?;
+    if call.flag("dry-run")? {
+        return plan::answer(&call, state, after).await;
+    }
+    let undone = reader.changes(&after.differences(&state));
+    if ops.is_empty() {
+        call.policy.iter().for_each(|policy| policy.found_written(revision.subjects().map(topic).collect()));
+    } else {
+        let reason = if call.note.is_empty() { String::new() } else { format!(": {}", call.note) };
+        call.note = format!("rollback of {}{reason}", revision.index);
+        if let Reply::Txn(Err(errors)) = call.propose_once(Command::Txn(ops)).await? {
+            return Err(failed(&errors));
+        }
+    }
+    Ok(Answer::json(json!({ "Changes": undone })))
+}
+
+fn topic(subject: &Subject) -> Topic {
+    match subject {
+        Subject::Entry(kind, name) => Topic::ConfigEntry(*kind, name.clone()),
+        Subject::DefaultPolicy => Topic::DefaultPolicy,
+        Subject::CaConfig => Topic::Ca,
+    }
+}
+
+fn refused(error: &RollbackError) -> ApiError {
+    let RollbackError::Changed(later) = error else { return conflict(&error.to_string()) };
+    let line = |(subject, revision): &(Subject, Revision)| {
+        let author = revision.author.as_ref().map(|author| author.name.as_str()).filter(|name| !name.is_empty());
+        let by = author.map(|name| format!(" by {name:?}")).unwrap_or_default();
+        format!("{subject} was changed again in revision {}{by} at {}", revision.index, rfc3339(revision.at))
+    };
+    let lines: Vec<_> = later.iter().take(NAMED_MAX).map(line).collect();
+    conflict(&format!("{}. Roll back the later revisions first, or overwrite them with --force", lines.join("; ")))
+}
+
+fn failed(errors: &[TxnError]) -> ApiError {
+    conflict(&errors.iter().take(NAMED_MAX).map(|error| error.what.as_str()).collect::<Vec<_>>().join("; "))
+}
+
+fn conflict(reason: &str) -> ApiError {
+    ApiError::new(StatusCode::CONFLICT, format!("Nothing was rolled back: {reason}"))
+}

@@ -1,0 +1,150 @@
+//! Prints revisions, the differences of objects field by field, and the plans of dry runs.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use crate::client::{Client, Request};
+use crate::figures::rows;
+use crate::output::{plain, printable};
+
+/// Fields that the agent computes, or that the heading of an object shows.
+const OMITTED: [&str; 4] = ["Kind", "Name", "CreateIndex", "ModifyIndex"];
+const OMITTED_IN_SOURCES: [&str; 5] = ["Name", "Peer", "Precedence", "Type", "LegacyUpdateTime"];
+
+/// The flag for the reason of a write.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct NoteFlag {
+    /// Reason for the change, which "weft history" shows
+    #[arg(long, value_name = "TEXT")]
+    note: Option<String>,
+}
+
+impl NoteFlag {
+    pub(crate) fn add_to(&self, client: Client) -> Client {
+        client.with_note(self.note.clone())
+    }
+}
+
+/// The flag for reads of former policy.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct AsOfFlag {
+    /// Use the policy as it was at this revision or time (RFC 3339)
+    #[arg(long, value_name = "REVISION")]
+    as_of: Option<String>,
+}
+
+impl AsOfFlag {
+    pub(crate) fn add_to<'a>(&self, request: Request<'a>) -> Request<'a> {
+        request.param_if("as-of", self.as_of.as_deref())
+    }
+}
+
+/// `service-defaults/web`, or `default-policy`.
+pub(crate) fn object(row: &Value) -> String {
+    let [kind, name] = ["Kind", "Name"].map(|key| row[key].as_str().unwrap_or_default());
+    if name.is_empty() { kind.to_owned() } else { format!("{kind}/{name}") }
+}
+
+/// The time of a revision in whole seconds.
+pub(crate) fn time(revision: &Value) -> String {
+    let time = plain(&revision["Time"]);
+    time.split_once('.').map_or_else(|| time.clone(), |(seconds, _)| format!("{seconds}Z"))
+}
+
+/// The author of a revision: the description of a token, else its accessor ID, or an address.
+pub(crate) fn author(revision: &Value) -> String {
+    let known = ["Author", "AccessorID"].into_iter().map(|key| plain(&revision[key])).find(|text| !text.is_empty());
+    match revision["Cause"].as_str() {
+        Some("replication") => "the primary datacenter".to_owned(),
+        Some("restore") => format!("{} (snapshot restore)", known.as_deref().unwrap_or("unknown")),
+        Some(_) | None => known.unwrap_or_else(|| "unknown".to_owned()),
+    }
+}
+
+/// `revision 42 by dana at 2026-12-18T12:04:11Z: INC-4711`.
+pub(crate) fn revision(revision: &Value) -> String {
+    let note = Some(plain(&revision["Note"])).filter(|note| !note.is_empty()).map(|note| format!(": {note}"));
+    let (index, note) = (&revision["Index"], note.unwrap_or_default());
+    printable(&format!("revision {index} by {} at {}{note}", author(revision), time(revision)))
+}
+
+/// The list `Changes` of an answer: a line for each object, and below it a line for each field that differs.
+pub(crate) fn listing(answer: &Value) -> String {
+    let lines: Vec<_> = rows(&answer["Changes"]).iter().flat_map(change).collect();
+    if lines.is_empty() { "No changes.\n".to_owned() } else { text(&lines) }
+}
+
+/// The changes of a dry run, and their effect on proxies.
+pub(crate) fn plan(plan: &Value) -> String {
+    if rows(&plan["Changes"]).is_empty() {
+        return listing(plan);
+    }
+    let effect = |row: &Value| {
+        let reconnecting = row["Reconnecting"].as_u64().filter(|count| *count > 0);
+        let closing = reconnecting.map(|count| format!(", {count} with a new listener that closes open connections"));
+        format!("{} changed{}", row["Changed"], closing.unwrap_or_default())
+    };
+    let mut lines = vec![format!("Proxies: {}", effect(&plan["Proxies"]))];
+    for service in rows(&plan["Proxies"]["Services"]) {
+        lines.push(format!("    {}: {}", plain(&service["Service"]), effect(service)));
+        lines.extend(rows(&service["Notices"]).iter().map(|notice| format!("        warning: {}", plain(notice))));
+    }
+    listing(plan) + &text(&lines)
+}
+
+fn text(lines: &[String]) -> String {
+    lines.iter().map(|line| printable(line) + "\n").collect()
+}
+
+fn change(change: &Value) -> Vec<String> {
+    let sign = match (&change["Before"], &change["After"]) {
+        (_, Value::Null) => '-',
+        // A plan omits a former value that the token may not read.
+        (Value::Null, _) if change["ModifyIndex"].as_u64().unwrap_or(0) == 0 => '+',
+        _ => '~',
+    };
+    let [before, after] = ["Before", "After"].map(|key| {
+        let mut found = Vec::new();
+        fields("", &change[key], &OMITTED, &mut found);
+        found
+    });
+    let [old_values, new_values] = [&before, &after].map(|list| list.iter().cloned().collect::<BTreeMap<_, _>>());
+    let mut lines = vec![format!("{sign} {}", object(change))];
+    for (path, old) in &before {
+        match new_values.get(path) {
+            None => lines.push(format!("    - {path}: {old}")),
+            Some(new) if new != old => lines.push(format!("    ~ {path}: {old} -> {new}")),
+            Some(_) => {}
+        }
+    }
+    let added = after.iter().filter(|(path, _)| !old_values.contains_key(path));
+    lines.extend(added.map(|(path, new)| format!("    + {path}: {new}")));
+    lines
+}
+
+/// Collects the path and the JSON of each field that is not empty.
+fn fields(path: &str, value: &Value, omitted: &[&str], found: &mut Vec<(String, String)>) {
+    match value {
+        Value::Object(object) => {
+            for (name, field) in object.iter().filter(|(name, _)| !omitted.contains(&name.as_str())) {
+                fields(&if path.is_empty() { name.clone() } else { format!("{path}.{name}") }, field, &[], found);
+            }
+        }
+        // The sources of intentions have names, so that a new one does not move the others.
+        Value::Array(sources) if path == "Sources" => {
+            for source in sources {
+                let peer = source["Peer"].as_str().map(|peer| format!("{peer}/")).unwrap_or_default();
+                fields(&format!("Sources[{peer}{}]", plain(&source["Name"])), source, &OMITTED_IN_SOURCES, found);
+            }
+        }
+        Value::Array(items) if items.iter().all(Value::is_object) => {
+            items.iter().enumerate().for_each(|(at, item)| fields(&format!("{path}[{at}]"), item, &[], found));
+        }
+        Value::Null => {}
+        Value::String(text) if text.is_empty() => {}
+        Value::Array(_) | Value::Bool(_) | Value::Number(_) | Value::String(_) => {
+            found.push((path.to_owned(), value.to_string()));
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Reads the config entries of files and folders.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use crate::commands::config::decode;
+use crate::document;
+use crate::failure::{Context, Failure};
+
+/// The key in the `Meta` of an entry for the value of `--mark`.
+pub(super) const MARK: &str = "weft-apply";
+
+const EXTENSIONS: [&str; 3] = ["hcl", "json", "toml"];
+
+/// The documents of config entries with their files, by `kind/name`.
+pub(super) type Entries = BTreeMap<String, (String, Value)>;
+
+/// Reads and validates all entries. The error lists the faults of all files.
+pub(super) fn load(paths: &[String], mark: Option<&str>) -> Result<Entries, Failure> {
+    let (mut files, mut entries, mut faults) = (Vec::new(), Entries::new(), Vec::new());
+    for path in paths {
+        if Path::new(path).is_dir() {
+            find(Path::new(path), &mut files)?;
+        } else {
+            files.push(path.clone());
+        }
+    }
+    if files.is_empty() {
+        return Err(Failure::new(format!("no .hcl, .json or .toml file in {}", paths.join(", "))));
+    }
+    for file in files {
+        match entry(&file, mark) {
+            Ok((name, document)) => {
+                let other = entries.insert(name.clone(), (file.clone(), document));
+                faults.extend(other.map(|(other, _)| format!("{other} and {file} both define {name}")));
+            }
+            Err(fault) => faults.push(fault.message),
+        }
+    }
+    if faults.is_empty() { Ok(entries) } else { Err(Failure::new(faults.join("\n"))) }
+}
+
+/// Adds the files below a folder in the order of their names. Hidden files and links to folders are skipped.
+fn find(folder: &Path, files: &mut Vec<String>) -> Result<(), Failure> {
+    let listed = std::fs::read_dir(folder).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let mut listed = listed.context(format!("cannot read {}", folder.display()))?;
+    listed.retain(|one| !one.file_name().as_encoded_bytes().starts_with(b"."));
+    listed.sort_by_key(std::fs::DirEntry::file_name);
+    for one in listed {
+        let path = one.path();
+        if one.file_type().is_ok_and(|kind| kind.is_dir()) {
+            find(&path, files)?;
+        } else if path.extension().is_some_and(|end| EXTENSIONS.iter().any(|known| end.eq_ignore_ascii_case(known))) {
+            files.push(path.to_string_lossy().into_owned());
+        }
+    }
+    Ok(())
+}
+
+/// The `kind/name` and the document of the entry in a file.
+fn entry(file: &str, mark: Option<&str>) -> Result<(String, Value), Failure> {
+    let document = document::load(file)?;
+    let entry = decode(&document.value).map_err(|faults| document.refuse(&faults))?;
+    let mut value = document.value;
+    if let (Some(mark), Some(fields)) = (mark, value.as_object_mut()) {
+        let mut meta = json!(entry.meta());
+        meta[MARK] = mark.into();
+        fields.retain(|key, _| !key.eq_ignore_ascii_case("meta"));
+        fields.insert("Meta".to_owned(), meta);
+    }
+    Ok((format!("{}/{}", entry.kind().as_str(), entry.name()), value))
+}

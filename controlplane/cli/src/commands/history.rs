@@ -1,0 +1,125 @@
+//! `weft history`: who changed which policy, when and why.
+
+use serde_json::Value;
+
+use crate::changes;
+use crate::client::HttpFlags;
+use crate::env::Env;
+use crate::failure::{CommandResult, Context, DONE};
+use crate::figures::rows;
+use crate::output::{self, Format, FormatFlag, plain};
+
+/// The largest number of objects that the row of a revision names.
+const OBJECTS_MAX: usize = 3;
+
+/// List who changed config entries, intentions and other policy, newest first
+#[derive(Debug, clap::Args)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    after_help = "\
+Examples:
+  weft history
+  weft history payments --kind service-intentions
+  weft history diff 4182"
+)]
+pub(crate) struct History {
+    #[command(subcommand)]
+    command: Option<Command>,
+    /// List only the revisions of config entries with this name, such as a service's
+    #[arg(value_name = "NAME")]
+    name: Option<String>,
+    /// List only the revisions of this kind of config entry, of default-policy or of ca-config
+    #[arg(long, value_name = "KIND")]
+    kind: Option<String>,
+    /// List only revisions before this one
+    #[arg(long, value_name = "REVISION")]
+    before: Option<u64>,
+    /// Largest number of revisions, up to 1000
+    #[arg(long, value_name = "NUMBER", default_value_t = 20)]
+    limit: u32,
+    #[command(flatten)]
+    format: FormatFlag,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    Diff(Diff),
+}
+
+/// Show what a revision has changed, or the differences between two revisions
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  weft history diff 4182
+  weft history diff 4102 4182
+  weft history diff 2026-12-18T12:00:00Z now")]
+struct Diff {
+    /// Revision; with TO also a time (RFC 3339)
+    #[arg(value_name = "REVISION")]
+    from: String,
+    /// Revision or time to compare with, or "now"
+    #[arg(value_name = "TO")]
+    to: Option<String>,
+    #[command(flatten)]
+    format: FormatFlag,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+impl History {
+    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
+        if let Some(Command::Diff(diff)) = &self.command {
+            return diff.run(env).await;
+        }
+        let client = self.http.client(env)?;
+        let request = client.get("/v1/weft/revisions").param("limit", &self.limit.to_string());
+        let request = request.param_if("kind", self.kind.as_deref()).param_if("name", self.name.as_deref());
+        let request = request.param_if("before", self.before.map(|index| index.to_string()).as_deref());
+        let history = request.fetch().await.context("Error reading the history")?;
+        match self.format.format {
+            Format::Json => output::print_json(&history)?,
+            Format::Pretty => output::print(&listing(&history))?,
+        }
+        Ok(DONE)
+    }
+}
+
+fn listing(history: &Value) -> String {
+    let revisions = rows(&history["Revisions"]);
+    let Some(oldest) = revisions.last() else {
+        return format!("No revisions since {}.", changes::time(&history["Floor"]));
+    };
+    let mut table = vec![["Revision", "Time", "Author", "Objects", "Note"].map(str::to_owned)];
+    table.extend(revisions.iter().map(|one| {
+        [plain(&one["Index"]), changes::time(one), changes::author(one), objects(one), plain(&one["Note"])]
+    }));
+    let more = (history["More"] == true).then(|| format!("Older revisions: --before {}\n", oldest["Index"]));
+    output::table(&table) + &more.unwrap_or_default()
+}
+
+fn objects(revision: &Value) -> String {
+    let all = rows(&revision["Objects"]);
+    let named = all.iter().take(OBJECTS_MAX).map(changes::object).collect::<Vec<_>>().join(", ");
+    if all.len() > OBJECTS_MAX { format!("{named} and {} more", all.len() - OBJECTS_MAX) } else { named }
+}
+
+impl Diff {
+    async fn run(&self, env: &Env) -> CommandResult {
+        let client = self.http.client(env)?;
+        let request = match self.to.as_deref() {
+            None => client.get(format!("/v1/weft/revisions/{}", crate::client::encode_segment(&self.from))),
+            Some(to) => {
+                client.get("/v1/weft/diff").param("from", &self.from).param_if("to", (to != "now").then_some(to))
+            }
+        };
+        let answer = request.fetch().await.context("Error reading the history")?;
+        let heading = if self.to.is_none() { changes::revision(&answer) + "\n" } else { String::new() };
+        match self.format.format {
+            Format::Json => output::print_json(&answer)?,
+            Format::Pretty => output::print(&(heading + &changes::listing(&answer)))?,
+        }
+        Ok(DONE)
+    }
+}

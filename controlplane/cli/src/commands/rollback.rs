@@ -1,0 +1,54 @@
+//! `weft rollback`.
+
+use crate::changes::{self, NoteFlag};
+use crate::client::HttpFlags;
+use crate::env::Env;
+use crate::failure::{CommandResult, Context, DONE};
+use crate::figures::rows;
+use crate::output;
+use crate::wait::WaitFlags;
+
+/// Undo a revision of config entries, intentions or the default policy
+///
+/// The rollback is a new revision, which passes the same checks as any write. It is refused if a later revision has
+/// changed one of the same objects.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  weft rollback 4182 --dry-run
+  weft rollback 4182 --wait --note 'checkout needs this call'")]
+pub(crate) struct Rollback {
+    /// Revision to undo, as "weft history" lists it
+    #[arg(value_name = "REVISION")]
+    revision: u64,
+    /// Also overwrite the changes of later revisions to the same objects
+    #[arg(long)]
+    force: bool,
+    /// Print the plan, and write nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    note: NoteFlag,
+    #[command(flatten)]
+    wait: WaitFlags,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+impl Rollback {
+    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
+        let (client, revision) = (self.note.add_to(self.http.client(env)?), self.revision);
+        let request = client.put(format!("/v1/weft/rollback/{revision}")).param_if("force", self.force.then_some(""));
+        let doing = format!("Error rolling back revision {revision}");
+        if self.dry_run {
+            output::print(&changes::plan(&request.param("dry-run", "").fetch().await.context(doing)?))?;
+            return Ok(DONE);
+        }
+        let undone = request.fetch().await.context(doing)?;
+        output::print(&match rows(&undone["Changes"]) {
+            [] => format!("No changes: revision {revision} is undone already."),
+            _ => format!("{}Rolled back revision {revision}.", changes::listing(&undone)),
+        })?;
+        self.wait.finish(&client).await
+    }
+}
