@@ -42,7 +42,7 @@ pub(crate) fn note(route: &Route, query: &Query, headers: &HeaderMap) -> String 
     headers.get("x-weft-note").map(|value| cut(&String::from_utf8_lossy(value.as_bytes()))).unwrap_or_default()
 }
 
-fn cut(text: &str) -> String {
+pub(crate) fn cut(text: &str) -> String {
     text[..text.floor_char_boundary(BYTES_MAX)].to_owned()
 }
 

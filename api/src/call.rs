@@ -175,7 +175,7 @@ impl Call {
         let (area, begun) = (metrics::area(&command), Instant::now());
         let subjects = notice::subjects(&command);
         let span = self.span.and_then(|parent| self.host.metrics.spans.of_command(parent, command.kind()));
-        let outcome = self.host.store.propose_as(self.author(), self.note.clone(), command).await;
+        let outcome = self.propose_proven(command, self.overrides()?).await;
         self.host.metrics.write(area, begun.elapsed());
         if let (Some(span), Ok((index, _))) = (span, &outcome) {
             span.applied(*index);

@@ -84,7 +84,7 @@ impl From<ProposeError> for ApiError {
             ProposeError::NoLeader => Self::no_leader(),
             ProposeError::Refused(ApplyError::NotFound(text)) => Self::not_found(text),
             ProposeError::TooEarly { feature, level } => Self::too_early(feature, level, &[]),
-            ProposeError::Refused(ApplyError::Refused(_) | ApplyError::Stale)
+            ProposeError::Refused(ApplyError::Refused(_) | ApplyError::Stale | ApplyError::Unproven)
             | ProposeError::Unavailable(_)
             | ProposeError::TimedOut
             | ProposeError::ShuttingDown => Self::failed(error.to_string()),

@@ -32,6 +32,7 @@ use weft_state::Store;
 
 use crate::access::AccessControl;
 use crate::archive::SealKey;
+use crate::invariants::Provers;
 use crate::limits::RequestLimits;
 use crate::metrics::ApiMetrics;
 use crate::v1::changes::ChangeWaits;
@@ -68,6 +69,7 @@ pub struct Host {
     pub logs: Arc<dyn Logs>,
     pub event_streams: EventStreams,
     pub change_waits: ChangeWaits,
+    pub provers: Provers,
     pub metrics: Arc<ApiMetrics>,
 }
 

@@ -14,6 +14,7 @@ mod health;
 mod kv;
 mod operator;
 mod peering;
+mod prove;
 mod query;
 mod revisions;
 mod session;
@@ -93,6 +94,7 @@ static AREAS: &[&[Route]] = &[
     snapshot::ROUTES,
     operator::ROUTES,
     status::ROUTES,
+    prove::ROUTES,
     weft::ROUTES,
 ];
 

@@ -22,6 +22,7 @@ pub(crate) mod kv;
 pub(crate) mod operator;
 pub(crate) mod peering;
 mod plan;
+pub(crate) mod prove;
 mod provenance;
 pub(crate) mod query;
 pub(crate) mod revisions;

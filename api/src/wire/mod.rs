@@ -16,6 +16,7 @@ pub(crate) mod kv;
 pub(crate) mod operator;
 pub(crate) mod peering;
 pub(crate) mod prepared_query;
+pub(crate) mod prove;
 pub(crate) mod revision;
 pub(crate) mod session;
 pub(crate) mod txn;

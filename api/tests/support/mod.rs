@@ -126,6 +126,7 @@ impl Agent {
             logs: Arc::new(TwoLines),
             event_streams: weft_api::EventStreams::default(),
             change_waits: weft_api::ChangeWaits::default(),
+            provers: weft_api::Provers::default(),
             metrics: Arc::new(ApiMetrics::new(Arc::default())),
         };
         store.propose(own_registration()).await.unwrap();
@@ -312,12 +313,12 @@ fn pem(kind: &str) -> String {
 /// Stands in for Raft: applies each proposed command at the next index, and publishes the new state.
 async fn order(store: Arc<Store>, mut proposals: mpsc::Receiver<Proposal>, last_entry: Arc<Mutex<Option<Envelope>>>) {
     let mut index = 10;
-    while let Some(Proposal { command, author, note, reply }) = proposals.recv().await {
+    while let Some(Proposal { command, author, note, proven_on, reply }) = proposals.recv().await {
         index += 1;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
         let at = Timestamp(i64::try_from(now.as_nanos()).unwrap());
         let id = RequestId { origin: 1, sequence: index };
-        let envelope = Envelope { id, settled: index, at, command, author, note };
+        let envelope = Envelope { id, settled: index, at, command, author, note, proven_on };
         let outcome = apply(&store.current(), index, &envelope);
         store.publish(Arc::new(outcome.state), &outcome.changed);
         *last_entry.lock().unwrap() = Some(envelope);

@@ -31,6 +31,7 @@ export const KINDS = new Map([
   ['file-system-certificate', 'mesh'],
   ['exported-services', 'mesh'],
   ['jwt-provider', 'mesh'],
+  ['invariant', 'mesh'],
 ]);
 
 /** The `mesh` entry has no field `Name`. */

@@ -9,7 +9,7 @@ use crate::commands::{
 };
 use crate::commands::{apply, history, rollback};
 use crate::commands::{edges, stat};
-use crate::commands::{lint, proxy, troubleshoot};
+use crate::commands::{lint, prove, proxy, troubleshoot};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context};
 
@@ -84,6 +84,7 @@ enum Command {
     Operator(operator::Operator),
     #[command(subcommand)]
     Peering(peering::Peering),
+    Prove(prove::Prove),
     Proxies(proxies::Proxies),
     #[command(subcommand)]
     Proxy(proxy::Proxy),
@@ -145,6 +146,7 @@ impl Cli {
             Command::Monitor(monitor) => run_async(monitor.run(env)),
             Command::Operator(operator) => run_async(operator.run(env)),
             Command::Peering(peering) => run_async(peering.run(env)),
+            Command::Prove(prove) => run_async(prove.run(env)),
             Command::Proxies(proxies) => run_async(proxies.run(env)),
             Command::Proxy(proxy) => run_async(proxy.run(env)),
             Command::Reload(reload) => run_async(reload.run(env)),

@@ -27,6 +27,7 @@ pub mod notice;
 mod opaque;
 pub mod peers;
 pub mod plan;
+pub mod prove;
 pub mod request;
 mod review;
 pub mod routing;

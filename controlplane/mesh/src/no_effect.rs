@@ -282,7 +282,8 @@ pub(crate) fn entry(entry: &ConfigEntry) -> Vec<Notice> {
         ConfigEntry::ServiceRouter(_)
         | ConfigEntry::ServiceSplitter(_)
         | ConfigEntry::ServiceIntentions(_)
-        | ConfigEntry::ExportedServices(_) => {}
+        | ConfigEntry::ExportedServices(_)
+        | ConfigEntry::Invariant(_) => {}
     }
     notices
 }

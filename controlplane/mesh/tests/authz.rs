@@ -3,6 +3,10 @@
 
 #[path = "support/draw.rs"]
 mod draw;
+#[path = "authz/prove.rs"]
+mod prove;
+#[path = "authz/space.rs"]
+mod space;
 
 use draw::{DESTINATION, DOMAIN, SOURCES};
 use proptest::prelude::*;

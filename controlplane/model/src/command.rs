@@ -58,13 +58,17 @@ pub struct Envelope {
     /// The author's reason for the write; may be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub note: String,
+    /// The log index of the state in which the proposer has proven that the command keeps the invariants. Only set
+    /// while there are invariants, which older versions of weft do not know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proven_on: Option<u64>,
 }
 
 impl Envelope {
     /// A log entry without an author.
     #[must_use]
     pub fn new(id: RequestId, settled: u64, at: Timestamp, command: Command) -> Self {
-        Self { id, settled, at, command, author: None, note: String::new() }
+        Self { id, settled, at, command, author: None, note: String::new(), proven_on: None }
     }
 }
 
@@ -228,6 +232,8 @@ pub enum ApplyError {
     Refused(String),
     /// The state that the Raft command is based on has changed. The proposer must build a new command.
     Stale,
+    /// The Raft command changes policy while there are invariants, and has no proof for the current policy.
+    Unproven,
 }
 
 impl fmt::Display for ApplyError {
@@ -235,6 +241,9 @@ impl fmt::Display for ApplyError {
         match self {
             Self::NotFound(text) | Self::Refused(text) => f.write_str(text),
             Self::Stale => f.write_str("the state changed while the request was in progress: retry it"),
+            Self::Unproven => {
+                f.write_str("the policy changed while the invariants were being proven: retry the request")
+            }
         }
     }
 }

@@ -7,7 +7,10 @@
 
 use crate::Command;
 use crate::catalog::{Proxy, Service};
+use crate::config_entry::Kind;
+use crate::datacenter::FederationOp;
 use crate::intention::Permission;
+use crate::replication::{Change, RowKey};
 use crate::txn::TxnOp;
 
 /// A data format that older servers cannot read.
@@ -33,7 +36,8 @@ pub const SEVERAL_PORTS: u32 = 4;
 /// The feature level from which the state contains the other datacenters.
 pub const DATACENTERS: u32 = 5;
 
-/// The feature level from which the state contains the history of policy, and transactions may write config entries.
+/// The feature level from which the state contains the history of policy and invariants, and transactions may write
+/// config entries.
 pub const REVISIONS: u32 = 6;
 
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
@@ -75,13 +79,25 @@ pub const FEATURES: &[Feature] = &[
     },
     Feature {
         level: REVISIONS,
-        name: "revisions of policy",
+        name: "revisions of policy and invariants",
         is_written_by: |command| {
             matches!(command, Command::Txn(ops) if ops.iter().any(TxnOp::is_config))
                 || matches!(command, Command::CaUpdate { ca, .. } if ca.request_key.is_some())
+                || names_invariant(command)
         },
     },
 ];
+
+/// Whether a command writes, deletes or copies a config entry of the kind `invariant`.
+fn names_invariant(command: &Command) -> bool {
+    let is_copy = |op: &FederationOp| {
+        let names = |change: &Change| matches!(change.key(), RowKey::Entry(Kind::Invariant, _));
+        matches!(op, FederationOp::Replicate(replication) if replication.changes.iter().any(names))
+    };
+    matches!(command, Command::ConfigUpsert { entry, .. } if entry.kind() == Kind::Invariant)
+        || matches!(command, Command::ConfigDelete { kind: Kind::Invariant, .. })
+        || matches!(command, Command::Federation(op) if is_copy(op))
+}
 
 /// Whether a service instance has several ports, or fields that came with them.
 fn has_ports(service: &Service) -> bool {

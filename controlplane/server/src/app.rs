@@ -198,6 +198,7 @@ impl Agent {
             logs: Arc::new(monitors),
             event_streams: weft_api::EventStreams::default(),
             change_waits: weft_api::ChangeWaits::default(),
+            provers: weft_api::Provers::default(),
             metrics: Arc::new(ApiMetrics::new(Arc::clone(&metrics))),
         };
 
@@ -245,7 +246,7 @@ impl Agent {
             if config.acl.enabled {
                 duties::acl_tokens::create_initial_tokens(&store, config.acl.initial_management.as_ref()).await?;
             }
-            bootstrap_entries::write(&store, &config.entries).await?;
+            bootstrap_entries::write(&store, &config.entries, config.default_policy).await?;
             tasks.push(spawn(self_registration.keep()));
         } else {
             tasks.push(spawn(self_registration.run()));
@@ -266,7 +267,8 @@ impl Agent {
             tasks.push(spawn(duties::acl_tokens::run(Arc::clone(&store), Arc::clone(&raft), initial)));
         }
         if !config.entries.is_empty() {
-            tasks.push(spawn(bootstrap_entries::run(Arc::clone(&store), Arc::clone(&raft), config.entries.clone())));
+            let (entries, default) = (config.entries.clone(), config.default_policy);
+            tasks.push(spawn(bootstrap_entries::run(Arc::clone(&store), Arc::clone(&raft), entries, default)));
         }
         tasks.push(spawn(timers.run()));
         let coordinates =

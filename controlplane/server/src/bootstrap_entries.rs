@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use anyhow::bail;
 use tokio::time::sleep;
+use weft_api::{ProvenWrite, Provers};
 use weft_model::config_entry::ConfigEntry;
+use weft_model::intention::DefaultPolicy;
 use weft_model::{Author, Command};
 use weft_raft::{Raft, Role};
 use weft_state::{ProposeError, StateView, Store};
@@ -18,12 +20,12 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 /// Writes the missing config entries each time this server becomes the leader.
-pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>, entries: Vec<ConfigEntry>) {
+pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>, entries: Vec<ConfigEntry>, default: DefaultPolicy) {
     let mut done_in = None;
     loop {
         let status = raft.status();
         if status.role == Role::Leader && done_in != Some(status.term) {
-            match write(&store, &entries).await {
+            match write(&store, &entries, default).await {
                 Ok(()) => done_in = Some(status.term),
                 Err(error) => {
                     tracing::warn!("config_entries.bootstrap: {error:#}");
@@ -37,7 +39,7 @@ pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>, entries: Vec<ConfigE
 
 /// Writes the config entries that do not exist yet. An entry may depend on a later one in the list, so refused entries
 /// are retried as long as other entries succeed.
-pub(crate) async fn write(store: &Store, entries: &[ConfigEntry]) -> anyhow::Result<()> {
+pub(crate) async fn write(store: &Store, entries: &[ConfigEntry], default: DefaultPolicy) -> anyhow::Result<()> {
     if store.current().is_secondary() {
         return Ok(());
     }
@@ -51,8 +53,9 @@ pub(crate) async fn write(store: &Store, entries: &[ConfigEntry]) -> anyhow::Res
                 continue;
             }
             let command = Command::ConfigUpsert { entry: Box::new(entry.clone()), cas: Some(0) };
-            let author = Author { accessor: String::new(), name: "config_entries.bootstrap".to_owned() };
-            match store.propose_as(author, String::new(), command).await {
+            let author = Some(Author { accessor: String::new(), name: "config_entries.bootstrap".to_owned() });
+            let write = ProvenWrite { command, author, note: String::new(), overrides: Vec::new(), allows: &|_| true };
+            match Provers::default().propose(store, default, write).await {
                 Ok(_) => {}
                 Err(ProposeError::Refused(why)) => {
                     reasons.push(format!("{} {:?}: {why}", entry.kind().as_str(), entry.name()));

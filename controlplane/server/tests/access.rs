@@ -300,6 +300,38 @@ async fn revisions_need_the_permissions_of_their_entries() {
 }
 
 #[tokio::test]
+async fn invariants_reveal_only_readable_rules_and_only_operators_override_them() {
+    let (agent, client, _dir) = start().await;
+    for entry in [
+        json!({"Kind": "service-intentions", "Name": "vault", "Sources": [{"Name": "web", "Action": "allow"}]}),
+        json!({"Kind": "invariant", "Name": "keys", "Through": true, "Never": [{"From": "api", "To": "vault"}]}),
+    ] {
+        as_root(&client, "PUT", "/v1/config", &entry).await;
+    }
+    let owner = "service \"web\" { policy = \"write\" intentions = \"write\" }";
+    for (name, more, reads_all, overrides) in [
+        ("owner", "", false, false),
+        ("mesh", "mesh = \"read\"", false, false),
+        ("auditor", "mesh = \"read\"\nservice_prefix \"\" { policy = \"read\" }", true, false),
+        ("operator", "operator = \"write\"", false, true),
+    ] {
+        as_root(&client, "PUT", "/v1/acl/policy", &json!({"Name": name, "Rules": format!("{owner}\n{more}")})).await;
+        let secret = token(&client, json!({"Policies": [{"Name": name}]})).await;
+        let listed = client.get(&format!("/v1/weft/prove?token={secret}")).await;
+        assert_eq!(listed.body.contains("vault"), reads_all, "{name}: {}", listed.body);
+        let chains = client.get(&format!("/v1/weft/prove?from=api&to=web&through&token={secret}")).await;
+        assert_eq!(chains.status, if reads_all { 200 } else { 403 }, "{name}: {}", chains.body);
+        let path = format!("/v1/connect/intentions/exact?source=api&destination=web&token={secret}");
+        let refused = client.call("PUT", &path, r#"{"Action": "allow"}"#).await;
+        assert!(refused.body.contains("breaks the invariant \"keys\""), "{name}: {}", refused.body);
+        assert_eq!(refused.body.contains("vault"), reads_all, "{name}: {}", refused.body);
+        let forced = client.call("PUT", &format!("{path}&override=keys"), r#"{"Action": "allow"}"#).await;
+        assert_eq!(forced.status, if overrides { 200 } else { 403 }, "{name}: {}", forced.body);
+    }
+    agent.shutdown().await;
+}
+
+#[tokio::test]
 async fn virtual_ips_need_write_permission_for_the_mesh() {
     let (agent, client, _dir) = start().await;
     let body = json!({"Service": "web", "ManualVIPs": ["10.9.9.9"]}).to_string();

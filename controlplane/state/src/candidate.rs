@@ -2,7 +2,7 @@
 
 use weft_model::{Command, Envelope, Reply, RequestId, Timestamp, TxnError, TxnOp};
 
-use crate::apply::apply;
+use crate::apply::{Applied, apply};
 use crate::requests::Requests;
 use crate::state::State;
 
@@ -15,14 +15,20 @@ impl State {
     /// # Errors
     /// The operations that would fail.
     pub fn with(&self, ops: &[TxnOp], at: Timestamp) -> Result<Self, Vec<TxnError>> {
-        // Without stored answers, apply cannot mistake the transaction for a retry.
-        let base = Self { requests: Requests::default(), ..self.clone() };
-        let envelope = Envelope::new(RequestId { origin: 0, sequence: 0 }, 0, at, Command::Txn(ops.to_vec()));
-        let applied = apply(&base, self.index + 1, &envelope);
+        let applied = self.after(Command::Txn(ops.to_vec()), at);
         match applied.reply {
             Ok(Reply::Txn(Err(errors))) => Err(errors),
             Ok(_) => Ok(applied.state),
             Err(error) => Err(vec![TxnError { op: 0, what: error.to_string() }]),
         }
+    }
+
+    /// Like [`State::with`], for any command. The candidate may break invariants: it is what their proofs read.
+    #[must_use]
+    pub fn after(&self, command: Command, at: Timestamp) -> Applied {
+        // Without stored answers, apply cannot mistake the command for a retry.
+        let base = Self { requests: Requests::default(), ..self.clone() };
+        let envelope = Envelope::new(RequestId { origin: 0, sequence: 0 }, 0, at, command);
+        apply(&base, self.index + 1, &Envelope { proven_on: Some(self.index), ..envelope })
     }
 }

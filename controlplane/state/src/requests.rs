@@ -66,7 +66,10 @@ impl Requests {
     }
 
     pub(crate) fn remember(&mut self, envelope: &Envelope, index: u64, answer: Answer) {
-        if let Command::Once { id, .. } = &envelope.command {
+        // After `Unproven`, the proposer sends the client's command again, with a proof.
+        if let Command::Once { id, .. } = &envelope.command
+            && answer != Err(ApplyError::Unproven)
+        {
             self.remember_client(*id, index, answer.clone());
         }
         let RequestId { origin, sequence } = envelope.id;

@@ -31,6 +31,8 @@ pub struct Proposal {
     pub author: Option<Author>,
     /// The author's reason for the write; may be empty.
     pub note: String,
+    /// The log index of the state in which the invariants were proven for the command.
+    pub proven_on: Option<u64>,
     pub reply: oneshot::Sender<Result<Committed, ProposeError>>,
 }
 
@@ -92,7 +94,7 @@ impl Store {
     /// [`ProposeError::Refused`] if `apply` refused the command; otherwise the command was not committed, or its result
     /// is unknown.
     pub async fn propose(&self, command: Command) -> Result<(u64, Reply), ProposeError> {
-        self.send(command, None, String::new()).await
+        self.propose_proven(None, String::new(), command, None).await
     }
 
     /// Proposes a command as [`Store::propose`] does, and stores its author and the author's note in the log entry.
@@ -105,15 +107,26 @@ impl Store {
         note: String,
         command: Command,
     ) -> Result<(u64, Reply), ProposeError> {
-        self.send(command, Some(author), note).await
+        self.propose_proven(Some(author), note, command, None).await
     }
 
-    async fn send(&self, command: Command, author: Option<Author>, note: String) -> Result<(u64, Reply), ProposeError> {
+    /// Proposes a command as [`Store::propose_as`] does. `proven_on` is the log index of the state in which the caller has
+    /// proven that the command keeps the invariants.
+    ///
+    /// # Errors
+    /// As [`Store::propose`].
+    pub async fn propose_proven(
+        &self,
+        author: Option<Author>,
+        note: String,
+        command: Command,
+        proven_on: Option<u64>,
+    ) -> Result<(u64, Reply), ProposeError> {
         if let Some(Feature { name, level, .. }) = feature::missing(&command, self.current().level()) {
             return Err(ProposeError::TooEarly { feature: name, level: *level });
         }
         let (reply, answer) = oneshot::channel();
-        let proposal = Proposal { command, author, note, reply };
+        let proposal = Proposal { command, author, note, proven_on, reply };
         self.proposals.send(proposal).await.map_err(|_| ProposeError::ShuttingDown)?;
         let applied = answer.await.map_err(|_| ProposeError::ShuttingDown)??;
         Ok((applied.index, applied.reply?))

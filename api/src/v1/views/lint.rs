@@ -113,7 +113,7 @@ fn with_entries<'e>(state: &State, entries: &'e [ConfigEntry]) -> (State, Vec<(&
             let index = state.index() + 1;
             let command = Command::ConfigUpsert { entry: Box::new((*entry).clone()), cas: None };
             let envelope = Envelope::new(RequestId { origin, sequence: index }, index, weft_clock::now(), command);
-            let applied = apply(&state, index, &envelope);
+            let applied = apply(&state, index, &Envelope { proven_on: Some(index), ..envelope });
             state = applied.state;
             refused.extend(applied.reply.err().map(|error| (*entry, error)));
         }

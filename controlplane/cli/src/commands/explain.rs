@@ -198,7 +198,7 @@ fn gateways(target: &Value) -> String {
 }
 
 /// Whether a decision allows the call, and by which rule. `None` without a decision.
-fn decided(decision: &Value) -> Option<Line> {
+pub(super) fn decided(decision: &Value) -> Option<Line> {
     let action = decision["Action"].as_str()?;
     let word = if action == "allow" { ALLOWED } else { "refused" };
     let text = Some(plain(&decision["Text"])).filter(|text| text != action).unwrap_or_default();
@@ -246,6 +246,6 @@ fn is_answered(explanation: &Value) -> bool {
     routes.is_array() && items(routes).all(|route| items(&route["Legs"]).next().is_none())
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
+pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }

@@ -36,6 +36,7 @@ pub(crate) mod members;
 pub(crate) mod monitor;
 pub(crate) mod operator;
 pub(crate) mod peering;
+pub(crate) mod prove;
 pub(crate) mod proxies;
 pub(crate) mod proxy;
 pub(crate) mod reload;

@@ -8,6 +8,7 @@ mod agents;
 mod edges;
 mod federation;
 mod forming;
+mod invariants;
 mod join_secret;
 mod leaving;
 mod listeners;

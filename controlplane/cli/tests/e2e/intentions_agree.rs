@@ -1,8 +1,9 @@
 //! Random intentions and requests must give the same result in the API's check, in a simple reference implementation,
-//! in the compiled authorization, and in a real proxy.
+//! in the compiled authorization, and in a real proxy. The examples of proofs must get the same decision by the same rule.
 //!
 //! `WEFT_SEED=N` replays a run; each run prints its seed.
 
+mod proofs;
 mod rules;
 
 use rand::rngs::StdRng;
@@ -90,6 +91,10 @@ async fn agree_for_tcp(plan: Plan) {
             let allowed = decide(&rules, mesh.plan.default == "allow", name, &Request::default());
             assert_eq!(mesh.agent.check(name, "api").await, allowed, "check of {name} under {rules:?}");
             assert_eq!(compiled.judge(&authorization, name, None), allowed, "{name} compiled under {rules:?}");
+            for is_allowed in [true, false] {
+                let expected = if is_allowed == allowed { "broken" } else { "holds" };
+                assert_eq!(proofs::proof(&mesh, name, is_allowed, "").await["Result"], expected, "{name} {rules:?}");
+            }
             let what = format!("{name} to api is {allowed} under {rules:?}");
             until_ok(&what, SECOND, async || {
                 let answer = match Handshake::dial_13(mesh.api.public, Some(identity)).await {
@@ -144,6 +149,8 @@ async fn agree_for_http(plan: Plan) {
             assert_eq!(checked, allowed && !is_judged_by_request, "check of {name} under {rules:?}");
             let judged = compiled.judge(&authorization, name, Some(&request.as_judged()));
             assert_eq!(judged, allowed, "{request:?} of {name} compiled under {rules:#?}");
+            let proof = proofs::proof(&mesh, name, allowed, &request.as_conditions()).await;
+            assert_eq!(proof["Result"], "broken", "{request:?} of {name} refutes {proof} under {rules:#?}");
             let wanted = if allowed { 200 } else { 403 };
             let what = format!("{name} gets {wanted} for {request:?} under {rules:#?}");
             until_ok(&what, SECOND, async || match status(&mesh, identity, &request).await? {
@@ -151,6 +158,9 @@ async fn agree_for_http(plan: Plan) {
                 other => Err(other.to_string()),
             })
             .await;
+        }
+        for (name, identity) in callers.sample(&mut draw, 2) {
+            proofs::examples_agree(&mesh, name, identity).await;
         }
         before = rules;
     }

@@ -1,6 +1,8 @@
 //! The reference implementation of authorization: evaluates intentions one by one, as their documentation describes. It
 //! is simple and slow and shares no logic with the compiler, whose tests compare both results.
 
+use std::sync::LazyLock;
+
 use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Value;
 use weft_model::ServiceName;
@@ -10,6 +12,8 @@ use weft_model::re2;
 use super::{RuleId, Terms, Verdict, by_default, condition, deciding, path};
 use crate::request::{Request, header_name};
 use crate::text::Form;
+
+static PLAIN: LazyLock<Option<Regex>> = LazyLock::new(|| whole(path::PLAIN));
 
 /// Whether a request from `source` is allowed or denied. `intentions` are those of the destination, sorted by
 /// precedence. Without a request, as on TCP, permissions deny.
@@ -81,7 +85,7 @@ fn path_matches(http: &HttpPermission, denies: bool, guard: bool, path: &str) ->
     let criterion =
         [(Form::Exact, &http.path_exact), (Form::Prefix, &http.path_prefix), (Form::Regex, &http.path_regex)];
     let Some((form, wanted)) = criterion.into_iter().find(|(_, wanted)| !wanted.is_empty()) else { return true };
-    if guard && !whole(path::PLAIN).is_some_and(|plain| plain.is_match(path.as_bytes())) {
+    if guard && !PLAIN.as_ref().is_some_and(|plain| plain.is_match(path.as_bytes())) {
         return denies;
     }
     fits(form, wanted, false, path.as_bytes()).unwrap_or(denies)

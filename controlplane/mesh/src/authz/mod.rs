@@ -3,6 +3,7 @@
 //! ```text
 //! intentions, default policy ─┬─> decide, verdict: the reference implementation
 //!                             ├─> rules: the rules in order, for `weft explain`
+//!                             ├─> space: a request that is allowed or denied, for `weft prove`
 //!                             ├─> check: the answer of `intentions/check`
 //!                             └─> compile ─> Authorization ─> proxies, and evaluate in tests
 //! ```
@@ -20,8 +21,10 @@ mod expr;
 mod path;
 mod peers;
 mod rules;
+pub mod space;
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use weft_model::ServiceName;
 use weft_model::config_entry::Protocol;
@@ -37,6 +40,8 @@ pub use decide::{decide, verdict};
 pub use denial::{DEFAULT_RULE, Denial, split_revision};
 pub use evaluate::{evaluate, evaluate_denials};
 pub use expr::Expr;
+pub(crate) use peers::intentions_of_peer;
+pub(crate) use rules::requests_text;
 pub use rules::{ListedRule, rules};
 
 /// The action for a request, with the rule that decides.
@@ -179,6 +184,25 @@ pub fn deciding<'a>(intentions: &'a [Intention], source: &ServiceName) -> Option
 impl RuleId {
     fn of(intention: &Intention, permission: Option<usize>) -> Self {
         Self { source: intention.source.clone(), destination: intention.destination.clone(), permission }
+    }
+}
+
+/// Writes `intention web => api, permission 1`.
+impl fmt::Display for RuleId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&about(&self.source, &self.destination))?;
+        self.permission.map_or(Ok(()), |position| write!(f, ", permission {position}"))
+    }
+}
+
+/// Writes `allowed by intention web => api`.
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let word = if self.action == Action::Allow { "allowed" } else { "refused" };
+        match &self.by {
+            Some(rule) => write!(f, "{word} by {rule}"),
+            None => write!(f, "{word} by the default policy"),
+        }
     }
 }
 

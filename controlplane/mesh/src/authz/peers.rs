@@ -13,7 +13,7 @@ use crate::trust::Trust;
 ///
 /// The source `*` without a peer allows nothing to peers. But if it restricts the services of this mesh, it denies those of
 /// peers, which would otherwise get more from the default policy `allow`.
-fn intentions_of_peer(intentions: &[Intention], peer: &str) -> Vec<Intention> {
+pub(crate) fn intentions_of_peer(intentions: &[Intention], peer: &str) -> Vec<Intention> {
     let mut for_all = intentions.iter().filter(|found| found.source_peer.is_empty() && found.source == WILDCARD);
     let restricting = for_all.find(|found| found.rule != Rule::Action(Action::Allow) || found.jwt.is_some());
     let denial = restricting.map(|found| Intention {

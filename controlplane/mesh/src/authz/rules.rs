@@ -42,14 +42,19 @@ pub fn rules(intentions: &[Intention], terms: Terms, source: &ServiceName) -> Ve
         Rule::Permissions(permissions) => {
             let enforced = permissions.iter().enumerate().filter(|(_, permission)| !permission.audit);
             let listed = enforced.map(|(position, permission)| {
-                let http = permission.http.as_ref().map(requests);
-                let requests: Vec<_> = http.into_iter().chain(permission.jwt.as_ref().map(tokens)).collect();
-                rule(condition::action(permission), Some(position), &format!(" {}", requests.join(", ")))
+                let requests = requests_text(permission.http.as_ref(), permission.jwt.as_ref());
+                rule(condition::action(permission), Some(position), &format!(" {requests}"))
             });
             listed.chain([default("requests that no permission matches")]).collect()
         }
     };
     without_token.into_iter().chain(rules).collect()
+}
+
+/// The requests that meet these conditions: `POST /admin/*, JWT of okta`. Empty for all requests.
+pub(crate) fn requests_text(http: Option<&HttpPermission>, jwt: Option<&JwtRequirement>) -> String {
+    let http = http.map(requests).filter(|text| !text.is_empty());
+    http.into_iter().chain(jwt.map(tokens)).collect::<Vec<_>>().join(", ")
 }
 
 /// The tokens that a request needs: `JWT of okta with role: admin`.

@@ -80,7 +80,7 @@ fn action() -> impl Strategy<Value = Action> {
     prop_oneof![Just(Action::Allow), Just(Action::Deny)]
 }
 
-fn permission() -> impl Strategy<Value = Permission> {
+pub(crate) fn permission() -> impl Strategy<Value = Permission> {
     let methods = prop::sample::subsequence(&["GET", "POST"][..], 0..=1);
     let headers = prop_oneof![3 => Just(0usize), 2 => Just(1), 1 => Just(2)];
     let headers = headers.prop_flat_map(|count| prop::collection::vec(header(), count));

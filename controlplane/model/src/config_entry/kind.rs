@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{
     ApiGateway, Entry, ExportedServices, FileSystemCertificate, HttpRoute, IngressGateway, InlineCertificate,
-    JwtProvider, Mesh, ProxyDefaults, ServiceDefaults, ServiceIntentions, ServiceResolver, ServiceRouter,
+    Invariant, JwtProvider, Mesh, ProxyDefaults, ServiceDefaults, ServiceIntentions, ServiceResolver, ServiceRouter,
     ServiceSplitter, TcpRoute, TerminatingGateway,
 };
 use crate::acl::{AccessLevel, GlobalResource, NamedResource, Permission};
@@ -159,6 +159,7 @@ kinds! {
     FileSystemCertificate: "file-system-certificate", Mesh, None, &schema::ENTRY;
     ExportedServices: "exported-services", Mesh, None, &schema::ENTRY;
     JwtProvider: "jwt-provider", Mesh, None, &schema::ENTRY;
+    Invariant: "invariant", Mesh, None, &schema::ENTRY;
 }
 
 /// The config entry kinds that only Consul Enterprise has, with the error that Consul's Community Edition returns for

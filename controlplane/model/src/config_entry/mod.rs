@@ -9,6 +9,7 @@ mod header_edits;
 mod http_route;
 mod ingress_gateway;
 mod inline_certificate;
+mod invariant;
 mod jwt_provider;
 mod kind;
 mod load_balancer;
@@ -50,6 +51,7 @@ pub use ingress_gateway::{
     GatewaySds, GatewayTls, IngressGateway, IngressLimits, IngressListener, IngressService, IngressServiceTls,
 };
 pub use inline_certificate::InlineCertificate;
+pub use invariant::{Assertion, AssertionMode, Calls, Invariant};
 pub use jwt_provider::{
     ClaimHeader, FetchedKeys, JwksBackOff, JwksCluster, JwksRetryPolicy, JwksTls, JwksTlsInstance, JwksTrustedCa,
     JwtCache, JwtForwarding, JwtHeader, JwtLocation, JwtNamed, JwtProvider, KeySet, LocalKeySet, RemoteKeySet,

@@ -76,7 +76,7 @@ pub struct HttpPermission {
 }
 
 impl HttpPermission {
-    fn validate(&self, place: &str, faults: &mut Faults) {
+    pub(crate) fn validate(&self, place: &str, faults: &mut Faults) {
         let paths = [&self.path_exact, &self.path_prefix, &self.path_regex];
         if paths.iter().filter(|path| !path.is_empty()).count() > 1 {
             faults.add(place, "should only contain at most one of PathExact, PathPrefix, or PathRegex");

@@ -64,9 +64,9 @@ impl ProposalBatch {
         let at = weft_clock::now();
         let mut writes = Vec::with_capacity(proposals.len());
         let mut bytes = 0;
-        for (position, Proposal { command, author, note, reply }) in proposals.enumerate() {
+        for (position, Proposal { command, author, note, proven_on, reply }) in proposals.enumerate() {
             let (id, settled) = (request_ids.id(position), request_ids.settled);
-            match Request::new(Envelope { id, settled, at, command, author, note }) {
+            match Request::new(Envelope { id, settled, at, command, author, note, proven_on }) {
                 Ok(request) => {
                     bytes += request.encoded().len();
                     writes.push(PendingWrite { request, reply, maybe_appended: false });

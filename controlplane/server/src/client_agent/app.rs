@@ -131,6 +131,7 @@ impl ClientAgent {
             logs: Arc::new(monitors),
             event_streams: weft_api::EventStreams::default(),
             change_waits: weft_api::ChangeWaits::default(),
+            provers: weft_api::Provers::default(),
             metrics: Arc::new(ApiMetrics::new(Arc::clone(&metrics))),
         };
 

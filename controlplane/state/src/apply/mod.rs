@@ -48,7 +48,10 @@ pub fn apply(state: &State, index: u64, envelope: &Envelope) -> Applied {
         return Applied { state: State { index, ..state.clone() }, reply, changed: Changes::default() };
     }
     let mut txn = Txn { state: state.clone(), index, at: envelope.at, touched: BTreeSet::new() };
-    let reply = txn.run(&envelope.command);
+    let mut reply = txn.run(&envelope.command);
+    if reply.is_ok() && state.lacks_proof(envelope, &txn.state, &txn.touched) {
+        reply = Err(ApplyError::Unproven);
+    }
     let (mut after, changed) = match &reply {
         Ok(_) => (txn.state, Changes(txn.touched)),
         Err(_) => (state.clone(), Changes::default()),

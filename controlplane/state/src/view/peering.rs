@@ -67,8 +67,14 @@ impl StateView<'_> {
     /// The peers of the established peerings to which a service is exported, by name.
     #[must_use]
     pub fn importers_of(&self, service: &ServiceName) -> BTreeMap<String, Arc<PeerCluster>> {
+        self.consumers_of(service).into_iter().filter_map(|name| self.peer(&name).map(|peer| (name, peer))).collect()
+    }
+
+    /// The names of the peers to which `exported-services` exports a service, whether or not these peers exist.
+    #[must_use]
+    pub fn consumers_of(&self, service: &ServiceName) -> Vec<String> {
         let exports = self.exports(|name, _| *service == name || (name == WILDCARD && *service != SERVERS));
-        exports.into_iter().filter_map(|(_, name)| self.peer(&name).map(|peer| (name, peer))).collect()
+        exports.into_iter().map(|(_, peer)| peer).collect()
     }
 
     /// The pairs of a service and a consumer in `exported-services` that `keep` selects.

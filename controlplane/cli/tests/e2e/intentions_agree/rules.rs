@@ -82,6 +82,12 @@ impl Request {
         }
     }
 
+    /// The query parameters of `/v1/weft/prove` for a small set of requests that contains this one.
+    pub(super) fn as_conditions(&self) -> String {
+        let headers: String = self.headers.iter().map(|(name, value)| format!("&header={name}:{value}")).collect();
+        format!("&method={}&path-exact={}{headers}", self.method, self.path)
+    }
+
     pub(super) fn to_bytes(&self) -> String {
         let headers: String = self.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
         let Self { method, path, .. } = self;

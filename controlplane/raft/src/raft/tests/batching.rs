@@ -43,7 +43,7 @@ async fn proposals_keep_their_order() {
     for i in 0..500 {
         let (reply, answer) = oneshot::channel();
         let command = register(&format!("node-{i}"));
-        proposals.send(Proposal { command, author: None, note: String::new(), reply }).await.unwrap();
+        proposals.send(Proposal { command, author: None, note: String::new(), proven_on: None, reply }).await.unwrap();
         answers.push(answer);
     }
     let mut last = 0;

@@ -1,0 +1,190 @@
+//! Proposes writes so that they keep the invariants.
+//!
+//! ```text
+//! command ─> apply: Unproven ─> candidate state ─proofs─> command with the index of the proven state ─> apply
+//!                ^                                 └─> refusal with a counterexample                      │
+//!                └───────────────────────── the policy has changed since that index ──────────────────────┘
+//! ```
+//!
+//! A command is first proposed without a proof. So writes cost nothing more while there is no invariant, apply alone
+//! decides which commands need a proof, and the proof reads a state that has all earlier writes.
+
+use std::sync::Arc;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use weft_mesh::prove::{self, Breach, Proof};
+use weft_model::acl::{AccessLevel, GlobalResource, Permission};
+use weft_model::config_entry::{Assertion, AssertionMode, Invariant, Kind};
+use weft_model::intention::DefaultPolicy;
+use weft_model::names::WILDCARD;
+use weft_model::{ApplyError, Author, Command, Reply};
+use weft_state::{ProposeError, State, StateView, Store};
+
+use crate::author::cut;
+use crate::call::Call;
+use crate::error::ApiError;
+use crate::host::Host;
+
+/// How often a write is proven again because a write at another server came first.
+const ATTEMPTS_MAX: usize = 16;
+const INVARIANTS_MAX: usize = 1000;
+
+/// The right to spend processor time on proofs. Readers have permits of their own, so that they cannot delay writes.
+#[derive(Clone)]
+pub struct Provers {
+    /// One permit: of concurrent proofs for writes, all but one would be outdated.
+    writes: Arc<Semaphore>,
+    reads: Arc<Semaphore>,
+}
+
+/// A write, and its author's rights concerning invariants.
+pub struct ProvenWrite<'a> {
+    pub command: Command,
+    /// `None` for a write of the server itself.
+    pub author: Option<Author>,
+    pub note: String,
+    /// The names of the invariants that the write may break.
+    pub overrides: Vec<&'a str>,
+    /// Whether the author has a permission. A refusal reveals only rules that the author may read.
+    pub allows: &'a (dyn Fn(&Permission) -> bool + Sync),
+}
+
+impl Default for Provers {
+    fn default() -> Self {
+        Self { writes: Arc::new(Semaphore::new(1)), reads: Arc::new(Semaphore::new(1)) }
+    }
+}
+
+impl Provers {
+    /// Proposes a command, with a proof of the invariants if apply needs one. `default` is the default intention policy
+    /// of this server's configuration.
+    ///
+    /// # Errors
+    /// As [`Store::propose`]. A command that breaks an invariant is refused.
+    pub async fn propose(
+        &self,
+        store: &Store,
+        default: DefaultPolicy,
+        write: ProvenWrite<'_>,
+    ) -> Result<(u64, Reply), ProposeError> {
+        if !store.current().is_for_primary(&write.command) {
+            // Only commands for the primary write policy. The frequent other ones are not copied for a second attempt.
+            return store.propose_proven(write.author, write.note, write.command, None).await;
+        }
+        let send = |proven_on| {
+            store.propose_proven(write.author.clone(), write.note.clone(), write.command.clone(), proven_on)
+        };
+        let is_unproven = |outcome: &Result<_, _>| matches!(outcome, Err(ProposeError::Refused(ApplyError::Unproven)));
+        let mut outcome = send(None).await;
+        if !is_unproven(&outcome) {
+            return outcome;
+        }
+        let _turn = permit(&self.writes).await;
+        for _ in 0..ATTEMPTS_MAX {
+            let before = store.current();
+            let after = Arc::new(before.after(write.command.clone(), weft_clock::now()).state);
+            // A command without effect in this state may have one in the log, which no proof has seen.
+            let proven_on = (after.proof_index() > before.proof_index()).then(|| before.index());
+            if proven_on.is_some() {
+                check(before, after, default, &write).await?;
+            }
+            outcome = send(proven_on).await;
+            if !is_unproven(&outcome) {
+                break;
+            }
+        }
+        outcome
+    }
+
+    /// Runs the proofs of a read on a thread of their own.
+    pub(crate) async fn read<T: Send + 'static>(
+        &self,
+        prove: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let permit = permit(&self.reads).await;
+        let proven = tokio::task::spawn_blocking(move || (prove(), permit).0).await;
+        proven.map_err(|_| ApiError::failed("internal error"))
+    }
+}
+
+/// Waits for a permit. `None` cannot happen, because nothing closes the semaphore.
+async fn permit(semaphore: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
+    Arc::clone(semaphore).acquire_owned().await.ok()
+}
+
+/// Refuses a write that leads from `before` to `after` and breaks an invariant.
+async fn check(
+    before: Arc<State>,
+    after: Arc<State>,
+    default: DefaultPolicy,
+    write: &ProvenWrite<'_>,
+) -> Result<(), ProposeError> {
+    let count = |state: &State| StateView::new(state).config_entries(Kind::Invariant).len();
+    if count(&after) > count(&before).max(INVARIANTS_MAX) {
+        return Err(ApplyError::Refused(format!("a cluster can have at most {INVARIANTS_MAX} invariants")).into());
+    }
+    let candidate = Arc::clone(&after);
+    let breaches = tokio::task::spawn_blocking(move || prove::breaches(&before, &candidate, default)).await;
+    let breaches = breaches.map_err(|_| ProposeError::ShuttingDown)?;
+    match breaches.iter().find(|breach| !write.overrides.contains(&breach.invariant.as_str())) {
+        Some(breach) => Err(ApplyError::Refused(refusal(&StateView::new(&after), breach, write.allows)).into()),
+        None => Ok(()),
+    }
+}
+
+/// The error text for a write that leads to the state of `view`.
+pub(crate) fn refusal(view: &StateView<'_>, breach: &Breach, allows: &dyn Fn(&Permission) -> bool) -> String {
+    let Breach { invariant: name, position, proof } = breach;
+    let verb = if matches!(proof, Proof::Unknown(_)) { "may break" } else { "breaks" };
+    let summary = format!("the write {verb} the invariant {name:?}");
+    let entry = view.config_entry(Kind::Invariant, name);
+    let assertion = entry.as_ref().and_then(|entry| entry.value.document::<Invariant>()?.assertions().nth(*position));
+    let reads_entry = Kind::Invariant.permission(name, AccessLevel::Read).is_none_or(|need| allows(&need));
+    let Some(assertion) = assertion.filter(|assertion| reads_entry && may_prove(view, *assertion, allows)) else {
+        return format!("{summary}; the details need mesh:read, and intentions:read for the services concerned");
+    };
+    let reason = match proof {
+        Proof::Broken(example) => format!("For example {example}, {}", example.rule.verdict),
+        Proof::Unknown(reason) => format!("No proof: {reason}"),
+        Proof::Holds { .. } => String::new(),
+    };
+    let text = format!("{summary}: {}. {reason}", prove::statement(assertion));
+    text.chars().map(|one| if one.is_control() { one.escape_default().to_string() } else { one.to_string() }).collect()
+}
+
+/// Whether a token may read all intentions that the proof of an assertion depends on.
+pub(crate) fn may_prove(view: &StateView<'_>, assertion: Assertion<'_>, allows: &dyn Fn(&Permission) -> bool) -> bool {
+    let reads = |service: &str| allows(&Permission::Intention(service.to_owned(), AccessLevel::Read));
+    let reads_all = || {
+        let entries = view.config_entries(Kind::ServiceIntentions);
+        entries.iter().map(|entry| entry.value.name()).chain([WILDCARD]).all(reads)
+    };
+    reads(assertion.calls.to.as_str()) && (assertion.mode != AssertionMode::NeverThrough || reads_all())
+}
+
+impl Call {
+    /// The invariants that the request may break, by its parameter `override`. It needs `operator:write`.
+    pub(crate) fn overrides(&self) -> Result<Vec<&str>, ApiError> {
+        let names: Vec<_> = self.query.all("override").collect();
+        if !names.is_empty() {
+            self.require_now(&Permission::Global(GlobalResource::Operator, AccessLevel::Write))?;
+        }
+        Ok(names)
+    }
+
+    /// Proposes a command in the name of the request's author. The note of the log entry names the overrides.
+    pub(crate) async fn propose_proven(
+        &self,
+        command: Command,
+        overrides: Vec<&str>,
+    ) -> Result<(u64, Reply), ProposeError> {
+        let Host { store, mesh, provers, .. } = &*self.host;
+        let note = match overrides.as_slice() {
+            [] => self.note.clone(),
+            names => cut(format!("[overrides {}] {}", names.join(", "), self.note).trim_end()),
+        };
+        let allows = |need: &Permission| self.acl_filter(&store.current()).is_ok_and(|filter| filter.allows(need));
+        let write = ProvenWrite { command, author: Some(self.author()), note, overrides, allows: &allows };
+        provers.propose(store, mesh.scope().default_policy, write).await
+    }
+}

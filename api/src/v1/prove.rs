@@ -1,0 +1,104 @@
+//! `/v1/weft/prove`: whether intentions never allow, or always allow, a set of calls.
+
+use weft_mesh::prove::{prove, statement};
+use weft_model::Faults;
+use weft_model::acl::{AccessLevel, GlobalResource, Permission};
+use weft_model::config_entry::{Assertion, AssertionMode, Calls, Invariant, Kind};
+use weft_model::intention::HeaderPermission;
+use weft_state::{State, StateView};
+
+use crate::answer::{Answer, Outcome};
+use crate::call::Call;
+use crate::consistency::Freshness;
+use crate::error::ApiError;
+use crate::invariants::may_prove;
+use crate::wire::prove::{ProofRow, ProofsRow};
+
+/// The parameters that describe an assertion.
+const PARAMETERS: [&str; 10] =
+    ["from", "to", "assert", "except", "through", "method", "path-exact", "path-prefix", "path-regex", "header"];
+
+/// An assertion with the name of its invariant, which is empty for that of a query.
+type Question = (String, AssertionMode, Calls);
+
+/// Proves the assertion in the query, or without one those of all invariants.
+pub(crate) async fn run(call: Call) -> Outcome {
+    Freshness::reach(&*call.host.cluster, &call.options).await?;
+    let (state, default) = (call.host.store.current(), call.host.mesh.scope().default_policy);
+    let is_asked = PARAMETERS.iter().any(|name| call.query.has(name));
+    let questions = if is_asked { vec![asked(&call, &state)?] } else { stored(&call, &state)? };
+    let (index, mut rows) = (state.index(), Vec::new());
+    // Each proof waits for its turn, and none follows after the client has disconnected.
+    for (invariant, mode, calls) in questions {
+        let state = state.clone();
+        let row = call.host.provers.read(move || {
+            let assertion = Assertion { mode, calls: &calls };
+            ProofRow::new(invariant, statement(assertion), prove(&StateView::new(&state), default, assertion))
+        });
+        rows.push(row.await?);
+    }
+    Ok(Answer::json(ProofsRow::new(index, rows)))
+}
+
+/// The assertions of the invariants, without those about intentions that the token may not read.
+fn stored(call: &Call, state: &State) -> Result<Vec<Question>, ApiError> {
+    call.require(state, &Permission::Global(GlobalResource::Mesh, AccessLevel::Read))?;
+    let (view, acl_filter) = (StateView::new(state), call.acl_filter(state)?);
+    let mut questions = Vec::new();
+    for invariant in view.config_entries(Kind::Invariant).iter().filter_map(|one| one.value.document::<Invariant>()) {
+        let shown = invariant.assertions().filter(|one| may_prove(&view, *one, &|need| acl_filter.shows(need)));
+        questions.extend(shown.map(|Assertion { mode, calls }| (invariant.name.clone(), mode, calls.clone())));
+    }
+    Ok(questions)
+}
+
+fn asked(call: &Call, state: &State) -> Result<Question, ApiError> {
+    let (mode, calls) = (mode(call)?, calls(call)?);
+    let (assertion, mut faults) = (Assertion { mode, calls: &calls }, Faults::default());
+    assertion.validate("Assertion", &mut faults);
+    faults.into_result().map_err(|faults| ApiError::bad_request(faults.to_string()))?;
+    call.require(state, &Permission::Intention(calls.to.to_string(), AccessLevel::Read))?;
+    let acl_filter = call.acl_filter(state)?;
+    if !may_prove(&StateView::new(state), assertion, &|need| acl_filter.allows(need)) {
+        return Err(ApiError::forbidden("Permission denied: ?through needs 'intention:read' on all services"));
+    }
+    Ok((String::new(), mode, calls))
+}
+
+fn mode(call: &Call) -> Result<AssertionMode, ApiError> {
+    match (call.query.text("assert"), call.flag("through")?) {
+        ("" | "never", false) => Ok(AssertionMode::Never),
+        ("" | "never", true) => Ok(AssertionMode::NeverThrough),
+        ("always", false) => Ok(AssertionMode::Always),
+        ("always", true) => Err(ApiError::bad_request("through is only for the assertion \"never\"")),
+        (other, _) => Err(ApiError::bad_request(format!("assert {other:?} is invalid: expected never or always"))),
+    }
+}
+
+fn calls(call: &Call) -> Result<Calls, ApiError> {
+    let text = |name| call.query.text(name).to_owned();
+    Ok(Calls {
+        from: text("from").into(),
+        except: call.query.all("except").map(Into::into).collect(),
+        to: text("to").into(),
+        path_exact: text("path-exact"),
+        path_prefix: text("path-prefix"),
+        path_regex: text("path-regex"),
+        header: call.query.all("header").map(header).collect::<Result<_, _>>()?,
+        methods: call.query.all("method").map(str::to_ascii_uppercase).collect(),
+        jwt: None,
+    })
+}
+
+/// Parses `name:value`, `name` for a header with any value, and `!name` for a missing header.
+fn header(text: &str) -> Result<HeaderPermission, ApiError> {
+    let (condition, invert) = text.strip_prefix('!').map_or((text, false), |rest| (rest, true));
+    let (name, exact, present) = match condition.split_once(':') {
+        None => (condition, "", true),
+        Some((name, value)) if !value.trim().is_empty() => (name, value.trim(), false),
+        Some(_) => {
+            return Err(ApiError::bad_request(format!("header {text:?} is invalid: expected name or name:value")));
+        }
+    };
+    Ok(HeaderPermission { name: name.to_owned(), exact: exact.to_owned(), present, invert, ..Default::default() })
+}

@@ -1,0 +1,108 @@
+//! The JSON of `/v1/weft/prove`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+use serde_json::Value;
+use weft_mesh::prove::{Counterexample, Proof};
+use weft_mesh::request::Request;
+use weft_model::ServiceName;
+
+use super::explain::RuleRow;
+
+/// The ways to a service that intentions do not guard.
+const NOT_COVERED: [&str; 4] = [
+    "application ports that are reachable without the sidecar",
+    "exposed paths and permissive mTLS",
+    "listeners and filters that users replace or patch",
+    "holders of another service's private key",
+];
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct ProofsRow {
+    /// The log index of the state that the proofs have read.
+    index: u64,
+    proofs: Vec<ProofRow>,
+    not_covered: &'static [&'static str],
+}
+
+/// The result for one assertion.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct ProofRow {
+    #[serde(skip_serializing_if = "String::is_empty")]
+    invariant: String,
+    assertion: String,
+    #[serde(flatten)]
+    result: ResultRow,
+}
+
+#[derive(Serialize)]
+#[serde(tag = "Result", rename_all = "lowercase", rename_all_fields = "PascalCase")]
+enum ResultRow {
+    Holds { rests_on: BTreeSet<String> },
+    Broken { example: Box<ExampleRow> },
+    Unknown { reason: String },
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ExampleRow {
+    text: String,
+    from: ServiceName,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    peer: String,
+    via: Vec<ServiceName>,
+    /// `None`: a TCP connection.
+    request: Option<RequestRow>,
+    rule: RuleRow,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct RequestRow {
+    method: String,
+    path: String,
+    /// The lines of each header. Each character stands for one byte, as in ISO 8859-1.
+    headers: BTreeMap<String, Vec<String>>,
+    /// The claims of the valid JWT of each provider.
+    tokens: BTreeMap<String, Value>,
+}
+
+impl ProofsRow {
+    pub(crate) const fn new(index: u64, proofs: Vec<ProofRow>) -> Self {
+        Self { index, proofs, not_covered: &NOT_COVERED }
+    }
+}
+
+impl ProofRow {
+    pub(crate) fn new(invariant: String, assertion: String, proof: Proof) -> Self {
+        let result = match proof {
+            Proof::Holds { rests_on } => ResultRow::Holds { rests_on },
+            Proof::Broken(example) => ResultRow::Broken { example: Box::new((*example).into()) },
+            Proof::Unknown(reason) => ResultRow::Unknown { reason: reason.to_string() },
+        };
+        Self { invariant, assertion, result }
+    }
+}
+
+impl From<Counterexample> for ExampleRow {
+    fn from(example: Counterexample) -> Self {
+        let text = example.to_string();
+        let Counterexample { caller, via, request, rule, .. } = example;
+        Self { text, from: caller.service, peer: caller.peer, via, request: request.map(Into::into), rule: rule.into() }
+    }
+}
+
+impl From<Request> for RequestRow {
+    fn from(request: Request) -> Self {
+        let Request { method, path, authority, headers: lines, tokens } = request;
+        let host = (!authority.is_empty()).then(|| ("host".to_owned(), authority.into_bytes()));
+        let mut headers = BTreeMap::<String, Vec<String>>::new();
+        for (name, line) in host.into_iter().chain(lines) {
+            headers.entry(name).or_default().push(line.into_iter().map(char::from).collect());
+        }
+        Self { method, path, headers, tokens }
+    }
+}

@@ -1,0 +1,128 @@
+//! `weft prove`: whether intentions never allow, or always allow, a set of calls.
+
+use serde_json::Value;
+
+use super::explain::{decided, items};
+use crate::client::HttpFlags;
+use crate::env::Env;
+use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::output::{self, Format, FormatFlag, plain, printable};
+
+/// The exit code if an assertion is broken, or its result is not known.
+const NOT_PROVEN: u8 = 2;
+/// The number of rules that the output names as the basis of a proof.
+const RULES_MAX: usize = 6;
+
+/// Prove that calls are never allowed, or always, or show a counterexample
+///
+/// A proof covers every possible request, and services that do not exist yet. Without an assertion, the command proves
+/// all config entries of the kind invariant. Exit code 0 means proven, 2 broken or not known, 1 an error.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  weft prove                                       # all invariants
+  weft prove web never payments --through
+  weft prove '*' never payments --path-prefix /charge --except checkout
+  weft prove checkout always payments --method POST --path-exact /charge")]
+pub(crate) struct Prove {
+    /// The assertion: FROM never TO, or FROM always TO; FROM may be *
+    #[arg(value_name = "ASSERTION")]
+    words: Vec<String>,
+    /// Also follow chains of calls through other services
+    #[arg(long, requires = "words")]
+    through: bool,
+    /// Service that counts neither as a caller nor as a link of a chain; may be given several times
+    #[arg(long, value_name = "SERVICE", requires = "words")]
+    except: Vec<String>,
+    /// Only requests with this method; may be given several times
+    #[arg(long, value_name = "METHOD", requires = "words")]
+    method: Vec<String>,
+    /// Only requests with this path
+    #[arg(long, value_name = "PATH", requires = "words")]
+    path_exact: Option<String>,
+    /// Only requests whose path has this prefix
+    #[arg(long, value_name = "PREFIX", requires = "words")]
+    path_prefix: Option<String>,
+    /// Only requests whose whole path matches this regular expression
+    #[arg(long, value_name = "REGEX", requires = "words")]
+    path_regex: Option<String>,
+    /// Only requests with this header, as NAME or NAME:VALUE; with ! in front, only the others; may be given several times
+    #[arg(long, value_name = "HEADER", requires = "words")]
+    header: Vec<String>,
+    #[command(flatten)]
+    format: FormatFlag,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+impl Prove {
+    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
+        let (parameters, client) = (self.parameters()?, self.http.client(env)?);
+        let request = client.get("/v1/weft/prove");
+        let request = parameters.into_iter().fold(request, |request, (name, value)| request.param(name, value));
+        let answer = request.fetch().await.context("Error proving the assertion")?;
+        match self.format.format {
+            Format::Json => output::print_json(&answer)?,
+            Format::Pretty => output::print(&listing(&answer))?,
+        }
+        Ok(if items(&answer["Proofs"]).all(holds) { DONE } else { NOT_PROVEN })
+    }
+
+    fn parameters(&self) -> Result<Vec<(&'static str, &str)>, Failure> {
+        let words: Vec<&str> = match self.words.as_slice() {
+            [] => return Ok(Vec::new()),
+            [quoted] => quoted.split_whitespace().collect(),
+            words => words.iter().map(String::as_str).collect(),
+        };
+        let [from, assert @ ("never" | "always"), to] = words[..] else {
+            return Err(Failure::new(format!("Expected FROM never TO or FROM always TO, found {:?}", words.join(" "))));
+        };
+        let mut parameters = vec![("from", from), ("assert", assert), ("to", to)];
+        parameters.extend(self.through.then_some(("through", "true")));
+        for (name, values) in [
+            ("except", self.except.as_slice()),
+            ("method", self.method.as_slice()),
+            ("path-exact", self.path_exact.as_slice()),
+            ("path-prefix", self.path_prefix.as_slice()),
+            ("path-regex", self.path_regex.as_slice()),
+            ("header", self.header.as_slice()),
+        ] {
+            parameters.extend(values.iter().map(|value| (name, value.as_str())));
+        }
+        Ok(parameters)
+    }
+}
+
+fn holds(proof: &Value) -> bool {
+    proof["Result"] == "holds"
+}
+
+fn listing(answer: &Value) -> String {
+    let mut lines: Vec<_> = items(&answer["Proofs"]).flat_map(lines).collect();
+    if lines.is_empty() {
+        return "No invariants found.".to_owned();
+    }
+    if items(&answer["Proofs"]).any(holds) {
+        let limits: Vec<_> = items(&answer["NotCovered"]).map(plain).collect();
+        lines.push(("note", format!("proven at index {}; not covered: {}", answer["Index"], limits.join("; "))));
+    }
+    lines.into_iter().map(|(word, text)| format!("{word:<10}{}\n", printable(&text))).collect()
+}
+
+/// The lines for one assertion, each with its first word.
+fn lines(proof: &Value) -> Vec<(&'static str, String)> {
+    let invariant = proof["Invariant"].as_str().map(|name| format!("{name}: ")).unwrap_or_default();
+    let assertion = format!("{invariant}{}", plain(&proof["Assertion"]));
+    if holds(proof) {
+        let mut rules: Vec<_> = items(&proof["RestsOn"]).map(plain).collect();
+        if rules.len() > RULES_MAX {
+            let more = rules.split_off(RULES_MAX - 1).len();
+            rules.push(format!("{more} more"));
+        }
+        return vec![("holds", assertion), ("rests on", rules.join(", "))];
+    }
+    match decided(&proof["Example"]["Rule"]) {
+        Some(decision) => vec![("broken", assertion), ("example", plain(&proof["Example"]["Text"])), decision],
+        None => vec![("not known", assertion), ("reason", plain(&proof["Reason"]))],
+    }
+}

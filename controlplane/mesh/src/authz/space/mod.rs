@@ -1,0 +1,214 @@
+//! Searches the space of all HTTP requests for one that intentions allow or deny. The search is exact: if it finds none,
+//! none exists.
+//!
+//! ```text
+//! intention ─> one formula for each rule that can decide ─search─> values of path, method, headers ─> Request
+//!                                                           └─ automata of string matches ─> shortest text
+//! ```
+//!
+//! The formulas consist of the conditions that proxies get. The problem is NP-hard, so a search has a [`Budget`], and
+//! its result is [`Unknown`] beyond it.
+
+mod atoms;
+mod automaton;
+mod search;
+
+use std::fmt;
+
+use weft_model::ServiceName;
+use weft_model::config_entry::Calls;
+use weft_model::intention::{Action, Intention, Permission, Rule};
+
+use super::expr::Expr;
+use super::{ListedRule, RuleId, Terms, Verdict, by_default, condition, deciding, rules, verdict};
+use crate::request::Request;
+use crate::text::Text;
+use atoms::{Atoms, Formula};
+use search::search;
+
+/// The number of steps of a budget. A step is a transition of an automaton, or a test of a condition.
+const STEPS: usize = 20_000_000;
+
+/// A regular expression for paths with a dot segment, which path normalization removes.
+const DOT_SEGMENT: &str = "[\\x00-\\x7f]*/\\.\\.?(?:/[\\x00-\\x7f]*)?";
+
+/// The rules that decide about the calls of one service to another.
+#[derive(Clone, Copy, Debug)]
+pub struct Policy<'a> {
+    /// The enforced intentions of the destination, sorted by precedence.
+    pub intentions: &'a [Intention],
+    pub terms: Terms,
+    /// The caller; `*` stands for any service that no intention names.
+    pub source: &'a ServiceName,
+}
+
+/// A call, and the rule that decides about it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Example {
+    /// `None`: a TCP connection.
+    pub request: Option<Request>,
+    pub rule: ListedRule,
+}
+
+/// The reason why a search has no result.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unknown(String);
+
+/// The work that searches may still do. It counts steps and not time, so that a result does not depend on the load.
+#[derive(Debug)]
+pub struct Budget(usize);
+
+/// A rule, and the requests that it matches and that no earlier rule with the other action matches.
+type Case = (Option<RuleId>, Formula);
+
+/// Finds a call among `calls` for which the policy decides on `action`. Only the conditions of `calls` for requests
+/// count. A search for an allowed request includes the ambiguous requests that may match these conditions; a search for
+/// a denied request excludes them, because proxies deny them on purpose.
+///
+/// # Errors
+/// The budget is spent, or the conditions are beyond the search.
+pub fn find(
+    policy: Policy<'_>,
+    action: Action,
+    calls: &Calls,
+    budget: &mut Budget,
+) -> Result<Option<Example>, Unknown> {
+    let Terms { protocol, guard_paths, .. } = policy.terms;
+    let mut atoms = Atoms::new(budget);
+    let cases = cases(&mut atoms, policy, action)?;
+    if !protocol.is_http() {
+        let found = first(&mut atoms, &cases, &Formula::all([]))?;
+        return found.map(|(by, _)| policy.example(None, &Verdict { action, by })).transpose();
+    }
+    let doubt = if action == Action::Allow { Action::Deny } else { Action::Allow };
+    let matching = Permission { action: Some(doubt), http: Some(calls.http()), jwt: calls.jwt.clone(), audit: false };
+    let matching = atoms.formula(&condition::permission(&matching, guard_paths), true);
+    let ordinary = Formula::all([matching.clone(), atoms.formula(&ordinary_request(guard_paths), true)]);
+    let found = match action {
+        // An ordinary example is easier to understand.
+        Action::Allow => first(&mut atoms, &cases, &matching)?
+            .map(|found| first(&mut atoms, &cases, &ordinary).ok().flatten().unwrap_or(found)),
+        Action::Deny if search(&mut atoms, &ordinary)?.is_none() => {
+            return Err(Unknown::new("no unambiguous request meets the conditions"));
+        }
+        Action::Deny => first(&mut atoms, &cases, &ordinary)?,
+    };
+    found.map(|(by, request)| policy.example(Some(request), &Verdict { action, by })).transpose()
+}
+
+impl Policy<'_> {
+    /// The example for a call that the search has found, if the reference implementation confirms the decision.
+    fn example(self, request: Option<Request>, found: &Verdict) -> Result<Example, Unknown> {
+        let Self { intentions, terms, source } = self;
+        let is_confirmed = verdict(intentions, terms, source, request.as_ref()) == *found;
+        let rule = rules(intentions, terms, source).into_iter().find(|rule| is_confirmed && rule.verdict == *found);
+        Ok(Example { request, rule: rule.ok_or_else(|| Unknown::dependent_conditions().at(found.by.as_ref()))? })
+    }
+}
+
+/// The condition for requests that are normalized and not ambiguous. A method such as `get` is ambiguous.
+fn ordinary_request(guard_paths: bool) -> Expr {
+    let mut conditions = vec![Expr::Header { name: ":method".to_owned(), text: Text::regex("[A-Z]+") }];
+    if guard_paths {
+        conditions.extend([condition::plain_path(), Expr::Path(Text::regex(DOT_SEGMENT)).not()]);
+    }
+    Expr::all(conditions)
+}
+
+/// The first of the cases that has a request within a set. Its rule decides about that request: if an earlier rule with
+/// the same action matched the request, an earlier case would have it.
+fn first(
+    atoms: &mut Atoms<'_>,
+    cases: &[Case],
+    within: &Formula,
+) -> Result<Option<(Option<RuleId>, Request)>, Unknown> {
+    for (rule, case) in cases {
+        let found = search(atoms, &Formula::all([within.clone(), case.clone()]));
+        if let Some(request) = found.map_err(|unknown| unknown.at(rule.as_ref()))? {
+            return Ok(Some((rule.clone(), request)));
+        }
+    }
+    Ok(None)
+}
+
+/// The rules that decide on `action`, in the order in which they apply.
+fn cases(atoms: &mut Atoms<'_>, policy: Policy<'_>, action: Action) -> Result<Vec<Case>, Unknown> {
+    let Terms { default, protocol, guard_paths } = policy.terms;
+    let for_all = |rule, own: Action| Vec::from_iter((own == action).then(|| (rule, Formula::all([]))));
+    let Some(intention) = deciding(policy.intentions, policy.source) else {
+        return Ok(for_all(None, by_default(default)));
+    };
+    let rule = |permission| Some(RuleId::of(intention, permission));
+    let mut cases = match &intention.rule {
+        Rule::Action(own) => for_all(rule(None), *own),
+        Rule::Permissions(_) if !protocol.is_http() => for_all(rule(None), Action::Deny),
+        Rule::Permissions(permissions) => {
+            let (mut cases, mut unmatched) = (Vec::new(), Vec::new());
+            for (position, permission) in permissions.iter().enumerate().filter(|(_, permission)| !permission.audit) {
+                let matches = condition::permission(permission, guard_paths);
+                if condition::action(permission) == action {
+                    atoms.budget.spend(unmatched.len()).map_err(|unknown| unknown.at(rule(None).as_ref()))?;
+                    let parts = [atoms.formula(&matches, true)].into_iter().chain(unmatched.iter().cloned());
+                    cases.push((rule(Some(position)), Formula::all(parts)));
+                } else {
+                    unmatched.push(atoms.formula(&matches, false));
+                }
+            }
+            cases.extend((by_default(default) == action).then(|| (None, Formula::all(unmatched))));
+            cases
+        }
+    };
+    if let Some(jwt) = &intention.jwt {
+        let token = if protocol.is_http() { condition::token(jwt) } else { Expr::Always(false) };
+        let token = atoms.formula(&token, action == Action::Allow);
+        match action {
+            Action::Allow => cases.iter_mut().for_each(|(_, case)| *case = Formula::all([case.clone(), token.clone()])),
+            Action::Deny => cases.push((rule(None), token)),
+        }
+    }
+    Ok(cases)
+}
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self(STEPS)
+    }
+}
+
+impl Budget {
+    fn spend(&mut self, steps: usize) -> Result<(), Unknown> {
+        let left = self.0.checked_sub(steps);
+        self.0 = left.unwrap_or(0);
+        left.map(drop).ok_or_else(Unknown::too_complex)
+    }
+}
+
+impl Unknown {
+    fn new(reason: &str) -> Self {
+        Self(reason.to_owned())
+    }
+
+    fn too_complex() -> Self {
+        Self::new("the conditions are too complex for a proof")
+    }
+
+    /// The search treats the header `:path` as independent of the path, and a claim as independent of the claims below
+    /// it. So it considers too many requests, never too few, and its example can be impossible.
+    fn dependent_conditions() -> Self {
+        Self::new("conditions for the header :path, or for a claim and a part of it, cannot be proven")
+    }
+
+    /// Names the rule at which the search has ended.
+    fn at(self, rule: Option<&RuleId>) -> Self {
+        match rule {
+            Some(rule) => Self(format!("{rule}: {self}")),
+            None => self,
+        }
+    }
+}
+
+impl fmt::Display for Unknown {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}

@@ -1,0 +1,63 @@
+//! The invariants that a write would break.
+
+use std::collections::BTreeSet;
+
+use weft_model::config_entry::{Assertion, Invariant, Kind};
+use weft_model::intention::DefaultPolicy;
+use weft_state::{State, StateView};
+
+use super::{Proof, Prover};
+
+/// An assertion of an invariant that a write breaks, or that cannot be proven after it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Breach {
+    /// The name of the invariant.
+    pub invariant: String,
+    /// The position of the assertion in [`Invariant::assertions`].
+    pub position: usize,
+    /// Never [`Proof::Holds`].
+    pub proof: Proof,
+}
+
+/// The first breach of each invariant of the state `after`. A caller for which a stored assertion is broken in `before`
+/// too does not count, so that a broken invariant blocks neither its repair nor unrelated writes.
+#[must_use]
+pub fn breaches(before: &State, after: &State, default: DefaultPolicy) -> Vec<Breach> {
+    let (before, after) = (StateView::new(before), StateView::new(after));
+    let of_invariant = |invariant: &Invariant| {
+        let stored = before.config_entry(Kind::Invariant, &invariant.name);
+        let stored = stored.as_ref().and_then(|stored| stored.value.document::<Invariant>());
+        invariant.assertions().enumerate().find_map(|(position, assertion)| {
+            let is_stored = stored.is_some_and(|stored| stored.assertions().any(|other| other == assertion));
+            let proof = breach(is_stored.then_some(&before), &after, default, assertion)?;
+            Some(Breach { invariant: invariant.name.clone(), position, proof })
+        })
+    };
+    let invariants = after.config_entries(Kind::Invariant);
+    invariants.iter().filter_map(|entry| of_invariant(entry.value.document()?)).collect()
+}
+
+fn breach(
+    before: Option<&StateView<'_>>,
+    after: &StateView<'_>,
+    default: DefaultPolicy,
+    assertion: Assertion<'_>,
+) -> Option<Proof> {
+    let mut before = before.map(|before| Prover::new(before, default, assertion));
+    let mut after = Prover::new(after, default, assertion);
+    if !after.follows_chains() && before.as_ref().is_some_and(|before| before.destination == after.destination) {
+        return None;
+    }
+    // A caller whose intention the write deletes is among the others afterwards, who may have been allowed before.
+    let former: BTreeSet<_> = before.iter().flat_map(Prover::callers).collect();
+    let mut callers = after.callers();
+    callers.extend(&former - &callers.iter().cloned().collect());
+    callers.into_iter().find_map(|caller| {
+        let proof = match after.refute(&caller) {
+            Ok(found) => Proof::Broken(Box::new(found?)),
+            Err(unknown) => Proof::Unknown(unknown),
+        };
+        let was_broken = before.as_mut().is_some_and(|before| matches!(before.refute(&caller), Ok(Some(_))));
+        (!was_broken).then_some(proof)
+    })
+}

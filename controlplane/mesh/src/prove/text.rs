@@ -1,0 +1,55 @@
+//! Assertions and counterexamples as texts for people.
+
+use std::fmt;
+
+use weft_model::ServiceName;
+use weft_model::config_entry::{Assertion, AssertionMode};
+use weft_model::names::WILDCARD;
+
+use super::{Caller, Counterexample};
+use crate::authz;
+use crate::request::Request;
+
+/// An assertion as text: `* never payments POST /charge* (except checkout)`.
+#[must_use]
+pub fn statement(Assertion { mode, calls }: Assertion<'_>) -> String {
+    let word = if mode == AssertionMode::Always { "always" } else { "never" };
+    let requests = authz::requests_text(Some(&calls.http()), calls.jwt.as_ref());
+    let text = format!("{} {word} {} {requests}", calls.from, calls.to);
+    let except: Vec<_> = calls.except.iter().map(ServiceName::as_str).collect();
+    let through = (mode == AssertionMode::NeverThrough).then(|| "also through other services".to_owned());
+    let except = (!except.is_empty()).then(|| format!("except {}", except.join(", ")));
+    let limits: Vec<_> = through.into_iter().chain(except).collect();
+    let limits = if limits.is_empty() { String::new() } else { format!(" ({})", limits.join(", ")) };
+    format!("{}{limits}", text.trim_end())
+}
+
+fn service(name: &ServiceName) -> &str {
+    if *name == WILDCARD { "any other service" } else { name.as_str() }
+}
+
+/// A call as text: `POST /charge, header x-tenant: blue`.
+fn call(request: Option<&Request>) -> String {
+    let Some(request) = request else { return "any connection".to_owned() };
+    let host = (!request.authority.is_empty()).then(|| format!("header host: {}", request.authority.escape_debug()));
+    let headers = request.headers.iter().map(|(name, value)| format!("header {name}: {}", value.escape_ascii()));
+    let tokens = request.tokens.iter().map(|(provider, claims)| format!("JWT of {provider} with {claims}"));
+    let line = format!("{} {}", request.method, request.path.escape_debug());
+    [line].into_iter().chain(host).chain(headers).chain(tokens).collect::<Vec<_>>().join(", ")
+}
+
+impl fmt::Display for Caller {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(service(&self.service))?;
+        if self.peer.is_empty() { Ok(()) } else { write!(f, " of peer {}", self.peer) }
+    }
+}
+
+/// Writes the call without its rule: `web -> cart -> payments: POST /charge`.
+impl fmt::Display for Counterexample {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let called: Vec<_> = self.via.iter().chain([&self.destination]).map(service).collect();
+        write!(f, "{} -> {}: {}", self.caller, called.join(" -> "), call(self.request.as_ref()))?;
+        if self.needs_http { f.write_str(", if a sidecar is registered with an HTTP protocol") } else { Ok(()) }
+    }
+}

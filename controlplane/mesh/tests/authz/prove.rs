@@ -1,0 +1,201 @@
+//! Proofs about the whole mesh, and the invariants that writes have to keep.
+
+use serde_json::{Value, json};
+use weft_mesh::prove::{Proof, breaches, prove};
+use weft_model::config_entry::{ConfigEntry, Invariant, Kind};
+use weft_model::feature::{self, REVISIONS};
+use weft_model::intention::DefaultPolicy::{self, Allow, Deny};
+use weft_model::{ApplyError, Command, Envelope, RequestId, Timestamp, Topic};
+use weft_state::{Applied, PROOF_TOPICS, State, StateView, apply};
+
+#[test]
+fn assertions_hold_or_have_a_counterexample() {
+    let state = shop();
+    let charge = |from: &str| json!({"From": from, "To": "payments", "Methods": ["POST"], "PathExact": "/charge"});
+    for (invariant, expected) in [
+        (json!({"Never": [{"From": "web", "To": "payments"}]}), "holds: intention * => payments"),
+        (json!({"Never": [{"From": "web", "To": "db"}]}), "holds: the default policy deny"),
+        (
+            json!({"Never": [{"From": "web", "To": "cart"}]}),
+            "web -> cart: any connection, allowed by intention web => cart",
+        ),
+        (
+            json!({"Never": [{"From": "*", "To": "payments", "PathPrefix": "/status"}]}),
+            "monitor -> payments: GET /status, allowed by intention monitor => payments, permission 0",
+        ),
+        (
+            json!({"Never": [{"From": "*", "Except": ["checkout"], "To": "payments", "PathPrefix": "/charge"}]}),
+            "holds: intention * => payments; intention monitor => payments; the default policy deny",
+        ),
+        (json!({"Always": [charge("checkout")]}), "holds: intention checkout => payments; the default policy deny"),
+        (
+            json!({"Always": [{"From": "checkout", "To": "payments", "PathPrefix": "/charge"}]}),
+            "checkout -> payments: GET /charge, refused by the default policy",
+        ),
+        (
+            json!({"Never": [charge("web")], "Through": true}),
+            "web -> cart -> checkout -> payments: POST /charge, allowed by intention checkout => payments, permission 0",
+        ),
+        (
+            json!({"Never": [{"From": "web", "Except": ["checkout"], "To": "payments"}], "Through": true}),
+            "holds: intention * => payments; the default policy deny",
+        ),
+        // The config entries say TCP, with which permissions deny. A registration can change the protocol.
+        (
+            json!({"Never": [{"From": "cart", "To": "db"}]}),
+            "cart -> db: GET /rows, if a sidecar is registered with an HTTP protocol, allowed by intention cart => db, \
+             permission 0",
+        ),
+    ] {
+        assert_eq!(proven(&state, Deny, invariant), expected);
+    }
+}
+
+#[test]
+fn services_that_no_intention_names_and_those_of_peers_are_callers_too() {
+    let never = json!({"Never": [{"From": "*", "Except": ["cart"], "To": "checkout"}]});
+    let expected = "any other service -> checkout: any connection, allowed by the default policy";
+    assert_eq!(proven(&shop(), Allow, never.clone()), expected);
+    let sources = json!([{"Name": "cart", "Peer": "east", "Action": "allow"}]);
+    let state = after(&shop(), intentions("checkout", &sources));
+    assert_eq!(proven(&state, Deny, never.clone()), "holds: the default policy deny");
+    let export = json!({"Kind": "exported-services", "Name": "default", "Services": [{"Name": "*", "Consumers": [{"Peer": "east"}]}]});
+    let expected = "cart of peer east -> checkout: any connection, allowed by intention cart => checkout";
+    assert_eq!(proven(&after(&state, entry(export)), Deny, never), expected);
+    let state = after(&State::default(), intentions("vault", &json!([{"Name": "web", "Action": "deny"}])));
+    let chain = json!({"Never": [{"From": "web", "To": "vault"}], "Through": true});
+    let expected = "web -> any other service -> vault: any connection, allowed by the default policy";
+    assert_eq!(proven(&state, Allow, chain), expected);
+}
+
+#[test]
+fn a_write_is_refused_for_the_callers_that_it_adds_to_a_breach() {
+    let guarded = after(&shop(), invariant(json!({"Never": [{"From": "*", "To": "vault"}]})));
+    let write = |sources: &[(&str, &str)]| {
+        intentions("vault", &sources.iter().map(|(name, action)| json!({"Name": name, "Action": action})).collect())
+    };
+    assert!(breaks(&guarded, write(&[("web", "allow")])));
+    assert!(breaks(&guarded, intentions("*", &json!([{"Name": "web", "Action": "allow"}]))));
+    assert!(breaks(&guarded, Command::DefaultPolicySet { policy: Allow, cas: None }));
+    assert!(!breaks(&guarded, write(&[("web", "deny")])));
+    let broken = after(&guarded, write(&[("*", "allow"), ("cart", "deny")]));
+    assert!(!breaks(&broken, write(&[("web", "allow")])), "a partial repair");
+    assert!(!breaks(&broken, intentions("db", &json!([{"Name": "web", "Action": "allow"}]))), "an unrelated write");
+    assert!(breaks(&broken, write(&[("*", "allow")])), "one more caller");
+    assert!(breaks(&broken, invariant(json!({"Never": [{"From": "web", "To": "vault"}]}))), "a new assertion");
+    let needed = after(
+        &shop(),
+        invariant(
+            json!({"Always": [{"From": "monitor", "To": "payments", "Methods": ["GET"], "PathExact": "/status"}]}),
+        ),
+    );
+    assert!(breaks(&needed, Command::ConfigDelete { kind: Kind::ServiceDefaults, name: "payments".into(), cas: None }));
+}
+
+#[test]
+fn of_two_writes_that_are_harmless_alone_the_second_needs_a_new_proof() {
+    let state = after(&shop(), invariant(json!({"Never": [{"From": "a", "To": "c"}], "Through": true})));
+    let allow = |from: &str, to: &str| intentions(to, &json!([{"Name": from, "Action": "allow"}]));
+    let (first, second, proven_on) = (allow("a", "b"), allow("b", "c"), Some(state.index()));
+    assert!(!breaks(&state, first.clone()) && !breaks(&state, second.clone()));
+    assert_eq!(applied(&state, first.clone(), None).reply, Err(ApplyError::Unproven));
+    // Other writes need no proof, and leave a proof valid.
+    let state = applied(&state, Command::KvReap { upto: 1 }, None).state;
+    let Applied { state, reply, .. } = applied(&state, first, proven_on);
+    assert!(reply.is_ok(), "{reply:?}");
+    let refused = applied(&state, second.clone(), proven_on);
+    assert_eq!((refused.reply, refused.changed.is_empty()), (Err(ApplyError::Unproven), true));
+    assert!(breaks(&state, second));
+}
+
+#[test]
+fn a_request_id_does_not_remember_the_missing_proof() {
+    let command = Box::new(invariant(json!({"Never": [{"From": "a", "To": "c"}]})));
+    let once = Command::Once { id: Default::default(), command };
+    let Applied { state, reply, .. } = applied(&shop(), once.clone(), None);
+    assert_eq!(reply, Err(ApplyError::Unproven));
+    assert!(!applied(&state, once, Some(state.index())).changed.is_empty());
+}
+
+#[test]
+fn older_servers_get_no_command_that_names_an_invariant() {
+    let delete = Command::ConfigDelete { kind: Kind::Invariant, name: "rule".into(), cas: None };
+    for command in [invariant(json!({"Never": [{"From": "a", "To": "c"}]})), delete] {
+        assert!(feature::missing(&command, REVISIONS - 1).is_some() && feature::missing(&command, REVISIONS).is_none());
+    }
+}
+
+/// The result for the first assertion of an invariant, as text. Also checks that apply watches all that the proof reads.
+fn proven(state: &State, default: DefaultPolicy, document: Value) -> String {
+    let (entry, view) = (decoded(named(document)), StateView::new(state));
+    let proof = prove(&view, default, entry.document::<Invariant>().unwrap().assertions().next().unwrap());
+    for topic in view.reads().topics {
+        let is_intentions = matches!(topic, Topic::Intentions(_) | Topic::AllIntentions);
+        let watched = if let Topic::ConfigEntry(kind, _) = topic { Topic::ConfigKind(kind) } else { topic };
+        let watched = if is_intentions { Topic::ConfigKind(Kind::ServiceIntentions) } else { watched };
+        assert!(PROOF_TOPICS.contains(&watched), "{watched:?}");
+    }
+    match proof {
+        Proof::Holds { rests_on } => format!("holds: {}", Vec::from_iter(rests_on).join("; ")),
+        Proof::Broken(example) => format!("{example}, {}", example.rule.verdict),
+        Proof::Unknown(reason) => format!("not known: {reason}"),
+    }
+}
+
+fn breaks(state: &State, command: Command) -> bool {
+    !breaches(state, &after(state, command), Deny).is_empty()
+}
+
+fn shop() -> State {
+    let allow =
+        |method: &str, path: &str| json!([{"Action": "allow", "HTTP": {"Methods": [method], "PathPrefix": path}}]);
+    let payments = json!([
+        {"Name": "checkout", "Permissions": allow("POST", "/charge")},
+        {"Name": "monitor", "Permissions": allow("GET", "/status")},
+        {"Name": "*", "Action": "deny"},
+    ]);
+    let commands = [
+        entry(json!({"Kind": "service-defaults", "Name": "payments", "Protocol": "http"})),
+        intentions("payments", &payments),
+        intentions("cart", &json!([{"Name": "web", "Action": "allow"}])),
+        intentions("checkout", &json!([{"Name": "cart", "Action": "allow"}])),
+        intentions("db", &json!([{"Name": "cart", "Permissions": allow("GET", "/rows")}])),
+    ];
+    commands.into_iter().fold(State::default(), |state, command| after(&state, command))
+}
+
+fn intentions(destination: &str, sources: &Value) -> Command {
+    entry(json!({"Kind": "service-intentions", "Name": destination, "Sources": sources}))
+}
+
+fn invariant(document: Value) -> Command {
+    entry(named(document))
+}
+
+fn named(mut invariant: Value) -> Value {
+    (invariant["Kind"], invariant["Name"]) = ("invariant".into(), "rule".into());
+    invariant
+}
+
+fn entry(document: Value) -> Command {
+    Command::ConfigUpsert { entry: Box::new(decoded(document)), cas: None }
+}
+
+fn decoded(document: Value) -> ConfigEntry {
+    let entry = ConfigEntry::decode(document).unwrap();
+    entry.validate().unwrap();
+    entry
+}
+
+/// The state after a command that overrides all invariants.
+fn after(state: &State, command: Command) -> State {
+    let Applied { state, reply, .. } = applied(state, command, Some(state.index()));
+    reply.unwrap();
+    state
+}
+
+fn applied(state: &State, command: Command, proven_on: Option<u64>) -> Applied {
+    let index = state.index() + 1;
+    let envelope = Envelope::new(RequestId { origin: 1, sequence: index }, index, Timestamp(0), command);
+    apply(state, index, &Envelope { proven_on, ..envelope })
+}

@@ -1,0 +1,43 @@
+//! The part of apply in keeping invariants. Apply proves nothing: proofs take time, and their results may differ between
+//! versions of weft. It only refuses a write whose proposer has not proven the invariants on the policy in force.
+
+use std::collections::BTreeSet;
+
+use weft_model::config_entry::Kind;
+use weft_model::{Command, Envelope, Topic};
+
+use crate::state::State;
+
+/// The topics of all data that a proof reads. Apply depends on this list, so a change needs a feature level.
+pub const PROOF_TOPICS: [Topic; 7] = [
+    Topic::ConfigKind(Kind::Invariant),
+    Topic::ConfigKind(Kind::ServiceIntentions),
+    Topic::ConfigKind(Kind::ServiceDefaults),
+    Topic::ConfigKind(Kind::ProxyDefaults),
+    Topic::ConfigKind(Kind::Mesh),
+    Topic::ConfigKind(Kind::ExportedServices),
+    Topic::DefaultPolicy,
+];
+
+impl State {
+    /// The log index of the last change to anything that a proof reads.
+    #[must_use]
+    pub fn proof_index(&self) -> u64 {
+        PROOF_TOPICS.iter().map(|topic| self.touched_at(topic)).max().unwrap_or(0)
+    }
+
+    /// Whether a log entry that leads from this state to `after` lacks a proof that it needs.
+    pub(crate) fn lacks_proof(&self, envelope: &Envelope, after: &Self, changed: &BTreeSet<Topic>) -> bool {
+        // Copies were proven in the primary datacenter, and a snapshot brings its own invariants. The first default
+        // policy is the one that proofs have assumed so far.
+        let command = if let Command::Once { command, .. } = &envelope.command { command } else { &envelope.command };
+        let is_exempt = matches!(
+            command,
+            Command::Federation(_) | Command::RestoreCommit { .. } | Command::DefaultPolicySet { cas: Some(0), .. }
+        );
+        PROOF_TOPICS.iter().any(|topic| changed.contains(topic))
+            && !is_exempt
+            && after.entries_of(Kind::Invariant).next().is_some()
+            && envelope.proven_on.is_none_or(|index| index < self.proof_index())
+    }
+}
