@@ -126,14 +126,22 @@ async fn check(
     let candidate = Arc::clone(&after);
     let breaches = tokio::task::spawn_blocking(move || prove::breaches(&before, &candidate, default)).await;
     let breaches = breaches.map_err(|_| ProposeError::ShuttingDown)?;
-    match breaches.iter().find(|breach| !write.overrides.contains(&breach.invariant.as_str())) {
-        Some(breach) => Err(ApplyError::Refused(refusal(&StateView::new(&after), breach, write.allows)).into()),
-        None => Ok(()),
-    }
+    Ok(refuse(&after, &breaches, &write.overrides, write.allows)?)
+}
+
+/// The error for the first breach of an invariant that is not overridden.
+fn refuse(
+    after: &State,
+    breaches: &[Breach],
+    overrides: &[&str],
+    allows: &dyn Fn(&Permission) -> bool,
+) -> Result<(), ApplyError> {
+    let breach = breaches.iter().find(|breach| !overrides.contains(&breach.invariant.as_str()));
+    breach.map_or(Ok(()), |breach| Err(ApplyError::Refused(refusal(&StateView::new(after), breach, allows))))
 }
 
 /// The error text for a write that leads to the state of `view`.
-pub(crate) fn refusal(view: &StateView<'_>, breach: &Breach, allows: &dyn Fn(&Permission) -> bool) -> String {
+fn refusal(view: &StateView<'_>, breach: &Breach, allows: &dyn Fn(&Permission) -> bool) -> String {
     let Breach { invariant: name, position, proof } = breach;
     let verb = if matches!(proof, Proof::Unknown(_)) { "may break" } else { "breaks" };
     let summary = format!("the write {verb} the invariant {name:?}");
@@ -170,6 +178,16 @@ impl Call {
             self.require_now(&Permission::Global(GlobalResource::Operator, AccessLevel::Write))?;
         }
         Ok(names)
+    }
+
+    /// Refuses a candidate state as [`Call::propose_proven`] would refuse the write that leads to it.
+    pub(crate) async fn check_invariants(&self, before: &Arc<State>, after: &Arc<State>) -> Result<(), ApiError> {
+        let (overrides, default) = (self.overrides()?, self.host.mesh.scope().default_policy);
+        let states = (Arc::clone(before), Arc::clone(after));
+        let breaches = self.host.provers.read(move || prove::breaches(&states.0, &states.1, default)).await?;
+        let acl_filter = self.acl_filter(before)?;
+        refuse(after, &breaches, &overrides, &|need| acl_filter.allows(need))
+            .map_err(|error| ProposeError::from(error).into())
     }
 
     /// Proposes a command in the name of the request's author. The note of the log entry names the overrides.

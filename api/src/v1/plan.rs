@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use serde::Serialize;
-use weft_model::acl::AccessLevel;
+use weft_mesh::prove::access_changes;
+use weft_model::ServiceName;
+use weft_model::acl::{AccessLevel, Permission};
 use weft_state::State;
 use weft_state::history::{Difference, Setting, Subject};
 
@@ -13,7 +15,11 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::host::ServiceImpact;
+use crate::wire::prove::AccessRow;
 use crate::wire::revision::ChangeRow;
+
+/// The largest number of changes of access in a plan.
+const ACCESS_MAX: usize = 200;
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -21,6 +27,9 @@ struct Plan {
     /// The log index of the state on which the plan was made.
     index: u64,
     changes: Vec<PlannedChange>,
+    access: Vec<AccessRow>,
+    /// Whether `access` is cut at its limit.
+    has_more_access: bool,
     proxies: Proxies,
 }
 
@@ -45,6 +54,11 @@ struct Proxies {
 /// Answers with the plan for the change from a state to its candidate. The token has the permissions for the write.
 pub(super) async fn answer(call: &Call, before: Arc<State>, after: State) -> Outcome {
     let (index, differences) = (before.index(), after.differences(&before));
+    let candidate = Arc::new(after.clone());
+    call.check_invariants(&before, &candidate).await?;
+    let mut access = changes_of_access(call, Arc::clone(&before), candidate).await?;
+    let has_more_access = access.len() > ACCESS_MAX;
+    access.truncate(ACCESS_MAX);
     let impact = call.host.proxies.impact(Arc::clone(&before), after).await;
     let mut services = impact.map_err(|why| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, why.to_string()))?;
     let changed = services.iter().map(|service| service.changed).sum();
@@ -60,5 +74,23 @@ pub(super) async fn answer(call: &Call, before: Arc<State>, after: State) -> Out
         PlannedChange { change: ChangeRow::from(&shown), modify_index }
     };
     let changes = differences.into_iter().map(planned).collect();
-    Ok(Answer::json(Plan { index, changes, proxies: Proxies { changed, reconnecting, services } }))
+    Ok(Answer::json(Plan {
+        index,
+        changes,
+        access,
+        has_more_access,
+        proxies: Proxies { changed, reconnecting, services },
+    }))
+}
+
+/// The changes of access to the services whose intentions the token may read; one more than a plan shows.
+async fn changes_of_access(call: &Call, before: Arc<State>, after: Arc<State>) -> Result<Vec<AccessRow>, ApiError> {
+    let (reader, default) = (call.clone(), call.host.mesh.scope().default_policy);
+    let find = move || -> Result<Vec<AccessRow>, ApiError> {
+        let acl_filter = reader.acl_filter(&before)?;
+        let shows = |name: &ServiceName| acl_filter.allows(&Permission::Intention(name.to_string(), AccessLevel::Read));
+        let changes = access_changes((&*before, &*after), default, shows, ACCESS_MAX + 1);
+        Ok(changes.into_iter().map(AccessRow::from).collect())
+    };
+    call.host.provers.read(find).await?
 }

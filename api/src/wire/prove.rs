@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use serde_json::Value;
-use weft_mesh::prove::{Counterexample, Proof};
+use weft_mesh::prove::{AccessChange, Counterexample, Proof};
 use weft_mesh::request::Request;
 use weft_model::ServiceName;
 
@@ -68,6 +68,30 @@ struct RequestRow {
     headers: BTreeMap<String, Vec<String>>,
     /// The claims of the valid JWT of each provider.
     tokens: BTreeMap<String, Value>,
+}
+
+/// A change of access in the plan of a dry run.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct AccessRow {
+    from: ServiceName,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    peer: String,
+    to: ServiceName,
+    was: String,
+    is: String,
+    newly_allowed: Option<String>,
+    newly_refused: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unknown: Option<String>,
+}
+
+impl From<AccessChange> for AccessRow {
+    fn from(AccessChange { from, to, was, is, examples }: AccessChange) -> Self {
+        let unknown = examples.as_ref().err().map(ToString::to_string);
+        let [newly_allowed, newly_refused] = examples.unwrap_or_default();
+        Self { from: from.service, peer: from.peer, to, was, is, newly_allowed, newly_refused, unknown }
+    }
 }
 
 impl ProofsRow {

@@ -5,24 +5,27 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use crate::client::{Client, Request};
-use crate::figures::rows;
+use crate::figures::{caller, rows};
 use crate::output::{plain, printable};
 
 /// Fields that the agent computes, or that the heading of an object shows.
 const OMITTED: [&str; 4] = ["Kind", "Name", "CreateIndex", "ModifyIndex"];
 const OMITTED_IN_SOURCES: [&str; 5] = ["Name", "Peer", "Precedence", "Type", "LegacyUpdateTime"];
 
-/// The flag for the reason of a write.
+/// The flags for the reason of a write, and for the invariants that it may break.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct NoteFlag {
     /// Reason for the change, which "weft history" shows
     #[arg(long, value_name = "TEXT")]
     note: Option<String>,
+    /// Invariant that the change may break, which needs operator:write; may be given several times
+    #[arg(long = "override", value_name = "INVARIANT")]
+    overrides: Vec<String>,
 }
 
 impl NoteFlag {
     pub(crate) fn add_to(&self, client: Client) -> Client {
-        client.with_note(self.note.clone())
+        client.with_note(self.note.clone(), self.overrides.clone())
     }
 }
 
@@ -85,12 +88,30 @@ pub(crate) fn plan(plan: &Value) -> String {
         let closing = reconnecting.map(|count| format!(", {count} with a new listener that closes open connections"));
         format!("{} changed{}", row["Changed"], closing.unwrap_or_default())
     };
-    let mut lines = vec![format!("Proxies: {}", effect(&plan["Proxies"]))];
+    let mut lines: Vec<String> = rows(&plan["Access"]).iter().flat_map(access).collect();
+    if plan["HasMoreAccess"] == true {
+        lines.push("Access: more pairs of services change, and are not shown".to_owned());
+    }
+    lines.push(format!("Proxies: {}", effect(&plan["Proxies"])));
     for service in rows(&plan["Proxies"]["Services"]) {
         lines.push(format!("    {}: {}", plain(&service["Service"]), effect(service)));
         lines.extend(rows(&service["Notices"]).iter().map(|notice| format!("        warning: {}", plain(notice))));
     }
     listing(plan) + &text(&lines)
+}
+
+/// A line for a pair of services whose access changes, and below it a line for each example.
+fn access(row: &Value) -> Vec<String> {
+    let [to, was, is] = ["To", "Was", "Is"].map(|key| plain(&row[key]));
+    let mut lines = vec![format!("Access: {} -> {to}   was: {was}   is: {is}", caller(row))];
+    for (key, words) in [
+        ("NewlyAllowed", "newly allowed, for example"),
+        ("NewlyRefused", "newly refused, for example"),
+        ("Unknown", "not known"),
+    ] {
+        lines.extend(row[key].as_str().map(|text| format!("    {words}: {text}")));
+    }
+    lines
 }
 
 fn text(lines: &[String]) -> String {

@@ -187,6 +187,15 @@ fn protocol_of(view: &StateView<'_>, service: &ServiceName) -> Protocol {
     Protocol::parse(&protocol(view, service.as_str()))
 }
 
+/// The protocol of the first sidecar of a service; without a sidecar, that of the config entries.
+pub(crate) fn protocol_of_sidecars(view: &StateView<'_>, service: &ServiceName) -> Protocol {
+    let instances = view.connect_instances(service);
+    match instances.iter().find(|instance| instance.service.value.kind == ServiceKind::ConnectProxy) {
+        Some(sidecar) => protocol_in(&effective::proxy(view, &sidecar.service.value).config),
+        None => protocol_of(view, service),
+    }
+}
+
 /// The intentions of a service, which its sidecars enforce.
 pub(crate) struct Guard {
     service: ServiceName,
@@ -196,12 +205,7 @@ pub(crate) struct Guard {
 
 impl Guard {
     pub(crate) fn of(mesh: &Mesh, view: &StateView<'_>, service: &ServiceName) -> Self {
-        let instances = view.connect_instances(service);
-        let sidecar = instances.iter().find(|instance| instance.service.value.kind == ServiceKind::ConnectProxy);
-        let protocol = match sidecar {
-            Some(sidecar) => protocol_in(&effective::proxy(view, &sidecar.service.value).config),
-            None => protocol_of(view, service),
-        };
+        let protocol = protocol_of_sidecars(view, service);
         let guard_paths = mesh.settings(view).value.http.normalize_path;
         let terms = Terms { default: mesh.default_policy(view), protocol, guard_paths };
         Self { service: service.clone(), intentions: view.enforced_intentions_to(service), terms }

@@ -64,6 +64,7 @@ impl HttpFlags {
             address,
             path_prefix: path_prefix.to_owned(),
             note: None,
+            overrides: Vec::new(),
             token_source: TokenSource::read(self.token.as_ref(), non_empty(&self.token_file), env)?,
             authorization: env.get("HTTP_AUTH").map(credentials::basic_auth),
             notices: Notices::default(),

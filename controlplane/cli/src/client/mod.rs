@@ -50,6 +50,8 @@ pub(crate) struct Client {
     path_prefix: String,
     /// The user's reason for the writes of the command.
     note: Option<String>,
+    /// The invariants that writes may break.
+    overrides: Vec<String>,
     token_source: TokenSource,
     /// The header `Authorization`, for a reverse proxy in front of the agent.
     authorization: Option<Secret>,
@@ -90,9 +92,9 @@ impl Client {
         Self { datacenter: Some(datacenter.to_owned()), ..self }
     }
 
-    /// The client that sends this note with each write.
-    pub(crate) fn with_note(self, note: Option<String>) -> Self {
-        Self { note, ..self }
+    /// The client that sends this note and these overrides of invariants with each write.
+    pub(crate) fn with_note(self, note: Option<String>, overrides: Vec<String>) -> Self {
+        Self { note, overrides, ..self }
     }
 
     /// The client with the ACL token from another flag, if that flag was given.
@@ -130,9 +132,11 @@ impl Client {
 
     fn request(&self, method: http::Method, path: &str) -> Request<'_> {
         let (target, body) = (format!("{}{path}", self.path_prefix), Body::Empty);
-        let note = self.note.as_deref().filter(|_| method != http::Method::GET);
+        let is_write = method != http::Method::GET;
+        let note = self.note.as_deref().filter(|_| is_write);
         let request = Request { client: self, method, target, body, timeout: REQUEST_TIMEOUT };
-        request.param_if("dc", self.datacenter.as_deref()).param_if("note", note)
+        let request = request.param_if("dc", self.datacenter.as_deref()).param_if("note", note);
+        self.overrides.iter().filter(|_| is_write).fold(request, |request, name| request.param("override", name))
     }
 }
 

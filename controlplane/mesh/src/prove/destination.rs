@@ -48,14 +48,17 @@ impl Destination {
         })
     }
 
-    /// Whether the service accepts the certificates of the caller's cluster.
-    pub(super) fn trusts(&self, caller: &Caller) -> bool {
-        self.intentions.contains_key(&caller.peer)
+    pub(super) fn with_protocol(self, protocol: Protocol) -> Self {
+        Self { terms: Terms { protocol, ..self.terms }, ..self }
     }
 
-    fn policy<'a>(&'a self, caller: &'a Caller) -> Policy<'a> {
-        let intentions = self.intentions.get(&caller.peer).map_or(&[][..], Vec::as_slice);
-        Policy { intentions, terms: self.terms, source: &caller.service }
+    /// The rules for a caller. The service rejects the certificates of a peer to which it is not exported.
+    pub(super) fn policy<'a>(&'a self, caller: &'a Caller) -> Policy<'a> {
+        let source = &caller.service;
+        match self.intentions.get(&caller.peer) {
+            Some(intentions) => Policy { intentions, terms: self.terms, source },
+            None => Policy { intentions: &[], terms: Terms { default: DefaultPolicy::Deny, ..self.terms }, source },
+        }
     }
 
     /// Finds a call of `caller` among `calls` for which the rules decide on `action`. The registration of a sidecar can
@@ -67,16 +70,13 @@ impl Destination {
         calls: &Calls,
         budget: &mut Budget,
     ) -> Result<Option<Counterexample>, Unknown> {
-        if !self.trusts(caller) {
-            return Ok(None);
-        }
         let configured = self.policy(caller);
-        let with_http = Policy { terms: Terms { protocol: Protocol::Http, ..self.terms }, ..configured };
+        let with_http = Policy { terms: Terms { protocol: Protocol::Http, ..configured.terms }, ..configured };
         let with_http = (action == Action::Allow && !self.terms.protocol.is_http()).then_some(with_http);
         for policy in [configured].into_iter().chain(with_http) {
             if let Some(Example { request, rule }) = space::find(policy, action, calls, budget)? {
                 let (caller, destination) = (caller.clone(), self.name.clone());
-                let needs_http = policy.terms != self.terms;
+                let needs_http = policy.terms != configured.terms;
                 return Ok(Some(Counterexample { caller, via: Vec::new(), destination, request, rule, needs_http }));
             }
         }

@@ -8,6 +8,7 @@
 //! and sidecars that do not exist yet.
 
 mod chain;
+mod changes;
 mod commit;
 mod destination;
 mod text;
@@ -25,6 +26,7 @@ use crate::authz::space::{Budget, Unknown};
 use crate::request::Request;
 use destination::Destination;
 
+pub use changes::{AccessChange, access_changes};
 pub use commit::{Breach, breaches};
 pub use text::statement;
 

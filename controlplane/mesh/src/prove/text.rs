@@ -29,7 +29,7 @@ fn service(name: &ServiceName) -> &str {
 }
 
 /// A call as text: `POST /charge, header x-tenant: blue`.
-fn call(request: Option<&Request>) -> String {
+pub(super) fn call(request: Option<&Request>) -> String {
     let Some(request) = request else { return "any connection".to_owned() };
     let host = (!request.authority.is_empty()).then(|| format!("header host: {}", request.authority.escape_debug()));
     let headers = request.headers.iter().map(|(name, value)| format!("header {name}: {}", value.escape_ascii()));

@@ -1,7 +1,7 @@
 //! Proofs about the whole mesh, and the invariants that writes have to keep.
 
 use serde_json::{Value, json};
-use weft_mesh::prove::{Proof, breaches, prove};
+use weft_mesh::prove::{Proof, access_changes, breaches, prove};
 use weft_model::config_entry::{ConfigEntry, Invariant, Kind};
 use weft_model::feature::{self, REVISIONS};
 use weft_model::intention::DefaultPolicy::{self, Allow, Deny};
@@ -106,6 +106,27 @@ fn of_two_writes_that_are_harmless_alone_the_second_needs_a_new_proof() {
     let refused = applied(&state, second.clone(), proven_on);
     assert_eq!((refused.reply, refused.changed.is_empty()), (Err(ApplyError::Unproven), true));
     assert!(breaks(&state, second));
+}
+
+#[test]
+fn a_plan_lists_only_the_callers_whose_access_changes() {
+    let allow = |http: Value| json!({"Action": "allow", "HTTP": http});
+    let sources = json!([
+        {"Name": "checkout", "Permissions": [allow(json!({"Methods": ["POST"], "PathRegex": "/charge.*"}))]},
+        {"Name": "monitor", "Action": "allow"},
+        {"Name": "web", "Permissions": [allow(json!({"PathExact": "/prices"}))]},
+    ]);
+    let (before, after) = (shop(), after(&shop(), intentions("payments", &sources)));
+    let changes = access_changes((&before, &after), Deny, |_| true, 10).into_iter();
+    let lines: Vec<_> =
+        changes.map(|one| format!("{}: {} => {}, {:?}", one.from, one.was, one.is, one.examples.unwrap())).collect();
+    let rest = "deny requests that no permission matches";
+    let expected = [
+        format!("monitor: allow GET /status*; {rest} => everything, [Some(\"GET /\"), None]"),
+        format!("web: nothing => allow /prices; {rest}, [Some(\"GET /prices\"), None]"),
+    ];
+    assert_eq!(lines, expected);
+    assert_eq!(access_changes((&before, &after), Deny, |name| *name != "payments", 10), []);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use proptest::test_runner::TestRunner;
-use weft_mesh::authz::space::{Budget, Example, Policy, Unknown, find};
+use weft_mesh::authz::space::{Budget, Example, Policy, Unknown, difference, find};
 use weft_mesh::authz::{Terms, compile, evaluate, evaluate_denials, split_revision, verdict};
 use weft_mesh::names::spiffe_id;
 use weft_mesh::request::Request;
@@ -35,6 +35,23 @@ proptest! {
             let by = rule.verdict.by.filter(|_| action == Action::Deny);
             prop_assert_eq!(named.map(position), by.map(|by| by.permission));
         }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+    #[test]
+    fn no_difference_between_two_policies_is_missed(
+        cases in [draw::case(draw::any_protocol()), draw::case(draw::any_protocol())],
+        requests in prop::collection::vec(draw::request(), 8),
+    ) {
+        let source = &"web".into();
+        let [one, other] = cases.each_ref().map(|case| Policy { intentions: &case.intentions, terms: case.terms, source });
+        let action = |policy: Policy<'_>, request| verdict(policy.intentions, policy.terms, source, Some(request)).action;
+        let differs = |request| action(one, request) == Action::Allow && action(other, request) == Action::Deny;
+        let found = difference(one, other, &mut Budget::default()).unwrap();
+        prop_assert!(found.as_ref().map_or_else(|| !requests.iter().any(differs), differs), "{:?}", found);
+        prop_assert_eq!(difference(one, one, &mut Budget::default()), Ok(None));
     }
 }
 

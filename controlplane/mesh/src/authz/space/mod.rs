@@ -96,6 +96,24 @@ pub fn find(
     found.map(|(by, request)| policy.example(Some(request), &Verdict { action, by })).transpose()
 }
 
+/// Finds a request that one policy allows and another one denies.
+///
+/// # Errors
+/// As [`find`].
+pub fn difference(allowing: Policy<'_>, denying: Policy<'_>, budget: &mut Budget) -> Result<Option<Request>, Unknown> {
+    let mut atoms = Atoms::new(budget);
+    let denied = Formula::Any(cases(&mut atoms, denying, Action::Deny)?.into_iter().map(|(_, case)| case).collect());
+    let allowed = cases(&mut atoms, allowing, Action::Allow)?;
+    let ordinary = Formula::all([denied.clone(), atoms.formula(&ordinary_request(true), true)]);
+    let Some(found) = first(&mut atoms, &allowed, &denied)? else { return Ok(None) };
+    let (by, request) = first(&mut atoms, &allowed, &ordinary).ok().flatten().unwrap_or(found);
+    let action = |policy: Policy<'_>| verdict(policy.intentions, policy.terms, policy.source, Some(&request)).action;
+    if (action(allowing), action(denying)) != (Action::Allow, Action::Deny) {
+        return Err(Unknown::dependent_conditions().at(by.as_ref()));
+    }
+    Ok(Some(request))
+}
+
 impl Policy<'_> {
     /// The example for a call that the search has found, if the reference implementation confirms the decision.
     fn example(self, request: Option<Request>, found: &Verdict) -> Result<Example, Unknown> {
