@@ -101,6 +101,8 @@ pub(crate) fn area(command: &Command) -> Option<usize> {
         | Command::Mark
         | Command::Verify { .. }
         | Command::Level(_)
+        | Command::TrialStart(_)
+        | Command::TrialEnd(_)
         | Command::DefaultPolicySet { .. } => return None,
     };
     WRITES.iter().position(|known| *known == name)

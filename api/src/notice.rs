@@ -73,6 +73,8 @@ pub(crate) fn subjects(command: &Command) -> Vec<Written> {
         | Command::Mark
         | Command::Verify { .. }
         | Command::Level(_)
+        | Command::TrialStart(_)
+        | Command::TrialEnd(_)
         | Command::DefaultPolicySet { .. } => Vec::new(),
     }
 }

@@ -9,11 +9,16 @@ use futures::stream::{self, BoxStream};
 use serde::{Deserialize, Serialize};
 use weft_model::{NodeName, ServiceName, Timestamp};
 
-use super::ServersAsked;
+use super::{ServersAsked, TrialCounts};
 
 /// The access logs that the proxies of all servers send. An agent that receives none has the default methods.
 pub trait AccessLogs: Send + Sync {
     fn refusals(&self, _query: RefusalQuery) -> BoxFuture<'_, (Refusals, ServersAsked)> {
+        Box::pin(ready(Default::default()))
+    }
+
+    /// The counts of each server for the trial with this ID.
+    fn trial(&self, _id: u64) -> BoxFuture<'_, (Vec<TrialCounts>, ServersAsked)> {
         Box::pin(ready(Default::default()))
     }
 

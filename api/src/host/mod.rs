@@ -6,6 +6,7 @@ mod datacenters;
 mod edges;
 mod peerings;
 mod proxies;
+mod trial;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -48,6 +49,7 @@ pub use proxies::{
     Enforcement, OpenProxy, OpenStanding, PlanRefused, ProxyLedger, ProxyRefusal, ProxyStream, ServiceImpact,
     StreamsQuery, SyncState,
 };
+pub use trial::{JudgedRequests, TrialCounts, TrialPair};
 
 /// The parts of the agent that API handlers use. Cheap to clone.
 #[derive(Clone)]

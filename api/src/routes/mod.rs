@@ -20,6 +20,7 @@ mod revisions;
 mod session;
 mod snapshot;
 mod status;
+mod trial;
 mod txn;
 mod ui;
 mod views;
@@ -84,6 +85,7 @@ static AREAS: &[&[Route]] = &[
     coordinate::ROUTES,
     txn::ROUTES,
     revisions::ROUTES,
+    trial::ROUTES,
     acl::ROUTES,
     datacenter::ROUTES,
     edges::ROUTES,

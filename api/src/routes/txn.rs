@@ -1,16 +1,19 @@
 //! Routes: transactions.
 
-use super::{DRY_RUN, task};
+use super::{DRY_RUN, param, task};
 use crate::limits::BodyLimit;
 use crate::route::Verb::Put;
-use crate::route::{Access, Route};
+use crate::route::{Access, Form, Route};
 use crate::v1::txn;
 
 pub(super) const ROUTES: &[Route] = &[Route::act(Put, "/v1/txn", task!(txn::run))
     .policy()
     .of_datacenter()
     .access(Access::Transaction)
-    .params(&[DRY_RUN])
+    .params(&[
+        DRY_RUN,
+        param("trial", Form::Duration, "Write nothing, and try the intentions on live traffic for this time."),
+    ])
     .body("Transaction")
     .body_max(BodyLimit::Transaction)
     .answers("TransactionAnswer")

@@ -30,6 +30,7 @@ mod select;
 pub(crate) mod session;
 pub(crate) mod snapshot;
 pub(crate) mod status;
+pub(crate) mod trial;
 pub(crate) mod txn;
 pub(crate) mod ui;
 pub(crate) mod views;

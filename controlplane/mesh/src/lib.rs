@@ -34,6 +34,7 @@ pub mod routing;
 pub mod settings;
 mod subscriptions;
 pub mod text;
+pub mod trial;
 pub mod trust;
 
 pub use mesh::{Mesh, Scope};

@@ -27,6 +27,7 @@ use crate::prepared_query::PreparedQuery;
 use crate::registration::Registration;
 use crate::session::{Session, SessionId};
 use crate::time::Timestamp;
+use crate::trial::Trial;
 use crate::txn::{TxnOp, TxnOutcome};
 
 /// Identifies a write across retries, so that it is applied at most once. Ordered by origin, then by the order in which
@@ -163,6 +164,10 @@ pub enum Command {
     JwtKeysSet { provider: String, fetched: Box<FetchedKeys> },
     /// Changes what this datacenter knows of other datacenters, or its copies of their rows.
     Federation(Box<FederationOp>),
+    /// Starts a trial of intentions. Refused while another one runs.
+    TrialStart(Box<Trial>),
+    /// Ends the trial with this ID. Also succeeds if it has ended already.
+    TrialEnd(u64),
 }
 
 /// What a [`Command::Deregister`] removes.
@@ -297,6 +302,8 @@ impl Command {
             Self::DefaultPolicySet { .. } => "DefaultPolicySet",
             Self::JwtKeysSet { .. } => "JwtKeysSet",
             Self::Federation(_) => "Federation",
+            Self::TrialStart(_) => "TrialStart",
+            Self::TrialEnd(_) => "TrialEnd",
         }
     }
 

@@ -41,6 +41,7 @@ pub mod secret;
 pub mod session;
 pub mod time;
 pub mod topic;
+pub mod trial;
 pub mod txn;
 
 /// The release of Consul whose interfaces weft follows. Weft reports it wherever Consul's clients look for Consul's

@@ -78,6 +78,8 @@ pub enum Topic {
     Imports(Origin),
     /// All cluster peerings.
     Peerings,
+    /// The trial of intentions.
+    Trial,
     /// The whole state, which changes when a snapshot is restored.
     Everything,
 }

@@ -118,6 +118,7 @@ impl Agent {
         let edges = LocalEdges::new();
         let metrics = Arc::<Metrics>::default();
         let access_logs = LocalAccessLogs::new(Arc::clone(&store), ledger.clone(), Arc::clone(&metrics));
+        tasks.push(spawn(access_logs.clone().follow_trials()));
         cluster::serve_members(
             &raft,
             Arc::clone(&store),

@@ -14,6 +14,7 @@ use weft_model::event::UserEvent;
 use weft_model::health::Check;
 use weft_model::intention::DefaultPolicy;
 use weft_model::prepared_query::PreparedQuery;
+use weft_model::trial::Trial;
 use weft_model::{CheckId, Key, NodeName, ServiceId, ServiceName, Session, SessionId, Topic};
 
 use crate::acl::AclTables;
@@ -79,6 +80,9 @@ pub struct State {
     /// The history is not encoded before it has begun, because older servers must get the same bytes and hashes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) history: Option<History>,
+    /// `None` is not encoded, because older servers must get the same bytes and hashes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) trial: Option<Indexed<Trial>>,
     #[serde(skip)]
     pub(crate) derived: Derived,
 }

@@ -2,8 +2,8 @@
 //! the proxy is tapped. Worker threads queue the entries, and the thread of the xDS client sends them.
 
 use std::net::SocketAddr;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use tokio::sync::{mpsc, watch};
@@ -23,11 +23,12 @@ use weft_proto::envoy::access_log_service::stream_access_logs_message::{
     HttpAccessLogEntries, Identifier, LogEntries, TcpAccessLogEntries,
 };
 use weft_proto::envoy::core::socket_address::PortSpecifier;
-use weft_proto::envoy::core::{Address, Node, RequestMethod, SocketAddress, address};
+use weft_proto::envoy::core::{Address, Metadata, Node, RequestMethod, SocketAddress, address};
+use weft_proto::google::protobuf::value::Kind;
 use weft_proto::google::protobuf::{self, Timestamp, UInt32Value};
 
 use super::Entry;
-use crate::config::{NetAddr, RequestAttributes};
+use crate::config::{NetAddr, RBAC, RequestAttributes};
 use crate::tls::HandshakeError;
 use crate::xds::describe;
 
@@ -82,6 +83,21 @@ impl RequestLine {
     }
 }
 
+/// The decision of the shadow rules about a request, with the prefix of their keys.
+pub(crate) struct ShadowResult {
+    pub(crate) prefix: Arc<str>,
+    pub(crate) is_allowed: bool,
+}
+
+impl ShadowResult {
+    /// The dynamic metadata that Envoy's RBAC filter sets.
+    fn metadata(&self) -> Metadata {
+        let result = Kind::StringValue(if self.is_allowed { "allowed" } else { "denied" }.to_owned());
+        let fields = [(format!("{}shadow_engine_result", self.prefix), protobuf::Value { kind: Some(result) })].into();
+        Metadata { filter_metadata: [(RBAC.to_owned(), protobuf::Struct { fields })].into(), ..Metadata::default() }
+    }
+}
+
 pub(crate) fn set_tap(percent: u8) {
     TAP_PERCENT.store(percent, Ordering::Relaxed);
 }
@@ -92,8 +108,13 @@ pub(crate) fn is_sampled() -> bool {
     percent > 0 && rand::random_range(0..100) < percent
 }
 
-pub(crate) fn tapped(entry: &Entry<'_>, request: &RequestLine, rule: Option<&str>) {
-    queue(|queues| &queues.tapped, || of_request(entry, request, rule));
+pub(crate) fn tapped(entry: &Entry<'_>, request: &RequestLine, rule: Option<&str>, shadow: Option<&ShadowResult>) {
+    let tapped = || {
+        let mut tapped = of_request(entry, request, rule);
+        tapped.common_properties.get_or_insert_default().metadata = shadow.map(ShadowResult::metadata);
+        tapped
+    };
+    queue(|queues| &queues.tapped, tapped);
 }
 
 pub(crate) fn refused_request(entry: &Entry<'_>, request: &RequestLine, rule: &str) {

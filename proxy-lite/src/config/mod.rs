@@ -55,8 +55,8 @@ pub(crate) use rate_limits::RateLimits;
 pub(crate) use rbac::{RequestAttributes, Rules, Verdict};
 pub(crate) use resource::{ByName, OwnLeaf, Resource, Resources};
 pub(crate) use routes::{
-    Action, Failure, Forward, HashPolicy, HeaderChanges, InjectedFaults, Mirror, PathRewrite, Random, RequestHash,
-    RetryPolicy, Route, Routes, Timeouts, WeightedCluster, is_grpc,
+    Action, Failure, Forward, HashPolicy, HeaderChanges, InjectedFaults, Mirror, PathRewrite, RBAC, Random,
+    RequestHash, RetryPolicy, Route, Routes, Timeouts, WeightedCluster, is_grpc,
 };
 pub(crate) use secret::{Leaf, Roots};
 pub(crate) use shared_limit::SharedLimit;

@@ -64,10 +64,12 @@ impl Caller {
             Some(rules) => rules.allows_request(&known.verdict, &sent),
             None => known.verdict == Verdict::Allowed,
         };
+        let mut record = Record::begin(live, Some(&sent));
         if let Some(audit) = http.routes.audit.as_ref().filter(|_| invalid.is_none()) {
-            live.stats.audited(audit.allows_request(&known.audited, &sent));
+            let is_allowed = audit.allows_request(&known.audited, &sent);
+            live.stats.audited(is_allowed);
+            record.set_shadow_result(http.routes.audit_prefix.as_ref(), is_allowed);
         }
-        let record = Record::begin(live, Some(&sent));
         if http.settings.has_rbac && invalid.is_none() {
             live.stats.judged(admitted);
         }

@@ -12,7 +12,7 @@ use super::head::{Head, value};
 use super::local_reply::LocalReply;
 use super::request::ForwardedRequest;
 use super::spans::Trace;
-use crate::access_log::agent::{self, RequestLine};
+use crate::access_log::agent::{self, RequestLine, ShadowResult};
 use crate::access_log::{Entry, Flags, Headers};
 use crate::clock;
 use crate::config::{ActiveListener, NetAddr, Route, Service, Target};
@@ -40,6 +40,7 @@ struct Logged {
     tapped: Option<RequestLine>,
     /// The rule by which this proxy has refused the request.
     rule: Option<String>,
+    shadow: Option<ShadowResult>,
 }
 
 /// The result of an HTTP request, for the statistics and the access log.
@@ -109,6 +110,7 @@ impl Record {
                 flags: Flags::NONE,
                 tapped,
                 rule: None,
+                shadow: None,
             })
         });
         let trace = match (&live.service, request) {
@@ -133,6 +135,12 @@ impl Record {
     pub(super) fn set_rule(&mut self, rule: &str) {
         if let Some(logged) = &mut self.logged {
             logged.rule = Some(rule.to_owned());
+        }
+    }
+
+    pub(super) fn set_shadow_result(&mut self, prefix: Option<&Arc<str>>, is_allowed: bool) {
+        if let Some(logged) = &mut self.logged {
+            logged.shadow = prefix.map(|prefix| ShadowResult { prefix: Arc::clone(prefix), is_allowed });
         }
     }
 
@@ -225,7 +233,7 @@ impl Record {
         logs.write(&entry);
         if let Some(request) = &logged.tapped {
             let of_endpoint = || str::from_utf8(value(&done?.head, agent::RULE_HEADER)?).ok();
-            agent::tapped(&entry, request, logged.rule.as_deref().or_else(of_endpoint));
+            agent::tapped(&entry, request, logged.rule.as_deref().or_else(of_endpoint), logged.shadow.as_ref());
         }
     }
 }

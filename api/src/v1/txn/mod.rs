@@ -16,7 +16,7 @@ use crate::call::Call;
 use crate::consistency::Freshness;
 use crate::error::ApiError;
 use crate::options;
-use crate::v1::plan;
+use crate::v1::{plan, trial};
 use crate::wire::txn::{ReadMeta, Results, TxnAnswer};
 
 const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
@@ -27,7 +27,7 @@ const LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact")
 pub(crate) async fn run(call: Call) -> Outcome {
     let options = options::without_blocking(&call.query)?;
     let ops = request::ops(&call)?;
-    if call.flag("dry-run")? || ops.iter().any(|op| op.op.is_write() || op.writes) {
+    if is_dry_run(&call)? || ops.iter().any(|op| op.op.is_write() || op.writes) {
         return write(&call, ops).await;
     }
     let ops: Vec<_> = ops.into_iter().map(|op| op.op).collect();
@@ -67,7 +67,7 @@ async fn write(call: &Call, ops: Vec<request::Op>) -> Outcome {
     if !denied.is_empty() {
         return Ok(answer(Err(denied), None));
     }
-    if call.flag("dry-run")? {
+    if is_dry_run(call)? {
         return dry_run(call, &ops).await;
     }
     let reserved = authorize::reserved(&state, &ops);
@@ -82,7 +82,11 @@ async fn write(call: &Call, ops: Vec<request::Op>) -> Outcome {
     }
 }
 
-/// Answers with the plan of a transaction, or with the errors that it would have.
+fn is_dry_run(call: &Call) -> Result<bool, ApiError> {
+    Ok(call.flag("dry-run")? || call.query.has("trial"))
+}
+
+/// Answers with the plan of a transaction or starts its trial, or answers with the errors that it would have.
 async fn dry_run(call: &Call, ops: &[TxnOp]) -> Outcome {
     if !ops.iter().all(TxnOp::is_config) {
         return Err(ApiError::bad_request("dry-run is invalid: expected a transaction of Config operations only"));
@@ -90,6 +94,7 @@ async fn dry_run(call: &Call, ops: &[TxnOp]) -> Outcome {
     call.require_primary()?;
     let before = call.caught_up().await?;
     match before.with(ops, weft_clock::now()) {
+        Ok(after) if call.query.has("trial") => trial::start(call, before, after).await,
         Ok(after) => plan::answer(call, before, after).await,
         Err(errors) => Ok(answer(Err(errors), None)),
     }

@@ -223,7 +223,7 @@ impl Lock {
     }
 }
 
-fn signals() -> Result<(tokio::signal::unix::Signal, tokio::signal::unix::Signal), Failure> {
+pub(super) fn signals() -> Result<(tokio::signal::unix::Signal, tokio::signal::unix::Signal), Failure> {
     let watch = |kind| signal(kind).context("cannot watch for signals");
     Ok((watch(SignalKind::interrupt())?, watch(SignalKind::terminate())?))
 }

@@ -40,5 +40,6 @@ mod tokens;
 mod tracing;
 mod traffic;
 mod transparent;
+mod trial;
 mod troubleshooting;
 mod without_tls;

@@ -34,6 +34,7 @@ pub fn compile(intentions: &[Intention], terms: Terms, trust_domain: &str) -> Au
         admitted: Vec::new(),
         refuse_underscores: refuse_underscores(intentions),
         audit: None,
+        trial: None,
         notices: Vec::new(),
     };
     let mut decided: Vec<ServiceName> = Vec::new();

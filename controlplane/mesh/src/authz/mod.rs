@@ -96,6 +96,8 @@ pub struct Authorization {
     pub refuse_underscores: bool,
     /// The authorization that would apply if the intentions in audit mode had an effect; `None`: there are none.
     pub audit: Option<Box<Self>>,
+    /// The ID of the trial whose candidate is in `audit` instead, while it runs.
+    pub trial: Option<u64>,
     pub notices: Vec<Notice>,
 }
 
@@ -134,6 +136,12 @@ pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trus
             let reason = "Audit counts no calls: it needs an HTTP protocol";
             compiled.notices.push(Notice::new(format!("intentions of {destination}"), reason));
         }
+    }
+    if let Some(trial) = view.trial().filter(|_| terms.protocol.is_http())
+        && let Some(tried) = trial.value.services.get(destination)
+    {
+        compiled.audit = Some(Box::new(peers::compile_all(&tried.intentions, terms, trust_domain, &importers)));
+        compiled.trial = Some(trial.create_index);
     }
     compiled
 }

@@ -7,8 +7,11 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
-use weft_api::host::{Refusal, ReportingProxy};
+use weft_api::host::{Refusal, ReportingProxy, TappedRequest, TrialPair};
 use weft_mesh::Mesh;
+use weft_model::catalog::Indexed;
+use weft_model::trial::Trial;
+use weft_proto::envoy::access_log_entry::HttpAccessLogEntry;
 use weft_proto::envoy::access_log_service::access_log_service_server::{AccessLogService, AccessLogServiceServer};
 use weft_proto::envoy::access_log_service::stream_access_logs_message::{Identifier, LogEntries};
 use weft_proto::envoy::access_log_service::{StreamAccessLogsMessage, StreamAccessLogsResponse};
@@ -112,12 +115,28 @@ impl Receiver {
                 self.record(logs.log_entry.iter().filter_map(|entry| reader.refused_connection(entry)).collect());
             }
             (Log::Tap, Some(LogEntries::HttpLogs(logs))) => {
-                let requests: Vec<_> = logs.log_entry.iter().filter_map(|entry| reader.tapped(entry)).collect();
+                let (trial, mut requests) = (view.trial(), Vec::new());
+                for entry in &logs.log_entry {
+                    let Some(request) = reader.tapped(entry) else { continue };
+                    if let Some(trial) = &trial {
+                        self.count(trial, entry, &request);
+                    }
+                    requests.push(request);
+                }
                 self.logs.taps.offer(&service, &requests);
             }
             (Log::Tap, Some(LogEntries::TcpLogs(_))) | (_, None) => {}
         }
         Ok(())
+    }
+
+    /// Counts a request if the proxy of a service in the trial has judged it.
+    fn count(&self, trial: &Indexed<Trial>, entry: &HttpAccessLogEntry, request: &TappedRequest) {
+        let to = request.to.as_ref().filter(|to| request.is_inbound && trial.value.services.contains_key(*to));
+        if let Some((to, would_allow)) = to.zip(agent_log::trial_result(entry, trial.create_index)) {
+            let pair = TrialPair { to: to.clone(), from: request.from.clone(), peer: request.peer.clone() };
+            self.logs.trial.lock().add(trial.create_index, pair, request, would_allow);
+        }
     }
 
     /// Counts refusals, and logs those that are due.

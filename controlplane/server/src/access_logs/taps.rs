@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 use weft_api::host::{TapQuery, TappedRequest};
-use weft_model::ServiceName;
+use weft_model::{ServiceName, Topic};
 use weft_state::{StateView, Store};
 use weft_xds::ledger::{Identity, Ledger, ProxyRecord};
 use weft_xds::resources::runtime;
@@ -66,7 +66,7 @@ impl Taps {
     }
 
     pub(super) fn poll(self: &Arc<Self>, poll: Poll) -> Polled {
-        let (id, tapping) = (poll.id, self.tapping(&poll.query.service));
+        let (id, tapping) = (poll.id, self.tapping(|service| *service == poll.query.service));
         let mut open = self.open.lock();
         let before = open.insert(id, Tap { poll, ends: Instant::now() + LEASE, polled: Polled::default() });
         self.switch(&open);
@@ -91,6 +91,15 @@ impl Taps {
         }
     }
 
+    /// Switches the taps again whenever a trial starts or ends. Runs forever.
+    pub(super) async fn follow_trials(&self) {
+        let mut subscription = self.store.subscribe(BTreeSet::from([Topic::Trial]));
+        loop {
+            self.switch(&self.open.lock());
+            drop(subscription.changed().await);
+        }
+    }
+
     /// Removes a tap when its lease has ended.
     async fn expire(self: Arc<Self>, id: Uuid) {
         while let Some(ends) = self.remove_if_ended(id) {
@@ -110,7 +119,9 @@ impl Taps {
     }
 
     fn switch(&self, open: &BTreeMap<Uuid, Tap>) {
-        let mut switches = BTreeMap::new();
+        let trial = StateView::new(&self.store.current()).trial();
+        let tried = trial.iter().flat_map(|trial| trial.value.http_services());
+        let mut switches: BTreeMap<_, u8> = tried.map(|service| (service.clone(), 100)).collect();
         for Tap { poll, .. } in open.values() {
             let percent = switches.entry(poll.query.service.clone()).or_default();
             *percent = poll.percent.max(*percent);
@@ -118,7 +129,8 @@ impl Taps {
         self.switches.send_if_modified(|known| std::mem::replace(known, switches) != *known);
     }
 
-    fn tapping(&self, service: &ServiceName) -> BTreeSet<(String, String)> {
+    /// The node and the ID of each proxy of the selected services that has acknowledged a tap.
+    pub(super) fn tapping(&self, selects: impl Fn(&ServiceName) -> bool) -> BTreeSet<(String, String)> {
         let mut off = ResourceSet::default();
         off.insert(runtime::layer(0));
         let off = off.version(ResourceType::Runtime).to_string();
@@ -130,7 +142,7 @@ impl Taps {
         let is_of_service = |proxy: &Identity| {
             let registered =
                 StateView::new(&state).own_service(&proxy.node_name.as_str().into(), &proxy.node.as_str().into());
-            registered.is_some_and(|registered| registered.value.proxy_identity() == Some(service))
+            registered.is_some_and(|registered| registered.value.proxy_identity().is_some_and(&selects))
         };
         let proxies = self.ledger.list_of(is_of_service).into_iter().filter(is_on).map(|record| record.identity);
         proxies.map(|proxy| (proxy.node_name, proxy.node)).collect()

@@ -38,7 +38,7 @@ pub(crate) fn serve_members(
                 crate::proxies::streams::PROXY_STREAMS => crate::proxies::streams::answer(&ledger, &body)?,
                 resources::PROXY_RESOURCES => resources::answer(&ledger, &body).await?,
                 EDGES | EDGE_HISTORY => edges.answer(&name, &body)?,
-                access_logs::REFUSALS | access_logs::TAP => logs.answer(&name, &body)?,
+                access_logs::REFUSALS | access_logs::TAP | access_logs::TRIAL => logs.answer(&name, &body)?,
                 PEERING_STREAMS => streams.answer()?,
                 other => return Err(format!("this server does not support the request {other:?}: upgrade it")),
             };

@@ -9,6 +9,7 @@ mod feature_level;
 pub(crate) mod jwt_keys;
 mod peering_secrets;
 pub(crate) mod timers;
+mod trial;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -54,6 +55,7 @@ const DUTIES: &[Duty] = &[
     Duty { name: "seal the CA's private keys", plan: ca::seal_keys },
     Duty { name: "replace an ageing root", plan: ca::replace_ageing },
     Duty { name: "prune old roots", plan: ca::prune },
+    Duty { name: "end a trial of intentions", plan: trial::end },
 ];
 
 /// Performs the leader's periodic duties for as long as the agent runs, but only while this server is the leader.

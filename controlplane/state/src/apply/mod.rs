@@ -21,6 +21,7 @@ mod restore;
 mod retire;
 mod session;
 mod transaction;
+mod trial;
 mod virtual_ips;
 
 use std::collections::BTreeSet;
@@ -130,6 +131,8 @@ impl Txn {
             Command::DefaultPolicySet { policy, cas } => Ok(self.default_policy_set(*policy, *cas)),
             Command::JwtKeysSet { provider, fetched } => Ok(self.jwt_keys_set(provider, fetched)),
             Command::Federation(op) => self.federation(op),
+            Command::TrialStart(trial) => self.trial_start(trial),
+            Command::TrialEnd(id) => Ok(self.trial_end(*id)),
         }
     }
 

@@ -74,6 +74,8 @@ impl Txn {
         restored.requests.add(&former.requests);
         restored.retired = former.retired.clone();
         restored.staged = None;
+        // A trial is about the policy from which it was made, and its counts are in no snapshot.
+        restored.trial = None;
         // If the restored snapshot has no default intention policy, keep the one of the cluster: without any, each
         // server would use its own configuration, and these may differ. Below the feature level `DEFAULT_POLICY`,
         // always keep it, because older servers drop the snapshot's policy.

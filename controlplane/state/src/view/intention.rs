@@ -5,6 +5,7 @@ use weft_model::catalog::Indexed;
 use weft_model::config_entry::{ConfigEntry, Kind, ServiceIntentions};
 use weft_model::intention::{DefaultPolicy, Intention};
 use weft_model::names::WILDCARD;
+use weft_model::trial::Trial;
 use weft_model::{ServiceName, Topic};
 
 use super::StateView;
@@ -65,6 +66,13 @@ impl StateView<'_> {
     pub fn default_policy(&self) -> Option<DefaultPolicy> {
         self.note(Topic::DefaultPolicy);
         self.state.default_policy.as_ref().map(|policy| *policy.value)
+    }
+
+    /// The running trial of intentions.
+    #[must_use]
+    pub fn trial(&self) -> Option<Indexed<Trial>> {
+        self.note(Topic::Trial);
+        self.state.trial.clone()
     }
 
     fn entry_intentions(&self, destination: &str) -> impl Iterator<Item = Intention> {

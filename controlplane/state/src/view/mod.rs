@@ -122,6 +122,7 @@ fn table(topic: &Topic) -> Option<Topic> {
         | Topic::Replication
         | Topic::Imports(_)
         | Topic::Peerings
+        | Topic::Trial
         | Topic::Everything => None,
     }
 }

@@ -2,6 +2,7 @@
 //! that is allowed passes none of their filters.
 
 use weft_mesh::plan::ListenerForm;
+use weft_proto::envoy::access_log_entry::HttpAccessLogEntry;
 use weft_proto::envoy::accesslog::access_log_filter::FilterSpecifier;
 use weft_proto::envoy::accesslog::{
     AccessLog, AccessLogFilter, AndFilter, ExtensionFilter, RuntimeFilter, access_log, extension_filter,
@@ -12,9 +13,11 @@ use weft_proto::envoy::extension::grpc_access_log::{
     CommonGrpcAccessLogConfig, HttpGrpcAccessLogConfig, TcpGrpcAccessLogConfig,
 };
 use weft_proto::envoy::kind::FractionalPercent;
+use weft_proto::google::protobuf::value::Kind;
 use weft_proto::{Any, any};
 
 use super::common::{AGENT, grpc_service};
+use super::filter::rbac;
 use super::runtime;
 
 /// The names of the logs.
@@ -23,6 +26,20 @@ pub const TAP: &str = "tap";
 
 /// The header of a proxy's own reply that names the rule which denies the request.
 pub const RULE_HEADER: &str = "x-weft-rule";
+
+/// The prefix of the keys under which the RBAC filter records the result of a trial's shadow rules. It keeps the result
+/// apart from those of audit mode and of earlier trials.
+pub(super) fn trial_prefix(trial: u64) -> String {
+    format!("trial_{trial}_")
+}
+
+/// Whether the candidate of a trial would allow the request of a log entry; `None` if the proxy has not judged it.
+#[must_use]
+pub fn trial_result(entry: &HttpAccessLogEntry, trial: u64) -> Option<bool> {
+    let of_rbac = entry.common_properties.as_ref()?.metadata.as_ref()?.filter_metadata.get(rbac::HTTP)?;
+    let result = of_rbac.fields.get(&format!("{}shadow_engine_result", trial_prefix(trial)))?;
+    Some(matches!(&result.kind, Some(Kind::StringValue(text)) if text == "allowed"))
+}
 
 /// Sends the share of all requests that the runtime layer asks for. Listeners of the form `Uniform` have a log that stays
 /// off, and keep it because they must not change.

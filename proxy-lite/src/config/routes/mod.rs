@@ -39,7 +39,7 @@ use super::{Fault, RequestAttributes, Rules, unpack};
 use forward::ClusterNames;
 use route::Shared;
 
-const RBAC: &str = "envoy.filters.http.rbac";
+pub(crate) const RBAC: &str = "envoy.filters.http.rbac";
 const RULE_NAMES: &str = "weft.rule";
 
 #[derive(Clone, Debug, Default)]
@@ -48,6 +48,8 @@ pub(crate) struct Routes {
     pub(crate) rules: Option<Rules>,
     /// RBAC rules that only count the requests that they would refuse.
     pub(crate) audit: Option<Rules>,
+    /// The prefix of the key under which the tap reports the result of `audit`; `None`: it is not reported.
+    pub(crate) audit_prefix: Option<Arc<str>>,
     /// RBAC rules that only name the rule by which a request is denied.
     pub(crate) denials: Option<Rules>,
     pub(crate) list: Vec<Arc<Route>>,
@@ -79,10 +81,10 @@ impl Routes {
         {
             return Err(format!("typed_per_filter_config of {filter} is not supported for a virtual host"));
         }
-        let ((rules, audit), (None, denials)) = (rules(host, RBAC)?, rules(host, RULE_NAMES)?) else {
+        let ((rules, audit, audit_prefix), (None, denials, _)) = (rules(host, RBAC)?, rules(host, RULE_NAMES)?) else {
             return Err(format!("the filter {RULE_NAMES} can only have shadow rules"));
         };
-        Ok(Self { list: routes.collect::<Result<_, _>>()?, clusters: names.list, rules, audit, denials })
+        Ok(Self { list: routes.collect::<Result<_, _>>()?, clusters: names.list, rules, audit, audit_prefix, denials })
     }
 
     /// The first route that matches a request.
@@ -95,13 +97,17 @@ impl Routes {
     }
 }
 
-/// The rules and the shadow rules of a virtual host for an RBAC filter.
-fn rules(host: &VirtualHost, filter: &str) -> Result<(Option<Rules>, Option<Rules>), Fault> {
-    let Some(config) = host.typed_per_filter_config.get(filter) else { return Ok((None, None)) };
+/// The rules of an RBAC filter, its shadow rules, and their prefix.
+type FilterRules = (Option<Rules>, Option<Rules>, Option<Arc<str>>);
+
+/// The configuration of a virtual host for an RBAC filter.
+fn rules(host: &VirtualHost, filter: &str) -> Result<FilterRules, Fault> {
+    let Some(config) = host.typed_per_filter_config.get(filter) else { return Ok((None, None, None)) };
     let own = unpack::<RbacPerRoute>(config)?.rbac.ok_or("RBAC cannot be disabled for a virtual host")?;
     if own.matcher.is_some() || own.shadow_matcher.is_some() {
         return Err("RBAC matchers are not supported".to_owned());
     }
     let read = |rules: &Option<Rbac>| rules.as_ref().map(Rules::read).transpose();
-    Ok((read(&own.rules)?, read(&own.shadow_rules)?))
+    let prefix = Some(own.shadow_rules_stat_prefix.as_str()).filter(|prefix| !prefix.is_empty());
+    Ok((read(&own.rules)?, read(&own.shadow_rules)?, prefix.map(Arc::from)))
 }

@@ -5,6 +5,7 @@
 //! ```
 
 mod files;
+mod trial;
 
 use std::io::Write as _;
 
@@ -21,6 +22,10 @@ use crate::input;
 use crate::output::{self, Format, FormatFlag, plain, printable};
 use crate::wait::WaitFlags;
 use files::{Entries, MARK};
+use trial::TrialFlags;
+
+/// The exit code if a trial exceeds its budget, or its result is not known.
+const TRIAL_FAILED: u8 = 2;
 
 /// Write the config entries of files and folders in one transaction
 ///
@@ -32,6 +37,7 @@ use files::{Entries, MARK};
 Examples:
   weft apply -f policies/ --dry-run
   weft apply -f policies/ --mark shop --prune --note 'release 81'
+  weft apply -f policies/ --trial 10m --max-refused 0
   weft apply -f policies/ --out plan.json        # review the plan, then:
   weft apply plan.json")]
 pub(crate) struct Apply {
@@ -53,6 +59,8 @@ pub(crate) struct Apply {
     /// Delete the entries that have the mark and are in no file
     #[arg(long, requires = "mark")]
     prune: bool,
+    #[command(flatten)]
+    trial: TrialFlags,
     #[command(flatten)]
     note: NoteFlag,
     #[command(flatten)]
@@ -84,6 +92,15 @@ impl Apply {
             Format::Pretty => output::print(&changes::plan(&plan))?,
         }
         let changing = planned(&steps, &plan);
+        if let Some(report) = self.trial.run(&client, client.put("/v1/txn").json(body(&changing))).await? {
+            match self.format.format {
+                Format::Json => output::print_json(&report)?,
+                Format::Pretty => output::print(&trial::listing(&report))?,
+            }
+            if !trial::has_passed(&report) {
+                return Ok(TRIAL_FAILED);
+            }
+        }
         if let Some(file) = &self.out {
             save(file, &changing).context(format!("cannot write {file}"))?;
             return self.say(&format!("The plan is saved. To write it: weft apply {file}"));

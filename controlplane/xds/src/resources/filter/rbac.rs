@@ -21,6 +21,7 @@ use weft_proto::envoy::route::header_matcher::HeaderMatchSpecifier;
 use weft_proto::{Any, any};
 
 use super::{FilterSettings, Listener, jwt_authn};
+use crate::resources::agent_log;
 use crate::resources::common::{self, exact, matching, string_matcher};
 
 pub(in crate::resources) const HTTP: &str = "envoy.filters.http.rbac";
@@ -52,6 +53,7 @@ pub(in crate::resources) fn http_rules(authorization: &Authorization) -> Any {
     let rbac = http::rbac::Rbac {
         rules: Some(rules(authorization)),
         shadow_rules: authorization.audit.as_deref().map(rules),
+        shadow_rules_stat_prefix: authorization.trial.map(agent_log::trial_prefix).unwrap_or_default(),
         ..http::rbac::Rbac::default()
     };
     any(&http::rbac::RbacPerRoute { rbac: Some(rbac) })

@@ -1,0 +1,93 @@
+//! Trials: what the intentions of a transaction would do to live traffic.
+//!
+//! ```text
+//! PUT /v1/txn?trial ─> candidate ─> Trial in the state ─xDS─> shadow rules and tap of the sidecars
+//! GET /v1/weft/trial/<id> <─ counts of all servers <─ access logs with the result of the shadow rules ─┘
+//! ```
+
+mod budget;
+mod report;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::Value;
+use weft_model::acl::{AccessLevel, Permission};
+use weft_model::trial::Trial;
+use weft_model::{Command, GoDuration};
+use weft_state::{State, StateView};
+
+use crate::answer::{Answer, Outcome};
+use crate::call::Call;
+use crate::error::ApiError;
+use crate::query::go_uint;
+use budget::Budget;
+
+const DURATION_MAX: Duration = Duration::from_secs(24 * 3600);
+
+/// How long a trial lasts beyond its duration, so that its client can read the result.
+const GRACE: Duration = Duration::from_secs(60);
+
+/// The size limit of the intentions of a trial, as JSON.
+const BYTES_MAX: usize = 1 << 20;
+
+/// Starts a trial of the candidate `after`, and answers with its first report, or with `null` if no service would
+/// enforce other intentions. The token has the permissions for the write.
+pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> Outcome {
+    let (duration, budget, based_on) = (duration(call.query.text("trial"))?, Budget::of(call)?, before.index());
+    let after = Arc::new(after);
+    call.check_invariants(&before, &after).await?;
+    let services = call.host.provers.read(move || weft_mesh::trial::services(&before, &after)).await?;
+    let services = services.map_err(ApiError::bad_request)?;
+    if services.is_empty() {
+        return Ok(Answer::json(Value::Null));
+    }
+    if !serde_json::to_vec(&services).is_ok_and(|json| json.len() <= BYTES_MAX) {
+        return Err(ApiError::bad_request("the intentions of the trial's services exceed 1 MiB: try a smaller change"));
+    }
+    let since = weft_clock::now();
+    let trial = Trial { services, based_on, since, until: since.plus(duration + GRACE) };
+    require(call, &trial, AccessLevel::Write)?;
+    call.propose(Command::TrialStart(Box::new(trial.clone()))).await?;
+    let state = call.host.store.current();
+    let started = StateView::new(&state).trial().filter(|started| *started.value == trial);
+    let id = started.ok_or_else(|| ApiError::failed("another client has ended the trial"))?.create_index;
+    Ok(Answer::json(report::report(call, &state, id, &trial, &budget).await?))
+}
+
+/// Returns the counts of the running trial, and whether they keep the budget in the query.
+pub(crate) async fn get(call: Call) -> Outcome {
+    let budget = Budget::of(&call)?;
+    let (state, id, trial) = running(&call, AccessLevel::Read).await?;
+    Ok(Answer::json(report::report(&call, &state, id, &trial, &budget).await?))
+}
+
+/// Ends the running trial.
+pub(crate) async fn end(call: Call) -> Outcome {
+    let (_, id, _) = running(&call, AccessLevel::Write).await?;
+    call.propose(Command::TrialEnd(id)).await?;
+    Ok(Answer::json(true))
+}
+
+/// The current state, and the ID and the value of the trial that the path names.
+async fn running(call: &Call, wanted: AccessLevel) -> Result<(Arc<State>, u64, Arc<Trial>), ApiError> {
+    let invalid = |_| ApiError::bad_request(format!("trial {:?} is invalid: expected its ID, a number", call.rest));
+    let id = go_uint(&call.rest).map_err(invalid)?;
+    call.require_primary()?;
+    let state = call.caught_up().await?;
+    let trial = StateView::new(&state).trial().filter(|trial| trial.create_index == id);
+    let trial = trial.ok_or_else(|| ApiError::not_found(format!("trial {id} is not running")))?.value;
+    require(call, &trial, wanted)?;
+    Ok((state, id, trial))
+}
+
+/// Checks the access to the intentions of all services of a trial.
+fn require(call: &Call, trial: &Trial, wanted: AccessLevel) -> Result<(), ApiError> {
+    trial.services.keys().try_for_each(|name| call.require_now(&Permission::Intention(name.to_string(), wanted)))
+}
+
+fn duration(text: &str) -> Result<Duration, ApiError> {
+    let duration = GoDuration::parse(text).ok().map(|duration| duration.0);
+    let invalid = || ApiError::bad_request(format!("trial {text:?} is invalid: expected a duration from 1s to 24h"));
+    duration.filter(|duration| (Duration::from_secs(1)..=DURATION_MAX).contains(duration)).ok_or_else(invalid)
+}

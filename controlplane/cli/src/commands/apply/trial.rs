@@ -1,0 +1,124 @@
+//! Tries the intentions of a transaction on live traffic before they are written.
+
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::time::{sleep, timeout};
+use weft_model::GoDuration;
+
+use crate::client::{Client, Request};
+use crate::commands::lock::signals;
+use crate::failure::{Context, Failure};
+use crate::figures::{caller, rows};
+use crate::output::{self, plain};
+
+/// How long the proxies may take to begin reporting, and how often the command asks for that.
+const START_MAX: Duration = Duration::from_secs(15);
+const POLL_PAUSE: Duration = Duration::from_millis(250);
+
+/// How long the last requests take to reach the servers: Envoy sends its log once a second.
+const LAST_REPORTS: Duration = Duration::from_millis(1500);
+
+/// The flags for a trial and its budget.
+#[derive(Debug, clap::Args)]
+pub(super) struct TrialFlags {
+    /// First let the sidecars judge live requests by the new intentions for this time; write only if the budget is kept
+    #[arg(long, value_name = "DURATION", value_parser = GoDuration::parse)]
+    trial: Option<GoDuration>,
+    /// Number of calls that the trial may find refused, or a share such as 0.1% [default: 0]
+    #[arg(long, value_name = "BUDGET", requires = "trial")]
+    max_refused: Option<String>,
+    /// Apply the budget to each pair of services, instead of all together
+    #[arg(long, requires = "trial")]
+    per_pair: bool,
+    /// Number of calls that the trial has to judge [default: 1000]
+    #[arg(long, value_name = "NUMBER", requires = "trial")]
+    min_requests: Option<u64>,
+}
+
+impl TrialFlags {
+    /// Runs the trial that the flags ask for, and returns its last report; `None` without the flag. `transaction` is the
+    /// request that would write the entries.
+    pub(super) async fn run(&self, client: &Client, transaction: Request<'_>) -> Result<Option<Value>, Failure> {
+        let Some(duration) = self.trial else { return Ok(None) };
+        let (mut interrupted, mut terminated) = signals()?;
+        // A server that knows no trials would write the entries without `dry-run`.
+        let start = self.with_budget(transaction).param("dry-run", "").param("trial", &duration.to_string());
+        let first = start.fetch().await.context("Error starting the trial")?;
+        let Some(id) = first["ID"].as_u64() else {
+            return if first.is_null() {
+                Ok(Some(first))
+            } else {
+                Err(Failure::new("The server has no trials: upgrade it"))
+            };
+        };
+        eprintln!("Trial {id} runs for {duration}.");
+        let path = format!("/v1/weft/trial/{id}");
+        let report = tokio::select! {
+            report = self.watch(client, &path, duration.0) => report,
+            _ = interrupted.recv() => Err(Failure::new("The trial was interrupted; nothing was written")),
+            _ = terminated.recv() => Err(Failure::new("The trial was terminated; nothing was written")),
+        };
+        if let Err(error) = client.delete(&path).send_optional().await {
+            eprintln!("Error ending the trial, which ends by itself at {}: {error}", plain(&first["Until"]));
+        }
+        report.map(Some)
+    }
+
+    async fn watch(&self, client: &Client, path: &str, duration: Duration) -> Result<Value, Failure> {
+        let report = async || self.with_budget(client.get(path)).fetch().await.context("Error reading the trial");
+        let all_report = async {
+            while report().await.is_ok_and(|report| report["Reporting"] != report["Proxies"]) {
+                sleep(POLL_PAUSE).await;
+            }
+        };
+        // The last report names the proxies that are still missing then.
+        drop(timeout(START_MAX, all_report).await);
+        sleep(duration + LAST_REPORTS).await;
+        report().await
+    }
+
+    fn with_budget<'a>(&self, request: Request<'a>) -> Request<'a> {
+        request
+            .param_if("max-refused", self.max_refused.as_deref())
+            .param_if("per-pair", self.per_pair.then_some("true"))
+            .param_if("min-requests", self.min_requests.map(|count| count.to_string()).as_deref())
+    }
+}
+
+/// Whether the entries may be written. A report is `null` if no trial was needed.
+pub(super) fn has_passed(report: &Value) -> bool {
+    report.is_null() || report["Result"] == "passed"
+}
+
+/// The report of a trial as text.
+pub(super) fn listing(report: &Value) -> String {
+    if report.is_null() {
+        return "No trial is needed: no service in the mesh gets other intentions.".to_owned();
+    }
+    let [reporting, proxies, requests, refused, allowed] =
+        ["Reporting", "Proxies", "Requests", "Refused", "Allowed"].map(|key| &report[key]);
+    let row = |pair: &Value| {
+        let is_tcp = pair["Protocol"] == "tcp";
+        let examples: Vec<_> = rows(&pair["Examples"]).iter().map(plain).collect();
+        [
+            format!("  {} -> {}", caller(pair), plain(&pair["To"])),
+            format!("{} of {} refused", pair["Refused"], pair["Requests"]),
+            format!("{} allowed", pair["Allowed"]),
+            if is_tcp { "connections of the last hour".to_owned() } else { examples.join(", ") },
+        ]
+    };
+    let pairs = output::table(&rows(&report["Pairs"]).iter().map(row).collect::<Vec<_>>());
+    let reasons = rows(&report["Reasons"]).iter().map(plain).collect::<Vec<_>>().join("; ");
+    let result = match report["Result"].as_str() {
+        Some("passed") => "The trial has passed.".to_owned(),
+        Some("exceeded") => format!("Nothing was written: {reasons}."),
+        Some(_) | None => {
+            format!("Nothing was written, because the result is not known: {}.", output::printable(&reasons))
+        }
+    };
+    format!(
+        "Trial on {reporting} of {proxies} proxies: of {requests} calls, {refused} more would be refused and {allowed} more \
+         allowed.\n{pairs}{result}"
+    )
+}

@@ -1,0 +1,129 @@
+//! A trial refuses nothing, and counts exactly the requests that the committed intentions then refuse or allow.
+
+use serde_json::{Value, json};
+
+use crate::harness::{Agent, Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, run, until, until_ok};
+
+/// The method, the path, the tenant and the number of the requests.
+const TRAFFIC: [(&str, &str, &str, usize); 5] = [
+    ("GET", "/orders", "blue", 20),
+    ("GET", "/orders", "red", 3),
+    ("GET", "/export?secret", "blue", 7),
+    ("POST", "/orders", "blue", 5),
+    ("POST", "/orders", "red", 2),
+];
+
+fn intentions(permissions: &Value) -> Value {
+    json!({"Kind": "service-intentions", "Name": "api", "Sources": [{"Name": "web", "Permissions": permissions}]})
+}
+
+fn candidate() -> Value {
+    intentions(&json!([
+        {"Action": "deny", "HTTP": {"Header": [{"Name": "x-tenant", "Exact": "red"}]}},
+        {"Action": "allow", "HTTP": {"PathPrefix": "/orders"}},
+    ]))
+}
+
+/// Sends the traffic, and returns for each request whether it was refused.
+async fn refused(mesh: &Mesh) -> Vec<bool> {
+    let (mut client, mut refused) = (Http1::to(mesh.upstream), Vec::new());
+    for (method, path, tenant, count) in TRAFFIC {
+        for _ in 0..count {
+            let status = client.send(method, path, &[("x-tenant", tenant)]).await.unwrap().status;
+            assert!([200, 403].contains(&status), "{status}");
+            refused.push(status == 403);
+        }
+    }
+    refused
+}
+
+async fn until_in_force(agent: &Agent, index: &Value) {
+    until("the change is in force", 10 * SECOND, async || {
+        let proxies = agent.get(&format!("/v1/weft/proxies?all&index={index}")).await;
+        proxies["InForce"] == proxies["Total"]
+    })
+    .await;
+}
+
+async fn write(agent: &Agent, entry: &Value) {
+    agent.write_config(entry).await;
+    until_in_force(agent, &agent.get("/v1/config/service-intentions/api").await["ModifyIndex"]).await;
+}
+
+async fn the_count_equals_the_later_refusals(own: OwnProxy) -> Mesh {
+    let mesh = Plan::of(Protocol::Http).denying().with_own(own).start().await;
+    let agent = &mesh.agent;
+    // With a header in both versions, the commit does not replace Envoy's listener.
+    let reads = json!({"Methods": ["GET"], "Header": [{"Name": "x-tenant", "Present": true}]});
+    write(agent, &intentions(&json!([{"Action": "allow", "HTTP": reads}]))).await;
+    let before = refused(&mesh).await;
+
+    let transaction = json!([{"Config": {"Verb": "set", "Entry": candidate()}}]).to_string();
+    let started = agent.send("PUT", "/v1/txn?trial=1h", transaction.clone()).await.json();
+    let path = format!("/v1/weft/trial/{}", started["ID"]);
+    let second = agent.send("PUT", "/v1/txn?trial=1h", transaction).await;
+    assert!(second.text().contains("is still running"), "{}", second.text());
+    until_in_force(agent, &started["ID"]).await;
+    until("the sidecar reports", 10 * SECOND, async || agent.get(&path).await["Reporting"] == 1).await;
+    assert_eq!(refused(&mesh).await, before, "a trial changes no decision");
+    let (report, _) = until_ok("all requests are counted", 10 * SECOND, async || {
+        let report = agent.get(&path).await;
+        if report["Requests"] == before.len() { Ok(report) } else { Err(report.to_string()) }
+    })
+    .await;
+    assert_eq!(report["Pairs"][0]["Examples"], json!(["GET /orders", "GET /export"]));
+    for (budget, result) in [
+        ("max-refused=9&min-requests=1", "exceeded"),
+        ("max-refused=10&min-requests=37", "passed"),
+        ("max-refused=10&min-requests=38", "unknown"),
+        ("max-refused=27%25&per-pair&min-requests=1", "exceeded"),
+        ("max-refused=28%25&min-requests=1", "passed"),
+    ] {
+        assert_eq!(agent.get(&format!("{path}?{budget}")).await["Result"], result, "{budget}");
+    }
+
+    write(agent, &candidate()).await;
+    let outdated = agent.get(&format!("{path}?max-refused=10&min-requests=1")).await;
+    assert_eq!(outdated["Reasons"], json!(["the policy of its services has changed during the trial"]));
+    agent.delete(&path).await;
+    let after = refused(&mesh).await;
+    let count = |change| before.iter().zip(&after).filter(|(was, is)| (**was, **is) == change).count();
+    assert_eq!(json!([report["Refused"], report["Allowed"]]), json!([count((false, true)), count((true, false))]));
+    assert_eq!(json!([report["Refused"], report["Allowed"]]), json!([10, 5]));
+    mesh
+}
+
+#[tokio::test]
+async fn envoy_counts_the_later_refusals() {
+    the_count_equals_the_later_refusals(OwnProxy::Neither).await;
+}
+
+#[tokio::test]
+async fn the_own_proxy_counts_the_later_refusals_and_apply_keeps_the_budget() {
+    let mesh = the_count_equals_the_later_refusals(OwnProxy::Both).await;
+    let file = mesh.scratch.path().join("api.json");
+    std::fs::write(&file, intentions(&json!([{"Action": "allow", "HTTP": {"PathPrefix": "/"}}])).to_string()).unwrap();
+    let (file, address) = (file.to_str().unwrap(), mesh.agent.address());
+    for (needed, code, permissions) in [("1", 2, 2), ("0", 0, 1)] {
+        let applied =
+            run(&["apply", "-f", file, "--trial=1s", "--min-requests", needed, "--http-addr", &address]).await;
+        assert_eq!(applied.code, code, "{}{}", applied.stdout, applied.stderr);
+        let stored = mesh.agent.get("/v1/config/service-intentions/api").await;
+        assert_eq!(stored["Sources"][0]["Permissions"].as_array().unwrap().len(), permissions);
+    }
+}
+
+#[tokio::test]
+async fn the_connections_of_the_past_count_for_a_tcp_service() {
+    let mesh = Plan::of(Protocol::Tcp).denying().with_own(OwnProxy::Both).start().await;
+    let entry = json!({"Kind": "service-intentions", "Name": "api", "Sources": [{"Name": "cron", "Action": "allow"}]});
+    let transaction = json!([{"Config": {"Verb": "set", "Entry": entry}}]).to_string();
+    let id = &mesh.agent.send("PUT", "/v1/txn?trial=1h", transaction).await.json()["ID"];
+    mesh.call().await.unwrap();
+    until_ok("the connections of web exceed the budget", 30 * SECOND, async || {
+        let report = mesh.agent.get(&format!("/v1/weft/trial/{id}")).await;
+        let found = json!([report["Result"], report["Pairs"][0]["From"], report["Pairs"][0]["Protocol"]]);
+        if found == json!(["exceeded", "web", "tcp"]) { Ok(()) } else { Err(report.to_string()) }
+    })
+    .await;
+}

@@ -1,0 +1,36 @@
+//! A trial: intentions that are not committed yet, by which sidecars judge live requests without enforcing the result.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::intention::Intention;
+use crate::{ServiceName, Timestamp};
+
+/// The trial of a datacenter. Its ID is the log index at which it has started.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Trial {
+    /// The services whose intentions would change.
+    pub services: BTreeMap<ServiceName, TrialService>,
+    /// The log index of the state from which the candidate was made.
+    pub based_on: u64,
+    pub since: Timestamp,
+    /// The time from which the leader ends the trial, if its client has not.
+    pub until: Timestamp,
+}
+
+/// A service in a trial.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct TrialService {
+    /// The intentions that the service would enforce, sorted by precedence.
+    pub intentions: Vec<Intention>,
+    /// Only the sidecars of HTTP services judge: a change of the rules for TCP would close all connections.
+    pub is_http: bool,
+}
+
+impl Trial {
+    /// The services whose sidecars judge requests.
+    pub fn http_services(&self) -> impl Iterator<Item = &ServiceName> {
+        self.services.iter().filter(|(_, service)| service.is_http).map(|(name, _)| name)
+    }
+}
