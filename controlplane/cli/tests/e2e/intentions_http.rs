@@ -133,7 +133,13 @@ async fn with_default_deny_a_request_without_a_matching_permission_is_denied() {
 /// A deny rule for a header value must match even if the header is sent twice with different values.
 #[tokio::test]
 async fn a_repeated_header_does_not_bypass_a_deny() {
-    let mesh = Plan::of(Protocol::Http).start().await;
+    repeated_headers_are_denied(OwnProxy::Neither).await;
+    repeated_headers_are_denied(OwnProxy::Callee).await;
+}
+
+async fn repeated_headers_are_denied(own: OwnProxy) {
+    let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+    let web = Identity::of_service(&mesh.agent, "web").await;
     let role = |how: &str, value: &str| json!([{ "Name": "x-role", how: value }]);
     for (header, values) in [
         (role("Exact", "guest"), ["guest", "other"]),
@@ -146,6 +152,13 @@ async fn a_repeated_header_does_not_bypass_a_deny() {
         expect(&mesh, 403, "GET", "/", &[("x-role", "guest")]).await;
         let twice = [("x-role", values[0]), ("x-role", values[1])];
         assert_eq!(fresh(&mesh, "GET", "/", &twice).await, Ok(403), "{header} with {values:?}");
+        // One line is not ASCII, in UTF-8 and in Latin-1, and the other one is harmless.
+        for letter in ["é".as_bytes(), b"\xe9"] {
+            let head = b"GET / HTTP/1.1\r\nhost: api\r\nx-role: other\r\nx-role: guest,".as_slice();
+            let mut direct = Handshake::dial_13(mesh.api.public, Some(&web)).await.unwrap();
+            let answer = direct.request(&[head, letter, b"\r\n\r\n"].concat()).await.unwrap();
+            assert!(answer.starts_with("HTTP/1.1 403"), "{header} with {letter:?}: {answer}");
+        }
         assert_eq!(fresh(&mesh, "GET", "/", &[("x-role", "host")]).await, Ok(200), "{header}");
     }
 }

@@ -16,6 +16,9 @@ use crate::text::{Form, Text};
 /// it.
 pub(super) const ASCII: &str = "[\\x00-\\x7f]*";
 
+/// A regular expression for text that is not ASCII. An Envoy that reads expressions as UTF-8 matches only valid UTF-8.
+const NOT_ASCII: &str = "[\\x00-\\x7f]*[^\\x00-\\x7f](?s:.)*";
+
 /// The condition under which an intention's permission matches a request. A permission without HTTP conditions, which
 /// validation rejects, matches every request if it denies, and none if it allows.
 pub(super) fn permission(permission: &Permission, guard_paths: bool) -> Expr {
@@ -109,8 +112,8 @@ pub(super) fn header_criterion(header: &HeaderPermission) -> Option<(Form, &str)
     forms.into_iter().find(|(_, value)| !value.is_empty()).map(|(form, value)| (form, value.as_str()))
 }
 
-/// A condition on a header that is true if any element of its comma-separated value matches, or if the value is not
-/// ASCII.
+/// A condition on a header that is true if any element of its comma-separated value matches, or if one of its lines
+/// is not ASCII.
 fn lenient(name: &str, text: Text) -> Expr {
     let element = match text.form {
         // The elements of the header value need no check of their own: a substring of an element is also a substring of
@@ -122,10 +125,11 @@ fn lenient(name: &str, text: Text) -> Expr {
         Form::Suffix => literal(&text).map(|value| format!("{ASCII}{value}")),
     };
     let listed = element.map(|element| Text::regex(format!("(?:{ASCII},[ \\t]*)?(?:{element})(?:[ \\t]*,{ASCII})?")));
+    // True if no line is ASCII, also for bytes that are not UTF-8.
     let unreadable = Expr::all(vec![Expr::HeaderPresent(name.to_owned()), header(name, Text::regex(ASCII)).not()]);
     let mut ways = vec![header(name, text)];
     ways.extend(listed.map(|text| header(name, text)));
-    ways.push(unreadable);
+    ways.extend([header(name, Text::regex(NOT_ASCII)), unreadable]);
     Expr::any(ways)
 }
 

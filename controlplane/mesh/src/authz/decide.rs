@@ -98,8 +98,7 @@ fn header_matches(header: &HeaderPermission, denies: bool, request: &Request) ->
     let fits = |text: &[u8]| fits(form, wanted, header.ignore_case, text);
     // Whether any line of the header matches the permission; `doubt` is the result for uncertain cases.
     let any = |doubt: bool| {
-        let unreadable =
-            doubt && form != Form::Contains && !lines.is_empty() && !lines.iter().any(|line| line.is_ascii());
+        let unreadable = doubt && form != Form::Contains && lines.iter().any(|line| !line.is_ascii());
         let fits = |text: &[u8]| fits(text).unwrap_or(doubt);
         unreadable || lines.iter().any(|line| fits(line) || (doubt && line.is_ascii() && elements(line).any(fits)))
     };
