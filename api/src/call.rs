@@ -164,7 +164,7 @@ impl Call {
     /// writes, that answers the request instead.
     pub(crate) async fn propose(&self, command: Command) -> Result<Reply, ApiError> {
         if let Some(policy) = &self.policy {
-            policy.proposing(&command);
+            policy.proposing(&command)?;
         }
         if self.host.store.current().is_for_primary(&command)
             && !mutant::active(Mutant::CopyAcceptsWrites)

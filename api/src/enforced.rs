@@ -5,8 +5,8 @@
 //! Command ─topics─> WrittenPolicy ─(applied)─> index of the change ─ledgers of all servers─> 200, or 202 with a report
 //! ```
 //!
-//! The status is never 5xx after the commit, because clients repeat such requests. Each datacenter answers for its own
-//! proxies: a secondary waits for its copy of the write.
+//! The server that has committed a write answers with no status 5xx, because clients repeat such requests. Each datacenter
+//! answers for its own proxies: a secondary waits for its copy of the write.
 
 use std::sync::Arc;
 
@@ -15,19 +15,25 @@ use http::header::{ACCEPT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderName};
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use weft_model::command::IntentionKey;
-use weft_model::{Command, Topic, TxnOp};
+use weft_model::config_entry::Kind;
+use weft_model::feature::REVISIONS;
+use weft_model::names::WILDCARD;
+use weft_model::{Command, ServiceName, Topic, TxnOp};
 use weft_state::State;
 
 use crate::answer::{Answer, Layout, Outcome};
 use crate::call::Call;
 use crate::datacenter::{self, REPLICATED};
 use crate::error::ApiError;
-use crate::host::Host;
+use crate::host::{Change, Host};
 use crate::v1::changes::{ChangeReport, ENFORCED, Wait};
 
 const CHANGE: HeaderName = HeaderName::from_static("x-weft-change");
+const SINCE: HeaderName = HeaderName::from_static("x-weft-change-since");
 const PARAMETER: &str = "enforced";
+const CUT: &str = "cut";
 
 /// The largest response of a write that a report repeats.
 const RESULT_MAX: usize = 1 << 20;
@@ -41,12 +47,25 @@ struct Written {
     topics: Vec<Topic>,
     /// An upper bound of the write's Raft index; `None` if the write has not taken effect.
     committed_until: Option<u64>,
+    /// Whether the request asks for a cut of connections.
+    cuts: bool,
 }
 
 impl WrittenPolicy {
-    /// Records the policy that a command names.
-    pub(crate) fn proposing(&self, command: &Command) {
-        self.0.lock().topics = topics(command);
+    /// Records the policy that a command names. Refuses a cut of connections if that is no intention.
+    pub(crate) fn proposing(&self, command: &Command) -> Result<(), ApiError> {
+        let mut written = self.0.lock();
+        written.topics = topics(command);
+        if written.cuts && written.guarded_services().is_empty() {
+            let expected = "a write of the default policy, or of intentions by the name of their destination";
+            return Err(ApiError::bad_request(format!("Invalid ?{CUT}: expected {expected}")));
+        }
+        Ok(())
+    }
+
+    /// Records the policy that the operations of a dry run name.
+    pub(crate) fn planning(&self, ops: &[TxnOp]) {
+        self.0.lock().topics = ops.iter().filter_map(topic_of_operation).collect();
     }
 
     /// Records that the command has taken effect at this Raft index.
@@ -54,23 +73,35 @@ impl WrittenPolicy {
         self.0.lock().committed_until = Some(index);
     }
 
-    /// Records a write of the CA's configuration.
-    pub(crate) fn wrote_ca(&self) {
-        *self.0.lock() = Written { topics: vec![Topic::Ca], committed_until: Some(u64::MAX) };
-    }
-
-    /// Records that these topics have the wanted values already, so that the request waits for their last change.
+    /// Records that these topics have the wanted values, so that the request waits for their last change.
     pub(crate) fn found_written(&self, topics: Vec<Topic>) {
-        *self.0.lock() = Written { topics, committed_until: Some(u64::MAX) };
+        self.0.lock().topics = topics;
+        self.committed(u64::MAX);
     }
 
-    /// The index of the change: the newest one at which something that the write names was changed. So a write that is
-    /// repeated waits for the effect of the first one. `None` if the request has written no policy.
-    fn index(&self, state: &State) -> Option<u64> {
+    /// The last changes of what the write names. So a write that is repeated waits for the effect of the first one. `None`
+    /// if the request has written no policy.
+    fn change(&self, state: &State) -> Option<Change> {
         let written = self.0.lock();
-        let newest = written.topics.iter().map(|topic| state.touched_at(topic)).max()?;
+        let indexes = || written.topics.iter().map(|topic| state.touched_at(topic));
         // What has never existed has no index.
-        Some(if newest == 0 { state.index() } else { newest }.min(written.committed_until?))
+        let index = Some(indexes().max()?).filter(|index| *index > 0).unwrap_or(state.index());
+        let index = index.min(written.committed_until?);
+        Some(Change { index, since: indexes().filter(|index| *index > 0).fold(index, u64::min) })
+    }
+}
+
+impl Written {
+    /// The services whose intentions the write names. The default policy stands for all services.
+    #[allow(clippy::wildcard_enum_match_arm, reason = "the other topics do not decide who may call")]
+    fn guarded_services(&self) -> Vec<ServiceName> {
+        let service = |topic: &Topic| match topic {
+            Topic::Intentions(service) => Some(service.clone()),
+            Topic::ConfigEntry(Kind::ServiceIntentions, service) => Some(service.as_str().into()),
+            Topic::DefaultPolicy => Some(WILDCARD.into()),
+            _ => None,
+        };
+        self.topics.iter().filter_map(service).collect()
     }
 }
 
@@ -100,8 +131,10 @@ fn topic_of_operation(op: &TxnOp) -> Option<Topic> {
 pub(crate) struct PolicyWrite {
     host: Arc<Host>,
     written: Arc<WrittenPolicy>,
-    /// With `enforced`: the wait, and the request, whose token decides which proxies the report names.
+    /// With `enforced` or `cut`: the wait, and the request, whose token decides which proxies the report names.
     wait: Option<(Wait, Box<Call>)>,
+    /// Whether the request has `enforced`, and so expects a report.
+    reports: bool,
 }
 
 impl PolicyWrite {
@@ -109,18 +142,30 @@ impl PolicyWrite {
     /// writes no policy.
     pub(crate) fn of(call: &Call) -> Result<Option<Self>, ApiError> {
         let Some(written) = call.policy.clone() else { return Ok(None) };
-        let wait = Wait::of(call, PARAMETER)?.map(|wait| (wait, Box::new(call.clone())));
-        Ok(Some(Self { host: Arc::clone(&call.host), written, wait }))
+        let cuts = call.flag(CUT)?;
+        if cuts && (call.query.has("dry-run") || call.query.has("trial")) {
+            return Err(ApiError::bad_request(format!("Invalid ?{CUT}: a dry run closes no connections")));
+        }
+        if cuts && call.host.store.current().level() < REVISIONS {
+            return Err(call.too_early("a cut of connections", REVISIONS));
+        }
+        written.0.lock().cuts = cuts;
+        let reports = call.query.has(PARAMETER);
+        let wait = (reports || cuts).then(|| Wait::of(call, PARAMETER)).transpose()?;
+        let wait = wait.map(|wait| (wait, Box::new(call.clone())));
+        Ok(Some(Self { host: Arc::clone(&call.host), written, wait, reports }))
     }
 
     /// Lets the primary datacenter write, and answers for the proxies of this one.
     pub(crate) async fn forward(self, primary: &str, mut head: Parts, body: Bytes) -> Outcome {
         if self.wait.is_some() {
             datacenter::remove_parameter(&mut head, PARAMETER);
+            datacenter::remove_parameter(&mut head, CUT);
             head.headers.remove(ACCEPT_ENCODING);
         }
         let mut answer = datacenter::forward_to_primary(&self.host, primary, head, body).await?;
         // The indexes of the primary mean nothing here.
+        answer.headers_mut().remove(SINCE);
         if answer.headers_mut().remove(CHANGE).is_none() {
             return Ok(answer);
         }
@@ -133,13 +178,37 @@ impl PolicyWrite {
 
     /// Names the change in the response to the write, and waits for the proxies if the request asks for it.
     pub(crate) async fn finish(self, mut answer: Answer) -> Answer {
-        let Some(index) = self.written.index(&self.host.store.current()) else { return answer };
-        answer.headers_mut().insert(CHANGE, HeaderValue::from(index));
-        let Some((wait, call)) = self.wait else { return answer };
-        let report = ChangeReport::of(&call, index, wait.duration).await;
+        let Some(change) = self.written.change(&self.host.store.current()) else { return answer };
+        name(&mut answer, change);
+        let Some((wait, call)) = &self.wait else { return answer };
+        let deadline = Instant::now() + wait.duration;
+        let mut report = ChangeReport::of(call, change, wait.duration).await;
+        if self.written.0.lock().cuts {
+            // The cut follows the new rules, so that a caller who connects again meets them.
+            let command = Command::ConnectionsCut(self.written.0.lock().guarded_services());
+            let Ok((index, _)) =
+                self.host.store.propose_proven(Some(call.author()), String::new(), command, None).await
+            else {
+                return incomplete(answer, ChangeReport::default()).await;
+            };
+            let change = Change { index, since: if report.complete { index } else { change.since } };
+            name(&mut answer, change);
+            report = ChangeReport::of(call, change, deadline.saturating_duration_since(Instant::now())).await;
+        }
+        if !self.reports {
+            return answer;
+        }
         answer.headers_mut().extend(report.counts().map(|counts| (ENFORCED, counts)));
         if report.complete { answer } else { incomplete(answer, report).await }
     }
+}
+
+/// Adds the headers with which a client can ask about a change.
+fn name(answer: &mut Answer, change: Change) {
+    let headers = answer.headers_mut();
+    headers.insert(CHANGE, HeaderValue::from(change.index));
+    headers.remove(SINCE);
+    headers.extend((change.since < change.index).then(|| (SINCE, HeaderValue::from(change.since))));
 }
 
 /// Replaces the body of a write's response by a report that contains it.

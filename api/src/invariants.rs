@@ -10,8 +10,11 @@
 //! decides which commands need a proof, and the proof reads a state that has all earlier writes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use http::StatusCode;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
 use weft_mesh::prove::{self, Breach, Proof};
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::config_entry::{Assertion, AssertionMode, Invariant, Kind};
@@ -28,6 +31,12 @@ use crate::host::Host;
 /// How often a write is proven again because a write at another server came first.
 const ATTEMPTS_MAX: usize = 16;
 const INVARIANTS_MAX: usize = 1000;
+
+/// How long a read waits for the proofs of other reads.
+const TURN_MAX: Duration = Duration::from_secs(5);
+
+/// The size limit of the names in the parameters `override`, which must fit into the note of a revision.
+const OVERRIDES_BYTES_MAX: usize = 400;
 
 /// The right to spend processor time on proofs. Readers have permits of their own, so that they cannot delay writes.
 #[derive(Clone)]
@@ -101,7 +110,9 @@ impl Provers {
         &self,
         prove: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ApiError> {
-        let permit = permit(&self.reads).await;
+        let busy =
+            |_| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "The server is busy with other proofs: try again");
+        let permit = timeout(TURN_MAX, permit(&self.reads)).await.map_err(busy)?;
         let proven = tokio::task::spawn_blocking(move || (prove(), permit).0).await;
         proven.map_err(|_| ApiError::failed("internal error"))
     }
@@ -176,6 +187,10 @@ impl Call {
         let names: Vec<_> = self.query.all("override").collect();
         if !names.is_empty() {
             self.require_now(&Permission::Global(GlobalResource::Operator, AccessLevel::Write))?;
+        }
+        if names.join(", ").len() > OVERRIDES_BYTES_MAX {
+            let text = format!("Invalid ?override: expected names of at most {OVERRIDES_BYTES_MAX} bytes together");
+            return Err(ApiError::bad_request(text));
         }
         Ok(names)
     }

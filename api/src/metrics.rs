@@ -103,6 +103,7 @@ pub(crate) fn area(command: &Command) -> Option<usize> {
         | Command::Level(_)
         | Command::TrialStart(_)
         | Command::TrialEnd(_)
+        | Command::ConnectionsCut(_)
         | Command::DefaultPolicySet { .. } => return None,
     };
     WRITES.iter().position(|known| *known == name)

@@ -75,6 +75,7 @@ pub(crate) fn subjects(command: &Command) -> Vec<Written> {
         | Command::Level(_)
         | Command::TrialStart(_)
         | Command::TrialEnd(_)
+        | Command::ConnectionsCut(_)
         | Command::DefaultPolicySet { .. } => Vec::new(),
     }
 }

@@ -113,7 +113,7 @@ impl Proxy {
         successor: Successor,
         admin: OwnedFd,
     ) -> io::Result<()> {
-        self.store.finish(&mut self.session, self.credentials.as_ref()).await;
+        self.store.flush(&mut self.session, self.credentials.as_ref()).await;
         let dir = self.store.release();
         let mut sockets = Sockets::from([(ADMIN.to_owned(), vec![admin])]);
         for (name, socket) in self.threads.sockets().await {
@@ -136,7 +136,7 @@ impl Proxy {
 
     /// Ends the proxy: saves its state, and waits for requests in flight.
     pub(crate) async fn end(mut self) -> anyhow::Result<()> {
-        self.store.finish(&mut self.session, self.credentials.as_ref()).await;
+        self.store.flush(&mut self.session, self.credentials.as_ref()).await;
         let (threads, writers) = (self.threads, self.writers);
         let end = move || {
             threads.end();
@@ -200,6 +200,11 @@ impl Proxy {
                     let kind = Kind::of(&received.type_url);
                     // Endpoints refer to no other resources, so the subscriptions stay the same.
                     let follows = if kind == Some(Kind::Endpoints) { Vec::new() } else { self.session.update_subscriptions() };
+                    self.store.changed();
+                    if matches!(kind, Some(Kind::Listener | Kind::Routes)) {
+                        // These resources contain the intentions, and a restart must not bring back older ones.
+                        self.store.flush(&mut self.session, self.credentials.as_ref()).await;
+                    }
                     self.apply_config((kind == Some(Kind::Endpoints)).then_some(&received.names)).await;
                     let faults = self.faults.iter().map(|(name, fault)| (name.clone(), fault.clone()));
                     let faults: BTreeMap<_, _> = faults.chain(self.bind_errors(&received.names)).collect();
@@ -214,7 +219,6 @@ impl Proxy {
                     for request in follows {
                         requests.send(request).await?;
                     }
-                    self.store.changed();
                 }
                 credentials = next(&mut issuing) => {
                     tracing::info!("received a new certificate");

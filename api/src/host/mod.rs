@@ -46,7 +46,7 @@ pub use datacenters::{DatacenterLink, Datacenters, nearest_first};
 pub use edges::{EdgeHistory, EdgePoint, EdgeQuery, EdgeSummary, Edges, Figures, ObservedEdge, ObservedService};
 pub use peerings::{PeeringRequest, Peerings, StreamStatus};
 pub use proxies::{
-    Enforcement, OpenProxy, OpenStanding, PlanRefused, ProxyLedger, ProxyRefusal, ProxyStream, ServiceImpact,
+    Change, Enforcement, OpenProxy, OpenStanding, PlanRefused, ProxyLedger, ProxyRefusal, ProxyStream, ServiceImpact,
     StreamsQuery, SyncState,
 };
 pub use trial::{JudgedRequests, TrialCounts, TrialPair};

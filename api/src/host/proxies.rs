@@ -36,9 +36,9 @@ pub trait ProxyLedger: Send + Sync {
         ready(Default::default()).boxed()
     }
 
-    /// Waits until every proxy that the change at this Raft index concerns enforces it or has refused it, for at most
+    /// Waits until every proxy that a change concerns enforces it or has refused it, for at most
     /// `max_wait`. The local state must have the change.
-    fn enforcement(&self, _index: u64, _max_wait: Duration) -> BoxFuture<'_, Enforcement> {
+    fn enforcement(&self, _change: Change, _max_wait: Duration) -> BoxFuture<'_, Enforcement> {
         ready(Enforcement::default()).boxed()
     }
 
@@ -135,6 +135,23 @@ pub struct OpenProxy {
     pub standing: OpenStanding,
     /// The reason in words; for a refusal, the proxy's error text.
     pub why: String,
+}
+
+/// A write of policy, by the Raft indexes of the last changes to what it names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Change {
+    /// The newest of these indexes.
+    pub index: u64,
+    /// The oldest one. It is below `index` if the write has left some of its objects unchanged.
+    pub since: u64,
+}
+
+impl Change {
+    /// The change of one log entry.
+    #[must_use]
+    pub const fn at(index: u64) -> Self {
+        Self { index, since: index }
+    }
 }
 
 /// Why a proxy is not known to enforce a change.

@@ -65,6 +65,11 @@ fn options(route: &Route) -> Vec<Param> {
     if route.policy {
         let about = "Answer when all concerned proxies enforce the write, or with 202 after this time; at most 10m.";
         options.push(param("enforced", Form::Duration, about));
+        options.push(param(
+            "cut",
+            Form::Flag,
+            "Then close the open connections to the destinations of the intentions.",
+        ));
         options.push(param("override", Form::Texts, "An invariant that the write may break; needs `operator:write`."));
     }
     if route.cacheable {

@@ -84,6 +84,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route::look("/v1/connect/intentions/{intention_id}", connect::intention_by_id::get)
         .of_datacenter()
         .access(Access::IntentionRead)
+        .params(&[AS_OF])
         .answers("Intention")
         .statuses(&[404])
         .about("Show an intention"),

@@ -13,6 +13,7 @@ pub(super) const ROUTES: &[Route] = &[Route::act(Put, "/v1/txn", task!(txn::run)
     .params(&[
         DRY_RUN,
         param("trial", Form::Duration, "Write nothing, and try the intentions on live traffic for this time."),
+        param("primary-only", Form::Bool, "Start the trial although it judges no call in secondary datacenters."),
     ])
     .body("Transaction")
     .body_max(BodyLimit::Transaction)

@@ -54,7 +54,10 @@ pub(super) const ROUTES: &[Route] = &[
     Route::act(Get, "/v1/weft/changes/{index}", task!(changes::get))
         .of_datacenter()
         .access(Access::ServiceRead)
-        .params(&[param("wait", Form::Duration, "Wait this long for the proxies; by default not at all, at most 10m.")])
+        .params(&[
+            param("wait", Form::Duration, "Wait this long for the proxies; by default not at all, at most 10m."),
+            param("since", Form::Number, "The header `X-Weft-Change-Since` of the write, if it had one."),
+        ])
         .answers("ChangeReport")
         .statuses(&[404])
         .about("Show which of the proxies that a change of policy concerns enforce it"),

@@ -16,7 +16,7 @@ use crate::access;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::{Enforcement, OpenProxy, ServersAsked};
+use crate::host::{Change, Enforcement, OpenProxy, ServersAsked};
 
 /// The header with the numbers of enforcing and of concerned proxies: `11/12`.
 pub(crate) const ENFORCED: HeaderName = HeaderName::from_static("x-weft-enforced");
@@ -48,21 +48,20 @@ pub(crate) struct Wait {
 }
 
 impl Wait {
-    /// The wait that a query parameter asks for; `None` without the parameter.
-    pub(crate) fn of(call: &Call, parameter: &str) -> Result<Option<Self>, ApiError> {
+    /// The wait that a query parameter asks for; the default one without a value.
+    pub(crate) fn of(call: &Call, parameter: &str) -> Result<Self, ApiError> {
         let invalid = |text: &str| {
             ApiError::bad_request(format!("Invalid ?{parameter}: expected a duration such as 10s, found {text:?}"))
         };
-        let duration = match call.query.get(parameter) {
-            None => return Ok(None),
-            Some("") => WAIT_DEFAULT,
-            Some(text) => GoDuration::parse(text).map_err(|_| invalid(text))?.0.min(WAIT_MAX),
+        let duration = match call.query.text(parameter) {
+            "" => WAIT_DEFAULT,
+            text => GoDuration::parse(text).map_err(|_| invalid(text))?.0.min(WAIT_MAX),
         };
         let permit = Arc::clone(&call.host.change_waits.0).try_acquire_owned().map_err(|_| {
             let text = format!("{WAITS_MAX} requests are waiting for proxies on this server: try again later");
             ApiError::new(StatusCode::TOO_MANY_REQUESTS, text)
         })?;
-        Ok(Some(Self { duration, _permit: permit }))
+        Ok(Self { duration, _permit: permit })
     }
 }
 
@@ -70,7 +69,7 @@ impl Wait {
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ChangeReport {
-    /// The Raft index of the change; 0 if a secondary datacenter has not copied the write yet.
+    /// The Raft index of the change; 0 if a secondary datacenter has not copied the write yet, or a cut has failed.
     change: u64,
     pub(crate) complete: bool,
     enforced: usize,
@@ -83,9 +82,9 @@ pub(crate) struct ChangeReport {
 }
 
 impl ChangeReport {
-    /// Waits for the proxies that the change at this Raft index concerns.
-    pub(crate) async fn of(call: &Call, index: u64, max_wait: Duration) -> Self {
-        Self::new(call, index, call.host.proxies.enforcement(index, max_wait).await)
+    /// Waits for the proxies that a change concerns.
+    pub(crate) async fn of(call: &Call, change: Change, max_wait: Duration) -> Self {
+        Self::new(call, change.index, call.host.proxies.enforcement(change, max_wait).await)
     }
 
     pub(crate) fn new(call: &Call, change: u64, enforcement: Enforcement) -> Self {
@@ -119,14 +118,20 @@ pub(crate) async fn get(call: Call) -> Outcome {
     if !is_allowed {
         call.require_now(&Permission::Any(NamedResource::Service, Read))?;
     }
+    let since = call.query.get("since").map_or(Some(index), |text| text.parse().ok());
+    let since = since.filter(|since| (1..=index).contains(since)).ok_or_else(|| {
+        ApiError::bad_request(format!("Invalid ?since: expected the index in X-Weft-Change-Since, from 1 to {index}"))
+    })?;
+    // A request without a wait asks all servers too, and so counts for the limit.
     let wait = Wait::of(&call, "wait")?;
+    let max_wait = if call.query.has("wait") { wait.duration } else { Duration::ZERO };
     if call.host.store.current().index() < index {
         let newest = call.caught_up().await?.index();
         if newest < index {
             return Err(ApiError::not_found(format!("Change {index} not found: the newest index is {newest}")));
         }
     }
-    let report = ChangeReport::of(&call, index, wait.as_ref().map_or(Duration::ZERO, |wait| wait.duration)).await;
+    let report = ChangeReport::of(&call, Change { index, since }, max_wait).await;
     let counts = report.counts();
     let mut answer = Answer::json(report);
     answer.headers.extend(counts.map(|counts| (ENFORCED, counts)));

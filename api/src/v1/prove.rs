@@ -26,7 +26,7 @@ pub(crate) async fn run(call: Call) -> Outcome {
     Freshness::reach(&*call.host.cluster, &call.options).await?;
     let (state, default) = (call.host.store.current(), call.host.mesh.scope().default_policy);
     let is_asked = PARAMETERS.iter().any(|name| call.query.has(name));
-    let questions = if is_asked { vec![asked(&call, &state)?] } else { stored(&call, &state)? };
+    let (questions, hidden) = if is_asked { (vec![asked(&call, &state)?], Vec::new()) } else { stored(&call, &state)? };
     let (index, mut rows) = (state.index(), Vec::new());
     // Each proof waits for its turn, and none follows after the client has disconnected.
     for (invariant, mode, calls) in questions {
@@ -37,19 +37,22 @@ pub(crate) async fn run(call: Call) -> Outcome {
         });
         rows.push(row.await?);
     }
+    rows.extend(hidden);
     Ok(Answer::json(ProofsRow::new(index, rows)))
 }
 
-/// The assertions of the invariants, without those about intentions that the token may not read.
-fn stored(call: &Call, state: &State) -> Result<Vec<Question>, ApiError> {
+/// The assertions of the invariants, and rows that stand for those about intentions that the token may not read.
+fn stored(call: &Call, state: &State) -> Result<(Vec<Question>, Vec<ProofRow>), ApiError> {
     call.require(state, &Permission::Global(GlobalResource::Mesh, AccessLevel::Read))?;
     let (view, acl_filter) = (StateView::new(state), call.acl_filter(state)?);
-    let mut questions = Vec::new();
+    let (mut questions, mut hidden) = (Vec::new(), Vec::new());
     for invariant in view.config_entries(Kind::Invariant).iter().filter_map(|one| one.value.document::<Invariant>()) {
-        let shown = invariant.assertions().filter(|one| may_prove(&view, *one, &|need| acl_filter.shows(need)));
-        questions.extend(shown.map(|Assertion { mode, calls }| (invariant.name.clone(), mode, calls.clone())));
+        let (shown, others): (Vec<_>, Vec<_>) =
+            invariant.assertions().partition(|one| may_prove(&view, *one, &|need| acl_filter.shows(need)));
+        questions.extend(shown.into_iter().map(|one| (invariant.name.clone(), one.mode, one.calls.clone())));
+        hidden.extend((!others.is_empty()).then(|| ProofRow::hidden(invariant.name.clone())));
     }
-    Ok(questions)
+    Ok((questions, hidden))
 }
 
 fn asked(call: &Call, state: &State) -> Result<Question, ApiError> {

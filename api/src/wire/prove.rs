@@ -11,9 +11,10 @@ use weft_model::ServiceName;
 use super::explain::RuleRow;
 
 /// The ways to a service that intentions do not guard.
-const NOT_COVERED: [&str; 4] = [
+const NOT_COVERED: [&str; 5] = [
     "application ports that are reachable without the sidecar",
     "exposed paths and permissive mTLS",
+    "clients of ingress and API gateways",
     "listeners and filters that users replace or patch",
     "holders of another service's private key",
 ];
@@ -108,6 +109,12 @@ impl ProofRow {
             Proof::Unknown(reason) => ResultRow::Unknown { reason: reason.to_string() },
         };
         Self { invariant, assertion, result }
+    }
+
+    /// The row for assertions of an invariant whose proof the token may not see.
+    pub(crate) fn hidden(invariant: String) -> Self {
+        let reason = "the token needs intentions:read for the services concerned".to_owned();
+        Self { invariant, assertion: "other assertions".to_owned(), result: ResultRow::Unknown { reason } }
     }
 }
 

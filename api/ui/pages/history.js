@@ -98,7 +98,7 @@ function rollBack(index, overwrites) {
   });
 }
 
-function plan({ Changes, Proxies: { Changed, Reconnecting, Services } }) {
+function plan({ Changes, Access, Proxies: { Changed, Reconnecting, Services } }) {
   if (!Changes.length) return html`<p>Nothing changes: the revision is undone already.</p>`;
   const proxies = (amount) => count(amount, 'proxy', 'proxies');
   const services = Services.map(({ Service }) => serviceLink(Service));
@@ -106,6 +106,7 @@ function plan({ Changes, Proxies: { Changed, Reconnecting, Services } }) {
   const warnings = [...closing, ...Services.flatMap((service) => service.Notices)];
   return html`
     ${Changes.map((change) => html`<h3>${objectName(change)}</h3>${changeDiff(change)}`)}
+    ${Access.map(({ From, To, Was, Is }) => html`<p>${From} may call ${To}: now ${Was}; afterwards ${Is}.</p>`)}
     <p>The change concerns ${proxies(Changed)}${services.length ? html` of ${some(services)}` : nothing}.</p>
     ${warnings.map((warning) => note('degraded', html`<p>${warning}</p>`))}`;
 }

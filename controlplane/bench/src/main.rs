@@ -86,7 +86,8 @@ enum Bench {
     /// Measure memory and restart time of three servers with many instances
     Footprint,
     /// Measure calls through two sidecars: weft's own proxy, Envoy, and HAProxy if it is on PATH. `--case reporting`
-    /// measures instead what reports of calls and refusals cost an Envoy
+    /// measures instead what reports of calls and refusals cost an Envoy, and `--case names` what names on
+    /// refusals cost it
     Proxy,
     /// Run all benchmarks
     All,

@@ -35,6 +35,18 @@ pub fn has_signed(root: &CaRoot) -> bool {
     root.name == ROOT_NAME
 }
 
+/// How many of a root's intermediates, from the first one, are the chain of an outside CA. Cross-signed certificates
+/// follow, and the first of them is the second certificate for the root's key.
+pub(crate) fn chain_len(root: &CaRoot) -> usize {
+    if !has_signed(root) {
+        return 0;
+    }
+    let key = |certificate: &String| CertificateInfo::from_pem(certificate).ok().map(|info| info.public_key);
+    let own = key(&root.root_cert);
+    let mut of_key = root.intermediate_certs.iter().enumerate().filter(|(_, certificate)| key(certificate) == own);
+    of_key.nth(1).map_or(root.intermediate_certs.len(), |(position, _)| position)
+}
+
 /// Creates the request for a CA certificate with this key, in PEM.
 ///
 /// # Errors

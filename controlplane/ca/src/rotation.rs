@@ -274,7 +274,9 @@ pub(crate) fn add_successor(
         return Ok(with(config, roots));
     }
     // A promoted secondary has only an intermediate of the active root, which cannot sign another CA.
-    let can_cross_sign = crate::intermediate::of_root(active).is_none();
+    // An outside CA's certificate that has ended can only be replaced.
+    let has_ended = crate::outside::has_signed(active) && active.not_after <= inputs.now;
+    let can_cross_sign = crate::intermediate::of_root(active).is_none() && !has_ended;
     if can_cross_sign && !config.force_without_cross_signing && !mutant::active(Mutant::RootWithoutCrossSigning) {
         let ttl = settings.intermediate_cert_ttl.0;
         let params = CrossSignParams { serial_number: inputs.cross_serial, now: inputs.now, ttl };
@@ -298,7 +300,7 @@ pub(crate) fn add_successor(
 /// The cross-signed certificates that link the active root to earlier roots, for verifiers that are
 /// more than one rotation behind. Only the newest are kept.
 fn earlier_cross_certs(active: &CaRoot) -> impl Iterator<Item = String> {
-    active.intermediate_certs.iter().take(EARLIER_CROSS_CERTS_MAX).cloned()
+    active.intermediate_certs.iter().skip(crate::outside::chain_len(active)).take(EARLIER_CROSS_CERTS_MAX).cloned()
 }
 
 /// Creates the root that the CA settings ask for: the operator's root, a generated certificate for the operator's key,
@@ -336,13 +338,13 @@ fn retire_active(roots: &mut [CaRoot], now: Timestamp) {
 /// Removes those of a root's cross-signed certificates that any of `issuers` has signed.
 fn drop_cross_certs_by(root: &mut CaRoot, issuers: &[CertificateInfo]) -> Result<(), CaError> {
     let mut kept = Vec::new();
-    for copy in std::mem::take(&mut root.intermediate_certs) {
+    for copy in root.intermediate_certs.split_off(crate::outside::chain_len(root)) {
         let info = parse_certificate(&copy)?;
         if !issuers.iter().any(|issuer| info.is_issued_by(issuer)) {
             kept.push(copy);
         }
     }
-    root.intermediate_certs = kept;
+    root.intermediate_certs.extend(kept);
     Ok(())
 }
 

@@ -370,3 +370,30 @@ fn a_secondary_signs_with_its_intermediate_through_a_rotation_and_a_promotion() 
     assert_chain(&promoted, 1, promoted.active_root().unwrap());
     assert_chain(&with_intermediate(&former_primary, &promoted), 2, promoted.active_root().unwrap());
 }
+
+#[test]
+fn the_chain_of_an_outside_ca_outlasts_that_cas_root_and_ends_with_its_own() {
+    let company = rcgen::KeyPair::generate().unwrap();
+    let mut params = rcgen::CertificateParams::default();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    params.key_usages = vec![rcgen::KeyUsagePurpose::KeyCertSign, rcgen::KeyUsagePurpose::CrlSign];
+    let company_root = params.self_signed(&company).unwrap().pem();
+    let imported = config(json!({"PrivateKey": company.serialize_pem(), "RootCert": company_root}));
+    let state = rotation::bootstrap(&domain(), &imported, &inputs(now()), &mut CaKey::generate).unwrap();
+
+    let (key, mut requested) = (rcgen::KeyPair::generate().unwrap(), params.clone());
+    requested.distinguished_name.push(rcgen::DnType::CommonName, "mesh");
+    let signed = requested.signed_by(&key, &rcgen::Issuer::new(params, company)).unwrap().pem();
+    let state = CaState { request_key: Some(weft_model::ca::PrivateKeyPem(key.serialize_pem())), ..state };
+    let state = weft_ca::outside::install(&state, &(signed.clone() + &company_root), &inputs(now())).unwrap();
+    let state = rotation::activate(&state, now()).unwrap();
+    let chain = |state: &CaState| -> Vec<_> {
+        let certificates = state.active_root().unwrap().intermediate_certs.iter();
+        certificates.map(|pem| CertificateInfo::from_pem(pem).unwrap().id).collect()
+    };
+    let signed = CertificateInfo::from_pem(&signed).unwrap().id;
+    let pruned = rotation::prune(&state, now().plus(DAY * 30)).unwrap().unwrap();
+    assert_eq!(chain(&pruned), std::slice::from_ref(&signed));
+    let own = rotation::rotate(&pruned, Activation::AtOnce, &inputs(now()), &mut CaKey::generate).unwrap();
+    assert!(!chain(&own).contains(&signed));
+}

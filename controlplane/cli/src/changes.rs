@@ -25,7 +25,7 @@ pub(crate) struct NoteFlag {
 
 impl NoteFlag {
     pub(crate) fn add_to(&self, client: Client) -> Client {
-        client.with_note(self.note.clone(), self.overrides.clone())
+        client.writing_with("note", self.note.as_slice()).writing_with("override", &self.overrides)
     }
 }
 
@@ -49,9 +49,9 @@ pub(crate) fn object(row: &Value) -> String {
     if name.is_empty() { kind.to_owned() } else { format!("{kind}/{name}") }
 }
 
-/// The time of a revision in whole seconds.
-pub(crate) fn time(revision: &Value) -> String {
-    let time = plain(&revision["Time"]);
+/// A time of the API in whole seconds.
+pub(crate) fn time(value: &Value) -> String {
+    let time = plain(value);
     time.split_once('.').map_or_else(|| time.clone(), |(seconds, _)| format!("{seconds}Z"))
 }
 
@@ -69,7 +69,7 @@ pub(crate) fn author(revision: &Value) -> String {
 pub(crate) fn revision(revision: &Value) -> String {
     let note = Some(plain(&revision["Note"])).filter(|note| !note.is_empty()).map(|note| format!(": {note}"));
     let (index, note) = (&revision["Index"], note.unwrap_or_default());
-    printable(&format!("revision {index} by {} at {}{note}", author(revision), time(revision)))
+    printable(&format!("revision {index} by {} at {}{note}", author(revision), time(&revision["Time"])))
 }
 
 /// The list `Changes` of an answer: a line for each object, and below it a line for each field that differs.

@@ -1,4 +1,4 @@
-//! The flag `--wait` of commands that write policy.
+//! The flags `--wait` and `--cut` of commands that write policy.
 //!
 //! The command writes first, and then asks `/v1/weft/changes/N`. Unlike the write, a client agent can repeat this request
 //! with another server.
@@ -12,7 +12,7 @@ use weft_model::GoDuration;
 use crate::client::Client;
 use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::figures::rows;
-use crate::output::{self, plain};
+use crate::output::{self, Format, plain};
 use crate::view::FOUND_FAULT;
 
 /// The flags `--wait` and `--timeout`.
@@ -20,15 +20,34 @@ use crate::view::FOUND_FAULT;
 pub(crate) struct WaitFlags {
     /// Wait until all concerned proxies enforce the change; exit code 2 if some do not
     #[arg(long)]
-    pub(crate) wait: bool,
+    wait: bool,
     /// How long --wait waits at most
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = GoDuration::parse)]
     timeout: GoDuration,
 }
 
+/// The flag `--cut` of commands that write intentions.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct CutFlag {
+    /// Then close all open connections and streams to the destination; allowed callers connect again
+    #[arg(long)]
+    cut: bool,
+}
+
+impl CutFlag {
+    pub(crate) fn add_to(&self, client: Client) -> Client {
+        client.writing_with("cut", self.cut.then(String::new).as_slice())
+    }
+}
+
 impl WaitFlags {
     /// Ends a command that has written policy through `client`: with `--wait`, waits for the proxies and prints the result.
     pub(crate) async fn finish(&self, client: &Client) -> CommandResult {
+        self.finish_in(Format::Pretty, client).await
+    }
+
+    /// Like [`Self::finish`], for a command with `--format`.
+    pub(crate) async fn finish_in(&self, format: Format, client: &Client) -> CommandResult {
         if !self.wait {
             return Ok(DONE);
         }
@@ -37,12 +56,16 @@ impl WaitFlags {
             let why = "the server is too old, or this datacenter has not copied the write from its primary yet";
             return Err(Failure::new(format!("Committed, but cannot wait: {why}")).with_code(FOUND_FAULT));
         }
-        for change in changes {
-            let request = client.get(format!("/v1/weft/changes/{change}"));
+        for (change, since) in changes {
+            let since = since.map(|index| index.to_string());
+            let request = client.get(format!("/v1/weft/changes/{change}")).param_if("since", since.as_deref());
             let report = request.wait(self.timeout.0.saturating_sub(begun.elapsed())).fetch().await;
             let report = report.context(format!("Committed as {change}, but cannot wait for the proxies"));
             let report = report.map_err(|failure| failure.with_code(FOUND_FAULT))?;
-            output::print(&describe(&report, begun.elapsed()))?;
+            match format {
+                Format::Json => output::print_json(&report)?,
+                Format::Pretty => output::print(&describe(&report, begun.elapsed()))?,
+            }
             if report["Complete"] != true {
                 code = FOUND_FAULT;
             }

@@ -168,6 +168,8 @@ pub enum Command {
     TrialStart(Box<Trial>),
     /// Ends the trial with this ID. Also succeeds if it has ended already.
     TrialEnd(u64),
+    /// Makes the proxies of these services close the connections that are open now. `*` stands for all services.
+    ConnectionsCut(Vec<ServiceName>),
 }
 
 /// What a [`Command::Deregister`] removes.
@@ -304,6 +306,7 @@ impl Command {
             Self::Federation(_) => "Federation",
             Self::TrialStart(_) => "TrialStart",
             Self::TrialEnd(_) => "TrialEnd",
+            Self::ConnectionsCut(_) => "ConnectionsCut",
         }
     }
 

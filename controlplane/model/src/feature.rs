@@ -36,8 +36,8 @@ pub const SEVERAL_PORTS: u32 = 4;
 /// The feature level from which the state contains the other datacenters.
 pub const DATACENTERS: u32 = 5;
 
-/// The feature level from which the state contains the history of policy, invariants and trials, and transactions may
-/// write config entries.
+/// The feature level from which the state contains the history of policy, invariants, trials and cuts of connections,
+/// and transactions may write config entries.
 pub const REVISIONS: u32 = 6;
 
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
@@ -84,7 +84,7 @@ pub const FEATURES: &[Feature] = &[
             matches!(command, Command::Txn(ops) if ops.iter().any(TxnOp::is_config))
                 || matches!(command, Command::CaUpdate { ca, .. } if ca.request_key.is_some())
                 || names_invariant(command)
-                || matches!(command, Command::TrialStart(_) | Command::TrialEnd(_))
+                || matches!(command, Command::TrialStart(_) | Command::TrialEnd(_) | Command::ConnectionsCut(_))
         },
     },
 ];
@@ -154,7 +154,8 @@ mod tests {
         `IntentionDelete`, `CaUpdate`, `CaIssue`, `Kv`, `SessionCreate`, `SessionDestroy`, `SessionExpire`, \
         `LockDelayOver`, `Timekeeper`, `Txn`, `KvReap`, `AutopilotSet`, `QueryCreate`, `QueryUpdate`, `QueryDelete`, \
         `CoordinatesUpdate`, `VirtualIpsAssign`, `EventFire`, `Acl`, `Retire`, `RestoreChunk`, `RestoreCommit`, \
-        `Once`, `Mark`, `Verify`, `Level`, `DefaultPolicySet`, `JwtKeysSet`, `Federation`, `TrialStart`, `TrialEnd`";
+        `Once`, `Mark`, `Verify`, `Level`, `DefaultPolicySet`, `JwtKeysSet`, `Federation`, `TrialStart`, `TrialEnd`, \
+        `ConnectionsCut`";
 
     #[test]
     fn every_command_is_known_to_all_servers_or_belongs_to_a_feature() {

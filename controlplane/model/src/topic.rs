@@ -80,6 +80,8 @@ pub enum Topic {
     Peerings,
     /// The trial of intentions.
     Trial,
+    /// The last cut of the connections to this service, without those for `*`.
+    Cut(ServiceName),
     /// The whole state, which changes when a snapshot is restored.
     Everything,
 }

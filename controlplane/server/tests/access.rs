@@ -319,6 +319,7 @@ async fn invariants_reveal_only_readable_rules_and_only_operators_override_them(
         let secret = token(&client, json!({"Policies": [{"Name": name}]})).await;
         let listed = client.get(&format!("/v1/weft/prove?token={secret}")).await;
         assert_eq!(listed.body.contains("vault"), reads_all, "{name}: {}", listed.body);
+        assert_eq!(listed.body.contains("unknown"), !reads_all && name != "owner", "{name}: {}", listed.body);
         let chains = client.get(&format!("/v1/weft/prove?from=api&to=web&through&token={secret}")).await;
         assert_eq!(chains.status, if reads_all { 200 } else { 403 }, "{name}: {}", chains.body);
         let path = format!("/v1/connect/intentions/exact?source=api&destination=web&token={secret}");

@@ -83,6 +83,9 @@ pub struct State {
     /// `None` is not encoded, because older servers must get the same bytes and hashes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) trial: Option<Indexed<Trial>>,
+    /// The log index of the last cut of each service's connections. An empty table is not encoded, for the same reason.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub(crate) cuts: OrdMap<ServiceName, u64>,
     #[serde(skip)]
     pub(crate) derived: Derived,
 }

@@ -137,7 +137,8 @@ impl Sidecars {
         }
         for service in SERVICES {
             let control_plane = if service == Service::Web { &[agent][..] } else { &servers };
-            let args = sidecar_args(service, agent, control_plane, envoy.filter(|_| service == Service::Db));
+            let state = cluster.setup.dir.join(service.proxy_id());
+            let args = sidecar_args(service, agent, control_plane, envoy.filter(|_| service == Service::Db), &state);
             all.start_weft(cluster, &service.proxy_id(), None, args)?;
         }
         Ok(all)
@@ -216,6 +217,7 @@ fn sidecar_args(
     agent: SocketAddr,
     control_plane: &[SocketAddr],
     envoy: Option<&Path>,
+    state: &Path,
 ) -> Vec<String> {
     let grpc: Vec<String> = control_plane.iter().map(|address| format!("{}:{GRPC_PORT}", address.ip())).collect();
     let mut args = vec!["connect".to_owned(), if envoy.is_some() { "envoy" } else { "proxy" }.to_owned()];
@@ -229,7 +231,7 @@ fn sidecar_args(
             flag("--envoy-binary", envoy.display().to_string());
             flag("--", "--disable-hot-restart".to_owned());
         }
-        None => flag("--state-dir", String::new()),
+        None => flag("--state-dir", state.display().to_string()),
     }
     // With several threads, one could still use the old rules after another has used the new ones.
     flag("--concurrency", "1".to_owned());

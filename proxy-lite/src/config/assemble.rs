@@ -38,6 +38,8 @@ pub(crate) struct ActiveListener {
     /// text.
     pub(crate) secured: Option<(Transport, Arc<Identity>)>,
     pub(crate) service: Service,
+    /// The name of the filter chain.
+    pub(crate) chain: Arc<str>,
     /// The access logs of the listener's HTTP requests, or of its TCP connections.
     pub(crate) logs: Logs,
     /// The access logs of client connections that fail before their first request.
@@ -276,6 +278,7 @@ impl Assembler<'_> {
             address: listener.address.clone(),
             secured: listener.transport.clone().zip(from.identity.clone()),
             service,
+            chain: Arc::clone(&listener.chain),
             logs: self.writers.logs(&telemetry.logs),
             connection_logs: self.writers.logs(&telemetry.connection_logs),
             stats: self.stats.listener(name),

@@ -36,6 +36,8 @@ pub(crate) struct Listener {
     /// The listener's TLS settings; `None`: the listener takes plain text from applications on this machine.
     pub(crate) transport: Option<Transport>,
     pub(crate) service: FilterChain,
+    /// The name of the filter chain. Another name closes the TLS connections that are open.
+    pub(crate) chain: Arc<str>,
     pub(crate) telemetry: Telemetry,
     /// The same listener for connections without TLS; `None`: it accepts none.
     pub(crate) plain_text: Option<Arc<Self>>,
@@ -152,6 +154,7 @@ impl Listener {
                 transport: None,
                 // Without a cluster, connections are closed.
                 service: FilterChain::Tcp { rules: None, proxy: TcpProxy::default() },
+                chain: Arc::default(),
                 telemetry: Telemetry::read(wire),
                 plain_text: None,
                 source: ConnectionSource::Address,
@@ -184,6 +187,7 @@ impl Listener {
             address: NetAddr::read(wire.address.as_ref())?,
             transport: chain.transport_socket.as_ref().map(Transport::downstream).transpose()?,
             service: spoken(&chain.filters)?,
+            chain: chain.name.as_str().into(),
             telemetry: Telemetry::read(wire),
             plain_text: None,
             source: ConnectionSource::Address,

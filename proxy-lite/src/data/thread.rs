@@ -71,6 +71,9 @@ struct Update {
 /// How long active requests may still take when the proxy ends.
 const GRACE: Duration = Duration::from_secs(5);
 
+/// How long a connection stays open after its filter chain has got another name, as with `weft connect envoy`.
+const CUT_GRACE: Duration = Duration::from_secs(1);
+
 /// The worker threads of a proxy.
 pub(crate) struct Threads(Vec<Thread>);
 
@@ -269,11 +272,12 @@ async fn apply(update: Update, listeners: &mut HashMap<String, Listener>, shared
     let gone = listeners.extract_if(|name, listener| {
         let live = config.listeners.get(name);
         // A connection gets its maximum age when it begins, so those from before a new limit are replaced now.
-        let has_new_age =
-            live.zip(listener.current.get()).is_some_and(|(new, old)| is_shorter(age_max(new), age_max(&old)));
+        let is_replaced = live
+            .zip(listener.current.get())
+            .is_some_and(|(new, old)| is_shorter(age_max(new), age_max(&old)) || new.chain != old.chain);
         listener.current.set(live.cloned());
         let is_leaving = live.is_some_and(|live| config.leaving.include(live));
-        if has_new_age || (is_leaving && !listener.is_leaving) {
+        if is_replaced || (is_leaving && !listener.is_leaving) {
             listener.current.drain();
         }
         listener.is_leaving = is_leaving;
@@ -452,7 +456,7 @@ async fn serve_tcp(stream: TcpStream, called: Option<SocketAddr>, current: Liste
         return serve(conn, None, current, pools).await;
     };
     let (identity, known) = (Arc::clone(identity), Rc::clone(&peer));
-    let lasts = identity.lasts(&peer);
+    let (lasts, chain) = (identity.lasts(&peer), Arc::clone(&live.chain));
     let lasting = current.lasting(age_max(&live).map_or(lasts, |most| lasts.min(most)));
     drop(live);
     tokio::select! {
@@ -460,6 +464,7 @@ async fn serve_tcp(stream: TcpStream, called: Option<SocketAddr>, current: Liste
         () = until_distrusted(&current, identity, &known) => {
             tracing::debug!(caller = known.id, "closing a connection: its root certificate is no longer trusted");
         }
+        () = until_cut(&current, &chain) => tracing::debug!(caller = known.id, "closing a connection: it was cut"),
     }
 }
 
@@ -486,6 +491,14 @@ async fn until_only_tls(current: &ListenerHandle) {
     while current.get().is_some_and(|live| live.plain_text.is_some()) {
         current.changed().await;
     }
+}
+
+/// Waits until the filter chain of a connection has another name, and active requests have had time to finish.
+async fn until_cut(current: &ListenerHandle, chain: &str) {
+    while current.get().is_none_or(|live| *live.chain == *chain) {
+        current.changed().await;
+    }
+    sleep(CUT_GRACE).await;
 }
 
 /// Waits until the certificate of a client chains to none of the trusted roots any more.

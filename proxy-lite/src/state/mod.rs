@@ -1,7 +1,7 @@
 //! What a proxy keeps on disk to start without the control plane: its last configuration, its certificate and its key.
 //!
 //! ```text
-//! Session, certificate ─> StateStore (at most once a second) ─> StateDir ─> one file for each kind
+//! Session, certificate ─> StateStore ─> StateDir ─> one file for each kind
 //! StateDir ─> checks: undamaged, of this proxy, not expired ─> Session, certificate
 //! ```
 

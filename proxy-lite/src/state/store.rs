@@ -17,11 +17,11 @@ use crate::certificate::Credentials;
 use crate::config::{Kind, Leaf, OwnLeaf};
 use crate::xds::{Session, node_name};
 
-/// The shortest time between two writes to the state directory. Changes in between are written together.
+/// How long a change waits for others, so that they are written together.
 const WRITE_EVERY: Duration = Duration::from_secs(1);
 
-/// How long the last write to the state directory may take when the proxy ends.
-const FINISH_MAX: Duration = Duration::from_secs(2);
+/// How long the proxy waits for a write to the state directory.
+const FLUSH_MAX: Duration = Duration::from_secs(2);
 
 /// The pause between two attempts to lock the state directory.
 const TRY_AGAIN: Duration = Duration::from_millis(100);
@@ -63,7 +63,7 @@ impl StateStore {
     /// Locks the state directory again, after the process that it was released for has failed.
     pub(crate) async fn reacquire(&mut self, path: PathBuf) {
         // The new process that failed may still hold the lock.
-        let opened = timeout(FINISH_MAX, async {
+        let opened = timeout(FLUSH_MAX, async {
             loop {
                 match StateDir::open(path.clone()) {
                     Ok(dir) => return dir,
@@ -155,15 +155,15 @@ impl StateStore {
         }));
     }
 
-    /// Writes the last changes to the state directory before the proxy ends.
-    pub(crate) async fn finish(&mut self, session: &mut Session, credentials: Option<&Credentials>) {
+    /// Writes the changes to the state directory now, and waits for the write.
+    pub(crate) async fn flush(&mut self, session: &mut Session, credentials: Option<&Credentials>) {
         let finished = async {
             self.written().await;
             self.save(session, credentials);
             self.written().await;
         };
         // The time is limited, because the disk may hang, and the next start works without the last changes.
-        let _ = timeout(FINISH_MAX, finished).await;
+        let _ = timeout(FLUSH_MAX, finished).await;
     }
 }
 
@@ -292,7 +292,7 @@ mod tests {
             ..DeltaDiscoveryResponse::default()
         });
         store.changed();
-        store.finish(&mut session, Some(credentials)).await;
+        store.flush(&mut session, Some(credentials)).await;
     }
 
     fn restored(path: &std::path::Path, id: &str) -> Restored {

@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 use serde_json::{Map, Value};
+use weft_model::Topic;
 use weft_model::ca::CaConfig;
 use weft_model::catalog::Indexed;
 use weft_state::StateView;
@@ -57,7 +58,7 @@ pub(crate) async fn configure(call: Call) -> Outcome {
         call.decode_as("Bad request: Request decode failed")?;
     call.host.authority.configure(CaConfig { provider, config, force_without_cross_signing }).await?;
     if let Some(policy) = &call.policy {
-        policy.wrote_ca();
+        policy.found_written(vec![Topic::Ca]);
     }
     let ca = StateView::new(&call.host.store.current()).ca();
     Ok(match ca.is_some_and(|ca| weft_ca::rotation::staged(&ca.value).is_some()) {

@@ -3,7 +3,7 @@
 use http::StatusCode;
 use serde_json::json;
 use weft_model::acl::AccessLevel;
-use weft_model::{Command, Reply, Topic, TxnError};
+use weft_model::{Command, Reply, TxnError};
 use weft_state::history::{LaterChanges, Revision, RollbackError, Subject};
 
 use super::{Reader, find, permission};
@@ -44,7 +44,7 @@ pub(crate) async fn rollback(mut call: Call) -> Outcome {
     }
     let undone = reader.changes(&after.differences(&state));
     if ops.is_empty() {
-        call.policy.iter().for_each(|policy| policy.found_written(revision.subjects().map(topic).collect()));
+        call.policy.iter().for_each(|policy| policy.found_written(revision.subjects().map(Subject::topic).collect()));
     } else {
         let reason = if call.note.is_empty() { String::new() } else { format!(": {}", call.note) };
         call.note = format!("rollback of {}{reason}", revision.index);
@@ -53,14 +53,6 @@ pub(crate) async fn rollback(mut call: Call) -> Outcome {
         }
     }
     Ok(Answer::json(json!({ "Changes": undone })))
-}
-
-fn topic(subject: &Subject) -> Topic {
-    match subject {
-        Subject::Entry(kind, name) => Topic::ConfigEntry(*kind, name.clone()),
-        Subject::DefaultPolicy => Topic::DefaultPolicy,
-        Subject::CaConfig => Topic::Ca,
-    }
 }
 
 fn refused(error: &RollbackError) -> ApiError {

@@ -1,5 +1,7 @@
 //! The refusals that a trial may have.
 
+use weft_state::{State, StateView};
+
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::host::JudgedRequests;
@@ -13,6 +15,8 @@ pub(super) struct Budget {
     /// Whether `refused_max` applies to each pair of services, instead of all together.
     is_per_pair: bool,
     pub(super) requests_min: u64,
+    /// Whether a trial may pass although secondary datacenters enforce the intentions too.
+    is_primary_only: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -22,7 +26,7 @@ enum Limit {
 }
 
 impl Budget {
-    /// Parses the parameters `max-refused`, `per-pair` and `min-requests`.
+    /// Parses the parameters `max-refused`, `per-pair`, `min-requests` and `primary-only`.
     pub(super) fn of(call: &Call) -> Result<Self, ApiError> {
         let invalid = |name: &str, expected: &str| {
             ApiError::bad_request(format!("{name} {:?} is invalid: expected {expected}", call.query.text(name)))
@@ -33,7 +37,15 @@ impl Budget {
             refused_max: refused_max.ok_or_else(|| invalid("max-refused", "a number, or a share from 0% to 100%"))?,
             is_per_pair: call.flag("per-pair")?,
             requests_min: requests_min.map_err(|_| invalid("min-requests", "a number"))?,
+            is_primary_only: call.flag("primary-only")?,
         })
+    }
+
+    /// Why a trial cannot pass with the datacenters of this state, if that is so.
+    pub(super) fn unjudged_datacenters(&self, state: &State) -> Option<String> {
+        let has_secondaries = StateView::new(state).datacenters().values().any(|other| other.is_member());
+        let reason = "the calls in secondary datacenters are not judged, which --primary-only accepts";
+        (has_secondaries && !self.is_primary_only).then(|| reason.to_owned())
     }
 
     /// Why the requests exceed the budget; `None` if they do not.

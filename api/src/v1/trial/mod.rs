@@ -35,6 +35,9 @@ const BYTES_MAX: usize = 1 << 20;
 /// enforce other intentions. The token has the permissions for the write.
 pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> Outcome {
     let (duration, budget, based_on) = (duration(call.query.text("trial"))?, Budget::of(call)?, before.index());
+    if let Some(reason) = budget.unjudged_datacenters(&before) {
+        return Err(ApiError::bad_request(reason));
+    }
     let after = Arc::new(after);
     call.check_invariants(&before, &after).await?;
     let services = call.host.provers.read(move || weft_mesh::trial::services(&before, &after)).await?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use weft_mesh::{authz, trial};
+use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
 use weft_model::trial::Trial;
 use weft_state::{State, StateView};
@@ -49,6 +50,9 @@ pub(super) async fn report(
     if reporting.len() < proxies {
         gaps.push(format!("only {} of {proxies} proxies report their requests", reporting.len()));
     }
+    let is_unseen = |name: &ServiceName| !pairs.keys().any(|pair| pair.to == *name);
+    let unseen = trial.services.iter().filter(|(name, service)| !service.is_http && is_unseen(name));
+    gaps.extend(unseen.map(|(name, _)| format!("no proxy has reported a connection to the TCP service {name}")));
     if trial::is_outdated(state, trial) {
         gaps.push("the policy of its services has changed during the trial".to_owned());
     }

@@ -7,6 +7,7 @@ mod kv;
 mod request;
 
 use http::{HeaderName, StatusCode};
+use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::txn::TxnOutcome;
 use weft_model::{Command, Reply, TxnError, TxnOp};
 use weft_state::StateView;
@@ -91,11 +92,22 @@ async fn dry_run(call: &Call, ops: &[TxnOp]) -> Outcome {
     if !ops.iter().all(TxnOp::is_config) {
         return Err(ApiError::bad_request("dry-run is invalid: expected a transaction of Config operations only"));
     }
+    if ops.is_empty() {
+        // No operation has needed a permission.
+        call.require_now(&Permission::Any(NamedResource::Service, AccessLevel::Read))?;
+    }
+    call.policy.iter().for_each(|policy| policy.planning(ops));
     call.require_primary()?;
     let before = call.caught_up().await?;
     match before.with(ops, weft_clock::now()) {
         Ok(after) if call.query.has("trial") => trial::start(call, before, after).await,
-        Ok(after) => plan::answer(call, before, after).await,
+        Ok(after) => {
+            if after.differences(&before).is_empty() {
+                // The answer names the earlier changes that have written these values, so that a client can wait for them.
+                call.policy.iter().for_each(|policy| policy.committed(before.index()));
+            }
+            plan::answer(call, before, after).await
+        }
         Err(errors) => Ok(answer(Err(errors), None)),
     }
 }

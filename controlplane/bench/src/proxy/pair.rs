@@ -25,6 +25,8 @@ pub(super) enum ProxyKind {
     Envoy(PathBuf),
     /// Envoy that reports neither calls nor refusals, and cannot be tapped.
     SilentEnvoy(PathBuf),
+    /// Like the silent Envoy, but it names the rule of each refusal, and reports refusals.
+    NamingEnvoy(PathBuf),
     HaProxy,
 }
 
@@ -41,6 +43,7 @@ impl ProxyKind {
             Self::Weft => "weft",
             Self::Envoy(_) => "envoy",
             Self::SilentEnvoy(_) => "silent",
+            Self::NamingEnvoy(_) => "naming",
             Self::HaProxy => "haproxy",
         }
     }
@@ -77,7 +80,7 @@ impl Pair {
         let mut api = Connection::open(setup.agent.http).await?;
         let commands = match kind {
             ProxyKind::HaProxy => haproxy::commands(&mut api, protocol, [entry, public, backend.port()], home).await?,
-            ProxyKind::Weft | ProxyKind::Envoy(_) | ProxyKind::SilentEnvoy(_) => {
+            ProxyKind::Weft | ProxyKind::Envoy(_) | ProxyKind::SilentEnvoy(_) | ProxyKind::NamingEnvoy(_) => {
                 let speaks = if protocol == Protocol::Http1 { "http" } else { protocol.name() };
                 api.put("/v1/config", &json!({"Kind": "service-defaults", "Name": name, "Protocol": speaks})).await?;
                 let sources = json!([{"Name": caller, "Action": "allow"}, {"Name": "*", "Action": "deny"}]);
@@ -126,7 +129,7 @@ fn sidecar(setup: &BenchSetup<'_>, kind: &ProxyKind, service: &str, home: &Path)
     let (agent, admin) = (setup.agent.http.to_string(), loopback(admin).to_string());
     let of = ["--sidecar-for", service, "--http-addr", &agent, "--admin-bind", &admin];
     let mut weft = Command::new(setup.weft);
-    let (ProxyKind::Envoy(envoy) | ProxyKind::SilentEnvoy(envoy)) = kind else {
+    let (ProxyKind::Envoy(envoy) | ProxyKind::SilentEnvoy(envoy) | ProxyKind::NamingEnvoy(envoy)) = kind else {
         weft.args(["connect", "proxy"]).args(of).args(["--concurrency", "1"]).env("STATE_DIRECTORY", home);
         return Ok(weft);
     };
@@ -138,8 +141,10 @@ fn sidecar(setup: &BenchSetup<'_>, kind: &ProxyKind, service: &str, home: &Path)
     );
     let bootstrap = home.join(format!("{service}.json"));
     let mut config: serde_json::Value = serde_json::from_slice(&printed.stdout)?;
-    if matches!(kind, ProxyKind::SilentEnvoy(_)) {
+    if !matches!(kind, ProxyKind::Envoy(_)) {
         config["stats_sinks"] = json!([]);
+    }
+    if matches!(kind, ProxyKind::SilentEnvoy(_)) {
         // The same filters, without those for refusals and taps.
         config["node"]["metadata"]["listener_form"] = json!(1);
     }

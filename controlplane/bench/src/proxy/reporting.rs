@@ -1,5 +1,5 @@
-//! What it costs an Envoy to report its calls and refusals, and to be ready for a tap. Two pairs of sidecars, with and
-//! without all that, get load in turn.
+//! What it costs an Envoy to report its calls and refusals, and to be ready for a tap; or only to name and report its
+//! refusals. Two pairs of sidecars, with and without that, get load in turn.
 
 use std::path::Path;
 use std::time::Duration;
@@ -15,7 +15,7 @@ const PAIRS: usize = 20;
 
 pub(super) async fn compare(
     setup: &BenchSetup<'_>,
-    envoy: &Path,
+    (kind, envoy): (ProxyKind, &Path),
     generator: &Handle,
     short: bool,
 ) -> anyhow::Result<()> {
@@ -24,7 +24,8 @@ pub(super) async fn compare(
     let (home, protocol) = (TempDir::new()?, Protocol::Http1);
     let backend = generator.spawn(backend::start(protocol)).await??;
     let mut pairs = Vec::new();
-    for kind in [ProxyKind::Envoy(envoy.to_owned()), ProxyKind::SilentEnvoy(envoy.to_owned())] {
+    let name = kind.name();
+    for kind in [kind, ProxyKind::SilentEnvoy(envoy.to_owned())] {
         let pair = Pair::start(setup, &kind, protocol, backend, home.path()).await?;
         load::run(generator, protocol, &pair, WARM_UP).await?;
         pairs.push(pair);
@@ -40,7 +41,7 @@ pub(super) async fn compare(
     percents.sort_by(f64::total_cmp);
     let quartile = |number: usize| percents[number * PAIRS / 4 - 1].midpoint(percents[number * PAIRS / 4]);
     println!(
-        "proxy  reporting envoy  CPU per request {:+.1} % in the median of {PAIRS} pairs of runs  \
+        "proxy  {name} against silent envoy  CPU per request {:+.1} % in the median of {PAIRS} pairs of runs  \
          quartiles {:+.1} to {:+.1} %  all {:+.1} to {:+.1} %",
         quartile(2),
         quartile(1),

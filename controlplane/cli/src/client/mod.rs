@@ -40,6 +40,9 @@ pub(crate) use url::{encode_key, encode_segment};
 /// leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Changes of policy, each by the headers `X-Weft-Change` and `X-Weft-Change-Since`.
+type Changes = BTreeSet<(u64, Option<u64>)>;
+
 /// An agent's address, and the settings of all requests to it.
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
@@ -48,16 +51,14 @@ pub(crate) struct Client {
     tls: Option<Tls>,
     /// The prefix of every request path, for an agent behind a reverse proxy.
     path_prefix: String,
-    /// The user's reason for the writes of the command.
-    note: Option<String>,
-    /// The invariants that writes may break.
-    overrides: Vec<String>,
+    /// The query parameters of each write, such as its note.
+    write_params: Vec<(&'static str, String)>,
     token_source: TokenSource,
     /// The header `Authorization`, for a reverse proxy in front of the agent.
     authorization: Option<Secret>,
     notices: Notices,
-    /// The changes of policy that responses have named in `X-Weft-Change`.
-    changes: Arc<Mutex<BTreeSet<u64>>>,
+    /// The changes of policy that responses have named.
+    changes: Arc<Mutex<Changes>>,
     datacenter: Option<String>,
     stale: bool,
 }
@@ -92,9 +93,10 @@ impl Client {
         Self { datacenter: Some(datacenter.to_owned()), ..self }
     }
 
-    /// The client that sends this note and these overrides of invariants with each write.
-    pub(crate) fn with_note(self, note: Option<String>, overrides: Vec<String>) -> Self {
-        Self { note, overrides, ..self }
+    /// The client that sends this query parameter with each write, once for each value.
+    pub(crate) fn writing_with(mut self, name: &'static str, values: &[String]) -> Self {
+        self.write_params.extend(values.iter().map(|value| (name, value.clone())));
+        self
     }
 
     /// The client with the ACL token from another flag, if that flag was given.
@@ -109,7 +111,7 @@ impl Client {
     }
 
     /// The indexes of the changes of policy that this client has made.
-    pub(crate) fn changes(&self) -> BTreeSet<u64> {
+    pub(crate) fn changes(&self) -> Changes {
         self.changes.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -133,10 +135,9 @@ impl Client {
     fn request(&self, method: http::Method, path: &str) -> Request<'_> {
         let (target, body) = (format!("{}{path}", self.path_prefix), Body::Empty);
         let is_write = method != http::Method::GET;
-        let note = self.note.as_deref().filter(|_| is_write);
         let request = Request { client: self, method, target, body, timeout: REQUEST_TIMEOUT };
-        let request = request.param_if("dc", self.datacenter.as_deref()).param_if("note", note);
-        self.overrides.iter().filter(|_| is_write).fold(request, |request, name| request.param("override", name))
+        let request = request.param_if("dc", self.datacenter.as_deref());
+        self.write_params.iter().filter(|_| is_write).fold(request, |request, (name, value)| request.param(name, value))
     }
 }
 

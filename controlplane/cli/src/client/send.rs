@@ -22,6 +22,7 @@ use crate::failure::plain_io;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const INDEX: &str = "x-consul-index";
 const CHANGE: &str = "x-weft-change";
+const SINCE: &str = "x-weft-change-since";
 
 /// Sends the request to the agent and reads the whole response.
 pub(super) async fn exchange(request: &Request<'_>) -> Result<Answer, ClientError> {
@@ -56,7 +57,8 @@ async fn check_status(request: &Request<'_>, answer: http::Response<Incoming>) -
     let token_source = &request.client.token_source;
     request.client.notices.print_new(answer.headers(), token_source);
     let number = |name| answer.headers().get(name).and_then(|number| number.to_str().ok()?.parse::<u64>().ok());
-    request.client.changes.lock().unwrap_or_else(PoisonError::into_inner).extend(number(CHANGE));
+    let change = number(CHANGE).map(|index| (index, number(SINCE)));
+    request.client.changes.lock().unwrap_or_else(PoisonError::into_inner).extend(change);
     let index = number(INDEX).unwrap_or(0);
     let status = answer.status();
     if status == StatusCode::OK {

@@ -89,11 +89,11 @@ impl History {
 fn listing(history: &Value) -> String {
     let revisions = rows(&history["Revisions"]);
     let Some(oldest) = revisions.last() else {
-        return format!("No revisions since {}.", changes::time(&history["Floor"]));
+        return format!("No revisions since {}.", changes::time(&history["Floor"]["Time"]));
     };
     let mut table = vec![["Revision", "Time", "Author", "Objects", "Note"].map(str::to_owned)];
     table.extend(revisions.iter().map(|one| {
-        [plain(&one["Index"]), changes::time(one), changes::author(one), objects(one), plain(&one["Note"])]
+        [plain(&one["Index"]), changes::time(&one["Time"]), changes::author(one), objects(one), plain(&one["Note"])]
     }));
     let more = (history["More"] == true).then(|| format!("Older revisions: --before {}\n", oldest["Index"]));
     output::table(&table) + &more.unwrap_or_default()

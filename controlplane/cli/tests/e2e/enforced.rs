@@ -4,8 +4,11 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use tokio::io::AsyncReadExt as _;
+use tokio::time::timeout;
 
 use crate::harness::{BackgroundCalls, Mesh, OwnProxy, Plan, Protocol, Reply, caller, free_port, run, until, until_ok};
+use crate::own_proxy::{echo, upgraded};
 
 const SOON: Duration = Duration::from_secs(30);
 
@@ -51,25 +54,40 @@ async fn a_proxy_that_is_stuck_or_away_is_named_and_delays_only_its_own_changes(
         assert_eq!(intend(&mesh, "allow", "9s").await.status, 200);
         mesh.api.envoy.process.signal("STOP");
         let first = intend(&mesh, "deny", "200ms").await;
-        assert_eq!((first.status, open(&first.json())), (202, ("api-1-sidecar-proxy", "waits")));
+        assert_eq!((first.status, open(&first.json()).0), (202, "api-1-sidecar-proxy"));
+        let path = format!("/v1/weft/changes/{}", first.header("x-weft-change").unwrap());
+        until("the proxy waits", SOON, async || open(&mesh.agent.get(&path).await).1 == "waits").await;
         assert_eq!((&first.json()["Result"], first.header("x-weft-enforced")), (&json!(true), Some("0/1")));
 
         // The same write names the first one's change. The deletion changes no resource again, but is not enforced either.
         let again = intend(&mesh, "deny", "0s").await;
         assert_eq!((again.status, again.header("x-weft-change")), (202, first.header("x-weft-change")));
         let (code, text) = weft(&mesh, "intention delete web api --wait --timeout 200ms").await;
-        assert!(code == 2 && text.contains("Enforced by 0 of 1 proxies") && text.contains("waits"), "{text}");
+        assert!(
+            code == 2 && text.contains("Enforced by 0 of 1 proxies") && text.contains("api-1-sidecar-proxy"),
+            "{text}"
+        );
         let (code, text) = weft(&mesh, "intention create api web --wait").await;
         assert!(code == 0 && text.contains("Enforced by 1 of 1 proxies"), "{text}");
 
+        // A write of several entries also waits for those that it leaves unchanged.
+        let entry = |name: &str| json!({"Kind": "service-intentions", "Name": name, "Sources": [{"Name": "a", "Action": "allow"}]});
+        let dir = mesh.scratch.path().join("policies");
+        std::fs::create_dir(&dir).unwrap();
+        for name in ["api", "db"] {
+            mesh.agent.write_config(&entry(name)).await;
+            std::fs::write(dir.join(format!("{name}.json")), entry(name).to_string()).unwrap();
+        }
+        let (code, text) = weft(&mesh, &format!("apply -f {} --wait --timeout 200ms", dir.display())).await;
+        assert!(code == 2 && text.contains("No changes.") && text.contains("api-1-sidecar-proxy"), "{text}");
+
         mesh.api.envoy.process.signal("CONT");
-        let path = format!("/v1/weft/changes/{}", first.header("x-weft-change").unwrap());
         assert_eq!(mesh.agent.get(&format!("{path}?wait=9s")).await["Complete"], true);
         assert!(mesh.call().await.unwrap_err().starts_with("403"));
 
         mesh.api.envoy.kill();
         until("the proxy is away", SOON, async || mesh.agent.get(&path).await["Open"][0]["Standing"] == "away").await;
-        assert_eq!(open(&intend(&mesh, "allow", "200ms").await.json()), ("api-1-sidecar-proxy", "away"));
+        assert_eq!(open(&intend(&mesh, "allow", "200ms").await.json()).0, "api-1-sidecar-proxy");
         let (code, text) = weft(&mesh, "intention create web nobody --wait").await;
         assert!(code == 0 && text.contains("The change concerns no proxy."), "{text}");
     }
@@ -82,12 +100,41 @@ async fn a_refusal_is_reported_with_the_proxys_text_and_blocks_no_later_change()
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = taken.local_addr().unwrap().port();
         let paths = json!([{ "Path": "/health", "LocalPathPort": free_port(), "ListenerPort": port }]);
-        let entry =
+        let mut entry =
             json!({ "Kind": "service-defaults", "Name": "api", "Protocol": "http", "Expose": { "Paths": paths } });
         let reply = mesh.agent.send("PUT", "/v1/config?enforced=9s", entry.to_string()).await;
         assert_eq!((reply.status, open(&reply.json())), (202, ("api-1-sidecar-proxy", "refused")));
         assert!(reply.json()["Open"][0]["Why"].as_str().unwrap().contains(&port.to_string()), "{}", reply.text());
+        // This write changes no resource, so the proxy still lacks what the entry says.
+        entry["Meta"] = json!({ "attempt": "2" });
+        let again = mesh.agent.send("PUT", "/v1/config?enforced=9s", entry.to_string()).await;
+        assert_eq!((again.status, open(&again.json())), (202, ("api-1-sidecar-proxy", "refused")));
         assert_eq!(intend(&mesh, "deny", "9s").await.status, 200);
+    }
+}
+
+#[tokio::test]
+async fn a_cut_ends_the_streams_that_a_denial_leaves_running() {
+    for own in [OwnProxy::Neither, OwnProxy::Both] {
+        let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+        for round in 0..2 {
+            assert_eq!(intend(&mesh, "allow", "9s").await.status, 200);
+            let (mut stream, _) = until_ok("a stream begins", SOON, async || upgraded(mesh.upstream).await).await;
+            assert_eq!(intend(&mesh, "deny", "9s").await.status, 200);
+            echo(&mut stream).await;
+            if round == 0 {
+                assert_eq!(intend(&mesh, "deny", "9s&cut").await.status, 200);
+            } else {
+                let (code, text) = weft(&mesh, "intention create --deny --replace --cut --wait * *").await;
+                assert!(code == 0 && text.contains("Enforced by 2 of 2 proxies"), "{text}");
+            }
+            let read = timeout(SOON, stream.read(&mut [0])).await.expect("the stream ends");
+            assert!(matches!(read, Ok(0) | Err(_)), "{own:?}: {read:?}");
+            assert!(mesh.call().await.unwrap_err().starts_with("403"));
+        }
+        let entry = json!({ "Kind": "service-defaults", "Name": "db" }).to_string();
+        let refused = mesh.agent.send("PUT", "/v1/config?cut", entry).await;
+        assert!(refused.status == 400 && refused.text().contains("Invalid ?cut"), "{}", refused.text());
     }
 }
 

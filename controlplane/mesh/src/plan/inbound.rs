@@ -54,6 +54,8 @@ pub struct Inbound {
     /// The access logs that the user added.
     pub logs: Vec<OtlpLog>,
     pub tracing: Option<Tracing>,
+    /// The log index of the last cut of the service's connections; 0 if there was none.
+    pub cut: u64,
     /// `None` for a sidecar.
     pub linked: Option<Linked>,
 }
@@ -144,6 +146,7 @@ fn add_listener(
                     extensions: listeners.extensions.inbound.clone(),
                     logs: listeners.extensions.inbound_logs.clone(),
                     tracing: listeners.tracing.clone(),
+                    cut: view.last_cut(&inbound.service),
                     ..inbound
                 },
             );
@@ -171,7 +174,7 @@ pub(super) fn of_linked(
     let inbound = listener((service.clone(), keeps_header_case(view, service)), bind, &config, notices);
     let defaults = view.service_defaults(service.as_str()).unwrap_or_default();
     let max_age_ms = Some(millis(defaults.max_connection_age)).filter(|ms| *ms > 0);
-    (Inbound { max_age_ms, ..inbound }, max_connections(&config, notices))
+    (Inbound { max_age_ms, cut: view.last_cut(service), ..inbound }, max_connections(&config, notices))
 }
 
 /// Adds the settings of the filters to the plan, and returns the listener with these filters.
@@ -286,6 +289,7 @@ fn listener(
         extensions: Vec::new(),
         logs: Vec::new(),
         tracing: None,
+        cut: 0,
         linked: None,
     }
 }

@@ -57,7 +57,11 @@ fn breach(
             Ok(found) => Proof::Broken(Box::new(found?)),
             Err(unknown) => Proof::Unknown(unknown),
         };
-        let was_broken = before.as_mut().is_some_and(|before| matches!(before.refute(&caller), Ok(Some(_))));
+        // A chain that was open excuses other chains, and no direct call.
+        let is_direct = matches!(&proof, Proof::Broken(example) if example.via.is_empty());
+        let was_broken = before.as_mut().is_some_and(|before| {
+            matches!(if is_direct { before.direct(&caller) } else { before.refute(&caller) }, Ok(Some(_)))
+        });
         (!was_broken).then_some(proof)
     })
 }

@@ -93,6 +93,14 @@ fn a_write_is_refused_for_the_callers_that_it_adds_to_a_breach() {
 }
 
 #[test]
+fn an_open_chain_excuses_no_direct_call() {
+    let broken = after(&shop(), invariant(json!({"Never": [{"From": "web", "To": "checkout"}], "Through": true})));
+    let allow = |name: &str| json!({"Name": name, "Action": "allow"});
+    assert!(!breaks(&broken, intentions("checkout", &json!([allow("cart"), allow("cron")]))));
+    assert!(breaks(&broken, intentions("checkout", &json!([allow("cart"), allow("web")]))));
+}
+
+#[test]
 fn of_two_writes_that_are_harmless_alone_the_second_needs_a_new_proof() {
     let state = after(&shop(), invariant(json!({"Never": [{"From": "a", "To": "c"}], "Through": true})));
     let allow = |from: &str, to: &str| intentions(to, &json!([{"Name": from, "Action": "allow"}]));

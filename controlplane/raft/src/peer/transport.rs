@@ -42,12 +42,15 @@ enum TrafficClass {
     Interactive,
     /// Raft snapshots.
     Bulk,
+    /// Questions to any member. Many of them can wait for proxies, and must not use up the streams of heartbeats.
+    Questions,
 }
 
 impl TrafficClass {
     fn of(method: Method) -> Self {
         match method {
             Method::Snapshot => Self::Bulk,
+            Method::Ask => Self::Questions,
             Method::Append
             | Method::Vote
             | Method::PreVote
@@ -55,7 +58,6 @@ impl TrafficClass {
             | Method::Propose
             | Method::ReadIndex
             | Method::Leader
-            | Method::Ask
             | Method::Hello => Self::Interactive,
         }
     }

@@ -10,10 +10,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
-use weft_api::host::{AuthorityError, OpenStanding, RootDistribution};
+use weft_api::host::{AuthorityError, Change, OpenStanding, RootDistribution};
 use weft_ca::{CaError, config, intermediate, rotation};
 use weft_clock::now;
 use weft_model::ca::CaState;
+use weft_model::catalog::Indexed;
 use weft_model::{Timestamp, Topic};
 use weft_raft::Raft;
 
@@ -28,20 +29,32 @@ pub(super) const ATTEMPT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_secs(1);
 const WARN_EVERY: Duration = Duration::from_secs(600);
 
+const ABSENT_TOO_LONG: &str = "the open proxies and datacenters have not answered within LeafCertTTL";
+
 /// The number of open proxies that a line of the log names.
 const LOGGED_MAX: usize = 20;
 
-/// The ID of the staged root, and when this server has first seen it. Clones share the value.
+/// What this server has seen of the staged root. Clones share the value.
 #[derive(Clone, Default)]
-pub(super) struct FirstSeen(Arc<Mutex<(String, Timestamp)>>);
+pub(super) struct FirstSeen(Arc<Mutex<Sighting>>);
+
+#[derive(Clone, Default)]
+struct Sighting {
+    root_id: String,
+    /// When this server has first seen the root, and the index of the CA at that time.
+    at: Timestamp,
+    index: u64,
+    /// The last time at which a connected proxy lacked the root, and so could get a leaf of the old one.
+    lacking_at: Timestamp,
+}
 
 impl FirstSeen {
-    fn of(&self, root_id: &str) -> Timestamp {
+    fn of(&self, root_id: &str, index: u64) -> Sighting {
         let mut seen = self.0.lock();
-        if seen.0 != root_id {
-            *seen = (root_id.to_owned(), now());
+        if seen.root_id != root_id {
+            *seen = Sighting { root_id: root_id.to_owned(), at: now(), index, lacking_at: now() };
         }
-        seen.1
+        seen.clone()
     }
 }
 
@@ -60,9 +73,10 @@ impl LocalAuthority {
         let mut changes = self.store.subscribe(BTreeSet::from([Topic::Ca]));
         let mut warn_at = Instant::now();
         loop {
-            let ca = self.ca().ok().map(|ca| ca.value);
+            let seen =
+                |ca: Indexed<CaState>| Some(self.first_seen.of(&rotation::staged(&ca.value)?.id, ca.modify_index));
             // Followers note the time too, so that a change of the leader does not extend the wait for absent proxies.
-            let is_staged = ca.as_deref().and_then(rotation::staged).map(|root| self.first_seen.of(&root.id)).is_some();
+            let is_staged = self.ca().ok().and_then(seen).is_some();
             let attempt = if is_staged && raft.leads() { self.activate_if_trusted().await } else { Ok(None) };
             if raft.leads() && Instant::now() >= warn_at && self.warn(attempt) {
                 warn_at = Instant::now() + WARN_EVERY;
@@ -94,14 +108,19 @@ impl LocalAuthority {
         let ca = self.ca()?;
         let Some(root) = rotation::staged(&ca.value) else { return Ok(None) };
         let leaf_life = config::settings(&ca.value.config).map_err(|error| refused(&error))?.leaf_cert_ttl.0;
-        let absent_count_until = self.first_seen.of(&root.id).plus(leaf_life);
+        let change = Change { index: ca.modify_index, since: self.first_seen.of(&root.id, ca.modify_index).index };
         let elsewhere = async {
             match self.datacenters.upgrade() {
                 Some(datacenters) => datacenters.distribute_root(&root.id).await,
                 None => Vec::new(),
             }
         };
-        let (proxies, datacenters) = tokio::join!(self.rollouts.of_change(ca.modify_index, max_wait), elsewhere);
+        let (proxies, datacenters) = tokio::join!(self.rollouts.of_change(change, max_wait), elsewhere);
+        let mut seen = self.first_seen.0.lock();
+        if proxies.open.iter().any(|open| is_connected(open.standing)) {
+            seen.lacking_at = now();
+        }
+        let absent_count_until = seen.lacking_at.plus(leaf_life);
         let (root_id, index) = (root.id.clone(), ca.modify_index);
         Ok(Some(RootDistribution { root_id, index, proxies, datacenters, absent_count_until }))
     }
@@ -110,7 +129,7 @@ impl LocalAuthority {
     pub(super) async fn activate_if_trusted(&self) -> Result<Option<RootDistribution>, AuthorityError> {
         let max_wait = self.rotation_wait_max.map_or(ATTEMPT, |limit| limit.min(ATTEMPT));
         let Some(distribution) = self.distribution(max_wait).await? else { return Ok(None) };
-        let waited = now().since(self.first_seen.of(&distribution.root_id));
+        let waited = now().since(self.first_seen.0.lock().at);
         let is_overdue = self.rotation_wait_max.is_some_and(|limit| waited >= limit);
         let verdict = judge(&self.ca()?.value, &distribution, now(), waited, is_overdue);
         self.activate(&distribution, verdict.map_err(|error| refused(&error))?).await?;
@@ -158,13 +177,12 @@ fn judge(
     waited: Duration,
     is_overdue: bool,
 ) -> Result<Verdict, CaError> {
-    let absent_count = now < distribution.absent_count_until;
-    let blocks = |standing| absent_count || matches!(standing, OpenStanding::Waits | OpenStanding::Refused);
-    let is_blocked = distribution.proxies.open.iter().any(|open| blocks(open.standing))
-        || (absent_count && !distribution.datacenters.is_empty());
+    let open = &distribution.proxies.open;
     let active = ca.active_root().ok_or(CaError::NoActiveRoot)?;
-    Ok(if !is_blocked {
+    Ok(if open.is_empty() && distribution.datacenters.is_empty() {
         Verdict::Proven
+    } else if now >= distribution.absent_count_until && !open.iter().any(|open| is_connected(open.standing)) {
+        Verdict::Unproven(ABSENT_TOO_LONG)
     } else if is_overdue {
         Verdict::Unproven("connect.ca_rotation_wait_max has passed")
     } else if intermediate::of_root(active).is_some() && waited >= ATTEMPT {
@@ -174,6 +192,10 @@ fn judge(
     } else {
         Verdict::Wait
     })
+}
+
+const fn is_connected(standing: OpenStanding) -> bool {
+    matches!(standing, OpenStanding::Waits | OpenStanding::Refused)
 }
 
 fn names(distribution: &RootDistribution) -> Vec<String> {
@@ -217,9 +239,9 @@ mod tests {
         for (standing, datacenter, later) in [
             (Some(OpenStanding::Waits), None, Verdict::Wait),
             (Some(OpenStanding::Refused), None, Verdict::Wait),
-            (Some(OpenStanding::Away), None, Verdict::Proven),
-            (Some(OpenStanding::Unreported), None, Verdict::Proven),
-            (None, Some("dc2"), Verdict::Proven),
+            (Some(OpenStanding::Away), None, Verdict::Unproven(ABSENT_TOO_LONG)),
+            (Some(OpenStanding::Unreported), None, Verdict::Unproven(ABSENT_TOO_LONG)),
+            (None, Some("dc2"), Verdict::Unproven(ABSENT_TOO_LONG)),
         ] {
             assert_eq!(verdict(standing, datacenter, 71, false), Verdict::Wait, "{standing:?}");
             assert_eq!(verdict(standing, datacenter, 72, false), later, "{standing:?}");

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::timeout;
+use weft_api::host::Change;
 use weft_ca::cross_sign::CrossSignParams;
 use weft_ca::rotation::{self, Activation, PlanInputs};
 use weft_ca::{CaError, CaKey, config, intermediate, seal};
@@ -169,6 +170,6 @@ impl Datacenters {
             }
         };
         let Ok(index) = timeout(COPY_MAX, copied).await else { return false };
-        self.0.parts.rollouts.of_change(index, PROXIES_MAX).await.open.is_empty()
+        self.0.parts.rollouts.of_change(Change::at(index), PROXIES_MAX).await.open.is_empty()
     }
 }

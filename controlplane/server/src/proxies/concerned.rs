@@ -2,13 +2,15 @@
 //! If the history does not have the change, too many proxies are concerned, never too few.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use weft_api::host::Change;
 use weft_mesh::ProxyId;
 use weft_mesh::plan::ListenerForm;
 use weft_model::config_entry::Kind;
 use weft_model::{ServiceName, Topic};
-use weft_state::history::{Cause, Subject};
+use weft_state::history::{Cause, Revision, Subject};
 use weft_state::{State, StateView};
 use weft_xds::resources::{ProxyCompiler, SharedResources};
 
@@ -38,29 +40,40 @@ pub(super) fn registered(state: &State) -> Vec<Registered> {
     all
 }
 
-/// Returns a function that says whether the change at this Raft index may have touched a topic of policy.
-pub(super) fn touched_by(state: &State, index: u64) -> impl Fn(&Topic) -> bool + Sync + '_ {
-    let revision = state.revision(index).filter(|revision| revision.cause != Cause::Restore);
-    let known: Option<BTreeSet<Topic>> = revision.map(|revision| revision.subjects().flat_map(topics).collect());
+/// Returns a function that says whether a change may have touched a topic of policy.
+pub(super) fn touched_by(state: &State, change: Change) -> impl Fn(&Topic) -> bool + Sync + '_ {
+    let known: Option<BTreeSet<Topic>> = revision(state, change).map(|one| one.subjects().flat_map(topics).collect());
     move |topic| match &known {
         Some(known) => known.contains(topic),
-        None => is_policy(topic) && state.touched_at(topic) >= index,
+        None => is_policy(topic) && state.touched_at(topic) >= change.since,
     }
+}
+
+/// Returns a function that says whether a log entry in a range of indexes may have written something that a change names.
+pub(super) fn builds_on(state: &State, change: Change) -> impl Fn(RangeInclusive<u64>) -> bool + Sync + '_ {
+    let subjects: BTreeSet<&Subject> = revision(state, change).into_iter().flat_map(Revision::subjects).collect();
+    move |indexes| {
+        let mut earlier = state.revisions().filter(|one| one.index < change.index && indexes.contains(&one.index));
+        (*indexes.start() <= change.index && *indexes.end() >= change.since)
+            || earlier.any(|one| one.subjects().any(|subject| subjects.contains(subject)))
+    }
+}
+
+/// The revision that lists all that a change names.
+fn revision(state: &State, change: Change) -> Option<&Revision> {
+    state.revision(change.index).filter(|revision| revision.cause != Cause::Restore && change.since == change.index)
 }
 
 /// The topics that change with a subject of the history.
 fn topics(subject: &Subject) -> Vec<Topic> {
-    match subject {
-        Subject::Entry(kind, name) => {
-            let mut topics = vec![Topic::ConfigEntry(*kind, name.clone()), Topic::ConfigKind(*kind)];
-            if *kind == Kind::ServiceIntentions {
-                topics.extend([Topic::Intentions(name.as_str().into()), Topic::AllIntentions]);
-            }
-            topics
+    let mut topics = vec![subject.topic()];
+    if let Subject::Entry(kind, name) = subject {
+        topics.push(Topic::ConfigKind(*kind));
+        if *kind == Kind::ServiceIntentions {
+            topics.extend([Topic::Intentions(name.as_str().into()), Topic::AllIntentions]);
         }
-        Subject::DefaultPolicy => vec![Topic::DefaultPolicy],
-        Subject::CaConfig => vec![Topic::Ca],
     }
+    topics
 }
 
 fn is_policy(topic: &Topic) -> bool {
@@ -72,20 +85,26 @@ fn is_policy(topic: &Topic) -> bool {
             | Topic::AllIntentions
             | Topic::DefaultPolicy
             | Topic::Ca
+            | Topic::Cut(_)
     )
 }
 
-/// Whether the change at this Raft index concerns a proxy that has no xDS stream. Compiles the proxy's resources.
-pub(super) fn concerns_absent(resources: &Arc<SharedResources>, state: &State, index: u64, proxy: &Registered) -> bool {
-    if proxy.create_index > index {
+/// Whether a change concerns a proxy that has no xDS stream. Compiles the proxy's resources.
+pub(super) fn concerns_absent(
+    resources: &Arc<SharedResources>,
+    state: &State,
+    change: Change,
+    proxy: &Registered,
+) -> bool {
+    if proxy.create_index > change.index {
         return false;
     }
     // The proxy may run with the resources of its former registration, which cannot be compiled any more.
-    if proxy.modify_index > index {
+    if proxy.modify_index > change.since {
         return true;
     }
     let compiler = ProxyCompiler::new(Arc::clone(resources), proxy.id.clone());
     let mut compiler = compiler.with_listeners(ListenerForm::Reporting);
     let _ = compiler.update(state, &BTreeSet::new());
-    compiler.topics().iter().any(touched_by(state, index))
+    compiler.topics().iter().any(touched_by(state, change))
 }

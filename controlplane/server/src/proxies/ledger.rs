@@ -7,7 +7,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
 use weft_api::host::{
-    Enforcement, PlanRefused, ProxyLedger, ProxyStream, ServersAsked, ServiceImpact, StreamsQuery, SyncState,
+    Change, Enforcement, PlanRefused, ProxyLedger, ProxyStream, ServersAsked, ServiceImpact, StreamsQuery, SyncState,
 };
 use weft_mesh::ProxyId;
 use weft_metrics::Gauge;
@@ -75,8 +75,8 @@ impl ProxyLedger for LedgerView {
         .boxed()
     }
 
-    fn enforcement(&self, index: u64, max_wait: Duration) -> BoxFuture<'_, Enforcement> {
-        self.rollouts.of_change(index, max_wait).boxed()
+    fn enforcement(&self, change: Change, max_wait: Duration) -> BoxFuture<'_, Enforcement> {
+        self.rollouts.of_change(change, max_wait).boxed()
     }
 
     fn resources(&self, proxy: ProxyId, bodies: bool) -> BoxFuture<'_, (ServersAsked, Option<Vec<Value>>)> {

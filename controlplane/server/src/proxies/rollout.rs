@@ -12,8 +12,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
-use weft_api::host::{Enforcement, OpenProxy, OpenStanding, ServersAsked};
+use weft_api::host::{Change, Enforcement, OpenProxy, OpenStanding, ServersAsked};
 use weft_mesh::{Mesh, ProxyId};
 use weft_model::mutant::{self, Mutant};
 use weft_raft::Raft;
@@ -40,28 +41,30 @@ pub(crate) struct Rollouts {
     raft: Weak<Raft>,
     store: Arc<Store>,
     resources: Arc<SharedResources>,
+    /// One permit to compile absent proxies, so that many requests take only one thread.
+    compiling: Arc<Semaphore>,
 }
 
 impl Rollouts {
     pub(crate) fn new(raft: Weak<Raft>, store: Arc<Store>, mesh: Arc<Mesh>) -> Self {
-        Self { raft, store, resources: SharedResources::new(mesh) }
+        Self { raft, store, resources: SharedResources::new(mesh), compiling: Arc::new(Semaphore::new(1)) }
     }
 
-    /// Waits until every concerned proxy enforces or has refused the change at this Raft index, for at most `max_wait`.
+    /// Waits until every concerned proxy enforces or has refused a change, for at most `max_wait`.
     /// This server's state must have the change.
-    pub(crate) async fn of_change(&self, index: u64, max_wait: Duration) -> Enforcement {
+    pub(crate) async fn of_change(&self, change: Change, max_wait: Duration) -> Enforcement {
         let deadline = Instant::now() + max_wait;
         // Whether the change concerns each proxy that was absent in a round.
         let mut is_concerned = BTreeMap::new();
         let mut round = ROUND_FIRST;
         loop {
             let round_end = deadline.min(Instant::now() + round);
-            let answers = self.ask(index, round_end.saturating_duration_since(Instant::now())).await;
+            let answers = self.ask(change, round_end.saturating_duration_since(Instant::now())).await;
             let state = self.store.current();
             let (mut enforcement, absent) = merge(concerned::registered(&state), answers);
             let unknown: Vec<_> =
                 absent.iter().filter(|proxy| !is_concerned.contains_key(&proxy.id)).cloned().collect();
-            is_concerned.extend(self.concerns(state, index, unknown).await);
+            is_concerned.extend(self.concerns(state, change, unknown).await);
             let absent = absent.into_iter().filter(|proxy| is_concerned.get(&proxy.id) != Some(&false));
             add_absent(&mut enforcement, absent);
 
@@ -76,23 +79,24 @@ impl Rollouts {
         }
     }
 
-    async fn ask(&self, index: u64, max_wait: Duration) -> Answers<Vec<StreamStanding>> {
+    async fn ask(&self, change: Change, max_wait: Duration) -> Answers<Vec<StreamStanding>> {
         let Some(raft) = self.raft.upgrade() else { return Answers { answered: Vec::new(), unreported: Vec::new() } };
-        let question = Question { index, timeout_ms: u64::try_from(max_wait.as_millis()).unwrap_or_default() };
+        let timeout_ms = u64::try_from(max_wait.as_millis()).unwrap_or_default();
+        let question = Question { index: change.index, since: Some(change.since), timeout_ms };
         ask_all(&raft, PROXY_STANDINGS, &question, max_wait + TRANSIT).await
     }
 
     /// Whether the change concerns each of these absent proxies.
-    async fn concerns(&self, state: Arc<State>, index: u64, absent: Vec<Registered>) -> Vec<(ProxyId, bool)> {
+    async fn concerns(&self, state: Arc<State>, change: Change, absent: Vec<Registered>) -> Vec<(ProxyId, bool)> {
         if absent.is_empty() {
             return Vec::new();
         }
-        let resources = Arc::clone(&self.resources);
+        let (resources, turn) = (Arc::clone(&self.resources), Arc::clone(&self.compiling).acquire_owned().await);
         let judge = move |proxy: Registered| {
-            let is_concerned = concerned::concerns_absent(&resources, &state, index, &proxy);
+            let is_concerned = concerned::concerns_absent(&resources, &state, change, &proxy);
             (proxy.id, is_concerned)
         };
-        tokio::task::spawn_blocking(move || absent.into_iter().map(judge).collect()).await.unwrap_or_default()
+        tokio::task::spawn_blocking(move || (absent.into_iter().map(judge).collect(), turn).0).await.unwrap_or_default()
     }
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout, timeout_at};
+use weft_api::host::Change;
 use weft_raft::Raft;
 use weft_state::Store;
 use weft_xds::ledger::{Ledger, PolicyChange, Standing};
@@ -27,16 +28,18 @@ const REFUSAL_MAX: usize = 1024;
 pub(super) struct Question {
     /// The Raft index of the change.
     pub(super) index: u64,
+    /// See [`Change::since`]. Servers of earlier versions do not send it.
+    pub(super) since: Option<u64>,
     /// How long the server may wait for its proxies before it answers.
     pub(super) timeout_ms: u64,
 }
 
 /// Answers [`PROXY_STANDINGS`] when each concerned proxy has accepted or refused the change, or the time is over.
 pub(crate) async fn answer(raft: &Raft, store: &Store, ledger: &Ledger, question: &[u8]) -> Result<Vec<u8>, String> {
-    let (index, deadline) = applied(raft, question).await?;
+    let (change, deadline) = applied(raft, question).await?;
     let state = store.current();
-    let touches = concerned::touched_by(&state, index);
-    let change = PolicyChange { index, touches: &touches };
+    let (touches, builds_on) = (concerned::touched_by(&state, change), concerned::builds_on(&state, change));
+    let change = PolicyChange { index: change.index, touches: &touches, builds_on: &builds_on };
     drop(timeout_at(deadline, ledger.wait_policy_decided(change)).await);
     let mut streams = ledger.policy_standings(change);
     for stream in &mut streams {
@@ -49,18 +52,18 @@ pub(crate) async fn answer(raft: &Raft, store: &Store, ledger: &Ledger, question
 
 /// Answers [`PROXIES_PENDING`].
 pub(crate) async fn answer_pending(raft: &Raft, ledger: &Ledger, question: &[u8]) -> Result<Vec<u8>, String> {
-    let (index, deadline) = applied(raft, question).await?;
+    let (Change { index, .. }, deadline) = applied(raft, question).await?;
     drop(timeout_at(deadline, ledger.wait_decided(index)).await);
     serde_json::to_vec(&ledger.change_status(index)).map_err(|error| error.to_string())
 }
 
 /// Waits until this server has the change of a question: without it, the server cannot know which proxies it concerns.
-/// Returns the index of the change and the deadline of the answer.
-async fn applied(raft: &Raft, question: &[u8]) -> Result<(u64, Instant), String> {
-    let Question { index, timeout_ms } = serde_json::from_slice(question).map_err(|error| error.to_string())?;
+/// Returns the change and the deadline of the answer.
+async fn applied(raft: &Raft, question: &[u8]) -> Result<(Change, Instant), String> {
+    let Question { index, since, timeout_ms } = serde_json::from_slice(question).map_err(|error| error.to_string())?;
     let max_wait = Duration::from_millis(timeout_ms);
     let deadline = Instant::now() + max_wait;
     let applied = timeout(max_wait.max(APPLY_MIN), raft.wait_applied(index)).await;
     applied.map_err(|_| format!("this server has not applied the log entry {index} yet"))?;
-    Ok((index, deadline))
+    Ok((Change { index, since: since.unwrap_or(index) }, deadline))
 }

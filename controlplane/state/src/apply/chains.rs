@@ -29,6 +29,10 @@ impl<'a> Chains<'a> {
     /// # Errors
     /// A discovery chain no longer compiles; the text is Consul's reason.
     pub(super) fn validate(&mut self, kind: Kind, name: &str) -> Result<(), ApplyError> {
+        // The chains that lead to a service which was checked have been checked with it.
+        if kind != Kind::ProxyDefaults && self.checked.contains(name) {
+            return Ok(());
+        }
         let (before, after) = (self.before, self.after);
         // A chain that reaches the entry only over a new link depends on the entry with this link, too.
         let former = ROUTING.into_iter().flat_map(|kind| before.entries_of(kind)).map(|(_, entry)| entry);

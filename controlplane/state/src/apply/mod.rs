@@ -8,6 +8,7 @@ mod chains;
 mod check;
 mod config_entry;
 mod coordinate;
+mod cut;
 mod datacenter;
 mod default_policy;
 mod event;
@@ -133,6 +134,7 @@ impl Txn {
             Command::Federation(op) => self.federation(op),
             Command::TrialStart(trial) => self.trial_start(trial),
             Command::TrialEnd(id) => Ok(self.trial_end(*id)),
+            Command::ConnectionsCut(services) => Ok(self.connections_cut(services)),
         }
     }
 

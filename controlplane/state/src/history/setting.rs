@@ -6,6 +6,7 @@ use std::sync::Arc;
 use imbl::ordmap::DiffItem;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use weft_model::Topic;
 use weft_model::ca::{CaConfig, CaState};
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, Kind};
@@ -53,6 +54,16 @@ pub struct Difference {
 }
 
 impl Subject {
+    /// The topic of exactly this subject.
+    #[must_use]
+    pub fn topic(&self) -> Topic {
+        match self {
+            Self::Entry(kind, name) => Topic::ConfigEntry(*kind, name.clone()),
+            Self::DefaultPolicy => Topic::DefaultPolicy,
+            Self::CaConfig => Topic::Ca,
+        }
+    }
+
     /// The kind and the name in the API. Subjects that are no config entries have no name.
     #[must_use]
     pub fn kind_and_name(&self) -> (&'static str, &str) {

@@ -75,6 +75,17 @@ impl StateView<'_> {
         self.state.trial.clone()
     }
 
+    /// The log index of the last cut of the connections to a service; 0 if there was none.
+    #[must_use]
+    pub fn last_cut(&self, service: &ServiceName) -> u64 {
+        let of = |name: ServiceName| {
+            let index = self.state.cuts.get(&name).copied().unwrap_or(0);
+            self.note(Topic::Cut(name));
+            index
+        };
+        of(service.clone()).max(of(WILDCARD.into()))
+    }
+
     fn entry_intentions(&self, destination: &str) -> impl Iterator<Item = Intention> {
         let stored = self.state.config.get(&(Kind::ServiceIntentions, destination.to_owned()));
         stored.into_iter().flat_map(listed)

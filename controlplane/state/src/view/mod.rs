@@ -123,6 +123,7 @@ fn table(topic: &Topic) -> Option<Topic> {
         | Topic::Imports(_)
         | Topic::Peerings
         | Topic::Trial
+        | Topic::Cut(_)
         | Topic::Everything => None,
     }
 }

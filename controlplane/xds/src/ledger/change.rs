@@ -1,5 +1,6 @@
 //! How far a change of the replicated state has reached the connected proxies.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -32,6 +33,8 @@ pub struct PolicyChange<'a> {
     pub index: u64,
     /// Whether the change may have touched a topic of the state.
     pub touches: &'a (dyn Fn(&Topic) -> bool + Sync),
+    /// Whether a log entry in this range of indexes may have written something that the change names too.
+    pub builds_on: &'a (dyn Fn(RangeInclusive<u64>) -> bool + Sync),
 }
 
 /// Whether the proxy of one ADS stream enforces a change of policy.

@@ -103,8 +103,12 @@ impl Proxy {
         }
         // A change can leave the resources as an earlier change has made them, for example the deletion of a denial
         // under the default policy deny. Then the earlier change must have arrived.
-        let lacks_earlier = self.record.lock().unsettled.has_pending_until(change.index);
-        Some(if lacks_earlier { Standing::Pending } else { Standing::Enforcing })
+        let unsettled = &self.record.lock().unsettled;
+        Some(match unsettled.refusal_within(change.builds_on) {
+            Some(error) => Standing::Refused(Arc::clone(error)),
+            None if unsettled.has_pending_until(change.index) => Standing::Pending,
+            None => Standing::Enforcing,
+        })
     }
 }
 

@@ -5,7 +5,8 @@ use weft_mesh::plan::ListenerForm;
 use weft_proto::envoy::access_log_entry::HttpAccessLogEntry;
 use weft_proto::envoy::accesslog::access_log_filter::FilterSpecifier;
 use weft_proto::envoy::accesslog::{
-    AccessLog, AccessLogFilter, AndFilter, ExtensionFilter, RuntimeFilter, access_log, extension_filter,
+    AccessLog, AccessLogFilter, AndFilter, ExtensionFilter, GrpcStatusFilter, RuntimeFilter, access_log,
+    extension_filter, grpc_status_filter,
 };
 use weft_proto::envoy::core::ApiVersion;
 use weft_proto::envoy::extension::access_log_expression::ExpressionFilter;
@@ -49,11 +50,16 @@ pub(super) fn tap(form: ListenerForm) -> AccessLog {
 
 /// Sends the requests that RBAC denies. As with [`tap`], the log of the form `Uniform` stays off.
 pub(super) fn refused_requests(form: ListenerForm) -> AccessLog {
-    let never = || {
-        let filters = vec![switch("weft.refusals"), is_denied()];
-        AccessLogFilter { filter_specifier: Some(FilterSpecifier::AndFilter(AndFilter { filters })) }
-    };
-    of_requests(REFUSALS, form, if form.reports() { is_denied() } else { never() })
+    let filters = vec![if form.reports() { is_forbidden() } else { switch("weft.refusals") }, is_denied()];
+    let filter = AccessLogFilter { filter_specifier: Some(FilterSpecifier::AndFilter(AndFilter { filters })) };
+    of_requests(REFUSALS, form, filter)
+}
+
+/// Selects the responses with status 403, or its counterpart in gRPC. This is cheaper than an expression.
+fn is_forbidden() -> AccessLogFilter {
+    let filter =
+        GrpcStatusFilter { statuses: vec![grpc_status_filter::Status::PermissionDenied.into()], exclude: false };
+    AccessLogFilter { filter_specifier: Some(FilterSpecifier::GrpcStatusFilter(filter)) }
 }
 
 /// Sends the connections that RBAC denies, or whose client has no certificate that the listener accepts. Other failures

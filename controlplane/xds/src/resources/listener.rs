@@ -22,10 +22,10 @@ const INSPECTION_MS: u64 = 200;
 
 /// The public listener, to which other proxies connect.
 pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorization, settings: &Settings) -> Resource {
-    let FilterChain { filters, transport_socket, .. } = inbound_chain(name, inbound, authorization, settings);
     let mut listener = Listener {
         traffic_direction: TrafficDirection::Inbound.into(),
-        ..listener(name, &inbound.bind, inbound.balance, filters, transport_socket)
+        filter_chains: vec![inbound_chain(name, inbound, authorization, settings)],
+        ..listener(name, &inbound.bind, inbound.balance, Vec::new(), None)
     };
     if inbound.is_permissive {
         add_plain_text(&mut listener, filter::plain_text(inbound, settings));
@@ -47,6 +47,8 @@ pub(super) fn inbound_chain(
     settings: &Settings,
 ) -> FilterChain {
     FilterChain {
+        // A proxy closes the connections of a filter chain that gets another name.
+        name: if inbound.cut == 0 { String::new() } else { format!("{routes}@{}", inbound.cut) },
         transport_socket: Some(tls::downstream(&settings.incoming, inbound, authorization)),
         filters: filter::inbound(routes, inbound, authorization, settings),
         ..FilterChain::default()

@@ -10,6 +10,7 @@
 //! changed somewhere in the span of indexes between two sets.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use crate::set::Name;
@@ -209,6 +210,11 @@ impl UnsettledChanges {
     pub fn refusal(&self, index: u64) -> Option<&Arc<str>> {
         let refused = self.refused.iter().find(|(span, _)| span.contains(index));
         refused.map(|(_, error)| error)
+    }
+
+    /// The error text with which the client has rejected changes in a range of Raft indexes that `is_wanted` selects.
+    pub(crate) fn refusal_within(&self, is_wanted: impl Fn(RangeInclusive<u64>) -> bool) -> Option<&Arc<str>> {
+        self.refused.iter().find(|(span, _)| is_wanted(span.first..=span.last)).map(|(_, error)| error)
     }
 
     /// Whether the client lacks a change up to this Raft index that it has not rejected.

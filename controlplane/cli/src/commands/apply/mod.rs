@@ -111,13 +111,11 @@ impl Apply {
         if !changing.is_empty() {
             commit(&client, &changing).await?;
             self.say("Applied.")?;
-        } else if self.wait.wait && !steps.is_empty() {
-            // A write of unchanged entries makes no revision, and names their last change, which proxies may still lack.
-            commit(&client, &steps).await?;
-        } else {
+        } else if steps.is_empty() {
             return Ok(DONE);
         }
-        self.wait.finish(&client).await
+        // A plan without changes has named the last changes of its entries, which proxies may still lack.
+        self.wait.finish_in(self.format.format, &client).await
     }
 
     /// Writes all entries of the files, and deletes those that `--prune` finds.

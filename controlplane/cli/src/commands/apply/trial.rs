@@ -34,6 +34,9 @@ pub(super) struct TrialFlags {
     /// Number of calls that the trial has to judge [default: 1000]
     #[arg(long, value_name = "NUMBER", requires = "trial")]
     min_requests: Option<u64>,
+    /// Accept that the trial judges no call in secondary datacenters
+    #[arg(long, requires = "trial")]
+    primary_only: bool,
 }
 
 impl TrialFlags {
@@ -44,6 +47,7 @@ impl TrialFlags {
         let (mut interrupted, mut terminated) = signals()?;
         // A server that knows no trials would write the entries without `dry-run`.
         let start = self.with_budget(transaction).param("dry-run", "").param("trial", &duration.to_string());
+        let start = start.param_if("primary-only", self.primary_only.then_some("true"));
         let first = start.fetch().await.context("Error starting the trial")?;
         let Some(id) = first["ID"].as_u64() else {
             return if first.is_null() {

@@ -11,7 +11,7 @@ use crate::document;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
-use crate::wait::WaitFlags;
+use crate::wait::{CutFlag, WaitFlags};
 
 /// Create or replace a config entry
 #[derive(Debug, clap::Args)]
@@ -38,6 +38,8 @@ pub(crate) struct Write {
     note: NoteFlag,
     #[command(flatten)]
     wait: WaitFlags,
+    #[command(flatten)]
+    cut: CutFlag,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -68,7 +70,7 @@ impl Write {
             )
         })?;
         let title = format!("{kind}/{}", document::text(&entry.value, "Name").unwrap_or_default());
-        let client = self.note.add_to(self.http.client(env)?);
+        let client = self.cut.add_to(self.note.add_to(self.http.client(env)?));
         let request = client.put("/v1/config").param_if("cas", self.cas.index().as_deref()).json(entry.value.clone());
         let answer = request.send().await.map_err(|error| entry.explain(&error, validate));
         let answer = answer.context(format!("Error writing config entry {title}"))?;

@@ -8,6 +8,7 @@ use crate::document;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE};
 use crate::output;
+use crate::wait::WaitFlags;
 
 /// Configure the certificate authority, and replace its root
 #[derive(Debug, Subcommand)]
@@ -41,6 +42,8 @@ pub(crate) struct SetConfig {
     #[arg(long, value_name = "FILE")]
     config_file: String,
     #[command(flatten)]
+    wait: WaitFlags,
+    #[command(flatten)]
     http: HttpFlags,
 }
 
@@ -70,9 +73,10 @@ impl GetConfig {
 impl SetConfig {
     async fn run(&self, env: &Env) -> CommandResult {
         let config = document::load(&self.config_file).context("Error reading config file")?;
-        let sent = self.http.client(env)?.put("/v1/connect/ca/configuration").json(config.value).send().await;
+        let client = self.http.client(env)?;
+        let sent = client.put("/v1/connect/ca/configuration").json(config.value).send().await;
         sent.context("Error setting CA configuration")?;
         output::print("Configuration updated!")?;
-        Ok(DONE)
+        self.wait.finish(&client).await
     }
 }

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use crate::changes::time;
 use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE};
@@ -143,10 +144,4 @@ fn describe(distribution: &Value, is_staged: bool) -> String {
         }
         (false, false) => format!("\nActive: {trust}. Calls of these may fail until they have it:\n{open}"),
     }
-}
-
-/// A time of the API in whole seconds.
-fn time(value: &Value) -> String {
-    let time = plain(value);
-    time.split_once('.').map_or_else(|| time.clone(), |(seconds, _)| format!("{seconds}Z"))
 }

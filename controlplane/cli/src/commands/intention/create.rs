@@ -13,7 +13,7 @@ use crate::document;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
-use crate::wait::WaitFlags;
+use crate::wait::{CutFlag, WaitFlags};
 
 /// Create an intention that allows connections, or denies them with --deny
 ///
@@ -56,6 +56,8 @@ pub(crate) struct Create {
     #[command(flatten)]
     wait: WaitFlags,
     #[command(flatten)]
+    cut: CutFlag,
+    #[command(flatten)]
     http: HttpFlags,
 }
 
@@ -65,7 +67,7 @@ impl Create {
             return Err(Failure::new("Only one of -allow or -deny may be specified."));
         }
         let intentions = if self.file { from_files(&self.words)? } else { vec![(String::new(), self.described()?)] };
-        let client = self.note.add_to(self.http.client(env)?);
+        let client = self.cut.add_to(self.note.add_to(self.http.client(env)?));
         for (origin, intention) in intentions {
             let line = show::line(&intention);
             let created = create(&client, intention, self.replace).await;

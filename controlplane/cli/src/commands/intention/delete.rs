@@ -6,7 +6,7 @@ use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context};
 use crate::output;
-use crate::wait::WaitFlags;
+use crate::wait::{CutFlag, WaitFlags};
 
 /// Delete an intention, by its two services or by its ID
 #[derive(Debug, clap::Args)]
@@ -20,13 +20,15 @@ pub(crate) struct Delete {
     #[command(flatten)]
     wait: WaitFlags,
     #[command(flatten)]
+    cut: CutFlag,
+    #[command(flatten)]
     http: HttpFlags,
 }
 
 impl Delete {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let selector = IntentionSelector::read(&self.target)?;
-        let client = self.note.add_to(self.http.client(env)?);
+        let client = self.cut.add_to(self.note.add_to(self.http.client(env)?));
         // The API accepts the deletion of a missing intention, but a mistyped name should be an error.
         let found = selector.fetch(&client).await.context("Error reading the intention")?;
         found.ok_or_else(|| selector.not_found())?;
