@@ -103,7 +103,7 @@ strangers: fuzz-api
 fuzz: setup ## fuzz the parsers of weft's own proxy with libFuzzer, 1 min each; MINUTES=10 TARGET=frames
 	@MINUTES=$(or $(MINUTES),1) scripts/fuzz.sh $(TARGET)
 
-nightly: clients release ui ## run slow tests: clients, release, h2spec, upgrades, a WAN outage, the book on many machines; BOOK=servers
+nightly: clients release ui ## run slow tests: clients, release, h2spec, upgrades, jepsen, a WAN outage, the book on many machines; BOOK=servers
 	@scripts/setup.sh jq
 	@$(ENV); WEFT_RELEASED=$$(scripts/released.sh); WEFT_ENVOY=$$(scripts/envoy.sh); WEFT_CONSUL=$$(scripts/consul.sh); \
 	    WEFT_H2SPEC=$$(scripts/h2spec.sh); export WEFT_RELEASED WEFT_ENVOY WEFT_CONSUL WEFT_H2SPEC; \
@@ -115,6 +115,7 @@ nightly: clients release ui ## run slow tests: clients, release, h2spec, upgrade
 	    cargo test --workspace --test e2e --locked -- --ignored overloaded_instances
 	@api/tests/ui/run.sh endurance.js
 	@$(MAKE) upgrades
+	@$(MAKE) jepsen
 	@$(MAKE) jepsen ONLY=wan-outage,enforced
 
 fix: setup ## format the code and apply clippy's automatic fixes
