@@ -9,6 +9,7 @@
 //! answers for its own proxies: a secondary waits for its copy of the write.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{ACCEPT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderName};
@@ -34,6 +35,10 @@ const CHANGE: HeaderName = HeaderName::from_static("x-weft-change");
 const SINCE: HeaderName = HeaderName::from_static("x-weft-change-since");
 const PARAMETER: &str = "enforced";
 const CUT: &str = "cut";
+const CUT_INDEX: HeaderName = HeaderName::from_static("x-weft-cut");
+
+/// How long a cut waits for proxies that lack the new rules.
+const CUT_DELAY_MAX: Duration = Duration::from_secs(5);
 
 /// The largest response of a write that a report repeats.
 const RESULT_MAX: usize = 1 << 20;
@@ -173,7 +178,7 @@ impl PolicyWrite {
             self.written.committed(u64::MAX);
             return Ok(self.finish(answer).await);
         }
-        Ok(if self.wait.is_some() { incomplete(answer, ChangeReport::default()).await } else { answer })
+        Ok(if self.reports { incomplete(answer, ChangeReport::default()).await } else { answer })
     }
 
     /// Names the change in the response to the write, and waits for the proxies if the request asks for it.
@@ -181,25 +186,34 @@ impl PolicyWrite {
         let Some(change) = self.written.change(&self.host.store.current()) else { return answer };
         name(&mut answer, change);
         let Some((wait, call)) = &self.wait else { return answer };
-        let deadline = Instant::now() + wait.duration;
-        let mut report = ChangeReport::of(call, change, wait.duration).await;
-        if self.written.0.lock().cuts {
+        let (deadline, mut change) = (Instant::now() + wait.duration, change);
+        if self.cuts() {
             // The cut follows the new rules, so that a caller who connects again meets them.
-            let command = Command::ConnectionsCut(self.written.0.lock().guarded_services());
-            let Ok((index, _)) =
-                self.host.store.propose_proven(Some(call.author()), String::new(), command, None).await
-            else {
-                return incomplete(answer, ChangeReport::default()).await;
-            };
-            let change = Change { index, since: if report.complete { index } else { change.since } };
-            name(&mut answer, change);
-            report = ChangeReport::of(call, change, deadline.saturating_duration_since(Instant::now())).await;
+            let has_rules = ChangeReport::of(call, change, CUT_DELAY_MAX.min(wait.duration / 2)).await.complete;
+            if let Some(index) = self.cut(call).await {
+                change = Change { index, since: if has_rules { index } else { change.since } };
+                answer.headers_mut().insert(CUT_INDEX, HeaderValue::from(index));
+            }
         }
         if !self.reports {
             return answer;
         }
+        let report = ChangeReport::of(call, change, deadline.saturating_duration_since(Instant::now())).await;
         answer.headers_mut().extend(report.counts().map(|counts| (ENFORCED, counts)));
         if report.complete { answer } else { incomplete(answer, report).await }
+    }
+
+    /// Whether a cut of connections has to follow the write, even if the client disconnects.
+    pub(crate) fn cuts(&self) -> bool {
+        self.written.0.lock().cuts
+    }
+
+    /// Commits the cut, and returns its index.
+    async fn cut(&self, call: &Call) -> Option<u64> {
+        let services = Some(self.written.0.lock().guarded_services()).filter(|services| !services.is_empty())?;
+        let cut =
+            self.host.store.propose_proven(Some(call.author()), String::new(), Command::ConnectionsCut(services), None);
+        cut.await.inspect_err(|error| tracing::warn!(%error, "cannot cut connections")).ok().map(|(index, _)| index)
     }
 }
 
@@ -207,7 +221,6 @@ impl PolicyWrite {
 fn name(answer: &mut Answer, change: Change) {
     let headers = answer.headers_mut();
     headers.insert(CHANGE, HeaderValue::from(change.index));
-    headers.remove(SINCE);
     headers.extend((change.since < change.index).then(|| (SINCE, HeaderValue::from(change.since))));
 }
 

@@ -188,6 +188,12 @@ impl Call {
         if !names.is_empty() {
             self.require_now(&Permission::Global(GlobalResource::Operator, AccessLevel::Write))?;
         }
+        let state = self.host.store.current();
+        if let Some(name) =
+            names.iter().find(|name| StateView::new(&state).config_entry(Kind::Invariant, name).is_none())
+        {
+            return Err(ApiError::bad_request(format!("Invalid ?override: no invariant has the name {name:?}")));
+        }
         if names.join(", ").len() > OVERRIDES_BYTES_MAX {
             let text = format!("Invalid ?override: expected names of at most {OVERRIDES_BYTES_MAX} bytes together");
             return Err(ApiError::bad_request(text));

@@ -310,15 +310,19 @@ async fn run(
     let outcome = answer(route, &pattern.shared, call).await;
     if let Some(primary) = outcome.as_ref().err().and_then(ApiError::primary).map(str::to_owned) {
         return match write {
+            Some(write) if write.cuts() => {
+                complete(Box::pin(async move { write.forward(&primary, head, body).await })).await
+            }
             Some(write) => write.forward(&primary, head, body).await,
             None => datacenter::forward_to_primary(&host, &primary, head, body).await,
         };
     }
     let answer = collected.add_headers(access::verify_authorized(enabled, &authorization, outcome)?);
-    Ok(match write {
-        Some(write) => write.finish(answer).await,
-        None => answer,
-    })
+    match write {
+        Some(write) if write.cuts() => complete(Box::pin(async { Ok(write.finish(answer).await) })).await,
+        Some(write) => Ok(write.finish(answer).await),
+        None => Ok(answer),
+    }
 }
 
 async fn answer(route: &'static Route, shared: &ResponseCache, call: Call) -> Outcome {

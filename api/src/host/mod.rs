@@ -28,7 +28,7 @@ use weft_model::health::CheckStatus;
 use weft_model::intention::DefaultPolicy;
 use weft_model::registration::Registration;
 use weft_model::secret::Secret;
-use weft_model::{CheckId, Datacenter, NodeName, ServiceName, Timestamp};
+use weft_model::{Author, CheckId, Datacenter, NodeName, ServiceName, Timestamp};
 use weft_state::Store;
 
 use crate::access::AccessControl;
@@ -183,6 +183,13 @@ pub struct IssuedLeaf {
     pub create_index: u64,
 }
 
+/// Who has asked for a write, and why. The default stands for the server itself.
+#[derive(Clone, Debug, Default)]
+pub struct Authorship {
+    pub author: Option<Author>,
+    pub note: String,
+}
+
 /// The certificate authority, as used by an agent.
 pub trait Authority: Send + Sync {
     /// Returns the current leaf certificate of a service. Issues one if needed and keeps it renewed from then on.
@@ -192,7 +199,7 @@ pub trait Authority: Send + Sync {
     fn leaf_after(&self, service: ServiceName, index: u64) -> BoxFuture<'_, Result<IssuedLeaf, AuthorityError>>;
 
     /// Changes the CA's configuration. Rotates the root if the change requires it.
-    fn configure(&self, config: CaConfig) -> BoxFuture<'_, Result<(), AuthorityError>>;
+    fn configure(&self, config: CaConfig, by: Authorship) -> BoxFuture<'_, Result<(), AuthorityError>>;
 
     /// Stages or activates a root, and waits a few seconds for its activation. Returns who has trusted the root by then.
     fn change_root(&self, _change: RootChange) -> BoxFuture<'_, Result<Option<RootDistribution>, AuthorityError>> {

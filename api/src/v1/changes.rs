@@ -69,7 +69,7 @@ impl Wait {
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ChangeReport {
-    /// The Raft index of the change; 0 if a secondary datacenter has not copied the write yet, or a cut has failed.
+    /// The Raft index of the change; 0 if a secondary datacenter has not copied the write yet.
     change: u64,
     pub(crate) complete: bool,
     enforced: usize,

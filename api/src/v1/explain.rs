@@ -51,7 +51,7 @@ pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> Outcome {
         return Ok(Answer::json(row));
     }
     let service = decision.map_or(to, |decision| decision.service);
-    let in_force = provenance::in_force(&call.host, view, &reader.0, &service);
+    let in_force = provenance::in_force(&call.host, view, &service);
     Ok(Answer::later(async move { Answer::json(ExplanationRow { in_force: Some(in_force.await), ..row }) }))
 }
 

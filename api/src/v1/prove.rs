@@ -1,12 +1,15 @@
 //! `/v1/weft/prove`: whether intentions never allow, or always allow, a set of calls.
 
+use weft_mesh::Notice;
 use weft_mesh::prove::{prove, statement};
 use weft_model::Faults;
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::config_entry::{Assertion, AssertionMode, Calls, Invariant, Kind};
 use weft_model::intention::HeaderPermission;
+use weft_model::names::WILDCARD;
 use weft_state::{State, StateView};
 
+use crate::access;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::consistency::Freshness;
@@ -64,6 +67,13 @@ fn asked(call: &Call, state: &State) -> Result<Question, ApiError> {
     let acl_filter = call.acl_filter(state)?;
     if !may_prove(&StateView::new(state), assertion, &|need| acl_filter.allows(need)) {
         return Err(ApiError::forbidden("Permission denied: ?through needs 'intention:read' on all services"));
+    }
+    let view = StateView::new(state);
+    for name in [&calls.from, &calls.to].into_iter().filter(|name| **name != WILDCARD) {
+        let may_read = acl_filter.allows(&access::service(name.as_str(), AccessLevel::Read));
+        if may_read && view.instances(name).is_empty() && view.connect_instances(name).is_empty() {
+            call.notices.note(Notice::new(format!("service {name}"), "is not registered in this datacenter"));
+        }
     }
     Ok((String::new(), mode, calls))
 }

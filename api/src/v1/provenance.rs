@@ -5,14 +5,12 @@ use std::sync::Arc;
 
 use weft_mesh::authz::RuleId;
 use weft_mesh::explain::Decision;
-use weft_model::acl::AccessLevel;
 use weft_model::config_entry::{Kind, ServiceIntentions};
 use weft_model::names::WILDCARD;
 use weft_model::{ServiceName, Topic};
 use weft_state::history::{Revision, Setting, Subject};
 use weft_state::{Instance, State, StateView};
 
-use crate::access::{self, AclFilter};
 use crate::host::{Host, StreamsQuery};
 use crate::wire::explain::InForce;
 
@@ -35,19 +33,17 @@ pub(super) fn last_change<'a>(state: &'a State, decision: &Decision) -> Option<(
     Some((subject, revision))
 }
 
-/// Asks all servers which proxies of a service enforce the last change of the rules that can apply to it. Proxies on
-/// nodes that the token may not read do not count.
+/// Asks all servers which proxies of a service enforce the last change of the rules that can apply to it. As in the
+/// report about a change, the numbers count all proxies.
 pub(super) fn in_force(
     host: &Arc<Host>,
     view: &StateView<'_>,
-    acl_filter: &AclFilter<'_>,
     service: &ServiceName,
 ) -> impl Future<Output = InForce> + Send + use<> {
     let rules = [Topic::Intentions(service.clone()), Topic::Intentions(WILDCARD.into()), Topic::DefaultPolicy];
     let index = rules.iter().map(|topic| view.state().touched_at(topic)).max().unwrap_or(0);
     let mut instances = view.connect_instances(service);
     instances.retain(|instance| instance.service.value.proxy_identity().is_some());
-    acl_filter.retain(&mut instances, |instance| access::node(&instance.node.value.name, AccessLevel::Read));
     let id = |instance: &Instance| (instance.node.value.name.clone(), instance.service.value.id.clone());
     // `None` until a server reports a stream. Of two streams, the worse one counts.
     let mut proxies: BTreeMap<_, Option<bool>> = instances.iter().map(|instance| (id(instance), None)).collect();

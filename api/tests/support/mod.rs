@@ -27,9 +27,9 @@ use uuid::Uuid;
 use weft_api::access::{AccessControl, AccessOff};
 use weft_api::archive::SealKey;
 use weft_api::host::{
-    AgentInfo, Authority, AuthorityError, AutopilotHealth, Cluster, ClusterError, Contact, Datacenters, HeartbeatError,
-    IssuedLeaf, LocalChecks, Logs, Member, MemberStatus, NoLeader, PeerRef, ProxyLedger, RaftConfiguration, RaftServer,
-    RaftStats, ReadFrom, Reload, ServerHealth, TooManyLogStreams,
+    AgentInfo, Authority, AuthorityError, Authorship, AutopilotHealth, Cluster, ClusterError, Contact, Datacenters,
+    HeartbeatError, IssuedLeaf, LocalChecks, Logs, Member, MemberStatus, NoLeader, PeerRef, ProxyLedger,
+    RaftConfiguration, RaftServer, RaftStats, ReadFrom, Reload, ServerHealth, TooManyLogStreams,
 };
 use weft_api::{ApiMetrics, Host};
 use weft_mesh::{Mesh, Scope};
@@ -388,7 +388,7 @@ impl Authority for Ca {
         .boxed()
     }
 
-    fn configure(&self, config: CaConfig) -> BoxFuture<'_, Result<(), AuthorityError>> {
+    fn configure(&self, config: CaConfig, _: Authorship) -> BoxFuture<'_, Result<(), AuthorityError>> {
         async move {
             let checked =
                 weft_ca::config::check(&config).map_err(|error| AuthorityError::Invalid(error.to_string()))?;

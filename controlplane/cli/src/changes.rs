@@ -10,7 +10,8 @@ use crate::output::{plain, printable};
 
 /// Fields that the agent computes, or that the heading of an object shows.
 const OMITTED: [&str; 4] = ["Kind", "Name", "CreateIndex", "ModifyIndex"];
-const OMITTED_IN_SOURCES: [&str; 5] = ["Name", "Peer", "Precedence", "Type", "LegacyUpdateTime"];
+const OMITTED_IN_SOURCES: [&str; 7] =
+    ["Name", "Peer", "Precedence", "Type", "LegacyID", "LegacyCreateTime", "LegacyUpdateTime"];
 
 /// The flags for the reason of a write, and for the invariants that it may break.
 #[derive(Clone, Debug, clap::Args)]

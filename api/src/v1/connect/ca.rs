@@ -10,6 +10,7 @@ use weft_state::StateView;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::host::Authorship;
 use crate::wire::ca::{Configuration, RootList};
 
 const PEM: &str = "application/pem-certificate-chain";
@@ -56,7 +57,8 @@ struct ConfigureRequest {
 pub(crate) async fn configure(call: Call) -> Outcome {
     let ConfigureRequest { provider, config, force_without_cross_signing, .. } =
         call.decode_as("Bad request: Request decode failed")?;
-    call.host.authority.configure(CaConfig { provider, config, force_without_cross_signing }).await?;
+    let by = Authorship { author: Some(call.author()), note: call.note.clone() };
+    call.host.authority.configure(CaConfig { provider, config, force_without_cross_signing }, by).await?;
     if let Some(policy) = &call.policy {
         policy.found_written(vec![Topic::Ca]);
     }

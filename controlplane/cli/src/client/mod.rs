@@ -40,8 +40,14 @@ pub(crate) use url::{encode_key, encode_segment};
 /// leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Changes of policy, each by the headers `X-Weft-Change` and `X-Weft-Change-Since`.
-type Changes = BTreeSet<(u64, Option<u64>)>;
+/// The Raft indexes that the responses to writes of policy have named.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Changes {
+    /// The headers `X-Weft-Change` and `X-Weft-Change-Since`.
+    pub(crate) writes: BTreeSet<(u64, Option<u64>)>,
+    /// The headers `X-Weft-Cut`.
+    pub(crate) cuts: BTreeSet<u64>,
+}
 
 /// An agent's address, and the settings of all requests to it.
 #[derive(Clone, Debug)]
@@ -57,7 +63,6 @@ pub(crate) struct Client {
     /// The header `Authorization`, for a reverse proxy in front of the agent.
     authorization: Option<Secret>,
     notices: Notices,
-    /// The changes of policy that responses have named.
     changes: Arc<Mutex<Changes>>,
     datacenter: Option<String>,
     stale: bool,

@@ -22,6 +22,7 @@ use crate::failure::plain_io;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const INDEX: &str = "x-consul-index";
 const CHANGE: &str = "x-weft-change";
+const CUT: &str = "x-weft-cut";
 const SINCE: &str = "x-weft-change-since";
 
 /// Sends the request to the agent and reads the whole response.
@@ -57,8 +58,11 @@ async fn check_status(request: &Request<'_>, answer: http::Response<Incoming>) -
     let token_source = &request.client.token_source;
     request.client.notices.print_new(answer.headers(), token_source);
     let number = |name| answer.headers().get(name).and_then(|number| number.to_str().ok()?.parse::<u64>().ok());
-    let change = number(CHANGE).map(|index| (index, number(SINCE)));
-    request.client.changes.lock().unwrap_or_else(PoisonError::into_inner).extend(change);
+    {
+        let mut changes = request.client.changes.lock().unwrap_or_else(PoisonError::into_inner);
+        changes.writes.extend(number(CHANGE).map(|index| (index, number(SINCE))));
+        changes.cuts.extend(number(CUT));
+    }
     let index = number(INDEX).unwrap_or(0);
     let status = answer.status();
     if status == StatusCode::OK {

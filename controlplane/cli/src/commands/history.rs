@@ -89,7 +89,10 @@ impl History {
 fn listing(history: &Value) -> String {
     let revisions = rows(&history["Revisions"]);
     let Some(oldest) = revisions.last() else {
-        return format!("No revisions since {}.", changes::time(&history["Floor"]["Time"]));
+        let since = changes::time(&history["Floor"]["Time"]);
+        return format!(
+            "No revisions found since {since}. \"weft history diff REVISION\" shows a revision by its number."
+        );
     };
     let mut table = vec![["Revision", "Time", "Author", "Objects", "Note"].map(str::to_owned)];
     table.extend(revisions.iter().map(|one| {

@@ -125,7 +125,7 @@ async fn a_cut_ends_the_streams_that_a_denial_leaves_running() {
             if round == 0 {
                 assert_eq!(intend(&mesh, "deny", "9s&cut").await.status, 200);
             } else {
-                let (code, text) = weft(&mesh, "intention create --deny --replace --cut --wait * *").await;
+                let (code, text) = weft(&mesh, "intention create --deny --replace --cut * *").await;
                 assert!(code == 0 && text.contains("Enforced by 2 of 2 proxies"), "{text}");
             }
             let read = timeout(SOON, stream.read(&mut [0])).await.expect("the stream ends");

@@ -2,7 +2,7 @@
 
 use weft_model::ServiceName;
 use weft_model::config_entry::{
-    ConfigEntry, ExportedServices, IngressGateway, Kind, ServiceIntentions, TerminatingGateway,
+    ConfigEntry, ExportedServices, IngressGateway, Invariant, Kind, ServiceIntentions, TerminatingGateway,
 };
 use weft_model::discovery_chain::Target;
 use weft_model::names::WILDCARD;
@@ -37,6 +37,9 @@ fn named(entry: &ConfigEntry) -> Vec<(&'static str, ServiceName)> {
     if let Some(intentions) = entry.document::<ServiceIntentions>() {
         let own = intentions.intentions(0, 0).filter(|intention| intention.source_peer.is_empty());
         names.extend(own.map(|intention| ("source", intention.source)));
+    }
+    for assertion in entry.document::<Invariant>().into_iter().flat_map(Invariant::assertions) {
+        names.extend([("source", assertion.calls.from.clone()), ("destination", assertion.calls.to.clone())]);
     }
     let listeners = entry.document::<IngressGateway>().into_iter().flat_map(|gateway| &gateway.listeners);
     let exposed = listeners.flat_map(|listener| &listener.services).map(|service| &service.name);

@@ -22,7 +22,7 @@ use weft_model::names::WILDCARD;
 use weft_state::StateView;
 
 use crate::authz::ListedRule;
-use crate::authz::space::{Budget, Unknown};
+use crate::authz::space::{self, Budget, Unknown};
 use crate::request::Request;
 use destination::Destination;
 
@@ -132,6 +132,9 @@ impl<'a> Prover<'a> {
 
     fn direct(&mut self, caller: &Caller) -> Result<Option<Counterexample>, Unknown> {
         let action = if self.assertion.mode == AssertionMode::Always { Action::Deny } else { Action::Allow };
+        if action == Action::Allow {
+            space::check_conditions(self.assertion.calls, &mut self.budget)?;
+        }
         let found = self.destination.find(caller, action, self.assertion.calls, &mut self.budget)?;
         if found.is_none() {
             self.rests_on.extend(self.destination.deciders(caller));

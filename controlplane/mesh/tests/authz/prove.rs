@@ -16,6 +16,10 @@ fn assertions_hold_or_have_a_counterexample() {
         (json!({"Never": [{"From": "web", "To": "payments"}]}), "holds: intention * => payments"),
         (json!({"Never": [{"From": "web", "To": "db"}]}), "holds: the default policy deny"),
         (
+            json!({"Never": [{"From": "checkout", "To": "payments", "PathExact": "/charge?a=1"}]}),
+            "not known: no request meets the conditions; a path begins with / and has no query",
+        ),
+        (
             json!({"Never": [{"From": "web", "To": "cart"}]}),
             "web -> cart: any connection, allowed by intention web => cart",
         ),

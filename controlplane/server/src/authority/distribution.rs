@@ -15,7 +15,7 @@ use weft_ca::{CaError, config, intermediate, rotation};
 use weft_clock::now;
 use weft_model::ca::CaState;
 use weft_model::catalog::Indexed;
-use weft_model::{Timestamp, Topic};
+use weft_model::{NodeName, ServiceId, Timestamp, Topic};
 use weft_raft::Raft;
 
 use super::LocalAuthority;
@@ -44,7 +44,10 @@ struct Sighting {
     /// When this server has first seen the root, and the index of the CA at that time.
     at: Timestamp,
     index: u64,
-    /// The last time at which a connected proxy lacked the root, and so could get a leaf of the old one.
+    /// The connected proxies that lacked the root when the servers were last asked.
+    lacking: BTreeSet<(NodeName, ServiceId)>,
+    /// The last time at which one of them still lacked it, and so could get a leaf of the old root. Once is not enough:
+    /// each proxy lacks the root while it starts.
     lacking_at: Timestamp,
 }
 
@@ -52,7 +55,8 @@ impl FirstSeen {
     fn of(&self, root_id: &str, index: u64) -> Sighting {
         let mut seen = self.0.lock();
         if seen.root_id != root_id {
-            *seen = Sighting { root_id: root_id.to_owned(), at: now(), index, lacking_at: now() };
+            *seen =
+                Sighting { root_id: root_id.to_owned(), at: now(), index, lacking: BTreeSet::new(), lacking_at: now() };
         }
         seen.clone()
     }
@@ -117,9 +121,12 @@ impl LocalAuthority {
         };
         let (proxies, datacenters) = tokio::join!(self.rollouts.of_change(change, max_wait), elsewhere);
         let mut seen = self.first_seen.0.lock();
-        if proxies.open.iter().any(|open| is_connected(open.standing)) {
+        let lacking = proxies.open.iter().filter(|open| is_connected(open.standing));
+        let lacking = lacking.map(|open| (open.node.clone(), open.proxy.clone())).collect();
+        if !seen.lacking.is_disjoint(&lacking) {
             seen.lacking_at = now();
         }
+        seen.lacking = lacking;
         let absent_count_until = seen.lacking_at.plus(leaf_life);
         let (root_id, index) = (root.id.clone(), ca.modify_index);
         Ok(Some(RootDistribution { root_id, index, proxies, datacenters, absent_count_until }))

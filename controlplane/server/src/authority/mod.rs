@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use weft_api::host::{Authority, AuthorityError, IssuedLeaf, RootChange, RootDistribution};
+use weft_api::host::{Authority, AuthorityError, Authorship, IssuedLeaf, RootChange, RootDistribution};
 use weft_ca::seal::Keyring;
 use weft_ca::seal::state::{Condition, condition};
 use weft_model::ca::CaConfig;
@@ -96,9 +96,9 @@ impl Authority for LocalAuthority {
         Box::pin(self.leaves.after(service, index))
     }
 
-    fn configure(&self, config: CaConfig) -> BoxFuture<'_, Result<(), AuthorityError>> {
+    fn configure(&self, config: CaConfig, by: Authorship) -> BoxFuture<'_, Result<(), AuthorityError>> {
         Box::pin(async move {
-            self.reconfigure(config).await?;
+            self.reconfigure(config, by).await?;
             self.activate_if_trusted().await.map(drop)
         })
     }

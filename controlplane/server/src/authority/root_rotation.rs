@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use weft_api::host::AuthorityError;
+use weft_api::host::{AuthorityError, Authorship};
 use weft_ca::rotation::{self, Activation, Plan, PlanInputs};
 use weft_ca::seal;
 use weft_ca::seal::state::Decrypted;
@@ -23,11 +23,11 @@ const TRIES: usize = 8;
 
 impl LocalAuthority {
     /// Applies a new CA configuration, which can stage a root.
-    pub(super) async fn reconfigure(&self, wanted: CaConfig) -> Result<(), AuthorityError> {
+    pub(super) async fn reconfigure(&self, wanted: CaConfig, by: Authorship) -> Result<(), AuthorityError> {
         // The CA configuration may contain a private key, which `Decrypted` erases from memory.
         let wanted = Decrypted::new(wanted);
         let (keys, store) = (self.keys.clone(), Arc::clone(&self.store));
-        self.change(move |ca| {
+        self.change_as(by, move |ca| {
             if store.current().is_secondary() {
                 return without_rotation(ca, &wanted).map(Some);
             }
@@ -94,6 +94,15 @@ impl LocalAuthority {
         &self,
         plan: impl Fn(&CaState) -> Result<Option<CaState>, CaError> + Send + Sync + 'static,
     ) -> Result<Option<u64>, AuthorityError> {
+        self.change_as(Authorship::default(), plan).await
+    }
+
+    /// Like [`Self::change`], with the author and the note for the history.
+    async fn change_as(
+        &self,
+        by: Authorship,
+        plan: impl Fn(&CaState) -> Result<Option<CaState>, CaError> + Send + Sync + 'static,
+    ) -> Result<Option<u64>, AuthorityError> {
         let plan = Arc::new(plan);
         for _ in 0..TRIES {
             let (Indexed { value, modify_index, .. }, plan) = (self.ca()?, Arc::clone(&plan));
@@ -101,7 +110,7 @@ impl LocalAuthority {
             let next = next.map_err(|error| AuthorityError::Unavailable(error.to_string()))?;
             let Some(next) = next.map_err(|error| refused(&error))? else { return Ok(None) };
             let command = Command::CaUpdate { expected_modify_index: modify_index, ca: Box::new(next) };
-            match self.store.propose(command).await {
+            match self.store.propose_proven(by.author.clone(), by.note.clone(), command, None).await {
                 Ok((index, _)) => return Ok(Some(index)),
                 Err(ProposeError::Refused(ApplyError::Stale)) => {}
                 Err(error) => return Err(unavailable(&error)),

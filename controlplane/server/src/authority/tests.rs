@@ -112,7 +112,7 @@ async fn rotate(rig: &Rig) {
     let key = CaKey::generate(KeySpec::from_config("ec", 256).unwrap()).unwrap();
     let mut wanted = config::default_config();
     wanted.config.insert("PrivateKey".into(), json!(key.private_pem().0));
-    rig.authority.configure(wanted).await.unwrap();
+    rig.authority.configure(wanted, Default::default()).await.unwrap();
 }
 
 #[tokio::test]
@@ -163,15 +163,15 @@ async fn a_change_of_settings_keeps_the_root_and_invalid_ones_are_refused() {
     let root = rig.ca().active_root().unwrap().id.clone();
     let mut wanted = config::default_config();
     wanted.config.insert("LeafCertTTL".into(), json!("24h"));
-    rig.authority.configure(wanted.clone()).await.unwrap();
+    rig.authority.configure(wanted.clone(), Default::default()).await.unwrap();
     assert_eq!(rig.ca().active_root().unwrap().id, root);
     let life = rig.leaf("web").await.leaf;
     assert!(life.valid_before.since(life.valid_after) < Duration::from_secs(25 * 3600));
     let index = rig.store.current().index();
-    rig.authority.configure(wanted).await.unwrap();
+    rig.authority.configure(wanted, Default::default()).await.unwrap();
     assert_eq!(rig.store.current().index(), index, "an unchanged configuration is not written");
     let bogus = CaConfig { provider: "bogus".into(), ..CaConfig::default() };
-    let refused = rig.authority.configure(bogus).await.unwrap_err();
+    let refused = rig.authority.configure(bogus, Default::default()).await.unwrap_err();
     assert_eq!(refused, AuthorityError::Invalid("could not initialize provider: unknown CA provider \"bogus\"".into()));
 }
 
@@ -181,7 +181,7 @@ async fn concurrent_changes_all_succeed() {
     let change = |hours: u32| {
         let mut wanted = config::default_config();
         wanted.config.insert("LeafCertTTL".into(), json!(format!("{hours}h")));
-        rig.authority.configure(wanted)
+        rig.authority.configure(wanted, Default::default())
     };
     let (a, b, c) = tokio::join!(change(10), change(20), change(30));
     a.and(b).and(c).unwrap();
@@ -235,10 +235,10 @@ async fn writing_back_the_shown_configuration_keeps_the_encrypted_root() {
     let mut shown = before.config.clone();
     assert_eq!(shown.config["PrivateKey"], config::HIDDEN);
     let index = rig.store.current().index();
-    rig.authority.configure(shown.clone()).await.unwrap();
+    rig.authority.configure(shown.clone(), Default::default()).await.unwrap();
     assert_eq!(rig.store.current().index(), index, "an unchanged configuration is not written");
     shown.config.insert("LeafCertTTL".into(), json!("24h"));
-    rig.authority.configure(shown).await.unwrap();
+    rig.authority.configure(shown, Default::default()).await.unwrap();
     assert_eq!(rig.ca().active_root().unwrap().id, before.active_root().unwrap().id);
     assert!(all_keys(&rig.ca()).iter().all(|key| key.is_empty() || key.starts_with("weft-sealed:")));
 }
@@ -264,21 +264,21 @@ async fn without_the_seal_key_settings_can_change_but_no_unencrypted_key_is_writ
     let lost = with_keys(&rig, Keyring::default()).await;
     let mut wanted = config::default_config();
     wanted.config.insert("LeafCertTTL".into(), json!("24h"));
-    lost.authority.configure(wanted).await.unwrap();
+    lost.authority.configure(wanted, Default::default()).await.unwrap();
     let new_root = |force_without_cross_signing: bool| {
         let key = CaKey::generate(KeySpec::from_config("ec", 256).unwrap()).unwrap();
         let mut wanted = CaConfig { force_without_cross_signing, ..config::default_config() };
         wanted.config.insert("PrivateKey".into(), json!(key.private_pem().0));
         wanted
     };
-    let refused = lost.authority.configure(new_root(false)).await.unwrap_err().to_string();
+    let refused = lost.authority.configure(new_root(false), Default::default()).await.unwrap_err().to_string();
     assert!(refused.contains("cross-signing") && refused.contains("connect.ca_seal_key_file"), "{refused}");
-    let refused = lost.authority.configure(new_root(true)).await.unwrap_err().to_string();
+    let refused = lost.authority.configure(new_root(true), Default::default()).await.unwrap_err().to_string();
     assert!(refused.contains("connect.ca_seal_key_file"), "{refused}");
     // Recovery when the key that encrypts the CA's private keys is lost: set another one, and rotate to a root without
     // cross-signing.
     let other = with_keys(&lost, seal_keys(&[2])).await;
-    other.authority.configure(new_root(true)).await.unwrap();
+    other.authority.configure(new_root(true), Default::default()).await.unwrap();
     assert!(other.ca().active_root().unwrap().signing_key.0.starts_with("weft-sealed:"));
     other.leaf("web").await;
 }
@@ -288,7 +288,7 @@ async fn requests_over_the_rate_limit_are_refused_and_their_leaves_issued_later(
     let rig = Rig::start(State::default(), None).await;
     let mut wanted = config::default_config();
     wanted.config.insert("CSRMaxPerSecond".into(), json!(0.3));
-    rig.authority.configure(wanted).await.unwrap();
+    rig.authority.configure(wanted, Default::default()).await.unwrap();
     rig.leaf("a").await;
     let asked = tokio::time::Instant::now();
     let refused = rig.authority.leaf("b".into()).await.unwrap_err();

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use uuid::Uuid;
 use weft_api::host::{
-    Authority, AuthorityError, AutopilotHealth, Cluster, ClusterError, Contact, Datacenters, IssuedLeaf, Member,
-    NoLeader, PeerRef, ProxyLedger, RaftConfiguration, ReadFrom,
+    Authority, AuthorityError, Authorship, AutopilotHealth, Cluster, ClusterError, Contact, Datacenters, IssuedLeaf,
+    Member, NoLeader, PeerRef, ProxyLedger, RaftConfiguration, ReadFrom,
 };
 use weft_model::ca::CaConfig;
 use weft_model::{NodeName, ServiceName};
@@ -195,7 +195,7 @@ impl Authority for ServerOnly {
         ready(Err(AuthorityError::Unavailable(SERVER_ONLY.to_owned()))).boxed()
     }
 
-    fn configure(&self, _: CaConfig) -> BoxFuture<'_, Result<(), AuthorityError>> {
+    fn configure(&self, _: CaConfig, _: Authorship) -> BoxFuture<'_, Result<(), AuthorityError>> {
         ready(Err(AuthorityError::Unavailable(SERVER_ONLY.to_owned()))).boxed()
     }
 }

@@ -32,7 +32,7 @@ impl Datacenters {
         let Some(link) = self.link(&name) else {
             return text(StatusCode::INTERNAL_SERVER_ERROR, "No path to datacenter");
         };
-        let waits = |pair: &str| matches!(pair.split('=').next(), Some("index" | "wait" | "enforced"));
+        let waits = |pair: &str| matches!(pair.split('=').next(), Some("index" | "wait" | "enforced" | "cut"));
         let blocks = request.uri().query().is_some_and(|query| query.split('&').any(waits));
         // The request has not been authorized, so a body that never arrives must not take the place of other requests.
         let (mut head, mut body) = request.into_parts();

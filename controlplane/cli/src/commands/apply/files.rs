@@ -54,6 +54,11 @@ fn find(folder: &Path, files: &mut Vec<String>) -> Result<(), Failure> {
             find(&path, files)?;
         } else if path.extension().is_some_and(|end| EXTENSIONS.iter().any(|known| end.eq_ignore_ascii_case(known))) {
             files.push(path.to_string_lossy().into_owned());
+        } else if path
+            .extension()
+            .is_some_and(|end| end.eq_ignore_ascii_case("yaml") || end.eq_ignore_ascii_case("yml"))
+        {
+            eprintln!("Warning: skipping {}: config entries are read from .hcl, .json and .toml files", path.display());
         }
     }
     Ok(())

@@ -42,10 +42,10 @@ Examples:
   weft apply plan.json")]
 pub(crate) struct Apply {
     /// Plan that --out has saved; refused if one of its entries has changed since
-    #[arg(value_name = "PLAN", required_unless_present = "file", conflicts_with_all = ["file", "mark", "out"])]
+    #[arg(value_name = "PLAN", conflicts_with_all = ["file", "mark", "out"])]
     plan: Option<String>,
     /// File with one config entry, or folder of such .hcl, .json and .toml files; may be given several times
-    #[arg(long, short = 'f', value_name = "PATH")]
+    #[arg(long, short = 'f', value_name = "PATH", required_unless_present = "plan")]
     file: Vec<String>,
     /// Print the plan, and write nothing
     #[arg(long)]
@@ -111,6 +111,11 @@ impl Apply {
         if !changing.is_empty() {
             commit(&client, &changing).await?;
             self.say("Applied.")?;
+            let is_unchanged = |step: &&Step| !changing.iter().any(|changed| changed.object == step.object);
+            let unchanged: Vec<_> = steps.iter().filter(is_unchanged).cloned().collect();
+            if self.wait.wait && !unchanged.is_empty() {
+                self::plan(&client, &unchanged).await?;
+            }
         } else if steps.is_empty() {
             return Ok(DONE);
         }

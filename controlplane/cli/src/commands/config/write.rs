@@ -78,6 +78,6 @@ impl Write {
             return Err(Failure::new(format!("Config entry not updated: {title}")));
         }
         output::print(&format!("Config entry written: {title}"))?;
-        self.wait.finish(&client).await
+        self.cut.finish(&self.wait, &client).await
     }
 }

@@ -41,6 +41,9 @@ pub(crate) struct SetConfig {
     /// File with the CA configuration, in JSON or HCL; "-" is standard input
     #[arg(long, value_name = "FILE")]
     config_file: String,
+    /// Reason for the change, which "weft history" shows
+    #[arg(long, value_name = "TEXT")]
+    note: Option<String>,
     #[command(flatten)]
     wait: WaitFlags,
     #[command(flatten)]
@@ -73,7 +76,7 @@ impl GetConfig {
 impl SetConfig {
     async fn run(&self, env: &Env) -> CommandResult {
         let config = document::load(&self.config_file).context("Error reading config file")?;
-        let client = self.http.client(env)?;
+        let client = self.http.client(env)?.writing_with("note", self.note.as_slice());
         let sent = client.put("/v1/connect/ca/configuration").json(config.value).send().await;
         sent.context("Error setting CA configuration")?;
         output::print("Configuration updated!")?;

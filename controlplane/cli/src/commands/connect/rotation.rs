@@ -60,7 +60,9 @@ pub(crate) struct Request {
 /// The certificate signs when all proxies trust it. Exit code 2 means that some do not yet; the servers go on without
 /// this command.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  cat weft.crt company-root.crt | weft connect ca install -")]
+#[command(
+    after_help = "Examples:\n  weft connect ca install chain.pem\n  cat weft.crt company-root.crt | weft connect ca install -"
+)]
 pub(crate) struct Install {
     /// PEM file with the signed certificate, the intermediates and the root of the outside CA; "-" is standard input
     #[arg(value_name = "FILE")]
@@ -96,7 +98,7 @@ impl Request {
 
 impl Install {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
-        let chain = input::text(&self.file).context(format!("Error reading {}", self.file))?;
+        let chain = input::text(&self.file).context(format!("Error reading {} as certificates in PEM", self.file))?;
         // The agent refuses a private key too, but it must not even be sent there.
         let has_no_key = if chain.contains("PRIVATE KEY-----") { Err("it contains a private key") } else { Ok(()) };
         has_no_key.context(format!("Error reading {}", self.file))?;

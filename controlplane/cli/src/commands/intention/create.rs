@@ -74,7 +74,7 @@ impl Create {
             created.context(format!("Error creating intention {line:?}{origin}"))?;
             output::print(&format!("Created: {line}"))?;
         }
-        self.wait.finish(&client).await
+        self.cut.finish(&self.wait, &client).await
     }
 
     /// Builds the intention from the command's arguments and flags.

@@ -34,6 +34,6 @@ impl Delete {
         found.ok_or_else(|| selector.not_found())?;
         selector.delete(&client).await.context("Error deleting the intention")?;
         output::print("Intention deleted.")?;
-        self.wait.finish(&client).await
+        self.cut.finish(&self.wait, &client).await
     }
 }

@@ -96,6 +96,18 @@ pub fn find(
     found.map(|(by, request)| policy.example(Some(request), &Verdict { action, by })).transpose()
 }
 
+/// Checks that some request meets the conditions of `calls`. Otherwise nothing is allowed among them, which proves nothing.
+///
+/// # Errors
+/// No request meets the conditions, or the budget is spent.
+pub fn check_conditions(calls: &Calls, budget: &mut Budget) -> Result<(), Unknown> {
+    let mut atoms = Atoms::new(budget);
+    let conditions = Permission { action: Some(Action::Deny), http: Some(calls.http()), jwt: None, audit: false };
+    let matching = atoms.formula(&condition::permission(&conditions, false), true);
+    let none = || Unknown::new("no request meets the conditions; a path begins with / and has no query");
+    search(&mut atoms, &matching)?.map(drop).ok_or_else(none)
+}
+
 /// Finds a request that one policy allows and another one denies.
 ///
 /// # Errors
