@@ -114,23 +114,23 @@ async fn a_refusal_is_reported_with_the_proxys_text_and_blocks_no_later_change()
 }
 
 #[tokio::test]
-async fn a_cut_ends_the_streams_that_a_denial_leaves_running() {
+async fn a_cut_ends_running_streams_and_allowed_callers_return() {
     for own in [OwnProxy::Neither, OwnProxy::Both] {
         let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
-        for round in 0..2 {
-            assert_eq!(intend(&mesh, "allow", "9s").await.status, 200);
+        for is_for_all in [false, true] {
             let (mut stream, _) = until_ok("a stream begins", SOON, async || upgraded(mesh.upstream).await).await;
-            assert_eq!(intend(&mesh, "deny", "9s").await.status, 200);
+            assert_eq!(intend(&mesh, "allow", "9s").await.status, 200);
             echo(&mut stream).await;
-            if round == 0 {
-                assert_eq!(intend(&mesh, "deny", "9s&cut").await.status, 200);
+            if is_for_all {
+                let (code, text) = weft(&mesh, "intention create --deny --cut * *").await;
+                assert!(code == 0 && text.contains("Cut as") && text.contains("Enforced by 2 of 2"), "{text}");
             } else {
-                let (code, text) = weft(&mesh, "intention create --deny --replace --cut * *").await;
-                assert!(code == 0 && text.contains("Enforced by 2 of 2 proxies"), "{text}");
+                let reply = intend(&mesh, "allow", "9s&cut").await;
+                assert!(reply.status == 200 && reply.header("x-weft-cut").is_some(), "{}", reply.text());
             }
             let read = timeout(SOON, stream.read(&mut [0])).await.expect("the stream ends");
             assert!(matches!(read, Ok(0) | Err(_)), "{own:?}: {read:?}");
-            assert!(mesh.call().await.unwrap_err().starts_with("403"));
+            until_ok("a new call passes", SOON, async || mesh.call().await).await;
         }
         let entry = json!({ "Kind": "service-defaults", "Name": "db" }).to_string();
         let refused = mesh.agent.send("PUT", "/v1/config?cut", entry).await;

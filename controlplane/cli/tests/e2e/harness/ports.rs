@@ -7,6 +7,9 @@ use std::sync::atomic::{AtomicU16, Ordering};
 const FIRST: u16 = 12_000;
 const COUNT: u16 = 12_000;
 
+/// The default port of a transparent proxy's outbound listener, which tests use without asking for it.
+const OUTBOUND: u16 = 15_001;
+
 static TAKEN: AtomicU16 = AtomicU16::new(0);
 
 /// Returns a free port that no other test of this run gets.
@@ -15,7 +18,7 @@ pub(crate) fn free_port() -> u16 {
     let start = (std::process::id() % 120 * 100) as u16;
     loop {
         let port = FIRST + (start + TAKEN.fetch_add(1, Ordering::Relaxed)) % COUNT;
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+        if port != OUTBOUND && TcpListener::bind(("127.0.0.1", port)).is_ok() {
             return port;
         }
     }
