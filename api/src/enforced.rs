@@ -89,10 +89,15 @@ impl WrittenPolicy {
     fn change(&self, state: &State) -> Option<Change> {
         let written = self.0.lock();
         let indexes = || written.topics.iter().map(|topic| state.touched_at(topic));
+        let (newest, committed_until) = (indexes().max()?, written.committed_until?);
+        let oldest = indexes().filter(|index| *index > 0).min();
+        // A follower that lags can learn of the commit without the entry, and then does not know what it has changed.
+        if committed_until != u64::MAX && state.index() < committed_until {
+            return Some(Change { index: committed_until, since: oldest.unwrap_or(state.index() + 1) });
+        }
         // What has never existed has no index.
-        let index = Some(indexes().max()?).filter(|index| *index > 0).unwrap_or(state.index());
-        let index = index.min(written.committed_until?);
-        Some(Change { index, since: indexes().filter(|index| *index > 0).fold(index, u64::min) })
+        let index = if newest == 0 { state.index() } else { newest }.min(committed_until);
+        Some(Change { index, since: oldest.map_or(index, |oldest| oldest.min(index)) })
     }
 }
 
@@ -234,4 +239,17 @@ async fn incomplete(answer: Answer, mut report: ChangeReport) -> Answer {
     let mut answer = Answer::json(report).status(StatusCode::ACCEPTED);
     answer.headers = head.headers;
     answer
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_that_lacks_the_committed_entry_names_no_earlier_change() {
+        let written = WrittenPolicy::default();
+        written.found_written(vec![Topic::DefaultPolicy]);
+        written.committed(7);
+        assert_eq!(written.change(&State::default()), Some(Change { index: 7, since: 1 }));
+    }
 }

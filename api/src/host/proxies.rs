@@ -37,7 +37,7 @@ pub trait ProxyLedger: Send + Sync {
     }
 
     /// Waits until every proxy that a change concerns enforces it or has refused it, for at most
-    /// `max_wait`. The local state must have the change.
+    /// `max_wait`.
     fn enforcement(&self, _change: Change, _max_wait: Duration) -> BoxFuture<'_, Enforcement> {
         ready(Enforcement::default()).boxed()
     }

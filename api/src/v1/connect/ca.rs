@@ -59,7 +59,10 @@ pub(crate) async fn configure(call: Call) -> Outcome {
         call.decode_as("Bad request: Request decode failed")?;
     let by = Authorship { author: Some(call.author()), note: call.note.clone() };
     call.host.authority.configure(CaConfig { provider, config, force_without_cross_signing }, by).await?;
-    if let Some(policy) = &call.policy {
+    // The state of a follower that lags would name an earlier change.
+    if let Some(policy) = &call.policy
+        && call.caught_up().await.is_ok()
+    {
         policy.found_written(vec![Topic::Ca]);
     }
     let ca = StateView::new(&call.host.store.current()).ca();

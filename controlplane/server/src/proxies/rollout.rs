@@ -51,7 +51,6 @@ impl Rollouts {
     }
 
     /// Waits until every concerned proxy enforces or has refused a change, for at most `max_wait`.
-    /// This server's state must have the change.
     pub(crate) async fn of_change(&self, change: Change, max_wait: Duration) -> Enforcement {
         let deadline = Instant::now() + max_wait;
         // Whether the change concerns each proxy that was absent in a round.
@@ -61,6 +60,13 @@ impl Rollouts {
             let round_end = deadline.min(Instant::now() + round);
             let answers = self.ask(change, round_end.saturating_duration_since(Instant::now())).await;
             let state = self.store.current();
+            if state.index() < change.index {
+                if Instant::now() >= deadline {
+                    return lagging(&state);
+                }
+                sleep_until(round_end).await;
+                continue;
+            }
             let (mut enforcement, absent) = merge(concerned::registered(&state), answers);
             let unknown: Vec<_> =
                 absent.iter().filter(|proxy| !is_concerned.contains_key(&proxy.id)).cloned().collect();
@@ -130,6 +136,14 @@ fn merge(registered: Vec<Registered>, answers: Answers<Vec<StreamStanding>>) -> 
         }
     }
     (enforcement, absent)
+}
+
+/// The answer of a server that has not applied a change, and so cannot tell which proxies it concerns.
+fn lagging(state: &State) -> Enforcement {
+    let why = "the server that has answered does not have the change yet";
+    let open =
+        concerned::registered(state).into_iter().map(|proxy| open(proxy, OpenStanding::Unreported, why.to_owned()));
+    Enforcement { open: open.collect(), ..Enforcement::default() }
 }
 
 /// Adds the concerned proxies of which no server has reported a stream.
