@@ -110,7 +110,7 @@ fn enforced() -> Scenario {
     let what =
         "a thousand writes that wait for the sidecars, while servers lag, are cut off or die, and sidecars restart";
     let faults = ["pause", "partition", "kill", "pause-agent", "restart-sidecar"];
-    let mut scenario = Scenario::new("enforced", what, &["authz"], &faults, 240);
+    let mut scenario = Scenario::new("enforced", what, &["authz"], &faults, 480);
     // The pause lets a restarted sidecar's callers recover. A longer suspension would mark the client agent as failed.
     scenario.rest_ms = 2500;
     scenario.hold(1000, 2500).both(&["F1", "F3"])
