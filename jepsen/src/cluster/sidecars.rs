@@ -221,6 +221,8 @@ fn sidecar_args(
 ) -> Vec<String> {
     let grpc: Vec<String> = control_plane.iter().map(|address| format!("{}:{GRPC_PORT}", address.ip())).collect();
     let mut args = vec!["connect".to_owned(), if envoy.is_some() { "envoy" } else { "proxy" }.to_owned()];
+    // A restart must also work while the cluster has no leader, from which `proxy-defaults` could be read.
+    args.extend(envoy.map(|_| "--no-central-config".to_owned()));
     let mut flag = |name: &str, value: String| args.extend([name.to_owned(), value]);
     flag("--proxy-id", service.proxy_id());
     flag("--http-addr", agent.to_string());
