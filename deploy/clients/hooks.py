@@ -6,7 +6,14 @@ import schemathesis
 @schemathesis.hook
 def map_query(context, query):
     """Removes the parameters that make a request wait, and `dc`: there is one datacenter."""
-    return {name: value for name, value in (query or {}).items() if name not in ("index", "wait", "enforced", "dc")}
+    removed = ("index", "wait", "enforced", "cut", "dc")
+    return {name: value for name, value in (query or {}).items() if name not in removed}
+
+
+@schemathesis.serializer("application/pem-certificate-chain")
+def certificate_chain(context, value):
+    """Sends the generated value as the text of a certificate chain."""
+    return value if isinstance(value, bytes) else str(value).encode(errors="replace")
 
 
 @schemathesis.check

@@ -87,7 +87,7 @@ if [ -z "${QUICK:-}" ]; then
 fi
 
 "$work/python/bin/pip" install --quiet 'schemathesis==4.32.5'
-# The excluded endpoints stop the agent, replace its data, or stream without end.
+# The excluded endpoints stop the agent, replace its data, wait for proxies, or stream without end.
 (cd "$work" && PYTHONPATH="$here" SCHEMATHESIS_HOOKS=hooks "$work/python/bin/schemathesis" run \
     "http://$host:$port/v1/openapi.json" --checks has_reason,status_code_conformance,response_schema_conformance \
     --max-examples 10 --seed 1 --phases fuzzing --mode all --request-timeout 5 --suppress-health-check all \
