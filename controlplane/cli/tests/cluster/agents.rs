@@ -271,7 +271,7 @@ async fn no_call_fails_while_an_agent_restarts() {
         })
         .await;
     }
-    background.end().await.assert_none_failed(500);
+    background.end_after(500).await.assert_none_failed();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -32,5 +32,5 @@ async fn no_call_fails_when_listeners_are_replaced() {
             sidecar.wait_drained().await;
         }
     }
-    background.end().await.assert_none_failed(100);
+    background.end_after(100).await.assert_none_failed();
 }

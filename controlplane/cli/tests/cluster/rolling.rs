@@ -153,5 +153,5 @@ async fn no_call_fails_when_servers_restart_or_are_killed() {
         cluster.servers[ended].wait_healthy(3).await;
     }
     web.wait_for("api").await;
-    background.end().await.assert_none_failed(500);
+    background.end_after(500).await.assert_none_failed();
 }

@@ -107,5 +107,5 @@ async fn no_call_fails_during_upgrades_and_downgrades() {
     // After the last server's upgrade, client agents can still be downgraded.
     wait_level(&mesh.cluster).await;
     mesh.agent(0, Some(released())).await;
-    background.end().await.assert_none_failed(500);
+    background.end_after(500).await.assert_none_failed();
 }

@@ -168,5 +168,5 @@ async fn a_new_root_signs_only_when_every_proxy_trusts_it_or_an_operator_forces_
     let (_, (code, text)) = tokio::join!(weft(&mesh, "connect ca rotate"), forcing);
     assert!(code == 0 && text.contains("may fail") && text.contains("late-sidecar-proxy"), "{text}");
     assert_ne!(active().await, second);
-    background.end().await.assert_none_failed(50);
+    background.end_after(50).await.assert_none_failed();
 }

@@ -127,7 +127,7 @@ async fn unhealthy_instances_are_left_out(own: OwnProxy) {
         })
         .await;
     }
-    calls.end().await.assert_none_failed(50);
+    calls.end_after(50).await.assert_none_failed();
     second.backend.fail(Failure::Status);
     until("only the healthy instance is called", 5 * SECOND, async || failures(&mesh, 30).await == 0).await;
 }

@@ -58,7 +58,7 @@ async fn removes_and_adds_instances(plan: Plan) {
     for _ in 0..50 {
         mesh.call().await.unwrap();
     }
-    background.end().await.assert_none_failed(100);
+    background.end_after(100).await.assert_none_failed();
 }
 
 #[tokio::test]

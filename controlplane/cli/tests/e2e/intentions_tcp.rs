@@ -57,7 +57,7 @@ async fn intentions_of_other_services_do_not_affect_calls() {
         mesh.agent.intend("someone", "api", action).await;
         mesh.call().await.unwrap();
     }
-    background.end().await.assert_none_failed(50);
+    background.end_after(50).await.assert_none_failed();
 }
 
 /// HTTP permissions cannot be evaluated for TCP, so an intention with permissions must deny all connections.

@@ -90,9 +90,9 @@ async fn load([http, grpc, tcp]: [&Mesh; 3], rounds: usize, time: Duration) {
         println!("round {round}: {:?} KiB", [http, grpc, tcp].map(memory));
     }
     for background in background {
-        let results = background.end().await;
+        let results = background.end_after(1000).await;
         println!("{} calls", results.total());
-        results.assert_none_failed(1000);
+        results.assert_none_failed();
     }
 }
 

@@ -73,7 +73,7 @@ async fn an_outside_ca_signs_for_the_mesh_and_cannot_issue_its_identities() {
     for _ in 0..20 {
         mesh.call().await.unwrap();
     }
-    background.end().await.assert_none_failed(20);
+    background.end_after(20).await.assert_none_failed();
 
     let leaf = Identity::of_service(&mesh.agent, "fresh").await;
     std::fs::write(dir.join("leaf.pem"), &leaf.chain).unwrap();

@@ -59,7 +59,7 @@ async fn a_new_process_takes_over_without_a_failed_call() {
     })
     .await;
     for background in background {
-        background.end().await.assert_none_failed(100);
+        background.end_after(100).await.assert_none_failed();
     }
 
     // The replaced processes still apply new intentions.
@@ -112,7 +112,7 @@ async fn connect_proxy_all_runs_the_registered_sidecars_of_an_agent() {
     call().await.unwrap();
     let seen = backend.seen();
     until("there are enough calls", TIMEOUT, async || backend.seen() > seen + 100).await;
-    background.end().await.assert_none_failed(100);
+    background.end_after(100).await.assert_none_failed();
 
     agent.deregister("web").await;
     until("the sidecar of the deregistered service has stopped", TIMEOUT, async || {

@@ -99,7 +99,7 @@ async fn survives_agent_kill(plan: Plan) {
         text => Err(text),
     })
     .await;
-    background.end().await.assert_none_failed(200);
+    background.end_after(200).await.assert_none_failed();
     mesh.agent.intend("web", "api", "deny").await;
     until_ok("an intention written after the restart takes effect", SECOND, async || match mesh.call().await {
         Err(text) if text.starts_with("403") => Ok(()),

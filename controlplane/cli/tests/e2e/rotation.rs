@@ -61,7 +61,7 @@ async fn rotates_without_a_failed_call(plan: Plan) {
             mesh.call().await.unwrap();
         }
     }
-    background.end().await.assert_none_failed(200);
+    background.end_after(200).await.assert_none_failed();
     let roots = mesh.agent.get("/v1/connect/ca/roots").await;
     assert_eq!(
         roots["Roots"].as_array().unwrap().len(),

@@ -92,9 +92,9 @@ async fn a_canary_fails_no_call(own: OwnProxy) {
     only["Subsets"].as_object_mut().unwrap().remove("v1");
     mesh.agent.write_config(&only).await;
     until_answered_by(&mesh, "api-2").await;
-    let results = calls.end().await;
+    let results = calls.end_after(200).await;
     echo(&mut websocket).await;
-    results.assert_none_failed(200);
+    results.assert_none_failed();
     assert!(results.answered.len() == 2, "{results:?}");
 }
 
@@ -146,9 +146,9 @@ async fn protocols_and_a_redirect_fail_no_call(own: OwnProxy) {
     let redirect = json!({ "Kind": "service-resolver", "Name": "api", "Redirect": { "Service": "next" } });
     mesh.agent.write_config(&redirect).await;
     until_answered_by(&mesh, "next-1").await;
-    let results = calls.end().await;
+    let results = calls.end_after(200).await;
     echo(&mut websocket).await;
-    results.assert_none_failed(200);
+    results.assert_none_failed();
 }
 
 #[tokio::test]
@@ -208,7 +208,7 @@ async fn failover_fails_no_call(own: OwnProxy) {
     let failover = json!({ "v1": { "ServiceSubset": "v2" } });
     mesh.agent.write_config(&resolver(&json!({ "DefaultSubset": "v1", "Failover": failover }))).await;
     until_obeyed(&mesh, &second, "service-resolver").await;
-    calls.end().await.assert_none_failed(50);
+    calls.end_after(50).await.assert_none_failed();
     mesh.agent.deregister("api-1").await;
     until_answered_by(&mesh, "api-2").await;
     drop(second);
@@ -327,7 +327,7 @@ async fn connections_have_a_maximum_age(own: OwnProxy) {
     let opened = async || count("upstream_cx_total").await;
     let before = opened().await;
     until("connections are replaced", 3 * SECOND, async || opened().await >= before + 10).await;
-    calls.end().await.assert_none_failed(10);
+    calls.end_after(10).await.assert_none_failed();
 }
 
 #[tokio::test]

@@ -44,7 +44,7 @@ async fn no_call_fails_while_the_primary_rotates_its_root() {
         }
     }
     for calls in background {
-        calls.end().await.assert_none_failed(20);
+        calls.end_after(20).await.assert_none_failed();
     }
 }
 

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::task::JoinHandle;
 
 use super::call::{self, Http1};
+use super::until::{SECOND, until};
 
 /// The interval between the calls that one worker task makes.
 const PACE: Duration = Duration::from_millis(5);
@@ -16,6 +17,8 @@ const WORKERS: usize = 4;
 /// Running callers.
 pub(crate) struct BackgroundCalls {
     stop: Arc<AtomicBool>,
+    /// The number of calls that have ended.
+    ended: Arc<AtomicUsize>,
     workers: Vec<JoinHandle<CallResults>>,
 }
 
@@ -32,10 +35,8 @@ impl CallResults {
         self.answered.values().sum::<usize>() + self.failed.len()
     }
 
-    /// Asserts that no call failed, and that there were at least `at_least` calls.
-    pub(crate) fn assert_none_failed(&self, at_least: usize) {
+    pub(crate) fn assert_none_failed(&self) {
         assert!(self.failed.is_empty(), "{} of {} calls failed: {:?}", self.failed.len(), self.total(), self.failed);
-        assert!(self.total() >= at_least, "expected at least {at_least} calls, found {}", self.total());
     }
 
     fn record(&mut self, result: Result<String, String>) {
@@ -68,9 +69,16 @@ impl BackgroundCalls {
 
     fn start(caller: impl Fn(usize) -> Caller) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let work = |worker| tokio::spawn(work(caller(worker), Arc::clone(&stop)));
+        let ended = Arc::new(AtomicUsize::new(0));
+        let work = |worker| tokio::spawn(work(caller(worker), Arc::clone(&stop), Arc::clone(&ended)));
         let workers = (0..WORKERS).map(work).collect();
-        Self { stop, workers }
+        Self { stop, ended, workers }
+    }
+
+    /// Like [`Self::end`], but first waits for this number of calls, of which a busy machine makes fewer in a second.
+    pub(crate) async fn end_after(self, calls: usize) -> CallResults {
+        until(&format!("{calls} calls have ended"), SECOND, async || self.ended.load(Ordering::SeqCst) >= calls).await;
+        self.end().await
     }
 
     /// Stops the background calls, waits for the calls in flight, and returns all results.
@@ -114,12 +122,13 @@ impl Caller {
     }
 }
 
-async fn work(mut caller: Caller, stop: Arc<AtomicBool>) -> CallResults {
+async fn work(mut caller: Caller, stop: Arc<AtomicBool>, ended: Arc<AtomicUsize>) -> CallResults {
     let mut results = CallResults::default();
     let mut pace = tokio::time::interval(PACE);
     while !stop.load(Ordering::SeqCst) {
         pace.tick().await;
         results.record(caller.call().await);
+        ended.fetch_add(1, Ordering::SeqCst);
     }
     results
 }
