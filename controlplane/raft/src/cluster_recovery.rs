@@ -164,9 +164,10 @@ mod tests {
         cluster.node(leader).write("before").await.unwrap();
         cluster.settle().await;
         let survivors = [1, 2].map(|id| cluster.path(id));
-        for id in 1..=3 {
-            let node = cluster.node(id);
-            cluster.kill(id);
+        // All servers are cut off before one shuts down: meanwhile the others would elect a leader and append its entry.
+        let nodes = [1, 2, 3].map(|id| cluster.node(id));
+        (1..=3).for_each(|id| cluster.kill(id));
+        for node in nodes {
             node.raft.shutdown().await;
         }
         let members = BTreeMap::from([(1, member(1)), (2, member(2))]);
