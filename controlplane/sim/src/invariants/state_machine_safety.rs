@@ -21,6 +21,11 @@ impl AppliedEntries {
         applied: u64,
         entry: impl Fn(u64) -> Option<&'a [u8]>,
     ) {
+        // A log that ends before the applied index is about to be purged: the server has installed a raft snapshot, and
+        // has not applied the uncommitted entries that the log may still have.
+        if entry(applied).is_none() {
+            return;
+        }
         let compared = self.compared.entry(server).or_insert(0);
         if *compared > applied {
             // The server restarted with fewer applied entries, so all of them are compared again.
