@@ -12,7 +12,7 @@ units=4
 # libstdc++. Debian 12's libstdc++ calls arc4random, which glibc has only since 2.36, so this copy includes its own.
 static_libstdcxx() {
     local work=$out.libstdc++
-    mkdir -p "$work" "$out"
+    mkdir -p "$work"
     cp "$(g++ -print-file-name=libstdc++.a)" "$work/libstdc++.a"
     gcc -O2 -fPIC -x c -c -o "$work/arc4random.o" - <<'C'
 #include <stdlib.h>
@@ -27,6 +27,11 @@ C
     mv "$work/libstdc++.a" "$out/libstdc++.a"
     rm -rf "$work"
 }
+
+# A second call waits for the first one, whose files it would otherwise delete.
+mkdir -p "$out"
+exec 9<"$out"
+flock 9
 
 [ -s "$out/libstdc++.a" ] || static_libstdcxx
 [ -s "$out/librocksdb.a" ] && exit 0
@@ -56,6 +61,5 @@ flags=(-ffile-prefix-map="$src=/rocksdb" -ffile-prefix-map="$work=/rocksdb"
 [ "$(uname -m)" = x86_64 ] && flags+=(-msse4.2 -mpclmul)
 ls "$work"/unit*.cc | xargs -P "$(nproc)" -I{} g++ "${flags[@]}" -c {} -o {}.o
 ar crsD "$work/librocksdb.a" "$work"/unit*.cc.o
-mkdir -p "$out"
 mv "$work/librocksdb.a" "$out/librocksdb.a"
 rm -rf "$work"
