@@ -43,6 +43,9 @@ pub use replication::{primary_topics, reconcile};
 pub use state::State;
 pub use store::{Committed, Proposal, ProposeError, Store};
 pub use summary::{Table, rows, summary};
-pub use view::{CatalogPermissions, FailoverResult, IngressRoute, Instance, NEAR_IP, OwnData, Reads, StateView};
+pub use view::{
+    CatalogPermissions, FailoverResult, IngressRoute, Instance, NEAR_IP, OwnData, Reads, StateView,
+    destination_permission,
+};
 pub use virtual_ips::{MeshDestination, Sidecar};
 pub use waiters::{Changes, Subscription};

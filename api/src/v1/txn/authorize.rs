@@ -59,7 +59,9 @@ fn needs(call: &Call, view: &StateView<'_>, op: &TxnOp) -> Vec<Permission> {
             let former = view.instance_permission(node, &service.id);
             let own = access::service(service.name.as_str(), AccessLevel::Write);
             match verb {
-                CatalogVerb::Set | CatalogVerb::Cas { .. } => [Some(own), former].into_iter().flatten().collect(),
+                CatalogVerb::Set | CatalogVerb::Cas { .. } => {
+                    [Some(own), former, weft_state::destination_permission(service)].into_iter().flatten().collect()
+                }
                 CatalogVerb::Get | CatalogVerb::Delete | CatalogVerb::DeleteCas { .. } => {
                     vec![former.unwrap_or(own)]
                 }

@@ -1,7 +1,7 @@
 //! The ACL permissions that a write to the catalog needs, for the REST API, for agents and for transactions alike.
 
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
-use weft_model::catalog::Node;
+use weft_model::catalog::{Node, Service, ServiceKind};
 use weft_model::command::Target;
 use weft_model::registration::Registration;
 use weft_model::{CheckId, Command, NodeName, ServiceId};
@@ -25,6 +25,13 @@ impl CatalogPermissions {
         }
         self.required.iter().find(|permission| !allows(permission))
     }
+}
+
+/// The permission for the service of a sidecar. Callers of that service connect to every sidecar that names it.
+#[must_use]
+pub fn destination_permission(service: &Service) -> Option<Permission> {
+    let proxy = service.proxy.as_ref().filter(|_| service.kind == ServiceKind::ConnectProxy)?;
+    Some(service_write(proxy.destination_service_name.as_str()))
 }
 
 impl StateView<'_> {
@@ -58,6 +65,7 @@ impl StateView<'_> {
         for service in &registration.services {
             required.push(service_write(service.service.name.as_str()));
             required.extend(self.instance_permission(node, &service.service.id));
+            required.extend(destination_permission(&service.service));
         }
         for check in &registration.checks {
             let is_new = registration.services.iter().any(|service| service.service.id == check.service_id);
