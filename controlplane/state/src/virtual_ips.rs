@@ -4,7 +4,7 @@
 //! agree even if they started to assign addresses at different log entries. The table is stored because the order of
 //! assignment matters when the same address is derived from two names.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use imbl::{OrdMap, OrdSet};
@@ -116,28 +116,30 @@ impl Sidecar {
 }
 
 impl StateView<'_> {
-    /// All services of the mesh, sorted by name.
+    /// All services that have virtual IPs, sorted by name. A service without instances has only those that were assigned
+    /// manually.
     #[must_use]
     pub fn mesh_destinations(&self) -> Vec<MeshDestination> {
         self.note(Topic::Services);
         self.note(Topic::Nodes);
-        let all = self.state.virtual_ips.by_name.keys();
-        all.map(|name| {
-            let chosen = self.state.chosen_ips.get(name).into_iter().flatten().copied();
-            let mut ports = BTreeMap::new();
-            for (_, instance) in self.state.instances_in(&self.state.derived.by_name, name) {
-                let named = instance.ports.iter().filter(|port| !port.default);
-                ports.extend(named.map(|port| (port.port, port.name.clone())));
-            }
-            let sidecars = self.state.instances_in(&self.state.derived.by_destination, name);
-            MeshDestination {
-                name: name.clone(),
-                addresses: self.state.virtual_ips.of(name).map(IpAddr::V4).into_iter().chain(chosen).collect(),
-                ports,
-                sidecars: sidecars.filter_map(|(node, sidecar)| Sidecar::of(node, sidecar)).collect(),
-            }
-        })
-        .collect()
+        let all: BTreeSet<_> = self.state.virtual_ips.by_name.keys().chain(self.state.chosen_ips.keys()).collect();
+        all.into_iter()
+            .map(|name| {
+                let chosen = self.state.chosen_ips.get(name).into_iter().flatten().copied();
+                let mut ports = BTreeMap::new();
+                for (_, instance) in self.state.instances_in(&self.state.derived.by_name, name) {
+                    let named = instance.ports.iter().filter(|port| !port.default);
+                    ports.extend(named.map(|port| (port.port, port.name.clone())));
+                }
+                let sidecars = self.state.instances_in(&self.state.derived.by_destination, name);
+                MeshDestination {
+                    name: name.clone(),
+                    addresses: self.state.virtual_ips.of(name).map(IpAddr::V4).into_iter().chain(chosen).collect(),
+                    ports,
+                    sidecars: sidecars.filter_map(|(node, sidecar)| Sidecar::of(node, sidecar)).collect(),
+                }
+            })
+            .collect()
     }
 
     /// The virtual IP of a mesh destination that has instances.

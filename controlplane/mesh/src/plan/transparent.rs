@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use weft_model::ServiceName;
 use weft_model::catalog::{DestinationType, Proxy, Service, Upstream};
+use weft_model::config_entry::Kind;
 use weft_model::discovery_chain::Target;
 use weft_model::intention::{Action, DefaultPolicy, Rule};
 use weft_state::{MeshDestination, StateView};
@@ -91,7 +92,8 @@ pub(super) fn add(
     listener.forward((IpAddr::from([127, 0, 0, 1]), port), "itself", Passthrough::Nowhere);
     let default = mesh.default_policy(view);
     for destination in view.mesh_destinations() {
-        if may_call(view, default, &plan.service, &destination.name) {
+        let is_allowed = |service: &ServiceName| may_call(view, default, &plan.service, service);
+        if is_allowed(&destination.name) || leads_to(mesh, view, &destination.name, is_allowed) {
             let ports = std::iter::once((None, ""))
                 .chain(destination.ports.iter().map(|(port, name)| (Some(*port), name.as_str())));
             for (number, port) in ports {
@@ -116,6 +118,19 @@ fn may_call(view: &StateView<'_>, default: DefaultPolicy, from: &ServiceName, to
         Some(rule) => *rule != Rule::Action(Action::Deny),
         None => default == DefaultPolicy::Allow,
     }
+}
+
+/// Whether the routes, splits or redirects of a service send calls to another service for which `is_allowed` holds. The
+/// intentions of that service decide about these calls.
+fn leads_to(mesh: &Mesh, view: &StateView<'_>, name: &ServiceName, is_allowed: impl Fn(&ServiceName) -> bool) -> bool {
+    // A plan depends on each chain that it reads, and most services have no such entry.
+    let kinds = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
+    if kinds.into_iter().all(|kind| view.config_entry(kind, name.as_str()).is_none()) {
+        return false;
+    }
+    let chain = mesh.chain(view, name);
+    let mut targets = chain.value.requests.iter().flat_map(|routing| routing.targets.keys());
+    targets.any(|target| target.service != *name && is_allowed(&target.service))
 }
 
 /// The effective configuration of an upstream: that of the registration, if it has this one.
