@@ -133,6 +133,17 @@ pub struct HttpRouteService {
     pub response_filters: HttpRouteResponseFilters,
 }
 
+/// The key of `Meta` with which the rules of an `http-route` leave their requests to service routers.
+pub const SERVICE_ROUTERS_META: &str = "weft-service-routers";
+
+impl HttpRoute {
+    /// Whether the `service-router` of each rule's service replaces the rule's matches and filters. Not part of Consul.
+    #[must_use]
+    pub fn uses_service_routers(&self) -> bool {
+        self.meta.get(SERVICE_ROUTERS_META).is_some_and(|value| value == "true")
+    }
+}
+
 const PATHS: [&str; 3] = ["exact", "prefix", "regex"];
 const HEADERS: [&str; 5] = ["exact", "prefix", "suffix", "regex", "present"];
 const QUERIES: [&str; 3] = ["exact", "present", "regex"];

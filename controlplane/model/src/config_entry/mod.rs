@@ -45,7 +45,7 @@ pub use file_system_certificate::FileSystemCertificate;
 pub use header_edits::{HeaderModifiers, header_fault};
 pub use http_route::{
     HttpRoute, HttpRouteFilters, HttpRouteMatch, HttpRouteResponseFilters, HttpRouteRule, HttpRouteService, NamedMatch,
-    PathMatch, RetryFilter, TimeoutFilter, UrlRewrite,
+    PathMatch, RetryFilter, SERVICE_ROUTERS_META, TimeoutFilter, UrlRewrite,
 };
 pub use ingress_gateway::{
     GatewaySds, GatewayTls, IngressGateway, IngressLimits, IngressListener, IngressService, IngressServiceTls,

@@ -91,7 +91,9 @@ fn virtual_hosts(edge: &mut Edge<'_>, listeners: &[BoundListener<'_>]) -> Vec<Vi
             let domains = gateway::domains(bound.listener, route);
             for (position, rule) in route.rules.iter().enumerate() {
                 for found in &rule.matches {
-                    let group = group(edge, bound.listener, (&route.name, position), (rule, found));
+                    let routed = route.uses_service_routers().then(|| router_group(edge, bound.listener, rule));
+                    let own = || group(edge, bound.listener, (&route.name, position), (rule, found));
+                    let group = routed.flatten().unwrap_or_else(own);
                     // If two listeners of a port have the route, the one that requires a JWT applies.
                     let rank = || (http_route::precedence(found), group.tokens.is_empty());
                     for domain in &domains {
@@ -108,6 +110,16 @@ fn virtual_hosts(edge: &mut Edge<'_>, listeners: &[BoundListener<'_>]) -> Vec<Vi
         VirtualHost { name: domain.clone(), domains: vec![domain], groups, ..VirtualHost::default() }
     };
     by_domain.into_iter().map(host).collect()
+}
+
+/// The routes of the `service-router` of a rule's only service. `None` if the rule has no such service.
+fn router_group(edge: &mut Edge<'_>, listener: &ApiGatewayListener, rule: &HttpRouteRule) -> Option<RouteGroup> {
+    let [service] = &rule.services[..] else { return None };
+    edge.view.config_entry(Kind::ServiceRouter, &service.name)?;
+    let mut group = edge.upstream(&service.name.as_str().into(), true, Map::new()).ok()?.routes();
+    // The last route matches all requests, which would not reach the next rule.
+    group.routes.pop();
+    Some(RouteGroup { tokens: tokens(listener, rule), ..group })
 }
 
 /// The routes for one match of the rule at `position` in an `http-route`.
