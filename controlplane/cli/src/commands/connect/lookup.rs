@@ -71,15 +71,20 @@ pub(super) async fn agent(client: &Client) -> Result<Value, Failure> {
 }
 
 /// Queries the agent for the kind and the registration of a sidecar or gateway. With `central`, its config is merged over
-/// that of the proxy-defaults.
+/// that of the proxy-defaults. Without a `node`, the proxy is registered with the agent.
 pub(super) async fn proxy(
     client: &Client,
-    id: &str,
+    (node, id): (Option<&str>, &str),
     agent: &Value,
     central: bool,
 ) -> Result<(ServiceKind, Proxy), Failure> {
-    let found = client.get(format!("/v1/agent/service/{}", encode_segment(id))).fetch().await;
-    let found = found.context("failed fetch proxy config from local agent")?;
+    let found = match node {
+        Some(node) => on_node(client, node, id).await?,
+        None => {
+            let found = client.get(format!("/v1/agent/service/{}", encode_segment(id))).fetch().await;
+            found.context("failed fetch proxy config from local agent")?
+        }
+    };
     let kind: ServiceKind = serde_json::from_value(found["Kind"].clone()).unwrap_or_default();
     if kind == ServiceKind::Typical {
         return Err(Failure::new(format!(
@@ -93,11 +98,20 @@ pub(super) async fn proxy(
     let proxy = Proxy {
         id: id.to_owned(),
         service: text(if kind.is_gateway() { &found["Service"] } else { &own["DestinationServiceName"] }),
-        node: text(&agent["Config"]["NodeName"]),
+        node: node.map_or_else(|| text(&agent["Config"]["NodeName"]), str::to_owned),
         datacenter: text(&agent["Config"]["Datacenter"]),
         config: defaults.into_iter().chain(own["Config"].as_object().cloned().unwrap_or_default()).collect(),
     };
     Ok((kind, proxy))
+}
+
+/// The registration of a service instance on a node of the catalog.
+async fn on_node(client: &Client, node: &str, id: &str) -> Result<Value, Failure> {
+    let request = client.get(format!("/v1/catalog/node-services/{}", encode_segment(node)));
+    let found = request.param("filter", &format!("ID == {}", Value::from(id))).fetch().await;
+    let found = found.context(format!("cannot read the services of the node {node}"))?;
+    let missing = || Failure::new(format!("the node {node} has no service with the ID {id} that the token may read"));
+    found["Services"].get(0).cloned().ok_or_else(missing)
 }
 
 async fn proxy_defaults(client: &Client) -> Result<Map<String, Value>, Failure> {

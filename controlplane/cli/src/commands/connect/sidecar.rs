@@ -22,6 +22,10 @@ pub(super) struct SidecarFlags {
     /// ID of the proxy to run [env: CONNECT_PROXY_ID]
     #[arg(long, value_name = "ID")]
     proxy_id: Option<String>,
+    /// Node of the catalog on which the proxy is registered, for a node without an agent; needs --proxy-id [env:
+    /// CONNECT_NODE_NAME] [default: the agent's node]
+    #[arg(long, value_name = "NAME")]
+    node_name: Option<String>,
     /// gRPC address of the agent, or of several servers, separated by commas: if one fails, the proxy connects to the
     /// next; with https:// over TLS [env: WEFT_GRPC_ADDR, CONSUL_GRPC_ADDR] [default: queried from the agent]
     #[arg(long, value_name = "ADDRESSES")]
@@ -74,6 +78,10 @@ impl SidecarFlags {
         self.selector(env).map(|(ProxySelector::Proxy(id) | ProxySelector::SidecarOf(id))| id)
     }
 
+    fn node_name<'a>(&'a self, env: &'a Env) -> Option<&'a str> {
+        non_empty(&self.node_name).or_else(|| env.plain("CONNECT_NODE_NAME"))
+    }
+
     /// The ID of a gateway, if the user gave one.
     pub(super) fn gateway_id<'a>(&'a self, env: &'a Env) -> Result<Option<&'a str>, Failure> {
         if non_empty(&self.sidecar_for).is_some() {
@@ -118,6 +126,9 @@ impl SidecarFlags {
         let client = self.http.client(env)?;
         let id = match self.selector(env)? {
             ProxySelector::Proxy(id) => id.to_owned(),
+            ProxySelector::SidecarOf(_) if self.node_name(env).is_some() => {
+                return Err(Failure::new("--node-name needs --proxy-id instead of --sidecar-for"));
+            }
             ProxySelector::SidecarOf(service) => lookup::sidecar_of(&client, service).await?,
         };
         self.resolve_id(env, client, &id, central).await
@@ -132,7 +143,7 @@ impl SidecarFlags {
         central: bool,
     ) -> Result<ResolvedProxy, Failure> {
         let agent = lookup::agent(&client).await?;
-        let (kind, proxy) = lookup::proxy(&client, id, &agent, central).await?;
+        let (kind, proxy) = lookup::proxy(&client, (self.node_name(env), id), &agent, central).await?;
         let addresses = non_empty(&self.grpc_addr).or_else(|| env.get("GRPC_ADDR"));
         if agent.is_null() && addresses.is_none() {
             eprintln!(

@@ -39,6 +39,10 @@ pub(crate) struct RedirectTraffic {
     /// Port of the proxy for connections from others [default: that of the registration]
     #[arg(long, value_name = "PORT")]
     proxy_inbound_port: Option<u16>,
+    /// Port of the proxy for the connections of others to one port of the application; may be given several times [default:
+    /// the named ports of the registration]
+    #[arg(long, value_name = "PORT:PROXY PORT", value_parser = port_pair)]
+    inbound_port: Vec<(u16, u16)>,
     /// Port of the proxy for connections to others [default: that of the registration, else 15001]
     #[arg(long, value_name = "PORT")]
     proxy_outbound_port: Option<u16>,
@@ -60,6 +64,10 @@ pub(crate) struct RedirectTraffic {
     /// Port of the agent's DNS, to which queries are redirected [default: 8600 with --consul-dns-ip]
     #[arg(long, value_name = "PORT")]
     consul_dns_port: Option<u16>,
+    /// Drop the connections of others over IPv6, which would reach the application without the proxy; with --remove, also
+    /// remove this rule
+    #[arg(long)]
+    refuse_ipv6: bool,
     /// Network namespace in which to write the rules
     #[arg(long, value_name = "FILE")]
     netns: Option<PathBuf>,
@@ -76,7 +84,7 @@ pub(crate) struct RedirectTraffic {
 impl RedirectTraffic {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let rules = if self.remove { None } else { Some(self.rules(env).await?) };
-        let script = rules.as_ref().map_or_else(removal, Rules::script);
+        let script = rules.as_ref().map_or_else(|| removal(self.refuse_ipv6), Rules::script);
         if self.print {
             output::print(&script)?;
             return Ok(DONE);
@@ -111,10 +119,12 @@ impl RedirectTraffic {
             uids: self.proxy_uid.iter().chain(&self.exclude_uid).copied().collect(),
             outbound_port: self.proxy_outbound_port.unwrap_or(registered.outbound_port),
             inbound_port: self.proxy_inbound_port.or(registered.inbound_port),
+            inbound_ports: registered.inbound_ports.into_iter().chain(self.inbound_port.iter().copied()).collect(),
             excluded_inbound_ports: [&self.exclude_inbound_port[..], &registered.excluded_inbound_ports].concat(),
             excluded_outbound_ports: self.exclude_outbound_port.clone(),
             excluded_cidrs: self.exclude_outbound_cidr.clone(),
             dns,
+            refuses_ipv6: self.refuse_ipv6,
             ..registered
         })
     }
@@ -185,6 +195,11 @@ async fn effective(client: &Client, id: &str) -> Option<Value> {
     let request = client.get(format!("/v1/catalog/node-services/{}", encode_segment(node)));
     let found = request.param("merge-central-config", "").fetch().await.ok()?;
     found["Services"].as_array()?.iter().find(|service| service["ID"] == id).cloned()
+}
+
+fn port_pair(text: &str) -> Result<(u16, u16), &'static str> {
+    let pair = text.split_once(':').and_then(|(own, of_proxy)| Some((own.parse().ok()?, of_proxy.parse().ok()?)));
+    pair.ok_or("expected two ports, such as 9090:21001")
 }
 
 fn port(value: &Value) -> Option<u16> {

@@ -25,11 +25,14 @@ pub(super) struct Rules {
     /// Where DNS queries go; `None`: where the application sends them.
     pub(super) dns: Option<SocketAddr>,
     pub(super) uses_tproxy: bool,
+    /// Whether the connections of others over IPv6, which are not redirected, are dropped.
+    pub(super) refuses_ipv6: bool,
 }
 
 /// The script that removes all rules. The first line prevents an error if there are none.
-pub(super) fn removal() -> String {
-    format!("table ip {TABLE}\ndelete table ip {TABLE}\n")
+pub(super) fn removal(with_ipv6: bool) -> String {
+    let families = ["ip"].into_iter().chain(with_ipv6.then_some("ip6"));
+    families.map(|family| format!("table {family} {TABLE}\ndelete table {family} {TABLE}\n")).collect()
 }
 
 impl Rules {
@@ -70,7 +73,17 @@ impl Rules {
             let rules = [passing].into_iter().chain(excluded("tcp dport", &kept)).chain(named).chain([all]);
             chains.push(chain("inbound", "type nat hook prerouting priority -100", rules));
         }
-        format!("{}table ip {TABLE} {{\n{}}}\n", removal(), chains.concat())
+        let mut script = format!("{}table ip {TABLE} {{\n{}}}\n", removal(self.refuses_ipv6), chains.concat());
+        if self.refuses_ipv6 {
+            let kept = excluded("tcp dport", &self.excluded_inbound_ports);
+            let rules = ["iif lo return".to_owned()]
+                .into_iter()
+                .chain(kept)
+                .chain(["tcp flags & (syn | ack) == syn drop".to_owned()]);
+            script +=
+                &format!("table ip6 {TABLE} {{\n{}}}\n", chain("inbound", "type filter hook input priority 0", rules));
+        }
+        script
     }
 }
 
@@ -109,6 +122,7 @@ mod tests {
             excluded_cidrs: vec!["10.0.0.0/8".to_owned()],
             dns: Some(([127, 0, 0, 1], 8600).into()),
             uses_tproxy: false,
+            refuses_ipv6: false,
         };
         let expected = "\
 table ip weft
