@@ -9,6 +9,7 @@ import urllib.request
 import yaml
 
 from containers import Testbed, run, until
+from image import package_of
 
 COMPOSE = pathlib.Path(__file__).parents[1] / "compose/compose.yaml"
 # The service keys of the compose file that this test supports.
@@ -50,7 +51,9 @@ def image_has_the_expected_configuration(testbed):
 
 def image_includes_the_licenses_of_its_files(testbed):
     licenses = {path.parent.name for path in (testbed.folder / "bundle/rootfs/usr/share/doc").glob("*/*")}
-    equal(licenses, {"ca-certificates", "libc6", "libgcc-s1", "weft"})
+    root = testbed.folder / "bundle/rootfs"
+    libraries = {package_of(f"/{path.relative_to(root)}") for path in root.rglob("*.so*")}
+    equal(licenses, {"ca-certificates", "libc6", "libgcc-s1", "nftables", "weft"} | libraries)
 
 
 def commands_return_exit_codes(testbed):

@@ -1,7 +1,7 @@
 """Builds a container image of a weft binary as an OCI image layout, without a container engine: image.py WEFT DIRECTORY
 
-The image has one layer: the binary, its shared libraries, the CA certificates of this machine, the licenses of the
-Debian packages that these files come from, and the user weft.
+The image has one layer: the binary, nft (which `weft connect redirect-traffic` runs), their shared libraries, the CA
+certificates of this machine, the licenses of the Debian packages that these files come from, and the user weft.
 The build is reproducible: SOURCE_DATE_EPOCH sets the timestamps in the image.
 """
 import datetime
@@ -21,6 +21,7 @@ import tarfile
 USER = 65532
 DATA = "var/lib/weft"
 AUTHORITIES = "etc/ssl/certs/ca-certificates.crt"
+NFT = "/usr/sbin/nft"
 LICENSE = pathlib.Path(__file__).parents[2] / "LICENSE"
 # The architecture by the machine field of an ELF file: its name in `uname -m` and its name in images.
 ARCHITECTURES = {62: ("x86_64", "amd64"), 183: ("aarch64", "arm64")}
@@ -78,10 +79,12 @@ def version_of(binary):
 def files(binary):
     """The files of the image by path, with content and mode."""
     content = {"usr/bin/weft": (pathlib.Path(binary).read_bytes(), 0o755)}
-    for library in libraries(binary):
+    content["usr/bin/nft"] = (pathlib.Path(NFT).read_bytes(), 0o755)
+    shared = {*libraries(binary), *libraries(NFT)}
+    for library in shared:
         content[library.lstrip("/")] = (pathlib.Path(library).read_bytes(), 0o755)
     content[AUTHORITIES] = (pathlib.Path("/", AUTHORITIES).read_bytes(), 0o644)
-    for package in {"ca-certificates"} | {package_of(library) for library in libraries(binary)}:
+    for package in {"ca-certificates"} | {package_of(path) for path in [NFT, *shared]}:
         license = pathlib.Path("/usr/share/doc", package, "copyright")
         content[str(license).lstrip("/")] = (license.read_bytes(), 0o644)
     content["usr/share/doc/weft/LICENSE"] = (LICENSE.read_bytes(), 0o644)
