@@ -66,6 +66,9 @@ enum Command {
     #[command(subcommand)]
     Intention(intention::Intention),
     Join(join::Join),
+    #[cfg(feature = "k8s")]
+    #[command(subcommand)]
+    K8s(crate::commands::k8s::K8s),
     Keygen(keygen::Keygen),
     Keyring(keyring::Keyring),
     #[command(subcommand)]
@@ -132,6 +135,8 @@ impl Cli {
             Command::Info(info) => run_async(info.run(env)),
             Command::Intention(intention) => run_async(intention.run(env)),
             Command::Join(join) => run_async(join.run(env)),
+            #[cfg(feature = "k8s")]
+            Command::K8s(k8s) => k8s.run(env),
             Command::Keygen(keygen) => keygen.run(),
             Command::Keyring(keyring) => keyring.run(),
             Command::Kv(kv) => run_async(kv.run(env)),
@@ -168,7 +173,7 @@ impl Cli {
 }
 
 /// Runs an async command on a single-threaded runtime. `weft agent` creates its own runtime.
-fn run_async(command: impl Future<Output = CommandResult>) -> CommandResult {
+pub(crate) fn run_async(command: impl Future<Output = CommandResult>) -> CommandResult {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.context("cannot start the async runtime")?.block_on(command)
 }

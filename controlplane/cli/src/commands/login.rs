@@ -70,8 +70,8 @@ impl Login {
     }
 }
 
-/// Writes the new token's secret to a file that only its owner can read.
-fn write_secret(path: &Path, secret: &str) -> std::io::Result<()> {
+/// Writes a secret to a file that only its owner can read.
+pub(crate) fn write_secret(path: &Path, secret: &str) -> std::io::Result<()> {
     let draft = path.with_extension("tmp");
     let mut file = std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
     file.write_all(secret.as_bytes())?;

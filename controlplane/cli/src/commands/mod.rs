@@ -21,6 +21,8 @@ pub(crate) mod history;
 pub(crate) mod info;
 pub(crate) mod intention;
 pub(crate) mod join;
+#[cfg(feature = "k8s")]
+pub(crate) mod k8s;
 mod key_value;
 pub(crate) mod keygen;
 pub(crate) mod keyring;

@@ -1,0 +1,128 @@
+//! `weft k8s check` and `weft k8s status`.
+
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+use weft_k8s::Kubernetes;
+use weft_k8s::check::{self, Line};
+use weft_model::GoDuration;
+
+use super::ContextFlag;
+use crate::client::non_empty;
+use crate::failure::{CommandResult, DONE, FAILED, Failure};
+use crate::output::{self, Format, FormatFlag, printable};
+
+/// The number of details that are printed for one check.
+const DETAILS_MAX: usize = 10;
+
+/// Check the cluster, the control plane and the pods of the mesh, and say how to mend each fault
+///
+/// The exit code is 1 if a check fails. Warnings do not change it.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  weft k8s check --pre                 # before the installation
+  weft k8s check
+  weft k8s check --wait 5m             # after helm install")]
+pub(crate) struct Check {
+    /// Check only whether weft can be installed
+    #[arg(long)]
+    pre: bool,
+    /// Repeat the checks until none fails, for at most this long
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = GoDuration::parse)]
+    wait: GoDuration,
+    /// Namespace of the installation [default: the only one with an installation]
+    #[arg(long, short = 'n', value_name = "NAME")]
+    namespace: Option<String>,
+    #[command(flatten)]
+    context: ContextFlag,
+    #[command(flatten)]
+    format: FormatFlag,
+}
+
+impl Check {
+    pub(super) async fn run(&self) -> CommandResult {
+        let kubernetes = self.context.connect().await?;
+        let lines = match self.pre {
+            true => check::before_installing(&kubernetes).await,
+            false => until_healthy(&kubernetes, non_empty(&self.namespace), self.wait.0).await,
+        };
+        match self.format.format {
+            Format::Pretty => output::print(&text(&lines))?,
+            Format::Json => output::print_json(&lines.iter().map(row).collect())?,
+        }
+        Ok(if has_failed(&lines) { FAILED } else { DONE })
+    }
+}
+
+/// Checks an installation until no check fails or the time is over.
+pub(super) async fn until_healthy(kubernetes: &Kubernetes, namespace: Option<&str>, wait: Duration) -> Vec<Line> {
+    let (start, mut awaited) = (Instant::now(), "");
+    loop {
+        let lines = check::installation(kubernetes, namespace).await;
+        let Some(failed) = lines.iter().find(|line| result(line) == "fail").filter(|_| start.elapsed() < wait) else {
+            return lines;
+        };
+        if std::mem::replace(&mut awaited, failed.section) != failed.section {
+            eprintln!("Waiting for {}: {}", failed.section, failed.title);
+        }
+        sleep(Duration::from_secs(2)).await;
+    }
+}
+
+pub(super) fn has_failed(lines: &[Line]) -> bool {
+    lines.iter().any(|line| result(line) == "fail")
+}
+
+fn result(line: &Line) -> &'static str {
+    line.finding.as_ref().map_or("ok", |finding| if finding.is_warning { "warn" } else { "fail" })
+}
+
+pub(super) fn text(lines: &[Line]) -> String {
+    let mut text = String::new();
+    let mut add = |indent: usize, line: &str| text += &format!("{:indent$}{}\n", "", printable(line));
+    for section in lines.chunk_by(|one, other| one.section == other.section) {
+        add(0, section[0].section);
+        for line in section {
+            add(2, &format!("{:6}{}", result(line), line.title));
+            let Some(finding) = &line.finding else { continue };
+            finding.details.iter().take(DETAILS_MAX).for_each(|detail| add(10, detail));
+            if finding.details.len() > DETAILS_MAX {
+                add(10, &format!("and {} more", finding.details.len() - DETAILS_MAX));
+            }
+            add(10, &format!("To do: {}", finding.remedy));
+        }
+    }
+    text
+}
+
+fn row(line: &Line) -> serde_json::Value {
+    let (details, remedy) = line.finding.as_ref().map_or((&[][..], ""), |finding| (&finding.details, &finding.remedy));
+    json!({"Section": line.section, "Check": line.title, "Result": result(line), "Details": details, "Remedy": remedy})
+}
+
+/// Show the state of an installation in Kubernetes
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  weft k8s status
+  weft k8s status --context production")]
+pub(crate) struct Status {
+    /// Namespace of the installation [default: the only one with an installation]
+    #[arg(long, short = 'n', value_name = "NAME")]
+    namespace: Option<String>,
+    #[command(flatten)]
+    context: ContextFlag,
+}
+
+impl Status {
+    pub(super) async fn run(&self) -> CommandResult {
+        let rows =
+            check::status(&self.context.connect().await?, non_empty(&self.namespace)).await.map_err(Failure::new)?;
+        output::print(&output::table(
+            &rows.into_iter().map(|(name, value)| [format!("{name}:"), value]).collect::<Vec<_>>(),
+        ))?;
+        Ok(DONE)
+    }
+}

@@ -1,0 +1,98 @@
+//! `weft k8s install`.
+
+use std::io::ErrorKind;
+use std::path::PathBuf;
+
+use tokio::process::Command;
+use weft_k8s::{chart, check};
+use weft_model::GoDuration;
+
+use super::ContextFlag;
+use super::check::{has_failed, text, until_healthy};
+use crate::client::non_empty;
+use crate::failure::{CommandResult, Context, DONE, FAILED, Failure, plain_io};
+use crate::output;
+
+/// Install or upgrade weft in Kubernetes with the Helm chart of this version, and wait until it works
+///
+/// The command needs the program helm. An upgrade keeps the values that were set before.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  weft k8s install --set global.image=registry.example/weft:0.1.0
+  weft k8s install -f values.yaml --namespace mesh
+  weft k8s install -f values.yaml --dry-run > weft.yaml
+  weft k8s install --write-chart chart          # for helm, Argo CD or Flux")]
+pub(crate) struct Install {
+    /// File with values of the chart; may be given several times
+    #[arg(long, short = 'f', alias = "config-file", value_name = "FILE")]
+    values: Vec<PathBuf>,
+    /// Value of the chart, as for helm; may be given several times
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
+    /// Namespace of the installation, which is created if it is missing
+    #[arg(long, short = 'n', value_name = "NAME", default_value = "weft")]
+    namespace: String,
+    /// Name of the Helm release
+    #[arg(long, value_name = "NAME", default_value = "weft")]
+    name: String,
+    /// Wait for at most this long until all checks pass; 0s does not wait
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = GoDuration::parse)]
+    wait: GoDuration,
+    /// Print the objects instead of installing them
+    #[arg(long)]
+    dry_run: bool,
+    /// Write the chart into this directory instead of installing it
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["values", "set", "dry_run"])]
+    write_chart: Option<PathBuf>,
+    #[command(flatten)]
+    context: ContextFlag,
+}
+
+impl Install {
+    pub(super) async fn run(&self) -> CommandResult {
+        if let Some(dir) = &self.write_chart {
+            return chart::write(dir)
+                .map(|()| DONE)
+                .map_err(|error| Failure::new(format!("{}: {}", dir.display(), plain_io(&error))));
+        }
+        if self.dry_run {
+            return self.helm(&["template"]).await.map(|()| DONE);
+        }
+        let kubernetes = self.context.connect().await?;
+        let before = check::before_installing(&kubernetes).await;
+        output::print(&text(&before))?;
+        if has_failed(&before) {
+            return Ok(FAILED);
+        }
+        self.helm(&["upgrade", "--install", "--create-namespace", "--reset-then-reuse-values"]).await?;
+        if self.wait.is_zero() {
+            return Ok(DONE);
+        }
+        let lines = until_healthy(&kubernetes, Some(&self.namespace), self.wait.0).await;
+        output::print(&text(&lines))?;
+        Ok(if has_failed(&lines) { FAILED } else { DONE })
+    }
+
+    /// Runs a command of Helm with the chart and the values. Helm prints its own output.
+    async fn helm(&self, command: &[&str]) -> Result<(), Failure> {
+        let dir = tempfile::tempdir()
+            .and_then(|dir| chart::write(dir.path()).map(|()| dir))
+            .context("cannot write the chart")?;
+        let mut helm = Command::new("helm");
+        helm.args(command).arg(format!("--namespace={}", self.namespace));
+        helm.args(non_empty(&self.context.context).map(|context| format!("--kube-context={context}")));
+        for file in &self.values {
+            helm.arg("--values").arg(file);
+        }
+        helm.args(self.set.iter().map(|value| format!("--set={value}"))).arg("--").arg(&self.name).arg(dir.path());
+        match helm.status().await {
+            Ok(status) if status.success() => Ok(()),
+            Ok(_) => Err(Failure::new("helm has failed")),
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                Err(Failure::new("helm is not on PATH: install Helm 3.14 or later"))
+            }
+            Err(error) => Err(Failure::new(format!("cannot run helm: {}", plain_io(&error)))),
+        }
+    }
+}

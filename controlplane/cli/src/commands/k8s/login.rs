@@ -1,0 +1,62 @@
+//! `weft k8s login`.
+
+use std::path::PathBuf;
+use std::process::Stdio;
+
+use tokio::process::Command;
+use weft_k8s::{BOOTSTRAP_FILE, CA_FILE, TOKEN_FILE, log_in};
+
+use crate::commands::login::write_secret;
+use crate::env::Env;
+use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::input;
+
+/// Wait for the registration of this pod, and save the token of its proxy; an injected init container runs this command
+///
+/// The variable WEFT_CONTROLLER_CA has the controller's CA in PEM.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  weft k8s login --controller https://weft-controller.weft.svc --bearer-token-file /weft-account/token --dir /weft")]
+pub(crate) struct Login {
+    /// URL of the controller
+    #[arg(long, value_name = "URL")]
+    controller: String,
+    /// File with a token of the pod's service account for the audience "weft"
+    #[arg(long, value_name = "FILE")]
+    bearer_token_file: PathBuf,
+    /// Directory for the ACL token and the CA of the servers
+    #[arg(long, value_name = "DIR")]
+    dir: PathBuf,
+    /// Also write the output of "weft connect envoy --bootstrap" into the directory
+    #[arg(long)]
+    envoy: bool,
+}
+
+impl Login {
+    pub(super) async fn run(&self, env: &Env) -> CommandResult {
+        let ca = env
+            .plain("WEFT_CONTROLLER_CA")
+            .ok_or_else(|| Failure::new("the variable WEFT_CONTROLLER_CA is not set"))?;
+        let bearer = input::text(&self.bearer_token_file).context(self.bearer_token_file.display())?;
+        let credentials = log_in(&self.controller, ca, bearer.trim().into()).await.context("cannot log in")?;
+        self.save(TOKEN_FILE, credentials.token.reveal())?;
+        self.save(CA_FILE, &credentials.ca)?;
+        if self.envoy {
+            let mut weft = Command::new(std::env::current_exe().context("cannot find the weft binary")?);
+            weft.args(["connect", "envoy", "--bootstrap"]).stdout(Stdio::piped());
+            let ended = weft.spawn().context("cannot run weft")?.wait_with_output().await.context("cannot run weft")?;
+            if !ended.status.success() {
+                // The command has printed its reason.
+                return Ok(crate::failure::FAILED);
+            }
+            self.save(BOOTSTRAP_FILE, &String::from_utf8_lossy(&ended.stdout))?;
+        }
+        Ok(DONE)
+    }
+
+    fn save(&self, name: &str, content: &str) -> Result<(), Failure> {
+        let path = self.dir.join(name);
+        write_secret(&path, content).context(path.display())
+    }
+}

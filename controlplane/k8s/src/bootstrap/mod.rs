@@ -1,0 +1,205 @@
+//! The secrets of an installation: the join secret, certificates and ACL tokens. The controller creates those that are
+//! missing, and the pods of the servers wait for them. Helm owns none of them, so they outlive a release as the servers'
+//! volumes do.
+
+mod certificates;
+mod tokens;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use http::StatusCode;
+use serde_json::{Value, json};
+use weft_model::secret::Secret;
+
+pub(crate) use certificates::{Authority, CERTIFICATE, PRIVATE_KEY, expiry};
+
+use crate::controller::Context;
+use crate::http::{Error, unless};
+use crate::kubernetes::resource::{MUTATING_WEBHOOKS, NAMESPACE, SECRET, VALIDATING_WEBHOOKS};
+use crate::kubernetes::{Key, Kubernetes, Object, items};
+use crate::report::Reporter;
+use crate::servers::Servers;
+use crate::settings::{SecretKey, Settings, TlsSettings};
+
+/// The suffix of the Secret with the CA of the controller's certificates.
+pub(crate) const CONTROLLER_CA: &str = "controller-ca";
+
+const MAINTENANCE_PAUSE: Duration = Duration::from_secs(5);
+
+/// The Secrets in the installation's namespace.
+#[derive(Clone, Copy)]
+struct Secrets<'a> {
+    kubernetes: &'a Kubernetes,
+    settings: &'a Settings,
+}
+
+impl Secrets<'_> {
+    /// Reads a Secret, after creating it with `content` if it is missing.
+    async fn ensure(self, name: &str, content: impl FnOnce() -> Result<Value, Error>) -> Result<Object, Error> {
+        let key = Key::new(&self.settings.namespace, name);
+        if let Some(secret) = self.kubernetes.get(&SECRET, &key).await? {
+            return Ok(secret);
+        }
+        let secret =
+            json!({"metadata": {"name": name, "labels": {"app.kubernetes.io/name": "weft"}}, "stringData": content()?});
+        match unless(StatusCode::CONFLICT, self.kubernetes.create(&SECRET, &key.namespace, secret).await)? {
+            Some(created) => Ok(created),
+            // Another replica was faster.
+            None => self.kubernetes.read(&SECRET.path_of(&key)).await,
+        }
+    }
+
+    /// The value of a key. `generate` makes it if the Secret is missing and the settings say so.
+    async fn value(self, place: &SecretKey, generate: fn() -> String) -> Result<String, Error> {
+        let content = || match place.generate {
+            true => Ok(json!({&place.key: generate()})),
+            false => Err(Error::Invalid(format!("the Secret {} is missing: create it", place.name))),
+        };
+        field(&self.ensure(&place.name, content).await?, &place.key)
+    }
+
+    async fn authority(self, name: &str, common_name: &str) -> Result<Authority, Error> {
+        let secret = self.ensure(name, || Authority::generate(common_name)).await?;
+        Ok(Authority { certificate: field(&secret, CERTIFICATE)?, key: field(&secret, PRIVATE_KEY)?.as_str().into() })
+    }
+
+    /// The CA of the agents' certificates, after issuing those that are missing or due for renewal.
+    async fn certify_agents(self, tls: &TlsSettings) -> Result<String, Error> {
+        let authority = if tls.ca_cert.generate {
+            self.authority(&tls.ca_cert.name, "weft agent CA").await?
+        } else {
+            let certificate = self.value(&tls.ca_cert, String::new).await?;
+            let Some(key) = &tls.ca_key else { return Ok(certificate) };
+            Authority { certificate, key: self.value(key, String::new).await?.as_str().into() }
+        };
+        for wanted in &tls.certificates {
+            let secret = self.ensure(&wanted.secret, || authority.issue(&wanted.names)).await?;
+            if authority.is_due(&secret.secret(CERTIFICATE).unwrap_or_default(), &wanted.names) {
+                self.kubernetes.merge(&SECRET, &secret, json!({"stringData": authority.issue(&wanted.names)?})).await?;
+                tracing::info!("renewed the certificate in the Secret {}", wanted.secret);
+            }
+        }
+        Ok(authority.certificate)
+    }
+
+    /// The token of the controller, or of the agents with this role.
+    async fn token(self, role: &str) -> Result<Secret, Error> {
+        let name = self.settings.own(&format!("{role}-acl-token")).name;
+        let token = self.value(&SecretKey { name, key: "token".to_owned(), generate: true }, new_token).await?;
+        Ok(token.as_str().into())
+    }
+}
+
+fn field(secret: &Object, key: &str) -> Result<String, Error> {
+    let text = secret.secret(key).map(|text| text.trim().to_owned()).filter(|text| !text.is_empty());
+    text.ok_or_else(|| Error::Invalid(format!("the Secret {} has no text under the key {key}", secret.key())))
+}
+
+fn new_token() -> String {
+    uuid::Uuid::new_v4().to_string()
+}
+
+/// Creates the missing Secrets, and reads those that the controller needs.
+pub(crate) async fn context(kubernetes: &Kubernetes, settings: &Arc<Settings>) -> Result<Context, Error> {
+    let secrets = Secrets { kubernetes, settings };
+    if let Some(place) = &settings.join_secret {
+        secrets.value(place, || STANDARD.encode(rand::random::<[u8; 32]>())).await?;
+    }
+    let servers_ca = match &settings.tls {
+        Some(tls) => Some(secrets.certify_agents(tls).await?),
+        None => None,
+    };
+    let mut token = None;
+    if let Some(place) = &settings.bootstrap_token {
+        secrets.value(place, new_token).await?;
+        for role in &settings.agent_tokens {
+            secrets.token(role).await?;
+        }
+        token = Some(secrets.token(tokens::CONTROLLER).await?);
+    }
+    Ok(Context {
+        settings: Arc::clone(settings),
+        kubernetes: kubernetes.clone(),
+        servers: Servers::new(settings, servers_ca.as_deref())?.with_token(token),
+        servers_ca: servers_ca.map(Into::into),
+        authority: Arc::new(secrets.authority(&settings.own(CONTROLLER_CA).name, "weft controller CA").await?),
+        reporter: Reporter::default(),
+    })
+}
+
+/// Makes the servers know the tokens, and claims the name of the cluster.
+pub(crate) async fn set_up_servers(context: &Context) -> Result<(), Error> {
+    let secrets = Secrets { kubernetes: &context.kubernetes, settings: &context.settings };
+    if let Some(place) = &context.settings.bootstrap_token {
+        let management = context.servers.with_token(Some(secrets.value(place, new_token).await?.as_str().into()));
+        for role in context.settings.agent_tokens.iter().map(String::as_str).chain([tokens::CONTROLLER]) {
+            let created = tokens::create(&management, &context.settings, role, secrets.token(role).await?).await;
+            created.map_err(|error| match error.is(StatusCode::FORBIDDEN) {
+                true => Error::Invalid(format!(
+                    "{error}; put a management token of the servers into the Secret {}",
+                    place.name
+                )),
+                false => error,
+            })?;
+        }
+    }
+    claim_name(context).await
+}
+
+/// Fails if another installation uses this cluster name in the datacenter: each would remove what the other has written.
+async fn claim_name(context: &Context) -> Result<(), Error> {
+    let Context { settings, servers, kubernetes, .. } = context;
+    let datacenters: Vec<String> = servers.get("/v1/catalog/datacenters").await?;
+    // The servers list their own datacenter first.
+    if let Some(own) = datacenters.first().filter(|own| !own.eq_ignore_ascii_case(&settings.datacenter)) {
+        return Err(Error::Invalid(format!("the servers belong to the datacenter {own}: set global.datacenter to it")));
+    }
+    let system = kubernetes.get(&NAMESPACE, &Key::new("", "kube-system")).await?.unwrap_or_default();
+    let own = format!("{}/{} in the cluster {}", settings.namespace, settings.name, system.uid());
+    let key = format!("weft-k8s/{}/installation", settings.cluster);
+    servers.put::<bool>(&format!("/v1/kv/{key}?cas=0"), &json!(own)).await?;
+    match servers.value::<String>(&key).await?.filter(|found| *found != own) {
+        None => Ok(()),
+        Some(other) => Err(Error::Invalid(format!(
+            "the cluster name {:?} belongs to {other}: set another global.clusterName, or if that installation is gone, \
+             run \"weft kv delete {key}\"",
+            settings.cluster
+        ))),
+    }
+}
+
+/// Renews certificates and lost tokens, and keeps the CA in the webhook configurations. Never returns.
+pub(crate) async fn maintain(context: Context) {
+    loop {
+        context.backoff("maintenance of certificates and tokens").until_done(|| maintain_once(&context)).await;
+        tokio::time::sleep(MAINTENANCE_PAUSE).await;
+    }
+}
+
+async fn maintain_once(context: &Context) -> Result<(), Error> {
+    let Context { settings, kubernetes, .. } = context;
+    let (key, bundle) = (Key::new("", &settings.name), STANDARD.encode(&context.authority.certificate));
+    for resource in [MUTATING_WEBHOOKS, VALIDATING_WEBHOOKS].iter().filter(|_| settings.inject.enabled) {
+        let configuration: Object = kubernetes.read(&resource.path_of(&key)).await?;
+        let stale =
+            items(&configuration.webhooks).iter().filter(|webhook| webhook["clientConfig"]["caBundle"] != bundle);
+        let patches: Vec<_> =
+            stale.map(|webhook| json!({"name": webhook["name"], "clientConfig": {"caBundle": bundle}})).collect();
+        if !patches.is_empty() {
+            kubernetes.merge_by_name(resource, &key, json!({"webhooks": patches})).await?;
+        }
+    }
+    if let Some(tls) = &settings.tls {
+        Secrets { kubernetes, settings }.certify_agents(tls).await?;
+    }
+    // Servers that have lost their data, or got an older snapshot, do not know the tokens.
+    if settings.bootstrap_token.is_some()
+        && context.servers.get::<Value>("/v1/acl/token/self").await.is_err_and(|error| error.is(StatusCode::FORBIDDEN))
+    {
+        set_up_servers(context).await?;
+    }
+    Ok(())
+}

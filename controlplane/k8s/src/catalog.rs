@@ -1,0 +1,302 @@
+//! Keeps the catalog nodes of one loop equal to the instances that the loop wants, and writes only what differs.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::{Value, json};
+
+use crate::http::{Error, encode};
+use crate::kubernetes::{Key, Labels, text};
+use crate::names::{self, CLUSTER_META, DIGEST_META, EXTERNAL_SOURCE, SOURCE_META};
+use crate::servers::Servers;
+
+/// The pause between two comparisons with the catalog, and their number in which each node has its turn.
+pub(crate) const AUDIT_PAUSE: Duration = Duration::from_secs(5);
+const AUDITS_PER_ROUND: usize = 24;
+
+/// The limits of a transaction, below those of the servers.
+const OPERATIONS_MAX: usize = 120;
+const BYTES_MAX: usize = 512 * 1024;
+
+/// The node and the ID of an instance. An empty ID stands for a node without instances.
+type Slot = (String, String);
+
+/// An instance that should be in the catalog.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Instance {
+    slot: Slot,
+    node_address: String,
+    /// The definition in JSON, which takes a fraction of the memory of its value.
+    pub(crate) service: String,
+    state: State,
+}
+
+/// What is compared of an instance.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct State {
+    name: String,
+    digest: String,
+    /// `None` if the instance has no check.
+    is_ready: Option<bool>,
+}
+
+impl Instance {
+    pub(crate) fn new((node, node_address): (&str, &str), id: String, mut service: Value, is_ready: bool) -> Self {
+        service["ID"] = json!(id);
+        service["Meta"][EXTERNAL_SOURCE.0] = json!(EXTERNAL_SOURCE.1);
+        let digest = names::digest(&format!("{node_address}{service}"), 16);
+        service["Meta"][DIGEST_META] = json!(digest);
+        let state = State { name: text(&service["Service"]).to_owned(), digest, is_ready: Some(is_ready) };
+        Self { slot: (node.to_owned(), id), node_address: node_address.to_owned(), service: service.to_string(), state }
+    }
+}
+
+/// The writer of the nodes that one loop owns.
+pub(crate) struct Catalog {
+    servers: Servers,
+    cluster: String,
+    /// The name of the loop in the metadata of its nodes.
+    source: &'static str,
+    /// The instances, each with the object that it comes from.
+    wanted: BTreeMap<Slot, (Instance, Key)>,
+    slots: BTreeMap<Key, Vec<Slot>>,
+    stored: BTreeMap<Slot, State>,
+    /// Whether `stored` is known: not at the start, and not after a write whose outcome is unknown.
+    is_known: bool,
+    /// The slots in which `wanted` and `stored` may differ.
+    changed: BTreeSet<Slot>,
+    refused: BTreeMap<Slot, String>,
+    audit_queue: VecDeque<String>,
+    /// The share of a turn that the audits so far have not used, in parts of [`AUDITS_PER_ROUND`].
+    audit_credit: usize,
+}
+
+impl Catalog {
+    pub(crate) fn new(servers: Servers, cluster: &str, source: &'static str) -> Self {
+        Self {
+            servers,
+            cluster: cluster.to_owned(),
+            source,
+            wanted: BTreeMap::new(),
+            slots: BTreeMap::new(),
+            stored: BTreeMap::new(),
+            is_known: false,
+            changed: BTreeSet::new(),
+            refused: BTreeMap::new(),
+            audit_queue: VecDeque::new(),
+            audit_credit: 0,
+        }
+    }
+
+    /// Replaces the instances of an object.
+    pub(crate) fn set(&mut self, owner: &Key, instances: Vec<Instance>) {
+        for slot in self.slots.remove(owner).unwrap_or_default() {
+            self.wanted.remove(&slot);
+            self.refused.remove(&slot);
+            self.changed.insert(slot);
+        }
+        for instance in instances {
+            self.slots.entry(owner.clone()).or_default().push(instance.slot.clone());
+            self.changed.insert(instance.slot.clone());
+            self.wanted.insert(instance.slot.clone(), (instance, owner.clone()));
+        }
+    }
+
+    /// The number of objects that have instances.
+    pub(crate) fn owners(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// The objects of which the servers have refused an instance, each with the reason.
+    pub(crate) fn refusals(&self) -> impl Iterator<Item = (&Key, &String)> {
+        self.refused.iter().filter_map(|(slot, why)| Some((&self.wanted.get(slot)?.1, why)))
+    }
+
+    /// Writes all differences.
+    pub(crate) async fn write(&mut self) -> Result<(), Error> {
+        if !self.is_known {
+            self.compare(usize::MAX).await?;
+            self.is_known = true;
+        }
+        // New instances come first: a service that loses its last instance also loses its virtual IPs.
+        let (mut slots, removed): (VecDeque<_>, VecDeque<_>) =
+            std::mem::take(&mut self.changed).into_iter().partition(|slot| self.wanted.contains_key(slot));
+        slots.extend(removed);
+        while !slots.is_empty() {
+            if let Err(error) = self.write_batch(&mut slots).await {
+                self.is_known = false;
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the first slots in one transaction, and removes them from `slots`.
+    async fn write_batch(&mut self, slots: &mut VecDeque<Slot>) -> Result<(), Error> {
+        let (mut operations, mut count, mut bytes) = (Vec::<(String, usize)>::new(), 0, 0);
+        while count < slots.len() && operations.len() < OPERATIONS_MAX && bytes < BYTES_MAX {
+            for operation in self.operations(&slots[count]) {
+                // The instances of a node have the same operation on the node.
+                if operations.iter().all(|(earlier, _)| *earlier != operation) {
+                    bytes += operation.len();
+                    operations.push((operation, count));
+                }
+            }
+            count += 1;
+        }
+        let texts: Vec<_> = operations.iter().map(|(text, _)| text.as_str()).collect();
+        let outcome = if texts.is_empty() { Ok(IgnoredAny) } else { self.servers.transact(&texts, "").await? };
+        let Err(refusals) = outcome else {
+            for slot in slots.drain(..count) {
+                let Some(state) = self.target(&slot) else {
+                    self.stored.remove(&slot);
+                    continue;
+                };
+                if self.wanted.get(&slot).is_some_and(|(instance, _)| instance.state == state) {
+                    self.refused.remove(&slot);
+                }
+                self.stored.insert(slot, state);
+            }
+            return Ok(());
+        };
+        // The transaction is repeated without the refused instances. The first error of each has the cause.
+        let refused = refusals.into_iter().rev().filter_map(|it| Some((operations.get(it.op_index)?.1, it.what)));
+        let refused: BTreeMap<_, _> = refused.collect();
+        if refused.is_empty() {
+            return Err(Error::Invalid("the servers have refused a transaction without a reason".to_owned()));
+        }
+        for (position, why) in refused.into_iter().rev() {
+            let Some(slot) = slots.remove(position) else { continue };
+            let is_first = self.refused.insert(slot.clone(), why).is_none();
+            slots.extend((is_first && self.stored.contains_key(&slot)).then_some(slot));
+        }
+        Ok(())
+    }
+
+    /// The state that a slot should get. If the servers have refused a new definition, the old one still follows the readiness.
+    fn target(&self, slot: &Slot) -> Option<State> {
+        let wanted = &self.wanted.get(slot)?.0.state;
+        let kept = self.stored.get(slot).filter(|_| self.refused.contains_key(slot));
+        Some(State { is_ready: wanted.is_ready, ..kept.unwrap_or(wanted).clone() })
+    }
+
+    /// The operations that bring one slot up to date.
+    fn operations(&self, slot: &Slot) -> Vec<String> {
+        let ((node, id), stored) = (slot, self.stored.get(slot));
+        let Some(((instance, _), target)) = self.wanted.get(slot).zip(self.target(slot)) else {
+            let removal = |stored: &State| match of_node(&self.wanted, node).next() {
+                None => Some(json!({"Node": {"Verb": "delete", "Node": {"Node": node}}})),
+                Some(_) if id.is_empty() => None,
+                Some(_) => Some(
+                    json!({"Service": {"Verb": "delete", "Node": node, "Service": {"ID": id, "Service": stored.name}}}),
+                ),
+            };
+            return stored.and_then(removal).iter().map(Value::to_string).collect();
+        };
+        let mut operations = Vec::new();
+        if stored.is_none_or(|stored| stored.digest != target.digest) {
+            let meta =
+                json!({CLUSTER_META: self.cluster, SOURCE_META: self.source, EXTERNAL_SOURCE.0: EXTERNAL_SOURCE.1});
+            let definition = json!({"Node": node, "Address": instance.node_address, "Meta": meta});
+            operations.push(json!({"Node": {"Verb": "set", "Node": definition}}).to_string());
+            operations.push(format!(
+                r#"{{"Service":{{"Verb":"set","Node":{},"Service":{}}}}}"#,
+                json!(node),
+                instance.service
+            ));
+        }
+        if stored != Some(&target) {
+            let (status, output) = match target.is_ready {
+                Some(true) => ("passing", "Ready"),
+                Some(false) | None => ("critical", "Not ready, or being deleted"),
+            };
+            let check = json!({
+                "Node": node, "CheckID": check_id(id), "Name": "Kubernetes readiness", "Type": "kubernetes-readiness",
+                "ServiceID": id, "Status": status, "Output": output,
+            });
+            operations.push(json!({"Check": {"Verb": "set", "Check": check}}).to_string());
+        }
+        operations
+    }
+
+    /// Looks for changes that others have made: whether the right nodes exist, and at the instances of some nodes.
+    pub(crate) async fn audit(&mut self) -> Result<(), Error> {
+        self.compare(0).await
+    }
+
+    /// Reads the instances of at least `minimum` nodes, and of each node that exists on one side only.
+    async fn compare(&mut self, minimum: usize) -> Result<(), Error> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct Node {
+            node: String,
+        }
+        let path = format!(
+            "/v1/catalog/nodes?node-meta={CLUSTER_META}:{}&node-meta={SOURCE_META}:{}",
+            self.cluster, self.source
+        );
+        let listed: BTreeSet<_> = self.servers.get::<Vec<Node>>(&path).await?.into_iter().map(|it| it.node).collect();
+        let known: BTreeSet<_> = nodes(&self.stored).chain(nodes(&self.wanted)).collect();
+        let mut due: BTreeSet<_> = listed.symmetric_difference(&known).cloned().collect();
+        if self.audit_queue.is_empty() || minimum > 0 {
+            self.audit_queue = listed.iter().cloned().collect();
+        }
+        self.audit_credit += listed.len();
+        let turns = (self.audit_credit / AUDITS_PER_ROUND).max(minimum).min(self.audit_queue.len());
+        self.audit_credit %= AUDITS_PER_ROUND;
+        due.extend(self.audit_queue.drain(..turns));
+        for node in due {
+            let found = if listed.contains(&node) { self.read_node(&node).await? } else { BTreeMap::new() };
+            for slot in of_node(&self.stored, &node).cloned().collect::<Vec<_>>() {
+                self.stored.remove(&slot);
+            }
+            self.refused.retain(|slot, _| slot.0 != node);
+            self.changed.extend(of_node(&self.wanted, &node).chain(found.keys()).cloned());
+            self.stored.extend(found);
+        }
+        Ok(())
+    }
+
+    async fn read_node(&self, node: &str) -> Result<BTreeMap<Slot, State>, Error> {
+        #[derive(Default, Deserialize)]
+        #[serde(default, rename_all = "PascalCase")]
+        struct Row {
+            services: Option<Vec<Row>>,
+            #[serde(rename = "ID")]
+            id: String,
+            service: String,
+            meta: Option<Labels>,
+            #[serde(rename = "CheckID")]
+            check_id: String,
+            status: String,
+        }
+        let listed: Option<Row> = self.servers.get(&format!("/v1/catalog/node-services/{}", encode(node))).await?;
+        let checks: Vec<Row> = self.servers.get(&format!("/v1/health/node/{}", encode(node))).await?;
+        let checks: BTreeMap<_, _> =
+            checks.into_iter().map(|check| (check.check_id, check.status == "passing")).collect();
+        let services = listed.and_then(|listed| listed.services).filter(|services| !services.is_empty());
+        let state = |row: Row| {
+            let digest = row.meta.and_then(|mut meta| meta.remove(DIGEST_META)).unwrap_or_default();
+            let state = State { name: row.service, digest, is_ready: checks.get(&check_id(&row.id)).copied() };
+            ((node.to_owned(), row.id), state)
+        };
+        Ok(services.unwrap_or_else(|| vec![Row::default()]).into_iter().map(state).collect())
+    }
+}
+
+fn check_id(instance: &str) -> String {
+    format!("kubernetes:{instance}")
+}
+
+fn of_node<'a, T>(rows: &'a BTreeMap<Slot, T>, node: &'a str) -> impl Iterator<Item = &'a Slot> {
+    rows.range((node.to_owned(), String::new())..).map(|(slot, _)| slot).take_while(move |slot| slot.0 == node)
+}
+
+/// The distinct nodes of the rows, found without a look at each row.
+fn nodes<T>(rows: &BTreeMap<Slot, T>) -> impl Iterator<Item = String> {
+    let after =
+        |node: &String| rows.range((format!("{node}\0"), String::new())..).next().map(|(slot, _)| slot.0.clone());
+    std::iter::successors(rows.keys().next().map(|slot| slot.0.clone()), after)
+}

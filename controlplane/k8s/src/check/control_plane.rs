@@ -1,0 +1,202 @@
+//! The checks of the controller and of the servers.
+
+use std::time::Duration;
+
+use futures::{StreamExt as _, TryStreamExt as _};
+use jiff::Timestamp;
+use serde_json::json;
+
+use super::{Installation, Lines};
+use crate::bootstrap::{CERTIFICATE, CONTROLLER_CA, expiry};
+use crate::config::kinds::CUSTOM_KINDS;
+use crate::http::Error;
+use crate::kubernetes::lease::{self, holder};
+use crate::kubernetes::resource::{ACCESS_REVIEW, DEPLOYMENT, LEASE, POD, SECRET, STATEFUL_SET};
+use crate::kubernetes::rights::{Right, Scope, When, rights};
+use crate::kubernetes::{Key, Resource, items, text};
+
+const EXPIRY_WARNING: Duration = Duration::from_secs(60 * 24 * 60 * 60);
+
+pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
+    let settings = &installation.settings;
+    let (namespace, name) = (&settings.namespace, &settings.name);
+    let upgrade = "upgrade the installation with the chart of the image's version";
+    let describe =
+        |component: &str| format!("kubectl -n {namespace} describe pods -l app.kubernetes.io/component={component}");
+    let logs = format!("kubectl -n {namespace} logs -l app.kubernetes.io/component=controller");
+    lines.section = "Controller";
+    lines.require("its pods are ready", installation.unready(&DEPLOYMENT, "controller").await, &describe("controller"));
+    lines.require("its service account has its rights", installation.missing_rights().await, upgrade);
+    let has_leader = lines.require("one of its pods leads", installation.without_leader().await, &logs);
+    if settings.inject.enabled
+        && lines.require(
+            "weft's kinds of resources are installed",
+            installation.missing_kinds().await,
+            "set connectInject.installCRDs",
+        )
+    {
+        let remedy = format!(
+            "let the API server reach the port 8443 of the pods behind the Service {name}-controller: check firewalls and network policies"
+        );
+        lines.require("the API server reaches its webhooks", installation.webhook_fault().await, &remedy);
+    }
+    let remedy = "replace the Secret, or delete it if the controller has made it, and then restart the controller and all pods with a proxy";
+    lines.advise("its certificate authorities are valid for 60 more days", installation.expiring().await, remedy);
+    lines.section = "Servers";
+    if settings.servers.replicas > 0 {
+        lines.require("their pods are ready", installation.unready(&STATEFUL_SET, "server").await, &describe("server"));
+    }
+    // Without a leader, the report is old.
+    if !has_leader {
+        return;
+    }
+    let report = installation
+        .report()
+        .await
+        .and_then(|report| report.ok_or_else(|| Error::Invalid("the controller has not reported yet".to_owned())));
+    let details = report.clone().map(|report| {
+        report
+            .raft_leader
+            .is_empty()
+            .then(|| {
+                report
+                    .failures
+                    .get("servers")
+                    .cloned()
+                    .unwrap_or_else(|| "a majority of the servers is not running".to_owned())
+            })
+            .into_iter()
+            .collect()
+    });
+    let remedy = match settings.servers.replicas {
+        0 => "check externalServers and global.tls.caCert, and that the servers accept connections from the pods"
+            .to_owned(),
+        _ => format!("kubectl -n {namespace} logs -l app.kubernetes.io/component=server"),
+    };
+    lines.require("they have a leader", details, &remedy);
+    let Ok(report) = report else { return };
+    let failures =
+        report.failures.iter().filter(|(part, _)| *part != "servers").map(|(part, why)| format!("{part}: {why}"));
+    let waiting =
+        (!report.counts.contains_key("pods")).then(|| "the controller has not read the cluster yet".to_owned());
+    lines.require(
+        "the controller keeps them up to date",
+        Ok(failures.chain(waiting).collect()),
+        &format!("follow the message, or read: {logs}"),
+    );
+    let own = env!("CARGO_PKG_VERSION");
+    let other = (report.version != own)
+        .then(|| format!("the controller has the version {}, and this command {own}", report.version));
+    lines.advise(
+        "this command has the version of the controller",
+        Ok(other.into_iter().collect()),
+        "upgrade the older one",
+    );
+}
+
+impl Installation<'_> {
+    async fn unready(&self, resource: &Resource, component: &str) -> Result<Vec<String>, Error> {
+        let object = self.read(resource, component).await?;
+        let (ready, wanted) = super::replicas(&object);
+        let count = |field: &str| object.status[field].as_u64().unwrap_or_default();
+        // During an upgrade, the pods that are ready can be the old ones.
+        let is_current = object.status["observedGeneration"].as_i64() == object.metadata.generation
+            && [count("replicas"), count("updatedReplicas")] == [wanted; 2];
+        if ready >= wanted && wanted > 0 && is_current {
+            return Ok(Vec::new());
+        }
+        let labels = format!("app.kubernetes.io/name=weft,app.kubernetes.io/component={component}");
+        let pods = self.kubernetes.list(&POD, &self.settings.namespace, &labels).await?;
+        let reasons =
+            pods.iter().filter_map(|pod| Some(format!("{}: {}", pod.name(), super::data_plane::why_unready(pod)?)));
+        Ok(std::iter::once(format!(
+            "{ready} of {wanted} pods are ready, and {} have the current settings",
+            count("updatedReplicas")
+        ))
+        .chain(reasons)
+        .collect())
+    }
+
+    async fn missing_rights(&self) -> Result<Vec<String>, Error> {
+        let settings = &self.settings;
+        let is_needed = |right: &Right| match right.when {
+            When::Always => true,
+            When::Inject => settings.inject.enabled,
+            When::Gateways => settings.inject.enabled && settings.gateways.enabled,
+            When::SyncToCatalog => settings.sync.to_catalog,
+        };
+        let needed: Vec<_> = rights().into_iter().filter(is_needed).collect();
+        let reviews = needed.iter().flat_map(|right| right.verbs.iter().map(move |verb| self.lacks(right, verb)));
+        let lacking: Vec<_> = futures::stream::iter(reviews).buffered(8).try_collect().await?;
+        Ok(lacking.into_iter().flatten().collect())
+    }
+
+    async fn lacks(&self, right: &Right, verb: &str) -> Result<Option<String>, Error> {
+        let settings = &self.settings;
+        let (resource, subresource) = right.resource.split_once('/').unwrap_or((&right.resource, ""));
+        let object = match right.scope {
+            Scope::Cluster => Key::default(),
+            Scope::OwnObject => Key::new("", &settings.name),
+            Scope::OwnNamespace => Key::new(&settings.namespace, ""),
+            Scope::SyncNamespace => Key::new(&settings.sync.write_namespace, ""),
+        };
+        let attributes = json!({
+            "verb": verb, "group": right.group, "resource": resource, "subresource": subresource, "namespace": object.namespace, "name": object.name,
+        });
+        let user = format!("system:serviceaccount:{}:{}-controller", settings.namespace, settings.name);
+        let review = self
+            .kubernetes
+            .create(&ACCESS_REVIEW, "", json!({"spec": {"user": user, "resourceAttributes": attributes}}))
+            .await?;
+        Ok((review.status["allowed"] != true).then(|| format!("it may not {verb} {}", right.resource)))
+    }
+
+    async fn without_leader(&self) -> Result<Vec<String>, Error> {
+        let lease = self.kubernetes.get(&LEASE, &self.settings.own("controller")).await?.unwrap_or_default();
+        let renewed = text(&lease.spec["renewTime"]).parse::<Timestamp>().ok().filter(|_| !holder(&lease).is_empty());
+        Ok(match renewed {
+            // The clock of this machine may differ from that of the pod.
+            Some(renewed) if renewed + 2 * lease::DURATION > Timestamp::now() => Vec::new(),
+            Some(renewed) => vec![format!("{} has not renewed the Lease since {renewed:.0}", holder(&lease))],
+            None => vec!["no pod holds the Lease".to_owned()],
+        })
+    }
+
+    async fn missing_kinds(&self) -> Result<Vec<String>, Error> {
+        let path = format!("/apis/{}", CUSTOM_KINDS[0].resource.api_version());
+        let served =
+            crate::http::unless(http::StatusCode::NOT_FOUND, self.kubernetes.read::<serde_json::Value>(&path).await)?
+                .unwrap_or_default();
+        let missing = CUSTOM_KINDS
+            .iter()
+            .filter(|kind| items(&served["resources"]).iter().all(|it| it["name"] != kind.resource.plural));
+        Ok(missing.map(|kind| format!("{} is missing", kind.resource.kind)).collect())
+    }
+
+    /// Tries a resource that only the webhook refuses.
+    async fn webhook_fault(&self) -> Result<Vec<String>, Error> {
+        let (splitter, invalid) =
+            (&CUSTOM_KINDS[3].resource, json!({"metadata": {"name": "weft-check"}, "spec": {"splits": []}}));
+        match self.kubernetes.try_create(splitter, &self.settings.namespace, invalid).await {
+            Err(Error::Status { text, .. }) if text.contains("denied the request") => Ok(Vec::new()),
+            Err(error) => Err(error),
+            Ok(_) => Ok(vec![format!("the ValidatingWebhookConfiguration {} is missing", self.settings.name)]),
+        }
+    }
+
+    async fn expiring(&self) -> Result<Vec<String>, Error> {
+        let settings = &self.settings;
+        let of_servers =
+            settings.tls.iter().map(|tls| (Key::new(&settings.namespace, &tls.ca_cert.name), tls.ca_cert.key.as_str()));
+        let mut details = Vec::new();
+        for (key, field) in std::iter::once((settings.own(CONTROLLER_CA), CERTIFICATE)).chain(of_servers) {
+            let certificate = self.kubernetes.get(&SECRET, &key).await?.and_then(|secret| secret.secret(field));
+            match certificate.as_deref().and_then(expiry) {
+                Some(end) if end > Timestamp::now() + EXPIRY_WARNING => {}
+                Some(end) => details.push(format!("the certificate in the Secret {key} expires at {end}")),
+                None => details.push(format!("the Secret {key} has no certificate under the key {field}")),
+            }
+        }
+        Ok(details)
+    }
+}

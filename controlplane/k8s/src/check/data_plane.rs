@@ -1,0 +1,129 @@
+//! The checks of the pods and resources in the mesh.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Installation, Lines, cluster};
+use crate::http::Error;
+use crate::kubernetes::resource::{GATEWAY_CLASS, NAMESPACE, POD, SERVICE_ACCOUNT};
+use crate::kubernetes::{Object, items, text};
+use crate::names::{GATEWAY_CONTROLLER, INJECTED_LABEL};
+use crate::pod::injection::is_wanted;
+use crate::pod::{LOGIN_CONTAINER, Workload};
+
+/// What is wrong with the pods of the mesh.
+#[derive(Clone, Default)]
+struct Findings {
+    without_proxy: Vec<String>,
+    unready: Vec<String>,
+    outdated: Vec<String>,
+    /// The namespaces in which each service runs.
+    namespaces: BTreeMap<String, BTreeSet<String>>,
+}
+
+pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
+    let Installation { kubernetes, settings } = installation;
+    lines.section = "Mesh";
+    let problems = installation.report().await.map(|report| report.unwrap_or_default().problems);
+    lines.advise(
+        "all pods, Services, routes and resources take effect",
+        problems,
+        "change these objects as the messages say",
+    );
+    if !settings.inject.enabled {
+        return;
+    }
+    let mut namespaces = kubernetes.list(&NAMESPACE, "", "").await;
+    namespaces.iter_mut().for_each(|all| all.retain(|namespace| settings.is_in_mesh(namespace)));
+    let none = namespaces.clone().map(|all| {
+        (all.len() <= 1).then(|| "only the namespace of weft itself is in the mesh".to_owned()).into_iter().collect()
+    });
+    let labels =
+        settings.inject.namespace_selector.match_labels.iter().flatten().map(|(key, value)| format!(" {key}={value}"));
+    lines.advise(
+        "a namespace is in the mesh",
+        none,
+        &format!("kubectl label namespace NAME{}", labels.collect::<String>()),
+    );
+    let found = installation.examine(&namespaces.unwrap_or_default()).await;
+    let part = |part: fn(Findings) -> Vec<String>| found.clone().map(part);
+    let restart = "kubectl -n NAMESPACE rollout restart deployment,statefulset,daemonset";
+    lines.advise("all pods of these namespaces have a proxy", part(|it| it.without_proxy), restart);
+    lines.advise(
+        "all proxies are ready",
+        part(|it| it.unready),
+        "kubectl -n NAMESPACE logs POD --container weft-login, and --container weft-proxy",
+    );
+    lines.advise("all proxies have the image of the installation", part(|it| it.outdated), restart);
+    let shared = part(|it| {
+        let shared = it.namespaces.into_iter().filter(|(_, namespaces)| namespaces.len() > 1);
+        shared
+            .map(|(service, all)| format!("{service} runs in {}", all.into_iter().collect::<Vec<_>>().join(" and ")))
+            .collect()
+    });
+    let remedy = "the mesh has no namespaces: if these are different services, give their service accounts the annotation consul.hashicorp.com/service-name";
+    lines.advise("each service runs in one namespace", shared, remedy);
+    if cluster::check_gateway_api(kubernetes, lines).await && settings.gateways.enabled {
+        let classes = kubernetes.list(&GATEWAY_CLASS, "", "").await.map(|classes| {
+            let has_own = classes.iter().any(|class| class.spec["controllerName"] == GATEWAY_CONTROLLER);
+            (!has_own).then(|| format!("no GatewayClass has the controller {GATEWAY_CONTROLLER}")).into_iter().collect()
+        });
+        lines.advise(
+            "there is a GatewayClass of weft",
+            classes,
+            "upgrade the installation: the chart creates the class if the Gateway API is installed",
+        );
+    }
+}
+
+impl Installation<'_> {
+    async fn examine(&self, namespaces: &[Object]) -> Result<Findings, Error> {
+        let (settings, mut found) = (&self.settings, Findings::default());
+        for namespace in namespaces {
+            let accounts = self.kubernetes.list(&SERVICE_ACCOUNT, namespace.name(), "").await?;
+            let pods = self.kubernetes.list(&POD, namespace.name(), "").await?;
+            for pod in pods
+                .iter()
+                .filter(|pod| matches!(text(&pod.status["phase"]), "Pending" | "Running") && !pod.is_being_deleted())
+            {
+                if pod.label(INJECTED_LABEL).is_none() {
+                    let is_missing = namespace.name() != settings.namespace
+                        && pod.spec["hostNetwork"] != true
+                        && is_wanted(pod, namespace, settings) == Ok(true);
+                    found.without_proxy.extend(is_missing.then(|| pod.key().to_string()));
+                    continue;
+                }
+                let mut own = items(&pod.status["initContainerStatuses"])
+                    .iter()
+                    .filter(|it| text(&it["name"]).starts_with("weft-"));
+                let reason = own.any(|container| container["ready"] != true).then(|| why_unready(pod)).flatten();
+                found.unready.extend(reason.map(|why| format!("{}: {why}", pod.key())));
+                let image = text(&pod.spec["initContainers"][0]["image"]);
+                let is_outdated = pod.spec["initContainers"][0]["name"] == LOGIN_CONTAINER && image != settings.image;
+                found.outdated.extend(is_outdated.then(|| format!("{} has {image}", pod.key())));
+                let Ok(workload) = Workload::read(pod) else { continue };
+                if let Ok(service) =
+                    workload.service(settings, namespace, accounts.iter().find(|it| it.name() == workload.account))
+                {
+                    found.namespaces.entry(service).or_default().insert(namespace.name().to_owned());
+                }
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// What the status of a pod says about its first container that is not ready, or about its scheduling.
+pub(super) fn why_unready(pod: &Object) -> Option<String> {
+    let unscheduled =
+        items(&pod.status["conditions"]).iter().find(|it| it["type"] == "PodScheduled" && it["status"] == "False");
+    if let Some(condition) = unscheduled {
+        return Some(text(&condition["message"]).to_owned());
+    }
+    let mut containers =
+        items(&pod.status["initContainerStatuses"]).iter().chain(items(&pod.status["containerStatuses"]));
+    let container = containers.find(|container| container["ready"] != true)?;
+    let waiting = &container["state"]["waiting"];
+    let reasons = [&container["lastState"]["terminated"]["message"], &waiting["message"], &waiting["reason"]];
+    let reason = reasons.into_iter().find_map(|reason| text(reason).lines().last()).unwrap_or("it is running");
+    Some(format!("the container {} is not ready: {reason}", text(&container["name"])))
+}

@@ -1,0 +1,192 @@
+//! The config entries that the cluster wants, next to those that the servers have. No IO.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+use weft_model::config_entry::{Kind, PROXY_DEFAULTS_NAME};
+
+use crate::kubernetes::text;
+use crate::names::{CLUSTER_META, SOURCE_META};
+
+/// The kind and the name of a config entry.
+pub(crate) type EntryKey = (Kind, String);
+
+/// A config entry of the servers.
+#[derive(Clone, Debug)]
+pub(crate) struct StoredEntry {
+    pub(crate) modify_index: u64,
+    /// The source of an entry that this cluster has written; `None` for the entries of others.
+    pub(crate) source: Option<String>,
+    /// The protocol that a `service-defaults` or the `proxy-defaults` set; empty if they set none.
+    protocol: String,
+    pub(crate) mentions: BTreeSet<String>,
+}
+
+impl StoredEntry {
+    /// `owner` is the name of this cluster in the metadata of entries.
+    pub(crate) fn read(document: &Value, owner: &str) -> Self {
+        let meta = &document["Meta"];
+        Self {
+            modify_index: document["ModifyIndex"].as_u64().unwrap_or_default(),
+            source: (meta[CLUSTER_META] == owner).then(|| text(&meta[SOURCE_META]).to_owned()),
+            protocol: protocol(document).to_owned(),
+            mentions: mentions(document),
+        }
+    }
+}
+
+pub(crate) type Stored = BTreeMap<EntryKey, StoredEntry>;
+
+/// A config entry that should exist.
+#[derive(Clone, Debug)]
+pub(crate) struct WantedEntry {
+    /// The object that the entry comes from, such as `ServiceDefaults shop/api`. The entries of a source are written
+    /// together.
+    pub(crate) source: String,
+    /// The fields without `Kind` and `Name`, with the keys of the REST API.
+    pub(crate) fields: Value,
+}
+
+/// The entries that the cluster wants.
+pub(crate) struct Entries<'a> {
+    stored: &'a Stored,
+    pub(crate) wanted: BTreeMap<EntryKey, WantedEntry>,
+    /// The sources that have a fault. Their entries stay as they are.
+    pub(crate) frozen: BTreeSet<String>,
+    /// The sources that the servers have refused a moment ago, each with the reason.
+    refused: &'a BTreeMap<String, String>,
+}
+
+impl<'a> Entries<'a> {
+    pub(crate) const fn new(stored: &'a Stored, refused: &'a BTreeMap<String, String>) -> Self {
+        Self { stored, refused, wanted: BTreeMap::new(), frozen: BTreeSet::new() }
+    }
+
+    /// Checks that no other source has an entry, and that the controller may write it.
+    pub(crate) fn check_free(&self, key: &EntryKey) -> Result<(), String> {
+        let (kind, name) = (key.0.as_str(), &key.1);
+        if let Some(other) = self.wanted.get(key) {
+            return Err(format!("the {kind} {name} comes from {}", other.source));
+        }
+        match self.fixed(key).map(|stored| &stored.source) {
+            None => Ok(()),
+            Some(Some(other)) => Err(format!("the {kind} {name} comes from {other}, which has a fault")),
+            Some(None) => Err(format!("the {kind} {name} was not written by this cluster")),
+        }
+    }
+
+    /// Whether somebody else has written this entry.
+    pub(crate) fn is_foreign(&self, key: &EntryKey) -> bool {
+        self.stored.get(key).is_some_and(|stored| stored.source.is_none()) && !self.wanted.contains_key(key)
+    }
+
+    /// Whether the servers have an entry, or with `None` any entry, from this source.
+    pub(crate) fn is_written_by(&self, key: Option<&EntryKey>, source: &str) -> bool {
+        let is_it = |stored: &StoredEntry| stored.source.as_deref() == Some(source);
+        key.map_or_else(|| self.stored.values().any(is_it), |key| self.stored.get(key).is_some_and(is_it))
+    }
+
+    /// The stored entry, if the controller must leave it as it is.
+    fn fixed(&self, key: &EntryKey) -> Option<&StoredEntry> {
+        self.stored.get(key).filter(|stored| stored.source.as_ref().is_none_or(|source| self.frozen.contains(source)))
+    }
+
+    /// Adds an entry, unless another source or somebody else has it.
+    pub(crate) fn add(&mut self, kind: Kind, name: &str, source: &str, fields: Value) -> Result<(), String> {
+        let key = (kind, name.to_owned());
+        self.check_free(&key)?;
+        self.wanted.insert(key, WantedEntry { source: source.to_owned(), fields });
+        Ok(())
+    }
+
+    /// The fields of an entry of a service, to which several sources may add. The entry is created if no source has it.
+    pub(crate) fn shared(&mut self, kind: Kind, service: &str) -> Result<&mut Value, String> {
+        let key = (kind, service.to_owned());
+        if !self.wanted.contains_key(&key) {
+            self.check_free(&key)?;
+        }
+        let new = || WantedEntry { source: shared_source(kind, service), fields: json!({}) };
+        Ok(&mut self.wanted.entry(key).or_insert_with(new).fields)
+    }
+
+    /// The protocol that the entries give a service; `None` if they give none, which means `tcp`.
+    pub(crate) fn protocol(&self, service: &str) -> Option<String> {
+        self.protocol_of(Kind::ServiceDefaults, service)
+            .or_else(|| self.protocol_of(Kind::ProxyDefaults, PROXY_DEFAULTS_NAME))
+    }
+
+    fn protocol_of(&self, kind: Kind, name: &str) -> Option<String> {
+        let key = (kind, name.to_owned());
+        let wanted = self.wanted.get(&key).map(|wanted| protocol(&wanted.fields));
+        wanted.or_else(|| Some(&self.fixed(&key)?.protocol)).filter(|it| !it.is_empty()).map(str::to_lowercase)
+    }
+
+    /// The protocol of a service that has to speak some kind of HTTP. A service without a protocol gets `default` for its
+    /// default port, and its `other_ports` stay `tcp`.
+    pub(crate) fn require_http(
+        &mut self,
+        service: &str,
+        default: &str,
+        other_ports: &[String],
+    ) -> Result<String, String> {
+        if let Some(protocol) = self.protocol(service).filter(|protocol| protocol != "tcp") {
+            return Ok(protocol);
+        }
+        let remedy =
+            |why| format!("the service {service} has the protocol tcp, and {why}: set its protocol to {default}");
+        if self.protocol_of(Kind::ServiceDefaults, service).is_some() {
+            return Err(remedy("its service-defaults say so".to_owned()));
+        }
+        // Routes that need a protocol which the service cannot get must not keep other routes from being written.
+        let is_new = !self.stored.contains_key(&(Kind::ServiceDefaults, service.to_owned()));
+        if let Some(why) = self.refused.get(&shared_source(Kind::ServiceDefaults, service)).filter(|_| is_new) {
+            return Err(remedy(format!("the servers refuse another one ({why})")));
+        }
+        let fields = self.shared(Kind::ServiceDefaults, service).map_err(remedy)?;
+        fields["Protocol"] = json!(default);
+        for port in other_ports {
+            if fields["PortProtocols"][port].is_null() {
+                fields["PortProtocols"][port] = json!("tcp");
+            }
+        }
+        Ok(default.to_owned())
+    }
+
+    /// Adds the entry of a service that has no instances, and whose name only the controller uses.
+    pub(crate) fn add_virtual(
+        &mut self,
+        (kind, fields): (Kind, Value),
+        name: &str,
+        protocol: &str,
+        source: &str,
+    ) -> Result<(), String> {
+        self.check_free(&(kind, name.to_owned()))?;
+        self.add(Kind::ServiceDefaults, name, source, json!({"Protocol": protocol}))?;
+        self.add(kind, name, source, fields)
+    }
+}
+
+/// The source of an entry of a service to which no resource but only Services and routes have added.
+fn shared_source(kind: Kind, service: &str) -> String {
+    format!("the {} of {service}", if kind == Kind::ServiceDefaults { "protocol" } else { "subsets" })
+}
+
+/// Whether the servers have refused the protocol that a Service or a route needs.
+pub(crate) fn has_protocol(refused: &BTreeMap<String, String>) -> bool {
+    refused.keys().any(|source| source.starts_with(&shared_source(Kind::ServiceDefaults, "")))
+}
+
+fn protocol(document: &Value) -> &str {
+    let of_proxies = || weft_model::catalog::setting(document["Config"].as_object()?, "protocol")?.as_str();
+    document["Protocol"].as_str().or_else(of_proxies).unwrap_or_default()
+}
+
+/// The names in an entry that may be those of other entries.
+pub(crate) fn mentions(document: &Value) -> BTreeSet<String> {
+    let of_field = |(key, value): (&String, &Value)| match value.as_str() {
+        Some(name) if matches!(key.as_str(), "Name" | "Service") => BTreeSet::from([name.to_owned()]),
+        Some(_) | None => mentions(value),
+    };
+    let of_fields = document.as_object().into_iter().flatten().flat_map(of_field);
+    of_fields.chain(document.as_array().into_iter().flatten().flat_map(mentions)).collect()
+}

@@ -1,0 +1,193 @@
+//! The loop that turns resources, routes and Services into config entries and virtual IPs, and reports back in their status.
+//!
+//! ```text
+//! Cluster, Groups, stored entries ─> Plan ─> Writer, VirtualIps, pods of Gateways ─> Outcome ─> status of each object
+//! ```
+
+pub(crate) mod conditions;
+pub(crate) mod destinations;
+pub(crate) mod entries;
+pub(crate) mod kinds;
+pub(crate) mod resources;
+#[cfg(test)]
+pub(crate) mod tests;
+mod virtual_ips;
+mod writer;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::StatusCode;
+use serde_json::{Value, json};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use conditions::Fault;
+use destinations::{Addresses, Destinations};
+use entries::Entries;
+use kinds::CUSTOM_KINDS;
+use virtual_ips::VirtualIps;
+use writer::Writer;
+
+use crate::cluster::Cluster;
+use crate::controller::Context;
+use crate::endpoints::Groups;
+use crate::gateway_api::{self, Certificates, Deployed};
+use crate::http::{Error, unless};
+use crate::kubernetes::resource::{
+    GATEWAY, GATEWAY_CLASS, GRPC_ROUTE, HTTP_ROUTE, NAMESPACE, REFERENCE_GRANT, SERVICE,
+};
+use crate::kubernetes::{Kubernetes, Object, Resource};
+use crate::report::Problem;
+use crate::settings::Settings;
+
+/// The longest time until the loop notices a change that is not watched: of an entry, or of a Gateway's Secret.
+const AUDIT_PAUSE: Duration = Duration::from_secs(15);
+/// The time that the loop waits for the other objects of a `kubectl apply`.
+const GATHERING: Duration = Duration::from_millis(50);
+
+/// What should exist.
+pub(crate) struct Plan<'a> {
+    pub(crate) entries: Entries<'a>,
+    pub(crate) addresses: BTreeMap<String, Addresses>,
+    resources: Vec<resources::Planned>,
+    gateway_api: gateway_api::Planned,
+    /// The problems of objects that have no status for them.
+    pub(crate) problems: Vec<Problem>,
+}
+
+/// What became of a plan.
+pub(crate) struct Outcome<'a> {
+    /// The sources whose entries the servers have refused, each with the reason.
+    pub(crate) refused: &'a BTreeMap<String, String>,
+    pub(crate) deployed: &'a Deployed,
+    /// The current time, as Kubernetes writes it.
+    pub(crate) now: &'a str,
+}
+
+/// What an object should say about itself.
+pub(crate) struct Update {
+    pub(crate) resource: Resource,
+    pub(crate) object: Arc<Object>,
+    /// The fields of the status that the controller owns; `null` for none.
+    pub(crate) status: Value,
+    pub(crate) finalizers: Option<Vec<String>>,
+    pub(crate) faults: Vec<Fault>,
+}
+
+impl<'a> Plan<'a> {
+    pub(crate) fn new(
+        settings: &Settings,
+        cluster: &Cluster,
+        groups: &Groups,
+        certificates: &Certificates,
+        mut entries: Entries<'a>,
+    ) -> Self {
+        let resources = resources::plan(settings, cluster, &mut entries);
+        let mut destinations = Destinations::new(settings, cluster, groups);
+        destinations.add_protocols(&mut entries);
+        let gateway_api = gateway_api::plan(settings, cluster, certificates, &mut destinations, &mut entries);
+        let (addresses, problems) = destinations.addresses(&mut entries);
+        Self { entries, addresses, resources, gateway_api, problems }
+    }
+
+    pub(crate) fn updates(&self, outcome: &Outcome<'_>) -> Vec<Update> {
+        self.resources
+            .iter()
+            .map(|resource| resource.update(outcome))
+            .chain(self.gateway_api.updates(outcome))
+            .collect()
+    }
+}
+
+/// Runs the loop. Returns when the watches have ended.
+pub(crate) async fn run(
+    context: Context,
+    mut cluster: watch::Receiver<Cluster>,
+    mut groups: watch::Receiver<Option<Arc<Groups>>>,
+) {
+    // Without the watches of resources, all of their entries would look deleted.
+    if !context.settings.inject.enabled {
+        return std::future::pending().await;
+    }
+    let mut writer = Writer::new(context.servers.clone(), context.settings.owner());
+    let mut virtual_ips = VirtualIps::new(context.servers.clone(), &context.settings.cluster);
+    let mut backoff = context.backoff("writing of config entries");
+    let inputs = [NAMESPACE, SERVICE, GATEWAY_CLASS, GATEWAY, HTTP_ROUTE, GRPC_ROUTE, REFERENCE_GRANT];
+    let inputs: Vec<_> = inputs.into_iter().chain(CUSTOM_KINDS.iter().map(|kind| kind.resource)).collect();
+    if groups.wait_for(Option::is_some).await.is_err() {
+        return;
+    }
+    let mut next_audit = Instant::now() + AUDIT_PAUSE;
+    loop {
+        let (seen, current) =
+            (cluster.borrow_and_update().clone(), groups.borrow_and_update().clone().unwrap_or_default());
+        if let Err(error) = round(&context, (&seen, &current), &mut writer, &mut virtual_ips).await {
+            backoff.failed(error).await;
+            continue;
+        }
+        backoff.succeeded();
+        tokio::select! {
+            has_ended = async { cluster.wait_for(|now| now.differs(&seen, &inputs)).await.is_err() } => if has_ended { return },
+            Ok(()) = groups.changed() => {}
+            () = sleep_until(next_audit) => {
+                virtual_ips.audit();
+                next_audit = Instant::now() + AUDIT_PAUSE;
+            }
+        }
+        sleep(GATHERING).await;
+    }
+}
+
+async fn round(
+    context: &Context,
+    (cluster, groups): (&Cluster, &Groups),
+    writer: &mut Writer,
+    virtual_ips: &mut VirtualIps,
+) -> Result<(), Error> {
+    let Context { settings, kubernetes, reporter, .. } = context;
+    let certificates = gateway_api::read_certificates(kubernetes, settings, cluster).await?;
+    let (stored, none) = (writer.read().await?, BTreeMap::new());
+    let mut plan = Plan::new(settings, cluster, groups, &certificates, Entries::new(&stored, &none));
+    let first = writer.write(&plan.entries, &stored).await?;
+    let (stored_then, mut refused) =
+        (if entries::has_protocol(&first) { Some(writer.read().await?) } else { None }, first.clone());
+    if let Some(stored) = &stored_then {
+        plan = Plan::new(settings, cluster, groups, &certificates, Entries::new(stored, &first));
+        refused = writer.write(&plan.entries, stored).await?;
+    }
+    let mut written = virtual_ips.write(&plan.addresses).await;
+    let deployed = plan.gateway_api.deploy(kubernetes, settings).await?;
+    let now = format!("{:.0}", jiff::Timestamp::now());
+    let mut problems = plan.problems.clone();
+    for update in plan.updates(&Outcome { refused: &refused, deployed: &deployed, now: &now }) {
+        problems.extend(update.faults.iter().map(|fault| Problem::of(update.resource, &update.object, &fault.message)));
+        // After a conflict, the watch brings the newer object, and the loop runs again.
+        let outcome = unless(StatusCode::CONFLICT, write_update(kubernetes, &update).await);
+        written = written.and(unless(StatusCode::NOT_FOUND, outcome).map(drop));
+    }
+    let unreported = refused.iter().filter(|(_, why)| problems.iter().all(|problem| problem.message != **why));
+    let own = cluster.namespace(&settings.namespace);
+    let unreported: Vec<_> =
+        unreported.filter_map(|(source, why)| Some(Problem::of(NAMESPACE, own?, format!("{source}: {why}")))).collect();
+    reporter.set("config entries", plan.entries.wanted.len(), [problems, unreported].concat());
+    written
+}
+
+async fn write_update(kubernetes: &Kubernetes, update: &Update) -> Result<(), Error> {
+    let mut object = Arc::clone(&update.object);
+    let stored = object.metadata.finalizers.as_deref().unwrap_or_default();
+    if let Some(finalizers) = update.finalizers.as_deref().filter(|finalizers| *finalizers != stored) {
+        object =
+            kubernetes.merge(&update.resource, &object, json!({"metadata": {"finalizers": finalizers}})).await?.into();
+    }
+    let is_empty = |value: &Value| value.as_array().map_or(value.is_null(), Vec::is_empty);
+    let differs = |(field, value): (&String, &Value)| {
+        object.status[field] != *value && !(is_empty(value) && is_empty(&object.status[field]))
+    };
+    if update.status.as_object().into_iter().flatten().any(differs) {
+        kubernetes.merge_status(&update.resource, &object, update.status.clone()).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,126 @@
+//! The config entries of weft's own resources, and their status. No IO.
+
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+use weft_model::config_entry::{ConfigEntry, TerminatingGateway};
+
+use super::conditions::{Conditions, Fault};
+use super::entries::{Entries, WantedEntry};
+use super::kinds::{CUSTOM_KINDS, CustomKind};
+use super::{Outcome, Update};
+use crate::cluster::Cluster;
+use crate::kubernetes::{Object, Resource};
+use crate::names::FINALIZER;
+use crate::pod::annotations::Annotations;
+use crate::settings::{Settings, may_use};
+
+/// The annotation with which a resource takes over an entry that somebody else has written.
+const MIGRATE: &str = "consul.hashicorp.com/migrate-entry";
+
+/// A resource, and why its entry is not written.
+pub(crate) struct Planned {
+    resource: Resource,
+    object: Arc<Object>,
+    fault: Option<Fault>,
+}
+
+/// Adds the entries of all resources.
+pub(super) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries<'_>) -> Vec<Planned> {
+    let mut planned = Vec::new();
+    for kind in CUSTOM_KINDS {
+        let mut objects: Vec<_> = cluster.all(&kind.resource).collect();
+        objects.sort_by_key(|object| object.age());
+        let read = |object: &Arc<Object>| (!object.is_being_deleted()).then(|| entry(settings, cluster, kind, object));
+        let objects: Vec<_> = objects.into_iter().map(|object| (object, read(object))).collect();
+        // A resource with a fault keeps its last entry: without it, an intention that denies would be gone.
+        let faulty = objects.iter().filter(|(_, entry)| matches!(entry, Some(Err(_))));
+        entries.frozen.extend(faulty.map(|(object, _)| source(&kind.resource, object)));
+        for (object, entry) in objects {
+            let source = source(&kind.resource, object);
+            // The resources of other namespaces may belong to another installation, unless this one has written their entry.
+            if !settings.watches(object.namespace()) && !entries.is_written_by(None, &source) {
+                continue;
+            }
+            let fault = entry.and_then(|entry| entry.and_then(|entry| add(entries, object, &source, &entry)).err());
+            entries.frozen.extend(fault.is_some().then_some(source));
+            planned.push(Planned { resource: kind.resource, object: Arc::clone(object), fault });
+        }
+    }
+    planned
+}
+
+/// The name of an object in the metadata of its entries.
+pub(crate) fn source(resource: &Resource, object: &Object) -> String {
+    format!("{} {}", resource.kind, object.key())
+}
+
+fn entry(settings: &Settings, cluster: &Cluster, kind: &CustomKind, object: &Object) -> Result<ConfigEntry, Fault> {
+    let outside = || {
+        Fault::new("NamespaceNotInMesh", format!("the namespace {} is not in the mesh: label it", object.namespace()))
+    };
+    let namespace = cluster.mesh_namespace(settings, object.namespace()).ok_or_else(outside)?;
+    let entry = kind.entry(object).map_err(Fault::with("Invalid"))?;
+    if entry.name().starts_with(&format!("{}_", settings.owner())) {
+        return Err(Fault::new(
+            "NameNotAllowed",
+            format!("names that begin with {}_ belong to the controller", settings.owner()),
+        ));
+    }
+    // A terminating gateway gets the identities of its services.
+    let linked = entry.document::<TerminatingGateway>().into_iter().flat_map(|gateway| &gateway.services);
+    for name in std::iter::once(entry.name()).chain(linked.map(|service| service.name.as_str())) {
+        may_use(namespace, name).map_err(Fault::with("NameNotAllowed"))?;
+    }
+    Ok(entry)
+}
+
+fn add(entries: &mut Entries<'_>, object: &Object, source: &str, entry: &ConfigEntry) -> Result<(), Fault> {
+    let key = (entry.kind(), entry.name().to_owned());
+    let migrates =
+        Annotations(object.annotations()).switch(MIGRATE).map_err(Fault::with("Invalid"))?.unwrap_or_default();
+    match (entries.check_free(&key), entries.is_foreign(&key)) {
+        (Ok(()), _) => {}
+        (Err(_), true) if migrates => {}
+        (Err(why), true) => {
+            return Err(Fault::new(
+                "ExternallyManagedConfigError",
+                format!("{why}: to replace it, add the annotation {MIGRATE}: \"true\""),
+            ));
+        }
+        (Err(why), false) => return Err(Fault::new("Conflicted", why)),
+    }
+    let fields = entry
+        .serialize_document(serde_json::value::Serializer)
+        .map_err(|error| Fault::new("Invalid", error.to_string()))?;
+    entries.wanted.insert(key, WantedEntry { source: source.to_owned(), fields });
+    Ok(())
+}
+
+impl Planned {
+    /// The status and the finalizers that the resource should have after the entries were written.
+    pub(super) fn update(&self, outcome: &Outcome<'_>) -> Update {
+        let object = &*self.object;
+        let refusal = outcome.refused.get(&source(&self.resource, object)).map(|why| Fault::new("Refused", why));
+        let mut finalizers = object.metadata.finalizers.clone().unwrap_or_default();
+        if object.is_being_deleted() && refusal.is_none() {
+            finalizers.retain(|finalizer| finalizer != FINALIZER);
+        } else if !object.is_being_deleted() && self.fault.is_none() && !finalizers.iter().any(|it| it == FINALIZER) {
+            finalizers.push(FINALIZER.to_owned());
+        }
+        let fault = self.fault.clone().or(refusal);
+        let conditions = Conditions { object, former: &object.status["conditions"], now: outcome.now };
+        let is_gone = object.is_being_deleted() && fault.is_none();
+        Update {
+            resource: self.resource,
+            object: Arc::clone(&self.object),
+            status: if is_gone {
+                Value::Null
+            } else {
+                json!({"conditions": [conditions.unless("Synced", fault.as_ref())]})
+            },
+            finalizers: Some(finalizers),
+            faults: fault.into_iter().collect(),
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! Plans from objects to the decisions of proxies: the entries of a plan are applied to a state, as the servers would.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use weft_mesh::request::Request;
+use weft_mesh::routing::{Action, MILLION, Outcome as Decided, RedirectPath, Rewrite, Route, Routing, decide};
+use weft_mesh::{Mesh, Scope};
+use weft_model::config_entry::{ConfigEntry, Kind};
+use weft_model::intention::DefaultPolicy;
+use weft_model::{ConfigOp, Timestamp, TxnOp};
+use weft_state::{State, StateView};
+
+use super::entries::{Stored, StoredEntry};
+use super::{Outcome, Plan, Update};
+use crate::cluster::Cluster;
+use crate::endpoints::Pods;
+use crate::gateway_api::Certificates;
+use crate::kubernetes::resource::SERVICE;
+use crate::kubernetes::{Key, text};
+use crate::testing::{cluster_of, documents, pod, settings};
+
+/// The result of a plan.
+pub(crate) struct Planned {
+    cluster: Cluster,
+    pub(crate) state: State,
+    /// The service that each cluster IP leads to.
+    services: BTreeMap<String, String>,
+    pub(crate) updates: Vec<Update>,
+    pub(crate) problems: Vec<String>,
+}
+
+/// A Service with a cluster IP, whose port 80 leads to port 8080.
+pub(crate) fn service(namespace: &str, name: &str, selector: &Value) -> Value {
+    let spec = json!({"clusterIP": format!("ip of {namespace}/{name}"), "selector": selector, "ports": [{"name": "http", "port": 80, "targetPort": 8080}]});
+    json!({"kind": "Service", "metadata": {"namespace": namespace, "name": name}, "spec": spec})
+}
+
+pub(crate) fn namespace(name: &str) -> Value {
+    json!({"kind": "Namespace", "metadata": {"name": name, "labels": {"weft.internal/inject": "enabled", "name": name}}})
+}
+
+impl Planned {
+    /// `foreign` are entries that somebody else has written.
+    pub(crate) fn of(objects: Vec<Value>, foreign: &[Value], certificates: &Certificates) -> Self {
+        let (settings, cluster, mut pods) = (settings(), cluster_of(objects), Pods::default());
+        pods.update(&settings, cluster.clone(), |_, _| {});
+        let key = |entry: &Value| (Kind::parse(text(&entry["Kind"])).unwrap(), text(&entry["Name"]).to_owned());
+        let stored: Stored =
+            foreign.iter().map(|entry| (key(entry), StoredEntry::read(entry, &settings.owner()))).collect();
+        let none = BTreeMap::new();
+        let plan =
+            Plan::new(&settings, &cluster, &pods.groups, certificates, super::entries::Entries::new(&stored, &none));
+        let own = plan.entries.wanted.iter().map(|((kind, name), wanted)| {
+            let mut entry = wanted.fields.clone();
+            (entry["Kind"], entry["Name"]) = (json!(kind), json!(name));
+            entry
+        });
+        let set = |document: Value| {
+            let entry = ConfigEntry::decode(document.clone()).unwrap_or_else(|error| panic!("{error}: {document}"));
+            entry.validate().unwrap_or_else(|error| panic!("{error}: {document}"));
+            TxnOp::Config(ConfigOp::Set { entry: entry.into(), cas: None })
+        };
+        let operations: Vec<_> = foreign.iter().cloned().chain(own).map(set).collect();
+        let addresses = plan
+            .addresses
+            .iter()
+            .flat_map(|(service, addresses)| addresses.ips.iter().map(|ip| (ip.clone(), service.clone())));
+        Self {
+            state: State::default().with(&operations, Timestamp(0)).unwrap(),
+            services: addresses.collect(),
+            updates: plan.updates(&Outcome { refused: &BTreeMap::new(), deployed: &BTreeMap::new(), now: "now" }),
+            problems: plan.problems.iter().map(|problem| format!("{}: {}", problem.key, problem.message)).collect(),
+            cluster,
+        }
+    }
+
+    /// The routes of a service.
+    pub(crate) fn routes(&self, service: &str) -> Vec<Route> {
+        let mesh = Mesh::new(Scope { datacenter: "dc1".into(), default_policy: DefaultPolicy::Deny });
+        mesh.chain(&StateView::new(&self.state), &service.into()).value.requests.as_ref().unwrap().routes.clone()
+    }
+
+    /// The routes that a caller has for the cluster IP of a Service; `None` if its calls leave the mesh.
+    pub(crate) fn routes_to(&self, service: &Key, caller: &str) -> Option<Vec<Route>> {
+        let ip = text(&self.cluster.get(&SERVICE, service).unwrap().spec["clusterIP"]);
+        let mut routes = self.routes(self.services.get(ip)?);
+        routes.retain(|route| route.callers.is_empty() || route.callers.contains(&caller.into()));
+        Some(routes)
+    }
+
+    fn call(&self, name: &str) -> String {
+        let request = Request { method: "GET".to_owned(), path: "/".to_owned(), ..Request::default() };
+        self.routes_to(&Key::new("shop", name), "web")
+            .map_or_else(|| "outside".to_owned(), |routes| outcomes(routes, &request))
+    }
+}
+
+/// What happens to a request, such as `api/v1 90%, 500 10%`. A subset has the name of its Service.
+pub(crate) fn outcomes(routes: Vec<Route>, request: &Request) -> String {
+    let (routing, mut counts) = (Routing { routes, ..Routing::default() }, BTreeMap::<String, u32>::new());
+    // The share of a route depends on the first digits of the random number, and that of a backend on the last ones. A
+    // decision compiles regular expressions, so only a request that has several outcomes is decided for many numbers.
+    let first = decide(&routing, request, 0).unwrap().route;
+    let routes = if first.criteria.share < MILLION { 4 } else { 1 };
+    let backends =
+        if routes > 1 || matches!(&first.action, Action::Forward(forward) if forward.legs.len() > 1) { 20 } else { 1 };
+    for random in (0..routes).flat_map(|route| (0..backends).map(move |backend| route * 250_000 + backend * 500 + 250))
+    {
+        let decision = decide(&routing, request, random.into()).unwrap();
+        let outcome = match (&decision.route.action, decision.outcome) {
+            (Action::Forward(forward), Decided::Forwarded { leg: Some(leg), path }) => {
+                let subset = leg.target.subset.rsplit_once('-').map(|(name, _)| format!("/{name}")).unwrap_or_default();
+                let mirrors = forward.mirrors.iter().map(|mirror| format!("mirror={}", mirror.target.service));
+                let rewritten = (path != request.path)
+                    .then_some(path)
+                    .into_iter()
+                    .chain(Some(forward.host.clone()).filter(|host| !host.is_empty()));
+                [format!("{}{subset}", leg.target.service)]
+                    .into_iter()
+                    .chain(rewritten)
+                    .chain(mirrors)
+                    .collect::<Vec<_>>()
+                    .join(" ")
+            }
+            (Action::Respond(respond), _) => respond.status.to_string(),
+            (Action::Redirect(redirect), _) => {
+                let prefix = match &redirect.path {
+                    Some(RedirectPath::Rewrite(Rewrite::Prefix(prefix))) => format!(" prefix {prefix}"),
+                    path => path.as_ref().map(|path| format!(" {path:?}")).unwrap_or_default(),
+                };
+                format!(
+                    "{} {}://{}:{}{prefix}",
+                    redirect.status,
+                    redirect.scheme,
+                    redirect.host,
+                    redirect.port.unwrap_or_default()
+                )
+            }
+            (Action::Forward(_), _) => "no backend".to_owned(),
+        };
+        *counts.entry(outcome).or_default() += 1;
+    }
+    let share = |(outcome, count): (String, u32)| {
+        if count == routes * backends { outcome } else { format!("{outcome} {}%", count * 100 / (routes * backends)) }
+    };
+    counts.into_iter().map(share).collect::<Vec<_>>().join(", ")
+}
+
+/// Two versions of `api` with one account, two services with accounts of their own, and `more`.
+fn shop(more: &str, foreign: &[Value]) -> Planned {
+    let mut objects = vec![namespace("shop")];
+    for (name, account, app) in
+        [("v1", "api", "api"), ("v2", "api", "api"), ("a", "cart-a", "cart"), ("b", "cart-b", "cart")]
+    {
+        objects.push(pod("shop", name, account, &json!({"app": app, "version": name})));
+    }
+    for (name, selector) in [
+        ("all", json!({"app": "api"})),
+        ("stable", json!({"version": "v1"})),
+        ("cart", json!({"app": "cart"})),
+        ("db", json!({"app": "db"})),
+    ] {
+        objects.push(service("shop", name, &selector));
+    }
+    Planned::of([objects, documents(more)].concat(), foreign, &Certificates::new())
+}
+
+#[test]
+fn a_service_leads_to_the_pods_that_it_selects() {
+    let planned = shop("", &[]);
+    assert_eq!(
+        ["all", "stable", "db", "cart"].map(|name| planned.call(name)),
+        ["api", "api/stable", "outside", "outside"]
+    );
+    assert!(planned.problems[0].starts_with(
+        "shop/cart: sidecars cannot call the Service: it selects the pods of several services (cart-a, cart-b)"
+    ));
+    let planned = shop("", &[json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}})]);
+    assert_eq!((planned.call("cart").as_str(), planned.problems.len()), ("cart-a 50%, cart-b 50%", 0));
+}
+
+#[test]
+fn subsets_are_added_to_a_resource_but_not_to_the_entry_of_somebody_else() {
+    let planned = shop(
+        "{kind: ServiceResolver, metadata: {namespace: shop, name: api}, spec: {subsets: {own: {onlyPassing: true}}}}",
+        &[],
+    );
+    assert_eq!(planned.call("stable"), "api/stable");
+    let resolver = StateView::new(&planned.state).config_entry(Kind::ServiceResolver, "api").unwrap().value;
+    assert_eq!(resolver.document::<weft_model::config_entry::ServiceResolver>().unwrap().subsets.len(), 2);
+    let planned = shop("", &[json!({"Kind": "service-resolver", "Name": "api"})]);
+    assert_eq!(planned.call("stable"), "outside");
+    assert!(
+        planned
+            .problems
+            .iter()
+            .any(|problem| problem.ends_with("the service-resolver api was not written by this cluster"))
+    );
+}
+
+#[test]
+fn a_service_without_a_selector_can_name_a_service_of_the_mesh() {
+    let annotations = "{consul.hashicorp.com/connect-service: billing}";
+    let planned = shop(
+        &format!(
+            "{{kind: Service, metadata: {{namespace: shop, name: pay, annotations: {annotations}}}, spec: {{clusterIP: x}}}}"
+        ),
+        &[],
+    );
+    assert_eq!(planned.call("pay"), "billing");
+}
+
+#[test]
+fn a_port_that_does_not_reach_its_target_is_a_problem() {
+    let spec =
+        "{clusterIP: x, selector: {app: api}, ports: [{port: 80, targetPort: 8080}, {port: 81, targetPort: 9090}]}";
+    let planned = shop(&format!("{{kind: Service, metadata: {{namespace: shop, name: api}}, spec: {spec}}}"), &[]);
+    assert!(
+        planned.problems.iter().any(|problem| problem.starts_with("shop/api: calls to the port 81 do not reach")),
+        "{:?}",
+        planned.problems
+    );
+}
+
+#[test]
+fn a_namespace_configures_only_its_own_names() {
+    let objects = "
+{kind: Namespace, metadata: {name: team, labels: {weft.internal/inject: enabled}, annotations: {weft.internal/services: 'egress, team-*'}}}
+---
+{kind: ServiceDefaults, metadata: {namespace: team, name: team-web}}
+---
+{kind: ServiceDefaults, metadata: {namespace: team, name: api}}
+---
+{kind: ServiceIntentions, metadata: {namespace: team, name: all}, spec: {destination: {name: '*'}, sources: [{name: team-web, action: allow}]}}
+---
+{kind: TerminatingGateway, metadata: {namespace: team, name: egress}, spec: {services: [{name: api}]}}
+---
+{kind: ProxyDefaults, metadata: {namespace: team, name: global}}";
+    let reason =
+        |update: &Update| format!("{} {}", update.object.name(), text(&update.status["conditions"][0]["reason"]));
+    let reasons: Vec<_> = shop(objects, &[]).updates.iter().map(reason).collect();
+    assert_eq!(
+        reasons,
+        [
+            "team-web Synced",
+            "api NameNotAllowed",
+            "all NameNotAllowed",
+            "global NameNotAllowed",
+            "egress NameNotAllowed"
+        ]
+    );
+}
+
+#[test]
+fn the_weights_of_a_splitter_add_up() {
+    for weights in [&[1.0, 1.0, 1.0][..], &[0.0, 7.0], &[1.0, 1e6, 3.0, 999.0], &[1.0; 16]] {
+        let target =
+            |number: usize| super::destinations::Target { service: format!("s{number}"), subset: String::new() };
+        let mut fields = super::destinations::splitter(
+            weights.iter().enumerate().map(|(number, weight)| (target(number), *weight, json!({}))),
+        );
+        fields["Name"] = json!("split");
+        super::kinds::checked(Kind::ServiceSplitter, fields.as_object().unwrap().clone()).unwrap();
+    }
+}

@@ -1,0 +1,97 @@
+//! Makes the cluster IPs of Services virtual IPs of their services, at which transparent proxies recognize calls.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use serde_json::{Value, json};
+
+use super::destinations::Addresses;
+use crate::http::{Error, encode};
+use crate::kubernetes::{items, text};
+use crate::servers::Servers;
+
+/// The number of services whose addresses one audit compares with those of the servers.
+const AUDITED: usize = 50;
+
+pub(super) struct VirtualIps {
+    servers: Servers,
+    /// The key that stores `own`, so that a new leader can tell the addresses of this cluster from those of others.
+    key: String,
+    /// The addresses that this cluster has given each service; `None` until they are read.
+    own: Option<BTreeMap<String, BTreeSet<String>>>,
+    /// The addresses that this process has confirmed.
+    confirmed: BTreeMap<String, Addresses>,
+    audit_queue: VecDeque<String>,
+}
+
+impl VirtualIps {
+    pub(super) fn new(servers: Servers, cluster: &str) -> Self {
+        let key = format!("weft-k8s/{cluster}/virtual-ips");
+        Self { servers, key, own: None, confirmed: BTreeMap::new(), audit_queue: VecDeque::new() }
+    }
+
+    /// Makes the next write check the addresses of some services again.
+    pub(super) fn audit(&mut self) {
+        if self.audit_queue.is_empty() {
+            self.audit_queue = self.confirmed.keys().cloned().collect();
+        }
+        for service in self.audit_queue.drain(..AUDITED.min(self.audit_queue.len())) {
+            self.confirmed.remove(&service);
+        }
+    }
+
+    pub(super) async fn write(&mut self, wanted: &BTreeMap<String, Addresses>) -> Result<(), Error> {
+        let own = match self.own.clone() {
+            Some(own) => own,
+            None => self.servers.value(&self.key).await?.unwrap_or_default(),
+        };
+        self.confirmed.retain(|service, addresses| wanted.get(service) == Some(addresses));
+        let (none, all): (_, BTreeSet<_>) =
+            (Addresses::default(), wanted.values().flat_map(|addresses| &addresses.ips).collect());
+        // The servers take an address from its former service when the new one gets it. Until then, it stays there.
+        let unwanted = |service: &String| -> Vec<_> {
+            own.get(service).into_iter().flatten().filter(|ip| !all.contains(ip)).cloned().collect()
+        };
+        let due = wanted.keys().filter(|service| !self.confirmed.contains_key(*service));
+        for service in due.chain(own.keys().filter(|service| !unwanted(service).is_empty())).collect::<BTreeSet<_>>() {
+            let addresses = wanted.get(service).unwrap_or(&none);
+            if self.assign(service, &addresses.ips, &unwanted(service)).await? {
+                self.confirmed.insert(service.clone(), addresses.clone());
+            }
+        }
+        let unassigned: BTreeSet<_> = wanted
+            .iter()
+            .filter(|(service, _)| !self.confirmed.contains_key(*service))
+            .flat_map(|(_, it)| &it.ips)
+            .collect();
+        let staying = own
+            .iter()
+            .flat_map(|(service, ips)| ips.iter().filter(|ip| unassigned.contains(ip)).map(move |ip| (service, ip)));
+        let mut now = BTreeMap::<String, BTreeSet<String>>::new();
+        for (service, ip) in
+            wanted.iter().flat_map(|(service, it)| it.ips.iter().map(move |ip| (service, ip))).chain(staying)
+        {
+            now.entry(service.clone()).or_default().insert(ip.clone());
+        }
+        if now != own {
+            self.servers.put::<bool>(&format!("/v1/kv/{}", self.key), &json!(now)).await?;
+        }
+        self.own = Some(now);
+        Ok(())
+    }
+
+    /// Adds and removes addresses of a service. Returns false if the service is not in the mesh at the moment.
+    async fn assign(&self, service: &str, wanted: &[String], unwanted: &[String]) -> Result<bool, Error> {
+        let chain: Value = self.servers.get(&format!("/v1/discovery-chain/{}", encode(service))).await?;
+        let stored: Vec<_> = items(&chain["Chain"]["ManualVirtualIPs"]).iter().map(|ip| text(ip).to_owned()).collect();
+        let of_others = stored.iter().filter(|ip| !unwanted.contains(ip) && !wanted.contains(ip));
+        let all: Vec<_> = wanted.iter().chain(of_others).take(super::destinations::ADDRESSES_MAX).collect();
+        if all.iter().copied().collect::<BTreeSet<_>>() == stored.iter().collect() {
+            return Ok(true);
+        }
+        let answer: Value = self
+            .servers
+            .put("/v1/internal/service-virtual-ip", &json!({"Service": service, "ManualVIPs": all}))
+            .await?;
+        Ok(answer["Found"] == true)
+    }
+}

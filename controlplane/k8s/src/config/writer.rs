@@ -1,0 +1,199 @@
+//! Reads the config entries of the servers, and writes those that differ from the wanted ones.
+//!
+//! Entries that refer to each other are written in one transaction, because only their result may be valid. If the
+//! servers refuse it, the entries of each source are tried alone, so that one fault stops no other source.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use http::StatusCode;
+use serde_json::{Value, json};
+use weft_model::config_entry::{KINDS, Kind};
+
+use super::entries::{Entries, EntryKey, Stored, StoredEntry, mentions};
+use crate::http::Error;
+use crate::kubernetes::{items, text};
+use crate::names::{self, CLUSTER_META, EXTERNAL_SOURCE, SOURCE_META};
+use crate::servers::Servers;
+
+/// The most sources of which all but one are tried together.
+const SOURCES_MAX: usize = 16;
+
+/// The write or the deletion of one entry.
+struct Change {
+    key: EntryKey,
+    source: String,
+    /// The operation of a transaction, in JSON.
+    operation: String,
+    /// The digest of the written entry; `None` for a deletion.
+    digest: Option<String>,
+    mentions: BTreeSet<String>,
+}
+
+pub(super) struct Writer {
+    servers: Servers,
+    owner: String,
+    /// The digest and the modify index of each entry after this process has written it. The servers return entries in
+    /// another form, and without private keys, so the entries themselves cannot be compared.
+    written: BTreeMap<EntryKey, (String, u64)>,
+}
+
+impl Writer {
+    pub(super) const fn new(servers: Servers, owner: String) -> Self {
+        Self { servers, owner, written: BTreeMap::new() }
+    }
+
+    pub(super) async fn read(&self) -> Result<Stored, Error> {
+        let mut stored = Stored::new();
+        for row in KINDS.iter().filter(|row| !matches!(row.kind, Kind::TcpRoute | Kind::FileSystemCertificate)) {
+            for document in self.servers.get::<Vec<Value>>(&format!("/v1/config/{}", row.name)).await? {
+                let name =
+                    if row.kind == Kind::Mesh { weft_model::config_entry::MESH_NAME } else { text(&document["Name"]) };
+                stored.insert((row.kind, name.to_owned()), StoredEntry::read(&document, &self.owner));
+            }
+        }
+        Ok(stored)
+    }
+
+    /// Writes the differences. Returns the sources whose entries the servers have refused, each with the reason.
+    pub(super) async fn write(
+        &mut self,
+        entries: &Entries<'_>,
+        stored: &Stored,
+    ) -> Result<BTreeMap<String, String>, Error> {
+        self.written.retain(|key, _| entries.wanted.contains_key(key));
+        let (changes, mut refused) = (self.changes(entries, stored), BTreeMap::new());
+        for related in related(&changes, stored) {
+            let mut left = BTreeMap::<&str, Vec<&Change>>::new();
+            related.iter().for_each(|change| left.entry(&change.source).or_default().push(change));
+            refused.extend(self.write_most(left).await?);
+        }
+        Ok(refused)
+    }
+
+    /// Writes the changes of as many sources as possible: of all together, of each alone, and of all but one. Returns the
+    /// sources that are left, each with the reason for which it was refused alone.
+    async fn write_most(&mut self, mut left: BTreeMap<&str, Vec<&Change>>) -> Result<BTreeMap<String, String>, Error> {
+        let mut reasons = BTreeMap::new();
+        loop {
+            let all: Vec<_> = left.keys().copied().collect();
+            let alone = all.iter().filter(|_| all.len() > 1).map(|source| vec![*source]);
+            let but_one = all.iter().filter(|_| (3..=SOURCES_MAX).contains(&all.len()));
+            let but_one = but_one.map(|one| all.iter().copied().filter(|other| other != one).collect());
+            for sources in std::iter::once(all.clone()).chain(alone).chain(but_one) {
+                let changes: Vec<_> = sources.iter().filter_map(|source| left.get(source)).flatten().copied().collect();
+                match if changes.is_empty() { None } else { self.transact(&changes).await? } {
+                    None => left.retain(|source, _| !sources.contains(source)),
+                    Some(why) => reasons.extend((sources.len() == 1).then(|| (sources[0].to_owned(), why))),
+                }
+            }
+            // The entries of one source can be the condition for those of another.
+            if left.is_empty() || left.len() == all.len() {
+                reasons.retain(|source, _| left.contains_key(source.as_str()));
+                return Ok(reasons);
+            }
+        }
+    }
+
+    fn changes(&self, entries: &Entries<'_>, stored: &Stored) -> Vec<Change> {
+        let mut changes = Vec::new();
+        let operation = |verb: &str, index: u64, entry: Value| {
+            json!({"Config": {"Verb": verb, "Index": index, "Entry": entry}}).to_string()
+        };
+        for (key, wanted) in &entries.wanted {
+            let mut entry = wanted.fields.clone();
+            (entry["Kind"], entry["Name"]) = (json!(key.0), json!(key.1));
+            for (name, value) in [(CLUSTER_META, self.owner.as_str()), (SOURCE_META, &wanted.source), EXTERNAL_SOURCE] {
+                entry["Meta"][name] = json!(value);
+            }
+            let (digest, former) = (names::digest(&entry.to_string(), 32), stored.get(key));
+            let index = former.map_or(0, |former| former.modify_index);
+            if self.written.get(key).is_none_or(|written| written.0 != digest || written.1 != index) {
+                let mentions =
+                    mentions(&entry).into_iter().chain(former.into_iter().flat_map(|it| it.mentions.clone())).collect();
+                let (key, source) = (key.clone(), wanted.source.clone());
+                changes.push(Change {
+                    key,
+                    source,
+                    operation: operation("cas", index, entry),
+                    digest: Some(digest),
+                    mentions,
+                });
+            }
+        }
+        for (key, former) in stored.iter().filter(|(key, _)| !entries.wanted.contains_key(key)) {
+            let Some(source) = former.source.clone().filter(|source| !entries.frozen.contains(source)) else {
+                continue;
+            };
+            let operation = operation("delete-cas", former.modify_index, json!({"Kind": key.0, "Name": key.1}));
+            changes.push(Change {
+                key: key.clone(),
+                source,
+                operation,
+                digest: None,
+                mentions: former.mentions.clone(),
+            });
+        }
+        changes
+    }
+
+    /// Writes changes in one transaction. Returns the reason if the servers refuse it.
+    async fn transact(&mut self, changes: &[&Change]) -> Result<Option<String>, Error> {
+        let sources: BTreeSet<_> = changes.iter().map(|change| change.source.as_str()).collect();
+        let note = sources.into_iter().take(4).collect::<Vec<_>>().join(", ");
+        let operations: Vec<_> = changes.iter().map(|change| change.operation.as_str()).collect();
+        let answer: Value = match self.servers.transact(&operations, &note).await {
+            Ok(Ok(answer)) => answer,
+            // Somebody has changed an entry since it was read, so the next round may succeed.
+            Ok(Err(refusals)) if refusals.iter().any(|it| it.what.contains("index is stale")) => {
+                return Err(Error::Invalid(format!("an entry of {note} has changed while it was written")));
+            }
+            Ok(Err(refusals)) => {
+                return Ok(Some(refusals.into_iter().map(|it| it.what).collect::<Vec<_>>().join("; ")));
+            }
+            // An invariant refuses a write with status 500, and a write that is too large gets 413.
+            Err(Error::Status { status, text, .. })
+                if status == StatusCode::PAYLOAD_TOO_LARGE || text.contains("invariant") =>
+            {
+                return Ok(Some(text));
+            }
+            Err(error) => return Err(error),
+        };
+        for result in items(&answer["Results"]).iter().map(|result| &result["Config"]) {
+            let is_it = |change: &&&Change| result["Kind"] == change.key.0.as_str() && result["Name"] == change.key.1;
+            let Some(Change { key, digest: Some(digest), .. }) = changes.iter().find(is_it) else { continue };
+            self.written.insert(key.clone(), (digest.clone(), result["ModifyIndex"].as_u64().unwrap_or_default()));
+        }
+        Ok(None)
+    }
+}
+
+/// Divides changes into the smallest sets that have no source in common, and between which no entry has a reference.
+fn related<'a>(changes: &'a [Change], stored: &'a Stored) -> Vec<Vec<&'a Change>> {
+    let is_in_chain = |kind: Kind| matches!(kind, Kind::ServiceRouter | Kind::ServiceSplitter | Kind::ServiceResolver);
+    let chains = stored.iter().filter(|(key, _)| is_in_chain(key.0) && !changes.is_empty());
+    let chains = chains.map(|(_, entry)| (entry.mentions.iter().map(String::as_str).collect(), Vec::new()));
+    let changed: BTreeSet<_> = changes.iter().map(|change| change.key.1.as_str()).collect();
+    let of_change = |change: &'a Change| {
+        let mentioned = change
+            .mentions
+            .iter()
+            .map(String::as_str)
+            .filter(|name| is_in_chain(change.key.0) || changed.contains(name));
+        // The default protocol is a part of every discovery chain.
+        let all = changed.iter().copied().filter(|_| change.key.0 == Kind::ProxyDefaults);
+        (
+            [change.key.1.as_str(), change.source.as_str()].into_iter().chain(mentioned).chain(all).collect(),
+            vec![change],
+        )
+    };
+    let mut sets = Vec::<(BTreeSet<&str>, Vec<&Change>)>::new();
+    for (links, own) in chains.chain(changes.iter().map(of_change)) {
+        let mut joined = (BTreeSet::clone(&links), own);
+        for (names, others) in sets.extract_if(.., |(names, _)| !names.is_disjoint(&links)) {
+            joined.0.extend(names);
+            joined.1.extend(others);
+        }
+        sets.push(joined);
+    }
+    sets.into_iter().map(|(_, changes)| changes).filter(|changes| !changes.is_empty()).collect()
+}

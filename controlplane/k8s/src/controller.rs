@@ -1,0 +1,105 @@
+//! Starts and stops the parts of the controller.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::http::Error;
+use crate::kubernetes::Kubernetes;
+use crate::kubernetes::lease::Lease;
+use crate::report::{Backoff, Reporter};
+use crate::servers::Servers;
+use crate::settings::Settings;
+use crate::{bootstrap, cluster, config, endpoints, report, sync, webhook};
+
+/// One process of the controller.
+pub struct Replica {
+    /// The name of the replica in the Lease: that of its pod.
+    pub name: String,
+    /// The address of the webhooks and of the login of pods.
+    pub listen: SocketAddr,
+}
+
+/// What all parts of the controller use. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Context {
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) kubernetes: Kubernetes,
+    /// The servers, with the controller's own token.
+    pub(crate) servers: Servers,
+    /// The CA of the servers' certificates in PEM; `None` without TLS.
+    pub(crate) servers_ca: Option<Arc<str>>,
+    /// The CA of the controller's certificates.
+    pub(crate) authority: Arc<bootstrap::Authority>,
+    pub(crate) reporter: Reporter,
+}
+
+impl Context {
+    pub(crate) fn backoff(&self, name: &str) -> Backoff {
+        Backoff::new(self.reporter.clone(), name)
+    }
+}
+
+/// Runs a replica of the controller until `stop` completes.
+///
+/// # Errors
+/// The address cannot be opened, or a part of the controller has ended by a bug.
+pub async fn run(
+    kubernetes: Kubernetes,
+    settings: Settings,
+    replica: Replica,
+    stop: impl Future<Output = ()>,
+) -> Result<(), Error> {
+    let listener = TcpListener::bind(replica.listen).await;
+    let listener = listener.map_err(|error| Error::Invalid(format!("cannot listen on {}: {error}", replica.listen)))?;
+    let settings = Arc::new(settings);
+    let lease = Lease { kubernetes: kubernetes.clone(), key: settings.own("controller"), holder: replica.name };
+    let mut stop = std::pin::pin!(stop);
+    let secrets = Backoff::new(Reporter::default(), "creation of the Secrets");
+    let context = tokio::select! {
+        context = secrets.until_done(|| bootstrap::context(&kubernetes, &settings)) => context,
+        () = &mut stop => return Ok(()),
+    };
+    let mut webhooks = JoinSet::new();
+    webhooks.spawn(webhook::serve(context.clone(), listener));
+    tracing::info!("the webhooks listen on {}", replica.listen);
+    let outcome = tokio::select! {
+        error = take_turns(&context, &lease) => Err(error),
+        _ = webhooks.join_next() => Err(Error::Invalid("the webhooks have ended".to_owned())),
+        () = &mut stop => Ok(()),
+    };
+    lease.release().await;
+    outcome
+}
+
+/// Runs the loops whenever this replica holds the Lease. Returns only if one of them has panicked.
+async fn take_turns(context: &Context, lease: &Lease) -> Error {
+    loop {
+        let since = lease.acquire().await;
+        tracing::info!("this replica is the leader");
+        // The loops run on other tasks, so that their work cannot delay the renewal of the Lease.
+        let mut leader = JoinSet::new();
+        leader.spawn(lead(Context { reporter: Reporter::default(), ..context.clone() }, lease.holder.clone()));
+        tokio::select! {
+            () = lease.hold(since) => tracing::warn!("this replica has lost the Lease, and stops writing"),
+            _ = leader.join_next() => return Error::Invalid("a loop of the controller has ended".to_owned()),
+        }
+    }
+}
+
+async fn lead(context: Context, replica: String) {
+    let mut tasks = JoinSet::new();
+    tasks.spawn(report::publish(context.clone(), replica));
+    tasks.spawn(bootstrap::maintain(context.clone()));
+    context.backoff("setup of the servers").until_done(|| bootstrap::set_up_servers(&context)).await;
+    let cluster = cluster::watch(&context.kubernetes, &context.settings, &context.reporter, &mut tasks).await;
+    let (groups_sender, groups) = watch::channel(None);
+    tasks.spawn(endpoints::run(context.clone(), cluster.clone(), groups_sender));
+    tasks.spawn(config::run(context.clone(), cluster.clone(), groups.clone()));
+    tasks.spawn(sync::to_catalog::run(context.clone(), cluster.clone(), groups));
+    tasks.spawn(sync::to_kubernetes::run(context, cluster));
+    tasks.join_next().await;
+}

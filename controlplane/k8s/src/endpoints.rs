@@ -1,0 +1,200 @@
+//! The loop that registers pods, and deletes the tokens of pods that are gone.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Deserialize;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+
+use crate::catalog::{AUDIT_PAUSE, Catalog};
+use crate::cluster::Cluster;
+use crate::controller::Context;
+use crate::http::Error;
+use crate::kubernetes::Key;
+use crate::kubernetes::resource::{NAMESPACE, POD, SERVICE, SERVICE_ACCOUNT};
+use crate::kubernetes::watch::{changes, in_namespace};
+use crate::pod::registration::{Group, Registration, register};
+use crate::pod::selection::{ServiceIndex, selects};
+use crate::report::Problem;
+use crate::settings::Settings;
+use crate::webhook::login::token_description;
+
+/// The groups that have pods, each with a number that is new whenever the group gets its first pod.
+pub(crate) type Groups = BTreeMap<Arc<Group>, u64>;
+
+/// The pause between two searches for tokens whose pods were deleted while no controller ran.
+const SWEEP_PAUSE: Duration = Duration::from_secs(300);
+/// The number of tokens that are deleted before the loop looks at the pods again.
+const DELETIONS_MAX: usize = 10;
+
+/// The registrations of all pods, which follow the cluster change by change.
+#[derive(Default)]
+pub(crate) struct Pods {
+    cluster: Cluster,
+    index: ServiceIndex,
+    members: BTreeMap<Key, Arc<Group>>,
+    /// The number of pods in each group.
+    sizes: BTreeMap<Arc<Group>, usize>,
+    pub(crate) groups: Groups,
+    /// The number of times that a group has appeared or disappeared.
+    generation: u64,
+    invalid: BTreeMap<Key, String>,
+    /// The UIDs of the pods that were deleted or have ended, which are the accessor IDs of their tokens.
+    gone: BTreeSet<String>,
+}
+
+impl Pods {
+    /// Calls `changed` for each pod whose registration may differ in this cluster from that in the former one.
+    pub(crate) fn update(
+        &mut self,
+        settings: &Settings,
+        cluster: Cluster,
+        mut changed: impl FnMut(&Key, Registration),
+    ) {
+        for key in self.affected(&cluster) {
+            let registration = cluster.pods.get(&key).map(|pod| register(settings, &cluster, &self.index, &key, pod));
+            self.invalid.remove(&key);
+            let mut registration = registration.transpose().unwrap_or_else(|why| {
+                self.invalid.insert(key.clone(), why);
+                None
+            });
+            self.join(&key, registration.as_mut().and_then(|registration| registration.group.take()));
+            changed(&key, registration.unwrap_or_default());
+        }
+        self.cluster = cluster;
+    }
+
+    fn affected(&mut self, cluster: &Cluster) -> BTreeSet<Key> {
+        let mut keys = BTreeSet::new();
+        for (key, old, new) in changes(&self.cluster.pods, &cluster.pods) {
+            self.gone.extend(
+                old.filter(|old| !old.has_ended && new.is_none_or(|new| new.uid != old.uid || new.has_ended))
+                    .map(|old| old.uid.clone()),
+            );
+            keys.insert(key.clone());
+        }
+        for kind in [NAMESPACE, SERVICE_ACCOUNT, SERVICE] {
+            let (before, after) = (self.cluster.table(&kind), cluster.table(&kind));
+            let changed: Vec<_> = changes(&before, &after).collect();
+            if kind == SERVICE && !changed.is_empty() {
+                self.index = ServiceIndex::of(&after);
+            }
+            // At the start, all pods are new anyway.
+            for (key, old, new) in changed.into_iter().filter(|_| !self.cluster.pods.is_empty()) {
+                let pods = in_namespace(&cluster.pods, if kind == NAMESPACE { &key.name } else { &key.namespace });
+                let concerned = pods.filter(|(_, pod)| match kind {
+                    SERVICE => old.into_iter().chain(new).any(|service| selects(service, &pod.labels)),
+                    SERVICE_ACCOUNT => pod.workload.as_ref().is_ok_and(|workload| workload.account == key.name),
+                    _ => true,
+                });
+                keys.extend(concerned.map(|(key, _)| key.clone()));
+            }
+        }
+        keys
+    }
+
+    /// Moves a pod into a group, or out of its group.
+    fn join(&mut self, key: &Key, group: Option<Group>) {
+        let former = self.members.remove(key);
+        if let Some(group) = group {
+            let group =
+                self.sizes.get_key_value(&group).map_or_else(|| Arc::new(group), |(known, _)| Arc::clone(known));
+            let size = self.sizes.entry(Arc::clone(&group)).or_default();
+            *size += 1;
+            if *size == 1 {
+                self.generation += 1;
+                self.groups.insert(Arc::clone(&group), self.generation);
+            }
+            self.members.insert(key.clone(), group);
+        }
+        let Some((former, size)) = former.and_then(|former| self.sizes.remove_entry(&former)) else { return };
+        if size > 1 {
+            self.sizes.insert(former, size - 1);
+        } else {
+            self.generation += 1;
+            self.groups.remove(&former);
+        }
+    }
+
+    fn problems(&self, catalog: &Catalog) -> Vec<Problem> {
+        let problem = |(key, message): (&Key, &String)| {
+            let uid = self.cluster.pods.get(key)?.uid.clone();
+            Some(Problem { resource: POD, key: key.clone(), uid, message: message.clone() })
+        };
+        self.invalid.iter().chain(catalog.refusals()).filter_map(problem).collect()
+    }
+}
+
+/// Registers the pods, and publishes their groups once the catalog has them. Returns when the watches have ended.
+pub(crate) async fn run(
+    context: Context,
+    mut cluster: watch::Receiver<Cluster>,
+    groups: watch::Sender<Option<Arc<Groups>>>,
+) {
+    let mut catalog = Catalog::new(context.servers.clone(), &context.settings.cluster, "pods");
+    let mut backoff = context.backoff("registration of pods");
+    let (mut pods, mut published) = (Pods::default(), None);
+    let (mut next_audit, mut next_sweep) = (Instant::now() + AUDIT_PAUSE, Instant::now());
+    loop {
+        let current = cluster.borrow_and_update().clone();
+        pods.update(&context.settings, current, |key, registration| catalog.set(key, registration.instances));
+        let round = async {
+            catalog.write().await?;
+            if published.replace(pods.generation) != Some(pods.generation) {
+                groups.send_replace(Some(Arc::new(pods.groups.clone())));
+            }
+            if next_audit <= Instant::now() {
+                catalog.audit().await?;
+                catalog.write().await?;
+                next_audit = Instant::now() + AUDIT_PAUSE;
+            }
+            delete_tokens(&context, &mut pods, &mut next_sweep).await
+        };
+        if let Err(error) = round.await {
+            backoff.failed(error).await;
+            continue;
+        }
+        backoff.succeeded();
+        context.reporter.set("pods", catalog.owners(), pods.problems(&catalog));
+        if pods.gone.is_empty() {
+            tokio::select! {
+                changed = cluster.changed() => if changed.is_err() { return },
+                () = sleep_until(next_audit) => {}
+            }
+        }
+    }
+}
+
+/// Deletes some tokens of pods that are gone. A pod cannot log in again, so its token stays as long as the pod does.
+async fn delete_tokens(context: &Context, pods: &mut Pods, next_sweep: &mut Instant) -> Result<(), Error> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Token {
+        #[serde(rename = "AccessorID")]
+        accessor: String,
+        description: String,
+    }
+    if context.settings.bootstrap_token.is_none() {
+        pods.gone.clear();
+        return Ok(());
+    }
+    if *next_sweep <= Instant::now() {
+        // A pod gets its token only after this loop has registered it, so the loop knows the pods of all tokens.
+        let known: BTreeSet<_> =
+            pods.cluster.pods.values().filter(|pod| !pod.has_ended).map(|pod| pod.uid.as_str()).collect();
+        let own = token_description(&context.settings, "");
+        let tokens = context.servers.get::<Vec<Token>>("/v1/acl/tokens").await?.into_iter();
+        let left =
+            tokens.filter(|token| token.description.starts_with(&own) && !known.contains(token.accessor.as_str()));
+        pods.gone.extend(left.map(|token| token.accessor));
+        *next_sweep = Instant::now() + SWEEP_PAUSE;
+    }
+    for _ in 0..DELETIONS_MAX {
+        let Some(uid) = pods.gone.first() else { break };
+        context.servers.delete_token(uid).await?;
+        pods.gone.pop_first();
+    }
+    Ok(())
+}

@@ -1,0 +1,288 @@
+//! Compiles a route for one parent: resolves the backends of its rules, and adds the splitters that divide requests.
+
+use serde_json::{Map, Value, json};
+use weft_model::config_entry::Kind;
+
+use super::route::{Attachment, Route};
+use super::rule::{self, Filters, Match, Precedence};
+use super::{Planner, Reference, may_refer};
+use crate::config::conditions::Fault;
+use crate::config::destinations::{Target, splitter};
+use crate::kubernetes::resource::SERVICE;
+use crate::kubernetes::{Object, items};
+use crate::names;
+use crate::pod::selection::tcp_ports;
+
+/// The parent for which a route is compiled.
+#[derive(Clone, Copy)]
+pub(super) struct Parent<'a> {
+    /// The source of the parent's config entries.
+    pub(super) source: &'a str,
+    /// The protocol of a Service, which all backends must have; `None` for a Gateway.
+    pub(super) protocol: Option<&'a str>,
+}
+
+/// A route of a `service-router`.
+#[derive(Clone)]
+pub(super) struct Compiled {
+    pub(super) precedence: Precedence,
+    pub(super) route: Value,
+    /// The protocol of the backends; `None` if the proxy answers the requests itself.
+    pub(super) protocol: Option<String>,
+}
+
+/// The rules of a route, each with its matches and filters. A rule with an invalid match has no matches.
+pub(super) struct Rules(Vec<(Vec<Match>, Result<Filters, String>)>);
+
+impl Rules {
+    /// Reads the rules without a look at their backends.
+    ///
+    /// # Errors
+    /// No rule is valid.
+    pub(super) fn read(route: &Route) -> Result<Self, Fault> {
+        let read = |(position, rule): (usize, &Value)| {
+            let placed = |why| format!("rules[{position}]: {why}");
+            match rule::matches(rule, route.is_grpc()) {
+                Ok(matches) => {
+                    let filters = filters(rule, &matches).map_err(placed);
+                    (matches, filters)
+                }
+                Err(why) => (Vec::new(), Err(placed(why))),
+            }
+        };
+        let rules: Vec<_> = items(&route.object.spec["rules"]).iter().enumerate().map(read).collect();
+        match rules.iter().map(|(_, filters)| filters.as_ref().err()).collect::<Option<Vec<_>>>().as_deref() {
+            Some([first, ..]) => Err(Fault::new("UnsupportedValue", *first)),
+            Some([]) | None => Ok(Self(rules)),
+        }
+    }
+}
+
+fn filters(rule: &Value, matches: &[Match]) -> Result<Filters, String> {
+    let filters = Filters::of_rule(rule)?;
+    let of_backends = items(&rule["backendRefs"]).iter().map(split_fields).collect::<Result<Vec<_>, _>>()?;
+    let routes = matches.iter().flat_map(|one| filters.routes(&one.criteria, &Map::new()));
+    rule::check(routes.chain(of_backends.into_iter().map(|fields| json!({"Destination": fields})))).map(|()| filters)
+}
+
+/// The fields of a split for the filters of a backend.
+fn split_fields(backend: &Value) -> Result<Map<String, Value>, String> {
+    items(&backend["filters"]).iter().map(rule::header_changes).collect()
+}
+
+/// Compiles the rules of one route.
+struct Compiler<'a, 'p, 'd, 'e> {
+    planner: &'a mut Planner<'p, 'd, 'e>,
+    route: &'a Route,
+    parent: Parent<'a>,
+    attachment: Attachment,
+}
+
+/// The routes of a route's rules, and its status for the parent.
+pub(super) fn compile(
+    planner: &mut Planner<'_, '_, '_>,
+    route: &Route,
+    rules: &Rules,
+    parent: Parent<'_>,
+) -> (Vec<Compiled>, Attachment) {
+    let attachment = Attachment { source: parent.source.to_owned(), ..Attachment::default() };
+    let mut compiler = Compiler { planner, route, parent, attachment };
+    let compiled = rules
+        .0
+        .iter()
+        .enumerate()
+        .flat_map(|(position, (matches, filters))| compiler.rule(position, matches, filters))
+        .collect();
+    (compiled, compiler.attachment)
+}
+
+impl Compiler<'_, '_, '_, '_> {
+    fn rule(&mut self, position: usize, matches: &[Match], filters: &Result<Filters, String>) -> Vec<Compiled> {
+        // A gRPC client sees the status 503 as UNAVAILABLE.
+        let failure = if self.route.is_grpc() { 503 } else { 500 };
+        let of_all = |routes: &dyn Fn(&Value) -> Vec<Value>, protocol: Option<String>| -> Vec<_> {
+            let of_match = |one: &Match| {
+                let (precedence, protocol) = (one.precedence, protocol.clone());
+                routes(&one.criteria).into_iter().map(move |route| Compiled {
+                    precedence,
+                    route,
+                    protocol: protocol.clone(),
+                })
+            };
+            matches.iter().flat_map(of_match).collect()
+        };
+        let failing = |criteria: &Value| vec![rule::respond(criteria.clone(), failure)];
+        let filters = match filters {
+            Ok(filters) if filters.redirect.is_some() => {
+                return of_all(&|criteria| filters.routes(criteria, &Map::new()), None);
+            }
+            Ok(filters) => filters,
+            // The requests must not reach another rule: the filter that is missing may be one that refuses some.
+            Err(why) => {
+                self.attachment
+                    .invalid_rule
+                    .get_or_insert_with(|| Fault::new("UnsupportedValue", format!("Dropped Rule: {why}")));
+                return of_all(&failing, None);
+            }
+        };
+        let mut protocol = self.parent.protocol.map(str::to_owned);
+        let Some((mut target, failing_percent)) = self.backends(position, &mut protocol) else {
+            return of_all(&failing, None);
+        };
+        target.insert(
+            "Mirror".to_owned(),
+            filters.mirrors.iter().filter_map(|mirror| self.mirror(mirror, &mut protocol)).collect(),
+        );
+        let routes = |criteria: &Value| {
+            let mut share = criteria.clone();
+            share["Percent"] = json!(failing_percent);
+            (failing_percent > 0.0)
+                .then(|| rule::respond(share, failure))
+                .into_iter()
+                .chain(filters.routes(criteria, &target))
+                .collect()
+        };
+        of_all(&routes, protocol)
+    }
+
+    /// The fields of a destination that lead to the backends of a rule, and the percentage of the requests whose backends
+    /// are invalid. `None` if no valid backend gets requests.
+    fn backends(&mut self, position: usize, protocol: &mut Option<String>) -> Option<(Map<String, Value>, f64)> {
+        let (route, mut shares, mut invalid) = (self.route, Vec::new(), 0.0);
+        for backend in items(&route.object.spec["rules"][position]["backendRefs"]) {
+            let (weight, fields) =
+                (backend["weight"].as_f64().unwrap_or(1.0), split_fields(backend).unwrap_or_default());
+            let Some(targets) = self.resolve(backend, protocol).filter(|targets| !targets.is_empty()) else {
+                invalid += weight;
+                continue;
+            };
+            if shares.iter().any(|(target, _, other): &(Target, f64, Value)| {
+                targets.contains(target) && other.as_object() != Some(&fields)
+            }) {
+                self.noted::<()>(Err(Fault::new(
+                    "UnsupportedValue",
+                    "two backends of a rule have the same instances, and different filters",
+                )));
+                invalid += weight;
+                continue;
+            }
+            let each = weight / f64::from(u32::try_from(targets.len()).unwrap_or(u32::MAX));
+            shares.extend(targets.into_iter().map(|target| (target, each, Value::from(fields.clone()))));
+        }
+        let valid: f64 = shares.iter().map(|share| share.1).sum();
+        let target = match &shares[..] {
+            _ if valid <= 0.0 => return None,
+            [(target, _, fields)] if *fields == json!({}) => target.clone(),
+            _ => {
+                let object = &route.object;
+                let digest = names::digest(&format!("{} {}", route.resource.kind, self.parent.source), 6);
+                let name = format!(
+                    "{}_{}_{}_{position}_{digest}",
+                    self.planner.settings.owner(),
+                    object.namespace(),
+                    object.name()
+                );
+                let entry = (Kind::ServiceSplitter, splitter(shares.into_iter()));
+                let added = self.planner.entries.add_virtual(entry, &name, protocol.as_deref()?, self.parent.source);
+                self.noted(added.map_err(Fault::with("UnsupportedValue")))?;
+                Target { service: name, subset: String::new() }
+            }
+        };
+        Some((fields(&target), (invalid / (valid + invalid) * 10_000.0).round() / 100.0))
+    }
+
+    fn mirror(&mut self, mirror: &Value, protocol: &mut Option<String>) -> Option<Value> {
+        let mut fields = fields(self.resolve(&mirror["backendRef"], protocol)?.first()?);
+        let fraction = &mirror["fraction"];
+        let of_fraction =
+            || Some(fraction["numerator"].as_f64()? / fraction["denominator"].as_f64().unwrap_or(100.0) * 100.0);
+        fields.insert(
+            "Percent".to_owned(),
+            json!(mirror["percent"].as_f64().or_else(of_fraction).map(|percent| percent.min(100.0))),
+        );
+        Some(fields.into())
+    }
+
+    /// The targets of a backend. All backends of a rule need one protocol, which the first one sets if the parent has none.
+    fn resolve(&mut self, backend: &Value, protocol: &mut Option<String>) -> Option<Vec<Target>> {
+        let service = service(self.planner, self.route, self.parent, backend);
+        let targets = service.and_then(|service| {
+            let from = (self.route.resource.kind, self.route.object.namespace());
+            let may_change = may_refer(self.planner.cluster, from, (SERVICE.kind, &service.key()));
+            let Planner { destinations, entries, .. } = &mut *self.planner;
+            let targets = destinations.targets(entries, service).map_err(Fault::with("UnsupportedValue"))?;
+            for Target { service: name, .. } in &targets {
+                let wanted = protocol.as_deref().unwrap_or(if self.route.is_grpc() { "grpc" } else { "http" });
+                let found = destinations
+                    .require_http(entries, name, service, may_change.then_some(wanted))
+                    .map_err(Fault::with("UnsupportedProtocol"))?;
+                let needed = if self.route.is_grpc() && found == "http" {
+                    "grpc"
+                } else {
+                    protocol.get_or_insert_with(|| found.clone())
+                };
+                if found != needed {
+                    return Err(Fault::new(
+                        "UnsupportedProtocol",
+                        format!("the service {name} has the protocol {found}, and the route needs {needed}"),
+                    ));
+                }
+            }
+            Ok(targets)
+        });
+        self.noted(targets)
+    }
+
+    fn noted<T>(&mut self, outcome: Result<T, Fault>) -> Option<T> {
+        outcome.map_err(|fault| self.attachment.unresolved.get_or_insert(fault)).ok()
+    }
+}
+
+/// The Service that a backend names, if the route may use it.
+fn service<'a>(
+    planner: &Planner<'a, '_, '_>,
+    route: &Route,
+    parent: Parent<'_>,
+    backend: &Value,
+) -> Result<&'a Object, Fault> {
+    let (cluster, reference) = (planner.cluster, Reference::read(backend, &route.object, ("", SERVICE.kind)));
+    let key = &reference.key;
+    if !reference.is(&SERVICE) {
+        return Err(Fault::new(
+            "InvalidKind",
+            format!("the backend {key} has the kind {}: expected a Service", reference.kind),
+        ));
+    }
+    // In the mesh, intentions decide who may call a backend, so the Gateway API asks for no grant there.
+    if parent.protocol.is_none()
+        && !may_refer(cluster, (route.resource.kind, route.object.namespace()), (SERVICE.kind, key))
+    {
+        return Err(Fault::new(
+            "RefNotPermitted",
+            format!("no ReferenceGrant in the namespace {} allows the backend {key}", key.namespace),
+        ));
+    }
+    let service = cluster
+        .get(&SERVICE, key)
+        .ok_or_else(|| Fault::new("BackendNotFound", format!("the Service {key} does not exist")))?;
+    if key.namespace != planner.settings.sync.write_namespace
+        && cluster.mesh_namespace(planner.settings, &key.namespace).is_none()
+    {
+        return Err(Fault::new(
+            "RefNotPermitted",
+            format!("the namespace of the Service {key} is not in the mesh: label it"),
+        ));
+    }
+    let Some(port) = backend["port"].as_u64() else { return Ok(service) };
+    let found = tcp_ports(service).find(|(number, _)| u64::from(*number) == port);
+    let (port, _) =
+        found.ok_or_else(|| Fault::new("BackendNotFound", format!("the Service {key} has no port {port}")))?;
+    planner.destinations.check_port(service, port).map_err(Fault::with("UnsupportedValue")).map(|()| service)
+}
+
+fn fields(target: &Target) -> Map<String, Value> {
+    [("Service", &target.service), ("ServiceSubset", &target.subset)]
+        .into_iter()
+        .map(|(key, value)| (key.to_owned(), json!(value)))
+        .collect()
+}

@@ -1,0 +1,110 @@
+//! The ServiceAccount, the Deployment and the Service of a Gateway. They have its name, and Kubernetes deletes them with
+//! it. The webhook makes the pods run Envoy.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use super::Planned;
+use super::gateway::PlannedGateway;
+use crate::config::conditions::Fault;
+use crate::http::Error;
+use crate::kubernetes::resource::{DEPLOYMENT, GATEWAY, SERVICE, SERVICE_ACCOUNT};
+use crate::kubernetes::{Key, Kubernetes, Object, Resource};
+use crate::names::{self, GATEWAY_LABEL};
+use crate::settings::Settings;
+
+/// The annotation with a digest of what the controller has last written into an object.
+const DIGEST: &str = "weft.internal/digest";
+
+/// Why the pods of Gateways do not run, by Gateway.
+pub(crate) type Deployed = BTreeMap<Key, Fault>;
+
+pub(super) fn belongs_to(object: &Object, gateway: &Object) -> bool {
+    object.metadata.owner_references.iter().flatten().any(|owner| owner.uid == gateway.uid())
+}
+
+impl Planned {
+    /// Writes the objects of the accepted Gateways.
+    pub(crate) async fn deploy(&self, kubernetes: &Kubernetes, settings: &Settings) -> Result<Deployed, Error> {
+        let mut faults = Deployed::new();
+        for gateway in self.gateways.iter().filter(|gateway| gateway.refusal.is_none()) {
+            let fault = match deploy(kubernetes, settings, gateway).await {
+                Ok(fault) => fault,
+                // A quota or a policy of the namespace concerns only this Gateway.
+                Err(error) if error.is_refusal() => Some(Fault::new("NoResources", error.to_string())),
+                Err(error) => return Err(error),
+            };
+            faults.extend(fault.map(|fault| (gateway.key(), fault)));
+        }
+        Ok(faults)
+    }
+}
+
+async fn deploy(
+    kubernetes: &Kubernetes,
+    settings: &Settings,
+    gateway: &PlannedGateway,
+) -> Result<Option<Fault>, Error> {
+    let key = gateway.key();
+    for (resource, mut object) in objects(settings, gateway) {
+        let digest = names::digest(&object.to_string(), 16);
+        let stored = kubernetes.get(&resource, &key).await?;
+        if stored.as_ref().is_some_and(|stored| !belongs_to(stored, &gateway.object)) {
+            let why = format!(
+                "the {} {key} exists and does not belong to the Gateway: give the Gateway another name",
+                resource.kind
+            );
+            return Ok(Some(Fault::new("NoResources", why)));
+        }
+        if stored.as_ref().is_none_or(|stored| stored.annotation(DIGEST) != Some(&digest)) {
+            object["metadata"]["annotations"][DIGEST] = json!(digest);
+            if resource == DEPLOYMENT {
+                // After its creation, the number of pods is left to the user and to autoscalers.
+                object["spec"]["replicas"] =
+                    stored.map_or(json!(settings.gateways.replicas), |it| it.spec["replicas"].clone());
+            }
+            kubernetes.apply(&resource, &key, object).await?;
+        }
+    }
+    Ok(None)
+}
+
+fn objects(settings: &Settings, gateway: &PlannedGateway) -> [(Resource, Value); 3] {
+    let (object, name) = (&gateway.object, gateway.object.name());
+    let infrastructure = |field: &str| object.spec["infrastructure"][field].as_object().cloned().unwrap_or_default();
+    let selector = json!({"gateway.networking.k8s.io/gateway-name": name, GATEWAY_LABEL: "api"});
+    let labels: Value =
+        infrastructure("labels").into_iter().chain(selector.as_object().cloned().unwrap_or_default()).collect();
+    let owner = GATEWAY.typed(json!({"name": name, "uid": object.uid(), "controller": true}));
+    let metadata = json!({"labels": labels, "annotations": infrastructure("annotations"), "ownerReferences": [owner]});
+    let ports: BTreeSet<_> = gateway.listeners.iter().filter(|it| it.refusal.is_none()).map(|it| it.port).collect();
+    let ports: Vec<_> = ports
+        .into_iter()
+        .map(|port| json!({"name": format!("port-{port}"), "port": port, "protocol": "TCP"}))
+        .collect();
+    let mut container =
+        json!({"name": "envoy", "image": settings.envoy_image, "resources": settings.gateways.resources});
+    // Load balancers send connections for some seconds after a pod has begun to end.
+    container["lifecycle"] = json!({"preStop": {"sleep": {"seconds": 5}}});
+    if let Some(policy) = &settings.image_pull_policy {
+        container["imagePullPolicy"] = json!(policy);
+    }
+    let pod = json!({
+        "serviceAccountName": name, "automountServiceAccountToken": false, "containers": [container],
+        // Envoy does not run as root, and listens on ports such as 443.
+        "securityContext": {"sysctls": [{"name": "net.ipv4.ip_unprivileged_port_start", "value": "0"}]},
+    });
+    let template = json!({"metadata": {"labels": labels, "annotations": infrastructure("annotations")}, "spec": pod});
+    [
+        (SERVICE_ACCOUNT, json!({"metadata": metadata})),
+        (
+            DEPLOYMENT,
+            json!({"metadata": metadata, "spec": {"selector": {"matchLabels": selector}, "template": template}}),
+        ),
+        (
+            SERVICE,
+            json!({"metadata": metadata, "spec": {"type": settings.gateways.service_type, "selector": selector, "ports": ports}}),
+        ),
+    ]
+}

@@ -1,0 +1,387 @@
+//! Gateways. Each becomes an `api-gateway`, and each of its ports an `http-route` that leads to `service-router` entries
+//! with the routes of all listeners of the port, in the order that the Gateway API demands.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+use weft_model::config_entry::{Kind, SERVICE_ROUTERS_META};
+
+use super::Planner;
+use super::backends::{Compiled, Parent, Rules, compile};
+use super::hostnames::{Specificity, intersection, specificity};
+use super::listeners::{Certificates, Listener, own_gateways, secret_source};
+use super::route::{Attachment, Route};
+use super::rule::respond;
+use crate::config::conditions::{Conditions, Fault};
+use crate::config::resources::source;
+use crate::config::{Outcome, Update};
+use crate::kubernetes::resource::{GATEWAY, GATEWAY_API, SERVICE};
+use crate::kubernetes::{Key, Object, items, text};
+use crate::names::is_label;
+use crate::pod::selection::{cluster_ip, load_balancer};
+use crate::settings::may_use;
+
+/// The most bytes that one route, and all routes, may take in the entries of a Gateway, which one transaction writes.
+const ROUTE_BYTES_MAX: usize = 128 << 10;
+const GATEWAY_BYTES_MAX: usize = 700 << 10;
+
+/// A Gateway, and what the plan has found out about it.
+pub(super) struct PlannedGateway {
+    pub(super) object: Arc<Object>,
+    /// Why the Gateway is not accepted.
+    pub(super) refusal: Option<Fault>,
+    pub(super) listeners: Vec<Listener>,
+    /// The addresses of the Gateway's Service.
+    addresses: Vec<String>,
+    /// The bytes of the routes that are attached.
+    bytes: usize,
+}
+
+/// The routes of proxies for one listener, each with the specificity of its host name.
+type ListenerRoutes = Vec<(Specificity, Compiled)>;
+
+pub(super) fn plan(
+    planner: &mut Planner<'_, '_, '_>,
+    certificates: &Certificates,
+    routes: &mut [Route],
+) -> Vec<PlannedGateway> {
+    let mut planned = Vec::new();
+    for object in own_gateways(planner.settings, planner.cluster) {
+        let listeners = Listener::all(planner.cluster, object, certificates);
+        let refusal = check(planner, object, &listeners).err();
+        let mut gateway = PlannedGateway {
+            object: Arc::clone(object),
+            refusal,
+            listeners,
+            addresses: addresses(planner, object),
+            bytes: 0,
+        };
+        let mut by_listener = vec![ListenerRoutes::new(); gateway.listeners.len()];
+        routes.iter_mut().for_each(|route| gateway.attach(planner, route, &mut by_listener));
+        if gateway.refusal.is_none() {
+            gateway.refusal =
+                gateway.add_entries(planner, certificates, &by_listener).map_err(Fault::with("Invalid")).err();
+        }
+        planned.push(gateway);
+    }
+    planned
+}
+
+fn check(planner: &Planner<'_, '_, '_>, gateway: &Object, listeners: &[Listener]) -> Result<(), Fault> {
+    let (name, invalid) = (gateway.name(), Fault::with("Invalid"));
+    let namespace = planner.cluster.mesh_namespace(planner.settings, gateway.namespace());
+    let namespace = namespace
+        .ok_or_else(|| invalid(format!("the namespace {} is not in the mesh: label it", gateway.namespace())))?;
+    // Pods that come later must not end a Gateway that runs.
+    let runs = planner.entries.is_written_by(Some(&(Kind::ApiGateway, name.to_owned())), &source(&GATEWAY, gateway));
+    if !is_label(name) || (planner.destinations.has_pods(name) && !runs) {
+        return Err(invalid(format!(
+            "the name {name:?} must be a DNS label that no service of the mesh has, because it is the Gateway's identity"
+        )));
+    }
+    may_use(namespace, name)
+        .and_then(|()| planner.entries.check_free(&(Kind::ApiGateway, name.to_owned())))
+        .map_err(&invalid)?;
+    if !items(&gateway.spec["addresses"]).is_empty() {
+        return Err(Fault::new(
+            "UnsupportedAddress",
+            "spec.addresses is not supported: use the annotations of your load balancer in spec.infrastructure",
+        ));
+    }
+    // A Gateway that ignored one of these fields would be less protected than its owner expects.
+    if !gateway.spec["tls"].is_null() || !gateway.spec["infrastructure"]["parametersRef"].is_null() {
+        return Err(Fault::new(
+            "InvalidParameters",
+            "spec.tls and spec.infrastructure.parametersRef are not supported",
+        ));
+    }
+    match listeners.iter().all(|listener| listener.refusal.is_some() || listener.conflict.is_some()) {
+        true => Err(Fault::new("ListenersNotValid", "no listener is valid")),
+        false => Ok(()),
+    }
+}
+
+fn addresses(planner: &Planner<'_, '_, '_>, gateway: &Object) -> Vec<String> {
+    let service =
+        planner.cluster.get(&SERVICE, &gateway.key()).filter(|service| super::deployment::belongs_to(service, gateway));
+    let of_service = |service: &Object| match service.spec["type"] == "LoadBalancer" {
+        true => load_balancer(service).map(str::to_owned).collect(),
+        false => cluster_ip(service).map(str::to_owned).into_iter().collect(),
+    };
+    service.map(of_service).unwrap_or_default()
+}
+
+impl PlannedGateway {
+    /// Attaches a route to the listeners that it names, if this Gateway is among its parents.
+    fn attach(&mut self, planner: &mut Planner<'_, '_, '_>, route: &mut Route, by_listener: &mut [ListenerRoutes]) {
+        let own =
+            route.parent_references().filter(|(_, parent, _)| parent.is(&GATEWAY) && parent.key == self.object.key());
+        let selected: Vec<_> =
+            own.map(|(position, _, fields)| (position, self.select(planner, route, fields))).collect();
+        if selected.is_empty() {
+            return;
+        }
+        let hosts: BTreeMap<_, _> = selected.iter().flat_map(|(_, hosts)| hosts.iter().flatten()).cloned().collect();
+        let source = source(&GATEWAY, &self.object);
+        let rules = Rules::read(route).and_then(|rules| match &self.refusal {
+            Some(fault) => {
+                Err(Fault::new("NoMatchingParent", format!("the Gateway is not accepted: {}", fault.message)))
+            }
+            None => Ok(rules),
+        });
+        // A route that no listener allows must not change the protocol of a service.
+        let rules = rules.map(|rules| {
+            (!hosts.is_empty()).then(|| compile(planner, route, &rules, Parent { source: &source, protocol: None }))
+        });
+        let (compiled, mut attachment) = rules
+            .map(Option::unwrap_or_default)
+            .unwrap_or_else(|fault| (Vec::new(), Attachment { refusal: Some(fault), ..Attachment::default() }));
+        let bytes = compiled.iter().map(|one| one.route.to_string().len()).sum::<usize>();
+        let names = || hosts.values().flatten().map(|(_, host)| host.len() + 16);
+        let bytes = bytes * names().count() + names().sum::<usize>() * compiled.len();
+        if bytes > ROUTE_BYTES_MAX.min(GATEWAY_BYTES_MAX - self.bytes) {
+            let why = format!(
+                "the matches of the route take {bytes} bytes for all its host names and listeners: a route may take {ROUTE_BYTES_MAX}, and all routes of a Gateway {GATEWAY_BYTES_MAX}"
+            );
+            attachment.refusal = Some(Fault::new("UnsupportedValue", why));
+        } else {
+            self.bytes += bytes;
+        }
+        for (listener, hosts) in hosts.into_iter().filter(|_| attachment.refusal.is_none()) {
+            self.listeners[listener].attached += 1;
+            for (rank, host) in hosts {
+                by_listener[listener].extend(compiled.iter().map(|one| (rank, for_host(one.clone(), &host))));
+            }
+        }
+        for (position, hosts) in selected {
+            route.parents.insert(
+                position,
+                Attachment { refusal: hosts.err().or(attachment.refusal.clone()), ..attachment.clone() },
+            );
+        }
+    }
+
+    /// The listeners that a reference to this Gateway selects, each with the hosts of the route there.
+    #[allow(clippy::type_complexity)]
+    fn select(
+        &self,
+        planner: &Planner<'_, '_, '_>,
+        route: &Route,
+        reference: &Value,
+    ) -> Result<Vec<(usize, Vec<(Specificity, String)>)>, Fault> {
+        let is_named = |listener: &Listener| {
+            reference["sectionName"].as_str().is_none_or(|name| name == listener.name)
+                && reference["port"].as_u64().is_none_or(|port| port == u64::from(listener.port))
+        };
+        let mut listeners: Vec<_> =
+            self.listeners.iter().enumerate().filter(|(_, listener)| is_named(listener)).collect();
+        if listeners.is_empty() {
+            return Err(Fault::new("NoMatchingParent", "no listener of the Gateway has this sectionName and port"));
+        }
+        listeners.retain(|(_, listener)| listener.allows(planner.cluster, &self.object, route));
+        if listeners.is_empty() {
+            return Err(Fault::new(
+                "NotAllowedByListeners",
+                "no listener allows the kind and the namespace of the route in allowedRoutes",
+            ));
+        }
+        let hostnames =
+            Some(items(&route.object.spec["hostnames"])).filter(|all| !all.is_empty()).unwrap_or(&[Value::Null]);
+        let hosts = |listener: &Listener| -> Vec<_> {
+            let common =
+                |hostname| Some((specificity(hostname), intersection(hostname, &listener.hostname)?.to_owned()));
+            hostnames.iter().map(text).filter_map(common).collect()
+        };
+        let selected: Vec<_> = listeners
+            .into_iter()
+            .map(|(position, it)| (position, hosts(it)))
+            .filter(|(_, hosts)| !hosts.is_empty())
+            .collect();
+        match selected.is_empty() {
+            true => {
+                Err(Fault::new("NoMatchingListenerHostname", "no host name of the route matches that of a listener"))
+            }
+            false => Ok(selected),
+        }
+    }
+
+    fn add_entries(
+        &self,
+        planner: &mut Planner<'_, '_, '_>,
+        certificates: &Certificates,
+        by_listener: &[ListenerRoutes],
+    ) -> Result<(), String> {
+        let (name, source, owner) = (self.object.name(), source(&GATEWAY, &self.object), planner.settings.owner());
+        let mut by_port = BTreeMap::<u16, Vec<(&Listener, &ListenerRoutes)>>::new();
+        for (listener, routes) in
+            self.listeners.iter().zip(by_listener).filter(|(listener, _)| listener.refusal.is_none())
+        {
+            by_port.entry(listener.port).or_default().push((listener, routes));
+        }
+        let mut ports = Vec::new();
+        for (port, listeners) in
+            by_port.into_iter().filter(|(_, all)| all.iter().any(|(listener, _)| listener.fault().is_none()))
+        {
+            let mut references = Vec::new();
+            for secret in listeners.iter().flat_map(|(listener, _)| &listener.secrets) {
+                let certificate = format!("{owner}_{}_{}", secret.namespace, secret.name);
+                if let Some(Ok(fields)) =
+                    certificates.get(secret).filter(|_| !references.contains(&json!({"Name": certificate})))
+                {
+                    // Another Gateway or port may have added the certificate.
+                    let _ = planner.entries.add(
+                        Kind::InlineCertificate,
+                        &certificate,
+                        &secret_source(secret),
+                        fields.clone(),
+                    );
+                    references.push(json!({"Name": certificate}));
+                }
+            }
+            let (section, route) =
+                (format!("port-{port}"), format!("{owner}_{}_{name}_{port}", self.object.namespace()));
+            let mut rules = Vec::new();
+            for (number, (protocol, routes)) in by_protocol(ordered(listeners)).into_iter().enumerate() {
+                let router = format!("{route}_{number}");
+                planner.entries.add_virtual(
+                    (Kind::ServiceRouter, json!({"Routes": routes})),
+                    &router,
+                    &protocol,
+                    &source,
+                )?;
+                rules.push(json!({"Services": [{"Name": router}]}));
+            }
+            let parents = json!([{"Name": name, "SectionName": section}]);
+            planner.entries.add(
+                Kind::HttpRoute,
+                &route,
+                &source,
+                json!({"Parents": parents, "Rules": rules, "Meta": {SERVICE_ROUTERS_META: "true"}}),
+            )?;
+            ports.push(json!({"Name": section, "Port": port, "Protocol": "http", "TLS": {"Certificates": references}}));
+        }
+        if ports.is_empty() {
+            Ok(())
+        } else {
+            planner.entries.add(Kind::ApiGateway, name, &source, json!({"Listeners": ports}))
+        }
+    }
+
+    pub(super) fn update(&self, outcome: &Outcome<'_>) -> Update {
+        let object = &*self.object;
+        let conditions = Conditions { object, former: &object.status["conditions"], now: outcome.now };
+        let listeners: Vec<_> = self.listeners.iter().map(|listener| listener.after(outcome.refused)).collect();
+        let of_listeners = listeners.iter().filter_map(|listener| {
+            let fault = listener.fault().or(listener.unresolved.as_ref())?;
+            Some(Fault::new(fault.reason, format!("listener {}: {}", listener.name, fault.message)))
+        });
+        let of_listeners: Vec<_> = of_listeners.collect();
+        let accepted =
+            match (&self.refusal, self.listeners.iter().find_map(|it| it.refusal.as_ref().or(it.conflict.as_ref()))) {
+                (None, Some(fault)) => conditions.stated("Accepted", true, "ListenersNotValid", &fault.message),
+                (refusal, _) => conditions.unless("Accepted", refusal.as_ref()),
+            };
+        let invalid = |message: &str| Fault::new("Invalid", message);
+        let unwritten =
+            self.refusal.as_ref().map(|fault| &fault.message).or(outcome.refused.get(&source(&GATEWAY, object)));
+        let unwritten = unwritten.map(|message| invalid(message));
+        let unprogrammed = unwritten
+            .clone()
+            .or_else(|| {
+                listeners.iter().all(|listener| listener.fault().is_some()).then(|| invalid("no listener is valid"))
+            })
+            .or_else(|| outcome.deployed.get(&object.key()).cloned());
+        let unaddressed = self
+            .addresses
+            .is_empty()
+            .then(|| Fault::new("AddressNotAssigned", "the Service of the Gateway has no address yet"));
+        let address = |value: &String| json!({"type": if value.parse::<std::net::IpAddr>().is_ok() { "IPAddress" } else { "Hostname" }, "value": value});
+        let status = json!({
+            "conditions": [accepted, conditions.unless("Programmed", unprogrammed.as_ref().or(unaddressed.as_ref()))],
+            "addresses": self.addresses.iter().take(16).map(address).collect::<Vec<_>>(),
+            "listeners": listeners.iter().map(|listener| listener_status(conditions, listener, unwritten.as_ref())).collect::<Vec<_>>(),
+        });
+        let faults = unprogrammed.into_iter().chain(of_listeners).collect();
+        Update { resource: GATEWAY, object: Arc::clone(&self.object), status, finalizers: None, faults }
+    }
+
+    pub(super) fn key(&self) -> Key {
+        self.object.key()
+    }
+}
+
+fn listener_status(of_gateway: Conditions<'_>, listener: &Listener, unwritten: Option<&Fault>) -> Value {
+    let former = items(&of_gateway.object.status["listeners"]).iter().find(|former| former["name"] == listener.name);
+    let conditions = Conditions { former: former.map_or(&Value::Null, |former| &former["conditions"]), ..of_gateway };
+    let unprogrammed = listener.fault().or(unwritten).map(|fault| Fault::new("Invalid", &fault.message));
+    let conflicted = match &listener.conflict {
+        Some(fault) => conditions.stated("Conflicted", true, fault.reason, &fault.message),
+        None => conditions.stated("Conflicted", false, "NoConflicts", ""),
+    };
+    json!({
+        "name": listener.name,
+        "attachedRoutes": listener.attached,
+        "supportedKinds": listener.kinds.iter().map(|kind| json!({"group": GATEWAY_API, "kind": kind})).collect::<Vec<_>>(),
+        "conditions": [
+            conditions.unless("Accepted", listener.refusal.as_ref().or(listener.conflict.as_ref())),
+            conditions.unless("ResolvedRefs", listener.unresolved.as_ref()),
+            conditions.unless("Programmed", unprogrammed.as_ref()),
+            conflicted,
+        ],
+    })
+}
+
+fn for_host(mut compiled: Compiled, host: &str) -> Compiled {
+    if !host.is_empty() {
+        compiled.route["Match"]["HTTP"]["Hosts"] = json!([host]);
+    }
+    compiled
+}
+
+/// The routes of a port in the order of precedence. A request uses only the listener with the most specific host name.
+fn ordered(mut listeners: Vec<(&Listener, &ListenerRoutes)>) -> Vec<Compiled> {
+    listeners.sort_by_key(|(listener, _)| specificity(&listener.hostname));
+    let of_listener = |(listener, routes): (&Listener, &ListenerRoutes)| {
+        let mut routes = if listener.fault().is_none() { routes.clone() } else { Vec::new() };
+        routes.sort_by_key(|(host, compiled)| (*host, compiled.precedence));
+        let unmatched = Compiled {
+            precedence: Default::default(),
+            route: respond(json!({"PathPrefix": "/"}), 404),
+            protocol: None,
+        };
+        let (port, unmatched) = (listener.port, for_host(unmatched, &listener.hostname));
+        routes.into_iter().map(move |(_, compiled)| with_port(compiled, port)).chain([unmatched])
+    };
+    listeners.into_iter().flat_map(of_listener).collect()
+}
+
+/// A redirect without a port has the usual one of its scheme, and without a scheme that of the listener. Proxies keep the port
+/// of the request unless they replace the host.
+fn with_port(mut compiled: Compiled, listener: u16) -> Compiled {
+    let redirect = &compiled.route["Redirect"];
+    let port = match (redirect["Scheme"].as_str(), redirect["Host"].is_string()) {
+        (None, true) => Some(listener),
+        (Some(scheme), false) => Some(if scheme == "https" { 443 } else { 80 }),
+        (None, false) | (Some(_), true) => None,
+    };
+    if let Some(port) = port.filter(|_| redirect["Port"].is_null() && !matches!(listener, 80 | 443)) {
+        compiled.route["Redirect"]["Port"] = json!(port);
+    }
+    compiled
+}
+
+/// Cuts routes into runs whose backends have one protocol, because all targets of a router need the same.
+fn by_protocol(routes: Vec<Compiled>) -> Vec<(String, Vec<Value>)> {
+    let mut runs = Vec::<(Option<String>, Vec<Value>)>::new();
+    for Compiled { route, protocol, .. } in routes {
+        match runs.last_mut().filter(|run| run.0.is_none() || protocol.is_none() || run.0 == protocol) {
+            Some(run) => {
+                run.0 = run.0.take().or(protocol);
+                run.1.push(route);
+            }
+            None => runs.push((protocol, vec![route])),
+        }
+    }
+    runs.into_iter().map(|(protocol, routes)| (protocol.unwrap_or_else(|| "http".to_owned()), routes)).collect()
+}

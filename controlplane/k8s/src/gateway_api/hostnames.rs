@@ -1,0 +1,18 @@
+//! The host names of listeners and routes. An empty name stands for all hosts, and `*.example.com` for all below a domain.
+
+use std::cmp::Reverse;
+
+/// The place of a host name among those that match a request: the smaller one comes first.
+pub(super) type Specificity = Reverse<(bool, usize)>;
+
+pub(super) fn specificity(hostname: &str) -> Specificity {
+    Reverse((!hostname.is_empty() && !hostname.starts_with('*'), hostname.len()))
+}
+
+/// The hosts that both names stand for; `None` if there are none.
+pub(super) fn intersection<'a>(one: &'a str, other: &'a str) -> Option<&'a str> {
+    let covers = |wide: &str, narrow: &str| {
+        wide.is_empty() || wide == narrow || wide.strip_prefix('*').is_some_and(|domain| narrow.ends_with(domain))
+    };
+    if covers(one, other) { Some(other) } else { covers(other, one).then_some(one) }
+}

@@ -1,0 +1,224 @@
+//! Translates the matches and filters of a rule into routes of a `service-router`.
+
+use std::cmp::Reverse;
+
+use serde_json::{Map, Value, json};
+use weft_model::config_entry::Kind;
+
+use crate::config::kinds::checked;
+use crate::kubernetes::{items, text};
+
+/// The place of a match among all matches of a host: the smaller one comes first.
+pub(super) type Precedence = (u8, Reverse<[usize; 4]>);
+
+/// One match of a rule.
+#[derive(Clone)]
+pub(super) struct Match {
+    pub(super) precedence: Precedence,
+    /// `Match.HTTP` of a route.
+    pub(super) criteria: Value,
+}
+
+/// The matches of a rule. A rule without any matches all requests.
+pub(super) fn matches(rule: &Value, is_grpc: bool) -> Result<Vec<Match>, String> {
+    let given = Some(items(&rule["matches"])).filter(|given| !given.is_empty()).unwrap_or(&[Value::Null]);
+    let matches = given
+        .iter()
+        .map(|one| if is_grpc { grpc_match(one) } else { http_match(one) })
+        .collect::<Result<Vec<_>, _>>()?;
+    check(matches.iter().map(|one| json!({"Match": {"HTTP": one.criteria}}))).map(|()| matches)
+}
+
+fn http_match(given: &Value) -> Result<Match, String> {
+    let value = given["path"]["value"].as_str().unwrap_or("/");
+    let prefix = value.trim_end_matches('/');
+    let (class, length, mut criteria) = match given["path"]["type"].as_str().unwrap_or("PathPrefix") {
+        "Exact" => (0, 0, json!({"PathExact": value})),
+        "RegularExpression" => (1, value.len(), json!({"PathRegex": value})),
+        "PathPrefix" if prefix.is_empty() => (2, 0, json!({"PathPrefix": "/"})),
+        "PathPrefix" => (2, prefix.len(), json!({"PathSegments": prefix})),
+        other => return Err(format!("path.type: {other} is not supported")),
+    };
+    let (headers, parameters) =
+        (conditions(&given["headers"], str::to_lowercase)?, conditions(&given["queryParams"], str::to_owned)?);
+    let methods: Vec<_> = given["method"].as_str().into_iter().collect();
+    let precedence = (class, Reverse([length, methods.len(), headers.len(), parameters.len()]));
+    (criteria["Methods"], criteria["Header"], criteria["QueryParam"]) =
+        (json!(methods), json!(headers), json!(parameters));
+    Ok(Match { precedence, criteria })
+}
+
+fn grpc_match(given: &Value) -> Result<Match, String> {
+    let (service, method) = (text(&given["method"]["service"]), text(&given["method"]["method"]));
+    let or_any = |pattern: &str| if pattern.is_empty() { "[^/]+".to_owned() } else { format!("(?:{pattern})") };
+    let mut criteria = match (given["method"]["type"].as_str().unwrap_or("Exact"), service, method) {
+        (_, "", "") => json!({"PathPrefix": "/"}),
+        // The name of a method has no character with a meaning in a regular expression.
+        ("RegularExpression", ..) | ("Exact", "", _) => {
+            json!({"PathRegex": format!("/{}/{}", or_any(service), or_any(method))})
+        }
+        ("Exact", _, "") => json!({"PathPrefix": format!("/{service}/")}),
+        ("Exact", ..) => json!({"PathExact": format!("/{service}/{method}")}),
+        (other, ..) => return Err(format!("method.type: {other} is not supported")),
+    };
+    let headers = conditions(&given["headers"], str::to_lowercase)?;
+    let class = if service.is_empty() && method.is_empty() { 2 } else { 0 };
+    let precedence = (class, Reverse([service.len(), method.len(), headers.len(), 0]));
+    criteria["Header"] = json!(headers);
+    Ok(Match { precedence, criteria })
+}
+
+/// The conditions for headers or query parameters. Of several for one name, only the first one counts.
+fn conditions(given: &Value, normal: fn(&str) -> String) -> Result<Vec<Value>, String> {
+    let mut all = Vec::<Value>::new();
+    for one in items(given) {
+        let name = normal(text(&one["name"]));
+        let field = match one["type"].as_str().unwrap_or("Exact") {
+            "Exact" => "Exact",
+            "RegularExpression" => "Regex",
+            other => return Err(format!("the type {other} of the match for {name} is not supported")),
+        };
+        if all.iter().all(|earlier| earlier["Name"] != name) {
+            all.push(json!({"Name": name, field: one["value"]}));
+        }
+    }
+    Ok(all)
+}
+
+/// What a rule does with its requests, besides choosing a backend.
+#[derive(Clone, Default)]
+pub(super) struct Filters {
+    /// Fields of a route's `Destination`.
+    pub(super) destination: Map<String, Value>,
+    /// The route's `Redirect`.
+    pub(super) redirect: Option<Value>,
+    /// The replacement of the matched prefix of the path.
+    prefix: Option<String>,
+    /// The `requestMirror` of each such filter.
+    pub(super) mirrors: Vec<Value>,
+}
+
+impl Filters {
+    pub(super) fn of_rule(rule: &Value) -> Result<Self, String> {
+        let mut this = Self::default();
+        for filter in items(&rule["filters"]) {
+            match text(&filter["type"]) {
+                "RequestMirror" => this.mirrors.push(filter["requestMirror"].clone()),
+                "RequestRedirect" => this.add_redirect(&filter["requestRedirect"]),
+                "URLRewrite" => this.add_rewrite(&filter["urlRewrite"]),
+                _ => this.destination.extend([header_changes(filter)?]),
+            }
+        }
+        let mut set = |field: &str, value: &Value| {
+            this.destination.extend((!value.is_null()).then(|| (field.to_owned(), value.clone())))
+        };
+        let is_zero = |duration: &Value| !text(duration).contains(|digit: char| digit.is_ascii_digit() && digit != '0');
+        let (timeouts, retry) = (&rule["timeouts"], &rule["retry"]);
+        match &timeouts["request"] {
+            Value::String(_) if is_zero(&timeouts["request"]) => set("NoTimeout", &json!(true)),
+            timeout => set("RequestTimeout", timeout),
+        }
+        if retry.is_object() {
+            set("PerTryTimeout", &timeouts["backendRequest"]);
+            set("NumRetries", &json!(retry["attempts"].as_u64().unwrap_or(1)));
+            set("RetryOnStatusCodes", &retry["codes"]);
+            set("RetryOnConnectFailure", &json!(true));
+            set(
+                "RetryBackOff",
+                &if is_zero(&retry["backoff"]) { Value::Null } else { json!({"Base": retry["backoff"]}) },
+            );
+        } else if !is_zero(&timeouts["backendRequest"]) {
+            // Without retries, a request has one try.
+            set("RequestTimeout", &timeouts["backendRequest"]);
+            set("NoTimeout", &json!(false));
+        } else if timeouts["request"].is_null() && timeouts["backendRequest"].is_string() {
+            set("NoTimeout", &json!(true));
+        }
+        match rule["sessionPersistence"].is_null() {
+            true => Ok(this),
+            false => Err("sessionPersistence is not supported: use the loadBalancer of a ServiceResolver".to_owned()),
+        }
+    }
+
+    fn add_redirect(&mut self, given: &Value) {
+        self.prefix = given["path"]["replacePrefixMatch"].as_str().map(str::to_owned);
+        let is_usual =
+            matches!((text(&given["scheme"]), given["port"].as_u64()), ("http", Some(80)) | ("https", Some(443)));
+        self.redirect = Some(json!({
+            "Scheme": given["scheme"], "Host": given["hostname"], "Path": given["path"]["replaceFullPath"],
+            "Port": if is_usual && given["hostname"].is_string() { &Value::Null } else { &given["port"] },
+            "Status": given["statusCode"].as_u64().unwrap_or(302),
+        }));
+    }
+
+    fn add_rewrite(&mut self, given: &Value) {
+        self.prefix = given["path"]["replacePrefixMatch"].as_str().map(str::to_owned);
+        self.destination.insert("HostRewrite".to_owned(), given["hostname"].clone());
+        if let Some(path) = given["path"]["replaceFullPath"].as_str() {
+            self.destination.insert(
+                "RegexRewrite".to_owned(),
+                json!({"Pattern": "^.*$", "Substitution": path.replace('\\', "\\\\")}),
+            );
+        }
+    }
+
+    /// The routes of one match. `target` has the fields of `Destination` that name the backend.
+    pub(super) fn routes(&self, criteria: &Value, target: &Map<String, Value>) -> Vec<Value> {
+        let route = |(criteria, prefix): (Value, Option<String>)| {
+            let (field, mut action, prefix_field) = match &self.redirect {
+                Some(redirect) => ("Redirect", redirect.clone(), "PathPrefix"),
+                None => (
+                    "Destination",
+                    self.destination.clone().into_iter().chain(target.clone()).collect(),
+                    "PrefixRewrite",
+                ),
+            };
+            action[prefix_field] = json!(prefix);
+            json!({"Match": {"HTTP": criteria}, field: action})
+        };
+        self.with_prefixes(criteria).into_iter().map(route).collect()
+    }
+
+    /// The criteria with the text that replaces their prefix. Proxies replace text, and the Gateway API whole segments.
+    fn with_prefixes(&self, criteria: &Value) -> Vec<(Value, Option<String>)> {
+        let Some(new) = self.prefix.as_deref().map(|new| new.trim_end_matches('/')) else {
+            return vec![(criteria.clone(), None)];
+        };
+        let with_path = |field: &str, path: String| {
+            let mut criteria = criteria.clone();
+            (criteria["PathSegments"], criteria[field]) = (Value::Null, json!(path));
+            (criteria, Some("/".to_owned()))
+        };
+        match criteria["PathSegments"].as_str() {
+            Some(old) if new.is_empty() => {
+                vec![with_path("PathExact", old.to_owned()), with_path("PathPrefix", format!("{old}/"))]
+            }
+            Some(_) => vec![(criteria.clone(), Some(new.to_owned()))],
+            None => vec![(criteria.clone(), Some(format!("{new}/")))],
+        }
+    }
+}
+
+/// The field of a route's destination or of a split for a filter that changes headers.
+pub(super) fn header_changes(filter: &Value) -> Result<(String, Value), String> {
+    let (field, given) = match text(&filter["type"]) {
+        "RequestHeaderModifier" => ("RequestHeaders", &filter["requestHeaderModifier"]),
+        "ResponseHeaderModifier" => ("ResponseHeaders", &filter["responseHeaderModifier"]),
+        other => return Err(format!("the filter {other} is not supported here")),
+    };
+    // In the values of weft's entries, % begins a variable of Envoy.
+    let pair = |one: &Value| (text(&one["name"]).to_owned(), json!(text(&one["value"]).replace('%', "%%")));
+    let pairs = |list: &Value| items(list).iter().map(pair).collect::<Value>();
+    Ok((field.to_owned(), json!({"Add": pairs(&given["add"]), "Set": pairs(&given["set"]), "Remove": given["remove"]})))
+}
+
+/// Checks routes as the servers will, so that a fault in one of them stops no other route of the same parent.
+pub(super) fn check(routes: impl Iterator<Item = Value>) -> Result<(), String> {
+    let fields = [("Name".to_owned(), json!("route")), ("Routes".to_owned(), routes.collect())];
+    checked(Kind::ServiceRouter, fields.into_iter().collect()).map(drop)
+}
+
+/// A route that the caller's proxy answers with a status.
+pub(super) fn respond(criteria: Value, status: u16) -> Value {
+    json!({"Match": {"HTTP": criteria}, "Respond": {"Status": status}})
+}

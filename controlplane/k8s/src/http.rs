@@ -1,0 +1,161 @@
+//! JSON requests over pooled connections: to the API server, to weft's servers, and to the controller.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Method, StatusCode, header};
+use http_body_util::BodyExt as _;
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+/// The time for a request with its response. A write to weft may wait for the election of a leader.
+const TIMEOUT: Duration = Duration::from_secs(20);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(crate) const JSON: &str = "application/json";
+
+/// Why an operation has failed.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum Error {
+    /// The other side has answered with an error.
+    #[error("{request}: {text} (status {})", status.as_u16())]
+    Status {
+        /// The method and the path of the request.
+        request: String,
+        /// The status of the response.
+        status: StatusCode,
+        /// The body of the response, or the message in it.
+        text: String,
+    },
+    /// No response has arrived.
+    #[error("{0}")]
+    Unreachable(String),
+    /// A setting, a stored value or a response cannot be used.
+    #[error("{0}")]
+    Invalid(String),
+}
+
+impl Error {
+    /// Whether the other side refuses this request, so that repeating it would not help.
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(self, Self::Status { status, .. } if matches!(status.as_u16(), 400 | 403 | 413 | 414 | 422))
+    }
+
+    pub(crate) fn is(&self, wanted: StatusCode) -> bool {
+        matches!(self, Self::Status { status, .. } if *status == wanted)
+    }
+}
+
+/// Turns the error with this status into `None`.
+pub(crate) fn unless<T>(status: StatusCode, outcome: Result<T, Error>) -> Result<Option<T>, Error> {
+    match outcome {
+        Err(error) if error.is(status) => Ok(None),
+        outcome => outcome.map(Some),
+    }
+}
+
+/// An error with its causes, in one line.
+pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    for cause in std::iter::successors(error.source(), |cause| cause.source()).map(ToString::to_string) {
+        if !text.contains(&cause) {
+            text = format!("{text}: {cause}");
+        }
+    }
+    text
+}
+
+/// An HTTP client of one server. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Http {
+    pub(crate) client: kube::Client,
+    pub(crate) url: String,
+}
+
+impl Http {
+    pub(crate) fn new(mut config: kube::Config) -> Result<Self, Error> {
+        config.connect_timeout = Some(CONNECT_TIMEOUT);
+        let url = config.cluster_url.to_string().trim_end_matches('/').to_owned();
+        let client = kube::Client::try_from(config).map_err(|error| Error::Invalid(format!("{url}: {error}")))?;
+        Ok(Self { client, url })
+    }
+
+    /// A client of a server that is not the API server. `ca` verifies its certificate, which must have `server_name`
+    /// instead of the URL's host if one is given.
+    pub(crate) fn of(url: &str, ca: Option<&str>, server_name: Option<&str>) -> Result<Self, Error> {
+        let mut config = kube::Config::new(url.parse().map_err(|error| Error::Invalid(format!("{url}: {error}")))?);
+        let roots = CertificateDer::pem_slice_iter(ca.unwrap_or_default().as_bytes()).flatten();
+        config.root_cert = Some(roots.map(|root| root.to_vec()).collect());
+        if ca.is_some() && config.root_cert.as_ref().is_some_and(Vec::is_empty) {
+            return Err(Error::Invalid(format!("the CA of {url}: expected a certificate in PEM, found none")));
+        }
+        config.tls_server_name = server_name.map(str::to_owned);
+        config.default_retry = false;
+        Self::new(config)
+    }
+
+    /// Sends a request and decodes the response. An empty response counts as `null`.
+    pub(crate) async fn send<T: DeserializeOwned>(&self, request: Request<'_>) -> Result<T, Error> {
+        let body = self.exchange(request).await?;
+        let body = if body.is_empty() { &b"null"[..] } else { &body };
+        serde_json::from_slice(body).map_err(|error| Error::Invalid(format!("{}: {error}", request.name())))
+    }
+
+    async fn exchange(&self, request: Request<'_>) -> Result<Bytes, Error> {
+        let mut builder = http::Request::builder().method(request.method).uri(request.path);
+        builder = builder.header(header::CONTENT_TYPE, request.content_type);
+        if let Some(token) = request.token {
+            builder = builder.header(header::AUTHORIZATION, format!("Bearer {token}"));
+        }
+        let built = builder.body(request.body.to_vec().into());
+        let built = built.map_err(|error| Error::Invalid(format!("{}: {error}", request.name())))?;
+        let exchange = async {
+            let (head, body) = self.client.send(built).await?.into_parts();
+            Ok::<_, kube::Error>((head.status, body.collect().await?.to_bytes()))
+        };
+        let (status, body) = match tokio::time::timeout(TIMEOUT, exchange).await {
+            Ok(Ok(response)) => response,
+            Ok(Err(error)) => {
+                return Err(Error::Unreachable(format!("cannot reach {}: {}", self.url, with_causes(&error))));
+            }
+            Err(_) => return Err(Error::Unreachable(format!("{} did not answer within {TIMEOUT:?}", self.url))),
+        };
+        if status.is_success() {
+            return Ok(body);
+        }
+        let message = serde_json::from_slice(&body).ok().and_then(|it: Value| Some(it["message"].as_str()?.to_owned()));
+        let text = message.unwrap_or_else(|| String::from_utf8_lossy(&body).trim().to_owned());
+        Err(Error::Status { request: request.name(), status, text })
+    }
+}
+
+/// An HTTP request.
+#[derive(Clone, Copy)]
+pub(crate) struct Request<'a> {
+    pub(crate) method: &'a Method,
+    pub(crate) path: &'a str,
+    pub(crate) content_type: &'a str,
+    pub(crate) token: Option<&'a str>,
+    pub(crate) body: &'a [u8],
+}
+
+impl<'a> Request<'a> {
+    pub(crate) const fn new(method: &'a Method, path: &'a str, body: &'a [u8]) -> Self {
+        Self { method, path, content_type: JSON, token: None, body }
+    }
+
+    fn name(&self) -> String {
+        format!("{} {}", self.method, self.path.split('?').next().unwrap_or_default())
+    }
+}
+
+/// Percent-encodes a text for a path segment or a query.
+pub(crate) fn encode(text: &str) -> String {
+    let one = |byte: u8| match byte {
+        b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' | b'-' | b'_' | b'.' => char::from(byte).to_string(),
+        _ => format!("%{byte:02X}"),
+    };
+    text.bytes().map(one).collect()
+}

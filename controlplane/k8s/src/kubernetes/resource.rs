@@ -1,0 +1,82 @@
+//! The kinds of objects that weft reads or writes. Its own kinds are in `config/kinds.rs`.
+
+use serde_json::{Value, json};
+
+use super::Key;
+use crate::http::encode;
+
+/// A kind of object, and its place in the API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Resource {
+    pub(crate) group: &'static str,
+    pub(crate) version: &'static str,
+    pub(crate) kind: &'static str,
+    pub(crate) plural: &'static str,
+}
+
+pub(crate) const GATEWAY_API: &str = "gateway.networking.k8s.io";
+const ADMISSION: &str = "admissionregistration.k8s.io";
+const AUTHORIZATION: &str = "authorization.k8s.io";
+
+const fn v1(group: &'static str, kind: &'static str, plural: &'static str) -> Resource {
+    Resource { group, version: "v1", kind, plural }
+}
+
+pub(crate) const CONFIG_MAP: Resource = v1("", "ConfigMap", "configmaps");
+pub(crate) const EVENT: Resource = v1("", "Event", "events");
+pub(crate) const NAMESPACE: Resource = v1("", "Namespace", "namespaces");
+pub(crate) const NODE: Resource = v1("", "Node", "nodes");
+pub(crate) const POD: Resource = v1("", "Pod", "pods");
+pub(crate) const SECRET: Resource = v1("", "Secret", "secrets");
+pub(crate) const SERVICE: Resource = v1("", "Service", "services");
+pub(crate) const SERVICE_ACCOUNT: Resource = v1("", "ServiceAccount", "serviceaccounts");
+pub(crate) const DEPLOYMENT: Resource = v1("apps", "Deployment", "deployments");
+pub(crate) const STATEFUL_SET: Resource = v1("apps", "StatefulSet", "statefulsets");
+pub(crate) const ENDPOINT_SLICE: Resource = v1("discovery.k8s.io", "EndpointSlice", "endpointslices");
+pub(crate) const LEASE: Resource = v1("coordination.k8s.io", "Lease", "leases");
+pub(crate) const STORAGE_CLASS: Resource = v1("storage.k8s.io", "StorageClass", "storageclasses");
+pub(crate) const TOKEN_REVIEW: Resource = v1("authentication.k8s.io", "TokenReview", "tokenreviews");
+pub(crate) const ACCESS_REVIEW: Resource = v1(AUTHORIZATION, "SubjectAccessReview", "subjectaccessreviews");
+pub(crate) const OWN_ACCESS_REVIEW: Resource = v1(AUTHORIZATION, "SelfSubjectAccessReview", "selfsubjectaccessreviews");
+pub(crate) const CLUSTER_ROLE: Resource = v1("rbac.authorization.k8s.io", "ClusterRole", "clusterroles");
+pub(crate) const DEFINITION: Resource =
+    v1("apiextensions.k8s.io", "CustomResourceDefinition", "customresourcedefinitions");
+pub(crate) const MUTATING_WEBHOOKS: Resource =
+    v1(ADMISSION, "MutatingWebhookConfiguration", "mutatingwebhookconfigurations");
+pub(crate) const VALIDATING_WEBHOOKS: Resource =
+    v1(ADMISSION, "ValidatingWebhookConfiguration", "validatingwebhookconfigurations");
+pub(crate) const GATEWAY_CLASS: Resource = v1(GATEWAY_API, "GatewayClass", "gatewayclasses");
+pub(crate) const GATEWAY: Resource = v1(GATEWAY_API, "Gateway", "gateways");
+pub(crate) const HTTP_ROUTE: Resource = v1(GATEWAY_API, "HTTPRoute", "httproutes");
+pub(crate) const GRPC_ROUTE: Resource = v1(GATEWAY_API, "GRPCRoute", "grpcroutes");
+pub(crate) const REFERENCE_GRANT: Resource =
+    Resource { version: "v1beta1", ..v1(GATEWAY_API, "ReferenceGrant", "referencegrants") };
+
+impl Resource {
+    /// Whether a cluster may lack this kind.
+    pub(crate) fn is_optional(&self) -> bool {
+        [GATEWAY_API, crate::config::kinds::GROUP].contains(&self.group)
+    }
+
+    pub(crate) fn api_version(&self) -> String {
+        if self.group.is_empty() { self.version.to_owned() } else { format!("{}/{}", self.group, self.version) }
+    }
+
+    /// The path of the objects in a namespace, or with `""` of all objects.
+    pub(crate) fn path(&self, namespace: &str) -> String {
+        let root = if self.group.is_empty() { "api" } else { "apis" };
+        let namespace = if namespace.is_empty() { String::new() } else { format!("/namespaces/{}", encode(namespace)) };
+        format!("/{root}/{}{namespace}/{}", self.api_version(), self.plural)
+    }
+
+    pub(crate) fn path_of(&self, key: &Key) -> String {
+        format!("{}/{}", self.path(&key.namespace), encode(&key.name))
+    }
+
+    /// Adds the fields that name the kind to an object.
+    pub(crate) fn typed(&self, mut object: Value) -> Value {
+        object["apiVersion"] = json!(self.api_version());
+        object["kind"] = json!(self.kind);
+        object
+    }
+}

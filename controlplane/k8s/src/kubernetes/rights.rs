@@ -1,0 +1,91 @@
+//! The rights of the controller's service account. The chart's roles are generated from this list, and `weft k8s check`
+//! compares it with the cluster.
+
+use serde::Serialize;
+
+use super::resource::{
+    CONFIG_MAP, DEPLOYMENT, ENDPOINT_SLICE, EVENT, GATEWAY, GATEWAY_CLASS, GRPC_ROUTE, HTTP_ROUTE, LEASE,
+    MUTATING_WEBHOOKS, NAMESPACE, NODE, POD, REFERENCE_GRANT, SECRET, SERVICE, SERVICE_ACCOUNT, TOKEN_REVIEW,
+    VALIDATING_WEBHOOKS,
+};
+use crate::config::kinds::CUSTOM_KINDS;
+use crate::kubernetes::Resource;
+
+/// The setting with which the controller needs a right.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum When {
+    Always,
+    /// `connectInject.enabled`.
+    Inject,
+    /// `connectInject.enabled` and `connectInject.apiGateway.enabled`.
+    Gateways,
+    /// `syncCatalog.enabled` and `syncCatalog.toConsul`.
+    SyncToCatalog,
+}
+
+/// The objects for which the controller needs a right.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Scope {
+    Cluster,
+    /// The object that has the name of the installation, and belongs to no namespace.
+    OwnObject,
+    OwnNamespace,
+    /// The namespace of the Services that are copied from the catalog.
+    SyncNamespace,
+}
+
+/// The operations that the controller needs on one kind of object.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Right {
+    pub(crate) when: When,
+    pub(crate) scope: Scope,
+    pub(crate) group: &'static str,
+    /// The plural of the kind, possibly with a subresource.
+    pub(crate) resource: String,
+    pub(crate) verbs: &'static [&'static str],
+}
+
+const WATCH: &[&str] = &["list", "watch"];
+const READ: &[&str] = &["get", "list", "watch"];
+const APPLY: &[&str] = &["get", "create", "patch"];
+
+pub(crate) fn rights() -> Vec<Right> {
+    use Scope::{Cluster, OwnNamespace, OwnObject, SyncNamespace};
+    use When::{Always, Gateways, Inject, SyncToCatalog};
+    let right =
+        |when, scope, of: Resource, verbs| Right { when, scope, group: of.group, resource: of.plural.into(), verbs };
+    let status =
+        |of: Resource| Right { resource: format!("{}/status", of.plural), ..right(Inject, Cluster, of, &["patch"]) };
+    let mut rights = vec![
+        right(Always, OwnNamespace, SECRET, APPLY),
+        right(Always, OwnNamespace, LEASE, APPLY),
+        right(Always, OwnNamespace, CONFIG_MAP, APPLY),
+        // The controller also removes the copies after the sync was turned off.
+        right(Always, SyncNamespace, SERVICE, &["create", "delete"]),
+        right(Always, Cluster, NAMESPACE, READ),
+        right(Always, Cluster, SERVICE, WATCH),
+        right(Always, Cluster, EVENT, &["create"]),
+        right(SyncToCatalog, Cluster, ENDPOINT_SLICE, WATCH),
+        right(SyncToCatalog, Cluster, NODE, WATCH),
+        right(Inject, OwnObject, MUTATING_WEBHOOKS, &["get", "patch"]),
+        right(Inject, OwnObject, VALIDATING_WEBHOOKS, &["get", "patch"]),
+        right(Inject, Cluster, POD, READ),
+        right(Inject, Cluster, SERVICE_ACCOUNT, READ),
+        right(Inject, Cluster, TOKEN_REVIEW, &["create"]),
+        right(Inject, Cluster, REFERENCE_GRANT, WATCH),
+        // The certificates and the pods of Gateways.
+        right(Gateways, Cluster, SECRET, &["get"]),
+        right(Gateways, Cluster, DEPLOYMENT, APPLY),
+        right(Gateways, Cluster, SERVICE, APPLY),
+        right(Gateways, Cluster, SERVICE_ACCOUNT, APPLY),
+    ];
+    for resource in [GATEWAY_CLASS, GATEWAY, HTTP_ROUTE, GRPC_ROUTE] {
+        rights.extend([right(Inject, Cluster, resource, WATCH), status(resource)]);
+    }
+    for kind in CUSTOM_KINDS {
+        rights.extend([right(Inject, Cluster, kind.resource, &["list", "watch", "patch"]), status(kind.resource)]);
+    }
+    rights
+}

@@ -1,0 +1,130 @@
+//! Keeps a table equal to the objects of one kind, through outages of the API server and expired watches.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use imbl::OrdMap;
+use kube::Api;
+use kube::runtime::watcher::{self, Event};
+use tokio::time::{Instant, sleep};
+
+use super::{Key, Kubernetes, Object, Resource};
+use crate::http::with_causes;
+use crate::report::{Backoff, Reporter};
+
+/// Objects by name. A clone shares its memory with the original, and a comparison of the two skips what they share.
+pub(crate) type Table<T> = OrdMap<Key, Arc<T>>;
+
+/// The number of objects in one response. The memory of the controller has its peak while it decodes one.
+const PAGE: u32 = 100;
+const WATCH_SECONDS: u32 = 60;
+/// The time after which the controller looks again for a kind that is not installed.
+const MISSING_KIND_PAUSE: Duration = Duration::from_secs(5);
+/// The time without another error after which a watch counts as working again.
+const QUIET: Duration = Duration::from_secs(10);
+
+/// The objects of one kind that the controller watches.
+pub(crate) struct Watch<T> {
+    pub(crate) resource: Resource,
+    /// A label selector; empty for all objects.
+    pub(crate) labels: &'static str,
+    /// Reduces an object to what the controller needs.
+    pub(crate) read: fn(Object) -> T,
+}
+
+impl<T: PartialEq> Watch<T> {
+    /// Calls `publish` with the table when it is complete, and after each change. A kind that is not installed has an empty
+    /// table. Never returns.
+    pub(crate) async fn run(self, kubernetes: Kubernetes, reporter: Reporter, publish: impl Fn(Table<T>)) {
+        let api = Api::<Object>::all_with(kubernetes.0.client, &self.resource);
+        let config = watcher::Config::default().labels(self.labels).page_size(PAGE).timeout(WATCH_SECONDS);
+        let mut events = watcher::watcher(api.clone(), config.clone()).boxed();
+        let mut backoff = Backoff::new(reporter, format!("watch of {}", self.resource.plural));
+        let (mut table, mut listed) = (Table::new(), Table::new());
+        let mut failed_at = None;
+        loop {
+            // A watch that begins again sends no event if nothing has changed.
+            let event = tokio::select! {
+                event = events.next() => event,
+                () = tokio::time::sleep_until(failed_at.unwrap_or_else(Instant::now) + QUIET), if failed_at.is_some() => {
+                    failed_at = None;
+                    backoff.succeeded();
+                    continue;
+                }
+            };
+            match event {
+                Some(Ok(Event::Init)) => listed = Table::new(),
+                Some(Ok(Event::InitApply(object))) => {
+                    let (key, value) = self.row(&table, object);
+                    listed.insert(key, value);
+                }
+                Some(Ok(Event::InitDone)) => {
+                    table = std::mem::take(&mut listed);
+                    publish(table.clone());
+                }
+                Some(Ok(Event::Apply(object))) => {
+                    let (key, value) = self.row(&table, object);
+                    if table.get(&key).is_none_or(|known| !Arc::ptr_eq(known, &value)) {
+                        table.insert(key, value);
+                        publish(table.clone());
+                    }
+                }
+                Some(Ok(Event::Delete(object))) => {
+                    table.remove(&object.key());
+                    publish(table.clone());
+                }
+                // The watcher lists all objects again by itself.
+                Some(Err(watcher::Error::WatchError(status))) if status.code == 410 => {}
+                Some(Err(watcher::Error::InitialListFailed(kube::Error::Api(status))))
+                    if status.code == 404 && self.resource.is_optional() =>
+                {
+                    // Objects are only deleted if the API server says so: a 404 may also come from a proxy before it.
+                    if table.is_empty() {
+                        publish(table.clone());
+                    }
+                    sleep(MISSING_KIND_PAUSE).await;
+                }
+                // A watch from this version cannot begin, so the watcher has to begin with a list.
+                Some(Err(watcher::Error::WatchStartFailed(kube::Error::Api(status))))
+                    if matches!(status.code, 404 | 410) =>
+                {
+                    events = watcher::watcher(api.clone(), config.clone()).boxed();
+                    sleep(Duration::from_millis(100)).await;
+                }
+                Some(Err(error)) => {
+                    backoff.failed(with_causes(&error)).await;
+                    failed_at = Some(Instant::now());
+                }
+                None => events = watcher::watcher(api.clone(), config.clone()).boxed(),
+            }
+        }
+    }
+
+    /// The row of an object, which is the one in `table` if they are equal.
+    fn row(&self, table: &Table<T>, object: Object) -> (Key, Arc<T>) {
+        let key = object.key();
+        let value = (self.read)(object);
+        let known = table.get(&key).filter(|known| ***known == value).cloned();
+        (key, known.unwrap_or_else(|| Arc::new(value)))
+    }
+}
+
+/// The former and the new value of each row that differs.
+pub(crate) fn changes<'a, T: PartialEq>(
+    before: &'a Table<T>,
+    after: &'a Table<T>,
+) -> impl Iterator<Item = (&'a Key, Option<&'a T>, Option<&'a T>)> {
+    use imbl::ordmap::DiffItem;
+    before.diff(after).map(|item| match item {
+        DiffItem::Add(key, new) => (key, None, Some(&**new)),
+        DiffItem::Update { old: (key, old), new: (_, new) } => (key, Some(&**old), Some(&**new)),
+        DiffItem::Remove(key, old) => (key, Some(&**old), None),
+    })
+}
+
+/// The rows of one namespace.
+pub(crate) fn in_namespace<'a, T>(table: &'a Table<T>, namespace: &'a str) -> impl Iterator<Item = (&'a Key, &'a T)> {
+    let rows = table.range(Key::new(namespace, "")..).take_while(move |(key, _)| key.namespace == namespace);
+    rows.map(|(key, value)| (key, &**value))
+}

@@ -1,0 +1,43 @@
+//! weft on Kubernetes: the controller that the chart `deploy/helm/weft` runs, and what `weft k8s` needs.
+//!
+//! ```text
+//! every replica:  API server ─> webhook: sidecars for pods, validation of resources
+//!                 pod ─> webhook/login: the ACL token of its proxy
+//! the leader:     watches ─> Cluster ─┬─> endpoints ─┬─> catalog
+//!                                     │              └─ groups of pods ─┐
+//!                                     ├─> config: resources, routes <───┘ ─> config entries, virtual IPs, status
+//!                                     └─> sync <─> catalog
+//! ```
+//!
+//! Each loop computes what should exist from the current `Cluster`, compares it with what exists, and writes the
+//! difference. No loop depends on having seen an event. The controller uses only the REST API of the servers.
+
+mod bootstrap;
+mod catalog;
+pub mod chart;
+pub mod check;
+mod cluster;
+mod config;
+mod controller;
+mod endpoints;
+mod gateway_api;
+#[cfg(test)]
+mod generated;
+mod http;
+mod kubernetes;
+mod names;
+mod pod;
+mod report;
+mod servers;
+mod settings;
+mod sync;
+#[cfg(test)]
+mod testing;
+mod webhook;
+
+pub use controller::{Replica, run};
+pub use kubernetes::Kubernetes;
+pub use settings::Settings;
+pub use webhook::login::{BOOTSTRAP_FILE, CA_FILE, Credentials, TOKEN_FILE, log_in};
+
+pub use crate::http::Error;

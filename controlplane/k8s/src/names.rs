@@ -1,0 +1,64 @@
+//! The labels and keys that mark what the controller owns, and the names that it derives.
+
+use sha2::{Digest as _, Sha256};
+
+/// The label of a pod that keeps the webhook away from it, with the value `disabled`.
+pub(crate) const INJECT_LABEL: &str = "weft.internal/inject";
+/// The label of the pods that the webhook has changed.
+pub(crate) const INJECTED_LABEL: &str = "weft.internal/injected";
+/// The label of a pod that is a gateway: `api`, `ingress`, `mesh` or `terminating`.
+pub(crate) const GATEWAY_LABEL: &str = "weft.internal/gateway";
+/// The label of a Service that was copied from the catalog. Its value is the name of the cluster.
+pub(crate) const SYNCED_LABEL: &str = "weft.internal/synced";
+/// The annotation of a namespace that lists the names of the services that the namespace may use.
+pub(crate) const SERVICES_ANNOTATION: &str = "weft.internal/services";
+pub(crate) const FINALIZER: &str = "weft.internal/config-entry";
+/// The `controllerName` of weft's GatewayClasses.
+pub(crate) const GATEWAY_CONTROLLER: &str = "weft.internal/gateway-controller";
+/// The name of the controller in field managers and events.
+pub(crate) const MANAGER: &str = "weft-controller";
+
+/// The key of `Meta` that names the cluster which owns a node or a config entry.
+pub(crate) const CLUSTER_META: &str = "weft-k8s-cluster";
+/// The key of `Meta` that names the objects from which a config entry was made, or the loop that owns a node.
+pub(crate) const SOURCE_META: &str = "weft-k8s-source";
+/// The key of `Meta` with a digest of an instance's registration.
+pub(crate) const DIGEST_META: &str = "weft-k8s-digest";
+/// The key of `Meta` with the UID of an instance's pod.
+pub(crate) const POD_UID_META: &str = "pod-uid";
+/// The pair in `Meta` by which Consul's tools recognize what comes from Kubernetes.
+pub(crate) const EXTERNAL_SOURCE: (&str, &str) = ("external-source", "kubernetes");
+
+/// The catalog node of the pods on a node of Kubernetes.
+pub(crate) fn node(cluster: &str, node: &str) -> String {
+    format!("{cluster}-node-{node}")
+}
+
+/// The service ID of a pod's application.
+pub(crate) fn instance(namespace: &str, pod: &str) -> String {
+    format!("{namespace}.{pod}")
+}
+
+/// The service ID of a pod's sidecar or gateway. No name of a pod has an underscore.
+pub(crate) fn proxy(namespace: &str, pod: &str) -> String {
+    format!("{namespace}.{pod}_proxy")
+}
+
+/// The tag of the sidecars whose pods a Service selects.
+pub(crate) fn selected_by(cluster: &str, namespace: &str, service: &str) -> String {
+    format!("{cluster}_{namespace}_{service}")
+}
+
+/// The first `length` hexadecimal digits of a text's digest.
+pub(crate) fn digest(text: &str, length: usize) -> String {
+    Sha256::digest(text).iter().take(length / 2).map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Whether a text can be the name of a Service: a DNS label that begins with a letter.
+pub(crate) fn is_label(text: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    text.len() <= 63
+        && text.starts_with(|first: char| first.is_ascii_lowercase())
+        && !text.ends_with('-')
+        && text.bytes().all(is_plain)
+}

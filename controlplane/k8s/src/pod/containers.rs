@@ -1,0 +1,223 @@
+//! The containers and volumes that a pod gets.
+//!
+//! ```text
+//! weft-login: waits for the registration, gets a token ─> weft-redirect: rules of nftables ─> weft-proxy ─> application
+//! ```
+
+use std::net::Ipv4Addr;
+use std::num::NonZero;
+
+use serde_json::{Value, json};
+
+use super::annotations::{self, Annotations, expected};
+use super::{ADMIN_PORT, LOGIN_CONTAINER, PROXY_CONTAINER, READY_PORT, Workload};
+use crate::names;
+use crate::settings::Settings;
+use crate::webhook::login::{AUDIENCE, BOOTSTRAP_FILE, CA_FILE, TOKEN_FILE};
+
+/// The user of the proxy, whose connections are not redirected. It is Consul's.
+pub(super) const PROXY_USER: u32 = 5995;
+
+const DIR: &str = "/weft";
+const ACCOUNT_DIR: &str = "/weft-account";
+const VOLUME: &str = "weft";
+const ACCOUNT_VOLUME: &str = "weft-account";
+
+/// The program that runs a proxy.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Program {
+    Weft,
+    Envoy,
+}
+
+/// Builds the containers of one pod.
+pub(super) struct Containers<'a> {
+    pub(super) settings: &'a Settings,
+    pub(super) annotations: Annotations<'a>,
+    pub(super) program: Program,
+}
+
+impl Containers<'_> {
+    /// The volumes of the proxy, which the containers of the application do not mount.
+    pub(super) fn volumes() -> [Value; 2] {
+        let token = json!({"serviceAccountToken": {"audience": AUDIENCE, "expirationSeconds": 600, "path": "token"}});
+        [
+            json!({"name": VOLUME, "emptyDir": {"medium": "Memory"}}),
+            json!({"name": ACCOUNT_VOLUME, "projected": {"sources": [token]}}),
+        ]
+    }
+
+    /// `controller_ca` verifies the controller.
+    pub(super) fn login(&self, controller_ca: &str) -> Value {
+        let mut arguments = words(&format!(
+            "k8s login --controller https://{} --bearer-token-file {ACCOUNT_DIR}/token --dir {DIR}",
+            self.settings.controller_host()
+        ));
+        if self.program == Program::Envoy {
+            arguments.push("--envoy".to_owned());
+        }
+        let mut environment = self.environment();
+        environment.push(variable("WEFT_CONTROLLER_CA", controller_ca));
+        let mut container = self.container(LOGIN_CONTAINER, &self.settings.image, "weft", &arguments);
+        container["env"] = json!(environment);
+        container["resources"] = self.settings.inject.init_resources.clone();
+        container["volumeMounts"] = json!([mount(VOLUME, DIR), mount(ACCOUNT_VOLUME, ACCOUNT_DIR)]);
+        container
+    }
+
+    /// The only container with privileges. It has no token, and connects to nothing.
+    pub(super) fn redirect(&self, workload: &Workload, excluded_inbound: &[u16]) -> Result<Value, String> {
+        let mut line = format!(
+            "connect redirect-traffic --refuse-ipv6 --proxy-uid {PROXY_USER} --proxy-inbound-port {}",
+            super::PUBLIC_PORT
+        );
+        let mut add = |flag: &str, value: String| line += &format!(" --{flag} {value}");
+        for ((_, port), public) in workload.ports.iter().zip(workload.public_ports()).skip(1) {
+            add("inbound-port", format!("{port}:{public}"));
+        }
+        let exposed = workload.exposed_paths().into_iter().map(|path| path.listener_port);
+        exposed.chain(excluded_inbound.iter().copied()).for_each(|port| add("exclude-inbound-port", port.to_string()));
+        for port in ports(self.annotations, annotations::EXCLUDE_OUTBOUND_PORTS, workload)? {
+            add("exclude-outbound-port", port.to_string());
+        }
+        for network in self.annotations.list(annotations::EXCLUDE_OUTBOUND_CIDRS) {
+            let (address, length) = network.split_once('/').unwrap_or((network, "32"));
+            if address.parse::<Ipv4Addr>().is_err() || !length.parse::<u8>().is_ok_and(|length| length <= 32) {
+                return Err(expected(
+                    annotations::EXCLUDE_OUTBOUND_CIDRS,
+                    "an IPv4 network such as 10.0.0.0/8",
+                    network,
+                ));
+            }
+            add("exclude-outbound-cidr", network.to_owned());
+        }
+        for user in self.annotations.list(annotations::EXCLUDE_UIDS) {
+            let number =
+                user.parse::<u32>().map_err(|_| expected(annotations::EXCLUDE_UIDS, "the number of a user", user))?;
+            add("exclude-uid", number.to_string());
+        }
+        let mut container = self.container("weft-redirect", &self.settings.image, "weft", &words(&line));
+        container["resources"] = self.settings.inject.init_resources.clone();
+        let security = &mut container["securityContext"];
+        (security["runAsUser"], security["runAsGroup"], security["runAsNonRoot"]) = (json!(0), json!(0), json!(false));
+        security["capabilities"]["add"] = json!(["NET_ADMIN"]);
+        Ok(container)
+    }
+
+    /// The sidecar. Kubernetes starts the application when the sidecar is ready, and stops the sidecar last.
+    pub(super) fn sidecar(&self) -> Result<Value, String> {
+        let mut container = self.proxy()?;
+        let probe = |seconds: u32, failures: u32| {
+            let request = json!({"path": "/ready", "port": READY_PORT});
+            json!({"httpGet": request, "periodSeconds": seconds, "timeoutSeconds": 3, "failureThreshold": failures})
+        };
+        container["restartPolicy"] = json!("Always");
+        container["startupProbe"] = probe(1, 300);
+        container["readinessProbe"] = probe(5, 3);
+        container["resources"] = self.resources()?;
+        Ok(container)
+    }
+
+    /// The fields that make a container run the proxy.
+    pub(super) fn proxy(&self) -> Result<Value, String> {
+        let threads = self.annotations.number::<NonZero<u16>>(annotations::CONCURRENCY, "a number of threads")?;
+        let threads = threads.map(|threads| format!("--concurrency {threads}")).unwrap_or_default();
+        let mut container = match self.program {
+            Program::Weft => {
+                let line =
+                    format!("connect proxy --state-dir {DIR}/state --admin-bind 127.0.0.1:{ADMIN_PORT} {threads}");
+                let mut container = self.container(PROXY_CONTAINER, &self.settings.image, "weft", &words(&line));
+                container["env"] = json!(self.environment());
+                container
+            }
+            Program::Envoy => {
+                // `weft connect envoy` drains listeners in the same way.
+                let own = "--disable-hot-restart --drain-time-s 1 --drain-strategy immediate";
+                let extra = self.annotations.text(annotations::ENVOY_ARGUMENTS).unwrap_or_default();
+                let line = format!("--config-path {DIR}/{BOOTSTRAP_FILE} {own} {threads} {extra}");
+                self.container(PROXY_CONTAINER, &self.settings.envoy_image, "envoy", &words(&line))
+            }
+        };
+        container["volumeMounts"] = json!([mount(VOLUME, DIR)]);
+        Ok(container)
+    }
+
+    fn container(&self, name: &str, image: &str, program: &str, arguments: &[String]) -> Value {
+        let mut container = json!({
+            "name": name, "image": image, "command": [program], "args": arguments,
+            "terminationMessagePolicy": "FallbackToLogsOnError",
+            "securityContext": {
+                "runAsUser": PROXY_USER, "runAsGroup": PROXY_USER, "runAsNonRoot": true, "readOnlyRootFilesystem": true,
+                "allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}, "seccompProfile": {"type": "RuntimeDefault"},
+            },
+        });
+        if let Some(policy) = &self.settings.image_pull_policy {
+            container["imagePullPolicy"] = json!(policy);
+        }
+        container
+    }
+
+    /// The variables that tell `weft connect` the servers and the proxy's registration.
+    fn environment(&self) -> Vec<Value> {
+        let settings = self.settings;
+        let field = |name: &str, path: &str| json!({"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}});
+        let mut all = vec![
+            field("POD_NAME", "metadata.name"),
+            field("POD_NAMESPACE", "metadata.namespace"),
+            field("NODE_NAME", "spec.nodeName"),
+            variable("CONNECT_PROXY_ID", &names::proxy("$(POD_NAMESPACE)", "$(POD_NAME)")),
+            variable("CONNECT_NODE_NAME", &names::node(&settings.cluster, "$(NODE_NAME)")),
+            variable(
+                "WEFT_HTTP_ADDR",
+                settings.server_urls(settings.servers.http_port).first().map_or("", String::as_str),
+            ),
+            variable("WEFT_GRPC_ADDR", &settings.server_urls(settings.servers.grpc_port).join(",")),
+            variable("WEFT_HTTP_TOKEN_FILE", &format!("{DIR}/{TOKEN_FILE}")),
+        ];
+        if let Some(tls) = &settings.tls {
+            all.extend([
+                variable("WEFT_CACERT", &format!("{DIR}/{CA_FILE}")),
+                variable("WEFT_TLS_SERVER_NAME", &tls.server_name),
+            ]);
+        }
+        all
+    }
+
+    fn resources(&self) -> Result<Value, String> {
+        let mut resources = json!({});
+        for (key, bound, resource) in [
+            (annotations::CPU_REQUEST, "requests", "cpu"),
+            (annotations::CPU_LIMIT, "limits", "cpu"),
+            (annotations::MEMORY_REQUEST, "requests", "memory"),
+            (annotations::MEMORY_LIMIT, "limits", "memory"),
+        ] {
+            let Some(quantity) = self.annotations.text(key) else { continue };
+            let units = ["m", "k", "M", "G", "T", "Ki", "Mi", "Gi", "Ti"];
+            let number = units.iter().find_map(|unit| quantity.strip_suffix(unit)).unwrap_or(quantity);
+            if !number.parse::<f64>().is_ok_and(|number| number.is_finite() && number >= 0.0) {
+                return Err(expected(key, "a quantity such as 100m or 64Mi", quantity));
+            }
+            resources[bound][resource] = json!(quantity);
+        }
+        Ok(resources)
+    }
+}
+
+/// The ports that an annotation lists by number or by name.
+pub(super) fn ports(annotations: Annotations<'_>, key: &str, workload: &Workload) -> Result<Vec<u16>, String> {
+    let port =
+        |text| workload.declared_ports.number(text).ok_or_else(|| expected(key, "ports, separated by commas", text));
+    annotations.list(key).map(port).collect()
+}
+
+pub(super) fn variable(name: &str, value: &str) -> Value {
+    json!({"name": name, "value": value})
+}
+
+fn mount(volume: &str, path: &str) -> Value {
+    json!({"name": volume, "mountPath": path})
+}
+
+fn words(line: &str) -> Vec<String> {
+    line.split_whitespace().map(str::to_owned).collect()
+}

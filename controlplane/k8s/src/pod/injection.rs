@@ -1,0 +1,196 @@
+//! Puts a proxy into a new pod.
+
+use serde_json::{Value, json};
+
+use super::annotations::{self, Annotations, expected, with_defaults};
+use super::containers::{self, Containers, PROXY_USER, Program, variable};
+use super::workload::{Gateway, running_containers};
+use super::{CONTAINERS_MAX, LOGIN_CONTAINER, PROXY_CONTAINER, Workload, probes};
+use crate::kubernetes::{Labels, Object, items, text};
+use crate::names::{GATEWAY_LABEL, INJECT_LABEL, INJECTED_LABEL};
+use crate::settings::Settings;
+
+/// The containers of the sidecars of other meshes, which redirect the same connections.
+const OTHER_SIDECARS: [&str; 4] = ["consul-dataplane", "envoy-sidecar", "linkerd-proxy", "istio-proxy"];
+
+/// What the webhook knows besides the pod.
+#[derive(Clone, Copy)]
+pub(crate) struct Surroundings<'a> {
+    pub(crate) settings: &'a Settings,
+    pub(crate) namespace: &'a Object,
+    pub(crate) account: Option<&'a Object>,
+    /// The CA of the controller's certificates.
+    pub(crate) controller_ca: &'a str,
+}
+
+/// What the webhook does with a pod that it admits.
+#[derive(Debug, Default)]
+pub(crate) struct Injection {
+    /// The changed pod; `None` if the pod gets no proxy.
+    pub(crate) pod: Option<Object>,
+    pub(crate) warnings: Vec<String>,
+}
+
+/// Whether a pod of a namespace in the mesh asks for a proxy, by its own annotations or by the defaults.
+pub(crate) fn is_wanted(pod: &Object, namespace: &Object, settings: &Settings) -> Result<bool, String> {
+    if pod.label(GATEWAY_LABEL).is_some() {
+        return Ok(true);
+    }
+    let annotations = with_defaults(pod.annotations(), namespace.annotations(), &settings.inject.defaults);
+    let is_wanted = Annotations(&annotations).switch(annotations::INJECT)?.unwrap_or_default();
+    Ok(is_wanted && pod.label(INJECT_LABEL) != Some("disabled"))
+}
+
+/// Adds the proxy to a pod.
+///
+/// # Errors
+/// The pod cannot work in the mesh. The text says what to change.
+pub(crate) fn inject(mut pod: Object, around: Surroundings<'_>) -> Result<Injection, String> {
+    let Surroundings { settings, namespace, .. } = around;
+    if !pod.spec["containers"][0].is_object() {
+        return Err("expected a pod with containers".to_owned());
+    }
+    let all = items(&pod.spec["containers"]).iter().chain(items(&pod.spec["initContainers"]));
+    let names: Vec<_> = all.map(|container| text(&container["name"])).collect();
+    if !settings.is_in_mesh(namespace) || !is_wanted(&pod, namespace, settings)? {
+        return Ok(Injection::default());
+    }
+    // The copy of a pod, from a backup or from `kubectl debug`, has its containers already, but may lack the label.
+    if names.contains(&LOGIN_CONTAINER) {
+        return Ok(Injection { pod: Some(labelled(pod)), warnings: Vec::new() });
+    }
+    if names.len() > CONTAINERS_MAX.into() {
+        return Err(format!("a pod with a proxy can have at most {CONTAINERS_MAX} containers"));
+    }
+    let skipped =
+        |why: String| Ok(Injection { pod: None, warnings: vec![format!("the pod gets no proxy of weft: {why}")] });
+    if let Some(other) = names.iter().find(|name| OTHER_SIDECARS.contains(name) || **name == PROXY_CONTAINER) {
+        return skipped(format!("it has the sidecar {other}"));
+    }
+    if pod.spec["hostNetwork"] == true {
+        return skipped("it uses the network of its node".to_owned());
+    }
+    let mut warnings = Annotations(pod.annotations()).warnings();
+    // The pod keeps the values that apply now, whatever happens to the defaults later.
+    let mut annotations = with_defaults(pod.annotations(), namespace.annotations(), &settings.inject.defaults);
+    annotations.remove(annotations::EXPOSED_PATHS);
+    pod.metadata.annotations = Some(annotations.clone());
+    let mut workload = Workload::read(&pod)?;
+    // A later change of the account must not rename a pod, whose token has the former name.
+    let service = workload.service(settings, namespace, around.account)?;
+    pod.metadata.annotations.get_or_insert_default().insert(annotations::SERVICE.to_owned(), service);
+    let given = Annotations(&annotations);
+    let containers = Containers { settings, annotations: given, program: program(given, &workload)? };
+    let mut added = vec![containers.login(around.controller_ca)];
+    match workload.gateway.clone() {
+        Some(gateway) => run_gateway(&mut pod.spec["containers"][0], &containers, &gateway)?,
+        None => {
+            if workload.is_transparent {
+                added.push(redirect(&mut pod.spec, &containers, &mut workload, &mut warnings)?);
+            }
+            workload.check_ports()?;
+            added.push(containers.sidecar()?);
+            name_upstreams(&mut pod.spec, &workload);
+            pod.metadata.annotations.get_or_insert_default().extend(recorded(&workload, given));
+        }
+    }
+    // The proxy starts first, so that the pod's own init containers can call the mesh.
+    pod.spec["initContainers"] = json!([&added[..], items(&pod.spec["initContainers"])].concat());
+    pod.spec["volumes"] = json!([items(&pod.spec["volumes"]), &Containers::volumes()].concat());
+    Ok(Injection { pod: Some(labelled(pod)), warnings })
+}
+
+fn labelled(mut pod: Object) -> Object {
+    pod.metadata.labels.get_or_insert_default().insert(INJECTED_LABEL.to_owned(), "true".to_owned());
+    pod
+}
+
+fn program(annotations: Annotations<'_>, workload: &Workload) -> Result<Program, String> {
+    match annotations.text(annotations::PROXY) {
+        _ if workload.gateway.is_some() => Ok(Program::Envoy),
+        Some("envoy") => Ok(Program::Envoy),
+        Some("weft") | None => Ok(Program::Weft),
+        Some(other) => Err(expected(annotations::PROXY, "weft or envoy", other)),
+    }
+}
+
+/// Makes the first container of a gateway's pod run Envoy. Its image, ports and resources stay.
+fn run_gateway(container: &mut Value, containers: &Containers<'_>, gateway: &Gateway) -> Result<(), String> {
+    // The chart adds a space to the image, so that the API server refuses a pod that has not passed the webhook.
+    container["image"] = json!(text(&container["image"]).trim());
+    let proxy = containers.proxy()?;
+    for field in ["command", "args", "securityContext"] {
+        container[field] = proxy[field].clone();
+    }
+    container["volumeMounts"] = json!([items(&container["volumeMounts"]), items(&proxy["volumeMounts"])].concat());
+    if container["readinessProbe"].is_null() {
+        container["readinessProbe"] = json!({"tcpSocket": {"port": gateway.port}, "periodSeconds": 2});
+    }
+    Ok(())
+}
+
+/// Rewrites the probes of a pod, and returns the container that redirects its connections.
+fn redirect(
+    spec: &mut Value,
+    containers: &Containers<'_>,
+    workload: &mut Workload,
+    warnings: &mut Vec<String>,
+) -> Result<Value, String> {
+    let user = |container: &Value| {
+        container["securityContext"]["runAsUser"].as_u64().or(spec["securityContext"]["runAsUser"].as_u64())
+    };
+    if let Some(container) = running_containers(spec).find(|container| user(container) == Some(PROXY_USER.into())) {
+        let name = text(&container["name"]);
+        return Err(format!(
+            "the container {name} runs as user {PROXY_USER}, whose connections bypass the proxy: choose another user"
+        ));
+    }
+    let excluded = containers::ports(containers.annotations, annotations::EXCLUDE_INBOUND_PORTS, workload)?;
+    if containers.annotations.switch(annotations::OVERWRITE_PROBES)?.unwrap_or(true) {
+        let rewritten = probes::rewrite(all_containers(spec), &excluded)?;
+        workload.probes = rewritten.paths;
+        warnings.extend(rewritten.warnings);
+    }
+    containers.redirect(workload, &excluded)
+}
+
+fn all_containers(spec: &mut Value) -> impl Iterator<Item = &mut Value> {
+    let fields = spec.as_object_mut().into_iter().flatten();
+    let lists = fields.filter(|(field, _)| matches!(field.as_str(), "containers" | "initContainers"));
+    lists.filter_map(|(_, list)| list.as_array_mut()).flatten()
+}
+
+/// Gives the containers Consul's variables with the local address of each upstream.
+fn name_upstreams(spec: &mut Value, workload: &Workload) {
+    let variables = workload.upstreams.iter().flat_map(|upstream| {
+        let name = upstream
+            .destination_name
+            .as_str()
+            .to_uppercase()
+            .replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
+        let port = upstream.local_bind_port.to_string();
+        [
+            variable(&format!("{name}_CONNECT_SERVICE_HOST"), "127.0.0.1"),
+            variable(&format!("{name}_CONNECT_SERVICE_PORT"), &port),
+        ]
+    });
+    let variables: Vec<_> = variables.collect();
+    for container in all_containers(spec).filter(|container| container.is_object() && !variables.is_empty()) {
+        // The container's own variables come last, so that they win, and can refer to these.
+        container["env"] = json!([&variables[..], items(&container["env"])].concat());
+    }
+}
+
+/// The annotations that tell the controller of the probes, and Prometheus of the metrics.
+fn recorded(workload: &Workload, given: Annotations<'_>) -> Labels {
+    let mut pairs = Vec::new();
+    if !workload.probes.is_empty() {
+        pairs.push((annotations::EXPOSED_PATHS, json!(workload.probes).to_string()));
+    }
+    // A pod can name only one address for Prometheus, and that of the application stays.
+    if let Some(port) = workload.metrics_port.filter(|_| given.text("prometheus.io/scrape").is_none()) {
+        pairs.extend([("prometheus.io/scrape", "true".to_owned()), ("prometheus.io/port", port.to_string())]);
+        pairs.push(("prometheus.io/path", "/stats/prometheus".to_owned()));
+    }
+    pairs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
+}

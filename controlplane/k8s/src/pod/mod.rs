@@ -1,0 +1,74 @@
+//! Pods: what their annotations ask for, which containers they get, and how they are registered. No IO.
+//!
+//! ```text
+//! new pod ─> Workload ─> injection ─> pod with a proxy ─> Pod ─> registration ─> instances of the catalog
+//! ```
+
+pub(crate) mod annotations;
+mod containers;
+pub(crate) mod injection;
+mod probes;
+pub(crate) mod registration;
+pub(crate) mod selection;
+#[cfg(test)]
+mod tests;
+mod upstreams;
+mod workload;
+
+pub(crate) use workload::Workload;
+
+use crate::kubernetes::{Labels, Object, items, text};
+
+/// The port of a sidecar for the first port of its application. The following numbers are for the other ports.
+pub(crate) const PUBLIC_PORT: u16 = 20000;
+/// The port at which a proxy answers `/ready`.
+pub(crate) const READY_PORT: u16 = 20600;
+/// The port of a proxy's admin interface, on the loopback address.
+pub(crate) const ADMIN_PORT: u16 = 19000;
+/// The name of the sidecar's container.
+pub(crate) const PROXY_CONTAINER: &str = "weft-proxy";
+/// The name of the first container that the webhook adds.
+pub(crate) const LOGIN_CONTAINER: &str = "weft-login";
+/// The most containers of a pod: the sidecar has a port for each probe of each.
+const CONTAINERS_MAX: u16 = 100;
+
+/// What the controller keeps of a pod with a proxy.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Pod {
+    pub(crate) uid: String,
+    pub(crate) labels: Labels,
+    /// `None` until the pod has an address, and after its containers have ended for good.
+    pub(crate) place: Option<Place>,
+    pub(crate) is_ready: bool,
+    /// Whether the containers have ended for good.
+    pub(crate) has_ended: bool,
+    pub(crate) workload: Result<Workload, String>,
+}
+
+/// Where a pod runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Place {
+    pub(crate) node: String,
+    pub(crate) node_address: String,
+    pub(crate) address: String,
+}
+
+impl Pod {
+    pub(crate) fn read(pod: &Object) -> Self {
+        let [node, node_address, address] =
+            [&pod.spec["nodeName"], &pod.status["hostIP"], &pod.status["podIP"]].map(|value| text(value).to_owned());
+        let has_ended = matches!(text(&pod.status["phase"]), "Succeeded" | "Failed");
+        let runs = !has_ended && [&node, &node_address, &address].iter().all(|part| !part.is_empty());
+        let is_ready =
+            items(&pod.status["conditions"]).iter().any(|it| it["type"] == "Ready" && it["status"] == "True");
+        Self {
+            uid: pod.uid().to_owned(),
+            labels: pod.labels().clone(),
+            place: runs.then_some(Place { node, node_address, address }),
+            // A pod that is being deleted gets no new calls, but its proxy needs its registration until the end.
+            is_ready: is_ready && !pod.is_being_deleted(),
+            has_ended,
+            workload: Workload::read(pod),
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! The instances of the catalog that a pod becomes.
+
+use serde_json::{Value, json};
+
+use super::selection::{Ports, Selection, ServiceIndex, cluster_ip, load_balancer};
+use super::workload::{Gateway, WanAddress};
+use super::{PUBLIC_PORT, Place, Pod, Workload};
+use crate::catalog::Instance;
+use crate::cluster::Cluster;
+use crate::kubernetes::resource::SERVICE_ACCOUNT;
+use crate::kubernetes::{Key, Object};
+use crate::names::{self, POD_UID_META};
+use crate::settings::Settings;
+
+/// The pods of one service that the same Services select. The config entries and the virtual IPs depend on the groups,
+/// so that a pod which joins or leaves an existing group changes none of them.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Group {
+    pub(crate) namespace: String,
+    /// The name of the service in the mesh.
+    pub(crate) service: String,
+    /// The names of the ports besides the default one.
+    pub(crate) other_ports: Vec<String>,
+    pub(crate) selections: Vec<Selection>,
+}
+
+/// The registration of a pod.
+#[derive(Default)]
+pub(crate) struct Registration {
+    /// None while the pod does not run.
+    pub(crate) instances: Vec<Instance>,
+    /// `None` for a gateway.
+    pub(crate) group: Option<Group>,
+}
+
+/// The registration of a pod.
+///
+/// # Errors
+/// The pod must not be registered. Anybody can give a pod the label of the webhook, so its checks are repeated.
+pub(crate) fn register(
+    settings: &Settings,
+    cluster: &Cluster,
+    index: &ServiceIndex,
+    key: &Key,
+    pod: &Pod,
+) -> Result<Registration, String> {
+    let Some(place) = pod.place.as_ref().filter(|_| settings.watches(&key.namespace)) else {
+        return Ok(Registration::default());
+    };
+    let namespace = cluster.mesh_namespace(settings, &key.namespace);
+    let namespace = namespace
+        .ok_or("the pod has a proxy, but its namespace is not in the mesh: label the namespace, or restart the pod")?;
+    let workload = pod.workload.as_ref()?;
+    let name = workload.service(
+        settings,
+        namespace,
+        cluster.get(&SERVICE_ACCOUNT, &Key::new(&key.namespace, &workload.account)),
+    )?;
+    let services = index.selecting(&key.namespace, &pod.labels);
+    let mut meta = workload.meta.clone();
+    let own = [("k8s-namespace", &key.namespace), ("pod-name", &key.name), (POD_UID_META, &pod.uid)];
+    meta.extend(own.map(|(key, value)| (key.to_owned(), value.clone())));
+    let common = json!({"Service": name, "Address": place.address, "Tags": workload.tags, "Meta": meta});
+    let node = names::node(&settings.cluster, &place.node);
+    let instance = |id, service| Instance::new((&node, &place.node_address), id, service, pod.is_ready);
+    let proxy_id = names::proxy(&key.namespace, &key.name);
+    if let Some(gateway) = &workload.gateway {
+        let instances = vec![instance(proxy_id, self::gateway(common, gateway, place, &services))];
+        return Ok(Registration { instances, group: None });
+    }
+    let ports = Ports::of(workload, &name, &services);
+    let id = names::instance(&key.namespace, &key.name);
+    let mut sidecar = with_ports(common.clone(), &ports, workload.public_ports());
+    let selected = services.iter().map(|service| names::selected_by(&settings.cluster, &key.namespace, service.name()));
+    sidecar["Tags"] = workload.tags.iter().cloned().chain(selected).collect();
+    sidecar["Kind"] = json!("connect-proxy");
+    sidecar["Service"] = json!(format!("{name}-sidecar-proxy"));
+    sidecar["Proxy"] = proxy(workload, (&name, &id), &ports, &services);
+    let application = with_ports(common, &ports, ports.all.iter().map(|(_, number)| *number));
+    let selections = services.iter().map(|service| Selection::of(service, workload, &ports)).collect();
+    Ok(Registration {
+        instances: vec![instance(id, application), instance(proxy_id, sidecar)],
+        group: Some(Group { namespace: key.namespace.clone(), service: name, other_ports: ports.others(), selections }),
+    })
+}
+
+/// Gives an instance one of `numbers` for each port.
+fn with_ports(mut service: Value, ports: &Ports, mut numbers: impl Iterator<Item = u16>) -> Value {
+    if ports.all.len() <= 1 {
+        service["Port"] = json!(numbers.next().unwrap_or_default());
+    } else {
+        let port = |((name, own), number): (&(String, u16), u16)| json!({"Name": name, "Port": number, "Default": *own == ports.default});
+        service["Ports"] = ports.all.iter().zip(numbers).map(port).collect();
+    }
+    service
+}
+
+fn proxy(workload: &Workload, (name, id): (&str, &str), ports: &Ports, services: &[&Object]) -> Value {
+    // The callers of a headless Service connect to the addresses of its pods.
+    let is_dialed_directly = services.iter().any(|service| cluster_ip(service).is_none());
+    json!({
+        "DestinationServiceName": name,
+        "DestinationServiceID": id,
+        "LocalServiceAddress": "127.0.0.1",
+        // A sidecar has a public listener also if its application has no port. Nothing listens on this one.
+        "LocalServicePort": if ports.default == 0 { PUBLIC_PORT - 1 } else { ports.default },
+        "Mode": if workload.is_transparent { "transparent" } else { "direct" },
+        "TransparentProxy": {"DialedDirectly": is_dialed_directly && workload.is_transparent},
+        "Upstreams": workload.upstreams,
+        "Expose": {"Paths": workload.exposed_paths()},
+    })
+}
+
+fn gateway(mut service: Value, gateway: &Gateway, place: &Place, services: &[&Object]) -> Value {
+    service["Kind"] = json!(gateway.kind);
+    service["Port"] = json!(gateway.port);
+    let Some((source, port)) = &gateway.wan else { return service };
+    let address = match source {
+        WanAddress::Static(address) => Some(address.as_str()),
+        WanAddress::Node => Some(place.node_address.as_str()),
+        WanAddress::Service => services.first().and_then(|service| match service.spec["type"].as_str() {
+            Some("LoadBalancer") => load_balancer(service).next(),
+            Some("NodePort") => Some(place.node_address.as_str()),
+            _ => cluster_ip(service),
+        }),
+    };
+    if let Some(address) = address {
+        service["TaggedAddresses"] = json!({"wan": {"Address": address, "Port": port}});
+    }
+    service
+}

@@ -1,0 +1,176 @@
+//! Pods from their admission to their registration.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::annotations as keys;
+use super::injection::{Injection, Surroundings, inject};
+use super::registration::{Registration, register};
+use super::selection::ServiceIndex;
+use super::*;
+use crate::config::tests::{namespace, service};
+use crate::endpoints::Pods;
+use crate::kubernetes::Key;
+use crate::testing::{cluster_of, compare, object, pod, repository, settings};
+
+fn admit(pod: Object, namespace: &Value) -> Result<Injection, String> {
+    let namespace = serde_json::from_value(namespace.clone()).unwrap();
+    inject(pod, Surroundings { settings: &settings(), namespace: &namespace, account: None, controller_ca: "CA" })
+}
+
+fn annotated(annotations: &Value) -> Object {
+    let containers = json!([{"name": "app", "ports": [{"name": "http", "containerPort": 8080}]}]);
+    serde_json::from_value(json!({"metadata": {"annotations": annotations}, "spec": {"serviceAccountName": "web", "containers": containers}})).unwrap()
+}
+
+#[test]
+fn pods_get_their_containers_and_instances() {
+    for name in ["transparent", "envoy", "gateway"] {
+        let dir = repository().join("controlplane/k8s/testdata/injection");
+        let given = object(&std::fs::read_to_string(dir.join(format!("{name}.yaml"))).unwrap());
+        let Injection { pod: Some(mut injected), warnings } = admit(given, &namespace("shop")).unwrap() else {
+            panic!("{name}")
+        };
+        assert_eq!(admit(injected.clone(), &namespace("shop")).unwrap().pod.unwrap(), injected, "a pod gets one proxy");
+        let mut result = json!({"warnings": warnings, "metadata": injected.metadata, "spec": injected.spec});
+        (injected.spec["nodeName"], injected.status) =
+            (json!("n1"), json!({"hostIP": "10.0.0.1", "podIP": "10.1.0.1"}));
+        let (cluster, key) = (cluster_of(vec![namespace("shop")]), Key::new("shop", "a"));
+        let instances =
+            register(&settings(), &cluster, &ServiceIndex::default(), &key, &Pod::read(&injected)).unwrap().instances;
+        result["instances"] =
+            instances.iter().map(|instance| serde_json::from_str::<Value>(&instance.service).unwrap()).collect();
+        compare(&dir.join(format!("{name}.golden.yaml")), &serde_saphyr::to_string(&result).unwrap());
+    }
+}
+
+#[test]
+fn a_bad_annotation_is_refused_with_its_name() {
+    for (key, value) in [
+        (keys::INJECT, "enabled"),
+        (keys::SERVICE, "api"),
+        (keys::PORT, "https"),
+        (keys::PORT, "70000"),
+        (keys::UPSTREAMS, "db"),
+        (keys::UPSTREAMS, "db:0"),
+        (keys::UPSTREAMS, ":5432"),
+        (keys::UPSTREAMS, "db.svc.team.ns:5432"),
+        (keys::TRANSPARENT, "yes"),
+        (keys::EXCLUDE_INBOUND_PORTS, "1-5"),
+        (keys::EXCLUDE_OUTBOUND_CIDRS, "10.0.0.0/8 --remove"),
+        (keys::EXCLUDE_UIDS, "root"),
+        (keys::MEMORY_LIMIT, "64MB"),
+        (keys::CONCURRENCY, "0"),
+        (keys::PROXY, "nginx"),
+    ] {
+        let error = admit(annotated(&json!({key: value})), &namespace("shop")).unwrap_err();
+        assert!(error.starts_with(&format!("annotation {key}: ")), "{error}");
+    }
+    let error = admit(annotated(&json!({keys::UPSTREAMS: "db:http"})), &namespace("shop")).unwrap_err();
+    assert_eq!(error, "the upstream db and the application both use the port 8080: choose another one");
+}
+
+#[test]
+fn a_pod_that_would_bypass_its_proxy_or_never_be_ready_is_refused() {
+    let with = |field: &str, value: Value| {
+        let mut pod = annotated(&json!({}));
+        pod.spec["containers"][0][field] = value;
+        admit(pod, &namespace("shop")).unwrap_err()
+    };
+    let gateway =
+        object("{metadata: {labels: {weft.internal/gateway: mesh}}, spec: {serviceAccountName: a, containers: []}}");
+    assert_eq!(admit(gateway, &namespace("shop")).unwrap_err(), "expected a pod with containers");
+    assert!(with("securityContext", json!({"runAsUser": 5995})).contains("bypass the proxy"));
+    assert!(
+        with("readinessProbe", json!({"httpGet": {"port": 8443, "scheme": "HTTPS"}}))
+            .contains("add 8443 to the annotation")
+    );
+}
+
+#[test]
+fn the_namespace_and_the_pod_decide_whether_it_gets_a_proxy() {
+    let has_proxy = |pod: Object, namespace: &Value| admit(pod, namespace).unwrap().pod.is_some();
+    let (mut leaving, unlabelled) = (namespace("shop"), json!({"metadata": {"name": "shop"}}));
+    leaving["metadata"]["annotations"] = json!({keys::INJECT: "false"});
+    let wants = |value: &str| annotated(&json!({keys::INJECT: value}));
+    assert!(has_proxy(wants(""), &namespace("shop")) && has_proxy(wants(" True "), &leaving));
+    assert!(
+        !has_proxy(wants("false"), &namespace("shop"))
+            && !has_proxy(annotated(&json!({})), &leaving)
+            && !has_proxy(wants("true"), &unlabelled)
+    );
+    for (field, value) in [("hostNetwork", json!(true)), ("initContainers", json!([{"name": "linkerd-proxy"}]))] {
+        let mut pod = wants("true");
+        pod.spec[field] = value;
+        let injection = admit(pod, &namespace("shop")).unwrap();
+        assert!(injection.pod.is_none() && injection.warnings.len() == 1);
+    }
+}
+
+#[test]
+fn the_name_of_a_service_comes_from_the_account() {
+    let name = |account: &str, of_account: Value, of_pod: Value, has_acls: bool| {
+        let (mut pod, mut settings) = (annotated(&of_pod), settings());
+        pod.spec["serviceAccountName"] = json!(account);
+        settings.bootstrap_token = settings.bootstrap_token.filter(|_| has_acls);
+        let account = serde_json::from_value(json!({"metadata": {"annotations": of_account}})).unwrap();
+        Workload::read(&pod).unwrap().service(&settings, &Object::default(), Some(&account)).ok()
+    };
+    let (none, renamed, requested) = (json!({}), json!({keys::SERVICE_NAME: "shop"}), json!({keys::SERVICE: "shop"}));
+    assert_eq!(name("web", none.clone(), none.clone(), true).unwrap(), "web");
+    assert_eq!(name("web", renamed.clone(), requested.clone(), true).unwrap(), "shop");
+    assert_eq!(name("default", renamed, none.clone(), true).unwrap(), "shop");
+    assert_eq!(name("web", none.clone(), requested.clone(), false).unwrap(), "shop");
+    assert_eq!(name("default", none.clone(), none.clone(), false).unwrap(), "app");
+    for (account, of_pod) in
+        [("web", requested), ("default", none.clone()), ("consul", none.clone()), ("a.b", none.clone())]
+    {
+        assert_eq!(name(account, none.clone(), of_pod, true), None, "{account}");
+    }
+}
+
+/// Following each change gives the same registrations and groups as reading the last cluster alone.
+#[test]
+fn the_result_does_not_depend_on_the_way_to_a_cluster() {
+    use rand::{RngExt as _, SeedableRng as _};
+    let seed = std::env::var("WEFT_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
+    let (settings, mut random) = (settings(), rand::rngs::StdRng::seed_from_u64(seed));
+    let follow = |pods: &mut Pods, instances: &mut BTreeMap<_, _>, objects: &BTreeMap<_, Value>| {
+        pods.update(
+            &settings,
+            cluster_of(objects.values().cloned().collect()),
+            |key, Registration { instances: own, .. }| {
+                if own.is_empty() {
+                    instances.remove(key)
+                } else {
+                    instances.insert(key.clone(), own)
+                };
+            },
+        );
+    };
+    let (mut objects, mut pods, mut instances) = (BTreeMap::new(), Pods::default(), BTreeMap::new());
+    for _ in 0..300 {
+        let [space, name, app] = [["a", "b"], ["x", "y"], ["x", "y"]].map(|choices| choices[random.random_range(0..2)]);
+        let object = match random.random_range(0..6) {
+            0 => namespace(space),
+            1 => service(space, name, &json!({"app": app})),
+            2 => {
+                json!({"kind": "ServiceAccount", "metadata": {"namespace": space, "name": name, "annotations": {keys::SERVICE_NAME: app}}})
+            }
+            _ => pod(space, &random.random_range(0..4).to_string(), name, &json!({"app": app})),
+        };
+
+        let key =
+            [&object["kind"], &object["metadata"]["namespace"], &object["metadata"]["name"]].map(Value::to_string);
+        if random.random_bool(0.25) {
+            objects.remove(&key)
+        } else {
+            objects.insert(key, object)
+        };
+        follow(&mut pods, &mut instances, &objects);
+        let (mut fresh, mut expected) = (Pods::default(), BTreeMap::new());
+        follow(&mut fresh, &mut expected, &objects);
+        assert!(instances == expected && pods.groups.keys().eq(fresh.groups.keys()), "WEFT_SEED={seed}");
+    }
+}

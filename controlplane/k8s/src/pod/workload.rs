@@ -1,0 +1,249 @@
+//! What a pod is to the mesh: its service, its ports and its upstreams. The webhook and the controller read the same
+//! value from a pod, so a pod that the webhook has admitted can be registered.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZero;
+
+use serde_json::Value;
+use weft_model::catalog::{ExposePath, ServiceKind, TransparentProxy, Upstream};
+
+use super::annotations::{self, Annotations, expected};
+use super::{ADMIN_PORT, PUBLIC_PORT, READY_PORT, upstreams};
+use crate::kubernetes::{Labels, Object, items, text};
+use crate::names::{GATEWAY_LABEL, is_label};
+use crate::settings::{Settings, may_use};
+
+/// The most ports of a service instance.
+const PORTS_MAX: usize = 32;
+const METRICS_PORT: u16 = 20200;
+const GATEWAY_PORT: u16 = 8443;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Workload {
+    /// `None` for an application with a sidecar.
+    pub(crate) gateway: Option<Gateway>,
+    pub(crate) account: String,
+    /// The name in the annotation `connect-service`.
+    requested_name: Option<String>,
+    /// The name of a pod that has neither a service account of its own nor that annotation.
+    fallback_name: String,
+    pub(crate) declared_ports: ContainerPorts,
+    /// The names and numbers of the application's ports in the mesh. Each has the sidecar's port at its position.
+    pub(crate) ports: Vec<(String, u16)>,
+    /// Whether the annotation `connect-service-port` has chosen the ports.
+    pub(crate) has_chosen_ports: bool,
+    pub(crate) upstreams: Vec<Upstream>,
+    pub(crate) tags: Vec<String>,
+    pub(crate) meta: Labels,
+    pub(crate) is_transparent: bool,
+    /// The paths of probes that the sidecar forwards without mutual TLS.
+    pub(crate) probes: Vec<ExposePath>,
+    /// The port at which the sidecar serves its metrics.
+    pub(crate) metrics_port: Option<u16>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Gateway {
+    pub(crate) kind: ServiceKind,
+    pub(crate) port: u16,
+    /// Where other datacenters reach the gateway; `None` for its own address.
+    pub(crate) wan: Option<(WanAddress, u16)>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum WanAddress {
+    /// The address of the Service that selects the pod.
+    Service,
+    Node,
+    Static(String),
+}
+
+/// The TCP ports that containers declare, in their order. A port without a name has an empty one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ContainerPorts(Vec<(String, u16)>);
+
+impl ContainerPorts {
+    pub(crate) fn of<'a>(containers: impl IntoIterator<Item = &'a Value>) -> Self {
+        let ports = containers.into_iter().flat_map(|container| items(&container["ports"]));
+        let tcp = ports.filter(|port| matches!(text(&port["protocol"]), "" | "TCP"));
+        Self(
+            tcp.filter_map(|port| Some((text(&port["name"]).to_owned(), port_number(&port["containerPort"])?)))
+                .collect(),
+        )
+    }
+
+    /// The port that a text gives by its number or by its name.
+    pub(crate) fn number(&self, text: &str) -> Option<u16> {
+        let named = || self.0.iter().find(|(name, _)| name == text && !name.is_empty()).map(|(_, number)| *number);
+        text.parse().ok().map(NonZero::get).or_else(named)
+    }
+
+    /// The port that a field such as `targetPort` gives by its number or by its name.
+    pub(crate) fn resolve(&self, port: &Value) -> Option<u16> {
+        port_number(port).or_else(|| self.number(port.as_str()?))
+    }
+
+    /// The name of a port in the catalog.
+    fn name(&self, number: u16) -> String {
+        let named = self.0.iter().find(|(name, found)| *found == number && !name.is_empty());
+        named.map_or_else(|| number.to_string(), |(name, _)| name.clone())
+    }
+}
+
+pub(crate) fn port_number(value: &Value) -> Option<u16> {
+    value.as_u64().and_then(|number| u16::try_from(number).ok()).filter(|number| *number != 0)
+}
+
+/// The containers that run as long as the pod: the ordinary ones, and sidecars.
+pub(super) fn running_containers(spec: &Value) -> impl Iterator<Item = &Value> {
+    let sidecars = items(&spec["initContainers"]).iter().filter(|container| container["restartPolicy"] == "Always");
+    items(&spec["containers"]).iter().chain(sidecars)
+}
+
+impl Workload {
+    pub(crate) fn read(pod: &Object) -> Result<Self, String> {
+        let annotations = Annotations(pod.annotations());
+        let declared_ports = ContainerPorts::of(running_containers(&pod.spec));
+        let chosen = annotations.list(annotations::PORT).map(|port| {
+            let what = "the number of a port, or the name of a container's port";
+            declared_ports.number(port).ok_or_else(|| expected(annotations::PORT, what, port))
+        });
+        let chosen = chosen.collect::<Result<Vec<_>, _>>()?;
+        let numbers =
+            if chosen.is_empty() { declared_ports.0.iter().map(|port| port.1).collect() } else { chosen.clone() };
+        let (mut names, mut seen, mut ports) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+        for number in numbers.into_iter().filter(|number| seen.insert(*number)) {
+            // Two containers can give their ports the same name.
+            let name = Some(declared_ports.name(number)).filter(|name| names.insert(name.clone()));
+            ports.push((name.unwrap_or_else(|| number.to_string()), number));
+        }
+        if ports.len() > PORTS_MAX {
+            return Err(format!(
+                "the pod has more than {PORTS_MAX} ports: choose some with the annotation {}",
+                annotations::PORT
+            ));
+        }
+        let probes = annotations.text(annotations::EXPOSED_PATHS).map_or(Ok(Vec::new()), serde_json::from_str);
+        let metrics_port = annotations.number(annotations::METRICS_PORT, "a port")?.map_or(METRICS_PORT, NonZero::get);
+        let fallback_name = pod.label("app.kubernetes.io/name").or_else(|| pod.label("app"));
+        Ok(Self {
+            gateway: pod
+                .label(GATEWAY_LABEL)
+                .map(|kind| Gateway::read(kind, chosen.first(), annotations))
+                .transpose()?,
+            account: pod.spec["serviceAccountName"].as_str().unwrap_or("default").to_owned(),
+            requested_name: annotations.text(annotations::SERVICE).map(str::to_owned),
+            fallback_name: fallback_name.unwrap_or_else(|| text(&pod.spec["containers"][0]["name"])).to_owned(),
+            upstreams: upstreams::read(annotations, &declared_ports)?,
+            declared_ports,
+            ports,
+            has_chosen_ports: !chosen.is_empty(),
+            tags: annotations.tags(),
+            meta: annotations.meta(),
+            is_transparent: annotations.switch(annotations::TRANSPARENT)?.unwrap_or_default(),
+            probes: probes.map_err(|error| format!("annotation {}: {error}", annotations::EXPOSED_PATHS))?,
+            metrics_port: annotations.switch(annotations::METRICS)?.unwrap_or_default().then_some(metrics_port),
+        })
+    }
+
+    /// The name of the pod's service, which is its identity in the mesh. `account` is its service account, if that exists.
+    pub(crate) fn service(
+        &self,
+        settings: &Settings,
+        namespace: &Object,
+        account: Option<&Object>,
+    ) -> Result<String, String> {
+        let annotated = account.and_then(|account| Annotations(account.annotations()).text(annotations::SERVICE_NAME));
+        let of_account = annotated.or_else(|| Some(self.account.as_str()).filter(|name| *name != "default"));
+        let name = match (self.requested_name.as_deref(), of_account, settings.bootstrap_token.is_some()) {
+            (_, None, true) => {
+                return Err(
+                    "the service account of a pod is its identity in the mesh, and all pods share the account \
+                            \"default\": create an account with the name of the service, and set serviceAccountName"
+                        .to_owned(),
+                );
+            }
+            (Some(requested), Some(own), true) if requested != own => {
+                return Err(format!(
+                    "annotation {}: the service account {} runs the service {own:?}, not {requested:?}: use another account, \
+                     or give it the annotation {}",
+                    annotations::SERVICE,
+                    self.account,
+                    annotations::SERVICE_NAME
+                ));
+            }
+            (requested, own, _) => requested.or(own).unwrap_or(&self.fallback_name),
+        };
+        if !is_label(name) || name == "consul" {
+            return Err(format!(
+                "{name:?} cannot be the name of a service: expected a letter and up to 62 letters, digits and '-' in lower case, and not \
+                 \"consul\". Give the service account the annotation {}",
+                annotations::SERVICE_NAME
+            ));
+        }
+        may_use(namespace, name).map(|()| name.to_owned())
+    }
+
+    /// The ports of the sidecar for the ports of the application, in their order. There is at least one.
+    pub(crate) fn public_ports(&self) -> impl Iterator<Item = u16> + use<> {
+        (PUBLIC_PORT..).take(self.ports.len().max(1))
+    }
+
+    /// The paths that the sidecar serves without mutual TLS.
+    pub(crate) fn exposed_paths(&self) -> Vec<ExposePath> {
+        let of_admin = |listener_port, path: &str| ExposePath {
+            listener_port,
+            path: path.to_owned(),
+            local_path_port: ADMIN_PORT,
+            protocol: "http".to_owned(),
+            parsed_from_check: false,
+        };
+        let metrics = self.metrics_port.map(|port| of_admin(port, "/stats/prometheus"));
+        [of_admin(READY_PORT, "/ready")].into_iter().chain(metrics).chain(self.probes.iter().cloned()).collect()
+    }
+
+    /// Checks that the application, its upstreams and the sidecar use different ports.
+    pub(super) fn check_ports(&self) -> Result<(), String> {
+        let exposed = self.exposed_paths().into_iter().map(|path| path.listener_port);
+        let of_sidecar = self.public_ports().chain(exposed).chain([ADMIN_PORT, TransparentProxy::PORT]);
+        let of_upstreams =
+            self.upstreams.iter().map(|it| (it.local_bind_port, format!("the upstream {}", it.destination_name)));
+        let of_application = self.ports.iter().map(|(_, port)| (*port, "the application".to_owned()));
+        let mut users = BTreeMap::new();
+        for (port, user) in
+            of_sidecar.map(|port| (port, "the sidecar".to_owned())).chain(of_application).chain(of_upstreams)
+        {
+            if let Some(other) = users.insert(port, user.clone()) {
+                return Err(format!("{user} and {other} both use the port {port}: choose another one"));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Gateway {
+    fn read(label: &str, port: Option<&u16>, annotations: Annotations<'_>) -> Result<Self, String> {
+        let (kind, default_port) = match label {
+            "mesh" => (ServiceKind::MeshGateway, GATEWAY_PORT),
+            "terminating" => (ServiceKind::TerminatingGateway, GATEWAY_PORT),
+            "api" => (ServiceKind::ApiGateway, READY_PORT),
+            "ingress" => (ServiceKind::IngressGateway, READY_PORT),
+            _ => {
+                return Err(format!(
+                    "label {GATEWAY_LABEL}: expected api, ingress, mesh or terminating, found {label:?}"
+                ));
+            }
+        };
+        let port = port.copied().unwrap_or(default_port);
+        let address = match (annotations.text(annotations::WAN_SOURCE), annotations.text(annotations::WAN_STATIC)) {
+            (None, _) => None,
+            (Some("Service"), _) => Some(WanAddress::Service),
+            (Some("NodeIP"), _) => Some(WanAddress::Node),
+            (Some("Static"), Some(address)) => Some(WanAddress::Static(address.to_owned())),
+            (Some("Static"), None) => return Err(expected(annotations::WAN_STATIC, "an address", "")),
+            (Some(other), _) => return Err(expected(annotations::WAN_SOURCE, "Service, NodeIP or Static", other)),
+        };
+        let wan_port = annotations.number(annotations::WAN_PORT, "a port")?.map_or(port, NonZero::get);
+        Ok(Self { kind, port, wan: address.map(|address| (address, wan_port)) })
+    }
+}

@@ -1,0 +1,109 @@
+//! The client of the REST API of weft's servers.
+
+use std::sync::Arc;
+
+use http::{Method, StatusCode};
+use parking_lot::Mutex;
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::Value;
+use weft_model::secret::Secret;
+
+use crate::http::{Error, Http, Request, encode, unless};
+use crate::settings::Settings;
+
+/// A client of the servers, which changes to the next address when one does not answer. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Servers {
+    connect: Arc<dyn Fn(usize) -> Result<Http, Error> + Send + Sync>,
+    /// The number of changes of the address, and the client of the current one.
+    current: Arc<Mutex<(usize, Http)>>,
+    token: Option<Secret>,
+}
+
+/// An operation that a transaction has refused.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Refusal {
+    pub(crate) op_index: usize,
+    pub(crate) what: String,
+}
+
+impl Servers {
+    pub(crate) fn new(settings: &Settings, ca: Option<&str>) -> Result<Self, Error> {
+        let (name, ca) = (settings.tls.as_ref().map(|tls| tls.server_name.clone()), ca.map(str::to_owned));
+        let urls = settings.server_urls(settings.servers.http_port);
+        let connect = move |number: usize| {
+            let url = urls.iter().cycle().nth(number % urls.len().max(1));
+            Http::of(url.map_or("", String::as_str), ca.as_deref(), name.as_deref())
+        };
+        Ok(Self { current: Arc::new(Mutex::new((0, connect(0)?))), connect: Arc::new(connect), token: None })
+    }
+
+    pub(crate) fn with_token(&self, token: Option<Secret>) -> Self {
+        Self { token, ..self.clone() }
+    }
+
+    pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
+        self.send(&Method::GET, path, b"").await
+    }
+
+    pub(crate) async fn put<T: DeserializeOwned>(&self, path: &str, body: &Value) -> Result<T, Error> {
+        self.send(&Method::PUT, path, body.to_string().as_bytes()).await
+    }
+
+    /// The JSON value of a key of the key/value store. `None` if the key does not exist.
+    pub(crate) async fn value<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, Error> {
+        unless(StatusCode::NOT_FOUND, self.get(&format!("/v1/kv/{key}?raw")).await)
+    }
+
+    /// Deletes an ACL token if it exists.
+    pub(crate) async fn delete_token(&self, accessor: &str) -> Result<(), Error> {
+        match self.send::<IgnoredAny>(&Method::DELETE, &format!("/v1/acl/token/{}", encode(accessor)), b"").await {
+            Err(Error::Status { status: StatusCode::NOT_FOUND, .. }) | Ok(_) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Runs a transaction of operations in JSON. Returns its results, or the operations that made it fail.
+    pub(crate) async fn transact<T: DeserializeOwned>(
+        &self,
+        operations: &[&str],
+        note: &str,
+    ) -> Result<Result<T, Vec<Refusal>>, Error> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct Failed {
+            errors: Vec<Refusal>,
+        }
+        let (path, body) = (format!("/v1/txn?note={}", encode(note)), format!("[{}]", operations.join(",")));
+        match self.send(&Method::PUT, &path, body.as_bytes()).await {
+            Ok(results) => Ok(Ok(results)),
+            Err(error) => match &error {
+                Error::Status { status: StatusCode::CONFLICT, text, .. } => {
+                    serde_json::from_str(text).map(|failed: Failed| Err(failed.errors)).map_err(|_| error.clone())
+                }
+                Error::Status { .. } | Error::Unreachable(_) | Error::Invalid(_) => Err(error),
+            },
+        }
+    }
+
+    async fn send<T: DeserializeOwned>(&self, method: &Method, path: &str, body: &[u8]) -> Result<T, Error> {
+        let (number, client) = self.current.lock().clone();
+        let request = Request { token: self.token.as_ref().map(Secret::reveal), ..Request::new(method, path, body) };
+        let outcome = client.send(request).await;
+        // A server that is cut off from the others answers that it has no leader.
+        let is_cut_off = |text: &str| text.contains("No cluster leader");
+        if matches!(&outcome, Err(Error::Unreachable(_)))
+            || matches!(&outcome, Err(Error::Status { text, .. }) if is_cut_off(text))
+        {
+            // With one address for all servers, a new client has new connections, which may reach another server.
+            let next = (self.connect)(number + 1)?;
+            let mut current = self.current.lock();
+            if current.0 == number {
+                *current = (number + 1, next);
+            }
+        }
+        outcome
+    }
+}

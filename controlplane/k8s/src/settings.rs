@@ -1,0 +1,198 @@
+//! The settings of the controller, which the chart writes from its values into a ConfigMap.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::http::Error;
+use crate::kubernetes::{Key, Object, selects};
+use crate::names::SERVICES_ANNOTATION;
+
+/// The settings of one installation.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Settings {
+    /// The prefix of the names of the installation's objects.
+    pub(crate) name: String,
+    pub(crate) namespace: String,
+    /// The name that tells this cluster from others in the datacenter.
+    pub(crate) cluster: String,
+    pub(crate) datacenter: String,
+    pub(crate) image: String,
+    pub(crate) envoy_image: String,
+    pub(crate) image_pull_policy: Option<String>,
+    pub(crate) servers: ServerSettings,
+    /// `None` if no agents run in the cluster.
+    pub(crate) join_secret: Option<SecretKey>,
+    pub(crate) tls: Option<TlsSettings>,
+    /// The management token. `None` without ACLs.
+    pub(crate) bootstrap_token: Option<SecretKey>,
+    /// The agents that need a token: `dns` and `client`.
+    pub(crate) agent_tokens: Vec<String>,
+    pub(crate) inject: InjectSettings,
+    pub(crate) gateways: GatewaySettings,
+    pub(crate) sync: SyncSettings,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct ServerSettings {
+    pub(crate) hosts: Vec<String>,
+    pub(crate) http_port: u16,
+    pub(crate) grpc_port: u16,
+    /// The number of servers in this cluster.
+    pub(crate) replicas: u32,
+}
+
+/// A key of a Secret in the installation's namespace.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct SecretKey {
+    pub(crate) name: String,
+    pub(crate) key: String,
+    /// Whether the controller creates the Secret if it is missing.
+    pub(crate) generate: bool,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct TlsSettings {
+    pub(crate) server_name: String,
+    pub(crate) ca_cert: SecretKey,
+    /// `None` if the controller does not have the CA's key, or has generated the CA.
+    pub(crate) ca_key: Option<SecretKey>,
+    /// The certificates that the controller issues and renews.
+    pub(crate) certificates: Vec<CertificateSettings>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct CertificateSettings {
+    pub(crate) secret: String,
+    /// Host names and IP addresses.
+    pub(crate) names: Vec<String>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct InjectSettings {
+    pub(crate) enabled: bool,
+    pub(crate) namespace_selector: LabelSelector,
+    pub(crate) namespaces: Namespaces,
+    /// The default values of the annotations of pods.
+    pub(crate) defaults: std::collections::BTreeMap<String, String>,
+    pub(crate) init_resources: Value,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct GatewaySettings {
+    pub(crate) enabled: bool,
+    pub(crate) service_type: String,
+    pub(crate) replicas: u32,
+    pub(crate) resources: Value,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct SyncSettings {
+    pub(crate) to_catalog: bool,
+    pub(crate) to_kubernetes: bool,
+    /// Whether Services without the annotation `service-sync` are copied.
+    pub(crate) default: bool,
+    pub(crate) namespaces: Namespaces,
+    pub(crate) cluster_ip_services: bool,
+    pub(crate) node_port_addresses: NodePortAddresses,
+    pub(crate) adds_namespace_suffix: bool,
+    pub(crate) catalog_prefix: String,
+    pub(crate) kubernetes_prefix: String,
+    pub(crate) tag: String,
+    pub(crate) write_namespace: String,
+    /// The domain of weft's DNS.
+    pub(crate) domain: String,
+}
+
+/// The address of a node under which a NodePort Service is registered.
+#[derive(Clone, Copy, Debug, Deserialize)]
+pub(crate) enum NodePortAddresses {
+    ExternalOnly,
+    ExternalFirst,
+    InternalOnly,
+}
+
+/// Namespaces by name; `*` stands for all. `deny` wins.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Namespaces {
+    allow: Vec<String>,
+    deny: Vec<String>,
+}
+
+impl Namespaces {
+    pub(crate) fn contains(&self, namespace: &str) -> bool {
+        let lists = |names: &[String]| names.iter().any(|name| name == "*" || name == namespace);
+        lists(&self.allow) && !lists(&self.deny)
+    }
+}
+
+impl Settings {
+    /// Decodes the settings.
+    ///
+    /// # Errors
+    /// The text is not what this version of the chart writes.
+    pub fn parse(text: &str) -> Result<Self, Error> {
+        serde_json::from_str(text)
+            .map_err(|error| Error::Invalid(format!("{error}; the chart and the image must have the same version")))
+    }
+
+    /// The object of the installation with this suffix.
+    pub(crate) fn own(&self, suffix: &str) -> Key {
+        Key::new(&self.namespace, &format!("{}-{suffix}", self.name))
+    }
+
+    /// The host name of the controller's Service.
+    pub(crate) fn controller_host(&self) -> String {
+        format!("{}-controller.{}.svc", self.name, self.namespace)
+    }
+
+    /// The name that tells this cluster from all others in a federation, whose config entries all datacenters share.
+    pub(crate) fn owner(&self) -> String {
+        format!("{}_{}", self.cluster, self.datacenter)
+    }
+
+    /// The URLs of a port of the servers.
+    pub(crate) fn server_urls(&self, port: u16) -> Vec<String> {
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        let url = |host: &String| match host.contains(':') {
+            true => format!("{scheme}://[{host}]:{port}"),
+            false => format!("{scheme}://{host}:{port}"),
+        };
+        self.servers.hosts.iter().map(url).collect()
+    }
+
+    /// Whether the controller looks at the objects of a namespace at all.
+    pub(crate) fn watches(&self, namespace: &str) -> bool {
+        self.inject.enabled && (namespace == self.namespace || self.inject.namespaces.contains(namespace))
+    }
+
+    /// Whether the pods and resources of a namespace belong to the mesh.
+    pub(crate) fn is_in_mesh(&self, namespace: &Object) -> bool {
+        let is_selected = || selects(&self.inject.namespace_selector, namespace.labels());
+        self.watches(namespace.name()) && (namespace.name() == self.namespace || is_selected())
+    }
+}
+
+/// Checks that a namespace may register and configure the service with this name.
+pub(crate) fn may_use(namespace: &Object, service: &str) -> Result<(), String> {
+    let Some(patterns) = namespace.annotation(SERVICES_ANNOTATION) else { return Ok(()) };
+    // The catalog ignores the case of names.
+    let (name, patterns) = (service.to_lowercase(), patterns.to_lowercase());
+    let fits = |pattern: &str| pattern.strip_suffix('*').map_or(pattern == name, |prefix| name.starts_with(prefix));
+    if patterns.split(',').map(str::trim).any(fits) {
+        return Ok(());
+    }
+    let namespace = namespace.name();
+    Err(format!(
+        "the namespace {namespace} may not use the name {service:?}: add it to its annotation {SERVICES_ANNOTATION}"
+    ))
+}

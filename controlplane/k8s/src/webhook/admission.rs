@@ -1,0 +1,93 @@
+//! Answers the admission reviews of the API server.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::config::kinds::CUSTOM_KINDS;
+use crate::controller::Context;
+use crate::kubernetes::resource::{NAMESPACE, SERVICE_ACCOUNT};
+use crate::kubernetes::{Key, Object};
+use crate::pod::injection::{Injection, Surroundings, inject};
+
+#[derive(Deserialize)]
+pub(super) struct Review {
+    request: ReviewRequest,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ReviewRequest {
+    uid: String,
+    kind: Value,
+    namespace: String,
+    object: Option<Object>,
+}
+
+/// Puts a proxy into a new pod, or refuses a pod that could not work with one.
+pub(super) async fn mutate(context: &Context, Review { request }: Review) -> Value {
+    let pod = request.object.unwrap_or_default();
+    // kubectl's copy of the pod is in the annotations of the request, but not in these.
+    let (annotations, labels) = (pod.metadata.annotations.clone(), pod.metadata.labels.clone());
+    let response = injection(context, &request.namespace, pod).await.map(|Injection { pod, warnings }| {
+        let Some(pod) = pod else { return json!({"warnings": warnings}) };
+        let lists =
+            ["initContainers", "containers", "volumes"].map(|list| add(format!("/spec/{list}"), &pod.spec[list]));
+        let mut patch = lists.to_vec();
+        for (field, before, after) in
+            [("annotations", annotations, pod.annotations()), ("labels", labels, pod.labels())]
+        {
+            let Some(before) = before else {
+                patch.push(add(format!("/metadata/{field}"), &json!(after)));
+                continue;
+            };
+            let path = |key: &str| format!("/metadata/{field}/{}", key.replace('~', "~0").replace('/', "~1"));
+            let changed = after.iter().filter(|(key, value)| before.get(*key) != Some(value));
+            patch.extend(changed.map(|(key, value)| add(path(key), &json!(value))));
+            patch.extend(
+                before
+                    .keys()
+                    .filter(|key| !after.contains_key(*key))
+                    .map(|key| json!({"op": "remove", "path": path(key)})),
+            );
+        }
+        json!({"warnings": warnings, "patchType": "JSONPatch", "patch": STANDARD.encode(json!(patch).to_string())})
+    });
+    reviewed(&request.uid, response)
+}
+
+fn add(path: String, value: &Value) -> Value {
+    json!({"op": "add", "path": path, "value": value})
+}
+
+async fn injection(context: &Context, namespace: &str, pod: Object) -> Result<Injection, String> {
+    // The objects are read for each pod: a namespace often gets its label just before its first pod.
+    let keys =
+        (Key::new("", namespace), Key::new(namespace, pod.spec["serviceAccountName"].as_str().unwrap_or("default")));
+    let read = tokio::try_join!(
+        context.kubernetes.get(&NAMESPACE, &keys.0),
+        context.kubernetes.get(&SERVICE_ACCOUNT, &keys.1)
+    );
+    let (found, account) = read.map_err(|error| error.to_string())?;
+    let namespace = found.ok_or_else(|| format!("the namespace {namespace} does not exist"))?;
+    let controller_ca = &context.authority.certificate;
+    inject(
+        pod,
+        Surroundings { settings: &context.settings, namespace: &namespace, account: account.as_ref(), controller_ca },
+    )
+}
+
+/// Refuses a resource that is no valid config entry.
+pub(super) fn validate(Review { request }: Review) -> Value {
+    let kind = CUSTOM_KINDS.iter().find(|kind| request.kind["kind"] == kind.resource.kind);
+    let checked = kind.zip(request.object).map(|(kind, object)| kind.entry(&object)).transpose();
+    reviewed(&request.uid, checked.map(|_| json!({})))
+}
+
+fn reviewed(uid: &str, outcome: Result<Value, String>) -> Value {
+    let is_allowed = outcome.is_ok();
+    let mut response = outcome.unwrap_or_else(|message| json!({"status": {"code": 400, "message": message}}));
+    (response["uid"], response["allowed"]) = (json!(uid), json!(is_allowed));
+    json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response})
+}

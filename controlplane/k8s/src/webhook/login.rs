@@ -1,0 +1,156 @@
+//! The login of a pod, on both sides: the pod proves with a token of its service account which pod it is, and gets an ACL
+//! token for its service when the controller has registered it.
+
+use std::time::Duration;
+
+use http::{Method, StatusCode};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+use weft_model::catalog::ServiceKind;
+use weft_model::secret::Secret;
+
+use super::Refusal;
+use crate::controller::Context;
+use crate::http::{Error, Http, Request, encode};
+use crate::kubernetes::resource::{NAMESPACE, POD, SERVICE_ACCOUNT, TOKEN_REVIEW};
+use crate::kubernetes::{Key, items, text};
+use crate::names::{self, POD_UID_META};
+use crate::pod::Pod;
+use crate::settings::{Settings, may_use};
+
+/// The audience of the tokens with which pods log in. The API server accepts no token with this audience.
+pub(crate) const AUDIENCE: &str = "weft";
+
+/// The file in which a pod keeps the ACL token of its proxy.
+pub const TOKEN_FILE: &str = "token";
+/// The file in which a pod keeps the CA of the servers.
+pub const CA_FILE: &str = "ca.pem";
+/// The file in which a pod keeps Envoy's bootstrap configuration.
+pub const BOOTSTRAP_FILE: &str = "bootstrap.json";
+
+/// The time after which a login fails, so that Kubernetes shows the reason and starts the container again.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// What a proxy needs to connect to the servers.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Credentials {
+    /// Empty without ACLs.
+    pub token: Secret,
+    /// The CA of the servers in PEM; empty without TLS.
+    pub ca: String,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Login {
+    bearer_token: Secret,
+}
+
+/// The description of a pod's token. With an empty pod, it is the start of the descriptions of all such tokens.
+pub(crate) fn token_description(settings: &Settings, pod: &str) -> String {
+    format!("proxy in the Kubernetes cluster {}, of the pod {pod}", settings.cluster)
+}
+
+/// Logs in with the controller at `url`, after waiting for the pod's registration.
+///
+/// # Errors
+/// The controller has refused the token, or the pod was not registered within a minute.
+pub async fn log_in(url: &str, ca: &str, bearer_token: Secret) -> Result<Credentials, Error> {
+    let controller = Http::of(url, Some(ca), None)?;
+    let body = json!(Login { bearer_token }).to_string();
+    let (end, mut pause) = (Instant::now() + LOGIN_TIMEOUT, Duration::from_millis(100));
+    loop {
+        match controller.send(Request::new(&Method::POST, "/login", body.as_bytes())).await {
+            Err(error) if !error.is(StatusCode::FORBIDDEN) && Instant::now() < end => sleep(pause).await,
+            outcome => return outcome,
+        }
+        pause = pause.mul_f64(1.3).min(Duration::from_secs(3));
+    }
+}
+
+pub(super) async fn answer(context: &Context, body: &[u8]) -> Result<Value, Refusal> {
+    // The error of the decoder could quote the token.
+    let login: Login =
+        serde_json::from_slice(body).map_err(|_| (StatusCode::BAD_REQUEST, "expected bearerToken".to_owned()))?;
+    let unavailable = |error: Error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string());
+    let (pod, uid) = identify(context, &login.bearer_token)
+        .await
+        .map_err(unavailable)?
+        .map_err(|why| (StatusCode::FORBIDDEN, why))?;
+    let services = identities(context, &pod, &uid).await.map_err(unavailable)?;
+    let services =
+        services.map_err(|why| (StatusCode::SERVICE_UNAVAILABLE, format!("the pod {pod} is not registered: {why}")))?;
+    let mut token = Secret::default();
+    if context.settings.bootstrap_token.is_some() {
+        let identities: Vec<_> = services.iter().map(|name| json!({"ServiceName": name})).collect();
+        // With the UID of the pod as its accessor ID, a pod has one token at a time.
+        let description = token_description(&context.settings, &pod.to_string());
+        let wanted =
+            json!({"AccessorID": uid, "Description": description, "Local": true, "ServiceIdentities": identities});
+        context.servers.delete_token(&uid).await.map_err(unavailable)?;
+        token = text(&context.servers.put::<Value>("/v1/acl/token", &wanted).await.map_err(unavailable)?["SecretID"])
+            .into();
+    }
+    Ok(json!(Credentials { token, ca: context.servers_ca.as_deref().unwrap_or_default().to_owned() }))
+}
+
+/// The name and the UID of the pod for which a token was issued, or why the token is refused.
+async fn identify(context: &Context, token: &Secret) -> Result<Result<(Key, String), String>, Error> {
+    let review = json!({"spec": {"token": token, "audiences": [AUDIENCE]}});
+    let status = context.kubernetes.create(&TOKEN_REVIEW, "", review).await?.status;
+    if status["authenticated"] != true || !items(&status["audiences"]).contains(&json!(AUDIENCE)) {
+        return Ok(Err(format!("expected a valid token of a service account with the audience {AUDIENCE:?}")));
+    }
+    let extra = |key: &str| status["user"]["extra"][format!("authentication.kubernetes.io/{key}")][0].as_str();
+    let account =
+        text(&status["user"]["username"]).strip_prefix("system:serviceaccount:").and_then(|rest| rest.split_once(':'));
+    Ok(match (account, extra("pod-name"), extra("pod-uid")) {
+        (Some((namespace, _)), Some(pod), Some(uid)) => Ok((Key::new(namespace, pod), uid.to_owned())),
+        _ => Err("expected a token that is bound to a pod".to_owned()),
+    })
+}
+
+/// The services whose identities a pod gets once the catalog has its proxy, or why it gets none yet. The names come from
+/// Kubernetes: with its token, a pod could change its own registration.
+async fn identities(context: &Context, key: &Key, uid: &str) -> Result<Result<Vec<String>, String>, Error> {
+    let Context { settings, kubernetes, servers, .. } = context;
+    let pod = kubernetes.get(&POD, key).await?.filter(|pod| pod.uid() == uid).map(|pod| Pod::read(&pod));
+    let Some(Pod { place: Some(place), workload: Ok(workload), .. }) = pod else {
+        return Ok(Err("it has no address, or an invalid annotation: see \"kubectl describe pod\"".to_owned()));
+    };
+    let namespace = kubernetes.get(&NAMESPACE, &Key::new("", &key.namespace)).await?;
+    let Some(namespace) = namespace.filter(|namespace| settings.is_in_mesh(namespace)) else {
+        return Ok(Err("its namespace is not in the mesh".to_owned()));
+    };
+    let account = kubernetes.get(&SERVICE_ACCOUNT, &Key::new(&key.namespace, &workload.account)).await?;
+    let service = match workload.service(settings, &namespace, account.as_ref()) {
+        Ok(service) => service,
+        Err(why) => return Ok(Err(why)),
+    };
+    let (node, filter) = (
+        names::node(&settings.cluster, &place.node),
+        format!("ID == {}", json!(names::proxy(&key.namespace, &key.name))),
+    );
+    let found: Value =
+        servers.get(&format!("/v1/catalog/node-services/{}?filter={}", encode(&node), encode(&filter))).await?;
+    if found["Services"][0]["Meta"][POD_UID_META] != uid {
+        return Ok(Err("\"kubectl describe pod\" and \"weft k8s check\" show the reason".to_owned()));
+    }
+    let is_terminating = workload.gateway.is_some_and(|gateway| gateway.kind == ServiceKind::TerminatingGateway);
+    let linked = if is_terminating { linked_services(context, &service).await? } else { Vec::new() };
+    Ok(Ok(std::iter::once(service)
+        .chain(linked.into_iter().filter(|name| may_use(&namespace, name).is_ok()))
+        .collect()))
+}
+
+/// The services whose certificates a terminating gateway needs.
+async fn linked_services(context: &Context, gateway: &str) -> Result<Vec<String>, Error> {
+    let entry = context.servers.get::<Value>(&format!("/v1/config/terminating-gateway/{}", encode(gateway))).await;
+    let entry = crate::http::unless(StatusCode::NOT_FOUND, entry)?.unwrap_or_default();
+    Ok(items(&entry["Services"])
+        .iter()
+        .map(|service| text(&service["Name"]).to_owned())
+        .filter(|name| name != "*")
+        .collect())
+}

@@ -1,0 +1,178 @@
+//! The HTTPS server of the controller: the admission webhooks for the API server, and the login for pods. Every replica
+//! serves them, and keeps no state for them.
+
+mod admission;
+pub(crate) mod login;
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Method, Request, Response, StatusCode, header};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::{Body as _, Incoming};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto;
+use parking_lot::Mutex;
+use rustls::ServerConfig;
+use rustls_pki_types::pem::PemObject as _;
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use serde_json::{Value, json};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_rustls::TlsAcceptor;
+
+use crate::bootstrap::{CERTIFICATE, PRIVATE_KEY};
+use crate::controller::Context;
+use crate::http::{Error, JSON, with_causes};
+use crate::kubernetes::text;
+
+/// A review of a change has two objects of up to 1.5 MiB.
+const REVIEW_BYTES_MAX: usize = 4 << 20;
+const LOGIN_BYTES_MAX: usize = 16 << 10;
+/// The number of requests that are handled at the same time, which bounds their memory and their load on the API server.
+const REQUESTS_MAX: usize = 16;
+/// A client's requests wait while their bodies together would be larger than one review. Each counts at least this much.
+const REQUEST_BYTES_MIN: usize = REVIEW_BYTES_MAX / 12;
+const CONNECTIONS_MAX: usize = 1024;
+const CONNECTIONS_PER_CLIENT_MAX: usize = 32;
+const STREAMS_MAX: u32 = 32;
+/// The time for a handshake, and for the head and the body of a request.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// A connection is closed after this time, so that idle ones do not stay.
+const CONNECTION_AGE_MAX: Duration = Duration::from_secs(120);
+const CERTIFICATE_AGE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The status and the message of a refused request.
+type Refusal = (StatusCode, String);
+
+struct Server {
+    context: Context,
+    requests: Semaphore,
+    /// The bytes that each client may still send. Each connection of the client holds a reference.
+    clients: Mutex<BTreeMap<IpAddr, Weak<Semaphore>>>,
+}
+
+/// Serves connections. Returns only if the controller cannot issue its certificate.
+pub(crate) async fn serve(context: Context, listener: TcpListener) {
+    let server = Arc::new(Server { context, requests: Semaphore::new(REQUESTS_MAX), clients: Mutex::default() });
+    let mut tasks = JoinSet::new();
+    loop {
+        let acceptor = match acceptor(&server.context) {
+            Ok(acceptor) => acceptor,
+            Err(error) => return tracing::error!("{error}"),
+        };
+        let renewal = Instant::now() + CERTIFICATE_AGE_MAX;
+        while Instant::now() < renewal {
+            let Ok((stream, client)) = listener.accept().await else {
+                // The process has no file descriptor left, or the client has gone.
+                sleep(Duration::from_millis(50)).await;
+                continue;
+            };
+            while tasks.try_join_next().is_some() {}
+            if let Some(budget) = server.admit(client.ip()).filter(|_| tasks.len() < CONNECTIONS_MAX) {
+                tasks.spawn(connection(Arc::clone(&server), budget, acceptor.clone(), stream));
+            }
+        }
+    }
+}
+
+/// Issues a certificate whose key exists only in this process.
+fn acceptor(context: &Context) -> Result<TlsAcceptor, Error> {
+    let issued = context.authority.issue(&[context.settings.controller_host()])?;
+    let config = || -> Result<_, Box<dyn std::error::Error>> {
+        let certificate = CertificateDer::from_pem_slice(text(&issued[CERTIFICATE]).as_bytes())?;
+        let key = PrivateKeyDer::from_pem_slice(text(&issued[PRIVATE_KEY]).as_bytes())?;
+        Ok(ServerConfig::builder().with_no_client_auth().with_single_cert(vec![certificate], key)?)
+    };
+    let mut config =
+        config().map_err(|error| Error::Invalid(format!("cannot use the certificate: {}", with_causes(&*error))))?;
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    Ok(TlsAcceptor::from(Arc::new(config)))
+}
+
+async fn connection(server: Arc<Server>, budget: Arc<Semaphore>, acceptor: TlsAcceptor, stream: TcpStream) {
+    // Without this option, small responses wait for acknowledgements; they still arrive.
+    let _ = stream.set_nodelay(true);
+    let Ok(Ok(stream)) = timeout(READ_TIMEOUT, acceptor.accept(stream)).await else { return };
+    let client = Arc::new((server, budget));
+    let service = service_fn(move |request| {
+        let client = Arc::clone(&client);
+        async move { Ok::<_, Infallible>(response(client.0.answer(&client.1, request).await)) }
+    });
+    let mut builder = auto::Builder::new(TokioExecutor::new());
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT);
+    builder.http2().max_concurrent_streams(STREAMS_MAX);
+    let mut served = std::pin::pin!(builder.serve_connection(TokioIo::new(stream), service));
+    if timeout(CONNECTION_AGE_MAX, &mut served).await.is_err() {
+        served.as_mut().graceful_shutdown();
+        // The errors of a connection are those of its client.
+        let _ = timeout(3 * READ_TIMEOUT, served).await;
+    }
+}
+
+impl Server {
+    /// The budget of a client with a new connection; `None` if it has too many.
+    fn admit(&self, client: IpAddr) -> Option<Arc<Semaphore>> {
+        let mut clients = self.clients.lock();
+        clients.retain(|_, budget| budget.strong_count() > 0);
+        let budget =
+            clients.get(&client).and_then(Weak::upgrade).unwrap_or_else(|| Arc::new(Semaphore::new(REVIEW_BYTES_MAX)));
+        clients.insert(client, Arc::downgrade(&budget));
+        (Arc::strong_count(&budget) <= CONNECTIONS_PER_CLIENT_MAX).then_some(budget)
+    }
+
+    async fn answer(&self, budget: &Semaphore, request: Request<Incoming>) -> Result<Value, Refusal> {
+        let (head, body) = request.into_parts();
+        let (path, limit) = match (head.method, head.uri.path()) {
+            (Method::GET, "/ready") => return Ok(json!(true)),
+            (Method::POST, path @ "/login") => (path, LOGIN_BYTES_MAX),
+            (Method::POST, path @ ("/mutate" | "/validate")) => (path, REVIEW_BYTES_MAX),
+            _ => {
+                return Err((
+                    StatusCode::NOT_FOUND,
+                    "expected POST /mutate, /validate or /login, or GET /ready".to_owned(),
+                ));
+            }
+        };
+        let announced = body.size_hint().upper().and_then(|bytes| usize::try_from(bytes).ok());
+        let bytes = announced.unwrap_or(limit).min(limit).max(REQUEST_BYTES_MIN);
+        let _bytes = budget.acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX)).await;
+        let body = read(body, limit).await?;
+        let _request = self.requests.acquire().await;
+        let review = || {
+            serde_json::from_slice(&body)
+                .map_err(|error| (StatusCode::BAD_REQUEST, format!("expected an AdmissionReview: {error}")))
+        };
+        match path {
+            "/login" => login::answer(&self.context, &body).await,
+            "/mutate" => Ok(admission::mutate(&self.context, review()?).await),
+            _ => Ok(admission::validate(review()?)),
+        }
+    }
+}
+
+async fn read(body: Incoming, limit: usize) -> Result<Bytes, Refusal> {
+    match timeout(READ_TIMEOUT, Limited::new(body, limit).collect()).await {
+        Ok(Ok(body)) => Ok(body.to_bytes()),
+        Ok(Err(error)) => {
+            Err((StatusCode::BAD_REQUEST, format!("cannot read a body of at most {limit} bytes: {error}")))
+        }
+        Err(_) => Err((StatusCode::REQUEST_TIMEOUT, format!("the body did not arrive within {READ_TIMEOUT:?}"))),
+    }
+}
+
+fn response(answer: Result<Value, Refusal>) -> Response<Full<Bytes>> {
+    let (status, body) =
+        answer.map_or_else(|(status, message)| (status, json!({"message": message})), |body| (StatusCode::OK, body));
+    let mut response = Response::new(Full::from(body.to_string()));
+    *response.status_mut() = status;
+    response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(JSON));
+    response
+}

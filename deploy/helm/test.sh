@@ -1,0 +1,40 @@
+#!/usr/bin/env bash
+# Renders the chart with each file of values in tests/, and compares the objects with NAME.golden.yaml; UPDATE_GOLDEN=1 writes
+# these files. Then checks that the chart refuses values that cannot work. Needs helm on PATH, and no cluster.
+set -euo pipefail
+cd "$(dirname "$0")"
+
+render() {
+    helm template weft weft --namespace weft --kube-version 1.30.0 --set connectInject.installCRDs=false \
+        --api-versions gateway.networking.k8s.io/v1/GatewayClass "$@"
+}
+
+for values in tests/*.yaml; do
+    [[ $values != *.golden.yaml ]] || continue
+    golden=${values%.yaml}.golden.yaml
+    # The rules of the roles are in generated/rights.yaml, and the tests with a cluster run with them.
+    objects=$(render --values "$values" | sed '/^# Source: /d; /^$/d; /^  - {"apiGroups"/d')
+    [ -z "${UPDATE_GOLDEN:-}" ] || echo "$objects" >"$golden"
+    diff -u "$golden" - <<<"$objects"
+done
+helm lint --quiet --kube-version 1.30.0 --values tests/default.yaml weft
+
+while IFS='|' read -r values expected; do
+    if error=$(render --values tests/default.yaml --set "$values" 2>&1) || [[ $error != *"$expected"* ]]; then
+        echo "--set $values: expected an error with \"$expected\", found: ${error:0:300}" >&2
+        exit 1
+    fi
+done <<'CASES'
+global.image=|global.image: expected the image
+server.replica=1|server.replica: weft's chart has no such value
+global.enableConsulNamespaces=true|global.enableConsulNamespaces: weft's chart has no such value
+global.tls.enabled=no|global.tls.enabled: expected true or false
+global.clusterName=Shop|global.clusterName: expected
+server.enabled=false|needs externalServers
+externalServers.enabled=true|set server.enabled to false
+server.serverCert.secretName=own|global.tls.caCert.secretName
+global.tls.caCert.secretName=own|global.tls.caKey.secretName
+global.federation.joinToken.secretName=own|global.acls.bootstrapToken.secretName
+server.tolerations=a: b: c|expected YAML
+CASES
+echo "the chart renders as expected"

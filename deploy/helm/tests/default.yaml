@@ -1,0 +1,1 @@
+global: {image: registry.example/weft:0.1.0}

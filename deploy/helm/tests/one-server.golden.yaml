@@ -1,0 +1,456 @@
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: mesh-controller
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: controller
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: mesh-controller
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: controller
+data:
+  settings.json: |
+    {
+      "agentTokens": [],
+      "cluster": "k8s",
+      "datacenter": "dc1",
+      "envoyImage": "envoyproxy/envoy:v1.40.0",
+      "gateways": {
+        "enabled": true,
+        "replicas": 1,
+        "resources": {
+          "requests": {
+            "cpu": "100m",
+            "memory": "100Mi"
+          }
+        },
+        "serviceType": "LoadBalancer"
+      },
+      "image": "registry.example/weft:0.1.0",
+      "inject": {
+        "defaults": {
+          "consul.hashicorp.com/connect-inject": "true",
+          "consul.hashicorp.com/consul-envoy-proxy-concurrency": "2",
+          "consul.hashicorp.com/enable-metrics": "false",
+          "consul.hashicorp.com/prometheus-scrape-port": "20200",
+          "consul.hashicorp.com/sidecar-proxy-cpu-request": "10m",
+          "consul.hashicorp.com/sidecar-proxy-memory-request": "32Mi",
+          "consul.hashicorp.com/transparent-proxy": "false",
+          "consul.hashicorp.com/transparent-proxy-overwrite-probes": "true",
+          "weft.internal/proxy": "weft"
+        },
+        "enabled": true,
+        "initResources": {
+          "limits": {
+            "memory": "150Mi"
+          },
+          "requests": {
+            "cpu": "10m",
+            "memory": "25Mi"
+          }
+        },
+        "namespaceSelector": {
+          "matchLabels": {
+            "weft.internal/inject": "enabled"
+          }
+        },
+        "namespaces": {
+          "allow": [
+            "*"
+          ],
+          "deny": [
+            "kube-system",
+            "kube-public"
+          ]
+        }
+      },
+      "joinSecret": {
+        "generate": true,
+        "key": "key",
+        "name": "mesh-gossip-encryption-key"
+      },
+      "name": "mesh",
+      "namespace": "weft",
+      "servers": {
+        "grpcPort": 8502,
+        "hosts": [
+          "mesh-api.weft.svc"
+        ],
+        "httpPort": 8500,
+        "replicas": 1
+      },
+      "sync": {
+        "addsNamespaceSuffix": true,
+        "catalogPrefix": "",
+        "clusterIpServices": true,
+        "default": true,
+        "domain": "consul",
+        "kubernetesPrefix": "",
+        "namespaces": {
+          "allow": [
+            "*"
+          ],
+          "deny": [
+            "kube-system",
+            "kube-public"
+          ]
+        },
+        "nodePortAddresses": "ExternalFirst",
+        "tag": "k8s",
+        "toCatalog": false,
+        "toKubernetes": false,
+        "writeNamespace": "weft"
+      }
+    }
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: mesh-server
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: server
+data:
+  1-chart.json: |-
+    {
+      "bind_addr": "0.0.0.0",
+      "bootstrap_expect": 1,
+      "client_addr": "0.0.0.0",
+      "datacenter": "dc1",
+      "domain": "consul",
+      "log_level": "info",
+      "retry_join": [
+        "mesh-server-0.mesh-server.weft.svc"
+      ],
+      "server": true,
+      "ui_config": {
+        "enabled": false
+      }
+    }
+  2-extra.json: '{}'
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {"labels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft","app.kubernetes.io/name":"weft"},"name":"mesh-controller"}
+rules:
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {"labels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft","app.kubernetes.io/name":"weft"},"name":"mesh-controller"}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: mesh-controller}
+subjects:
+  - {kind: ServiceAccount, name: mesh-controller, namespace: "weft"}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {"labels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft","app.kubernetes.io/name":"weft"},"name":"mesh-controller","namespace":"weft"}
+rules:
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {"labels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft","app.kubernetes.io/name":"weft"},"name":"mesh-sync","namespace":"weft"}
+rules:
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {"labels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft","app.kubernetes.io/name":"weft"},"name":"mesh-controller","namespace":"weft"}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: mesh-controller}
+subjects:
+  - {kind: ServiceAccount, name: mesh-controller, namespace: "weft"}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {"labels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft","app.kubernetes.io/name":"weft"},"name":"mesh-sync","namespace":"weft"}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: mesh-sync}
+subjects:
+  - {kind: ServiceAccount, name: mesh-controller, namespace: "weft"}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: mesh-controller
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: controller
+spec:
+  selector:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: controller
+  ports:
+    - {name: https, port: 443, targetPort: 8443}
+---
+# The names of the servers' pods, by which they find each other.
+apiVersion: v1
+kind: Service
+metadata:
+  name: mesh-server
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: server
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: server
+  ports:
+    - {name: server, port: 8300}
+---
+# The servers that are ready, for the controller and the proxies.
+apiVersion: v1
+kind: Service
+metadata:
+  name: mesh-api
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: api
+spec:
+  selector:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: server
+  ports:
+    - {name: http, port: 8500}
+    - {name: grpc, port: 8502}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: mesh-controller
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: controller
+spec:
+  replicas: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: weft
+      app.kubernetes.io/instance: "weft"
+      app.kubernetes.io/component: controller
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: weft
+        app.kubernetes.io/instance: "weft"
+        app.kubernetes.io/component: controller
+        weft.internal/inject: disabled
+      annotations: {"weft.internal/digest":"3b31b266790be286e25110bc4caf99aca25f838a07de00eb60f76d1564f0b7da"}
+    spec:
+      serviceAccountName: mesh-controller
+      enableServiceLinks: false
+      affinity: {"podAntiAffinity":{"preferredDuringSchedulingIgnoredDuringExecution":[{"podAffinityTerm":{"labelSelector":{"matchLabels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft"}},"topologyKey":"kubernetes.io/hostname"},"weight":100}]}}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: controller
+          image: "registry.example/weft:0.1.0"
+          resources: {"requests":{"cpu":"50m","memory":"100Mi"}}
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          command: [weft, k8s, controller, --settings=/etc/weft-controller/settings.json, --log-level=info]
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+          ports:
+            - {name: https, containerPort: 8443}
+          readinessProbe:
+            httpGet: {path: /ready, port: https, scheme: HTTPS}
+            periodSeconds: 2
+            timeoutSeconds: 5
+          # The API server sends reviews for some seconds after the pod has begun to end.
+          lifecycle: {preStop: {sleep: {seconds: 3}}}
+          volumeMounts:
+            - {name: settings, mountPath: /etc/weft-controller}
+      volumes:
+        - {name: settings, configMap: {name: mesh-controller}}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: mesh-server
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: server
+spec:
+  serviceName: mesh-server
+  replicas: 1
+  # No server is ready before a majority runs.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: weft
+      app.kubernetes.io/instance: "weft"
+      app.kubernetes.io/component: server
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: weft
+        app.kubernetes.io/instance: "weft"
+        app.kubernetes.io/component: server
+        weft.internal/inject: disabled
+      annotations: {"weft.internal/digest":"266ae3912503916350d68a36b405b0a731a85d52dad53c9f1389a10b17e5b218"}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: weft
+          image: "registry.example/weft:0.1.0"
+          resources: {"requests":{"cpu":"100m","memory":"200Mi"}}
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          args:
+            - agent
+            - --advertise=$(POD_IP)
+          env:
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            - name: HOST_IP
+              valueFrom: {fieldRef: {fieldPath: status.hostIP}}
+            - name: NODE_NAME
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            - name: JOIN_SECRET
+              valueFrom: {secretKeyRef: {"key":"key","name":"mesh-gossip-encryption-key"}}
+            - name: WEFT_LOCAL_CONFIG
+              value: "{\"encrypt\":\"$(JOIN_SECRET)\"}"
+          ports:
+            - {name: grpc, containerPort: 8502}
+            - {name: http, containerPort: 8500}
+            - {name: server, containerPort: 8300}
+          readinessProbe:
+            httpGet:
+              path: /v1/catalog/service/consul
+              port: 8500
+              scheme: HTTP
+            periodSeconds: 2
+            timeoutSeconds: 5
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/weft}
+            - {name: config, mountPath: /etc/weft.d}
+      volumes:
+        - {name: config, configMap: {name: mesh-server}}
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources: {requests: {storage: "10Gi"}}
+        storageClassName: "local"
+---
+# The controller adds the CA of its certificates to these webhooks.
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingWebhookConfiguration
+metadata:
+  name: mesh
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: controller
+webhooks:
+  - name: sidecars.weft.internal
+    namespaceSelector: {"matchExpressions":[{"key":"kubernetes.io/metadata.name","operator":"NotIn","values":["kube-system","kube-public","weft"]}],"matchLabels":{"weft.internal/inject":"enabled"}}
+    objectSelector: {matchExpressions: [{"key":"weft.internal/inject","operator":"NotIn","values":["disabled"]}]}
+    failurePolicy: Fail
+    rules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE]}
+    clientConfig:
+      service: {name: mesh-controller, namespace: "weft", path: /mutate}
+    admissionReviewVersions: [v1]
+    sideEffects: None
+  - name: gateways.weft.internal
+    namespaceSelector: {"matchLabels":{"kubernetes.io/metadata.name":"weft"}}
+    objectSelector: {matchExpressions: [{"key":"weft.internal/gateway","operator":"Exists"}]}
+    failurePolicy: Fail
+    rules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE]}
+    clientConfig:
+      service: {name: mesh-controller, namespace: "weft", path: /mutate}
+    admissionReviewVersions: [v1]
+    sideEffects: None
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingWebhookConfiguration
+metadata:
+  name: mesh
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: controller
+webhooks:
+  - name: own-resources.weft.internal
+    namespaceSelector: {"matchLabels":{"kubernetes.io/metadata.name":"weft"}}
+    failurePolicy: Fail
+    rules:
+      - {apiGroups: [weft.internal], apiVersions: ["*"], resources: ["*"], operations: [CREATE, UPDATE]}
+    # Finalizers can be removed without the controller.
+    matchConditions:
+      - name: spec-has-changed
+        expression: oldObject == null || has(object.spec) != has(oldObject.spec) || (has(object.spec) && object.spec != oldObject.spec)
+    clientConfig:
+      service: {name: mesh-controller, namespace: "weft", path: /validate}
+    admissionReviewVersions: [v1]
+    sideEffects: None
+  - name: resources.weft.internal
+    namespaceSelector: {"matchExpressions":[{"key":"kubernetes.io/metadata.name","operator":"NotIn","values":["kube-system","kube-public","weft"]}],"matchLabels":{"weft.internal/inject":"enabled"}}
+    failurePolicy: Fail
+    rules:
+      - {apiGroups: [weft.internal], apiVersions: ["*"], resources: ["*"], operations: [CREATE, UPDATE]}
+    # Finalizers can be removed without the controller.
+    matchConditions:
+      - name: spec-has-changed
+        expression: oldObject == null || has(object.spec) != has(oldObject.spec) || (has(object.spec) && object.spec != oldObject.spec)
+    clientConfig:
+      service: {name: mesh-controller, namespace: "weft", path: /validate}
+    admissionReviewVersions: [v1]
+    sideEffects: None
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: GatewayClass
+metadata:
+  name: weft
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: controller
+spec:
+  controllerName: weft.internal/gateway-controller

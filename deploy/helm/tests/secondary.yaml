@@ -1,0 +1,7 @@
+global:
+  image: registry.example/weft:0.1.0
+  datacenter: dc2
+  acls: {bootstrapToken: {secretName: primary, secretKey: management}}
+  federation: {joinToken: {secretName: primary, secretKey: join}}
+server: {exposeGossipAndRPCPorts: true}
+meshGateway: {enabled: true, replicas: 2}

@@ -1,0 +1,515 @@
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: weft-controller
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: controller
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: weft
+      app.kubernetes.io/instance: "weft"
+      app.kubernetes.io/component: controller
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: weft-server
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: server
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: weft
+      app.kubernetes.io/instance: "weft"
+      app.kubernetes.io/component: server
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: weft-controller
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: controller
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: weft-controller
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: controller
+data:
+  settings.json: |
+    {
+      "agentTokens": [
+        "dns"
+      ],
+      "bootstrapToken": {
+        "generate": true,
+        "key": "token",
+        "name": "weft-bootstrap-acl-token"
+      },
+      "cluster": "k8s",
+      "datacenter": "dc1",
+      "envoyImage": "envoyproxy/envoy:v1.40.0",
+      "gateways": {
+        "enabled": true,
+        "replicas": 1,
+        "resources": {
+          "requests": {
+            "cpu": "100m",
+            "memory": "100Mi"
+          }
+        },
+        "serviceType": "LoadBalancer"
+      },
+      "image": "registry.example/weft:0.1.0",
+      "inject": {
+        "defaults": {
+          "consul.hashicorp.com/connect-inject": "true",
+          "consul.hashicorp.com/consul-envoy-proxy-concurrency": "2",
+          "consul.hashicorp.com/enable-metrics": "false",
+          "consul.hashicorp.com/prometheus-scrape-port": "20200",
+          "consul.hashicorp.com/sidecar-proxy-cpu-request": "10m",
+          "consul.hashicorp.com/sidecar-proxy-memory-request": "32Mi",
+          "consul.hashicorp.com/transparent-proxy": "true",
+          "consul.hashicorp.com/transparent-proxy-overwrite-probes": "true",
+          "weft.internal/proxy": "weft"
+        },
+        "enabled": false,
+        "initResources": {
+          "limits": {
+            "memory": "150Mi"
+          },
+          "requests": {
+            "cpu": "10m",
+            "memory": "25Mi"
+          }
+        },
+        "namespaceSelector": {
+          "matchLabels": {
+            "weft.internal/inject": "enabled"
+          }
+        },
+        "namespaces": {
+          "allow": [
+            "*"
+          ],
+          "deny": [
+            "kube-system",
+            "kube-public"
+          ]
+        }
+      },
+      "joinSecret": {
+        "generate": true,
+        "key": "key",
+        "name": "weft-gossip-encryption-key"
+      },
+      "name": "weft",
+      "namespace": "weft",
+      "servers": {
+        "grpcPort": 8503,
+        "hosts": [
+          "weft-api.weft.svc"
+        ],
+        "httpPort": 8501,
+        "replicas": 3
+      },
+      "sync": {
+        "addsNamespaceSuffix": false,
+        "catalogPrefix": "",
+        "clusterIpServices": true,
+        "default": true,
+        "domain": "consul",
+        "kubernetesPrefix": "vm-",
+        "namespaces": {
+          "allow": [
+            "shop"
+          ],
+          "deny": [
+            "kube-system",
+            "kube-public"
+          ]
+        },
+        "nodePortAddresses": "ExternalFirst",
+        "tag": "k8s",
+        "toCatalog": true,
+        "toKubernetes": true,
+        "writeNamespace": "machines"
+      },
+      "tls": {
+        "caCert": {
+          "generate": true,
+          "key": "tls.crt",
+          "name": "weft-ca"
+        },
+        "certificates": [
+          {
+            "names": [
+              "server.dc1.consul",
+              "localhost",
+              "127.0.0.1",
+              "*.weft-server.weft.svc",
+              "weft-api.weft.svc",
+              "weft-ui.weft.svc"
+            ],
+            "secret": "weft-server-cert"
+          }
+        ],
+        "serverName": "server.dc1.consul"
+      }
+    }
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: weft-server
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: server
+data:
+  1-chart.json: |-
+    {
+      "acl": {
+        "default_policy": "deny",
+        "enabled": true
+      },
+      "bind_addr": "0.0.0.0",
+      "bootstrap_expect": 3,
+      "client_addr": "0.0.0.0",
+      "datacenter": "dc1",
+      "domain": "consul",
+      "log_level": "info",
+      "ports": {
+        "grpc": -1,
+        "grpc_tls": 8503,
+        "http": -1,
+        "https": 8501
+      },
+      "retry_join": [
+        "weft-server-0.weft-server.weft.svc",
+        "weft-server-1.weft-server.weft.svc",
+        "weft-server-2.weft-server.weft.svc"
+      ],
+      "server": true,
+      "tls": {
+        "grpc": {
+          "cert_file": "/etc/weft-tls/tls.crt",
+          "key_file": "/etc/weft-tls/tls.key"
+        },
+        "https": {
+          "cert_file": "/etc/weft-tls/tls.crt",
+          "key_file": "/etc/weft-tls/tls.key"
+        }
+      },
+      "ui_config": {
+        "enabled": true
+      }
+    }
+  2-extra.json: '{}'
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {"labels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft","app.kubernetes.io/name":"weft"},"name":"weft-controller"}
+rules:
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {"labels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft","app.kubernetes.io/name":"weft"},"name":"weft-controller"}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: weft-controller}
+subjects:
+  - {kind: ServiceAccount, name: weft-controller, namespace: "weft"}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {"labels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft","app.kubernetes.io/name":"weft"},"name":"weft-controller","namespace":"weft"}
+rules:
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {"labels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft","app.kubernetes.io/name":"weft"},"name":"weft-sync","namespace":"machines"}
+rules:
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {"labels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft","app.kubernetes.io/name":"weft"},"name":"weft-controller","namespace":"weft"}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weft-controller}
+subjects:
+  - {kind: ServiceAccount, name: weft-controller, namespace: "weft"}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {"labels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft","app.kubernetes.io/name":"weft"},"name":"weft-sync","namespace":"machines"}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weft-sync}
+subjects:
+  - {kind: ServiceAccount, name: weft-controller, namespace: "weft"}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: weft-controller
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: controller
+spec:
+  selector:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: controller
+  ports:
+    - {name: https, port: 443, targetPort: 8443}
+---
+# The names of the servers' pods, by which they find each other.
+apiVersion: v1
+kind: Service
+metadata:
+  name: weft-server
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: server
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: server
+  ports:
+    - {name: server, port: 8300}
+---
+# The servers that are ready, for the controller and the proxies.
+apiVersion: v1
+kind: Service
+metadata:
+  name: weft-api
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: api
+spec:
+  selector:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: server
+  ports:
+    - {name: https, port: 8501}
+    - {name: grpc, port: 8503}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: weft-dns
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: dns
+spec:
+  # DNS answers also without a leader.
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: server
+  ports:
+    - {name: dns-tcp, port: 53, targetPort: 8600, protocol: TCP}
+    - {name: dns-udp, port: 53, targetPort: 8600, protocol: UDP}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: weft-ui
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: ui
+  annotations: {}
+spec:
+  type: ClusterIP
+  selector:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: server
+  ports:
+    - {name: https, port: 443, targetPort: http}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: weft-controller
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: controller
+spec:
+  replicas: 2
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: weft
+      app.kubernetes.io/instance: "weft"
+      app.kubernetes.io/component: controller
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: weft
+        app.kubernetes.io/instance: "weft"
+        app.kubernetes.io/component: controller
+        weft.internal/inject: disabled
+      annotations: {"weft.internal/digest":"c23ce82934cd7189e9f80e1bf83de68988e4e764ce6fad46fa58bc739be06dde"}
+    spec:
+      serviceAccountName: weft-controller
+      enableServiceLinks: false
+      affinity: {"podAntiAffinity":{"preferredDuringSchedulingIgnoredDuringExecution":[{"podAffinityTerm":{"labelSelector":{"matchLabels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft"}},"topologyKey":"kubernetes.io/hostname"},"weight":100}]}}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: controller
+          image: "registry.example/weft:0.1.0"
+          resources: {"requests":{"cpu":"50m","memory":"100Mi"}}
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          command: [weft, k8s, controller, --settings=/etc/weft-controller/settings.json, --log-level=info]
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+          ports:
+            - {name: https, containerPort: 8443}
+          readinessProbe:
+            httpGet: {path: /ready, port: https, scheme: HTTPS}
+            periodSeconds: 2
+            timeoutSeconds: 5
+          # The API server sends reviews for some seconds after the pod has begun to end.
+          lifecycle: {preStop: {sleep: {seconds: 3}}}
+          volumeMounts:
+            - {name: settings, mountPath: /etc/weft-controller}
+      volumes:
+        - {name: settings, configMap: {name: weft-controller}}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: weft-server
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: server
+spec:
+  serviceName: weft-server
+  replicas: 3
+  # No server is ready before a majority runs.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: weft
+      app.kubernetes.io/instance: "weft"
+      app.kubernetes.io/component: server
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: weft
+        app.kubernetes.io/instance: "weft"
+        app.kubernetes.io/component: server
+        weft.internal/inject: disabled
+      annotations: {"weft.internal/digest":"c1722acc39d9d676571253fe5ba9359d3ada2c029464e971686a4b6f76ef8218"}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      affinity: {"podAntiAffinity":{"requiredDuringSchedulingIgnoredDuringExecution":[{"labelSelector":{"matchLabels":{"app.kubernetes.io/component":"server","app.kubernetes.io/instance":"weft"}},"topologyKey":"kubernetes.io/hostname"}]}}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: weft
+          image: "registry.example/weft:0.1.0"
+          resources: {"requests":{"cpu":"100m","memory":"200Mi"}}
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          args:
+            - agent
+            - --advertise=$(POD_IP)
+          env:
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            - name: HOST_IP
+              valueFrom: {fieldRef: {fieldPath: status.hostIP}}
+            - name: NODE_NAME
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            - name: JOIN_SECRET
+              valueFrom: {secretKeyRef: {"key":"key","name":"weft-gossip-encryption-key"}}
+            - name: DNS_TOKEN
+              valueFrom: {secretKeyRef: {"key":"token","name":"weft-dns-acl-token"}}
+            - name: INITIAL_MANAGEMENT_TOKEN
+              valueFrom: {secretKeyRef: {"key":"token","name":"weft-bootstrap-acl-token"}}
+            - name: WEFT_LOCAL_CONFIG
+              value: "{\"acl\":{\"tokens\":{\"dns\":\"$(DNS_TOKEN)\",\"initial_management\":\"$(INITIAL_MANAGEMENT_TOKEN)\"}},\"encrypt\":\"$(JOIN_SECRET)\"}"
+            - name: WEFT_HTTP_ADDR
+              value: https://localhost:8501
+            - name: WEFT_CACERT
+              value: /etc/weft-tls/ca.pem
+          ports:
+            - {name: grpc, containerPort: 8503}
+            - {name: http, containerPort: 8501}
+            - {name: server, containerPort: 8300}
+          readinessProbe:
+            httpGet:
+              path: /v1/catalog/service/consul
+              port: 8501
+              scheme: HTTPS
+            periodSeconds: 2
+            timeoutSeconds: 5
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/weft}
+            - {name: config, mountPath: /etc/weft.d}
+            - {name: tls, mountPath: /etc/weft-tls}
+      volumes:
+        - {name: config, configMap: {name: weft-server}}
+        - name: tls
+          projected:
+            sources:
+              - secret: {name: "weft-server-cert", items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]}
+              - secret: {name: "weft-ca", items: [{key: "tls.crt", path: ca.pem}]}
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources: {requests: {storage: "10Gi"}}

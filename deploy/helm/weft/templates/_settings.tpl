@@ -1,0 +1,102 @@
+{{/* A key of a Secret, which the controller generates unless the values name one. Arguments: the values, the default name. */}}
+{{- define "weft.secretKey" -}}
+{{- $values := first . -}}
+{{- dict "name" ($values.secretName | default (index . 1)) "key" $values.secretKey "generate" (not $values.secretName) | toJson -}}
+{{- end -}}
+
+{{/* The settings of the controller, as JSON: see controlplane/k8s/src/settings.rs. */}}
+{{- define "weft.settings" -}}
+{{- $name := include "weft.name" . -}}
+{{- $namespace := .Release.Namespace -}}
+{{- $global := .Values.global -}}
+{{- $inject := .Values.connectInject -}}
+{{- $sync := .Values.syncCatalog -}}
+{{- $external := .Values.externalServers -}}
+{{- $hasServers := include "weft.hasServers" . -}}
+{{- $hasClients := include "weft.hasClients" . -}}
+
+{{- $settings := dict "name" $name "namespace" $namespace "cluster" $global.clusterName "datacenter" $global.datacenter -}}
+{{- $_ := merge $settings (dict "image" $global.image "envoyImage" $global.imageEnvoy) -}}
+{{- with $global.imagePullPolicy }}{{ $_ = set $settings "imagePullPolicy" . }}{{ end -}}
+
+{{- $servers := dict "hosts" $external.hosts "httpPort" (int $external.httpsPort) "grpcPort" (int $external.grpcPort) "replicas" 0 -}}
+{{- if $hasServers -}}
+{{- $servers = dict "hosts" (list (printf "%s-api.%s.svc" $name $namespace)) "replicas" (int .Values.server.replicas) -}}
+{{- $_ = merge $servers (dict "httpPort" (include "weft.httpPort" . | int) "grpcPort" (include "weft.grpcPort" . | int)) -}}
+{{- end -}}
+{{- $_ = set $settings "servers" $servers -}}
+{{- if or $hasServers $hasClients -}}
+{{- $_ = set $settings "joinSecret" (include "weft.secretKey" (list $global.gossipEncryption (printf "%s-gossip-encryption-key" $name)) | fromJson) -}}
+{{- end -}}
+
+{{- if $global.tls.enabled -}}
+{{- $serverName := printf "server.%s.consul" $global.datacenter -}}
+{{- $certificates := list -}}
+{{- if and $hasServers (not .Values.server.serverCert.secretName) -}}
+{{- $names := list $serverName "localhost" "127.0.0.1" (printf "*.%s-server.%s.svc" $name $namespace) -}}
+{{- range list "api" "ui" }}{{ $names = append $names (printf "%s-%s.%s.svc" $name . $namespace) }}{{ end -}}
+{{- $names = concat $names $global.tls.serverAdditionalDNSSANs $global.tls.serverAdditionalIPSANs -}}
+{{- $certificates = append $certificates (dict "secret" (printf "%s-server-cert" $name) "names" $names) -}}
+{{- end -}}
+{{- if $hasClients -}}
+{{- $names := list (printf "client.%s.consul" $global.datacenter) "localhost" "127.0.0.1" -}}
+{{- $certificates = append $certificates (dict "secret" (printf "%s-client-cert" $name) "names" $names) -}}
+{{- end -}}
+{{- $tls := dict "serverName" (ternary nil $external.tlsServerName (not (not $hasServers)) | default $serverName) "certificates" $certificates -}}
+{{- $_ = set $tls "caCert" (include "weft.secretKey" (list $global.tls.caCert (printf "%s-ca" $name)) | fromJson) -}}
+{{- if $global.tls.caKey.secretName }}{{ $_ = set $tls "caKey" (include "weft.secretKey" (list $global.tls.caKey "") | fromJson) }}{{ end -}}
+{{- $_ = set $settings "tls" $tls -}}
+{{- end -}}
+
+{{- $agentTokens := list -}}
+{{- if $global.acls.manageSystemACLs -}}
+{{- $_ = set $settings "bootstrapToken" (include "weft.secretKey" (list $global.acls.bootstrapToken (printf "%s-bootstrap-acl-token" $name)) | fromJson) -}}
+{{- if or $hasServers $hasClients }}{{ $agentTokens = append $agentTokens "dns" }}{{ end -}}
+{{- if $hasClients }}{{ $agentTokens = append $agentTokens "client" }}{{ end -}}
+{{- end -}}
+{{- $_ = set $settings "agentTokens" $agentTokens -}}
+
+{{- $proxy := $inject.sidecarProxy -}}
+{{- $defaults := dict "weft.internal/proxy" $proxy.program -}}
+{{- range $key, $value := dict
+  "connect-inject" $inject.default
+  "transparent-proxy" $inject.transparentProxy.defaultEnabled
+  "transparent-proxy-overwrite-probes" $inject.transparentProxy.defaultOverwriteProbes
+  "enable-metrics" $inject.metrics.defaultEnabled
+  "prometheus-scrape-port" $inject.metrics.defaultPrometheusScrapePort
+  "consul-envoy-proxy-concurrency" $proxy.concurrency
+  "sidecar-proxy-cpu-request" (dig "resources" "requests" "cpu" nil $proxy)
+  "sidecar-proxy-cpu-limit" (dig "resources" "limits" "cpu" nil $proxy)
+  "sidecar-proxy-memory-request" (dig "resources" "requests" "memory" nil $proxy)
+  "sidecar-proxy-memory-limit" (dig "resources" "limits" "memory" nil $proxy) -}}
+{{- if not (kindIs "invalid" $value) }}{{ $_ = set $defaults (printf "consul.hashicorp.com/%s" $key) (toString $value) }}{{ end -}}
+{{- end -}}
+{{- $_ = set $settings "inject" (dict
+  "enabled" $inject.enabled
+  "namespaceSelector" (include "weft.json" (list . $inject.namespaceSelector) | fromJson)
+  "namespaces" (dict "allow" $inject.k8sAllowNamespaces "deny" (concat $inject.k8sDenyNamespaces (list "kube-system" "kube-public")))
+  "defaults" $defaults
+  "initResources" (include "weft.json" (list . $inject.initContainer.resources) | fromJson)) -}}
+
+{{- $class := $inject.apiGateway.managedGatewayClass -}}
+{{- $_ = set $settings "gateways" (dict
+  "enabled" $inject.apiGateway.enabled
+  "serviceType" $class.serviceType
+  "replicas" (int $class.deployment.defaultInstances)
+  "resources" (include "weft.json" (list . $class.resources) | fromJson)) -}}
+
+{{- $_ = set $settings "sync" (dict
+  "toCatalog" (and $sync.enabled $sync.toConsul)
+  "toKubernetes" (and $sync.enabled $sync.toK8S)
+  "default" $sync.default
+  "namespaces" (dict "allow" $sync.k8sAllowNamespaces "deny" $sync.k8sDenyNamespaces)
+  "clusterIpServices" $sync.syncClusterIPServices
+  "nodePortAddresses" $sync.nodePortSyncType
+  "addsNamespaceSuffix" $sync.addK8SNamespaceSuffix
+  "catalogPrefix" ($sync.consulPrefix | default "")
+  "kubernetesPrefix" ($sync.k8sPrefix | default "")
+  "tag" ($sync.k8sTag | default "")
+  "writeNamespace" ($sync.k8sWriteNamespace | default $namespace)
+  "domain" $global.domain) -}}
+{{- toJson $settings -}}
+{{- end -}}

@@ -1,0 +1,65 @@
+{{- if .Values.connectInject.enabled }}
+{{- $name := include "weft.name" . }}
+{{- $inject := (include "weft.settings" . | fromJson).inject }}
+{{- $own := dict "matchLabels" (dict "kubernetes.io/metadata.name" .Release.Namespace) }}
+{{- /* The API server does not ask about other namespaces, so that their pods start also without the controller. */}}
+{{- $allowed := list (dict "key" "kubernetes.io/metadata.name" "operator" "NotIn" "values" (append $inject.namespaces.deny .Release.Namespace)) }}
+{{- if not (has "*" $inject.namespaces.allow) }}
+{{- $allowed = append $allowed (dict "key" "kubernetes.io/metadata.name" "operator" "In" "values" (append $inject.namespaces.allow .Release.Namespace)) }}
+{{- end }}
+{{- $mesh := deepCopy $inject.namespaceSelector }}
+{{- $_ := set $mesh "matchExpressions" (concat ($mesh.matchExpressions | default list) $allowed) }}
+# The controller adds the CA of its certificates to these webhooks.
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingWebhookConfiguration
+metadata:
+  name: {{ $name }}
+  {{- include "weft.labels" (list . "controller") | nindent 2 }}
+webhooks:
+  {{- range list
+    (list "sidecars" $mesh (dict "key" "weft.internal/inject" "operator" "NotIn" "values" (list "disabled")) .Values.connectInject.failurePolicy)
+    (list "gateways" $own (dict "key" "weft.internal/gateway" "operator" "Exists") "Fail") }}
+  - name: {{ index . 0 }}.weft.internal
+    namespaceSelector: {{ index . 1 | toJson }}
+    objectSelector: {matchExpressions: [{{ index . 2 | toJson }}]}
+    failurePolicy: {{ index . 3 }}
+    rules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE]}
+    clientConfig:
+      service: {name: {{ $name }}-controller, namespace: {{ quote $.Release.Namespace }}, path: /mutate}
+    admissionReviewVersions: [v1]
+    sideEffects: None
+  {{- end }}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingWebhookConfiguration
+metadata:
+  name: {{ $name }}
+  {{- include "weft.labels" (list . "controller") | nindent 2 }}
+webhooks:
+  {{- range $webhook, $selector := dict "resources" $mesh "own-resources" $own }}
+  - name: {{ $webhook }}.weft.internal
+    namespaceSelector: {{ toJson $selector }}
+    failurePolicy: Fail
+    rules:
+      - {apiGroups: [weft.internal], apiVersions: ["*"], resources: ["*"], operations: [CREATE, UPDATE]}
+    # Finalizers can be removed without the controller.
+    matchConditions:
+      - name: spec-has-changed
+        expression: oldObject == null || has(object.spec) != has(oldObject.spec) || (has(object.spec) && object.spec != oldObject.spec)
+    clientConfig:
+      service: {name: {{ $name }}-controller, namespace: {{ quote $.Release.Namespace }}, path: /validate}
+    admissionReviewVersions: [v1]
+    sideEffects: None
+  {{- end }}
+{{- if and .Values.connectInject.apiGateway.enabled .Values.connectInject.apiGateway.managedGatewayClass.enabled (.Capabilities.APIVersions.Has "gateway.networking.k8s.io/v1/GatewayClass") }}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: GatewayClass
+metadata:
+  name: weft
+  {{- include "weft.labels" (list . "controller") | nindent 2 }}
+spec:
+  controllerName: weft.internal/gateway-controller
+{{- end }}
+{{- end }}

@@ -1,0 +1,70 @@
+{{- if .Values.meshGateway.enabled }}
+{{- $gateway := .Values.meshGateway }}
+{{- $wan := $gateway.wanAddress }}
+{{- $wanPort := $wan.port }}
+{{- if eq $wan.source "Service" }}
+{{- $wanPort = $gateway.service.port }}
+{{- if eq $gateway.service.type "NodePort" }}{{ $wanPort = required "meshGateway.service.nodePort: expected the port at which other datacenters call" $gateway.service.nodePort }}{{ end }}
+{{- end }}
+{{- $annotations := include "weft.json" (list . $gateway.annotations) | fromJson }}
+{{- range $key, $value := dict "connect-service-port" $gateway.containerPort "gateway-wan-address-source" $wan.source "gateway-wan-address-static" $wan.static "gateway-wan-port" $wanPort }}
+{{- $_ := set $annotations (printf "consul.hashicorp.com/%s" $key) (toString $value) }}
+{{- end }}
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  {{- include "weft.metadata" (list . "mesh-gateway") | nindent 2 }}
+  annotations:
+    consul.hashicorp.com/service-name: {{ quote $gateway.consulServiceName }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "weft.metadata" (list . "mesh-gateway") | nindent 2 }}
+  annotations: {{ include "weft.json" (list . $gateway.service.annotations) }}
+spec:
+  type: {{ $gateway.service.type }}
+  selector:
+    {{- include "weft.selector" (list . "mesh-gateway") | nindent 4 }}
+  ports:
+    - name: gateway
+      port: {{ int $gateway.service.port }}
+      targetPort: {{ int $gateway.containerPort }}
+      {{- with $gateway.service.nodePort }}
+      nodePort: {{ int . }}
+      {{- end }}
+---
+# The webhook makes the container run Envoy as the gateway.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  {{- include "weft.metadata" (list . "mesh-gateway") | nindent 2 }}
+spec:
+  replicas: {{ int $gateway.replicas }}
+  selector:
+    matchLabels:
+      {{- include "weft.selector" (list . "mesh-gateway") | nindent 6 }}
+  template:
+    metadata:
+      {{- include "weft.labels" (list . "mesh-gateway") | nindent 6 }}
+        weft.internal/gateway: mesh
+      annotations: {{ toJson $annotations }}
+    spec:
+      serviceAccountName: {{ include "weft.name" . }}-mesh-gateway
+      automountServiceAccountToken: false
+      {{- include "weft.placement" (list . $gateway) | nindent 6 }}
+      containers:
+        - name: envoy
+          # Helm creates the webhook last. With a space in the image, no pod is valid until the webhook has removed it.
+          image: {{ printf "%s " .Values.global.imageEnvoy | quote }}
+          {{- with .Values.global.imagePullPolicy }}
+          imagePullPolicy: {{ . }}
+          {{- end }}
+          resources: {{ include "weft.json" (list . $gateway.resources) }}
+          ports:
+            - name: gateway
+              containerPort: {{ int $gateway.containerPort }}
+              {{- if eq $wan.source "NodeIP" }}
+              hostPort: {{ int $wan.port }}
+              {{- end }}
+{{- end }}

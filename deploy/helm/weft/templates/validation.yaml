@@ -1,0 +1,58 @@
+{{/* Refuses values that cannot work. This file has no objects. Helm renders it first, because its name is the last one. */}}
+
+{{/*
+Lists the keys that values.yaml does not have, and the switches that are no booleans. Arguments: the values, their entry in
+generated/values.yaml, their path.
+*/}}
+{{- define "weft.faults" -}}
+{{- $known := index . 1 -}}
+{{- $path := index . 2 -}}
+{{- range $key, $value := first . -}}
+{{- $entry := get $known $key -}}
+{{- if not (hasKey $known $key) -}}
+{{- printf "\n  %s%s: weft's chart has no such value" $path $key -}}
+{{- else if kindIs "map" $entry -}}
+{{- if kindIs "map" $value }}{{ include "weft.faults" (list $value $entry (printf "%s%s." $path $key)) }}
+{{- else }}{{ printf "\n  %s%s: expected a map, found %v" $path $key $value }}{{ end -}}
+{{- else if and (eq $entry "switch") (not (kindIs "bool" $value)) -}}
+{{- printf "\n  %s%s: expected true or false, found %q" $path $key (toString $value) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{- $values := deepCopy .Values -}}
+{{- $known := .Files.Get "generated/values.yaml" | fromYaml -}}
+{{/* A parent chart passes its own global values on. */}}
+{{- if not .Chart.IsRoot }}{{ $_ := unset $values "global" }}{{ $_ = unset $values "enabled" }}{{ end -}}
+{{- with include "weft.faults" (list $values $known "") }}{{ fail (printf "invalid values:%s" .) }}{{ end -}}
+
+{{- $global := .Values.global -}}
+{{- $hasServers := include "weft.hasServers" . -}}
+{{- $hasClients := include "weft.hasClients" . -}}
+{{- $isExternal := .Values.externalServers.enabled -}}
+{{- $tls := $global.tls -}}
+{{- $issues := or $hasClients (and $hasServers (not .Values.server.serverCert.secretName)) -}}
+{{- $isForeignCertificate := or $isExternal .Values.server.serverCert.secretName -}}
+{{- $isForeignAcl := or $isExternal $global.federation.joinToken.secretName -}}
+{{- range list
+  (list (not $global.image) "global.image: expected the image of weft in your registry, which \"make image\" builds")
+  (list (not (regexMatch "^[a-z0-9]([a-z0-9-]{0,30}[a-z0-9])?$" (toString $global.clusterName))) "global.clusterName: expected up to 32 lower-case letters, digits and '-'")
+  (list (not (regexMatch "^[a-z0-9_-]+$" (toString $global.datacenter))) "global.datacenter: expected lower-case letters, digits, '-' and '_'")
+  (list (not (has $global.logLevel (list "trace" "debug" "info" "warn" "error"))) "global.logLevel: expected trace, debug, info, warn or error")
+  (list (and $hasServers $isExternal) "externalServers.enabled: set server.enabled to false")
+  (list (not (or $hasServers $isExternal)) "server.enabled: without servers of its own, the cluster needs externalServers")
+  (list (and $isExternal (not .Values.externalServers.hosts)) "externalServers.hosts: expected the addresses of the servers")
+  (list (and $hasServers (lt (int .Values.server.replicas) 1)) "server.replicas: expected 1 or more")
+  (list (gt (int .Values.server.bootstrapExpect) (int .Values.server.replicas)) "server.bootstrapExpect: expected at most server.replicas")
+  (list (lt (int .Values.connectInject.replicas) 1) "connectInject.replicas: expected 1 or more")
+  (list (and $tls.enabled $isForeignCertificate (not $tls.caCert.secretName)) "global.tls.caCert.secretName: expected the Secret with the CA of the servers' certificates")
+  (list (and $tls.enabled $issues $tls.caCert.secretName (not $tls.caKey.secretName)) "global.tls.caKey.secretName: the controller needs the key of your CA to issue the certificates of agents")
+  (list (and (not $tls.caCert.secretName) (or $tls.caKey.secretName (ne $tls.caCert.secretKey "tls.crt"))) "global.tls.caCert.secretName: expected the Secret with your CA")
+  (list (and $global.acls.manageSystemACLs $isForeignAcl (not $global.acls.bootstrapToken.secretName)) "global.acls.bootstrapToken.secretName: expected the Secret with a management token of the existing servers")
+  (list (and (or $hasServers $hasClients) (not $global.gossipEncryption.secretName) (or $isExternal (not $global.gossipEncryption.autoGenerate))) "global.gossipEncryption.secretName: expected the Secret with the join secret of the agents")
+  (list (not (has .Values.connectInject.sidecarProxy.program (list "weft" "envoy"))) "connectInject.sidecarProxy.program: expected weft or envoy")
+  (list (not (has .Values.syncCatalog.nodePortSyncType (list "ExternalOnly" "ExternalFirst" "InternalOnly"))) "syncCatalog.nodePortSyncType: expected ExternalOnly, ExternalFirst or InternalOnly")
+  (list (and .Values.meshGateway.enabled (not .Values.connectInject.enabled)) "meshGateway.enabled: the gateways need connectInject.enabled")
+-}}
+{{- if first . }}{{ fail (last .) }}{{ end -}}
+{{- end -}}
