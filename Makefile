@@ -8,7 +8,7 @@ ENV := source scripts/env.sh
 # With a test among its targets, cargo selects the features of `cargo test`, so that builds and tests share all crates.
 BUILD := cargo build --workspace --locked --test published_descriptors
 
-.PHONY: help setup build dist package image release install demo demo-federation clients dashboards ui test check fix bench jepsen soak upgrades selftest sim fuzz-api strangers fuzz nightly
+.PHONY: help setup build dist package image release install demo demo-federation clients dashboards ui kubernetes kubernetes-shell test check fix bench jepsen soak upgrades selftest sim fuzz-api strangers fuzz nightly
 
 help: ## list the make targets
 	@echo 'weft: a service mesh in one binary'
@@ -56,6 +56,13 @@ dashboards: build ## test the alerts, and every query of the Grafana dashboards 
 ui: build ## test the web UI in Chromium; PICTURES=1 writes the manual's screenshots instead, 6 min
 	@scripts/setup.sh chromium $$(command -v npm >/dev/null || echo nodejs npm) $(if $(PICTURES),fonts-inter pngquant)
 	@api/tests/ui/run.sh $(if $(PICTURES),pictures.js)
+
+kubernetes: build ## test the chart and the controller with Kubernetes and real pods; FULL=1: 5,000 pods, two datacenters
+	@$(ENV); deploy/kubernetes/test.sh $(if $(FULL),full)
+
+kubernetes-shell: build ## open a shell in a Kubernetes cluster with one node, and with images of weft and Envoy
+	@$(ENV); WEFT_ENVOY=$$(scripts/envoy.sh) WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft PATH=$$CARGO_TARGET_DIR/debug:$$PATH \
+	    deploy/kubernetes/cluster.sh node bash
 
 test: setup ## run all tests, including those with real agents and Envoys
 	@$(ENV); WEFT_ENVOY=$$(scripts/envoy.sh); export WEFT_ENVOY; cargo test --workspace --locked
@@ -108,12 +115,13 @@ nightly: clients release ui ## run slow tests: clients, release, h2spec, upgrade
 	@$(ENV); WEFT_RELEASED=$$(scripts/released.sh); WEFT_ENVOY=$$(scripts/envoy.sh); WEFT_CONSUL=$$(scripts/consul.sh); \
 	    WEFT_H2SPEC=$$(scripts/h2spec.sh); export WEFT_RELEASED WEFT_ENVOY WEFT_CONSUL WEFT_H2SPEC; \
 	    cargo test --workspace --locked -- --ignored --skip a_shared_limit_is_kept --skip overloaded_instances \
-	        --skip the_lag_does_not_depend --skip calls_stay_away && \
+	        --skip the_lag_does_not_depend --skip calls_stay_away --skip k8s_ && \
 	    cargo test --workspace --test federation_calls --locked -- --ignored --test-threads 1 calls_stay_away && \
 	    cargo test --workspace --test cluster --locked -- --ignored a_shared_limit_is_kept && \
 	    cargo test --workspace --test cluster --locked -- --ignored --nocapture the_lag_does_not_depend && \
 	    cargo test --workspace --test e2e --locked -- --ignored overloaded_instances
 	@api/tests/ui/run.sh endurance.js
+	@$(MAKE) kubernetes FULL=1
 	@$(MAKE) upgrades
 	@$(MAKE) jepsen
 	@$(MAKE) jepsen ONLY=wan-outage,enforced

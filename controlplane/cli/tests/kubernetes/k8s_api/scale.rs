@@ -1,0 +1,128 @@
+//! The cost of many pods for the controller.
+
+use std::time::{Duration, Instant};
+
+use futures::StreamExt as _;
+use serde_json::{Value, json};
+
+use crate::harness::{Installation, SECOND, print_times, until_ok};
+
+const PODS: usize = 5000;
+const SERVICES: usize = 500;
+const NODES: usize = 50;
+const CHANGES: usize = 200;
+
+fn address(number: usize) -> String {
+    format!("10.1.{}.{}", number / 250, number % 250 + 1)
+}
+
+/// The processor time that all threads of a process have used.
+fn processor_time(process: u32) -> Duration {
+    let threads = std::fs::read_dir(format!("/proc/{process}/task")).unwrap();
+    let texts = threads.filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("schedstat")).ok());
+    Duration::from_nanos(texts.map(|text| text.split(' ').next().unwrap().parse::<u64>().unwrap()).sum())
+}
+
+/// The most memory without mapped files that a process has while `work` runs, in MiB.
+async fn peak_memory(weft: &Installation, work: impl Future<Output = ()>) -> u64 {
+    let (mut work, mut peak) = (std::pin::pin!(work), 0);
+    while tokio::time::timeout(SECOND / 20, &mut work).await.is_err() {
+        peak = peak.max(weft.controller.as_ref().unwrap().memory() / 1024);
+    }
+    peak
+}
+
+async fn until_registered(weft: &Installation, pods: usize) {
+    let path = format!("/api/v1/namespaces/{0}/configmaps/{0}-status", weft.name);
+    until_ok("the controller has registered all pods", 600 * SECOND, async || {
+        tokio::time::sleep(SECOND).await;
+        let report = weft.kubernetes.send("GET", &path, "").await?.text();
+        let is_done = report.contains(&format!("\\\"pods\\\":{pods}")) && report.contains("config entries");
+        if is_done { Ok(()) } else { Err(report) }
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs a cluster, and takes minutes: make nightly"]
+async fn the_change_of_one_pod_among_thousands_costs_one_instance() {
+    let mut weft = Installation::start("scale", "").await;
+    futures::stream::iter(0..SERVICES)
+        .for_each_concurrent(8, async |number| weft.add_service(&format!("app-{number}")).await)
+        .await;
+    // The pods are copies of one that has passed the webhook, so that they can be created while no controller runs.
+    let model = weft.core("POST", "pods?dryRun=All", &Installation::pod("app-0", "model")).await.unwrap();
+    let pod = |number: usize| {
+        let (application, mut spec) = (format!("app-{}", number % SERVICES), model["spec"].clone());
+        (spec["serviceAccountName"], spec["serviceAccount"]) = (json!(application), json!(application));
+        spec["nodeName"] = json!(format!("node-{}", number / (PODS / NODES)));
+        let labels = json!({"app": application, "weft.internal/injected": "true", "weft.internal/inject": "disabled"});
+        json!({"metadata": {"name": format!("pod-{number}"), "labels": labels, "annotations": model["metadata"]["annotations"]}, "spec": spec})
+    };
+    weft.stop().await;
+    futures::stream::iter(0..PODS)
+        .for_each_concurrent(8, async |number| drop(weft.run_pod(&pod(number), &address(number)).await))
+        .await;
+    let start = Instant::now();
+    weft.restart().await;
+    let at_start = peak_memory(&weft, until_registered(&weft, PODS)).await;
+    eprintln!("{PODS} pods of {SERVICES} services: registered in {:?}, with at most {at_start} MiB", start.elapsed());
+
+    let controller = weft.controller.as_ref().unwrap().id();
+    let index = async || {
+        weft.weft("PUT", "/v1/txn", &json!([{"KV": {"Verb": "set", "Key": "mark"}}])).await.unwrap()["Results"][0]["KV"]
+            ["ModifyIndex"]
+            .as_u64()
+            .unwrap()
+    };
+    let until_passing = async |number: usize, wanted: usize| {
+        let path = format!("/v1/health/connect/app-{}?passing", number % SERVICES);
+        let count = async || weft.weft("GET", &path, &Value::Null).await.map(|rows| rows.as_array().unwrap().len());
+        until_ok("the catalog has the change", SECOND, async || {
+            count().await.and_then(|count| if count == wanted { Ok(()) } else { Err(count.to_string()) })
+        })
+        .await
+        .1
+    };
+    let size = PODS / SERVICES;
+    // The number of entries of the Raft log for one change: a deletion also deletes the pod's token.
+    for (change, entries) in [("readiness", 1), ("deletion", 2), ("creation", 1)] {
+        let (first, before, mut times) = (index().await, processor_time(controller), Vec::new());
+        let memory = peak_memory(&weft, async {
+            for number in (0..CHANGES).map(|number| number * 23 % PODS) {
+                match change {
+                    "readiness" => drop(
+                        weft.set_status(
+                            weft.core("GET", &format!("pods/pod-{number}"), &Value::Null).await.unwrap(),
+                            &address(number),
+                            false,
+                        )
+                        .await,
+                    ),
+                    "deletion" => weft.remove_pod(&format!("pod-{number}")).await,
+                    _ => drop(weft.run_pod(&pod(number), &address(number)).await),
+                }
+                if change == "deletion" {
+                    let gone = format!("/v1/catalog/service/app-{}", number % SERVICES);
+                    let is_gone = async || {
+                        weft.weft("GET", &gone, &Value::Null)
+                            .await
+                            .and_then(|rows| if rows[size - 1].is_null() { Ok(()) } else { Err(String::new()) })
+                    };
+                    times.push(until_ok("the instance is gone", SECOND, is_gone).await.1);
+                } else {
+                    times.push(until_passing(number, if change == "creation" { size } else { size - 1 }).await);
+                }
+            }
+        })
+        .await;
+        let (used, written) = (processor_time(controller) - before, index().await - first - 1);
+        let each = used / u32::try_from(CHANGES).unwrap();
+        eprintln!(
+            "{change} of a pod: {each:?} of processor time, {written} log entries for {CHANGES} changes, at most {memory} MiB"
+        );
+        print_times(change, times);
+        assert!(written <= entries * CHANGES as u64, "{written} log entries");
+        assert!(each < 10 * Duration::from_millis(10) && memory < 100 && at_start < 100);
+    }
+}

@@ -1,0 +1,204 @@
+//! From the installation of the chart to calls between pods, from and to a machine, and through a Gateway.
+
+use super::{
+    Diagnosis, VALUES, add_to_mesh, application, curl, intentions, secret, service, until_answers, until_available,
+    until_fails, weft,
+};
+use crate::harness::{Parallelism, Process, Scratch, apply, bash, sh, try_sh, until_prints};
+
+#[tokio::test]
+#[ignore = "needs a cluster: make kubernetes"]
+async fn pods_and_a_machine_form_one_mesh() {
+    let (scratch, _diagnosis) = (Scratch::new(Parallelism::Exclusive).await, Diagnosis);
+    sh(&format!("weft k8s install {VALUES} --set syncCatalog.enabled=true,client.enabled=true")).await;
+    add_to_mesh("shop").await;
+    let objects = [
+        application(
+            "web",
+            "web",
+            "consul.hashicorp.com/connect-service-upstreams: 'api:5000', consul.hashicorp.com/enable-metrics: 'true'",
+        ),
+        application("api-v1", "api", ""),
+        application("api-v2", "api", "weft.internal/proxy: envoy"),
+        service("api", "app: api"),
+        service("api-v1", "version: api-v1"),
+        service("api-v2", "version: api-v2"),
+    ];
+    apply("shop", &objects.concat()).await;
+    until_available("shop").await;
+
+    intentions_decide().await;
+    a_route_splits_calls().await;
+    let _machine = a_machine_calls_and_is_called(&scratch).await;
+    a_gateway_lets_calls_in(&scratch).await;
+    a_job_ends_and_leaves_nothing().await;
+    let check = sh("weft k8s check --wait 60s").await;
+    assert!(!check.contains("warn"), "{check}");
+}
+
+async fn intentions_decide() {
+    let call = curl("shop", "web", "http://api/");
+    assert!(try_sh(&call).await.is_err(), "without an intention, the call is denied");
+    apply("shop", &intentions("api", &[("web", "allow")])).await;
+    for (url, answer) in [("api/", "api-v1"), ("api/", "api-v2"), ("api:9090/", "admin"), ("127.0.0.1:5000/", "api-v")]
+    {
+        until_prints(&curl("shop", "web", &format!("http://{url}")), answer).await;
+    }
+    assert_eq!(sh(&format!("{} | sort -u", curl("shop", "web", "'http://api-v2/?[1-20]'"))).await, "api-v2");
+    let of_pod =
+        |version: &str| format!("$(kubectl -n shop get pods -l version={version} -o 'jsonpath={{..status.podIP}}')");
+    for port in [8080, 9090] {
+        assert!(
+            try_sh(&format!("curl -sS --max-time 5 http://{}:{port}/", of_pod("api-v1"))).await.is_err(),
+            "a call without mutual TLS"
+        );
+    }
+    until_prints(
+        &format!("curl -sS http://{}:20200/stats/prometheus", of_pod("web")),
+        "envoy_cluster_upstream_cx_total",
+    )
+    .await;
+    apply("shop", &intentions("api", &[("web", "deny")])).await;
+    until_fails(&call).await;
+    apply("shop", &intentions("api", &[("web", "allow"), ("billing", "allow"), ("edge", "allow")])).await;
+    until_prints(&call, "api-v").await;
+}
+
+const SPLIT: &str = "
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata: {name: canary}
+spec:
+  parentRefs: [{group: '', kind: Service, name: api, port: 80}]
+  rules:
+    - backendRefs: [{name: api-v1, port: 80, weight: 90}, {name: api-v2, port: 80, weight: 10}]
+    - matches: [{path: {value: /old}}]
+      filters: [{type: URLRewrite, urlRewrite: {path: {type: ReplacePrefixMatch, replacePrefixMatch: /new}}}]
+      backendRefs: [{name: api-v2, port: 80}]";
+
+async fn a_route_splits_calls() {
+    apply("shop", SPLIT).await;
+    until_prints("kubectl -n shop get httproute canary -o 'jsonpath={..conditions[*].status}'", "True True").await;
+    until_prints(&curl("shop", "web", "http://api/old/"), "new").await;
+    sh(&weft("proxies --wait 0 --timeout 60s")).await;
+    let answers = sh(&curl("shop", "web", "'http://api/?[1-500]'")).await;
+    let [first, second] = ["api-v1", "api-v2"].map(|version| answers.lines().filter(|line| *line == version).count());
+    eprintln!("a split of 90 to 10: {first} and {second} calls");
+    // The bounds are five standard deviations from 50.
+    assert!(first + second == 500 && (17..=83).contains(&second), "{first} and {second}");
+    assert_eq!(sh(&curl("shop", "web", "http://api:9090/")).await, "admin");
+    assert_eq!(sh(&format!("{} | sort -u", curl("shop", "web", "'http://api-v2/?[1-20]'"))).await, "api-v2");
+}
+
+/// Runs a client agent, the service `billing` and its sidecar in a network namespace that has a route to the pods.
+async fn a_machine_calls_and_is_called(scratch: &Scratch) -> Vec<Process> {
+    let (dir, token) = (scratch.path().display(), secret("weft", "weft-bootstrap-acl-token", "token"));
+    sh(&format!(
+        r#"ip netns add machine
+           ip link add machine master eth0 up type veth peer name eth0 netns machine
+           ip -n machine address add 10.0.0.2/24 dev eth0; ip -n machine link set eth0 up; ip -n machine link set lo up
+           ip -n machine route add default via 10.0.0.1
+           mkdir {dir}/www; echo billing >{dir}/www/index.html
+           cat >{dir}/agent.hcl <<HCL
+encrypt = {}
+retry_join = ["$(kubectl -n weft get pod weft-server-0 -o 'jsonpath={{.status.podIP}}')"]
+acl {{ enabled = true default_policy = "deny" tokens {{ default = {token} }} }}
+service {{
+  name = "billing"
+  port = 9000
+  connect {{ sidecar_service {{ proxy {{ upstreams = [{{ destination_name = "api", local_bind_port = 5000 }}] }} }} }}
+}}
+HCL"#,
+        secret("weft", "weft-gossip-encryption-key", "key")
+    ))
+    .await;
+    let start = |name: &str, script: String| {
+        Process::start(name, &mut bash(&format!("exec ip netns exec machine {script}")), scratch.path())
+    };
+    let mut processes = vec![
+        start(
+            "agent",
+            format!("weft agent --node machine --bind 10.0.0.2 --data-dir {dir}/data --config-file {dir}/agent.hcl"),
+        ),
+        start("billing", format!("busybox httpd -f -p 127.0.0.1:9000 -h {dir}/www")),
+    ];
+    until_prints("ip netns exec machine weft catalog services", "billing-sidecar-proxy").await;
+    processes.push(start("sidecar", "weft connect proxy --sidecar-for billing --state-dir ''".to_owned()));
+    // The route of the Service applies to callers on machines too.
+    until_prints("ip netns exec machine curl -sS --max-time 10 http://127.0.0.1:5000/old/", "new").await;
+    apply("shop", &intentions("billing", &[("web", "allow")])).await;
+    until_answers(&curl("shop", "web", "http://billing.weft/"), "billing").await;
+    let dns = "$(kubectl -n weft get service weft-dns -o 'jsonpath={.spec.clusterIP}')";
+    until_prints(&format!("dig +short @{dns} billing.service.consul"), "10.0.0.2").await;
+    until_prints(&weft("members"), "node-1").await;
+    processes
+}
+
+const GATEWAY: &str = "
+apiVersion: gateway.networking.k8s.io/v1
+kind: Gateway
+metadata: {name: edge}
+spec:
+  gatewayClassName: weft
+  listeners:
+    - {name: http, port: 80, protocol: HTTP}
+    - {name: https, port: 443, protocol: HTTPS, hostname: '*.shop.test', tls: {certificateRefs: [{name: site}]}}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata: {name: to-https}
+spec:
+  parentRefs: [{name: edge, sectionName: http}]
+  rules: [{filters: [{type: RequestRedirect, requestRedirect: {scheme: https, statusCode: 301}}]}]
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata: {name: site}
+spec:
+  parentRefs: [{name: edge, sectionName: https}]
+  rules:
+    - matches: [{path: {value: /v2}}]
+      filters:
+        - {type: URLRewrite, urlRewrite: {path: {type: ReplacePrefixMatch, replacePrefixMatch: /}}}
+        - {type: ResponseHeaderModifier, responseHeaderModifier: {set: [{name: x-share, value: 100%}]}}
+      backendRefs: [{name: api-v2, port: 80}]";
+
+async fn a_gateway_lets_calls_in(scratch: &Scratch) {
+    let dir = scratch.path().display();
+    sh(&format!(
+        "cd {dir}; weft tls ca create; weft tls cert create --server --additional-dnsname www.shop.test
+         kubectl -n shop create secret tls site --cert dc1-server-consul-0.pem --key dc1-server-consul-0-key.pem"
+    ))
+    .await;
+    apply("shop", GATEWAY).await;
+    sh("kubectl -n shop wait --for condition=Programmed gateway/edge --timeout 60s").await;
+    until_available("shop").await;
+    let address = sh("kubectl -n shop get gateway edge -o 'jsonpath={.status.addresses[0].value}'").await;
+    let call = |url: &str| {
+        format!("curl -sSi --max-time 10 --cacert {dir}/consul-agent-ca.pem --connect-to ::{address}: {url}")
+    };
+    until_prints(&call("http://www.shop.test/v2/new/"), "location: https://www.shop.test/v2/new/").await;
+    for (path, answer) in [("/v2", "api-v2"), ("/v2/new/", "\nnew"), ("/v2", "x-share: 100%\r"), ("/v2x", " 404")] {
+        until_prints(&call(&format!("https://www.shop.test{path}")), answer).await;
+    }
+}
+
+const JOB: &str = "
+apiVersion: batch/v1
+kind: Job
+metadata: {name: report}
+spec:
+  backoffLimit: 0
+  template:
+    spec:
+      serviceAccountName: web
+      restartPolicy: Never
+      containers: [{name: app, image: test/app:1, args: ['curl -sSf http://api/']}]";
+
+/// The first call of a pod works, and its sidecar does not keep it running.
+async fn a_job_ends_and_leaves_nothing() {
+    apply("shop", JOB).await;
+    sh("kubectl -n shop wait --for condition=Complete job/report --timeout 90s; kubectl -n shop delete job report")
+        .await;
+    until_fails(&format!("{} | grep shop/report", weft("acl token list"))).await;
+}

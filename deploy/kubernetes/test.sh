@@ -1,0 +1,22 @@
+#!/usr/bin/env bash
+# Runs the tests of controlplane/cli/tests/kubernetes, each group in a new cluster: test.sh [full]
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+source scripts/env.sh
+
+# Cargo runs outside the cluster, which has no network and belongs to root.
+tests=$(cargo test --workspace --locked --test published_descriptors --test kubernetes --no-run 2>&1 |
+    tee /dev/stderr | sed -n 's/.*Executable .*(\(.*\/kubernetes-[0-9a-f]*\))$/\1/p')
+WEFT_ENVOY=$(scripts/envoy.sh)
+export WEFT_ENVOY WEFT_BIN=$CARGO_TARGET_DIR/debug/weft
+
+run() {
+    deploy/kubernetes/cluster.sh "$1" "$tests" --ignored "${@:2}"
+}
+
+run api k8s_api --skip scale
+run node k8s_node::calls --nocapture
+if [ "${1:-}" = full ]; then
+    run api k8s_api::scale --nocapture
+    run node k8s_node::federation --nocapture
+fi
