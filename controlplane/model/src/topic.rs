@@ -82,6 +82,8 @@ pub enum Topic {
     Trial,
     /// The last cut of the connections to this service, without those for `*`.
     Cut(ServiceName),
+    /// The services that have virtual IPs, with these addresses and the names of their ports.
+    MeshDestinations,
     /// The whole state, which changes when a snapshot is restored.
     Everything,
 }

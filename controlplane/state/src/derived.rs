@@ -13,6 +13,7 @@ use weft_model::{CheckId, Key, NodeName, ServiceId, ServiceName, Session, Sessio
 
 use crate::acl::AclTables;
 use crate::case_index::CaseIndex;
+use crate::mesh_destinations::Properties;
 
 /// Secondary indexes over the primary tables of the replicated state.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -26,6 +27,7 @@ pub(crate) struct Derived {
     /// Proxies and Connect-native instances by the service that they represent in the mesh.
     pub(crate) by_destination: OrdSet<(ServiceName, NodeName, ServiceId)>,
     pub(crate) spellings: CaseIndex,
+    pub(crate) properties: Properties,
     /// Health checks by their service instance; node checks have an empty instance ID.
     pub(crate) checks_of: OrdSet<(NodeName, ServiceId, CheckId)>,
     pub(crate) sessions_on: OrdSet<(NodeName, SessionId)>,
@@ -64,6 +66,7 @@ impl Derived {
         self.by_name.insert((service.name.clone(), node.clone(), service.id.clone()));
         self.instances_at.extend(at(node, service));
         self.spellings.add_service(&service.name);
+        self.properties.add(service);
         if let Some(destination) = service.mesh_destination() {
             self.by_destination.insert((destination.clone(), node.clone(), service.id.clone()));
             self.spellings.add_service(destination);
@@ -72,6 +75,7 @@ impl Derived {
 
     pub(crate) fn remove_service(&mut self, node: &NodeName, service: &Service) {
         self.by_name.remove(&(service.name.clone(), node.clone(), service.id.clone()));
+        self.properties.remove(service);
         if let Some(key) = at(node, service) {
             self.instances_at.remove(&key);
         }

@@ -37,7 +37,10 @@ impl State {
         let sessions = self.session_changes(older).map(|(id, _)| Topic::Session(id));
         let policy = (self.default_policy != older.default_policy).then_some(Topic::DefaultPolicy);
         let jwt_keys = (self.jwt_keys != older.jwt_keys).then_some(Topic::JwtKeys);
-        Changes(topics.chain(keys).chain(instances).chain(sessions).chain(policy).chain(jwt_keys).collect())
+        let destinations =
+            (self.destinations_changed_at.0 != older.destinations_changed_at.0).then_some(Topic::MeshDestinations);
+        let without_rows = [policy, jwt_keys, destinations].into_iter().flatten();
+        Changes(topics.chain(keys).chain(instances).chain(sessions).chain(without_rows).collect())
     }
 
     /// The sessions that were added or changed (`Some`) or removed (`None`) since the state `older`.

@@ -20,6 +20,7 @@ mod hash;
 pub mod history;
 mod kv;
 mod lock_delay;
+mod mesh_destinations;
 mod ops;
 mod pending_restore;
 mod proof;
@@ -38,6 +39,7 @@ pub use apply::{Applied, apply};
 pub use codec::DecodeError;
 pub use diff::CheckChange;
 pub use lock_delay::LockDelay;
+pub use mesh_destinations::{MeshDestination, Sidecar};
 pub use proof::PROOF_TOPICS;
 pub use replication::{primary_topics, reconcile};
 pub use state::State;
@@ -47,5 +49,4 @@ pub use view::{
     CatalogPermissions, FailoverResult, IngressRoute, Instance, NEAR_IP, OwnData, Reads, StateView,
     destination_permission,
 };
-pub use virtual_ips::{MeshDestination, Sidecar};
 pub use waiters::{Changes, Subscription};

@@ -23,6 +23,7 @@ use crate::federation::FederationTables;
 use crate::history::History;
 use crate::kv::KvTable;
 use crate::lock_delay::LockDelay;
+use crate::mesh_destinations::ChangedAt;
 use crate::pending_restore::PendingRestore;
 use crate::requests::Requests;
 use crate::virtual_ips::VirtualIps;
@@ -88,6 +89,8 @@ pub struct State {
     pub(crate) cuts: OrdMap<ServiceName, u64>,
     #[serde(skip)]
     pub(crate) derived: Derived,
+    #[serde(skip)]
+    pub(crate) destinations_changed_at: ChangedAt,
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref)]
@@ -126,6 +129,8 @@ impl State {
             self.default_policy.as_ref().map_or(0, |policy| policy.modify_index)
         } else if *topic == Topic::JwtKeys {
             self.jwt_keys.values().map(|keys| keys.modify_index).max().unwrap_or(0)
+        } else if *topic == Topic::MeshDestinations {
+            self.destinations_changed_at.0
         } else if topic.is_about_other_clusters() {
             self.federation.touched.get(topic).copied().unwrap_or(0)
         } else if let Topic::Instance(node, id) = topic
@@ -151,6 +156,7 @@ impl State {
                     | Topic::Session(_)
                     | Topic::DefaultPolicy
                     | Topic::JwtKeys
+                    | Topic::MeshDestinations
                     | Topic::Everything
             )
     }
@@ -198,6 +204,7 @@ impl State {
         }
         derived.add_acl(&self.acl);
         self.derived = derived;
+        self.destinations_changed_at = ChangedAt(self.index);
         self.derive_virtual_ips();
     }
 

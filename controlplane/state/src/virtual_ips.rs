@@ -4,13 +4,12 @@
 //! agree even if they started to assign addresses at different log entries. The table is stored because the order of
 //! assignment matters when the same address is derived from two names.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use weft_model::catalog::{Node, Service};
+use weft_model::catalog::Service;
 use weft_model::{ServiceName, Topic};
 
 use crate::state::State;
@@ -25,7 +24,7 @@ const COUNT: u32 = 0x0fff_fffe;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct VirtualIps {
-    by_name: OrdMap<ServiceName, u32>,
+    pub(crate) by_name: OrdMap<ServiceName, u32>,
     #[serde(skip)]
     taken: OrdSet<u32>,
 }
@@ -50,7 +49,7 @@ impl VirtualIps {
         }
     }
 
-    fn of(&self, name: &ServiceName) -> Option<Ipv4Addr> {
+    pub(crate) fn of(&self, name: &ServiceName) -> Option<Ipv4Addr> {
         self.by_name.get(name).map(|offset| Ipv4Addr::from(NET + 1 + offset))
     }
 }
@@ -84,64 +83,7 @@ impl State {
     }
 }
 
-/// A service of the mesh, as applications call it through a transparent proxy.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MeshDestination {
-    pub name: ServiceName,
-    /// The virtual IPs of the service.
-    pub addresses: Vec<IpAddr>,
-    /// The names of the ports that its instances have, by number. The default port is not among them.
-    pub ports: BTreeMap<u16, String>,
-    pub sidecars: Vec<Sidecar>,
-}
-
-/// A sidecar of a service, by the address of its application.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sidecar {
-    pub application: (IpAddr, u16),
-    /// Whether its registration lets transparent proxies call this instance by its own address.
-    pub is_dialed_directly: bool,
-}
-
-impl Sidecar {
-    fn of(node: &Node, service: &Service) -> Option<Self> {
-        let proxy = service.proxy.as_ref()?;
-        let address = if service.address.is_empty() { &node.address } else { &service.address };
-        let settings = proxy.transparent_proxy.as_ref();
-        Some(Self {
-            application: (address.parse().ok()?, proxy.local_service_port),
-            is_dialed_directly: settings.is_some_and(|settings| settings.dialed_directly),
-        })
-    }
-}
-
 impl StateView<'_> {
-    /// All services that have virtual IPs, sorted by name. A service without instances has only those that were assigned
-    /// manually.
-    #[must_use]
-    pub fn mesh_destinations(&self) -> Vec<MeshDestination> {
-        self.note(Topic::Services);
-        self.note(Topic::Nodes);
-        let all: BTreeSet<_> = self.state.virtual_ips.by_name.keys().chain(self.state.chosen_ips.keys()).collect();
-        all.into_iter()
-            .map(|name| {
-                let chosen = self.state.chosen_ips.get(name).into_iter().flatten().copied();
-                let mut ports = BTreeMap::new();
-                for (_, instance) in self.state.instances_in(&self.state.derived.by_name, name) {
-                    let named = instance.ports.iter().filter(|port| !port.default);
-                    ports.extend(named.map(|port| (port.port, port.name.clone())));
-                }
-                let sidecars = self.state.instances_in(&self.state.derived.by_destination, name);
-                MeshDestination {
-                    name: name.clone(),
-                    addresses: self.state.virtual_ips.of(name).map(IpAddr::V4).into_iter().chain(chosen).collect(),
-                    ports,
-                    sidecars: sidecars.filter_map(|(node, sidecar)| Sidecar::of(node, sidecar)).collect(),
-                }
-            })
-            .collect()
-    }
-
     /// The virtual IP of a mesh destination that has instances.
     #[must_use]
     pub fn virtual_ip(&self, destination: &ServiceName) -> Option<Ipv4Addr> {

@@ -48,7 +48,10 @@ fn a_restore_sets_all_indexes_and_wakes_all_readers() {
         assert!(world.apply(command).changed.is_empty());
     }
     let applied = world.apply(commit);
-    assert_eq!((applied.reply, applied.changed.0.into_iter().collect()), (Ok(Reply::Done), vec![Topic::Everything]));
+    assert_eq!(
+        (applied.reply, applied.changed.0.into_iter().collect()),
+        (Ok(Reply::Done), vec![Topic::MeshDestinations, Topic::Everything])
+    );
     let at = world.index();
     let view = world.view();
     let kept = view.kv("kept").unwrap();

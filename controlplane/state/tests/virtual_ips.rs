@@ -6,7 +6,7 @@ mod support;
 use std::net::{IpAddr, Ipv4Addr};
 
 use support::{register, run};
-use weft_model::catalog::{Proxy, ServiceKind};
+use weft_model::catalog::{Proxy, ServiceKind, ServicePort, TransparentProxy};
 use weft_model::command::Target;
 use weft_model::config_entry::{Kind, ServiceResolver};
 use weft_model::{Command, Reply, ServiceName, Topic};
@@ -84,7 +84,7 @@ fn a_manual_virtual_ip_moves_to_the_service_that_was_assigned_last() {
     assert_eq!(moved.reply, Ok(Reply::Assigned(Some(vec![ServiceName::from("web")]))));
     assert_eq!(
         moved.changed.0.iter().collect::<Vec<_>>(),
-        [&Topic::Connect("db".into()), &Topic::Connect("web".into())]
+        [&Topic::Connect("db".into()), &Topic::Connect("web".into()), &Topic::MeshDestinations]
     );
     assert_eq!(chosen(&moved.state, "web"), addresses(&[1, 3]));
     assert_eq!(chosen(&moved.state, "db"), addresses(&[2, 9]));
@@ -92,8 +92,59 @@ fn a_manual_virtual_ip_moves_to_the_service_that_was_assigned_last() {
     let again = run(&moved.state, 5, choose("db", &[2, 9]));
     assert_eq!((again.reply, again.changed.0.len()), (Ok(Reply::Assigned(Some(vec![]))), 0));
     let none = run(&moved.state, 5, choose("db", &[]));
-    assert_eq!((chosen(&none.state, "db"), none.changed.0.len()), (vec![], 1));
+    assert_eq!((chosen(&none.state, "db"), none.changed.0.len()), (vec![], 2));
     assert_eq!(State::decode(&moved.state.encode()).unwrap(), moved.state);
+}
+
+#[test]
+fn the_topic_of_mesh_destinations_changes_only_with_their_list() {
+    let changed = |mut command: Command, change: fn(&mut weft_model::catalog::Service)| {
+        let Command::Register(registration) = &mut command else { panic!() };
+        change(&mut registration.services[0].service);
+        command
+    };
+    let with_port = |id: &str| {
+        changed(register("n1", id, "web"), |service| {
+            service.ports = vec![ServicePort { name: "admin".to_owned(), port: 9090, default: false }];
+        })
+    };
+    let direct = |id: &str| {
+        changed(proxy("n1", id, "web"), |service| {
+            let settings = TransparentProxy { dialed_directly: true, ..TransparentProxy::default() };
+            service.proxy.as_mut().unwrap().transparent_proxy = Some(settings);
+        })
+    };
+    let steps = [
+        (proxy("n1", "p1", "web"), true),
+        (proxy("n2", "p2", "web"), false),
+        (register("n1", "db", "db"), false),
+        (with_port("w1"), true),
+        (with_port("w2"), false),
+        (gone("w1"), false),
+        (gone("w2"), true),
+        (direct("p3"), true),
+        (direct("p4"), false),
+        (gone("p3"), false),
+        (proxy("n1", "p4", "web"), true),
+        (choose("web", &[1]), true),
+        (gone("p1"), false),
+        (gone("p4"), false),
+        (Command::Deregister { node: "n2".into(), target: Target::Node }, true),
+    ];
+    let (mut state, list) = (State::default(), |state: &State| StateView::new(state).mesh_destinations());
+    for (index, (command, changes)) in (1..).zip(steps) {
+        let applied = run(&state, index, command);
+        let seen = [
+            list(&applied.state) != list(&state),
+            applied.changed.0.contains(&Topic::MeshDestinations),
+            applied.state.changes_since(&state).0.contains(&Topic::MeshDestinations),
+            applied.state.touched_at(&Topic::MeshDestinations) == index,
+        ];
+        assert_eq!(seen, [changes; 4], "step {index}");
+        state = applied.state;
+        let decoded = State::decode(&state.encode()).unwrap();
+        assert_eq!((list(&decoded), decoded.touched_at(&Topic::MeshDestinations)), (list(&state), index));
+    }
 }
 
 #[test]

@@ -214,6 +214,14 @@ async fn virtual_addresses_lead_to_services(name: &str, own: OwnProxy, uses_tpro
     agent.intend("web", "api", "deny").await;
     until_answered(&format!("http://{virtual_ip}/"), "").await;
     until_answered(&outside, "outside").await;
+    // An assigned address does not lead around the intention.
+    let assign = async |addresses: &[&str]| {
+        agent.put("/v1/internal/service-virtual-ip", &json!({ "Service": "api", "ManualVIPs": addresses })).await
+    };
+    assign(&[HERE]).await;
+    until_answered(&outside, "").await;
+    assign(&[]).await;
+    until_answered(&outside, "outside").await;
     let only = json!({ "Kind": "mesh", "TransparentProxy": { "MeshDestinationsOnly": true } });
     agent.write_config(&only).await;
     until_answered(&outside, "").await;

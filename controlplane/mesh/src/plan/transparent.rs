@@ -8,16 +8,19 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use weft_model::ServiceName;
 use weft_model::catalog::{DestinationType, Proxy, Service, Upstream};
 use weft_model::config_entry::Kind;
 use weft_model::discovery_chain::Target;
 use weft_model::intention::{Action, DefaultPolicy, Rule};
+use weft_model::{ServiceName, Topic};
 use weft_state::{MeshDestination, StateView};
 
 use super::{Listeners, Outbound, Part, Plan, outbound};
 use crate::address::Bind;
 use crate::{Mesh, authz, effective};
+
+/// The kinds of config entries that can send the calls of a service to another one.
+const CHAIN_KINDS: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
 
 /// The listener to which the connections of the application are redirected.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -91,9 +94,16 @@ pub(super) fn add(
     // A client that calls the listener itself would make the proxy call itself for ever.
     listener.forward((IpAddr::from([127, 0, 0, 1]), port), "itself", Passthrough::Nowhere);
     let default = mesh.default_policy(view);
+    // One topic for each kind of entry replaces four for each service, which thousands of proxies would subscribe to.
+    let unnoted = StateView::new(view.state());
+    view.note(Topic::AllIntentions);
+    CHAIN_KINDS.into_iter().for_each(|kind| view.note(Topic::ConfigKind(kind)));
     for destination in view.mesh_destinations() {
-        let is_allowed = |service: &ServiceName| may_call(view, default, &plan.service, service);
-        if is_allowed(&destination.name) || leads_to(mesh, view, &destination.name, is_allowed) {
+        let is_allowed = |service: &ServiceName| may_call(&unnoted, default, &plan.service, service);
+        // A plan depends on each chain that it reads, and most services have no such entry.
+        let has_chain =
+            || CHAIN_KINDS.into_iter().any(|kind| unnoted.config_entry(kind, destination.name.as_str()).is_some());
+        if is_allowed(&destination.name) || (has_chain() && leads_to(mesh, view, &destination.name, is_allowed)) {
             let ports = std::iter::once((None, ""))
                 .chain(destination.ports.iter().map(|(port, name)| (Some(*port), name.as_str())));
             for (number, port) in ports {
@@ -101,6 +111,8 @@ pub(super) fn add(
                 listener.add_upstream(plan, mesh, view, listeners, &upstream, (&destination, number));
             }
             listener.add_instances(view, mesh, &destination);
+        } else {
+            listener.refuse(&destination);
         }
     }
     plan.parts.insert(Part::Passthrough(listener.others.clone()));
@@ -123,11 +135,6 @@ fn may_call(view: &StateView<'_>, default: DefaultPolicy, from: &ServiceName, to
 /// Whether the routes, splits or redirects of a service send calls to another service for which `is_allowed` holds. The
 /// intentions of that service decide about these calls.
 fn leads_to(mesh: &Mesh, view: &StateView<'_>, name: &ServiceName, is_allowed: impl Fn(&ServiceName) -> bool) -> bool {
-    // A plan depends on each chain that it reads, and most services have no such entry.
-    let kinds = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
-    if kinds.into_iter().all(|kind| view.config_entry(kind, name.as_str()).is_none()) {
-        return false;
-    }
     let chain = mesh.chain(view, name);
     let mut targets = chain.value.requests.iter().flat_map(|routing| routing.targets.keys());
     targets.any(|target| target.service != *name && is_allowed(&target.service))
@@ -160,10 +167,15 @@ impl TransparentListener {
         let (outbound, parts) =
             match outbound::prepare(plan, mesh, view, &about, listeners, upstream, self.bind.clone()) {
                 Ok(prepared) => prepared,
-                Err(reason) => return plan.notice(about, format!("{reason}; its virtual addresses are not forwarded")),
+                Err(reason) => {
+                    if port.is_none() {
+                        self.refuse(destination);
+                    }
+                    return plan.notice(about, format!("{reason}; its virtual addresses are not forwarded"));
+                }
             };
         plan.parts.extend(parts);
-        for address in &destination.addresses {
+        for address in destination.virtual_ip.iter().chain(&destination.chosen_ips) {
             let called = self.addresses.entry(*address).or_default();
             match port {
                 Some(port) => drop(called.by_port.insert(port, outbound.name.clone())),
@@ -179,12 +191,29 @@ impl TransparentListener {
             |settings: Option<weft_model::catalog::TransparentProxy>| settings.is_some_and(|all| all.dialed_directly);
         let defaults = view.service_defaults(destination.name.as_str()).and_then(|defaults| defaults.transparent_proxy);
         let is_direct = of(defaults) || of(view.proxy_defaults().and_then(|defaults| defaults.transparent_proxy));
-        let sidecars = destination.sidecars.iter().filter(|sidecar| is_direct || sidecar.is_dialed_directly);
+        if !is_direct && !destination.is_dialed_directly {
+            return;
+        }
+        let sidecars =
+            view.sidecars_of(&destination.name).into_iter().filter(|sidecar| is_direct || sidecar.is_dialed_directly);
         let name = format!("instances of {}", destination.name);
         for sidecar in sidecars {
             let datacenter = mesh.scope().datacenter.clone();
             let target = Target { service: destination.name.clone(), datacenter, ..Target::default() };
             self.forward(sidecar.application, &name, Passthrough::Instance(target));
+        }
+    }
+
+    /// Closes the connections to the assigned addresses of a service that the application cannot call. Such an address,
+    /// for example the cluster IP of a Service of Kubernetes, would otherwise lead to the service without mutual TLS.
+    fn refuse(&mut self, destination: &MeshDestination) {
+        const CHAIN: &str = "refused";
+        if self.others == Passthrough::Nowhere {
+            return;
+        }
+        for address in &destination.chosen_ips {
+            self.addresses.entry(*address).or_default().others = Some(CHAIN.to_owned());
+            self.chains.insert(CHAIN.to_owned(), TransparentChain::Passthrough(Passthrough::Nowhere));
         }
     }
 

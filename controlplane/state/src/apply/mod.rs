@@ -54,6 +54,10 @@ pub fn apply(state: &State, index: u64, envelope: &Envelope) -> Applied {
     if reply.is_ok() && state.lacks_proof(envelope, &txn.state, &txn.touched) {
         reply = Err(ApplyError::Unproven);
     }
+    if txn.touched.contains(&Topic::Everything) || txn.state.has_other_destinations(state) {
+        txn.state.destinations_changed_at.0 = index;
+        txn.touch(Topic::MeshDestinations);
+    }
     let (mut after, changed) = match &reply {
         Ok(_) => (txn.state, Changes(txn.touched)),
         Err(_) => (state.clone(), Changes::default()),

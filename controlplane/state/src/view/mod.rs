@@ -118,6 +118,7 @@ fn table(topic: &Topic) -> Option<Topic> {
         | Topic::Events
         | Topic::DefaultPolicy
         | Topic::JwtKeys
+        | Topic::MeshDestinations
         | Topic::Datacenters
         | Topic::Replication
         | Topic::Imports(_)

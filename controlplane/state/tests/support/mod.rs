@@ -121,7 +121,9 @@ impl Answers {
                 format!("{:?}", view.instances_at(address).collect::<Vec<_>>())
             });
         }
+        ask("mesh destinations".to_owned(), &|view| format!("{:?}", view.mesh_destinations()));
         for name in NAMES {
+            ask(format!("sidecars {name}"), &|view| format!("{:?}", view.sidecars_of(&name.into())));
             ask(format!("instances {name}"), &|view| format!("{:?}", view.instances(&name.into())));
             ask(format!("connect {name}"), &|view| format!("{:?}", view.connect_instances(&name.into())));
             ask(format!("virtual {name}"), &|view| {

@@ -1,0 +1,160 @@
+//! The services of the mesh as transparent proxies see them.
+//!
+//! Each transparent proxy reads this list, so the list has a topic of its own. An instance that joins or leaves others of
+//! its kind does not change it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
+use weft_model::catalog::{Node, Service};
+use weft_model::{ServiceName, Topic};
+
+use crate::state::State;
+use crate::view::StateView;
+
+/// A service of the mesh, as applications call it through a transparent proxy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MeshDestination {
+    pub name: ServiceName,
+    /// The automatic virtual IP, which a service has while it has instances.
+    pub virtual_ip: Option<IpAddr>,
+    /// The manually assigned virtual IPs.
+    pub chosen_ips: Vec<IpAddr>,
+    /// The names of the ports that its instances have, by number. The default port is not among them.
+    pub ports: BTreeMap<u16, String>,
+    /// Whether [`Sidecar::is_dialed_directly`] holds for one of its sidecars.
+    pub is_dialed_directly: bool,
+}
+
+/// A sidecar of a service, by the address of its application.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sidecar {
+    pub application: (IpAddr, u16),
+    /// Whether its registration lets transparent proxies call this instance by its own address.
+    pub is_dialed_directly: bool,
+}
+
+impl Sidecar {
+    fn of(node: &Node, service: &Service) -> Option<Self> {
+        let address = if service.address.is_empty() { &node.address } else { &service.address };
+        let application = (address.parse().ok()?, service.proxy.as_ref()?.local_service_port);
+        Some(Self { application, is_dialed_directly: is_dialed_directly(service) })
+    }
+}
+
+fn is_dialed_directly(service: &Service) -> bool {
+    service.proxy.as_ref().and_then(|proxy| proxy.transparent_proxy.as_ref()).is_some_and(|it| it.dialed_directly)
+}
+
+/// What an instance adds to a [`MeshDestination`].
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Property {
+    DialedDirectly,
+    Port(u16, String),
+}
+
+/// The number of instances of each service that have a property.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Properties(OrdMap<(ServiceName, Property), usize>);
+
+impl Properties {
+    pub(crate) fn add(&mut self, service: &Service) {
+        for key in properties(service) {
+            *self.0.entry(key).or_default() += 1;
+        }
+    }
+
+    pub(crate) fn remove(&mut self, service: &Service) {
+        for key in properties(service) {
+            if let Some(count @ 2..) = self.0.remove(&key) {
+                self.0.insert(key, count - 1);
+            }
+        }
+    }
+
+    fn of<'a>(&'a self, service: &'a ServiceName) -> impl Iterator<Item = &'a Property> {
+        let from_first = self.0.range((service.clone(), Property::DialedDirectly)..).map(|(key, _)| key);
+        from_first.take_while(move |(name, _)| name == service).map(|(_, property)| property)
+    }
+}
+
+fn properties(service: &Service) -> impl Iterator<Item = (ServiceName, Property)> {
+    let named = service.ports.iter().filter(|port| !port.default);
+    let direct = service.mesh_destination().filter(|_| is_dialed_directly(service));
+    named
+        .map(|port| (service.name.clone(), Property::Port(port.port, port.name.clone())))
+        .chain(direct.map(|destination| (destination.clone(), Property::DialedDirectly)))
+}
+
+/// The log index of the last change of the list. It is not encoded, because older servers must get the same bytes. A
+/// decoded state has its own index instead, so the value does not count when states are compared.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ChangedAt(pub(crate) u64);
+
+impl PartialEq for ChangedAt {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl State {
+    /// Whether the list of mesh destinations differs from that of the state from which this one was cloned.
+    pub(crate) fn has_other_destinations(&self, older: &Self) -> bool {
+        differs(&older.virtual_ips.by_name, &self.virtual_ips.by_name, |_| true)
+            || differs(&older.chosen_ips, &self.chosen_ips, |_| true)
+            || differs(&older.derived.properties.0, &self.derived.properties.0, |item| {
+                !matches!(item, DiffItem::Update { .. })
+            })
+    }
+}
+
+fn differs<K: Ord, V: PartialEq>(
+    older: &OrdMap<K, V>,
+    newer: &OrdMap<K, V>,
+    counts: impl Fn(DiffItem<'_, '_, K, V>) -> bool,
+) -> bool {
+    !older.ptr_eq(newer) && older.diff(newer).any(counts)
+}
+
+impl StateView<'_> {
+    /// All services that have virtual IPs, sorted by name.
+    #[must_use]
+    pub fn mesh_destinations(&self) -> Vec<MeshDestination> {
+        self.note(Topic::MeshDestinations);
+        let State { virtual_ips, chosen_ips, derived, .. } = self.state;
+        let destination = |name: &ServiceName| {
+            let mut destination = MeshDestination {
+                name: name.clone(),
+                virtual_ip: virtual_ips.of(name).map(IpAddr::V4),
+                chosen_ips: chosen_ips.get(name).cloned().unwrap_or_default(),
+                ports: BTreeMap::new(),
+                is_dialed_directly: false,
+            };
+            for property in derived.properties.of(name) {
+                match property {
+                    Property::DialedDirectly => destination.is_dialed_directly = true,
+                    Property::Port(number, name) => drop(destination.ports.insert(*number, name.clone())),
+                }
+            }
+            destination
+        };
+        virtual_ips
+            .by_name
+            .keys()
+            .chain(chosen_ips.keys())
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .map(destination)
+            .collect()
+    }
+
+    /// The sidecars of a service whose applications have an IP address.
+    #[must_use]
+    pub fn sidecars_of(&self, service: &ServiceName) -> Vec<Sidecar> {
+        self.note(Topic::Connect(service.clone()));
+        let sidecars = self.state.instances_in(&self.state.derived.by_destination, service);
+        sidecars.filter_map(|(node, sidecar)| Sidecar::of(node, sidecar)).collect()
+    }
+}
