@@ -122,6 +122,7 @@ nightly: clients release ui ## run slow tests: clients, release, h2spec, upgrade
 	    cargo test --workspace --test e2e --locked -- --ignored overloaded_instances
 	@api/tests/ui/run.sh endurance.js
 	@$(MAKE) kubernetes FULL=1
+	@$(ENV); cargo clippy -p weft --no-default-features --locked -- -D warnings
 	@$(MAKE) upgrades
 	@$(MAKE) jepsen
 	@$(MAKE) jepsen ONLY=wan-outage,enforced

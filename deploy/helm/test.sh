@@ -6,7 +6,7 @@ cd "$(dirname "$0")"
 
 render() {
     helm template weft weft --namespace weft --kube-version 1.30.0 --set connectInject.installCRDs=false \
-        --api-versions gateway.networking.k8s.io/v1/GatewayClass "$@"
+        --api-versions gateway.networking.k8s.io/v1 "$@"
 }
 
 for values in tests/*.yaml; do
@@ -35,6 +35,8 @@ externalServers.enabled=true|set server.enabled to false
 server.serverCert.secretName=own|global.tls.caCert.secretName
 global.tls.caCert.secretName=own|global.tls.caKey.secretName
 global.federation.joinToken.secretName=own|global.acls.bootstrapToken.secretName
+server.storage=10|server.storage: expected a size
+server.extraConfig=oops|server.extraConfig: expected a JSON object
 server.tolerations=a: b: c|expected YAML
 CASES
 echo "the chart renders as expected"

@@ -9,10 +9,14 @@ for setting in vm/overcommit_memory=1 vm/panic_on_oom=0 kernel/panic=10 kernel/p
     echo "${setting#*=}" >"$work/${setting//\//.}"
     mount --bind "$work/${setting//\//.}" "/proc/sys/${setting%=*}"
 done
-# The kubelet writes below /var/lib whatever its flags say.
-mount -t tmpfs tmpfs /var/lib
+# The kubelet writes below /var/lib whatever its flags say. An overlay keeps these files from the machine.
+mkdir $work/{upper,overlay}
+mount -t overlay -o lowerdir=/var/lib,upperdir=$work/upper,workdir=$work/overlay overlay /var/lib
+for program in cni containerd kubelet; do
+    mkdir -p /var/lib/$program
+    mount -t tmpfs --make-shared tmpfs /var/lib/$program
+done
 mount --make-rshared /run
-mount --make-rshared /var/lib
 echo 1 >/proc/sys/net/ipv4/ip_forward
 
 # With version 1 of control groups, new mounts put the containers below the groups of the caller, within its limits.

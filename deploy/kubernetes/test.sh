@@ -1,14 +1,20 @@
 #!/usr/bin/env bash
 # Runs the tests of controlplane/cli/tests/kubernetes, each group in a new cluster: test.sh [full]
+# WEFT_BIN names another binary than the dev build.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 source scripts/env.sh
 
+if [ "$(uname -m)" != x86_64 ]; then
+    echo "skipped: the programs of the Kubernetes test cluster are for x86-64 only" >&2
+    exit 0
+fi
+
 # Cargo runs outside the cluster, which has no network and belongs to root.
-tests=$(cargo test --workspace --locked --test published_descriptors --test kubernetes --no-run 2>&1 |
-    tee /dev/stderr | sed -n 's/.*Executable .*(\(.*\/kubernetes-[0-9a-f]*\))$/\1/p')
+tests=$(cargo test --workspace --locked --test published_descriptors --test kubernetes --no-run \
+    --message-format json-render-diagnostics | sed -n 's,.*"executable":"\([^"]*/kubernetes-[0-9a-f]*\)".*,\1,p')
 WEFT_ENVOY=$(scripts/envoy.sh)
-export WEFT_ENVOY WEFT_BIN=$CARGO_TARGET_DIR/debug/weft
+export WEFT_ENVOY WEFT_BIN=${WEFT_BIN:-$CARGO_TARGET_DIR/debug/weft}
 
 run() {
     deploy/kubernetes/cluster.sh "$1" "$tests" --ignored "${@:2}"

@@ -38,6 +38,7 @@ pub mod trial;
 pub mod trust;
 
 pub use mesh::{Mesh, Scope};
+pub use no_effect::entry as settings_without_effect;
 pub use notice::Notice;
 pub use plan::{Part, Plan, ProxyId};
 pub use review::{Written, review};

@@ -246,7 +246,7 @@ pub(crate) fn upstream(about: &str, upstream: &Upstream, notices: &mut Vec<Notic
 
 /// Reports unsupported settings of a config entry.
 #[must_use]
-pub(crate) fn entry(entry: &ConfigEntry) -> Vec<Notice> {
+pub fn entry(entry: &ConfigEntry) -> Vec<Notice> {
     let about = format!("{} {}", entry.kind().as_str(), entry.name());
     let mut notices = Vec::new();
     match entry {

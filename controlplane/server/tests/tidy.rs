@@ -23,7 +23,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("weft-xds", &["weft-clock", "weft-model", "weft-state", "weft-mesh", "weft-ca", "weft-proto"]),
     ("weft-dns", &["weft-clock", "weft-model", "weft-state"]),
     ("weft-federation", &["weft-model", "weft-state", "weft-proto"]),
-    ("weft-k8s", &["weft-model"]),
+    ("weft-k8s", &["weft-model", "weft-mesh"]),
     ("weft-api", &["weft-clock", "weft-model", "weft-state", "weft-mesh", "weft-ca", "weft-metrics"]),
     (
         "weft-server",

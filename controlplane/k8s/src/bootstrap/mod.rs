@@ -192,14 +192,24 @@ async fn maintain_once(context: &Context) -> Result<(), Error> {
             kubernetes.merge_by_name(resource, &key, json!({"webhooks": patches})).await?;
         }
     }
-    if let Some(tls) = &settings.tls {
-        Secrets { kubernetes, settings }.certify_agents(tls).await?;
-    }
     // Servers that have lost their data, or got an older snapshot, do not know the tokens.
     if settings.bootstrap_token.is_some()
         && context.servers.get::<Value>("/v1/acl/token/self").await.is_err_and(|error| error.is(StatusCode::FORBIDDEN))
     {
         set_up_servers(context).await?;
+    }
+    if let Some(tls) = &settings.tls {
+        let secrets = Secrets { kubernetes, settings };
+        // Certificates from another CA would cut off this process and all proxies.
+        let SecretKey { name, key, .. } = &tls.ca_cert;
+        let stored =
+            kubernetes.get(&SECRET, &Key::new(&settings.namespace, name)).await?.and_then(|secret| secret.secret(key));
+        if context.servers_ca.as_deref().map(str::trim) != stored.as_deref().map(str::trim) {
+            return Err(Error::Invalid(format!(
+                "the CA in the Secret {name} has changed: restart the controller, and then all pods with a proxy"
+            )));
+        }
+        secrets.certify_agents(tls).await?;
     }
     Ok(())
 }

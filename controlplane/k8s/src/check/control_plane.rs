@@ -41,10 +41,11 @@ pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
         lines.require("the API server reaches its webhooks", installation.webhook_fault().await, &remedy);
     }
     let remedy = "replace the Secret, or delete it if the controller has made it, and then restart the controller and all pods with a proxy";
-    lines.advise("its certificate authorities are valid for 60 more days", installation.expiring().await, remedy);
+    lines.advise("its certificate authorities are valid for at least 60 days", installation.expiring().await, remedy);
     lines.section = "Servers";
     if settings.servers.replicas > 0 {
-        lines.require("their pods are ready", installation.unready(&STATEFUL_SET, "server").await, &describe("server"));
+        let remedy = format!("{}; with fewer nodes than servers, set server.affinity=null", describe("server"));
+        lines.require("their pods are ready", installation.unready(&STATEFUL_SET, "server").await, &remedy);
     }
     // Without a leader, the report is old.
     if !has_leader {

@@ -6,7 +6,7 @@ use super::{Installation, Lines, cluster};
 use crate::http::Error;
 use crate::kubernetes::resource::{GATEWAY_CLASS, NAMESPACE, POD, SERVICE_ACCOUNT};
 use crate::kubernetes::{Object, items, text};
-use crate::names::{GATEWAY_CONTROLLER, INJECTED_LABEL};
+use crate::names::{GATEWAY_CONTROLLER, INJECT_LABEL, INJECTED_LABEL};
 use crate::pod::injection::is_wanted;
 use crate::pod::{LOGIN_CONTAINER, Workload};
 
@@ -33,16 +33,29 @@ pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
         return;
     }
     let mut namespaces = kubernetes.list(&NAMESPACE, "", "").await;
+    let mislabelled =
+        namespaces.iter().flatten().filter(|namespace| !settings.is_in_mesh(namespace)).filter_map(|namespace| {
+            let value = namespace.label(INJECT_LABEL).filter(|value| !matches!(*value, "enabled" | "disabled"))?;
+            Some(format!(
+                "the namespace {} has the label {INJECT_LABEL}={value}, which has no effect",
+                namespace.name()
+            ))
+        });
+    let mislabelled: Vec<_> = mislabelled.collect();
     namespaces.iter_mut().for_each(|all| all.retain(|namespace| settings.is_in_mesh(namespace)));
     let none = namespaces.clone().map(|all| {
-        (all.len() <= 1).then(|| "only the namespace of weft itself is in the mesh".to_owned()).into_iter().collect()
+        (all.len() <= 1)
+            .then(|| "only the namespace of weft itself is in the mesh".to_owned())
+            .into_iter()
+            .chain(mislabelled)
+            .collect()
     });
     let labels =
         settings.inject.namespace_selector.match_labels.iter().flatten().map(|(key, value)| format!(" {key}={value}"));
     lines.advise(
-        "a namespace is in the mesh",
+        "namespaces have the label of the mesh",
         none,
-        &format!("kubectl label namespace NAME{}", labels.collect::<String>()),
+        &format!("kubectl label --overwrite namespace NAME{}", labels.collect::<String>()),
     );
     let found = installation.examine(&namespaces.unwrap_or_default()).await;
     let part = |part: fn(Findings) -> Vec<String>| found.clone().map(part);
@@ -70,7 +83,8 @@ pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
         lines.advise(
             "there is a GatewayClass of weft",
             classes,
-            "upgrade the installation: the chart creates the class if the Gateway API is installed",
+            "upgrade the installation: the chart creates the class if the Gateway API is installed; \
+             \"helm template\" needs --api-versions gateway.networking.k8s.io/v1",
         );
     }
 }

@@ -228,7 +228,7 @@ impl<'a> Destinations<'a> {
         services.sort_by_cached_key(|service| service.age());
         for service in services {
             let Some(ip) = cluster_ip(service) else { continue };
-            let added = self.entry_point(entries, service).and_then(|name| {
+            let added = self.entry_point(entries, service, &all).and_then(|name| {
                 let generations =
                     self.groups.get(name.as_str()).into_iter().flatten().map(|(_, generation)| *generation);
                 let addresses = all.entry(name.clone()).or_default();
@@ -268,14 +268,26 @@ impl<'a> Destinations<'a> {
     }
 
     /// The service that gets the calls to the cluster IP of a Service.
-    fn entry_point(&self, entries: &mut Entries<'_>, service: &Object) -> Result<String, String> {
+    fn entry_point(
+        &self,
+        entries: &mut Entries<'_>,
+        service: &Object,
+        known: &BTreeMap<String, Addresses>,
+    ) -> Result<String, String> {
         if let Some(router) = self.routed.get(&service.key()) {
             return Ok(router.clone());
         }
-        // The routes of another Service do not apply to this one.
+        // An alias keeps the routes of another Service away from this one, and has room for more addresses.
         if let [(name, true)] = self.members(service)[..]
             && (!self.selected.contains_key(&service.key()) || self.routed.values().all(|router| router != name))
+            && known.get(name).is_none_or(|addresses| addresses.ips.len() < ADDRESSES_MAX)
         {
+            self.check_name(service, name)?;
+            // A service behind a terminating gateway has no instances in the mesh, so only a resolver lets it have addresses.
+            if !self.has_pods(name) && entries.is_linked(name) {
+                // The resolver of somebody else serves as well.
+                let _ = entries.shared(Kind::ServiceResolver, name);
+            }
             return Ok(name.to_owned());
         }
         let targets = self.targets(entries, service)?;
@@ -283,6 +295,7 @@ impl<'a> Destinations<'a> {
             targets.iter().map(|it| entries.protocol(&it.service).unwrap_or_else(|| "tcp".to_owned())).collect();
         let protocol = protocols.first().map_or("tcp", String::as_str);
         let entry = match &targets[..] {
+            [] => return Err("it stands for no service".to_owned()),
             [one] => {
                 (Kind::ServiceResolver, json!({"Redirect": {"Service": one.service, "ServiceSubset": one.subset}}))
             }
@@ -304,9 +317,9 @@ impl<'a> Destinations<'a> {
 
 /// The service that the annotation of a Service without a selector names.
 fn annotated(service: &Object) -> Option<&str> {
-    Annotations(service.annotations())
-        .text(annotations::SERVICE)
-        .filter(|name| service.spec["selector"].is_null() && name.len() <= NAME_MAX)
+    Annotations(service.annotations()).text(annotations::SERVICE).filter(|name| {
+        service.spec["selector"].is_null() && name.len() <= NAME_MAX && name.contains(char::is_alphanumeric)
+    })
 }
 
 /// The fields of a `service-splitter`. Each share has a target, a weight, and the other fields of its split. The sum of

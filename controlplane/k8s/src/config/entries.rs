@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use weft_model::config_entry::{Kind, PROXY_DEFAULTS_NAME};
+use weft_model::config_entry::{Kind, MESH_NAME, PROXY_DEFAULTS_NAME};
 
 use crate::kubernetes::text;
 use crate::names::{CLUSTER_META, SOURCE_META};
@@ -19,6 +19,7 @@ pub(crate) struct StoredEntry {
     pub(crate) source: Option<String>,
     /// The protocol that a `service-defaults` or the `proxy-defaults` set; empty if they set none.
     protocol: String,
+    allows_permissive: bool,
     pub(crate) mentions: BTreeSet<String>,
 }
 
@@ -30,6 +31,7 @@ impl StoredEntry {
             modify_index: document["ModifyIndex"].as_u64().unwrap_or_default(),
             source: (meta[CLUSTER_META] == owner).then(|| text(&meta[SOURCE_META]).to_owned()),
             protocol: protocol(document).to_owned(),
+            allows_permissive: allows_permissive(document),
             mentions: mentions(document),
         }
     }
@@ -109,6 +111,23 @@ impl<'a> Entries<'a> {
         Ok(&mut self.wanted.entry(key).or_insert_with(new).fields)
     }
 
+    /// Whether the entry of a terminating gateway names a service.
+    pub(crate) fn is_linked(&self, service: &str) -> bool {
+        let is_gateway = |key: &EntryKey| key.0 == Kind::TerminatingGateway;
+        self.wanted.iter().any(|(key, wanted)| is_gateway(key) && mentions(&wanted.fields).contains(service))
+            || self
+                .stored
+                .keys()
+                .any(|key| is_gateway(key) && self.fixed(key).is_some_and(|it| it.mentions.contains(service)))
+    }
+
+    /// Whether the `mesh` entry lets services accept calls without TLS.
+    pub(crate) fn allows_permissive(&self) -> bool {
+        let key = (Kind::Mesh, MESH_NAME.to_owned());
+        let wanted = self.wanted.get(&key).map(|wanted| allows_permissive(&wanted.fields));
+        wanted.or_else(|| Some(self.fixed(&key)?.allows_permissive)).unwrap_or_default()
+    }
+
     /// The protocol that the entries give a service; `None` if they give none, which means `tcp`.
     pub(crate) fn protocol(&self, service: &str) -> Option<String> {
         self.protocol_of(Kind::ServiceDefaults, service)
@@ -168,12 +187,16 @@ impl<'a> Entries<'a> {
 
 /// The source of an entry of a service to which no resource but only Services and routes have added.
 fn shared_source(kind: Kind, service: &str) -> String {
-    format!("the {} of {service}", if kind == Kind::ServiceDefaults { "protocol" } else { "subsets" })
+    format!("the {} of {service}", if kind == Kind::ServiceDefaults { "protocol" } else { "resolver" })
 }
 
-/// Whether the servers have refused the protocol that a Service or a route needs.
-pub(crate) fn has_protocol(refused: &BTreeMap<String, String>) -> bool {
-    refused.keys().any(|source| source.starts_with(&shared_source(Kind::ServiceDefaults, "")))
+/// Whether a source is that of a protocol which a Service or a route needs.
+pub(crate) fn is_protocol(source: &str) -> bool {
+    source.starts_with(&shared_source(Kind::ServiceDefaults, ""))
+}
+
+fn allows_permissive(document: &Value) -> bool {
+    document["AllowEnablingPermissiveMutualTLS"] == true
 }
 
 fn protocol(document: &Value) -> &str {

@@ -14,7 +14,7 @@ pub(crate) mod tests;
 mod virtual_ips;
 mod writer;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -88,7 +88,8 @@ impl<'a> Plan<'a> {
         let mut destinations = Destinations::new(settings, cluster, groups);
         destinations.add_protocols(&mut entries);
         let gateway_api = gateway_api::plan(settings, cluster, certificates, &mut destinations, &mut entries);
-        let (addresses, problems) = destinations.addresses(&mut entries);
+        let (addresses, mut problems) = destinations.addresses(&mut entries);
+        problems.extend(resources.iter().flat_map(|resource| resource.problems(&entries)));
         Self { entries, addresses, resources, gateway_api, problems }
     }
 
@@ -121,6 +122,10 @@ pub(crate) async fn run(
     }
     let mut next_audit = Instant::now() + AUDIT_PAUSE;
     loop {
+        if next_audit <= Instant::now() {
+            virtual_ips.audit();
+            next_audit = Instant::now() + AUDIT_PAUSE;
+        }
         let (seen, current) =
             (cluster.borrow_and_update().clone(), groups.borrow_and_update().clone().unwrap_or_default());
         if let Err(error) = round(&context, (&seen, &current), &mut writer, &mut virtual_ips).await {
@@ -131,10 +136,7 @@ pub(crate) async fn run(
         tokio::select! {
             has_ended = async { cluster.wait_for(|now| now.differs(&seen, &inputs)).await.is_err() } => if has_ended { return },
             Ok(()) = groups.changed() => {}
-            () = sleep_until(next_audit) => {
-                virtual_ips.audit();
-                next_audit = Instant::now() + AUDIT_PAUSE;
-            }
+            () = sleep_until(next_audit) => {}
         }
         sleep(GATHERING).await;
     }
@@ -151,11 +153,17 @@ async fn round(
     let (stored, none) = (writer.read().await?, BTreeMap::new());
     let mut plan = Plan::new(settings, cluster, groups, &certificates, Entries::new(&stored, &none));
     let first = writer.write(&plan.entries, &stored).await?;
-    let (stored_then, mut refused) =
-        (if entries::has_protocol(&first) { Some(writer.read().await?) } else { None }, first.clone());
+    let (stored_then, mut refused) = (
+        if first.keys().any(|source| entries::is_protocol(source)) { Some(writer.read().await?) } else { None },
+        first.clone(),
+    );
     if let Some(stored) = &stored_then {
         plan = Plan::new(settings, cluster, groups, &certificates, Entries::new(stored, &first));
         refused = writer.write(&plan.entries, stored).await?;
+        // The second plan lacks the protocols that were refused, so the second write does not report them.
+        let wanted: BTreeSet<_> = plan.entries.wanted.values().map(|wanted| &wanted.source).collect();
+        let dropped = first.iter().filter(|(source, _)| entries::is_protocol(source) && !wanted.contains(source));
+        refused.extend(dropped.map(|(source, why)| (source.clone(), why.clone())));
     }
     let mut written = virtual_ips.write(&plan.addresses).await;
     let deployed = plan.gateway_api.deploy(kubernetes, settings).await?;

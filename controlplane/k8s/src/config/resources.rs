@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use weft_model::config_entry::{ConfigEntry, TerminatingGateway};
+use weft_model::config_entry::{ConfigEntry, ProxyDefaults, ServiceDefaults, TerminatingGateway};
 
 use super::conditions::{Conditions, Fault};
 use super::entries::{Entries, WantedEntry};
@@ -13,6 +13,7 @@ use crate::cluster::Cluster;
 use crate::kubernetes::{Object, Resource};
 use crate::names::FINALIZER;
 use crate::pod::annotations::Annotations;
+use crate::report::Problem;
 use crate::settings::{Settings, may_use};
 
 /// The annotation with which a resource takes over an entry that somebody else has written.
@@ -23,6 +24,9 @@ pub(crate) struct Planned {
     resource: Resource,
     object: Arc<Object>,
     fault: Option<Fault>,
+    /// The settings of the entry that have no effect.
+    notices: Vec<String>,
+    is_permissive: bool,
 }
 
 /// Adds the entries of all resources.
@@ -42,12 +46,30 @@ pub(super) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries
             if !settings.watches(object.namespace()) && !entries.is_written_by(None, &source) {
                 continue;
             }
+            let valid = entry.as_ref().and_then(|entry| entry.as_ref().ok());
+            let (notices, is_permissive) = (valid.map(notices).unwrap_or_default(), valid.is_some_and(is_permissive));
             let fault = entry.and_then(|entry| entry.and_then(|entry| add(entries, object, &source, &entry)).err());
             entries.frozen.extend(fault.is_some().then_some(source));
-            planned.push(Planned { resource: kind.resource, object: Arc::clone(object), fault });
+            planned.push(Planned {
+                resource: kind.resource,
+                object: Arc::clone(object),
+                fault,
+                notices,
+                is_permissive,
+            });
         }
     }
     planned
+}
+
+/// The settings of an entry that proxies ignore or replace.
+pub(crate) fn notices(entry: &ConfigEntry) -> Vec<String> {
+    weft_mesh::settings_without_effect(entry).iter().map(ToString::to_string).collect()
+}
+
+fn is_permissive(entry: &ConfigEntry) -> bool {
+    entry.document::<ServiceDefaults>().is_some_and(|defaults| defaults.mutual_tls_mode == "permissive")
+        || entry.document::<ProxyDefaults>().is_some_and(|defaults| defaults.mutual_tls_mode == "permissive")
 }
 
 /// The name of an object in the metadata of its entries.
@@ -98,6 +120,19 @@ fn add(entries: &mut Entries<'_>, object: &Object, source: &str, entry: &ConfigE
 }
 
 impl Planned {
+    /// The settings of the resource that have no effect, although its entry is written.
+    pub(super) fn problems(&self, entries: &Entries<'_>) -> Vec<Problem> {
+        let unallowed = (self.is_permissive && !entries.allows_permissive()).then_some(
+            "mutualTLSMode permissive has no effect: set allowEnablingPermissiveMutualTLS in the resource Mesh",
+        );
+        self.notices
+            .iter()
+            .map(String::as_str)
+            .chain(unallowed)
+            .map(|why| Problem::of(self.resource, &self.object, why))
+            .collect()
+    }
+
     /// The status and the finalizers that the resource should have after the entries were written.
     pub(super) fn update(&self, outcome: &Outcome<'_>) -> Update {
         let object = &*self.object;

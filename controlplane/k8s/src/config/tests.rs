@@ -200,6 +200,20 @@ fn subsets_are_added_to_a_resource_but_not_to_the_entry_of_somebody_else() {
 }
 
 #[test]
+fn settings_without_effect_are_problems() {
+    let defaults = "{kind: ServiceDefaults, metadata: {namespace: shop, name: db}, spec: {protocol: htp, mutualTLSMode: permissive}}";
+    let mesh = "{kind: Mesh, metadata: {namespace: shop, name: mesh}, spec: {allowEnablingPermissiveMutualTLS: true}}";
+    let count = |planned: Planned, words: [&str; 2]| {
+        words.map(|word| planned.problems.iter().filter(|it| it.contains(word)).count())
+    };
+    let words = ["\"htp\" is unknown", "permissive has no effect"];
+    assert_eq!(count(shop(defaults, &[]), words), [1, 1]);
+    assert_eq!(count(shop(&format!("{defaults}\n---\n{mesh}"), &[]), words), [1, 0]);
+    let foreign = json!({"Kind": "mesh", "Name": "mesh", "AllowEnablingPermissiveMutualTLS": true});
+    assert_eq!(count(shop(defaults, &[foreign]), words), [1, 0]);
+}
+
+#[test]
 fn a_service_without_a_selector_can_name_a_service_of_the_mesh() {
     let annotations = "{consul.hashicorp.com/connect-service: billing}";
     let planned = shop(
@@ -209,6 +223,14 @@ fn a_service_without_a_selector_can_name_a_service_of_the_mesh() {
         &[],
     );
     assert_eq!(planned.call("pay"), "billing");
+    // The servers keep eight addresses for a service.
+    let service = |number| {
+        format!(
+            "{{kind: Service, metadata: {{namespace: shop, name: pay-{number}, annotations: {annotations}}}, spec: {{clusterIP: x{number}}}}}"
+        )
+    };
+    let planned = shop(&(0..10).map(service).collect::<Vec<_>>().join("\n---\n"), &[]);
+    assert!((0..10).all(|number| planned.call(&format!("pay-{number}")) == "billing"));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::destinations::Addresses;
@@ -9,7 +10,7 @@ use crate::http::{Error, encode};
 use crate::kubernetes::{items, text};
 use crate::servers::Servers;
 
-/// The number of services whose addresses one audit compares with those of the servers.
+/// The number of services of each queue whose addresses one audit compares with those of the servers.
 const AUDITED: usize = 50;
 
 pub(super) struct VirtualIps {
@@ -20,22 +21,28 @@ pub(super) struct VirtualIps {
     own: Option<BTreeMap<String, BTreeSet<String>>>,
     /// The addresses that this process has confirmed.
     confirmed: BTreeMap<String, Addresses>,
-    audit_queue: VecDeque<String>,
+    /// The services that wait for their audit: those with pods, and those without.
+    audit_queues: [VecDeque<String>; 2],
 }
 
 impl VirtualIps {
     pub(super) fn new(servers: Servers, cluster: &str) -> Self {
         let key = format!("weft-k8s/{cluster}/virtual-ips");
-        Self { servers, key, own: None, confirmed: BTreeMap::new(), audit_queue: VecDeque::new() }
+        Self { servers, key, own: None, confirmed: BTreeMap::new(), audit_queues: Default::default() }
     }
 
     /// Makes the next write check the addresses of some services again.
     pub(super) fn audit(&mut self) {
-        if self.audit_queue.is_empty() {
-            self.audit_queue = self.confirmed.keys().cloned().collect();
-        }
-        for service in self.audit_queue.drain(..AUDITED.min(self.audit_queue.len())) {
-            self.confirmed.remove(&service);
+        // The controller does not see when a service without pods loses its last instance, and with it its addresses. These
+        // services therefore do not wait behind the others.
+        for (queue, has_pods) in self.audit_queues.iter_mut().zip([true, false]) {
+            if queue.is_empty() {
+                let services = self.confirmed.iter().filter(|(_, addresses)| (addresses.generation != 0) == has_pods);
+                queue.extend(services.map(|(service, _)| service.clone()));
+            }
+            for service in queue.drain(..AUDITED.min(queue.len())) {
+                self.confirmed.remove(&service);
+            }
         }
     }
 
@@ -54,8 +61,16 @@ impl VirtualIps {
         let due = wanted.keys().filter(|service| !self.confirmed.contains_key(*service));
         for service in due.chain(own.keys().filter(|service| !unwanted(service).is_empty())).collect::<BTreeSet<_>>() {
             let addresses = wanted.get(service).unwrap_or(&none);
-            if self.assign(service, &addresses.ips, &unwanted(service)).await? {
-                self.confirmed.insert(service.clone(), addresses.clone());
+            match self.assign(service, &addresses.ips, &unwanted(service)).await {
+                Ok(true) => drop(self.confirmed.insert(service.clone(), addresses.clone())),
+                Ok(false) => {}
+                // A name that the servers refuse concerns only its own Services.
+                Err(Error::Status { status, text, .. })
+                    if status.is_redirection() || status == StatusCode::BAD_REQUEST =>
+                {
+                    tracing::warn!("the servers refuse the addresses of the service {service:?}: {status} {text}");
+                }
+                Err(error) => return Err(error),
             }
         }
         let unassigned: BTreeSet<_> = wanted

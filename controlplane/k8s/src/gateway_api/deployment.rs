@@ -92,8 +92,6 @@ fn objects(settings: &Settings, gateway: &PlannedGateway) -> [(Resource, Value);
     }
     let pod = json!({
         "serviceAccountName": name, "automountServiceAccountToken": false, "containers": [container],
-        // Envoy does not run as root, and listens on ports such as 443.
-        "securityContext": {"sysctls": [{"name": "net.ipv4.ip_unprivileged_port_start", "value": "0"}]},
     });
     let template = json!({"metadata": {"labels": labels, "annotations": infrastructure("annotations")}, "spec": pod});
     [

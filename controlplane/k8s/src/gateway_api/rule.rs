@@ -114,9 +114,9 @@ impl Filters {
         };
         let is_zero = |duration: &Value| !text(duration).contains(|digit: char| digit.is_ascii_digit() && digit != '0');
         let (timeouts, retry) = (&rule["timeouts"], &rule["retry"]);
-        match &timeouts["request"] {
-            Value::String(_) if is_zero(&timeouts["request"]) => set("NoTimeout", &json!(true)),
-            timeout => set("RequestTimeout", timeout),
+        match timeouts["request"].is_string() && is_zero(&timeouts["request"]) {
+            true => set("NoTimeout", &json!(true)),
+            false => set("RequestTimeout", &timeouts["request"]),
         }
         if retry.is_object() {
             set("PerTryTimeout", &timeouts["backendRequest"]);

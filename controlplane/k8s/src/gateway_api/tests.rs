@@ -1,4 +1,4 @@
-//! The cases in `testdata/routes`, which cover what the conformance suite of the Gateway API asks of an implementation.
+//! The cases in `testdata/routes`, which are modelled on the conformance suite of the Gateway API.
 //!
 //! A case has `objects` besides those of [`around`], the `entries` of others, the `status` of objects, and `requests`. A
 //! request is `METHOD URL [HEADER=VALUE…] [from SERVICE]`: without `from`, it goes to the Gateway `edge`.

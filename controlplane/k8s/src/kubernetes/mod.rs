@@ -38,12 +38,17 @@ impl Kubernetes {
     /// There is no usable configuration.
     pub async fn connect(context: Option<&str>) -> Result<Self, Error> {
         let options = KubeConfigOptions { context: context.map(str::to_owned), ..KubeConfigOptions::default() };
-        let config = match context {
-            Some(_) => kube::Config::from_kubeconfig(&options).await.map_err(|error| with_causes(&error)),
-            None => kube::Config::infer().await.map_err(|error| with_causes(&error)),
-        };
-        let unusable = |why| Error::Invalid(format!("no Kubernetes cluster is configured: {why}; set KUBECONFIG"));
-        let mut config = config.map_err(unusable)?;
+        let mut config = kube::Config::from_kubeconfig(&options)
+            .await
+            .or_else(|error| {
+                let why = with_causes(&error);
+                match context {
+                    Some(context) => Err(format!("cannot use the context {context:?} of the kubeconfig file: {why}")),
+                    None => kube::Config::incluster()
+                        .map_err(|_| format!("no Kubernetes cluster is configured: {why}; set KUBECONFIG")),
+                }
+            })
+            .map_err(Error::Invalid)?;
         config.read_timeout = Some(READ_TIMEOUT);
         Http::new(config).map(Self)
     }

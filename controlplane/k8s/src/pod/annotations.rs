@@ -7,8 +7,7 @@ use weft_model::decode::spelling_hint;
 use weft_model::go_text::boolean;
 
 use crate::kubernetes::Labels;
-
-const CONSUL: &str = "consul.hashicorp.com/";
+use crate::names::{GATEWAY_LABEL, INJECT_LABEL};
 
 macro_rules! annotations {
     ($($name:ident: $key:literal,)+) => {
@@ -110,7 +109,10 @@ impl<'a> Annotations<'a> {
             {
                 return Some(format!("weft ignores the annotation {key}: write {own}"));
             }
-            let is_for_mesh = key.starts_with(CONSUL) || key.starts_with("weft.internal/");
+            if key == INJECT_LABEL || key == GATEWAY_LABEL {
+                return Some(format!("weft ignores the annotation {key}: make it a label"));
+            }
+            let is_for_mesh = key.starts_with("consul.hashicorp.") || key.starts_with("weft.internal/");
             let name = key.split_once('/').map_or("", |(_, name)| name);
             let hint = spelling_hint(name, KNOWN.iter().filter_map(|known| Some(known.split_once('/')?.1)));
             let hint = hint.and_then(|hint| KNOWN.iter().find(|known| known.ends_with(&format!("/{hint}"))));

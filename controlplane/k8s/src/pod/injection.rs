@@ -83,7 +83,10 @@ pub(crate) fn inject(mut pod: Object, around: Surroundings<'_>) -> Result<Inject
     let containers = Containers { settings, annotations: given, program: program(given, &workload)? };
     let mut added = vec![containers.login(around.controller_ca)];
     match workload.gateway.clone() {
-        Some(gateway) => run_gateway(&mut pod.spec["containers"][0], &containers, &gateway)?,
+        Some(gateway) => {
+            run_gateway(&mut pod.spec["containers"][0], &containers, &gateway)?;
+            allow_low_ports(&mut pod.spec);
+        }
         None => {
             if workload.is_transparent {
                 added.push(redirect(&mut pod.spec, &containers, &mut workload, &mut warnings)?);
@@ -127,6 +130,18 @@ fn run_gateway(container: &mut Value, containers: &Containers<'_>, gateway: &Gat
         container["readinessProbe"] = json!({"tcpSocket": {"port": gateway.port}, "periodSeconds": 2});
     }
     Ok(())
+}
+
+/// Lets a gateway listen on ports such as 80 without a capability.
+fn allow_low_ports(spec: &mut Value) {
+    const SYSCTL: &str = "net.ipv4.ip_unprivileged_port_start";
+    let given = items(&spec["securityContext"]["sysctls"]);
+    if given.iter().all(|sysctl| sysctl["name"] != SYSCTL) {
+        let all = [given, &[json!({"name": SYSCTL, "value": "0"})]].concat();
+        let mut context = spec["securityContext"].as_object().cloned().unwrap_or_default();
+        context.insert("sysctls".to_owned(), all.into());
+        spec["securityContext"] = context.into();
+    }
 }
 
 /// Rewrites the probes of a pod, and returns the container that redirects its connections.

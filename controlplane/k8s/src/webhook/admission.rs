@@ -6,6 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::config::kinds::CUSTOM_KINDS;
+use crate::config::resources::notices;
 use crate::controller::Context;
 use crate::kubernetes::resource::{NAMESPACE, SERVICE_ACCOUNT};
 use crate::kubernetes::{Key, Object};
@@ -32,9 +33,9 @@ pub(super) async fn mutate(context: &Context, Review { request }: Review) -> Val
     let (annotations, labels) = (pod.metadata.annotations.clone(), pod.metadata.labels.clone());
     let response = injection(context, &request.namespace, pod).await.map(|Injection { pod, warnings }| {
         let Some(pod) = pod else { return json!({"warnings": warnings}) };
-        let lists =
-            ["initContainers", "containers", "volumes"].map(|list| add(format!("/spec/{list}"), &pod.spec[list]));
-        let mut patch = lists.to_vec();
+        let fields = ["initContainers", "containers", "volumes", "securityContext"].into_iter();
+        let fields = fields.filter(|field| !pod.spec[field].is_null());
+        let mut patch: Vec<_> = fields.map(|field| add(format!("/spec/{field}"), &pod.spec[field])).collect();
         for (field, before, after) in
             [("annotations", annotations, pod.annotations()), ("labels", labels, pod.labels())]
         {
@@ -78,11 +79,11 @@ async fn injection(context: &Context, namespace: &str, pod: Object) -> Result<In
     )
 }
 
-/// Refuses a resource that is no valid config entry.
+/// Refuses a resource that is no valid config entry, and warns about settings without effect.
 pub(super) fn validate(Review { request }: Review) -> Value {
     let kind = CUSTOM_KINDS.iter().find(|kind| request.kind["kind"] == kind.resource.kind);
     let checked = kind.zip(request.object).map(|(kind, object)| kind.entry(&object)).transpose();
-    reviewed(&request.uid, checked.map(|_| json!({})))
+    reviewed(&request.uid, checked.map(|entry| json!({"warnings": entry.as_ref().map(notices)})))
 }
 
 fn reviewed(uid: &str, outcome: Result<Value, String>) -> Value {

@@ -1,12 +1,11 @@
 //! The login of a pod, on both sides: the pod proves with a token of its service account which pod it is, and gets an ACL
 //! token for its service when the controller has registered it.
 
-use std::time::Duration;
-
 use http::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
+
+use weft_model::acl::is_identity_name;
 use weft_model::catalog::ServiceKind;
 use weft_model::secret::Secret;
 
@@ -29,9 +28,6 @@ pub const CA_FILE: &str = "ca.pem";
 /// The file in which a pod keeps Envoy's bootstrap configuration.
 pub const BOOTSTRAP_FILE: &str = "bootstrap.json";
 
-/// The time after which a login fails, so that Kubernetes shows the reason and starts the container again.
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
-
 /// What a proxy needs to connect to the servers.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Credentials {
@@ -52,20 +48,15 @@ pub(crate) fn token_description(settings: &Settings, pod: &str) -> String {
     format!("proxy in the Kubernetes cluster {}, of the pod {pod}", settings.cluster)
 }
 
-/// Logs in with the controller at `url`, after waiting for the pod's registration.
+/// Logs in with the controller at `url`. The inner error says why the pod has to try again later.
 ///
 /// # Errors
-/// The controller has refused the token, or the pod was not registered within a minute.
-pub async fn log_in(url: &str, ca: &str, bearer_token: Secret) -> Result<Credentials, Error> {
-    let controller = Http::of(url, Some(ca), None)?;
+/// The controller has refused the token, or the arguments are invalid.
+pub async fn log_in(url: &str, ca: &str, bearer_token: Secret) -> Result<Result<Credentials, Error>, Error> {
     let body = json!(Login { bearer_token }).to_string();
-    let (end, mut pause) = (Instant::now() + LOGIN_TIMEOUT, Duration::from_millis(100));
-    loop {
-        match controller.send(Request::new(&Method::POST, "/login", body.as_bytes())).await {
-            Err(error) if !error.is(StatusCode::FORBIDDEN) && Instant::now() < end => sleep(pause).await,
-            outcome => return outcome,
-        }
-        pause = pause.mul_f64(1.3).min(Duration::from_secs(3));
+    match Http::of(url, Some(ca), None)?.send(Request::new(&Method::POST, "/login", body.as_bytes())).await {
+        Err(error) if error.is_refusal() => Err(error),
+        outcome => Ok(outcome),
     }
 }
 
@@ -151,6 +142,6 @@ async fn linked_services(context: &Context, gateway: &str) -> Result<Vec<String>
     Ok(items(&entry["Services"])
         .iter()
         .map(|service| text(&service["Name"]).to_owned())
-        .filter(|name| name != "*")
+        .filter(|name| is_identity_name(name))
         .collect())
 }

@@ -36,12 +36,13 @@ use crate::kubernetes::text;
 /// A review of a change has two objects of up to 1.5 MiB.
 const REVIEW_BYTES_MAX: usize = 4 << 20;
 const LOGIN_BYTES_MAX: usize = 16 << 10;
-/// The number of requests that are handled at the same time, which bounds their memory and their load on the API server.
+/// The number of reviews, and of logins, that are handled at the same time, which bounds their memory and their load on the API server.
 const REQUESTS_MAX: usize = 16;
 /// A client's requests wait while their bodies together would be larger than one review. Each counts at least this much.
 const REQUEST_BYTES_MIN: usize = REVIEW_BYTES_MAX / 12;
-const CONNECTIONS_MAX: usize = 1024;
-const CONNECTIONS_PER_CLIENT_MAX: usize = 32;
+const CONNECTIONS_MAX: usize = 2048;
+/// The API server opens a connection for each concurrent review.
+const CONNECTIONS_PER_CLIENT_MAX: usize = 256;
 const STREAMS_MAX: u32 = 32;
 /// The time for a handshake, and for the head and the body of a request.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -54,14 +55,21 @@ type Refusal = (StatusCode, String);
 
 struct Server {
     context: Context,
-    requests: Semaphore,
+    reviews: Semaphore,
+    /// Logins wait for the servers, which must not delay reviews.
+    logins: Semaphore,
     /// The bytes that each client may still send. Each connection of the client holds a reference.
     clients: Mutex<BTreeMap<IpAddr, Weak<Semaphore>>>,
 }
 
 /// Serves connections. Returns only if the controller cannot issue its certificate.
 pub(crate) async fn serve(context: Context, listener: TcpListener) {
-    let server = Arc::new(Server { context, requests: Semaphore::new(REQUESTS_MAX), clients: Mutex::default() });
+    let server = Arc::new(Server {
+        context,
+        reviews: Semaphore::new(REQUESTS_MAX),
+        logins: Semaphore::new(REQUESTS_MAX),
+        clients: Mutex::default(),
+    });
     let mut tasks = JoinSet::new();
     loop {
         let acceptor = match acceptor(&server.context) {
@@ -145,7 +153,7 @@ impl Server {
         let bytes = announced.unwrap_or(limit).min(limit).max(REQUEST_BYTES_MIN);
         let _bytes = budget.acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX)).await;
         let body = read(body, limit).await?;
-        let _request = self.requests.acquire().await;
+        let _request = if path == "/login" { &self.logins } else { &self.reviews }.acquire().await;
         let review = || {
             serde_json::from_slice(&body)
                 .map_err(|error| (StatusCode::BAD_REQUEST, format!("expected an AdmissionReview: {error}")))

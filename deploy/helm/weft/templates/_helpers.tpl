@@ -180,3 +180,12 @@ readinessProbe:
   periodSeconds: 2
   timeoutSeconds: 5
 {{- end -}}
+
+{{/* The extraConfig of (list ROOT "server") or (list ROOT "client") in JSON. The value is a map, or a template of JSON. */}}
+{{- define "weft.extraConfig" -}}
+{{- $value := (get (first .).Values (last .)).extraConfig | default "{}" -}}
+{{- $text := ternary (toPrettyJson $value) (toString $value) (kindIs "map" $value) -}}
+{{- if not (kindIs "map" $value) }}{{ $text = tpl $text (first .) }}{{ end -}}
+{{- with (fromJson $text).Error }}{{ fail (printf "%s.extraConfig: expected a JSON object: %s" (last $) .) }}{{ end -}}
+{{- $text -}}
+{{- end -}}

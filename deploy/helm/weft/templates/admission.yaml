@@ -52,7 +52,7 @@ webhooks:
     admissionReviewVersions: [v1]
     sideEffects: None
   {{- end }}
-{{- if and .Values.connectInject.apiGateway.enabled .Values.connectInject.apiGateway.managedGatewayClass.enabled (.Capabilities.APIVersions.Has "gateway.networking.k8s.io/v1/GatewayClass") }}
+{{- if and .Values.connectInject.apiGateway.enabled .Values.connectInject.apiGateway.managedGatewayClass.enabled (.Capabilities.APIVersions.Has "gateway.networking.k8s.io/v1") }}
 ---
 apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass

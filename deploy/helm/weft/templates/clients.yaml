@@ -8,8 +8,7 @@
 {{- $_ = set $config "leave_on_terminate" true }}
 {{- $tokens := dict "agent" (dict "name" (printf "%s-client-acl-token" $name) "key" "token") }}
 {{- $_ = set $tokens "dns" (dict "name" (printf "%s-dns-acl-token" $name) "key" "token") }}
-{{- $files := dict "1-chart.json" (toPrettyJson $config) "2-extra.json" (tpl (toString $client.extraConfig) .) }}
-{{- if kindIs "map" $client.extraConfig }}{{ $_ = set $files "2-extra.json" (toPrettyJson $client.extraConfig) }}{{ end }}
+{{- $files := dict "1-chart.json" (toPrettyJson $config) "2-extra.json" (include "weft.extraConfig" (list . "client")) }}
 apiVersion: v1
 kind: ConfigMap
 metadata:

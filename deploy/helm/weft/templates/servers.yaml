@@ -12,8 +12,7 @@
 {{- else if $global.acls.manageSystemACLs }}
 {{- $_ = set $tokens "initial_management" (include "weft.settings" . | fromJson).bootstrapToken }}
 {{- end }}
-{{- $files := dict "1-chart.json" (toPrettyJson $config) "2-extra.json" (tpl (toString $server.extraConfig) .) }}
-{{- if kindIs "map" $server.extraConfig }}{{ $_ = set $files "2-extra.json" (toPrettyJson $server.extraConfig) }}{{ end }}
+{{- $files := dict "1-chart.json" (toPrettyJson $config) "2-extra.json" (include "weft.extraConfig" (list . "server")) }}
 apiVersion: v1
 kind: ConfigMap
 metadata:

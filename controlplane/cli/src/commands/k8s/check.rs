@@ -58,14 +58,18 @@ impl Check {
 
 /// Checks an installation until no check fails or the time is over.
 pub(super) async fn until_healthy(kubernetes: &Kubernetes, namespace: Option<&str>, wait: Duration) -> Vec<Line> {
-    let (start, mut awaited) = (Instant::now(), "");
+    let (start, mut awaited) = (Instant::now(), String::new());
     loop {
         let lines = check::installation(kubernetes, namespace).await;
         let Some(failed) = lines.iter().find(|line| result(line) == "fail").filter(|_| start.elapsed() < wait) else {
             return lines;
         };
-        if std::mem::replace(&mut awaited, failed.section) != failed.section {
-            eprintln!("Waiting for {}: {}", failed.section, failed.title);
+        let details = failed.finding.iter().flat_map(|finding| finding.details.last());
+        let reason =
+            details.fold(failed.section.to_owned(), |section, detail| format!("{section}: {}", printable(detail)));
+        if reason != awaited {
+            eprintln!("Waiting for {reason}");
+            awaited = reason;
         }
         sleep(Duration::from_secs(2)).await;
     }

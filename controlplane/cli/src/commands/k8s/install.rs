@@ -39,7 +39,7 @@ pub(crate) struct Install {
     /// Wait for at most this long until all checks pass; 0s does not wait
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = GoDuration::parse)]
     wait: GoDuration,
-    /// Print the objects instead of installing them
+    /// Print the objects instead of installing them, except the namespace and the GatewayClass
     #[arg(long)]
     dry_run: bool,
     /// Write the chart into this directory instead of installing it

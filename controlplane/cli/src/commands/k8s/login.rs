@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::process::Stdio;
+use std::time::{Duration, Instant};
 
 use tokio::process::Command;
 use weft_k8s::{BOOTSTRAP_FILE, CA_FILE, TOKEN_FILE, log_in};
@@ -10,6 +11,11 @@ use crate::commands::login::write_secret;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::input;
+
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(3);
+/// The time after which the command prints why it waits.
+const USUAL_WAIT: Duration = Duration::from_secs(2);
 
 /// Wait for the registration of this pod, and save the token of its proxy; an injected init container runs this command
 ///
@@ -38,8 +44,22 @@ impl Login {
         let ca = env
             .plain("WEFT_CONTROLLER_CA")
             .ok_or_else(|| Failure::new("the variable WEFT_CONTROLLER_CA is not set"))?;
-        let bearer = input::text(&self.bearer_token_file).context(self.bearer_token_file.display())?;
-        let credentials = log_in(&self.controller, ca, bearer.trim().into()).await.context("cannot log in")?;
+        let (start, mut pause, mut printed) = (Instant::now(), PAUSE_MIN, String::new());
+        // The command does not give up, because a failed init container would end the pod of a Job.
+        let credentials = loop {
+            // The kubelet renews the token in the file.
+            let bearer = input::text(&self.bearer_token_file).context(self.bearer_token_file.display())?;
+            match log_in(&self.controller, ca, bearer.trim().into()).await.context("cannot log in")? {
+                Ok(credentials) => break credentials,
+                Err(why) if start.elapsed() > USUAL_WAIT && why.to_string() != printed => {
+                    printed = why.to_string();
+                    eprintln!("Waiting: {printed}");
+                }
+                Err(_) => {}
+            }
+            tokio::time::sleep(pause).await;
+            pause = pause.mul_f64(1.5).min(PAUSE_MAX);
+        };
         self.save(TOKEN_FILE, credentials.token.reveal())?;
         self.save(CA_FILE, &credentials.ca)?;
         if self.envoy {

@@ -31,7 +31,8 @@ pub(crate) use until::{SECOND, print_times, until_ok};
 
 /// A command of bash that runs in the root of the repository, with `weft` on PATH.
 pub(crate) fn bash(script: &str) -> Command {
-    let programs = Path::new(env!("CARGO_BIN_EXE_weft")).parent().unwrap();
+    let binary = std::env::var("WEFT_BIN").unwrap_or_else(|_| env!("CARGO_BIN_EXE_weft").to_owned());
+    let programs = Path::new(&binary).parent().unwrap();
     let mut command = Command::new("bash");
     command.args(["-euo", "pipefail", "-c", script]).current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."));
     command.env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").unwrap()));

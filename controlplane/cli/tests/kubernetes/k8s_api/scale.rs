@@ -56,8 +56,10 @@ async fn the_change_of_one_pod_among_thousands_costs_one_instance() {
         let (application, mut spec) = (format!("app-{}", number % SERVICES), model["spec"].clone());
         (spec["serviceAccountName"], spec["serviceAccount"]) = (json!(application), json!(application));
         spec["nodeName"] = json!(format!("node-{}", number / (PODS / NODES)));
+        let mut annotations = model["metadata"]["annotations"].clone();
+        annotations["consul.hashicorp.com/connect-service"] = json!(application);
         let labels = json!({"app": application, "weft.internal/injected": "true", "weft.internal/inject": "disabled"});
-        json!({"metadata": {"name": format!("pod-{number}"), "labels": labels, "annotations": model["metadata"]["annotations"]}, "spec": spec})
+        json!({"metadata": {"name": format!("pod-{number}"), "labels": labels, "annotations": annotations}, "spec": spec})
     };
     weft.stop().await;
     futures::stream::iter(0..PODS)
@@ -69,11 +71,10 @@ async fn the_change_of_one_pod_among_thousands_costs_one_instance() {
     eprintln!("{PODS} pods of {SERVICES} services: registered in {:?}, with at most {at_start} MiB", start.elapsed());
 
     let controller = weft.controller.as_ref().unwrap().id();
-    let index = async || {
-        weft.weft("PUT", "/v1/txn", &json!([{"KV": {"Verb": "set", "Key": "mark"}}])).await.unwrap()["Results"][0]["KV"]
-            ["ModifyIndex"]
-            .as_u64()
-            .unwrap()
+    // A write that changes nothing would keep the former index.
+    let index = async |mark: String| {
+        let write = json!([{"KV": {"Verb": "set", "Key": mark}}]);
+        weft.weft("PUT", "/v1/txn", &write).await.unwrap()["Results"][0]["KV"]["ModifyIndex"].as_u64().unwrap()
     };
     let until_passing = async |number: usize, wanted: usize| {
         let path = format!("/v1/health/connect/app-{}?passing", number % SERVICES);
@@ -87,7 +88,8 @@ async fn the_change_of_one_pod_among_thousands_costs_one_instance() {
     let size = PODS / SERVICES;
     // The number of entries of the Raft log for one change: a deletion also deletes the pod's token.
     for (change, entries) in [("readiness", 1), ("deletion", 2), ("creation", 1)] {
-        let (first, before, mut times) = (index().await, processor_time(controller), Vec::new());
+        let (first, before, mut times) =
+            (index(format!("before {change}")).await, processor_time(controller), Vec::new());
         let memory = peak_memory(&weft, async {
             for number in (0..CHANGES).map(|number| number * 23 % PODS) {
                 match change {
@@ -116,13 +118,15 @@ async fn the_change_of_one_pod_among_thousands_costs_one_instance() {
             }
         })
         .await;
-        let (used, written) = (processor_time(controller) - before, index().await - first - 1);
+        let (used, written) = (processor_time(controller) - before, index(format!("after {change}")).await - first - 1);
         let each = used / u32::try_from(CHANGES).unwrap();
         eprintln!(
             "{change} of a pod: {each:?} of processor time, {written} log entries for {CHANGES} changes, at most {memory} MiB"
         );
         print_times(change, times);
-        assert!(written <= entries * CHANGES as u64, "{written} log entries");
+        // The leader writes a few entries of its own, with which the servers compare their states.
+        assert!(written <= entries * CHANGES as u64 + 6, "{written} log entries");
+        // The aim is 10 ms. A test of a time has ten times that, because the time depends on the machine.
         assert!(each < 10 * Duration::from_millis(10) && memory < 100 && at_start < 100);
     }
 }

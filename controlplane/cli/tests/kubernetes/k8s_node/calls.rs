@@ -31,6 +31,7 @@ async fn pods_and_a_machine_form_one_mesh() {
     a_route_splits_calls().await;
     let _machine = a_machine_calls_and_is_called(&scratch).await;
     a_gateway_lets_calls_in(&scratch).await;
+    labelled_pods_are_gateways().await;
     a_job_ends_and_leaves_nothing().await;
     let check = sh("weft k8s check --wait 60s").await;
     assert!(!check.contains("warn"), "{check}");
@@ -38,7 +39,8 @@ async fn pods_and_a_machine_form_one_mesh() {
 
 async fn intentions_decide() {
     let call = curl("shop", "web", "http://api/");
-    assert!(try_sh(&call).await.is_err(), "without an intention, the call is denied");
+    // Without an intention, the caller's sidecar closes the connection.
+    until_prints(&format!("{call} 2>&1 | grep -c 'Empty reply\\|reset by peer'"), "1").await;
     apply("shop", &intentions("api", &[("web", "allow")])).await;
     for (url, answer) in [("api/", "api-v1"), ("api/", "api-v2"), ("api:9090/", "admin"), ("127.0.0.1:5000/", "api-v")]
     {
@@ -60,6 +62,13 @@ async fn intentions_decide() {
     .await;
     apply("shop", &intentions("api", &[("web", "deny")])).await;
     until_fails(&call).await;
+    sh(&weft("proxies --wait 0 --timeout 60s")).await;
+    for version in ["api-v1", "api-v2"] {
+        assert!(
+            try_sh(&curl("shop", "web", &format!("http://{version}/"))).await.is_err(),
+            "{version} denies the call"
+        );
+    }
     apply("shop", &intentions("api", &[("web", "allow"), ("billing", "allow"), ("edge", "allow")])).await;
     until_prints(&call, "api-v").await;
 }
@@ -121,6 +130,7 @@ HCL"#,
             format!("weft agent --node machine --bind 10.0.0.2 --data-dir {dir}/data --config-file {dir}/agent.hcl"),
         ),
         start("billing", format!("busybox httpd -f -p 127.0.0.1:9000 -h {dir}/www")),
+        start("legacy", format!("busybox httpd -f -p 10.0.0.2:9001 -h {dir}/www")),
     ];
     until_prints("ip netns exec machine weft catalog services", "billing-sidecar-proxy").await;
     processes.push(start("sidecar", "weft connect proxy --sidecar-for billing --state-dir ''".to_owned()));
@@ -181,6 +191,46 @@ async fn a_gateway_lets_calls_in(scratch: &Scratch) {
     for (path, answer) in [("/v2", "api-v2"), ("/v2/new/", "\nnew"), ("/v2", "x-share: 100%\r"), ("/v2x", " 404")] {
         until_prints(&call(&format!("https://www.shop.test{path}")), answer).await;
     }
+}
+
+/// An ingress gateway on port 80, and a terminating gateway in front of the machine's application.
+const LABELLED: &str = "
+apiVersion: weft.internal/v1alpha1
+kind: TerminatingGateway
+metadata: {name: egress}
+spec: {services: [{name: legacy}]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: legacy, annotations: {consul.hashicorp.com/connect-service: legacy}}
+spec: {ports: [{port: 80}]}
+---
+apiVersion: weft.internal/v1alpha1
+kind: IngressGateway
+metadata: {name: ingress}
+spec: {listeners: [{port: 80, protocol: tcp, services: [{name: legacy}]}]}
+";
+
+async fn labelled_pods_are_gateways() {
+    let legacy = r#"{"Node": "legacy", "Address": "10.0.0.2", "Service": {"Service": "legacy", "Port": 9001}}"#;
+    sh(&format!("ip netns exec machine curl -sSf -X PUT --data '{legacy}' http://127.0.0.1:8500/v1/catalog/register"))
+        .await;
+    apply("shop", &[LABELLED, &intentions("legacy", &[("web", "allow"), ("ingress", "allow")])].concat()).await;
+    sh("kubectl -n shop wait --for condition=Synced weft --all").await;
+    for (name, kind) in [("egress", "terminating"), ("ingress", "ingress")] {
+        sh(&format!(
+            r#"kubectl -n shop create serviceaccount {name}
+               kubectl -n shop run {name} --image test/envoy:1 --labels weft.internal/gateway={kind} \
+                   --overrides '{{"spec": {{"serviceAccountName": "{name}"}}}}'"#
+        ))
+        .await;
+    }
+    until_answers(&curl("shop", "web", "http://legacy/"), "billing").await;
+    until_answers(
+        "curl -sS --max-time 10 http://$(kubectl -n shop get pod ingress -o 'jsonpath={.status.podIP}')/",
+        "billing",
+    )
+    .await;
 }
 
 const JOB: &str = "

@@ -3,7 +3,7 @@
 mod calls;
 mod federation;
 
-use crate::harness::{sh, try_sh, until_prints};
+use crate::harness::{sh, until_prints};
 
 /// The values of every installation in the test cluster, which has one node and no load balancer.
 const VALUES: &str = "--set global.image=test/weft:1,global.imageEnvoy=test/envoy:1,server.affinity=null \
@@ -94,7 +94,6 @@ async fn until_answers(call: &str, answer: &str) {
 /// Waits until a command fails.
 async fn until_fails(script: &str) {
     until_prints(&format!("{script} || echo has failed"), "has failed").await;
-    assert!(try_sh(script).await.is_err());
 }
 
 /// The value of a key of a Secret, as a word of the shell.
