@@ -51,6 +51,10 @@ spec:
       tcpSocket:
         port: 8443
       periodSeconds: 2
+  securityContext:
+    sysctls:
+    - name: net.ipv4.ip_unprivileged_port_start
+      value: "0"
   initContainers:
   - name: weft-login
     image: registry.example/weft:0.1.0
