@@ -16,6 +16,9 @@ use weft_state::{Instance, StateView};
 use crate::mesh_gateways::{GatewayMode, origin};
 use crate::{Mesh, Notice};
 
+/// The key in the metadata of a sidecar whose application only calls others. With the value `true`, it gets no calls.
+pub const OUTBOUND_ONLY: &str = "weft-outbound-only";
+
 /// The endpoints of a discovery chain target, sorted by address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Endpoints {
@@ -252,6 +255,9 @@ fn health_of(instance: &Instance) -> CheckStatus {
 /// The load balancing weight of an instance for its health status; `None` if proxies must not call the instance. With
 /// `only_passing`, they call no instance in the state warning.
 fn weight(instance: &Instance, only_passing: bool) -> Option<u32> {
+    if instance.service.value.meta.get(OUTBOUND_ONLY).is_some_and(|value| value == "true") {
+        return None;
+    }
     let weights = instance.service.value.weights;
     let weight = match health_of(instance) {
         CheckStatus::Passing => weights.passing,

@@ -95,11 +95,9 @@ impl<'a> Destinations<'a> {
             return name.map(|name| (name, true)).into_iter().collect();
         };
         let names: BTreeSet<&str> = selected.iter().map(|(group, _)| group.service.as_str()).collect();
-        let count = |name: &str| selected.iter().filter(|(group, _)| group.service == name).count();
-        names
-            .into_iter()
-            .map(|name| (name, self.groups.get(name).is_some_and(|all| all.len() == count(name))))
-            .collect()
+        let count = |name: &str| selected.iter().filter(|(group, _)| group.service == name && group.has_port).count();
+        let all = |name: &str| self.groups.get(name).into_iter().flatten().filter(|(group, _)| group.has_port).count();
+        names.into_iter().map(|name| (name, all(name) == count(name))).collect()
     }
 
     /// The instances that a Service stands for. Subsets are added to the resolvers of their services.

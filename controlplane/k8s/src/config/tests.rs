@@ -200,6 +200,13 @@ fn subsets_are_added_to_a_resource_but_not_to_the_entry_of_somebody_else() {
 }
 
 #[test]
+fn a_pod_without_a_port_does_not_make_a_service_a_subset() {
+    let mut job = pod("shop", "job", "api", &json!({}));
+    job["spec"]["containers"] = json!([{}]);
+    assert_eq!(shop(&job.to_string(), &[]).call("all"), "api");
+}
+
+#[test]
 fn settings_without_effect_are_problems() {
     let defaults = "{kind: ServiceDefaults, metadata: {namespace: shop, name: db}, spec: {protocol: htp, mutualTLSMode: permissive}}";
     let mesh = "{kind: Mesh, metadata: {namespace: shop, name: mesh}, spec: {allowEnablingPermissiveMutualTLS: true}}";

@@ -1,6 +1,7 @@
 //! The instances of the catalog that a pod becomes.
 
 use serde_json::{Value, json};
+use weft_mesh::endpoints::OUTBOUND_ONLY;
 
 use super::selection::{Ports, Selection, ServiceIndex, cluster_ip, load_balancer};
 use super::workload::{Gateway, WanAddress};
@@ -22,6 +23,8 @@ pub(crate) struct Group {
     /// The names of the ports besides the default one.
     pub(crate) other_ports: Vec<String>,
     pub(crate) selections: Vec<Selection>,
+    /// Whether the pods get calls. Others, such as those of a Job, only use the identity of the service.
+    pub(crate) has_port: bool,
 }
 
 /// The registration of a pod.
@@ -73,6 +76,10 @@ pub(crate) fn register(
     let mut sidecar = with_ports(common.clone(), &ports, workload.public_ports());
     let selected = services.iter().map(|service| names::selected_by(&settings.cluster, &key.namespace, service.name()));
     sidecar["Tags"] = workload.tags.iter().cloned().chain(selected).collect();
+    let has_port = ports.default != 0;
+    if !has_port {
+        sidecar["Meta"][OUTBOUND_ONLY] = json!("true");
+    }
     sidecar["Kind"] = json!("connect-proxy");
     sidecar["Service"] = json!(format!("{name}-sidecar-proxy"));
     sidecar["Proxy"] = proxy(workload, (&name, &id), &ports, &services);
@@ -80,7 +87,13 @@ pub(crate) fn register(
     let selections = services.iter().map(|service| Selection::of(service, workload, &ports)).collect();
     Ok(Registration {
         instances: vec![instance(id, application), instance(proxy_id, sidecar)],
-        group: Some(Group { namespace: key.namespace.clone(), service: name, other_ports: ports.others(), selections }),
+        group: Some(Group {
+            namespace: key.namespace.clone(),
+            service: name,
+            other_ports: ports.others(),
+            selections,
+            has_port,
+        }),
     })
 }
 

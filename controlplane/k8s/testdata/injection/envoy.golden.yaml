@@ -168,8 +168,9 @@ instances:
     k8s-namespace: shop
     pod-name: a
     pod-uid: ""
+    weft-outbound-only: "true"
     external-source: kubernetes
-    weft-k8s-digest: 5c9049a46fb5fc49
+    weft-k8s-digest: d4f88f5a83a8ae34
   Port: 20000
   Kind: connect-proxy
   Proxy:
