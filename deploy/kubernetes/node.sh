@@ -98,8 +98,9 @@ for image in $work/images/*.tar; do
 done
 start kubelet --kubeconfig $KUBECONFIG --config $work/kubelet.yaml --node-ip $address
 await kubectl get node node-1
+# With masquerading, the replies of a pod pass the node also if the module br_netfilter is not loaded.
 start kube-proxy --kubeconfig $KUBECONFIG --proxy-mode nftables --cluster-cidr 10.244.0.0/24 --oom-score-adj 0 \
-    --conntrack-max-per-core 0
+    --conntrack-max-per-core 0 --masquerade-all
 # Volumes for servers, in the default class.
 for number in {1..8}; do
     mkdir $work/volume-$number

@@ -41,7 +41,8 @@ pub(crate) fn bash(script: &str) -> Command {
 
 /// Runs a script, and returns its output, or if it fails also its errors.
 pub(crate) async fn try_sh(script: &str) -> Result<String, String> {
-    let ended = tokio::process::Command::from(bash(script)).output().await.unwrap();
+    let running = tokio::process::Command::from(bash(script)).kill_on_drop(true).output();
+    let ended = tokio::time::timeout(900 * SECOND, running).await.expect(script).unwrap();
     let [output, errors] = [ended.stdout, ended.stderr].map(|bytes| String::from_utf8_lossy(&bytes).trim().to_owned());
     if ended.status.success() { Ok(output) } else { Err(format!("{output}\n{errors}")) }
 }

@@ -9,7 +9,9 @@ async fn the_api_server_accepts_the_objects_of_each_set_of_values() {
         for namespace in weft machines; do kubectl create namespace $namespace; done
         kubectl label namespace weft pod-security.kubernetes.io/warn=restricted
         for objects in deploy/helm/tests/*.golden.yaml; do kubectl create --dry-run=server --validate=strict -f $objects; done
-        kubectl create --dry-run=server --warnings-as-errors -f deploy/helm/tests/default.golden.yaml")
+        kubectl create --dry-run=server --warnings-as-errors -f deploy/helm/tests/default.golden.yaml
+        chart=$(mktemp -d); weft k8s install --write-chart $chart; diff -r deploy/helm/weft $chart; rm -r $chart
+        weft k8s install --dry-run --set global.image=test/weft:1 | grep 'kind: StatefulSet'")
     .await;
 }
 
@@ -45,6 +47,18 @@ async fn check_names_each_fault_with_its_remedy() {
     )
     .await;
     until_prints("weft k8s status -n check", "Leading controller:  controller").await;
+
+    sh("kubectl create namespace check-other; kubectl label namespace check-other weft.internal/inject=true").await;
+    until_prints(
+        check,
+        "check-other has the label weft.internal/inject=true, which has no effect\n          To do: kubectl label",
+    )
+    .await;
+    sh("kubectl -n check-other create serviceaccount default; kubectl -n check-other run early --image test/app:1
+        kubectl label --overwrite namespace check-other weft.internal/inject=enabled")
+    .await;
+    until_prints(check, "check-other/early\n          To do: kubectl -n NAMESPACE rollout restart").await;
+    until_prints("weft k8s check --pre --format json", r#""Remedy": "set server.storageClass"#).await;
 
     // Another cluster has claimed the name.
     weft.stop().await;

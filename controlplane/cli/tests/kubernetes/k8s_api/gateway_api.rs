@@ -80,6 +80,10 @@ async fn the_status_follows_grants_secrets_and_deletions() {
     until_prints(&weft.get("deployment edge", "{.spec.template.metadata.labels.team} {.spec.replicas}"), "shop 3")
         .await;
 
+    let generation = sh(&weft.get("gateway edge", "{.metadata.generation}")).await;
+    until_prints(&weft.get("gateway edge", "<{.status.conditions[0].observedGeneration}>"), &format!("<{generation}>"))
+        .await;
+
     // Another round of the controller changes no status.
     let versions = weft.get("gateways,httproutes,grpcroutes,deployments", "{..resourceVersion}");
     let before = sh(&versions).await;
@@ -90,6 +94,10 @@ async fn the_status_follows_grants_secrets_and_deletions() {
     sh("kubectl -n routes-apps delete gateway/edge grpcroute/api").await;
     until_prints(&weft.get("httproute shop", "{.status.parents}"), "[]").await;
     for kind in ["api-gateway", "http-route", "inline-certificate", "service-router", "service-defaults"] {
-        until_prints(&format!("echo \"<$({})>\"", weft.command(&format!("config list --kind {kind}"))), "<>").await;
+        until_prints(
+            &format!("names=$({}); echo \"<$names>\"", weft.command(&format!("config list --kind {kind}"))),
+            "<>",
+        )
+        .await;
     }
 }

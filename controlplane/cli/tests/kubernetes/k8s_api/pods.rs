@@ -39,6 +39,8 @@ async fn a_pod_is_an_instance_while_it_exists() {
         weft.run_pod(&Installation::pod("api", "a"), "10.1.0.1").await;
         weft.until_instances("api", &["10.1.0.1:8080 passing"]).await;
     }
+    // The figure is 30 ms, and an instance that only the audit removed would stay for seconds.
+    assert!(times.iter().any(|time| *time < SECOND), "{times:?}");
     print_times("the deletion of a pod", times);
     // The servers have dropped the address with the last instance.
     until_ok("the cluster IP leads to the service again", SECOND, async || has_virtual_ip(&weft).await).await;

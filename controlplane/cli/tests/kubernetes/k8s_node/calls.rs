@@ -28,13 +28,17 @@ async fn pods_and_a_machine_form_one_mesh() {
     until_available("shop").await;
 
     intentions_decide().await;
+    a_pod_without_a_port_gets_no_calls().await;
     a_route_splits_calls().await;
     let _machine = a_machine_calls_and_is_called(&scratch).await;
     a_gateway_lets_calls_in(&scratch).await;
     labelled_pods_are_gateways().await;
     a_job_ends_and_leaves_nothing().await;
-    let check = sh("weft k8s check --wait 60s").await;
-    assert!(!check.contains("warn"), "{check}");
+    until_prints(
+        r#"lines=$(weft k8s check); [[ $lines != *warn* ]] && echo all is well || echo "$lines""#,
+        "all is well",
+    )
+    .await;
 }
 
 async fn intentions_decide() {
@@ -71,6 +75,16 @@ async fn intentions_decide() {
     }
     apply("shop", &intentions("api", &[("web", "allow"), ("billing", "allow"), ("edge", "allow")])).await;
     until_prints(&call, "api-v").await;
+}
+
+async fn a_pod_without_a_port_gets_no_calls() {
+    sh(r#"kubectl -n shop run worker --image test/app:1 --overrides '{"spec": {"serviceAccountName": "api"}}' -- 'sleep 600'
+          kubectl -n shop wait --for condition=Ready pod/worker --timeout 90s"#).await;
+    until_prints(&weft("explain web api"), "2 of 3 instances").await;
+    sh(&weft("proxies --wait 0 --timeout 60s")).await;
+    let calls = curl("shop", "web", "--fail-early -H 'connection: close' 'http://127.0.0.1:5000/?[1-30]'");
+    assert_eq!(sh(&calls).await.lines().count(), 30);
+    sh("kubectl -n shop delete pod worker --now").await;
 }
 
 const SPLIT: &str = "
@@ -250,5 +264,6 @@ async fn a_job_ends_and_leaves_nothing() {
     apply("shop", JOB).await;
     sh("kubectl -n shop wait --for condition=Complete job/report --timeout 90s; kubectl -n shop delete job report")
         .await;
-    until_fails(&format!("{} | grep shop/report", weft("acl token list"))).await;
+    let tokens = weft("acl token list");
+    until_prints(&format!("tokens=$({tokens}); [[ $tokens != *shop/report* ]] && echo it is gone"), "it is gone").await;
 }

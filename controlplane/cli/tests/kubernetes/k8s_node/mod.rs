@@ -39,7 +39,7 @@ spec:
     metadata: {{labels: {{app: {account}, version: {name}}}, annotations: {{{annotations}}}}}
     spec:
       serviceAccountName: {account}
-      terminationGracePeriodSeconds: 3
+      terminationGracePeriodSeconds: 10
       containers:
         - name: app
           image: test/app:1
@@ -48,7 +48,7 @@ spec:
               mkdir -p /tmp/main/new /tmp/admin
               echo {name} >/tmp/main/index.html; echo new >/tmp/main/new/index.html; echo admin >/tmp/admin/index.html
               httpd -p 127.0.0.1:9090 -h /tmp/admin; httpd -p 127.0.0.1:8080 -h /tmp/main
-              trap 'sleep 1; exit' TERM; sleep 3600 & wait
+              trap 'sleep 5; exit' TERM; sleep 3600 & wait
           ports: [{{name: admin, containerPort: 9090}}, {{name: http, containerPort: 8080}}]
           readinessProbe: {{httpGet: {{path: /index.html, port: http}}, periodSeconds: 1, timeoutSeconds: 10}}
 "#
