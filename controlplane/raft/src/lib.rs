@@ -61,8 +61,9 @@ pub use data_dir::check_data_dir;
 pub use error::{LeaderError, ReadError, StartError};
 pub use member::Server;
 pub use raft::Raft;
+pub use simulation::SimulatedAbort;
 #[cfg(any(test, feature = "testing"))]
-pub use simulation::{SimulatedAbort, Simulation, simulate};
+pub use simulation::{Simulation, simulate};
 pub use status::{Role, Status};
 pub use transport::{
     CallRefused, Caller, FrameStream, Inbound, Method, NoTransport, PeerAddress, Transport, TransportError,
