@@ -46,7 +46,7 @@ pub(crate) struct Addresses {
 pub(crate) struct Destinations<'a> {
     settings: &'a Settings,
     cluster: &'a Cluster,
-    /// The groups of pods that each Service selects.
+    /// The groups of pods that each Service selects, without those that get no calls.
     selected: BTreeMap<Key, Vec<(&'a Group, &'a Selection)>>,
     /// The groups of each service, with their generations.
     groups: BTreeMap<&'a str, Vec<(&'a Group, u64)>>,
@@ -60,7 +60,7 @@ impl<'a> Destinations<'a> {
             Self { settings, cluster, selected: BTreeMap::new(), groups: BTreeMap::new(), routed: BTreeMap::new() };
         for (group, generation) in groups {
             this.groups.entry(&group.service).or_default().push((group, *generation));
-            for selection in &group.selections {
+            for selection in group.selections.iter().filter(|_| group.has_port) {
                 this.selected
                     .entry(Key::new(&group.namespace, &selection.service))
                     .or_default()
@@ -95,7 +95,7 @@ impl<'a> Destinations<'a> {
             return name.map(|name| (name, true)).into_iter().collect();
         };
         let names: BTreeSet<&str> = selected.iter().map(|(group, _)| group.service.as_str()).collect();
-        let count = |name: &str| selected.iter().filter(|(group, _)| group.service == name && group.has_port).count();
+        let count = |name: &str| selected.iter().filter(|(group, _)| group.service == name).count();
         let all = |name: &str| self.groups.get(name).into_iter().flatten().filter(|(group, _)| group.has_port).count();
         names.into_iter().map(|name| (name, all(name) == count(name))).collect()
     }

@@ -207,6 +207,17 @@ fn a_pod_without_a_port_does_not_make_a_service_a_subset() {
 }
 
 #[test]
+fn a_pod_without_a_port_is_no_member_of_a_service_with_its_labels() {
+    let mut job = pod("shop", "job", "migration", &json!({"app": "api"}));
+    job["spec"]["containers"] = json!([{}]);
+    let mut all = service("shop", "all", &json!({"app": "api"}));
+    all["spec"]["ports"] = json!([{"port": 80, "targetPort": "http", "appProtocol": "http"}]);
+    let objects = vec![namespace("shop"), pod("shop", "v1", "api", &json!({"app": "api"})), job, all];
+    let planned = Planned::of(objects, &[], &Certificates::new());
+    assert_eq!((planned.call("all").as_str(), planned.problems.len()), ("api", 0));
+}
+
+#[test]
 fn settings_without_effect_are_problems() {
     let defaults = "{kind: ServiceDefaults, metadata: {namespace: shop, name: db}, spec: {protocol: htp, mutualTLSMode: permissive}}";
     let mesh = "{kind: Mesh, metadata: {namespace: shop, name: mesh}, spec: {allowEnablingPermissiveMutualTLS: true}}";
