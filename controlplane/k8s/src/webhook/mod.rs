@@ -41,8 +41,6 @@ const REQUESTS_MAX: usize = 16;
 /// A client's requests wait while their bodies together would be larger than one review. Each counts at least this much.
 const REQUEST_BYTES_MIN: usize = REVIEW_BYTES_MAX / 12;
 const CONNECTIONS_MAX: usize = 2048;
-/// The API server opens a connection for each concurrent review.
-const CONNECTIONS_PER_CLIENT_MAX: usize = 256;
 const STREAMS_MAX: u32 = 32;
 /// The time for a handshake, and for the head and the body of a request.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -84,7 +82,7 @@ pub(crate) async fn serve(context: Context, listener: TcpListener) {
                 continue;
             };
             while tasks.try_join_next().is_some() {}
-            if let Some(budget) = server.admit(client.ip()).filter(|_| tasks.len() < CONNECTIONS_MAX) {
+            if let Some(budget) = server.admit(client.ip(), tasks.len()) {
                 tasks.spawn(connection(Arc::clone(&server), budget, acceptor.clone(), stream));
             }
         }
@@ -125,15 +123,25 @@ async fn connection(server: Arc<Server>, budget: Arc<Semaphore>, acceptor: TlsAc
     }
 }
 
+/// The number of connections that one client may have while all clients together have `open`. The API server opens one
+/// for each concurrent review. The second half is given out in small shares, so that a few pods cannot take all.
+const fn connections_per_client(open: usize) -> usize {
+    match open {
+        CONNECTIONS_MAX.. => 0,
+        _ if open >= CONNECTIONS_MAX / 2 => 32,
+        _ => 256,
+    }
+}
+
 impl Server {
     /// The budget of a client with a new connection; `None` if it has too many.
-    fn admit(&self, client: IpAddr) -> Option<Arc<Semaphore>> {
+    fn admit(&self, client: IpAddr, open: usize) -> Option<Arc<Semaphore>> {
         let mut clients = self.clients.lock();
         clients.retain(|_, budget| budget.strong_count() > 0);
         let budget =
             clients.get(&client).and_then(Weak::upgrade).unwrap_or_else(|| Arc::new(Semaphore::new(REVIEW_BYTES_MAX)));
         clients.insert(client, Arc::downgrade(&budget));
-        (Arc::strong_count(&budget) <= CONNECTIONS_PER_CLIENT_MAX).then_some(budget)
+        (Arc::strong_count(&budget) <= connections_per_client(open)).then_some(budget)
     }
 
     async fn answer(&self, budget: &Semaphore, request: Request<Incoming>) -> Result<Value, Refusal> {
@@ -183,4 +191,17 @@ fn response(answer: Result<Value, Refusal>) -> Response<Full<Bytes>> {
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(JSON));
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::connections_per_client;
+
+    #[test]
+    fn clients_that_take_all_they_can_leave_connections_for_others() {
+        let take = |open: usize| open + (0..).take_while(|own| *own < connections_per_client(open + own)).count();
+        assert_eq!(take(0), 256);
+        let open = (0..32).fold(0, |open, _| take(open));
+        assert_eq!(take(open) - open, 32);
+    }
 }
