@@ -45,7 +45,7 @@ generated/values.yaml, their path.
   (list (and $hasServers (lt (int .Values.server.replicas) 1)) "server.replicas: expected 1 or more")
   (list (gt (int .Values.server.bootstrapExpect) (int .Values.server.replicas)) "server.bootstrapExpect: expected at most server.replicas")
   (list (regexMatch "^[0-9]{0,6}$" (toString .Values.server.storage)) "server.storage: expected a size with a unit, such as 10Gi")
-  (list (and $hasServers $hasClients .Values.server.exposeGossipAndRPCPorts) "server.exposeGossipAndRPCPorts: the servers and the client agents would need the same ports of a node")
+  (list (and $hasServers $hasClients .Values.server.exposeGossipAndRPCPorts (not (or .Values.client.nodeSelector .Values.client.affinity .Values.server.tolerations))) "server.exposeGossipAndRPCPorts: the servers and the client agents would need the same ports of a node; keep them apart with client.nodeSelector or client.affinity")
   (list (lt (int .Values.connectInject.replicas) 1) "connectInject.replicas: expected 1 or more")
   (list (and $tls.enabled $isForeignCertificate (not $tls.caCert.secretName)) "global.tls.caCert.secretName: expected the Secret with the CA of the servers' certificates")
   (list (and $tls.enabled $issues $tls.caCert.secretName (not $tls.caKey.secretName)) "global.tls.caKey.secretName: the controller needs the key of your CA to issue the certificates of agents")
