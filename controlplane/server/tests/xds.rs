@@ -60,6 +60,31 @@ async fn a_sidecar_is_sent_its_own_config_and_later_changes() {
     agent.shutdown().await;
 }
 
+/// The second change of the check wakes the stream during its pause between two compilations, and the write is committed
+/// before that pause ends.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_in_a_burst_of_changes_is_enforced_only_when_the_proxy_has_it() {
+    let agent = Agent::start(dev()).await.unwrap();
+    let client = mesh(&agent).await;
+    let mut web = open(&agent, "web-sidecar-proxy").await;
+    web.until::<Listener>(|listeners| listeners.len() == 2).await;
+    for seconds in 10..110 {
+        let entry = json!({"Kind": "service-defaults", "Name": "web", "LocalConnectTimeoutMs": seconds * 1000});
+        let writes = async {
+            for status in ["fail", "pass"] {
+                client.put(&format!("/v1/agent/check/{status}/service:api-sidecar-proxy"), &Value::Null).await;
+            }
+            client.put("/v1/config?enforced=60s", &entry).await
+        };
+        tokio::select! {
+            _ = writes => {}
+            status = web.ended() => panic!("{status}"),
+        }
+        assert_eq!(web.held::<Cluster>()["local_app"].connect_timeout.unwrap().seconds, seconds);
+    }
+    agent.shutdown().await;
+}
+
 fn instances(assignment: Option<&ClusterLoadAssignment>) -> usize {
     assignment.map_or(0, |assignment| {
         let endpoints = assignment.endpoints.iter().flat_map(|locality| &locality.lb_endpoints);

@@ -88,6 +88,13 @@ impl Store {
         self.published.load_full()
     }
 
+    /// The current state, and those topics of `subscription` that have changed until exactly this state and that it has
+    /// not returned yet. [`Store::current`] can be newer than the result of [`Subscription::changed`].
+    #[must_use]
+    pub fn current_with_changes(&self, subscription: &mut Subscription) -> (Arc<State>, BTreeSet<Topic>) {
+        subscription.take_with(|| self.current())
+    }
+
     /// Proposes a command and waits until this server has applied it. Dropping the future does not cancel the command.
     ///
     /// # Errors
@@ -135,8 +142,8 @@ impl Store {
     /// Publishes a newer state and wakes the readers of changed topics. Only the raft state machine calls this, after
     /// the entries are committed.
     pub fn publish(&self, state: Arc<State>, changes: &Changes) {
-        self.published.store(state);
-        self.waiters.wake(changes);
+        // The former state is freed outside the lock of the waiters.
+        drop(self.waiters.wake_after(|| self.published.swap(state), changes));
     }
 
     /// The number of topics of the state that have subscribers.

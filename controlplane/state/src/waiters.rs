@@ -80,12 +80,16 @@ impl Waiters {
         self.0.lock().by_topic.len()
     }
 
-    pub(crate) fn wake(&self, changes: &Changes) {
+    /// Runs `publish` and wakes the waiters in one step, as seen by [`Subscription::take_with`].
+    pub(crate) fn wake_after<T>(&self, publish: impl FnOnce() -> T, changes: &Changes) -> T {
         let mut index = self.0.lock();
+        let published = publish();
         if mutant::active(Mutant::DropWakeupAfterElection) {
-            return index.wake_except_muted(changes);
+            index.wake_except_muted(changes);
+        } else {
+            index.wake(changes);
         }
-        index.wake(changes);
+        published
     }
 }
 
@@ -172,6 +176,12 @@ impl Subscription {
         }
         drop(index);
         self.topics = topics;
+    }
+
+    /// Runs `read` and takes the changed topics, with no publication in between.
+    pub(crate) fn take_with<T>(&mut self, read: impl FnOnce() -> T) -> (T, BTreeSet<Topic>) {
+        let _index = self.waiters.0.lock();
+        (read(), std::mem::take(&mut *self.waiter.fired.lock()))
     }
 
     /// Waits until a commit changes a topic of the subscription. Returns the topics that changed since the last call.

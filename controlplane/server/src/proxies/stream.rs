@@ -99,8 +99,10 @@ impl ProxyStream {
     fn compile(&mut self) -> Result<Option<Offer>, StreamRefused> {
         let started = Instant::now();
         self.due = None;
-        let state = self.shared.store.current();
-        let update = self.compiler.update(&state, &std::mem::take(&mut self.changed_topics));
+        // The set gets the index of this state, and its ACK counts for all changes until then. So it must contain them.
+        let (state, mut changed_topics) = self.shared.store.current_with_changes(&mut self.changes);
+        changed_topics.append(&mut self.changed_topics);
+        let update = self.compiler.update(&state, &changed_topics);
         if self.compiler.readiness() == Readiness::Unregistered {
             self.shared.log_notices(&state, &self.proxy, Vec::new());
             return Err(StreamRefused::UnknownProxy(self.proxy.id.as_str().to_owned()));
