@@ -40,11 +40,12 @@ impl Consul {
         consul
     }
 
-    /// Waits until the Consul server is in its own catalog.
+    /// Waits until the Consul server is in its own catalog. The leader registers the node, and the agent adds its
+    /// metadata later.
     async fn until_ready(&self) {
-        for _ in 0..300 {
+        for _ in 0..1200 {
             let answer = Client(self.http).try_call("GET", "/v1/health/service/consul?passing", "").await;
-            if answer.is_ok_and(|answer| answer.status == 200 && answer.body.contains("n1")) {
+            if answer.is_ok_and(|answer| answer.status == 200 && answer.body.contains("consul-network-segment")) {
                 return;
             }
             sleep(Duration::from_millis(100)).await;
