@@ -124,7 +124,7 @@ async fn connection(server: Arc<Server>, budget: Arc<Semaphore>, acceptor: TlsAc
 }
 
 /// The number of connections that one client may have while all clients together have `open`. The API server opens one
-/// for each concurrent review. The second half is given out in small shares, so that a few pods cannot take all.
+/// for each concurrent review. The limit falls when half of all connections are used, so that a few pods cannot use all.
 const fn connections_per_client(open: usize) -> usize {
     match open {
         CONNECTIONS_MAX.. => 0,

@@ -94,7 +94,7 @@ pub(super) fn add(
     // A client that calls the listener itself would make the proxy call itself for ever.
     listener.forward((IpAddr::from([127, 0, 0, 1]), port), "itself", Passthrough::Nowhere);
     let default = mesh.default_policy(view);
-    // One topic for each kind of entry replaces four for each service, which thousands of proxies would subscribe to.
+    // The plan depends on one topic for each kind of entry. Otherwise each proxy would subscribe to four for each service.
     let unnoted = StateView::new(view.state());
     view.note(Topic::AllIntentions);
     CHAIN_KINDS.into_iter().for_each(|kind| view.note(Topic::ConfigKind(kind)));

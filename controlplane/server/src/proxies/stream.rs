@@ -99,7 +99,7 @@ impl ProxyStream {
     fn compile(&mut self) -> Result<Option<Offer>, StreamRefused> {
         let started = Instant::now();
         self.due = None;
-        // The set gets the index of this state, and its ACK counts for all changes until then. So it must contain them.
+        // The ACK of a resource set counts for all changes up to its Raft index, so the set must contain all of them.
         let (state, mut changed_topics) = self.shared.store.current_with_changes(&mut self.changes);
         changed_topics.append(&mut self.changed_topics);
         let update = self.compiler.update(&state, &changed_topics);
