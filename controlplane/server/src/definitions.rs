@@ -12,9 +12,9 @@ use weft_model::command::Target;
 use weft_model::intention::DefaultPolicy;
 use weft_model::registration::{CheckBody, Registration, ServiceDefinition};
 use weft_model::{CheckId, Command, ServiceId};
+use weft_secret_file::Durability;
 use weft_state::{StateView, Store};
 
-use crate::atomic_file::{self, Durability};
 use crate::config::Definitions;
 
 /// The services and checks that the configuration files defined at the last registration, without those registered over
@@ -67,7 +67,7 @@ pub(crate) async fn register(
     match path {
         Some(path) if named != kept => {
             let bytes = serde_json::to_vec(&named)?;
-            atomic_file::replace(&path, &bytes, Durability::Synced).with_context(|| path.display().to_string())
+            weft_secret_file::replace(&path, &bytes, Durability::Synced).with_context(|| path.display().to_string())
         }
         Some(_) | None => Ok(()),
     }

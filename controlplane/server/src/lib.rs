@@ -12,7 +12,6 @@ mod acl;
 pub mod agent;
 mod agent_sessions;
 pub mod app;
-mod atomic_file;
 mod authority;
 mod autopilot;
 mod banner;

@@ -11,9 +11,9 @@ use weft_model::catalog::{LOCALITY_META, Meta, Node, Service};
 use weft_model::health::{Check, CheckStatus, Definition, SERF_HEALTH};
 use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::{ApplyError, CONSUL_VERSION, Command, NodeName, ServiceName, WEFT_VERSION_META, decode};
+use weft_secret_file::Durability;
 use weft_state::{ProposeError, StateView, Store};
 
-use crate::atomic_file::{self, Durability};
 use crate::config::NodeConfig;
 use crate::{REVISION, VERSION};
 
@@ -97,7 +97,7 @@ pub(crate) fn id(config: &NodeConfig, data_dir: Option<&Path>) -> anyhow::Result
             Ok(id.to_string())
         }
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            atomic_file::replace(&path, made.as_bytes(), Durability::Synced)
+            weft_secret_file::replace(&path, made.as_bytes(), Durability::Synced)
                 .with_context(|| path.display().to_string())?;
             Ok(made)
         }

@@ -14,6 +14,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("base2histogram", &[]),
     ("weft-metrics", &[]),
     ("weft-jwt", &[]),
+    ("weft-secret-file", &[]),
     ("weft-clock", &["weft-model"]),
     ("weft-model", &[]),
     ("weft-state", &["weft-model"]),
@@ -41,9 +42,10 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "weft-federation",
             "weft-api",
             "weft-proto",
+            "weft-secret-file",
         ],
     ),
-    ("weft-proxy-lite", &["weft-jwt", "weft-metrics", "weft-proto"]),
+    ("weft-proxy-lite", &["weft-jwt", "weft-metrics", "weft-proto", "weft-secret-file"]),
 ];
 
 /// Crates with only binaries, which may import everything.

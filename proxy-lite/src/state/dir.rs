@@ -1,11 +1,12 @@
 //! The state directory: files that only their owner can read, used by one process at a time.
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Write as _};
+use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
+use weft_secret_file::{Durability, remove, replace};
 
 use super::file::Saved;
 
@@ -62,28 +63,11 @@ impl StateDir {
     /// The file cannot be written. It is removed, because its former content is outdated.
     pub fn write(&self, name: &str, owner: &str, content: Vec<u8>) -> io::Result<()> {
         let path = self.path.join(name);
-        let written = replace(&path, &Saved { at: Timestamp::now(), content }.encode(owner));
+        let written = replace(&path, &Saved { at: Timestamp::now(), content }.encode(owner), Durability::Replaceable);
         if written.is_err() {
             remove(&path)?;
         }
         written
-    }
-}
-
-/// Replaces a file atomically. Only the owner can read it.
-fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temporary = path.with_extension("tmp");
-    // The temporary file that a killed process has left may have another mode: create a new one.
-    remove(&temporary)?;
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    file.write_all(bytes)?;
-    fs::rename(&temporary, path)
-}
-
-fn remove(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        Ok(()) | Err(_) => Ok(()),
     }
 }
 

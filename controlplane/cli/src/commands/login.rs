@@ -1,10 +1,9 @@
 //! `weft login`.
 
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use serde_json::{Map, Value, json};
+use weft_secret_file::Durability;
 
 use crate::client::HttpFlags;
 use crate::env::Env;
@@ -64,16 +63,8 @@ impl Login {
             .context(format!("Error logging in with the method {:?}", self.method))?;
         let secret =
             token["SecretID"].as_str().ok_or_else(|| Failure::new("Error logging in: no SecretID in the answer"))?;
-        write_secret(&self.token_sink_file, secret)
+        weft_secret_file::replace(&self.token_sink_file, secret.as_bytes(), Durability::Replaceable)
             .map_err(|error| Failure::new(format!("Error writing token to file sink: {}", plain_io(&error))))?;
         Ok(DONE)
     }
-}
-
-/// Writes a secret to a file that only its owner can read.
-pub(crate) fn write_secret(path: &Path, secret: &str) -> std::io::Result<()> {
-    let draft = path.with_extension("tmp");
-    let mut file = std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
-    file.write_all(secret.as_bytes())?;
-    std::fs::rename(&draft, path)
 }

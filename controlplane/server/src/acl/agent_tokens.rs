@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
@@ -12,6 +10,7 @@ use serde_json::{Map, Value};
 use weft_api::access::AgentToken;
 use weft_model::acl::SecretHash;
 use weft_model::secret::Secret;
+use weft_secret_file::Durability;
 use weft_state::secret_hash;
 
 /// The file in the data directory that keeps the agent tokens set over the API.
@@ -122,9 +121,5 @@ fn write(path: &Path, tokens: &BTreeMap<AgentToken, Secret>) -> std::io::Result<
         Some((name.to_owned(), Value::from(token.reveal())))
     });
     let text = Value::Object(named.collect()).to_string();
-    let draft = path.with_extension("tmp");
-    let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&draft, path)
+    weft_secret_file::replace(path, text.as_bytes(), Durability::Synced)
 }

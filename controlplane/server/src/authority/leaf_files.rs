@@ -13,9 +13,9 @@ use weft_ca::CaKey;
 use weft_ca::cert::CertificateInfo;
 use weft_model::ca::{CaState, Leaf};
 use weft_model::{Datacenter, ServiceName, Timestamp};
+use weft_secret_file::Durability;
 
 use super::issue::identity;
-use crate::atomic_file::{self, Durability};
 
 const END: &str = "-----END CERTIFICATE-----\n";
 
@@ -43,7 +43,7 @@ impl LeafFiles {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.path)?;
         let stored = Stored { leaf: (*issued.leaf).clone(), index: issued.index, create_index: issued.create_index };
         let path = self.file(&issued.leaf.service);
-        atomic_file::replace(&path, &serde_json::to_vec(&stored)?, Durability::Replaceable)
+        weft_secret_file::replace(&path, &serde_json::to_vec(&stored)?, Durability::Replaceable)
     }
 
     /// Removes the saved leaf certificate of a service. Blocks.

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 use serde_json::{Value, json};
+use weft_secret_file::{Durability, replace};
 
-use crate::atomic_file::{Durability, replace};
 use crate::formation::data_dir_check::{CLIENT_FILE, unusable};
 
 /// Files that only a server's data directory has.

@@ -19,8 +19,8 @@ use weft_state::{Committed, Proposal, ProposeError, State, StateView, Store, app
 
 use super::registration_files::{Key, RegistrationFiles, SavedRegistration};
 use crate::acl::Acl;
-use crate::atomic_file::Durability;
 use weft_clock::now;
+use weft_secret_file::Durability;
 
 /// Changed check outputs are saved to disk this long after the first change, together with later ones. A changed status
 /// is saved at once: a restarted agent begins with the saved status, and an outdated one could make a healthy service

@@ -13,9 +13,8 @@ use weft_model::catalog::Service;
 use weft_model::health::Check;
 use weft_model::secret::Secret;
 use weft_model::{CheckId, NodeName, ServiceId};
+use weft_secret_file::{Durability, replace};
 use weft_state::StateView;
-
-use crate::atomic_file::{Durability, replace};
 
 /// The folder in the data directory with the registration files.
 const FOLDER: &str = "services";

@@ -8,8 +8,17 @@ use std::path::Path;
 use anyhow::{Context, bail};
 
 /// The files and folders that a server creates in its data directory.
-const SERVER_FILES: [&str; 8] =
-    ["server.json", "server.tmp", "server.lock", "raft", "snapshots", "leaves", "node-id", "definitions.json"];
+const SERVER_FILES: [&str; 9] = [
+    "server.json",
+    "server.json.tmp",
+    "server.tmp",
+    "server.lock",
+    "raft",
+    "snapshots",
+    "leaves",
+    "node-id",
+    "definitions.json",
+];
 
 /// The file that only a client agent's data directory has.
 pub(crate) const CLIENT_FILE: &str = "client.json";

@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use weft_raft::Server;
-
-use crate::atomic_file::{self, Durability};
+use weft_secret_file::Durability;
 
 /// The state of cluster formation that a server keeps on disk.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -98,6 +97,6 @@ impl IdentityFile {
     pub(crate) fn save(&self, identity: &Identity) -> anyhow::Result<()> {
         let Some(path) = &self.path else { return Ok(()) };
         let bytes = serde_json::to_vec_pretty(identity)?;
-        atomic_file::replace(path, &bytes, Durability::Synced).with_context(|| path.display().to_string())
+        weft_secret_file::replace(path, &bytes, Durability::Synced).with_context(|| path.display().to_string())
     }
 }

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use tokio::process::Command;
 use weft_k8s::{BOOTSTRAP_FILE, CA_FILE, TOKEN_FILE, log_in};
 
-use crate::commands::login::write_secret;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::input;
@@ -77,6 +76,7 @@ impl Login {
 
     fn save(&self, name: &str, content: &str) -> Result<(), Failure> {
         let path = self.dir.join(name);
-        write_secret(&path, content).context(path.display())
+        weft_secret_file::replace(&path, content.as_bytes(), weft_secret_file::Durability::Replaceable)
+            .context(path.display())
     }
 }
