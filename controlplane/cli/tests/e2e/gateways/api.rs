@@ -149,3 +149,43 @@ async fn an_api_gateway_chooses_and_renews_certificates() {
     let refused = agent.send("PUT", "/v1/config", inline("a", &mixed).to_string()).await;
     assert!(refused.text().contains("PrivateKey: the key does not belong"), "{}", refused.text());
 }
+
+#[tokio::test]
+async fn claims_of_override_default_and_route_all_hold() {
+    let scratch = Scratch::new(Parallelism::Shared).await;
+    let agent = Agent::dev(&scratch).await;
+    let _web = Service::start(&scratch, &agent, "web", "http").await;
+    let (port, signer) = (free_port(), Signer::new("one"));
+    let keys = base64::engine::general_purpose::STANDARD.encode(signer.key_set().to_string());
+    let provider = json!({ "Kind": "jwt-provider", "Name": "users", "JSONWebKeySet": { "Local": { "JWKS": keys } } });
+    agent.write_config(&provider).await;
+    let policy = |path: &[&str], value: &str| json!({ "JWT": { "Providers": [{ "Name": "users", "VerifyClaims": { "Path": path, "Value": value } }] } });
+    let listener = json!({
+        "Name": "http", "Port": port, "Protocol": "http",
+        "Override": policy(&["aud"], "shop"), "Default": policy(&["perms", "role"], "user"),
+    });
+    agent.write_config(&json!({ "Kind": "api-gateway", "Name": "edge", "Listeners": [listener] })).await;
+    let mut admin = rule("prefix", "/admin", "web");
+    admin["Filters"] = policy(&["perms", "role"], "admin");
+    agent.write_config(&route("site", &[], &json!([rule("prefix", "/", "web"), admin]))).await;
+    let _gateway = Envoy::gateway(&scratch, &agent, "api", "edge", port, &[]).await;
+
+    let expires = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs() + 600;
+    let bearer = |audience: &str, role: Option<&str>| {
+        let token = signer.sign(&json!({ "exp": expires, "aud": audience, "perms": { "role": role } }));
+        format!("authorization: Bearer {token}\r\n")
+    };
+    let site = Client { port, host: "site.test", ca: None };
+    site.expect("/admin", &bearer("shop", Some("admin")), "web GET /admin").await;
+    for (path, audience, role, status) in [
+        ("/", "shop", Some("user"), 200),
+        ("/", "shop", Some("guest"), 403),
+        ("/", "shop", None, 403),
+        ("/", "other", Some("user"), 403),
+        ("/admin", "shop", Some("user"), 403),
+        ("/admin", "other", Some("admin"), 403),
+    ] {
+        let answer = site.get(path, &bearer(audience, role)).await.unwrap();
+        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{path} {audience} {role:?}: {answer}");
+    }
+}

@@ -157,17 +157,12 @@ fn group(
     }
 }
 
-/// The JWTs that a rule requires: those of the listener's `Override`, else its own, else those of the listener's `Default`.
+/// The JWTs that a rule requires, with those of its listener.
 fn tokens(listener: &ApiGatewayListener, rule: &HttpRouteRule) -> Vec<TokenRequirement> {
-    let of_policy = |policy: &Option<ApiGatewayPolicy>| {
-        TokenRequirement::of(policy.as_ref().and_then(|policy| policy.jwt.as_ref())).into_iter().collect::<Vec<_>>()
-    };
+    let of_policy = |policy: &Option<ApiGatewayPolicy>| TokenRequirement::of(policy.as_ref()?.jwt.as_ref());
     let filters = std::iter::once(&rule.filters).chain(rule.services.iter().map(|service| &service.filters));
     let own = filters.filter_map(|filters| TokenRequirement::of(filters.jwt.as_ref())).collect();
-    [of_policy(&listener.overrides), own, of_policy(&listener.default)]
-        .into_iter()
-        .find(|all| !all.is_empty())
-        .unwrap_or_default()
+    TokenRequirement::merged(of_policy(&listener.overrides), own, of_policy(&listener.default))
 }
 
 /// The TLS of a port. `names` are the hosts of its routes.

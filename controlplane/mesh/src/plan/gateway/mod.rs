@@ -12,6 +12,7 @@ mod ingress;
 mod mesh;
 mod parts;
 mod terminating;
+mod token_requirement;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,6 +30,7 @@ use crate::{Mesh, effective, no_effect};
 pub use addresses::GatewayAddress;
 pub use mesh::{Hop, MeshGatewayListener, NextHop, SniChain};
 pub use parts::*;
+pub use token_requirement::TokenRequirement;
 
 /// An instance of a gateway, with the settings that all kinds have.
 #[derive(Debug)]

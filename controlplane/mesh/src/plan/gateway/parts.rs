@@ -6,8 +6,8 @@ use std::sync::Arc;
 use weft_model::ServiceName;
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::Target;
-use weft_model::intention::{JwtRequirement, RequiredClaim};
 
+use super::TokenRequirement;
 use crate::address::Bind;
 use crate::authz::Expr;
 use crate::plan::{ClusterId, Inbound, Outbound, Tokens, Tracing};
@@ -125,13 +125,6 @@ pub struct RouteGroup {
     pub tokens: Vec<TokenRequirement>,
 }
 
-/// The requirement that a request has a JWT of one of these providers, with its claims.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct TokenRequirement(Vec<(String, Claims)>);
-
-/// The paths of claims, each with its required value.
-type Claims = Vec<(Vec<String>, String)>;
-
 /// The providers whose JWTs an API gateway verifies.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EdgeTokens {
@@ -224,27 +217,12 @@ impl RouteGroup {
     /// The providers whose JWTs the routes verify.
     #[must_use]
     pub fn providers(&self) -> BTreeSet<String> {
-        self.tokens.iter().flat_map(|requirement| &requirement.0).map(|(name, _)| name.clone()).collect()
+        self.tokens.iter().flat_map(TokenRequirement::providers).cloned().collect()
     }
 
     /// The condition for the verified JWTs of a request; `None` if the routes need none.
     fn token_condition(&self) -> Option<Expr> {
-        let provider = |(name, claims): &(String, Claims)| {
-            let claims = claims.iter().cloned().map(|(path, value)| Some(RequiredClaim { path, value }));
-            Expr::All(claims.chain([None]).map(|claim| Expr::Token { provider: name.clone(), claim }).collect())
-        };
-        let all = self.tokens.iter().map(|requirement| Expr::Any(requirement.0.iter().map(provider).collect()));
+        let all = self.tokens.iter().map(TokenRequirement::condition);
         (!self.tokens.is_empty()).then(|| Expr::All(all.collect()))
-    }
-}
-
-impl TokenRequirement {
-    /// The requirement of a config entry; `None` if it names no provider.
-    pub(super) fn of(requirement: Option<&JwtRequirement>) -> Option<Self> {
-        let providers = requirement?.providers.iter().map(|provider| {
-            let claims = provider.verify_claims.iter().map(|claim| (claim.path.clone(), claim.value.clone()));
-            (provider.name.clone(), claims.collect())
-        });
-        Some(Self(providers.collect())).filter(|requirement| !requirement.0.is_empty())
     }
 }
