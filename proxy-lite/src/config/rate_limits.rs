@@ -40,7 +40,7 @@ pub(crate) struct RateLimits {
 struct Limit {
     part: Part,
     /// The buckets for single values.
-    named: Vec<(String, Bucket)>,
+    named: Vec<(Vec<u8>, Bucket)>,
     /// The buckets for all other values: each one gets its own.
     each: Option<Each>,
 }
@@ -57,6 +57,7 @@ enum Part {
         is_expected: bool,
     },
     Header(String),
+    /// The SPIFFE ID of the client. Unlike in Envoy, its datacenter is ignored.
     Caller,
 }
 
@@ -157,7 +158,8 @@ impl Limit {
                 "" => {
                     each = Some(Each { rate: bucket.rate, max, buckets: Mutex::default(), hasher: RandomState::new() })
                 }
-                value => named.push((value.to_owned(), bucket)),
+                value if matches!(part, Part::Caller) => named.push((without_datacenter(value), bucket)),
+                value => named.push((value.into(), bucket)),
             }
         }
         Ok(Self { part, named, each })
@@ -165,7 +167,7 @@ impl Limit {
 
     /// Takes a token from the bucket for this value; `None`: there is no bucket.
     fn take(&self, value: &[u8], now: u64) -> Option<bool> {
-        if let Some((_, bucket)) = self.named.iter().find(|(known, _)| known.as_bytes() == value) {
+        if let Some((_, bucket)) = self.named.iter().find(|(known, _)| known == value) {
             return Some(bucket.take(now));
         }
         self.each.as_ref().map(|each| each.take(value, now))
@@ -219,9 +221,15 @@ impl Part {
                 });
                 first.map(Cow::Owned)
             }
-            Self::Caller => caller.map(|caller| caller.as_bytes().into()),
+            Self::Caller => caller.map(|caller| without_datacenter(caller).into()),
         }
     }
+}
+
+/// A SPIFFE ID `…/dc/<datacenter>/svc/<service>` without the datacenter, so that a service has one bucket.
+fn without_datacenter(id: &str) -> Vec<u8> {
+    let parts = id.split_once("/dc/").and_then(|(domain, rest)| Some([domain, "/", rest.split_once('/')?.1]));
+    parts.map_or_else(|| id.into(), |parts| parts.concat().into_bytes())
 }
 
 impl Each {

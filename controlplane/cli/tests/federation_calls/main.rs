@@ -9,4 +9,5 @@ mod harness;
 mod calls;
 mod demo;
 mod failover;
+mod names;
 mod operations;

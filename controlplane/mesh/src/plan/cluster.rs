@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use weft_model::catalog::Locality;
 use weft_model::config_entry::{KEEPALIVE_PROBES_MAX, KEEPALIVE_SECONDS_MAX, Protocol};
-use weft_model::discovery_chain::{Target, digest};
+use weft_model::discovery_chain::{ESCAPE, Target, digest};
 use weft_state::StateView;
 
 use super::far::{self, FarTarget};
@@ -150,7 +150,10 @@ impl ClusterId {
         let member = if self.is_member { "failover-target~" } else { "" };
         let sni = match self.target.peer.as_str() {
             "" => Target { port: String::new(), ..self.target.clone() }.sni(trust_domain),
-            peer => format!("{}.default.{peer}.external.{trust_domain}", self.target.service),
+            peer => {
+                let escape = if self.target.is_escaped { ESCAPE } else { "" };
+                format!("{escape}{}.default.{peer}.external.{trust_domain}", self.target.service)
+            }
         };
         let port = &self.target.port;
         let sni = if port.is_empty() { sni } else { format!("_{port}~{sni}") };

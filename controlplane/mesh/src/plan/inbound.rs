@@ -203,7 +203,7 @@ fn with_filters(plan: &mut Plan, view: &StateView<'_>, about: &str, inbound: Inb
         let is_shared = defaults.rate_limits.as_ref().is_some_and(|limits| limits.shared.is_some());
         let shared = if is_shared { SharedLimit::of(view, &plan.service) } else { SharedLimit::default() };
         plan.parts.insert(Part::SharedLimit(Arc::new(shared)));
-        let limits = defaults.rate_limits.map(|limits| RateLimits::of(&limits)).unwrap_or_default();
+        let limits = defaults.rate_limits.map(|limits| RateLimits::of(view, &limits, inbound.form)).unwrap_or_default();
         plan.parts.insert(Part::RateLimits(Arc::new(limits)));
     }
     let has_tokens = has_all_filters || !tokens.0.is_empty();

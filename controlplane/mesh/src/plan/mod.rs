@@ -50,7 +50,7 @@ pub use inbound::{Inbound, Linked, LocalApp};
 pub use listener_form::ListenerForm;
 pub use outbound::{Outbound, RouteTable};
 pub use peers::{PeerService, TrustBundle};
-pub use rate_limits::{Limited, RateLimit, RateLimits, SharedLimit};
+pub use rate_limits::{CallerKey, Limited, RateLimit, RateLimits, SharedLimit};
 pub use server_names::ServerNameListener;
 pub(crate) use telemetry::check_tracing;
 pub use telemetry::{Collector, CollectorProtocol, OtlpLog, Tracer, Tracing};

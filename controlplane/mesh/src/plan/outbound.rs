@@ -201,7 +201,7 @@ pub(super) fn call_or_failure(
         plan.notice(about, format!("{reason}; all requests are {effect}"));
         // Proxies do not have this cluster, which counts as a failure of the service.
         let (service, datacenter) = (upstream.destination_name.clone(), mesh.scope().datacenter.clone());
-        let target = Target { service, datacenter, ..Target::default() };
+        let target = Target { service, datacenter, ..Target::default() }.named_in(view);
         OwnCall { cluster: ClusterId::plain(target), is_grpc: false, has_endpoints: true, is_planned: false }
     });
     if !call.has_endpoints {

@@ -6,6 +6,7 @@ use weft_model::names::WILDCARD;
 use weft_model::re2;
 use weft_state::StateView;
 
+use super::ListenerForm;
 use crate::text::{Form, Text};
 
 /// The limits for the requests to one instance. A request needs a token of each limit that applies to it.
@@ -39,15 +40,34 @@ pub enum Limited {
     /// The requests whose path matches `path`, but none of `others`. `None`: all paths.
     Path { path: Option<Text>, others: Vec<Text> },
     /// The requests of this service.
-    Caller(ServiceName),
+    Caller(ServiceName, CallerKey),
     /// The requests of each service without a limit of its own have a bucket of their own.
-    EachCaller,
+    EachCaller(CallerKey),
     /// The requests with each value of the header have a bucket of their own.
     EachValue { header: String },
 }
 
+/// What selects the bucket of a caller. As in intentions, a name stands for the service in all datacenters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum CallerKey {
+    /// The SPIFFE ID. It is enough without other datacenters, and for weft's own proxy, which ignores the datacenter in it.
+    SpiffeId,
+    /// The SPIFFE ID without its datacenter, which costs Envoy a regular expression for each request.
+    WithoutDatacenter,
+}
+
+impl CallerKey {
+    fn of(view: &StateView<'_>, form: ListenerForm) -> Self {
+        if form == ListenerForm::OwnProxy || view.datacenters().is_empty() {
+            Self::SpiffeId
+        } else {
+            Self::WithoutDatacenter
+        }
+    }
+}
+
 impl RateLimits {
-    pub(super) fn of(settings: &config_entry::RateLimits) -> Self {
+    pub(super) fn of(view: &StateView<'_>, settings: &config_entry::RateLimits, form: ListenerForm) -> Self {
         let mut limits = Vec::new();
         let mut add = |limited, (per_second, burst): (u32, u32)| {
             limits.push(RateLimit { limited, per_second, burst: burst.max(per_second) });
@@ -66,9 +86,10 @@ impl RateLimits {
             }
         }
         for caller in &settings.callers {
+            let key = CallerKey::of(view, form);
             let limited = match caller.name.as_str() {
-                WILDCARD => Limited::EachCaller,
-                name => Limited::Caller(name.into()),
+                WILDCARD => Limited::EachCaller(key),
+                name => Limited::Caller(name.into(), key),
             };
             add(limited, (caller.requests_per_second, caller.requests_max_burst));
         }

@@ -199,7 +199,7 @@ impl TransparentListener {
         let name = format!("instances of {}", destination.name);
         for sidecar in sidecars {
             let datacenter = mesh.scope().datacenter.clone();
-            let target = Target { service: destination.name.clone(), datacenter, ..Target::default() };
+            let target = Target { service: destination.name.clone(), datacenter, ..Target::default() }.named_in(view);
             self.forward(sidecar.application, &name, Passthrough::Instance(target));
         }
     }

@@ -14,7 +14,7 @@ use crate::config_entry::{
 };
 
 pub(super) struct Compiler<'a> {
-    entries: &'a dyn Entries,
+    pub(super) entries: &'a dyn Entries,
     pub(super) request: &'a Request,
     /// The protocol of the first service in the discovery chain. All services of a chain must have the same one.
     protocol: Option<String>,
@@ -90,8 +90,7 @@ impl<'a> Compiler<'a> {
             service: service.into(),
             subset: subset.to_owned(),
             datacenter: self.request.datacenter.clone(),
-            peer: String::new(),
-            port: String::new(),
+            ..Target::default()
         }
     }
 

@@ -51,6 +51,12 @@ impl Compiler<'_> {
 
     /// Follows redirects and default subsets. Returns the final target with its `service-resolver`.
     fn resolve(&mut self, from: Target) -> Result<(Target, Option<ServiceResolver>), String> {
+        let (target, resolver) = self.follow_redirects(Target { is_escaped: false, ..from })?;
+        Ok((target.named_in(self.entries), resolver))
+    }
+
+    /// Apply refuses entries with these errors, so all versions of weft must find the same ones.
+    fn follow_redirects(&mut self, from: Target) -> Result<(Target, Option<ServiceResolver>), String> {
         let mut target = from;
         let mut history: Vec<String> = Vec::new();
         loop {
@@ -124,6 +130,7 @@ impl Compiler<'_> {
             external: external_sni.is_some(),
             sni: external_sni.unwrap_or_else(|| name.clone()),
             name,
+            is_escaped: target.is_escaped,
         })
     }
 

@@ -2,10 +2,15 @@
 
 use serde::Serialize;
 
+use super::Entries;
 use crate::catalog::MeshGateway;
-use crate::config_entry::Subset;
+use crate::config_entry::{Kind, ServiceResolver, Subset};
 use crate::time::GoDuration;
 use crate::{Datacenter, ServiceName};
+
+/// The label that precedes the name of a service in ids and server names, if the name alone would stand for another
+/// target. No port and no subset has this label.
+pub const ESCAPE: &str = "_.";
 
 /// A target in a compiled discovery chain, with the settings from its service's config entries.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -35,6 +40,9 @@ pub struct CompiledTarget {
     /// The name of the target's Envoy cluster: the SNI of [`Target::sni`], also for external services.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
+    /// See [`Target::is_escaped`].
+    #[serde(skip)]
+    pub is_escaped: bool,
 }
 
 // The parameter is a reference, because serde passes fields by reference.
@@ -52,6 +60,7 @@ impl CompiledTarget {
             datacenter: self.datacenter.clone(),
             peer: self.peer.clone(),
             port: String::new(),
+            is_escaped: self.is_escaped,
         }
     }
 }
@@ -67,6 +76,8 @@ pub struct Target {
     pub peer: String,
     /// The name of the called port. Empty means the default port.
     pub port: String,
+    /// Whether [`ESCAPE`] precedes the name of the service in the id and the server name. [`Target::named_in`] decides.
+    pub is_escaped: bool,
 }
 
 /// The fields that a redirect or failover replaces in a discovery chain's target; empty fields keep their value.
@@ -79,10 +90,30 @@ pub(super) struct Change<'a> {
 }
 
 impl Target {
+    /// The target with names that no other target has among these config entries. All datacenters have the same entries,
+    /// so callers and gateways agree on the names.
+    #[must_use]
+    pub fn named_in(self, entries: &dyn Entries) -> Self {
+        let service = self.service.as_str();
+        // The services of cluster peers have no subsets.
+        let is_escaped = self.subset.is_empty()
+            && if self.peer.is_empty() { is_ambiguous(entries, service) } else { has_cluster_prefix(service) };
+        Self { is_escaped, ..self }
+    }
+
+    /// The label before the name of the service, with its dot.
+    fn first_label(&self) -> String {
+        match self.subset.as_str() {
+            "" if self.is_escaped => ESCAPE.to_owned(),
+            "" => String::new(),
+            subset => format!("{subset}."),
+        }
+    }
+
     /// The target's id in Consul: `[<subset>.]<service>.<namespace>.<partition>.<datacenter>`.
     #[must_use]
     pub fn id(&self) -> String {
-        let subset = if self.subset.is_empty() { String::new() } else { format!("{}.", self.subset) };
+        let subset = self.first_label();
         if !self.peer.is_empty() {
             return format!("{subset}{}.default.default.external.{}", self.service, self.peer);
         }
@@ -97,7 +128,7 @@ impl Target {
         if !self.peer.is_empty() {
             return String::new();
         }
-        let subset = if self.subset.is_empty() { String::new() } else { format!("{}.", self.subset) };
+        let subset = self.first_label();
         let port = if self.port.is_empty() { String::new() } else { format!("_{}.", self.port) };
         format!("{port}{subset}{}.default.{}.internal.{trust_domain}", self.service, self.datacenter)
     }
@@ -121,4 +152,25 @@ impl Target {
         }
         target
     }
+}
+
+/// Whether the name of a service is also that of another target's cluster: `v1.api` if `api` has the subset `v1`, or a name
+/// with one of the prefixes that proxies put before the names of clusters.
+#[must_use]
+pub fn is_ambiguous(entries: &dyn Entries, service: &str) -> bool {
+    // Gateways compare server names in lower case.
+    let is_subset = |(subset, parent): (&str, &str)| {
+        let entry = entries.entry(Kind::ServiceResolver, parent);
+        let resolver = entry.as_ref().and_then(|entry| entry.document::<ServiceResolver>());
+        resolver.is_some_and(|resolver| resolver.subsets.keys().any(|name| name.eq_ignore_ascii_case(subset)))
+    };
+    has_cluster_prefix(service) || service.trim_start_matches(ESCAPE).split_once('.').is_some_and(is_subset)
+}
+
+/// Whether a name begins like the cluster of a port, a failover target, a customized upstream or a single instance.
+fn has_cluster_prefix(service: &str) -> bool {
+    service.trim_start_matches(ESCAPE).split_once('~').is_some_and(|(prefix, _)| {
+        let is_digest = prefix.len() == 8 && prefix.bytes().all(|byte| byte.is_ascii_hexdigit());
+        is_digest || prefix.starts_with('_') || matches!(prefix, "failover-target" | "passthrough")
+    })
 }

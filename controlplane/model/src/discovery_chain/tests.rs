@@ -214,3 +214,37 @@ fn a_change_affects_all_chains_that_lead_to_the_service() {
     assert_eq!(affected_services(Kind::ProxyDefaults, "global"), ["api", "far", "web"]);
     assert_eq!(affected_services(Kind::Mesh, "mesh"), Vec::<String>::new());
 }
+
+#[test]
+fn a_subset_and_a_service_with_its_name_are_two_targets() {
+    let names = |documents: &[Value], service: &str| {
+        let targets = compiled(documents, service).unwrap().targets;
+        Vec::from_iter(targets.into_values().map(|target| format!("{} {}", target.id, target.name)))
+    };
+    let mut all = http(&["api", "v1.api", "v2.api", "both"]);
+    assert_eq!(names(&all, "v1.api"), ["v1.api.default.default.dc1 v1.api.default.dc1.internal.td"]);
+    all.extend([
+        json!({"Kind": "service-resolver", "Name": "api", "DefaultSubset": "v1", "Subsets": {"v1": {}}}),
+        json!({"Kind": "service-splitter", "Name": "both",
+            "Splits": [{"Weight": 50, "Service": "api"}, {"Weight": 50, "Service": "v1.api"}]}),
+    ]);
+    assert_eq!(
+        names(&all, "both"),
+        [
+            "_.v1.api.default.default.dc1 _.v1.api.default.dc1.internal.td",
+            "v1.api.default.default.dc1 v1.api.default.dc1.internal.td",
+        ]
+    );
+    for (service, wanted) in [
+        ("v2.api", "v2.api"),
+        ("_.v2.api", "_.v2.api"),
+        ("a~b", "a~b"),
+        ("V1.api", "_.V1.api"),
+        ("_.v1.api", "_._.v1.api"),
+        ("failover-target~api", "_.failover-target~api"),
+        ("_admin~api", "_._admin~api"),
+        ("3134d57b~api", "_.3134d57b~api"),
+    ] {
+        assert_eq!(names(&all, service), [format!("{wanted}.default.default.dc1 {wanted}.default.dc1.internal.td")]);
+    }
+}

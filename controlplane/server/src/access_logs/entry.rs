@@ -9,6 +9,7 @@ use weft_mesh::Mesh;
 use weft_mesh::authz::split_revision;
 use weft_model::catalog::ServiceKind;
 use weft_model::config_entry::{Document as _, Protocol, TerminatingGateway};
+use weft_model::discovery_chain::is_ambiguous;
 use weft_model::{ServiceName, Timestamp};
 use weft_proto::envoy::access_log_entry::tls_properties::certificate_properties::subject_alt_name::San;
 use weft_proto::envoy::access_log_entry::{AccessLogCommon, HttpAccessLogEntry, TcpAccessLogEntry};
@@ -143,7 +144,9 @@ impl<'a> Reader<'a> {
     /// The service that the client of a public listener has called.
     fn called(&self, common: &AccessLogCommon) -> Option<ServiceName> {
         let Some(linked) = &self.linked else { return Some(self.service.clone()) };
-        let mut names = names_in(&common.tls_properties.as_ref()?.tls_sni_hostname);
+        let mut names = names_in(&common.tls_properties.as_ref()?.tls_sni_hostname).peekable();
+        // A service with an ambiguous name is called with a label before its name.
+        names.next_if(|name| is_ambiguous(self.view, name));
         names.find_map(|name| linked.iter().find(|service| service.as_str().eq_ignore_ascii_case(name))).cloned()
     }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use weft_mesh::Mesh;
 use weft_model::config_entry::Kind;
+use weft_model::discovery_chain::{ESCAPE, is_ambiguous};
 use weft_model::{Datacenter, ServiceName};
 use weft_proto::otlp::metrics::v1::metric::Data;
 use weft_proto::otlp::metrics::v1::number_data_point::Value;
@@ -197,7 +198,8 @@ impl Callee {
             label.starts_with('_') || view.config_entry(Kind::ServiceResolver, rest).is_some()
         };
         Self::of(cluster, &mesh.scope().datacenter, |name| {
-            !name.as_str().split_once('.').is_some_and(is_prefixed) || !view.instances(name).is_empty()
+            let may_be_prefixed = name.as_str().split_once('.').is_some_and(is_prefixed);
+            !may_be_prefixed || (!view.instances(name).is_empty() && !is_ambiguous(view, name.as_str()))
         })
     }
 
@@ -209,6 +211,10 @@ impl Callee {
         if !is_peer {
             // A port and a subset can precede the name.
             for _ in 0..2 {
+                if let Some(service) = name.strip_prefix(ESCAPE) {
+                    name = service;
+                    break;
+                }
                 name = name.split_once('.').filter(|_| !is_service(&name.into())).map_or(name, |(_, rest)| rest);
             }
         }

@@ -59,6 +59,8 @@ fn the_name_of_a_cluster_tells_the_called_service() {
         ("passthrough~api.default.dc1.internal", ("api", "", "")),
         ("a.b.default.dc1.internal", ("a.b", "", "")),
         ("v1.a.b.default.dc1.internal", ("a.b", "", "")),
+        ("_.v1.api.default.dc1.internal", ("v1.api", "", "")),
+        ("_admin._.v1.api.default.dc1.internal", ("v1.api", "", "")),
         ("v1.consul.default.dc1.internal", ("consul", "", "")),
         ("api.default.dc1.external", ("api", "", "dc1")),
     ] {

@@ -112,16 +112,21 @@ impl Datacenter {
 
     /// Starts an instance of a service with Envoy as its sidecar. It answers with the name of this datacenter.
     pub(crate) async fn start_service(&mut self, name: &str, protocol: Protocol) {
+        self.start_service_with(name, protocol, Sidecar::Envoy, &self.name.clone()).await;
+    }
+
+    /// Starts an instance of a service whose answers begin with `answer`.
+    pub(crate) async fn start_service_with(&mut self, name: &str, protocol: Protocol, proxy: Sidecar, answer: &str) {
         let backend = match protocol {
-            Protocol::Tcp => Backend::tcp(&self.name).await,
-            Protocol::Http | Protocol::Grpc => Backend::http(&self.name).await,
+            Protocol::Tcp => Backend::tcp(answer).await,
+            Protocol::Http | Protocol::Grpc => Backend::http(answer).await,
         };
         let sidecar = self.sidecar(&json!({"LocalServiceAddress": "127.0.0.1"}));
         let check = json!({"CheckID": name, "TTL": "24h", "Status": "passing"});
         let service = json!({"Name": name, "Port": backend.port, "Check": check, "Connect": sidecar});
         self.put("/v1/agent/service/register", &service).await;
         self.backends.push(backend);
-        self.start_proxy(name, Sidecar::Envoy, &format!("--sidecar-for {name}"));
+        self.start_proxy(name, proxy, &format!("--sidecar-for {name}"));
     }
 
     /// Starts the sidecar of a service that only calls others.

@@ -156,7 +156,7 @@ impl Forwarding {
                         port: port.clone(),
                         ..Target::default()
                     };
-                    self.add_hop(&target(named).sni(trust_domain), NextHop::Target(target(selected)));
+                    self.add_hop(&target(named).named_in(view).sni(trust_domain), NextHop::Target(target(selected)));
                 }
             }
         }

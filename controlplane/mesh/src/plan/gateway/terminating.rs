@@ -158,7 +158,8 @@ impl Planner<'_> {
         let subsets = resolver.into_iter().flat_map(|resolver| resolver.subsets.keys().cloned());
         let all =
             Target { service: service.clone(), datacenter: self.mesh.scope().datacenter.clone(), ..Target::default() };
-        std::iter::once(String::new()).chain(subsets).map(|subset| Target { subset, ..all.clone() }).collect()
+        let target = |subset| Target { subset, ..all.clone() }.named_in(self.view);
+        std::iter::once(String::new()).chain(subsets).map(target).collect()
     }
 
     /// The connect timeout and the load balancer of the service's resolver, because the gateway chooses the instance.

@@ -2,7 +2,7 @@
 //! of the listener or of the routes, Envoy would fill all buckets again.
 
 use weft_mesh::names;
-use weft_mesh::plan::{Limited, RateLimit, RateLimits};
+use weft_mesh::plan::{CallerKey, Limited, RateLimits};
 use weft_mesh::text::Text;
 use weft_model::Datacenter;
 use weft_proto::envoy::core::{
@@ -30,6 +30,9 @@ pub(in crate::resources) const NAME: &str = "envoy.filters.http.local_ratelimit"
 /// drops the one that was not used for the longest time.
 const BUCKETS_MAX: u32 = 10_000;
 
+/// The key of the buckets of callers.
+const CALLER: &str = "caller";
+
 const MILLION: u32 = 1_000_000;
 
 pub(super) fn config(listener: &Listener<'_>) -> Option<FilterSettings> {
@@ -46,7 +49,7 @@ pub(in crate::resources) fn settings(limits: &RateLimits, datacenter: &Datacente
         let (key, value, action) = descriptor(position, &limit.limited, datacenter, trust_domain);
         let bucket = LocalRateLimitDescriptor {
             entries: vec![Entry { key, value }],
-            token_bucket: Some(bucket(limit)),
+            token_bucket: Some(bucket(limit.per_second, limit.burst)),
             ..LocalRateLimitDescriptor::default()
         };
         (bucket, action)
@@ -63,7 +66,7 @@ pub(in crate::resources) fn settings(limits: &RateLimits, datacenter: &Datacente
     let filter = LocalRateLimit {
         stat_prefix: "rate_limit".to_owned(),
         // Envoy requires this bucket. Only requests to which no limit applies take tokens from it.
-        token_bucket: Some(bucket(&RateLimit { limited: Limited::EachCaller, per_second: u32::MAX, burst: u32::MAX })),
+        token_bucket: Some(bucket(u32::MAX, u32::MAX)),
         always_consume_default_token_bucket: Some(boolean(false)),
         filter_enabled: Some(share.clone()),
         filter_enforced: Some(share),
@@ -80,10 +83,10 @@ pub(in crate::resources) fn settings(limits: &RateLimits, datacenter: &Datacente
     Resource::of(&TypedExtensionConfig { name: NAME.to_owned(), typed_config: Some(any(&filter)) })
 }
 
-fn bucket(limit: &RateLimit) -> TokenBucket {
+fn bucket(per_second: u32, burst: u32) -> TokenBucket {
     TokenBucket {
-        max_tokens: limit.burst,
-        tokens_per_fill: Some(uint(limit.per_second)),
+        max_tokens: burst,
+        tokens_per_fill: Some(uint(per_second)),
         fill_interval: Some(Duration { seconds: 1, nanos: 0 }),
     }
 }
@@ -117,10 +120,11 @@ fn descriptor(
             };
             (key, value, action)
         }
-        Limited::Caller(service) => {
-            ("caller".to_owned(), names::spiffe_id(service, datacenter, trust_domain), caller("caller"))
+        Limited::Caller(service, key) => {
+            let datacenter = if *key == CallerKey::SpiffeId { datacenter } else { &Datacenter::default() };
+            (CALLER.to_owned(), names::spiffe_id(service, datacenter, trust_domain), caller(*key))
         }
-        Limited::EachCaller => ("caller".to_owned(), String::new(), caller("caller")),
+        Limited::EachCaller(key) => (CALLER.to_owned(), String::new(), caller(*key)),
         Limited::EachValue { header } => {
             let key = format!("header {header}");
             let action = RequestHeaders {
@@ -135,10 +139,16 @@ fn descriptor(
 }
 
 /// The SPIFFE ID of the caller. No other action of Envoy gives it.
-fn caller(key: &str) -> ActionSpecifier {
+fn caller(key: CallerKey) -> ActionSpecifier {
+    let text = match key {
+        CallerKey::SpiffeId => "connection.uri_san_peer_certificate",
+        CallerKey::WithoutDatacenter => {
+            r"re.extract(connection.uri_san_peer_certificate, r'^(.*?/dc/)[^/]*(/svc/.*)$', r'\1\2')"
+        }
+    };
     let expression = Descriptor {
-        descriptor_key: key.to_owned(),
-        expr_specifier: Some(descriptor::ExprSpecifier::Text("connection.uri_san_peer_certificate".to_owned())),
+        descriptor_key: CALLER.to_owned(),
+        expr_specifier: Some(descriptor::ExprSpecifier::Text(text.to_owned())),
         ..Descriptor::default()
     };
     ActionSpecifier::Extension(TypedExtensionConfig {
