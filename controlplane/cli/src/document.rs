@@ -29,7 +29,9 @@ impl Document {
     fn parse(title: &str, text: &str) -> Result<Self, Failure> {
         // The HCL parser also reads JSON, which it detects by the first character.
         let parse = if title.to_ascii_lowercase().ends_with(".toml") { config::parse_toml } else { hcl::parse };
-        let hcl::Document { value, places } = parse(text).context(format!("failed to parse {title}"))?;
+        let document = parse(text).context(format!("failed to parse {title}"))?;
+        hcl::warnings(text, &document).iter().for_each(|warning| eprintln!("Warning: {title}: {warning}"));
+        let hcl::Document { value, places } = document;
         Ok(Self { title: title.to_owned(), value, places })
     }
 
@@ -54,10 +56,10 @@ impl Document {
     }
 }
 
-/// The value of a document's top-level key. Keys are case-insensitive.
+/// The value of a document's top-level key. Keys are case-insensitive, and the last spelling applies.
 pub(crate) fn field<'a>(document: &'a Value, name: &str) -> Option<&'a Value> {
     let fields = document.as_object()?;
-    fields.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+    fields.iter().rfind(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
 }
 
 /// The string value of a document's top-level key.

@@ -4,6 +4,7 @@
 use weft_model::catalog::{Service, ServiceKind};
 use weft_model::config_entry::{Kind, Protocol};
 use weft_model::discovery_chain::protocol;
+use weft_model::intention::{HttpPermission, Rule};
 use weft_model::registration::listeners;
 use weft_model::{NodeName, ServiceId, ServiceName};
 use weft_state::StateView;
@@ -138,5 +139,11 @@ fn entry(mesh: &Mesh, view: &StateView<'_>, kind: Kind, name: &str) -> Vec<Notic
 fn intentions(mesh: &Mesh, view: &StateView<'_>, destination: &ServiceName) -> Vec<Notice> {
     let protocol = Protocol::parse(&protocol(view, destination.as_str()));
     let terms = Terms { default: mesh.default_policy(view), protocol, guard_paths: true };
-    authz::authz(view, destination, terms, "").notices
+    let mut notices = authz::authz(view, destination, terms, "").notices;
+    for intention in view.intentions_to(destination).iter().filter(|one| one.destination == *destination) {
+        let Rule::Permissions(permissions) = &intention.rule else { continue };
+        let methods = permissions.iter().flat_map(|one| &one.http).flat_map(HttpPermission::unknown_methods);
+        notices.extend(methods.map(|(_, reason)| Notice::new(authz::about(&intention.source, destination), reason)));
+    }
+    notices
 }

@@ -45,8 +45,11 @@ fn invalid_documents_are_refused_with_their_faults() {
             permission(json!({"PathPrefix": "a"})),
             "Sources[0].Permissions[0].HTTP.PathPrefix doesn't start with '/': \"a\"",
         ),
+        (intentions(json!([{"Name": "api", "Action": "deny", "action": "allow"}])), "Sources[0].action: is set twice"),
         (
-            permission(json!({"Methods": ["GET", "GTE"]})),
+            intentions(
+                json!([{"Name": "api", "Permissions": [{"Action": "deny", "HTTP": {"Methods": ["GET", "GTE"]}}]}]),
+            ),
             "Sources[0].Permissions[0].HTTP.Methods[1] \"GTE\" is not an HTTP method that Envoy accepts, such as GET or POST",
         ),
         (

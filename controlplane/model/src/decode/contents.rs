@@ -52,8 +52,7 @@ impl<'a> Fields<'a> {
     }
 
     /// The fields of an object that is decoded into a struct. Keys are matched with `known`, and unknown ones are
-    /// reported. Fields with `null` are skipped. If a field occurs in two spellings, the last one wins, as in Go;
-    /// documents that people write also get an error.
+    /// reported. Fields with `null` are skipped. If a field occurs in two spellings, the last one wins, as in Go.
     pub(super) fn of_struct(fields: Map<String, Value>, known: &'static [&'static str], place: Place<'a>) -> Self {
         let mut matched: Vec<Field> = Vec::with_capacity(fields.len());
         for (written, value) in fields {

@@ -40,9 +40,18 @@ pub(super) struct Spot {
     pub(super) place: Place,
 }
 
-/// All HCL tokens of `text`; the last one is [`Token::End`].
-pub(super) fn tokens(text: &str) -> Result<Vec<Spot>, HclError> {
-    let mut lexer = Lexer { chars: text.chars().peekable(), place: Place { line: 1, column: 1 }, is_json: false };
+/// The result of the lexer.
+pub(super) struct Tokens {
+    /// The last token is [`Token::End`].
+    pub(super) all: Vec<Spot>,
+    /// The numbers with a leading 0, as they are written.
+    pub(super) leading_zeros: Vec<(Place, String)>,
+}
+
+/// All HCL tokens of `text`.
+pub(super) fn tokens(text: &str) -> Result<Tokens, HclError> {
+    let (chars, place) = (text.chars().peekable(), Place { line: 1, column: 1 });
+    let mut lexer = Lexer { chars, place, is_json: false, leading_zeros: Vec::new() };
     lexer.skip_space()?;
     lexer.is_json = matches!(lexer.chars.peek(), Some('{' | '['));
     let mut found = Vec::new();
@@ -53,7 +62,7 @@ pub(super) fn tokens(text: &str) -> Result<Vec<Spot>, HclError> {
         let last = token == Token::End;
         found.push(Spot { token, place });
         if last {
-            return Ok(found);
+            return Ok(Tokens { all: found, leading_zeros: lexer.leading_zeros });
         }
     }
 }
@@ -63,6 +72,7 @@ struct Lexer<'a> {
     place: Place,
     /// Whether the text is JSON, in which `${` has no special meaning.
     is_json: bool,
+    leading_zeros: Vec<(Place, String)>,
 }
 
 impl Lexer<'_> {
@@ -158,10 +168,7 @@ impl Lexer<'_> {
         let written = self.take_while(|c| c.is_ascii_alphanumeric() || "+-.".contains(c));
         let digits = written.trim_start_matches('-');
         if digits.len() > 1 && digits.starts_with('0') && digits.bytes().all(|digit| digit.is_ascii_digit()) {
-            return Self::fault(
-                place,
-                format!("{written} has a leading 0: remove the 0, or write a string: \"{written}\""),
-            );
+            self.leading_zeros.push((place, written.clone()));
         }
         let hexadecimal = written.strip_prefix("0x").and_then(|digits| u64::from_str_radix(digits, 16).ok());
         let whole = hexadecimal.map(Number::from).or_else(|| written.parse::<i64>().ok().map(Number::from));

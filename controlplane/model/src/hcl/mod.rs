@@ -12,12 +12,14 @@
 mod lexer;
 mod parser;
 mod places;
+mod warnings;
 
 use std::fmt;
 
 use serde_json::Value;
 
 pub use places::{Place, Places};
+pub use warnings::warnings;
 
 /// A syntax error in HCL or JSON text.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +50,7 @@ pub struct Document {
 /// # Errors
 /// The first syntax error, with its line and column.
 pub fn parse(text: &str) -> Result<Document, HclError> {
-    parser::document(lexer::tokens(text)?)
+    parser::document(lexer::tokens(text)?.all)
 }
 
 #[cfg(test)]

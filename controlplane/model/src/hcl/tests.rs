@@ -102,8 +102,15 @@ fn comments_end_at_every_kind_of_line_end() {
 }
 
 #[test]
-fn numbers_with_a_leading_zero_are_refused() {
-    assert!(refused("port = 080").ends_with("080 has a leading 0: remove the 0, or write a string: \"080\""));
+fn leading_zeros_and_keys_in_two_spellings_give_warnings() {
+    let warned = |text: &str| super::warnings(text, &super::parse(text).unwrap());
+    assert_eq!(read("port = 080 b = 010"), json!({"port": 80, "b": 10}));
+    assert_eq!(warned("port = 080"), ["line 1, column 8: 080 is read as a decimal number: remove the leading 0"]);
+    assert_eq!(
+        warned("a = [{\n port = 1\n Port = 2 }]"),
+        ["line 3, column 2: \"port\" is set again as \"Port\": the last value applies"]
+    );
+    assert_eq!(warned("a = 0 b = 0.5 c = \"080\" meta { env = 1 Env = 2 }"), [""; 0]);
     assert_eq!(read("a = 0 b = 0.5 c = -0"), json!({"a": 0, "b": 0.5, "c": 0}));
 }
 

@@ -35,6 +35,10 @@ impl Permission {
             faults.add(format!("{place}.Action"), "must be set to 'allow' or 'deny'");
         }
         match &self.http {
+            // A misspelt method opens nothing in a permission that allows, so it gets only a notice.
+            Some(http) if *http != HttpPermission::default() && self.action == Some(Action::Allow) => {
+                http.validate_with_any_method(&format!("{place}.HTTP"), faults);
+            }
             Some(http) if *http != HttpPermission::default() => http.validate(&format!("{place}.HTTP"), faults),
             _ if self.jwt.is_some() => {}
             _ => faults.add(format!("{place}.HTTP"), "should not be empty"),
@@ -77,6 +81,21 @@ pub struct HttpPermission {
 
 impl HttpPermission {
     pub(crate) fn validate(&self, place: &str, faults: &mut Faults) {
+        self.validate_with_any_method(place, faults);
+        for (position, wrong) in self.unknown_methods() {
+            faults.add(format!("{place}.Methods[{position}]"), wrong);
+        }
+    }
+
+    /// The position of each method that Envoy does not accept, with a sentence that says so.
+    pub fn unknown_methods(&self) -> impl Iterator<Item = (usize, String)> {
+        let unknown = self.methods.iter().enumerate().filter(|(_, method)| !METHODS.contains(&method.as_str()));
+        unknown.map(|(at, method)| {
+            (at, format!("{method:?} is not an HTTP method that Envoy accepts, such as GET or POST"))
+        })
+    }
+
+    fn validate_with_any_method(&self, place: &str, faults: &mut Faults) {
         let paths = [&self.path_exact, &self.path_prefix, &self.path_regex];
         if paths.iter().filter(|path| !path.is_empty()).count() > 1 {
             faults.add(place, "should only contain at most one of PathExact, PathPrefix, or PathRegex");
@@ -91,10 +110,6 @@ impl HttpPermission {
             header.validate(&format!("{place}.Header[{position}]"), faults);
         }
         for (position, method) in self.methods.iter().enumerate() {
-            if !METHODS.contains(&method.as_str()) {
-                let wrong = format!("{method:?} is not an HTTP method that Envoy accepts, such as GET or POST");
-                faults.add(format!("{place}.Methods[{position}]"), wrong);
-            }
             if self.methods[..position].contains(method) {
                 faults.add(format!("{place}.Methods"), format!("contains {method:?} more than once"));
             }

@@ -50,8 +50,8 @@ pub(super) fn variables(variables: &[(String, String)], faults: &mut Faults) -> 
 /// The settings given with `--hcl`.
 pub(super) fn fragments(texts: &[String], faults: &mut Faults) -> Vec<ConfigSource> {
     let fragment = |text: &String| {
-        let ConfigSource { values, .. } = settings("--hcl".to_owned(), FileFormat::Hcl, text)?;
-        Ok::<_, String>(ConfigSource { origin: Origin::File { name: "--hcl".to_owned(), places: None }, values })
+        let source = settings("--hcl".to_owned(), FileFormat::Hcl, text)?;
+        Ok::<_, String>(ConfigSource { origin: Origin::File { name: "--hcl".to_owned(), places: None }, ..source })
     };
     let parsed = texts.iter().map(fragment);
     parsed.filter_map(|settings| settings.map_err(|fault| faults.say(fault)).ok()).collect()
@@ -99,9 +99,13 @@ fn bounded(file: &Path) -> std::io::Result<Vec<u8>> {
 }
 
 fn settings(name: String, format: FileFormat, text: &str) -> Result<ConfigSource, String> {
-    let Document { value, places } = parse(format, text).map_err(|error| format!("{name}: {}", shortened(&error)))?;
+    let document = parse(format, text).map_err(|error| format!("{name}: {}", shortened(&error)))?;
+    let warnings = hcl::warnings(text, &document).iter().map(|warning| format!("{name}: {warning}")).collect();
+    let Document { value, places } = document;
     match value {
-        Value::Object(values) => Ok(ConfigSource { origin: Origin::File { name, places: Some(places) }, values }),
+        Value::Object(values) => {
+            Ok(ConfigSource { origin: Origin::File { name, places: Some(places) }, values, warnings })
+        }
         Value::Null | Value::Array(_) | Value::Bool(_) | Value::Number(_) | Value::String(_) => {
             Err(format!("{name}: expected keys and values at the top"))
         }

@@ -96,7 +96,7 @@ impl Flags {
                 }
             };
         }
-        ConfigSource { origin: Origin::Flags(names), values }
+        ConfigSource { origin: Origin::Flags(names), values, warnings: Vec::new() }
     }
 
     /// Each flag with its configuration key and its value; the value is null if the flag is not given.

@@ -1,6 +1,5 @@
 //! The table of all configuration keys that an agent reads, with the function that reads each value.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use serde_json::{Map, Value};
@@ -24,6 +23,8 @@ pub(super) struct ConfigSource {
     /// The file or the command line, which error messages name.
     pub(super) origin: Origin,
     pub(super) values: Map<String, Value>,
+    /// Warnings about the text of the source.
+    pub(super) warnings: Vec<String>,
 }
 
 /// Where settings come from.
@@ -343,18 +344,15 @@ pub(super) fn all() -> impl Iterator<Item = &'static str> {
 
 /// Applies one source of settings to the draft; its values override those of earlier sources.
 pub(super) fn apply(source: &ConfigSource, draft: &mut Draft, faults: &mut Faults) {
+    draft.notes.extend(source.warnings.iter().cloned());
     apply_block(source, "", &source.values, draft, faults);
 }
 
 fn apply_block(source: &ConfigSource, above: &str, block: &Map<String, Value>, draft: &mut Draft, faults: &mut Faults) {
-    let mut seen = BTreeSet::new();
     for (written, value) in block {
         // Configuration keys are case-insensitive, as in Consul.
         let key = &if is_key(above, written) { written.clone() } else { written.to_ascii_lowercase() };
         let path = if above.is_empty() { key.clone() } else { format!("{above}.{key}") };
-        if !seen.insert(key.clone()) {
-            faults.say(source.origin.fault(&path, "is set twice"));
-        }
         if value.is_null() || (is_unset(&path, value) && !draft.written.has(&path)) {
             continue;
         }

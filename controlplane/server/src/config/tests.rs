@@ -343,6 +343,17 @@ fn legacy_acl_keys_set_the_acl_block() {
 }
 
 #[test]
+fn a_key_in_two_spellings_and_a_leading_zero_are_read_with_warnings() {
+    let text = "node_name = \"a\"\nNode_Name = \"b\"\nservice { name = \"web\" port = 1 Port = 080 }";
+    let config = load_files(&[("a.hcl", text)], dev()).unwrap();
+    assert_eq!(config.node.name.as_str(), "b");
+    let warnings = config.warnings().join("\n");
+    for wanted in ["080 is read as a decimal number", "\"node_name\" is set again", "\"port\" is set again"] {
+        assert!(warnings.contains(wanted), "{warnings}");
+    }
+}
+
+#[test]
 fn advertised_addresses_become_consuls_tagged_addresses() {
     let text = r#"{"advertise_addr_ipv4": "127.83.0.2", "advertise_addr_wan": "127.83.0.9",
         "tagged_addresses": {"foo": "1.2.3.4"}}"#;
@@ -408,7 +419,6 @@ fn malformed_files_are_errors_without_a_panic_or_hang() {
     let (deep_json, deep_toml) = ("{\"a\":".repeat(100_000), format!("a = {}", "[".repeat(100_000)));
     let cases = [
         ("a.json", "{\"node_name\": \"a\", \"node_name\": \"b\"}", "\"node_name\" is set twice"),
-        ("a.json", "{\"Server\": true, \"server\": false}", "server: is set twice"),
         ("a.json", "{\"node_name\": \"a\\u0000b\"}", "node_name: contains a NUL character"),
         ("a.json", "{\"node_name\": \"a\u{0}b\"}", "node_name: contains a NUL character"),
         ("a.json", deep_json.as_str(), "nested too deeply"),

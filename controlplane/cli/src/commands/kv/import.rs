@@ -1,5 +1,7 @@
 //! `weft kv import`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
@@ -56,9 +58,9 @@ struct Row {
     _session: IgnoredAny,
 }
 
-/// Parses the keys to import, with their flags and values. A fault in one key is an error for all, before any key is
-/// written.
-fn read(text: &str) -> Result<Vec<(String, u64, Vec<u8>)>, String> {
+/// Parses the keys to import, with their prefix, flags and values. A fault in one key is an error for all, before any key
+/// is written.
+fn read(text: &str, prefix: &str, warnings: &mut BTreeSet<String>) -> Result<Vec<(String, u64, Vec<u8>)>, String> {
     if text.trim().is_empty() {
         return Err("the input is empty".to_owned());
     }
@@ -68,27 +70,39 @@ fn read(text: &str) -> Result<Vec<(String, u64, Vec<u8>)>, String> {
         Ok(rows) => rows,
         Err(_) => {
             let document = hcl::parse(text).map_err(|error| error.to_string())?;
+            warnings.extend(hcl::warnings(text, &document));
             let explained = |error: DecodeError| document.places.explain(&error.faults()).to_string();
             decode::from_value(document.value, Flavor::File).map_err(explained)?
         }
     };
+    // The key, namespace and partition in the input of each key that is written.
+    let mut origins = BTreeMap::new();
     let one = |(position, row): (usize, Row)| {
-        if row.key.is_empty() {
+        let written = format!("{prefix}{}", row.key);
+        let key = written.trim_start_matches('/').to_owned();
+        if row.key.is_empty() || key.is_empty() {
             return Err(format!("[{position}]: \"key\" is missing"));
         }
-        for (field, name) in [("namespace", &row.namespace), ("partition", &row.partition)] {
-            if let Some(name) = name.as_ref().filter(|name| !matches!(name.as_str(), "" | "default")) {
-                return Err(format!(
-                    "[{position}]: {:?} has the {field} {name:?}, but the only {field} is \"default\": remove the \
-                     field, and give the keys of each {field} their own --prefix if they conflict",
-                    row.key
-                ));
-            }
+        if key != written {
+            warnings.insert(format!("{written:?} is imported as {key:?}: a key cannot begin with '/'"));
+        }
+        let tenancy = [row.namespace, row.partition].map(|name| name.filter(|name| !matches!(&**name, "" | "default")));
+        for (field, name) in ["namespace", "partition"].iter().zip(&tenancy) {
+            let warning =
+                name.as_ref().map(|name| format!("the keys of the {field} {name:?} are imported into \"default\""));
+            warnings.extend(warning);
+        }
+        let origin = (written, tenancy);
+        if origins.insert(key.clone(), origin.clone()).is_some_and(|earlier| earlier != origin) {
+            return Err(format!(
+                "[{position}]: two different keys would be imported as {key:?}: remove one, or import the keys of each \
+                 namespace and partition with their own --prefix"
+            ));
         }
         let mut value = row.value.unwrap_or_default();
         value.retain(|letter| !letter.is_whitespace());
         let bytes = STANDARD.decode(value).map_err(|why| format!("the value of {:?} is not base64: {why}", row.key))?;
-        Ok((row.key, row.flags, bytes))
+        Ok((key, row.flags, bytes))
     };
     rows.into_iter().enumerate().map(one).collect()
 }
@@ -97,16 +111,13 @@ impl Import {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let bytes = data(self.data.as_ref())?;
         let text = decode::text(&bytes).context("Cannot unmarshal data")?;
-        let rows = read(&text).map_err(|error| {
+        let mut warnings = BTreeSet::new();
+        let rows = read(&text, &self.prefix, &mut warnings).map_err(|error| {
             let is_file = std::path::Path::new(&self.data).is_file();
             let hint = if is_file { format!("\nWrite @{} to read the file.", self.data) } else { String::new() };
             Failure::new(format!("Cannot unmarshal data: {}{hint}", error.trim_end()))
         })?;
-        let rows: Vec<_> =
-            rows.into_iter().map(|(key, flags, value)| (format!("{}{key}", self.prefix), flags, value)).collect();
-        if let Some((key, ..)) = rows.iter().find(|(key, ..)| key.starts_with('/')) {
-            return Err(Failure::new(format!("Error! Invalid key. Key must not begin with a '/': {key}")));
-        }
+        warnings.iter().for_each(|warning| eprintln!("Warning: {warning}"));
         let client = self.http.client(env)?;
         for (key, flags, value) in rows {
             let flags = (flags != 0).then(|| flags.to_string());
@@ -122,7 +133,26 @@ impl Import {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use super::read;
+    use std::collections::BTreeSet;
+
+    fn read(text: &str) -> Result<Vec<(String, u64, Vec<u8>)>, String> {
+        super::read(text, "", &mut BTreeSet::new())
+    }
+
+    #[test]
+    fn leading_slashes_and_namespaces_are_dropped_with_a_warning() {
+        let mut warnings = BTreeSet::new();
+        let text = r#"[{"key": "/a"}, {"key": "b", "namespace": "team"}, {"key": "c", "namespace": "team"}]"#;
+        let keys = super::read(text, "", &mut warnings).unwrap().into_iter().map(|(key, ..)| key);
+        assert_eq!(Vec::from_iter(keys), ["a", "b", "c"]);
+        assert_eq!(
+            Vec::from_iter(warnings),
+            [
+                "\"/a\" is imported as \"a\": a key cannot begin with '/'",
+                "the keys of the namespace \"team\" are imported into \"default\"",
+            ]
+        );
+    }
 
     #[test]
     fn exports_api_responses_and_edited_files_are_parsed() {
@@ -147,7 +177,9 @@ mod tests {
         );
         assert!(refused(r#"[{"key": "a", "value": "?"}]"#).starts_with("the value of \"a\" is not base64"));
         assert_eq!(refused(r#"[{"value": "eA=="}]"#), "[0]: \"key\" is missing");
-        assert!(refused(r#"[{"key": "a", "namespace": "team"}]"#).contains("the namespace \"team\""));
+        for text in [r#"[{"key": "a"}, {"key": "a", "namespace": "team"}]"#, r#"[{"key": "a"}, {"key": "/a"}]"#] {
+            assert!(refused(text).starts_with("[1]: two different keys would be imported as \"a\""), "{text}");
+        }
         assert!(refused("[{").starts_with("line 1, column 3: expected a name"));
     }
 }
