@@ -24,6 +24,9 @@ pub use pack::{Content, pack};
 pub use seal::{SealKey, open};
 pub use unpack::{Unpacked, unpack};
 
+/// The largest state in a snapshot archive, in bytes.
+pub const STATE_MAX_BYTES: u64 = 1 << 30;
+
 const META: &str = "meta.json";
 const STATE: &str = "state.bin";
 const SUMS: &str = "SHA256SUMS";

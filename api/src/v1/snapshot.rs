@@ -29,7 +29,7 @@ use weft_model::feature::LEVEL;
 use weft_state::{DecodeError, State};
 
 use crate::answer::{Answer, Outcome};
-use crate::archive::{self, Content, Damage, Meta, SealKey};
+use crate::archive::{self, Content, Damage, Meta, STATE_MAX_BYTES, SealKey};
 use crate::call::Call;
 use crate::consistency::Freshness;
 use crate::error::ApiError;
@@ -38,8 +38,6 @@ use crate::options;
 
 /// The largest part of a restored state in one Raft log entry, in bytes.
 const CHUNK_BYTES: usize = 1024 * 1024;
-/// The largest state that can be restored: 1024 chunks of the largest size.
-const STATE_MAX_BYTES: u64 = 1024 * CHUNK_BYTES as u64;
 /// The timeout for the next part of an uploaded snapshot.
 const UPLOAD_PATIENCE: Duration = Duration::from_secs(30);
 /// The number of buffered parts of a snapshot that a client downloads.

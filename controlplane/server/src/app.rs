@@ -602,8 +602,7 @@ fn raft_config(config: &Config, raft_id: u64, addresses: &Addresses, is_alone: b
 /// The keys that encrypt snapshots. They are derived from the join secrets, so a join secret can also decrypt a
 /// snapshot.
 fn seal_keys(config: &Config) -> Vec<SealKey> {
-    let secrets = config.security.encrypt.as_ref().map_or("", |secrets| secrets.reveal());
-    peer_tls::secret_lines(secrets).filter_map(|(_, secret)| SealKey::of_join_secret(secret.as_bytes())).collect()
+    crate::snapshot_lint::snapshot_keys(config.security.encrypt.as_ref().map_or("", |secrets| secrets.reveal()))
 }
 
 /// Sends metrics to the configured metrics systems, such as statsd.

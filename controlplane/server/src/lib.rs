@@ -46,6 +46,7 @@ mod reload;
 mod replication;
 mod self_registration;
 mod servers;
+pub mod snapshot_lint;
 mod span_export;
 mod systemd;
 #[cfg(test)]

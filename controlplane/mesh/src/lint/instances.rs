@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::catalog::{DestinationType, Node, Service, ServiceKind, Upstream};
 
-use super::{Code, Context, Finding, references};
+use super::{Code, Context, Finding, references, upgrade};
 use crate::explain::protocol_in;
 use crate::review::neighbours;
 use crate::{Written, effective};
@@ -44,6 +44,8 @@ fn of_proxy(context: &Context<'_>, node: &Node, proxy: &Service) -> Vec<(Code, S
         false => (Code::IgnoredSetting, notice.to_string()),
     });
     let mut found: Vec<_> = coded.collect();
+    let extensions = proxy.proxy.iter().flat_map(|proxy| upgrade::of_extensions(&proxy.envoy_extensions));
+    found.extend(extensions.map(|message| (Code::ChangedByUpgrade, message)));
     let local = &context.mesh.scope().datacenter;
     for upstream in effective::proxy(context.view, proxy).upstreams {
         let is_here =

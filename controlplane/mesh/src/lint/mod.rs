@@ -8,6 +8,7 @@
 mod instances;
 mod references;
 mod shadows;
+mod upgrade;
 
 use std::collections::BTreeSet;
 
@@ -38,6 +39,8 @@ pub enum Code {
     /// Proxies ignore or replace a setting.
     IgnoredSetting,
     UnusedIntention,
+    /// A security fix has changed the effect of a stored object.
+    ChangedByUpgrade,
 }
 
 /// How sure it is that a finding needs a change.
@@ -83,6 +86,11 @@ impl Code {
             Self::UnusedIntention => {
                 ("unused-intention", Info, "Delete the intention if the caller no longer needs it")
             }
+            Self::ChangedByUpgrade => (
+                "changed-by-upgrade",
+                Info,
+                "If version 0.1.0 has used this, read the security fixes on the page Upgrade",
+            ),
         }
     }
 
@@ -148,6 +156,7 @@ pub fn lint(mesh: &Mesh, view: &StateView<'_>, allows: &dyn Fn(&Permission) -> b
         let mut found: Vec<_> = notices.into_iter().map(|notice| (Code::IgnoredSetting, message(notice))).collect();
         found.extend(references::of_entry(&context, &entry));
         found.extend(shadows::of_entry(&context, &entry));
+        found.extend(upgrade::of_entry(&context, &entry));
         findings.extend(found.into_iter().filter_map(|(code, message)| code.in_entry(&entry, message)));
     }
     for node in view.nodes().into_iter().map(|node| node.value) {
@@ -155,5 +164,6 @@ pub fn lint(mesh: &Mesh, view: &StateView<'_>, allows: &dyn Fn(&Permission) -> b
             findings.extend(instances::on_node(&context, &node));
         }
     }
+    findings.extend(upgrade::of_cluster(&context));
     findings
 }

@@ -1,0 +1,219 @@
+//! The stored objects whose effect the security fixes of version 0.2.0 change. Each check belongs to a row of the
+//! manual's page "Upgrade".
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use serde_json::Value;
+use weft_model::acl::{AccessLevel, Authorizer, Fallback, GlobalResource, NamedResource, Permission};
+use weft_model::catalog::{Meta, ServiceKind};
+use weft_model::config_entry::{
+    ApiGateway, ConfigEntry, HttpRoute, JwtProvider, Kind, Mesh, ProxyDefaults, ServiceDefaults, ServiceResolver,
+    ServiceRouter,
+};
+use weft_model::discovery_chain::{is_ambiguous, protocol};
+use weft_model::replication::Origin;
+
+use super::{Code, Context, Finding};
+use crate::{gateway, mesh_gateways};
+
+/// A check of a config entry: the sentences about what has changed for it.
+type Check = fn(&Context<'_>, &ConfigEntry) -> Vec<String>;
+
+const CHECKS: &[Check] =
+    &[authorizers, listener_claims, caller_limits, grpc_timeouts, tls_parameters, token_locations, certificate_keys];
+
+/// The findings about a config entry.
+pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code, String)> {
+    CHECKS.iter().flat_map(|check| check(context, entry)).map(|message| (Code::ChangedByUpgrade, message)).collect()
+}
+
+/// The findings about names of services, cluster peers, prepared queries, binding rules and tokens.
+pub(super) fn of_cluster(context: &Context<'_>) -> impl Iterator<Item = Finding> {
+    let mut found = names(context);
+    if (context.allows)(&Permission::Global(GlobalResource::Peering, AccessLevel::Read)) {
+        found.extend(peer_gateways(context));
+    }
+    if (context.allows)(&Permission::Global(GlobalResource::Acl, AccessLevel::Read)) {
+        found.extend([binding_rules, gateway_tokens, query_tokens].iter().flat_map(|check| check(context)));
+    }
+    let finding = |(kind, name, message): Found| Code::ChangedByUpgrade.finding(kind, &name, &Meta::new(), message);
+    found.into_iter().filter_map(finding)
+}
+
+/// The kind and the name of an object, and what has changed for it.
+type Found = (&'static str, String, String);
+
+fn sentence_if(is_concerned: bool, sentence: &str) -> Vec<String> {
+    Vec::from_iter(is_concerned.then(|| sentence.to_owned()))
+}
+
+fn authorizers(_: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
+    let of_service = entry.document::<ServiceDefaults>().map(|defaults| &defaults.envoy_extensions);
+    let extensions = of_service.or_else(|| Some(&entry.document::<ProxyDefaults>()?.envoy_extensions));
+    extensions.map(|extensions| of_extensions(extensions)).unwrap_or_default()
+}
+
+/// The sentences about the `EnvoyExtensions` of a config entry or a registration.
+pub(super) fn of_extensions(extensions: &[Value]) -> Vec<String> {
+    let values = extensions.iter().filter_map(Value::as_object).flat_map(|fields| fields.values());
+    let has_authorizer = values.into_iter().any(|value| value == "builtin/ext-authz");
+    sentence_if(
+        has_authorizer,
+        "builtin/ext-authz has an effect: calls fail unless its authorizer runs and allows them",
+    )
+}
+
+fn listener_claims(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
+    let Some(gateway) = entry.document::<ApiGateway>() else { return Vec::new() };
+    let mut found = Vec::new();
+    for bound in gateway::bind(context.mesh, context.view, gateway) {
+        let rules =
+            bound.routes.iter().filter_map(|route| route.document::<HttpRoute>()).flat_map(|route| &route.rules);
+        let mut filters = rules.flat_map(|rule| rule.services.iter().map(|one| &one.filters).chain([&rule.filters]));
+        let policies = bound.listener.overrides.iter().chain(&bound.listener.default);
+        let of_routes = usize::from(filters.any(|filters| filters.jwt.is_some()));
+        if policies.filter(|policy| policy.jwt.is_some()).count() + of_routes > 1 {
+            let name = &bound.listener.name;
+            found.push(format!("on the listener {name}, the claims of Override, Default and the routes all hold"));
+        }
+    }
+    found
+}
+
+fn caller_limits(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
+    let limits = entry.document::<ServiceDefaults>().and_then(|defaults| defaults.rate_limits.as_deref());
+    let is_concerned =
+        limits.is_some_and(|limits| !limits.callers.is_empty()) && !context.view.datacenters().is_empty();
+    sentence_if(is_concerned, "RateLimits.Callers counts the requests of a service from all datacenters together")
+}
+
+fn grpc_timeouts(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
+    let is_grpc = |service: &str| protocol(context.view, service) == "grpc";
+    let routes = entry.document::<ServiceRouter>().into_iter().flat_map(|router| &router.routes);
+    let of_service = routes.flat_map(|route| &route.destination).any(|to| !to.request_timeout.is_zero())
+        || entry.document::<ServiceResolver>().is_some_and(|resolver| !resolver.request_timeout.is_zero())
+        || entry.document::<ServiceDefaults>().is_some_and(|defaults| defaults.local_request_timeout_ms > 0);
+    let mut rules = entry.document::<HttpRoute>().into_iter().flat_map(|route| &route.rules);
+    let of_gateway = rules.any(|rule| {
+        let filters = rule.services.iter().map(|service| &service.filters).chain([&rule.filters]);
+        filters.flat_map(|filters| &filters.timeout_filter).any(|filter| !filter.request_timeout.is_zero())
+            && rule.services.iter().any(|service| is_grpc(&service.name))
+    });
+    let of_all =
+        entry.document::<ProxyDefaults>().is_some_and(|all| all.config.contains_key("local_request_timeout_ms"))
+            && context.registered.iter().any(|service| context.may_see(service) && is_grpc(service.as_str()));
+    let is_concerned = (of_service && is_grpc(entry.name())) || of_gateway || of_all;
+    sentence_if(is_concerned, "the request timeout ends gRPC calls and streams on all proxies")
+}
+
+fn tls_parameters(_: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
+    let tls = entry.document::<Mesh>().and_then(|mesh| mesh.tls.as_ref());
+    let mut directions = tls.into_iter().flat_map(|tls| tls.incoming.iter().chain(&tls.outgoing));
+    let is_concerned =
+        directions.any(|one| !one.cipher_suites.is_empty() || one.tls_max_version.starts_with("TLSv1_2"));
+    sentence_if(is_concerned, "weft's own proxy obeys CipherSuites and TLSMaxVersion")
+}
+
+fn token_locations(_: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
+    let Some(provider) = entry.document::<JwtProvider>() else { return Vec::new() };
+    let in_query = provider.locations.iter().any(|location| location.query_param.is_some());
+    let mut found = sentence_if(in_query, "weft's own proxy removes the token from the query, as Envoy does");
+    let has_headers = !provider.claim_headers.is_empty();
+    found.extend(sentence_if(has_headers, "weft's own proxy encodes lists in ClaimHeaders as Envoy does"));
+    found
+}
+
+fn certificate_keys(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
+    let is_concerned = entry.kind() == Kind::InlineCertificate && !context.view.datacenters().is_empty();
+    sentence_if(
+        is_concerned,
+        "if the primary has a sealing key, gateways in other datacenters need their servers to have it",
+    )
+}
+
+fn names(context: &Context<'_>) -> Vec<Found> {
+    let is_renamed = |name: &str| {
+        let is_visible = |(_, parent): (&str, &str)| context.may_see(&parent.into());
+        context.may_see(&name.into()) && name.split_once('.').is_none_or(is_visible) && is_ambiguous(context.view, name)
+    };
+    let names = context.registered.iter().map(|name| name.as_str()).filter(|name| is_renamed(name));
+    let message =
+        |name| format!("a subset or cluster of another service has this name, so proxies call it as _.{name}");
+    names.map(|name| ("service", name.to_owned(), message(name))).collect()
+}
+
+fn peer_gateways(context: &Context<'_>) -> Vec<Found> {
+    let is_local = |ip: IpAddr| match ip.to_canonical() {
+        IpAddr::V4(ip) => ip.is_loopback() || ip.is_link_local() || ip.is_unspecified(),
+        IpAddr::V6(ip) => ip.is_loopback() || ip.is_unicast_link_local() || ip.is_unspecified(),
+    };
+    let mut found = Vec::new();
+    for peer in context.view.peers().into_keys() {
+        for gateway in mesh_gateways::instances(context.view, Some(&Origin::Peer(peer.clone()))) {
+            let (address, _) = gateway.service.value.wan_address(&gateway.node.value);
+            if address.parse().ok().is_none_or(is_local) {
+                let message = format!("its mesh gateway at {address} is called only if that address is allowed");
+                found.push(("peering", peer.clone(), message));
+            }
+        }
+    }
+    found
+}
+
+/// The rules whose result depends on whether a claim is absent or empty, and the tokens of their auth methods.
+fn binding_rules(context: &Context<'_>) -> Vec<Found> {
+    const TESTS: [&str; 6] =
+        [" in value ", " in list ", " value contains ", " list contains ", " value is ", " list is "];
+    let (mut found, mut methods) = (Vec::new(), BTreeSet::new());
+    for rule in context.view.binding_rules().into_iter().map(|rule| rule.value) {
+        let words = rule.selector.split(|char: char| char.is_whitespace() || "()".contains(char));
+        let selector = format!(" {} ", Vec::from_iter(words.filter(|word| !word.is_empty())).join(" "));
+        let selector = selector.replace(" not contains ", " contains ");
+        if TESTS.iter().any(|test| selector.contains(test)) || selector.contains("\"\"") {
+            let message =
+                format!("in the selector {:?}, a claim that the JWT lacks is absent, not empty", rule.selector);
+            found.push(("binding-rule", rule.id.to_string(), message));
+            methods.insert(rule.auth_method.clone());
+        }
+    }
+    let tokens = context.view.tokens();
+    for method in methods {
+        let mut of_method: Vec<_> = tokens.iter().filter(|token| token.value.auth_method == method).collect();
+        of_method.sort_by_key(|token| token.value.created);
+        if let Some(oldest) = of_method.first() {
+            let (count, oldest) = (of_method.len(), oldest.value.accessor);
+            let message = format!(
+                "tokens from logins with version 0.1.0 may have rights for claims that their JWTs lacked; the method \
+                 has {count} tokens, and the oldest is {oldest}"
+            );
+            found.push(("auth-method", method, message));
+        }
+    }
+    found
+}
+
+/// The tokens that may write a registered mesh gateway, but cannot register its name anew.
+fn gateway_tokens(context: &Context<'_>) -> Vec<Found> {
+    let gateways = context.view.instances_of(ServiceKind::MeshGateway);
+    let names: BTreeSet<_> = gateways.iter().map(|gateway| &gateway.service.value.name).collect();
+    let tokens = if names.is_empty() { Vec::new() } else { context.view.tokens() };
+    let found = tokens.iter().filter_map(|token| {
+        let grant = context.view.state().grant(&token.value.secret, context.mesh.scope().datacenter.as_str())?;
+        let rights = Authorizer::new(grant.rules?, Fallback::Deny);
+        let write = |name: &str| Permission::Named(NamedResource::Service, name.to_owned(), AccessLevel::Write);
+        let name = names.iter().find(|name| context.may_see(name) && rights.allows(&write(name.as_str())))?;
+        let message =
+            format!("it needs mesh:write to register the mesh gateway {name} after its last instance has gone");
+        let lacks_mesh = !rights.allows(&Permission::Global(GlobalResource::Mesh, AccessLevel::Write));
+        lacks_mesh.then(|| ("token", grant.accessor.to_string(), message))
+    });
+    found.collect()
+}
+
+fn query_tokens(context: &Context<'_>) -> Vec<Found> {
+    let queries = context.view.queries();
+    let with_token = queries.iter().filter(|query| !query.value.token.reveal().is_empty());
+    let message = "with version 0.1.0, everyone with query:read could read its Token";
+    with_token.map(|query| ("query", query.value.id.to_string(), message.to_owned())).collect()
+}
