@@ -7,6 +7,8 @@ MAKEFLAGS += --no-print-directory
 ENV := source scripts/env.sh
 # With a test among its targets, cargo selects the features of `cargo test`, so that builds and tests share all crates.
 BUILD := cargo build --workspace --locked --test published_descriptors
+# The released commits are those with recorded files.
+RELEASES := $(notdir $(patsubst %/,%,$(dir $(wildcard controlplane/cli/tests/released/*/state.txt))))
 
 .PHONY: help setup build dist package image release install demo demo-federation clients dashboards ui kubernetes kubernetes-shell test check fix bench jepsen soak upgrades selftest sim fuzz-api strangers fuzz nightly
 
@@ -86,11 +88,11 @@ soak: setup ## run the jepsen tests with random, overlapping faults for an hour;
 	@$(ENV); debug=$$CARGO_TARGET_DIR/debug; WEFT_BIN=$$debug/weft $$debug/weft-jepsen soak --out $$WEFT_CACHE/jepsen \
 	    --minutes $(or $(MINUTES),60) $(if $(SEED),--seed $(SEED))
 
-upgrades: setup ## test rolling upgrades from the released version, downgrades, and upgrades again; SEED=2
-	@$(ENV); WEFT_RELEASED=$$(scripts/released.sh); export WEFT_RELEASED; \
-	    $(BUILD) --bin weft --bin weft-jepsen; \
-	    debug=$$CARGO_TARGET_DIR/debug; WEFT_BIN=$$debug/weft $$debug/weft-jepsen ci --out $$WEFT_CACHE/jepsen \
-	    --only upgrade $(if $(SEED),--seed $(SEED))
+upgrades: setup ## test rolling upgrades from each released commit, downgrades, and upgrades again; FROM=f6b08cca SEED=2
+	@$(ENV); $(BUILD) --bin weft --bin weft-jepsen
+	@$(ENV); debug=$$CARGO_TARGET_DIR/debug; for commit in $(or $(FROM),$(RELEASES)); do \
+	    WEFT_RELEASED=$$(WEFT_RELEASED= scripts/released.sh $$commit); export WEFT_RELEASED; \
+	    WEFT_BIN=$$debug/weft $$debug/weft-jepsen ci --out $$WEFT_CACHE/jepsen --only upgrade $(if $(SEED),--seed $(SEED)); done
 
 selftest: setup ## verify that the jepsen tests detect deliberate bugs, and judge etcd and Consul right; MUTANTS=M1,M4
 	@$(ENV); WEFT_RELEASED=$$(scripts/released.sh); export WEFT_RELEASED; \

@@ -29,7 +29,8 @@ pub(crate) fn lines(path: &Path) -> Vec<String> {
     fs::read_to_string(path).unwrap().lines().map(str::to_owned).collect()
 }
 
-/// The setup of a server with ACLs, as in the recorded data directories. Requests without a token have all permissions.
+/// The setup of a server with ACLs, as in the recorded data directories. Requests without a token have all permissions,
+/// and read the keys of certificates.
 pub(crate) fn server(cluster: &Cluster, number: u8) -> Setup {
     let path = cluster.path().join("acl.hcl");
     let token = "e95b599e-166e-7d80-08ad-aee76e7ddf19";
@@ -37,6 +38,7 @@ pub(crate) fn server(cluster: &Cluster, number: u8) -> Setup {
     fs::write(&path, format!("acl {{ enabled = true\n default_policy = \"deny\"\n tokens {{ {tokens} }} }}")).unwrap();
     let mut setup = cluster.alone(number);
     setup.more.extend(["--config-file".to_owned(), path.to_str().unwrap().to_owned()]);
+    setup.more.push("--hcl=http_config { reveal_certificate_keys = true }".to_owned());
     setup
 }
 
