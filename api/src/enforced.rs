@@ -5,8 +5,8 @@
 //! Command ─topics─> WrittenPolicy ─(applied)─> index of the change ─ledgers of all servers─> 200, or 202 with a report
 //! ```
 //!
-//! The server that has committed a write answers with no status 5xx, because clients repeat such requests. Each datacenter
-//! answers for its own proxies: a secondary waits for its copy of the write.
+//! The server that has committed a write answers with no status 5xx, because clients repeat such requests. The datacenter
+//! that got the request asks all others of its federation; a secondary first waits for its copy of the write.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,8 +21,9 @@ use weft_model::command::IntentionKey;
 use weft_model::config_entry::Kind;
 use weft_model::feature::REVISIONS;
 use weft_model::names::WILDCARD;
-use weft_model::{Command, ServiceName, Topic, TxnOp};
+use weft_model::{Command, ConfigOp, ServiceName, Topic, TxnOp};
 use weft_state::State;
+use weft_state::history::Subject;
 
 use crate::answer::{Answer, Layout, Outcome};
 use crate::call::Call;
@@ -50,6 +51,10 @@ pub(crate) struct WrittenPolicy(Mutex<Written>);
 #[derive(Debug, Default)]
 struct Written {
     topics: Vec<Topic>,
+    /// What the request names besides, and finds written already.
+    relied_on: Vec<Topic>,
+    /// The mark of the entries that the client prunes. The request also names those that were deleted earlier.
+    mark: Option<String>,
     /// An upper bound of the write's Raft index; `None` if the write has not taken effect.
     committed_until: Option<u64>,
     /// Whether the request asks for a cut of connections.
@@ -73,6 +78,16 @@ impl WrittenPolicy {
         self.0.lock().topics = ops.iter().filter_map(topic_of_operation).collect();
     }
 
+    /// Records that the request also waits for the last changes of these topics.
+    pub(crate) fn relying_on(&self, topics: Vec<Topic>) {
+        self.0.lock().relied_on = topics;
+    }
+
+    /// Records that the request also waits for the deletions of the entries with this mark.
+    pub(crate) fn pruning(&self, mark: &str) {
+        self.0.lock().mark = Some(mark.to_owned());
+    }
+
     /// Records that the command has taken effect at this Raft index.
     pub(crate) fn committed(&self, index: u64) {
         self.0.lock().committed_until = Some(index);
@@ -88,8 +103,11 @@ impl WrittenPolicy {
     /// if the request has written no policy.
     fn change(&self, state: &State) -> Option<Change> {
         let written = self.0.lock();
-        let indexes = || written.topics.iter().map(|topic| state.touched_at(topic));
-        let (newest, committed_until) = (indexes().max()?, written.committed_until?);
+        let committed_until = written.committed_until?;
+        let pruned: Vec<_> = written.mark.iter().flat_map(|mark| state.pruned(mark)).map(Subject::topic).collect();
+        let indexes =
+            || written.topics.iter().chain(&written.relied_on).chain(&pruned).map(|topic| state.touched_at(topic));
+        let newest = indexes().max()?;
         let oldest = indexes().filter(|index| *index > 0).min();
         // A follower that lags can learn of the commit without the entry, and then does not know what it has changed.
         if committed_until != u64::MAX && state.index() < committed_until {
@@ -134,7 +152,8 @@ fn topics(command: &Command) -> Vec<Topic> {
 
 fn topic_of_operation(op: &TxnOp) -> Option<Topic> {
     let TxnOp::Config(op) = op else { return None };
-    Some(op.entry().map_or(Topic::DefaultPolicy, |(kind, name)| Topic::ConfigEntry(kind, name.to_owned())))
+    let entry = op.entry().map(|(kind, name)| Topic::ConfigEntry(kind, name.to_owned()));
+    entry.or_else(|| matches!(op, ConfigOp::DefaultPolicy { .. }).then_some(Topic::DefaultPolicy))
 }
 
 /// A request to a route that can write policy.
@@ -166,7 +185,7 @@ impl PolicyWrite {
         Ok(Some(Self { host: Arc::clone(&call.host), written, wait, reports }))
     }
 
-    /// Lets the primary datacenter write, and answers for the proxies of this one.
+    /// Lets the primary datacenter write, and names the change by its copy in this one.
     pub(crate) async fn forward(self, primary: &str, mut head: Parts, body: Bytes) -> Outcome {
         if self.wait.is_some() {
             datacenter::remove_parameter(&mut head, PARAMETER);
@@ -183,6 +202,8 @@ impl PolicyWrite {
             self.written.committed(u64::MAX);
             return Ok(self.finish(answer).await);
         }
+        // A client that makes several writes must not wait for the others only.
+        answer.headers_mut().insert(CHANGE, HeaderValue::from(0));
         Ok(if self.reports { incomplete(answer, ChangeReport::default()).await } else { answer })
     }
 
@@ -195,10 +216,16 @@ impl PolicyWrite {
         if self.cuts() {
             // The cut follows the new rules, so that a caller who connects again meets them.
             let has_rules = ChangeReport::of(call, change, CUT_DELAY_MAX.min(wait.duration / 2)).await.complete;
-            if let Some(index) = self.cut(call).await {
-                change = Change { index, since: if has_rules { index } else { change.since } };
-                answer.headers_mut().insert(CUT_INDEX, HeaderValue::from(index));
+            let services = self.written.0.lock().guarded_services();
+            let Some(index) = self.cut(call, services.clone()).await else {
+                let report = ChangeReport::without_cut(change.index);
+                return if self.reports { incomplete(answer, report).await } else { answer };
+            };
+            for datacenter in self.host.datacenters.cut(change, index, services).await {
+                answer = answer.notice(&format!("the datacenter {datacenter} has not cut its connections yet"));
             }
+            change = Change { index, since: if has_rules { index } else { change.since } };
+            answer.headers_mut().insert(CUT_INDEX, HeaderValue::from(index));
         }
         if !self.reports {
             return answer;
@@ -213,9 +240,9 @@ impl PolicyWrite {
         self.written.0.lock().cuts
     }
 
-    /// Commits the cut, and returns its index.
-    async fn cut(&self, call: &Call) -> Option<u64> {
-        let services = Some(self.written.0.lock().guarded_services()).filter(|services| !services.is_empty())?;
+    /// Commits the cut in this datacenter, and returns its index.
+    async fn cut(&self, call: &Call, services: Vec<ServiceName>) -> Option<u64> {
+        let services = Some(services).filter(|services| !services.is_empty())?;
         let cut =
             self.host.store.propose_proven(Some(call.author()), String::new(), Command::ConnectionsCut(services), None);
         cut.await.inspect_err(|error| tracing::warn!(%error, "cannot cut connections")).ok().map(|(index, _)| index)

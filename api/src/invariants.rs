@@ -18,9 +18,11 @@ use tokio::time::timeout;
 use weft_mesh::prove::{self, Breach, Proof};
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::config_entry::{Assertion, AssertionMode, Invariant, Kind};
+use weft_model::feature::CONDITIONS;
 use weft_model::intention::DefaultPolicy;
 use weft_model::names::WILDCARD;
-use weft_model::{ApplyError, Author, Command, Reply};
+use weft_model::{ApplyError, Author, Command, ConfigOp, Reply, TxnOp};
+use weft_state::history::Subject;
 use weft_state::{ProposeError, State, StateView, Store};
 
 use crate::author::cut;
@@ -84,7 +86,9 @@ impl Provers {
             store.propose_proven(write.author.clone(), write.note.clone(), write.command.clone(), proven_on)
         };
         let is_unproven = |outcome: &Result<_, _>| matches!(outcome, Err(ProposeError::Refused(ApplyError::Unproven)));
-        let mut outcome = send(None).await;
+        // Below this level, apply asks for no proof if a transaction deletes the last invariant.
+        let is_unguarded = store.current().level() < CONDITIONS && deletes_invariant(&write.command);
+        let mut outcome = if is_unguarded { Err(ApplyError::Unproven.into()) } else { send(None).await };
         if !is_unproven(&outcome) {
             return outcome;
         }
@@ -118,6 +122,12 @@ impl Provers {
     }
 }
 
+fn deletes_invariant(command: &Command) -> bool {
+    let command = if let Command::Once { command, .. } = command { command } else { command };
+    let deletes = |op: &TxnOp| matches!(op, TxnOp::Config(ConfigOp::Delete { kind: Kind::Invariant, .. }));
+    matches!(command, Command::Txn(ops) if ops.iter().any(deletes))
+}
+
 /// Waits for a permit. `None` cannot happen, because nothing closes the semaphore.
 async fn permit(semaphore: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
     Arc::clone(semaphore).acquire_owned().await.ok()
@@ -134,29 +144,37 @@ async fn check(
     if count(&after) > count(&before).max(INVARIANTS_MAX) {
         return Err(ApplyError::Refused(format!("a cluster can have at most {INVARIANTS_MAX} invariants")).into());
     }
-    let candidate = Arc::clone(&after);
-    let breaches = tokio::task::spawn_blocking(move || prove::breaches(&before, &candidate, default)).await;
+    let states = (Arc::clone(&before), Arc::clone(&after));
+    let breaches = tokio::task::spawn_blocking(move || prove::breaches(&states.0, &states.1, default)).await;
     let breaches = breaches.map_err(|_| ProposeError::ShuttingDown)?;
-    Ok(refuse(&after, &breaches, &write.overrides, write.allows)?)
+    Ok(refuse((&before, &after), &breaches, &write.overrides, write.allows)?)
 }
 
 /// The error for the first breach of an invariant that is not overridden.
 fn refuse(
-    after: &State,
+    (before, after): (&State, &State),
     breaches: &[Breach],
     overrides: &[&str],
     allows: &dyn Fn(&Permission) -> bool,
 ) -> Result<(), ApplyError> {
     let breach = breaches.iter().find(|breach| !overrides.contains(&breach.invariant.as_str()));
-    breach.map_or(Ok(()), |breach| Err(ApplyError::Refused(refusal(&StateView::new(after), breach, allows))))
+    let Some(breach) = breach else { return Ok(()) };
+    let former = StateView::new(if breach.is_removed { before } else { after });
+    Err(ApplyError::Refused(refusal(&StateView::new(after), &former, breach, allows)))
 }
 
-/// The error text for a write that leads to the state of `view`.
-fn refusal(view: &StateView<'_>, breach: &Breach, allows: &dyn Fn(&Permission) -> bool) -> String {
-    let Breach { invariant: name, position, proof } = breach;
+/// The error text for a write that leads to the state of `view`. The state of `source` has the assertion.
+fn refusal(
+    view: &StateView<'_>,
+    source: &StateView<'_>,
+    breach: &Breach,
+    allows: &dyn Fn(&Permission) -> bool,
+) -> String {
+    let Breach { invariant: name, position, is_removed, proof } = breach;
     let verb = if matches!(proof, Proof::Unknown(_)) { "may break" } else { "breaks" };
-    let summary = format!("the write {verb} the invariant {name:?}");
-    let entry = view.config_entry(Kind::Invariant, name);
+    let removal = if *is_removed { " and removes the assertion, which needs --override" } else { "" };
+    let summary = format!("the write {verb} the invariant {name:?}{removal}");
+    let entry = source.config_entry(Kind::Invariant, name);
     let assertion = entry.as_ref().and_then(|entry| entry.value.document::<Invariant>()?.assertions().nth(*position));
     let reads_entry = Kind::Invariant.permission(name, AccessLevel::Read).is_none_or(|need| allows(&need));
     let Some(assertion) = assertion.filter(|assertion| reads_entry && may_prove(view, *assertion, allows)) else {
@@ -189,9 +207,13 @@ impl Call {
             self.require_now(&Permission::Global(GlobalResource::Operator, AccessLevel::Write))?;
         }
         let state = self.host.store.current();
-        if let Some(name) =
-            names.iter().find(|name| StateView::new(&state).config_entry(Kind::Invariant, name).is_none())
-        {
+        // A write that has deleted its invariant may be sent again.
+        let is_known = |name: &str| {
+            let subject = Subject::Entry(Kind::Invariant, name.to_owned());
+            state.setting(&subject).is_some()
+                || state.revisions().any(|one| one.subjects().any(|known| *known == subject))
+        };
+        if let Some(name) = names.iter().find(|name| !is_known(name)) {
             return Err(ApiError::bad_request(format!("Invalid ?override: no invariant has the name {name:?}")));
         }
         if names.join(", ").len() > OVERRIDES_BYTES_MAX {
@@ -207,7 +229,7 @@ impl Call {
         let states = (Arc::clone(before), Arc::clone(after));
         let breaches = self.host.provers.read(move || prove::breaches(&states.0, &states.1, default)).await?;
         let acl_filter = self.acl_filter(before)?;
-        refuse(after, &breaches, &overrides, &|need| acl_filter.allows(need))
+        refuse((before, after), &breaches, &overrides, &|need| acl_filter.allows(need))
             .map_err(|error| ProposeError::from(error).into())
     }
 

@@ -88,7 +88,7 @@ fn instance(node: &NodeName, service: &Service) -> Option<Written> {
 fn operation(op: &TxnOp) -> Option<Written> {
     match op {
         TxnOp::Service { verb: CatalogVerb::Set | CatalogVerb::Cas { .. }, node, service } => instance(node, service),
-        TxnOp::Config(ConfigOp::Set { entry, .. }) => {
+        TxnOp::Config(ConfigOp::Set { entry, .. } | ConfigOp::Restore { entry, .. }) => {
             Some(Written::Entry { kind: entry.kind(), name: entry.name().to_owned() })
         }
         TxnOp::Service { .. }

@@ -9,8 +9,10 @@ use futures::future::BoxFuture;
 use http::{Request, Response};
 use weft_model::prepared_query::ServiceQuery;
 use weft_model::secret::Secret;
-use weft_model::{Datacenter, Timestamp};
+use weft_model::{Datacenter, ServiceName, Timestamp};
 use weft_state::FailoverResult;
+
+use super::{Change, VisibleEnforcement};
 
 /// The servers of other datacenters. The default methods are those of an agent that cannot call any. Errors are texts for
 /// users.
@@ -33,6 +35,23 @@ pub trait Datacenters: Send + Sync {
         Box::pin(ready(FailoverResult::default()))
     }
 
+    /// Asks the other datacenters of the federation which of their proxies enforce a change of this one, and lets them wait
+    /// for at most `max_wait`. An error says why nothing is known about a datacenter.
+    fn enforcement(
+        &self,
+        _change: Change,
+        _token: Secret,
+        _max_wait: Duration,
+    ) -> BoxFuture<'_, BTreeMap<Datacenter, Result<VisibleEnforcement, String>>> {
+        Box::pin(ready(BTreeMap::new()))
+    }
+
+    /// Repeats the cut of connections at the log index `cut` in the other datacenters of the federation, once they have
+    /// the change `rules`. Returns the datacenters that have not confirmed it yet.
+    fn cut(&self, _rules: Change, _cut: u64, _services: Vec<ServiceName>) -> BoxFuture<'_, Vec<Datacenter>> {
+        Box::pin(ready(Vec::new()))
+    }
+
     /// Meets the datacenter of the server at this address.
     fn join(&self, _address: String) -> BoxFuture<'_, Result<(), String>> {
         only_servers()
@@ -45,6 +64,11 @@ pub trait Datacenters: Send + Sync {
 
     /// Makes this datacenter a secondary of its configured primary, although it has data of its own.
     fn become_secondary(&self) -> BoxFuture<'_, Result<(), String>> {
+        only_servers()
+    }
+
+    /// Checks that [`Datacenters::become_secondary`] would succeed now.
+    fn check_join(&self) -> BoxFuture<'_, Result<(), String>> {
         only_servers()
     }
 

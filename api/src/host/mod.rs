@@ -47,7 +47,7 @@ pub use edges::{EdgeHistory, EdgePoint, EdgeQuery, EdgeSummary, Edges, Figures, 
 pub use peerings::{PeeringRequest, Peerings, StreamStatus};
 pub use proxies::{
     Change, Enforcement, OpenProxy, OpenStanding, PlanRefused, ProxyLedger, ProxyRefusal, ProxyStream, ServiceImpact,
-    StreamsQuery, SyncState,
+    StreamsQuery, SyncState, VisibleEnforcement,
 };
 pub use trial::{JudgedRequests, TrialCounts, TrialPair};
 

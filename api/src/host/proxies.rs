@@ -10,10 +10,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use weft_mesh::ProxyId;
 use weft_metrics::Gauge;
+use weft_model::acl::{AccessLevel, Permission};
 use weft_model::{NodeName, ServiceId, ServiceName, Timestamp};
 use weft_state::State;
 
 use super::ServersAsked;
+use crate::access;
 
 /// The xDS state of the connected proxies.
 pub trait ProxyLedger: Send + Sync {
@@ -125,8 +127,48 @@ pub struct Enforcement {
     pub servers: ServersAsked,
 }
 
+impl Enforcement {
+    /// Whether a longer wait would not help: no proxy is open, except those that have refused the change.
+    #[must_use]
+    pub fn is_decided(&self) -> bool {
+        self.open.iter().all(|open| open.standing == OpenStanding::Refused)
+    }
+
+    /// Removes the names of the proxies whose node or service a token may not read.
+    pub fn visible(mut self, allows: impl Fn(&Permission) -> bool) -> VisibleEnforcement {
+        let (concerned, is_decided) = (self.enforced + self.open.len(), self.is_decided());
+        self.open.retain(|open| {
+            allows(&access::node(&open.node, AccessLevel::Read))
+                && allows(&access::service(&open.service, AccessLevel::Read))
+        });
+        self.open.truncate(VisibleEnforcement::NAMED_MAX);
+        VisibleEnforcement { enforced: self.enforced, concerned, is_decided, open: self.open }
+    }
+}
+
+/// The [`Enforcement`] in one datacenter, as a token may see it. The numbers count all proxies.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VisibleEnforcement {
+    pub enforced: usize,
+    pub concerned: usize,
+    /// See [`Enforcement::is_decided`].
+    pub is_decided: bool,
+    pub open: Vec<OpenProxy>,
+}
+
+impl VisibleEnforcement {
+    /// The largest number of open proxies that an answer names.
+    pub const NAMED_MAX: usize = 1000;
+
+    /// Whether every concerned proxy enforces the change.
+    #[must_use]
+    pub const fn is_complete(&self) -> bool {
+        self.enforced == self.concerned
+    }
+}
+
 /// A proxy that is not known to enforce a change that concerns it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct OpenProxy {
     pub node: NodeName,
@@ -155,7 +197,7 @@ impl Change {
 }
 
 /// Why a proxy is not known to enforce a change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum OpenStanding {
     /// The proxy is connected, and has not acknowledged the change.
@@ -166,4 +208,6 @@ pub enum OpenStanding {
     Away,
     /// A server has not answered, and no other server has a stream of the proxy.
     Unreported,
+    /// The proxy is no longer registered, and still runs with its former resources.
+    Deregistered,
 }

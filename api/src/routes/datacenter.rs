@@ -41,6 +41,11 @@ pub(super) const ROUTES: &[Route] = &[
         .access(Access::OperatorWrite)
         .answers("Bool")
         .about("Make this datacenter a secondary although the primary's data replaces its own; also needs acl:write"),
+    Route::act(Post, "/v1/weft/federation/check-join", task!(datacenters::check_join))
+        .of_datacenter()
+        .access(Access::OperatorWrite)
+        .answers("Bool")
+        .about("Check that this datacenter could become a secondary now, and change nothing; also needs acl:write"),
     Route::act(Post, "/v1/weft/federation/promote", task!(datacenters::promote))
         .of_datacenter()
         .access(Access::OperatorWrite)

@@ -14,6 +14,13 @@ pub(super) const ROUTES: &[Route] = &[Route::act(Put, "/v1/txn", task!(txn::run)
         DRY_RUN,
         param("trial", Form::Duration, "Write nothing, and try the intentions on live traffic for this time."),
         param("primary-only", Form::Bool, "Start the trial although it judges no call in secondary datacenters."),
+        param(
+            "mark",
+            Form::Text,
+            "The mark of the entries that the client prunes. The change includes their deletions.",
+        ),
+        param("mark-index", Form::Number, "Fail if an entry with the mark has changed after this `Index` of a plan."),
+        param("policy-index", Form::Number, "Fail if any policy has changed after this `Index` of a plan."),
     ])
     .body("Transaction")
     .body_max(BodyLimit::Transaction)

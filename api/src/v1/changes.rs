@@ -8,15 +8,14 @@ use http::{HeaderValue, StatusCode};
 use serde::Serialize;
 use serde_json::Value;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use weft_model::GoDuration;
 use weft_model::acl::AccessLevel::Read;
 use weft_model::acl::{GlobalResource, NamedResource, Permission};
+use weft_model::{Datacenter, GoDuration};
 
-use crate::access;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::{Change, Enforcement, OpenProxy, ServersAsked};
+use crate::host::{Change, Enforcement, OpenProxy, ServersAsked, VisibleEnforcement};
 
 /// The header with the numbers of enforcing and of concerned proxies: `11/12`.
 pub(crate) const ENFORCED: HeaderName = HeaderName::from_static("x-weft-enforced");
@@ -27,9 +26,6 @@ const WAITS_MAX: usize = 1000;
 /// The time of a wait whose parameter has no value, and the longest time.
 const WAIT_DEFAULT: Duration = Duration::from_secs(10);
 const WAIT_MAX: Duration = Duration::from_secs(600);
-
-/// The largest number of open proxies that a response names.
-const NAMED_MAX: usize = 1000;
 
 /// Limits the number of requests that wait for proxies on one server. Clones share the limit.
 #[derive(Clone, Debug)]
@@ -65,7 +61,8 @@ impl Wait {
     }
 }
 
-/// How far a change is enforced. The numbers count all proxies; `open` names those that the token may read.
+/// How far a change is enforced. The numbers count all proxies of the datacenters that have answered;
+/// `open` names those that the token may read.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ChangeReport {
@@ -74,30 +71,72 @@ pub(crate) struct ChangeReport {
     pub(crate) complete: bool,
     enforced: usize,
     concerned: usize,
-    open: Vec<OpenProxy>,
+    open: Vec<OpenRow>,
     servers: ServersAsked,
+    /// The other datacenters of the federation.
+    datacenters: Vec<DatacenterRow>,
     /// In the response to a write: the body that it has without `enforced`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) result: Option<Value>,
 }
 
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct OpenRow {
+    /// `None`: this datacenter.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    datacenter: Option<Datacenter>,
+    #[serde(flatten)]
+    proxy: OpenProxy,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct DatacenterRow {
+    name: Datacenter,
+    complete: bool,
+    /// Why nothing is known about the proxies of the datacenter; `None` if it has reported them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unreported: Option<String>,
+}
+
 impl ChangeReport {
-    /// Waits for the proxies that a change concerns.
+    /// Waits for the proxies that a change concerns, in all datacenters of the federation.
     pub(crate) async fn of(call: &Call, change: Change, max_wait: Duration) -> Self {
-        Self::new(call, change.index, call.host.proxies.enforcement(change, max_wait).await)
+        let elsewhere = call.host.datacenters.enforcement(change, call.token.clone(), max_wait);
+        let (here, elsewhere) = tokio::join!(call.host.proxies.enforcement(change, max_wait), elsewhere);
+        let mut report = Self::new(call, change.index, here);
+        for (name, answer) in elsewhere {
+            let complete = answer.as_ref().is_ok_and(VisibleEnforcement::is_complete);
+            let unreported = answer.map(|proxies| report.add(Some(&name), proxies)).err();
+            report.complete &= complete;
+            report.datacenters.push(DatacenterRow { name, complete, unreported });
+        }
+        report
     }
 
+    /// The report about the proxies of this datacenter.
     pub(crate) fn new(call: &Call, change: u64, enforcement: Enforcement) -> Self {
-        let Enforcement { enforced, mut open, servers } = enforcement;
-        let (complete, concerned) = (open.is_empty(), enforced + open.len());
         // The token may have been deleted during the wait.
         let acl_filter = call.acl_filter(&call.host.store.current()).ok();
-        open.retain(|open| {
-            let needs = [access::node(&open.node, Read), access::service(&open.service, Read)];
-            acl_filter.as_ref().is_some_and(|acl| acl.allows(&OPERATOR) || needs.iter().all(|need| acl.shows(need)))
-        });
-        open.truncate(NAMED_MAX);
-        Self { change, complete, enforced, concerned, open, servers, result: None }
+        let is_operator = acl_filter.as_ref().is_some_and(|acl| acl.allows(&OPERATOR));
+        let servers = enforcement.servers.clone();
+        let proxies = enforcement.visible(|need| is_operator || acl_filter.as_ref().is_some_and(|acl| acl.shows(need)));
+        let mut report = Self { change, complete: proxies.is_complete(), servers, ..Self::default() };
+        report.add(None, proxies);
+        report
+    }
+
+    /// The report about a write whose cut of connections has failed.
+    pub(crate) fn without_cut(change: u64) -> Self {
+        Self { change, ..Self::default() }
+    }
+
+    fn add(&mut self, datacenter: Option<&Datacenter>, proxies: VisibleEnforcement) {
+        self.enforced += proxies.enforced;
+        self.concerned += proxies.concerned;
+        self.open.extend(proxies.open.into_iter().map(|proxy| OpenRow { datacenter: datacenter.cloned(), proxy }));
+        self.open.truncate(VisibleEnforcement::NAMED_MAX);
     }
 
     /// The value of the header [`ENFORCED`].

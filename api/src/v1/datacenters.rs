@@ -62,6 +62,13 @@ pub(crate) async fn join(call: Call) -> Outcome {
     Ok(Answer::json(true))
 }
 
+/// Answers as [`join`] would, and changes nothing.
+pub(crate) async fn check_join(call: Call) -> Outcome {
+    require_acl_write(&call)?;
+    call.host.datacenters.check_join().await.map_err(ApiError::failed)?;
+    Ok(Answer::json(true))
+}
+
 /// Makes this datacenter the primary. It then owns the ACLs of all datacenters, so this needs `acl:write` too.
 pub(crate) async fn promote(call: Call) -> Outcome {
     require_acl_write(&call)?;

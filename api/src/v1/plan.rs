@@ -5,8 +5,8 @@ use std::sync::Arc;
 use http::StatusCode;
 use serde::Serialize;
 use weft_mesh::prove::access_changes;
-use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel, Permission};
+use weft_model::{Datacenter, ServiceName};
 use weft_state::State;
 use weft_state::history::{Difference, Setting, Subject};
 
@@ -15,8 +15,9 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::host::ServiceImpact;
+use crate::v1::txn::conditions;
 use crate::wire::prove::AccessRow;
-use crate::wire::revision::ChangeRow;
+use crate::wire::revision::{ChangeRow, SubjectRow};
 
 /// The largest number of changes of access in a plan.
 const ACCESS_MAX: usize = 200;
@@ -31,6 +32,9 @@ struct Plan {
     /// Whether `access` is cut at its limit.
     has_more_access: bool,
     proxies: Proxies,
+    /// With `mark`: the entries that have the mark before the write, and that the token may read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    marked: Option<Vec<SubjectRow>>,
 }
 
 #[derive(Serialize)]
@@ -49,6 +53,9 @@ struct Proxies {
     changed: usize,
     reconnecting: usize,
     services: Vec<ServiceImpact>,
+    /// The other datacenters that get the change. Their proxies are not counted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    other_datacenters: Vec<Datacenter>,
 }
 
 /// Answers with the plan for the change from a state to its candidate. The token has the permissions for the write.
@@ -74,12 +81,19 @@ pub(super) async fn answer(call: &Call, before: Arc<State>, after: State) -> Out
         PlannedChange { change: ChangeRow::from(&shown), modify_index }
     };
     let changes = differences.into_iter().map(planned).collect();
+    let marked = conditions::mark(call).map(|mark| {
+        let shown = before.marked(mark).filter(|(kind, name)| {
+            kind.permission(name, AccessLevel::Read).is_none_or(|need| acl_filter.allows(&need))
+        });
+        shown.map(|(kind, name)| SubjectRow::from(&Subject::Entry(kind, name.to_owned()))).collect()
+    });
     Ok(Answer::json(Plan {
         index,
         changes,
         access,
         has_more_access,
-        proxies: Proxies { changed, reconnecting, services },
+        proxies: Proxies { changed, reconnecting, services, other_datacenters: before.other_members() },
+        marked,
     }))
 }
 

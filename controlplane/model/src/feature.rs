@@ -11,7 +11,7 @@ use crate::config_entry::Kind;
 use crate::datacenter::FederationOp;
 use crate::intention::Permission;
 use crate::replication::{Change, RowKey};
-use crate::txn::TxnOp;
+use crate::txn::{ConfigOp, TxnOp};
 
 /// A data format that older servers cannot read.
 #[derive(Clone, Copy, Debug)]
@@ -39,6 +39,10 @@ pub const DATACENTERS: u32 = 5;
 /// The feature level from which the state contains the history of policy, invariants, trials and cuts of connections,
 /// and transactions may write config entries.
 pub const REVISIONS: u32 = 6;
+
+/// The feature level from which a transaction may depend on unchanged policy, the age of a gateway route is part of its
+/// history, and the deletion of the last invariant needs a proof.
+pub const CONDITIONS: u32 = 7;
 
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
@@ -85,6 +89,15 @@ pub const FEATURES: &[Feature] = &[
                 || matches!(command, Command::CaUpdate { ca, .. } if ca.request_key.is_some())
                 || names_invariant(command)
                 || matches!(command, Command::TrialStart(_) | Command::TrialEnd(_) | Command::ConnectionsCut(_))
+        },
+    },
+    Feature {
+        level: CONDITIONS,
+        name: "conditions of transactions, and the rollback of a route's age",
+        is_written_by: |command| {
+            let is_new =
+                |op: &TxnOp| matches!(op, TxnOp::Config(ConfigOp::Restore { .. } | ConfigOp::Unchanged { .. }));
+            matches!(command, Command::Txn(ops) if ops.iter().any(is_new))
         },
     },
 ];

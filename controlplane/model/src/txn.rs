@@ -11,6 +11,9 @@ use crate::intention::DefaultPolicy;
 use crate::kv::{Key, KvEntry, KvOp};
 use crate::names::NodeName;
 
+/// The key in the `Meta` of a config entry for its mark. The entries with one mark are pruned together.
+pub const MARK: &str = "weft-apply";
+
 /// The verb of a transaction's operation on a node, a service instance or a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CatalogVerb {
@@ -69,6 +72,18 @@ pub enum ConfigOp {
     DefaultPolicy {
         policy: DefaultPolicy,
         cas: Option<u64>,
+    },
+    /// Like `Set`, and gives the entry a former create index. Only rollbacks contain this operation.
+    Restore {
+        entry: Box<ConfigEntry>,
+        cas: Option<u64>,
+        create_index: u64,
+    },
+    /// Writes nothing, and fails if policy has changed after the log index `since`. With `mark`, only the entries count
+    /// that have or had this mark.
+    Unchanged {
+        since: u64,
+        mark: Option<String>,
     },
 }
 
@@ -140,9 +155,9 @@ impl ConfigOp {
     #[must_use]
     pub fn entry(&self) -> Option<(Kind, &str)> {
         match self {
-            Self::Set { entry, .. } => Some((entry.kind(), entry.name())),
+            Self::Set { entry, .. } | Self::Restore { entry, .. } => Some((entry.kind(), entry.name())),
             Self::Delete { kind, name, .. } => Some((*kind, name)),
-            Self::DefaultPolicy { .. } => None,
+            Self::DefaultPolicy { .. } | Self::Unchanged { .. } => None,
         }
     }
 }

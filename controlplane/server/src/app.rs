@@ -119,14 +119,6 @@ impl Agent {
         let metrics = Arc::<Metrics>::default();
         let access_logs = LocalAccessLogs::new(Arc::clone(&store), ledger.clone(), Arc::clone(&metrics));
         tasks.push(spawn(access_logs.clone().follow_trials()));
-        cluster::serve_members(
-            &raft,
-            Arc::clone(&store),
-            ledger.clone(),
-            peerings.streams(),
-            edges.clone(),
-            access_logs.clone(),
-        );
         let authority =
             LocalAuthority::new(Arc::clone(&store), rollouts.clone(), datacenter, data_dir, seal_keys.clone())
                 .with_rotation(datacenters.downgrade(), config.ca_rotation_wait_max);
@@ -140,6 +132,15 @@ impl Agent {
             catch_up(&raft),
         )
         .with_taps(access_logs.switches());
+        cluster::serve_members(
+            &raft,
+            Arc::clone(&store),
+            ledger.clone(),
+            proxies.deregistered(),
+            peerings.streams(),
+            edges.clone(),
+            access_logs.clone(),
+        );
         let planner = proxies.planner();
         let services = grpc::Services {
             metrics: edges::service(edges, proxies.authenticator(), Arc::clone(&store), Arc::clone(&mesh)),

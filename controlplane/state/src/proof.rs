@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use weft_model::config_entry::Kind;
+use weft_model::feature::CONDITIONS;
 use weft_model::{Command, Envelope, Topic};
 
 use crate::state::State;
@@ -35,9 +36,11 @@ impl State {
             command,
             Command::Federation(_) | Command::RestoreCommit { .. } | Command::DefaultPolicySet { cas: Some(0), .. }
         );
+        // A write that deletes the last invariant may break it too.
+        let is_guarded = |state: &Self| state.entries_of(Kind::Invariant).next().is_some();
         PROOF_TOPICS.iter().any(|topic| changed.contains(topic))
             && !is_exempt
-            && after.entries_of(Kind::Invariant).next().is_some()
+            && (is_guarded(after) || (self.level >= CONDITIONS && is_guarded(self)))
             && envelope.proven_on.is_none_or(|index| index < self.proof_index())
     }
 }

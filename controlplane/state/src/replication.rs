@@ -18,7 +18,7 @@ use weft_model::datacenter::OtherDatacenter;
 use weft_model::datacenter::{Federation, FederationOp};
 use weft_model::mutant::{self, Mutant};
 use weft_model::replication::{Change, Cursor, Feed, Listing, Origin, Row};
-use weft_model::{Command, Topic, TxnOp};
+use weft_model::{Command, Datacenter, Topic, TxnOp};
 
 use crate::state::State;
 
@@ -53,6 +53,16 @@ impl State {
     #[must_use]
     pub fn is_secondary(&self) -> bool {
         self.place().is_some_and(Federation::is_secondary)
+    }
+
+    /// The other datacenters that enforce the same policy as this one: the primary and its secondaries.
+    #[must_use]
+    pub fn other_members(&self) -> Vec<Datacenter> {
+        let Some(place) = self.place() else { return Vec::new() };
+        let others =
+            self.federation.datacenters.values().filter(|other| other.is_member() && other.name != place.primary);
+        let primary = place.is_secondary().then(|| place.primary.clone());
+        primary.into_iter().chain(others.map(|other| other.name.clone())).collect()
     }
 
     /// How far the copy of a feed has come.

@@ -43,6 +43,10 @@ impl Requests {
         self.clients.get(id).map(|(_, answer)| answer.clone())
     }
 
+    pub(crate) fn has_succeeded(&self, id: Uuid) -> bool {
+        self.clients.get(&id).is_some_and(|(_, answer)| answer.is_ok())
+    }
+
     fn remember_client(&mut self, id: Uuid, index: u64, answer: Answer) {
         self.clients.insert(id, (index, answer));
         self.client_order.insert(index, id);

@@ -208,6 +208,17 @@ impl State {
         self.derive_virtual_ips();
     }
 
+    /// The topics with a row in the table of changes that were touched at or after a log index.
+    pub fn touched_since(&self, index: u64) -> impl Iterator<Item = &Topic> {
+        self.touched.iter().filter(move |(_, at)| **at >= index).map(|(topic, _)| topic)
+    }
+
+    /// Whether the state still has the answer to a [`Once`](weft_model::Command::Once), and the command has succeeded.
+    #[must_use]
+    pub fn has_applied(&self, id: uuid::Uuid) -> bool {
+        self.requests.has_succeeded(id)
+    }
+
     /// The config entries of one kind, sorted by name.
     pub(crate) fn entries_of(&self, kind: Kind) -> impl Iterator<Item = (&String, &Indexed<ConfigEntry>)> {
         let entries = self.config.range((kind, String::new())..).take_while(move |((of, _), _)| *of == kind);

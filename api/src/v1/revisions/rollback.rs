@@ -39,20 +39,32 @@ pub(crate) async fn rollback(mut call: Call) -> Outcome {
     }
     let ops = state.rollback(&changes, later).map_err(|error| refused(&error))?;
     let after = state.with(&ops, weft_clock::now()).map_err(|errors| failed(&errors))?;
+    let younger = changes.iter().filter(|change| after.lost_age(change).is_some());
+    let younger: Vec<_> = younger.take(NAMED_MAX).map(|change| change.subject.to_string()).collect();
+    let with_notice = |answer: Answer| match younger.is_empty() {
+        true => answer,
+        false => answer.notice(&format!(
+            "until all servers are upgraded, a restored route is the newest one, and older routes win over it: {}",
+            younger.join(", ").escape_default()
+        )),
+    };
     if call.flag("dry-run")? {
-        return plan::answer(&call, state, after).await;
+        return plan::answer(&call, state, after).await.map(with_notice);
     }
     let undone = reader.changes(&after.differences(&state));
+    let topics: Vec<_> = revision.subjects().map(Subject::topic).collect();
     if ops.is_empty() {
-        call.policy.iter().for_each(|policy| policy.found_written(revision.subjects().map(Subject::topic).collect()));
+        call.policy.iter().for_each(|policy| policy.found_written(topics.clone()));
     } else {
+        // Proxies may still lack the earlier write that has undone a part of the revision.
+        call.policy.iter().for_each(|policy| policy.relying_on(topics.clone()));
         let reason = if call.note.is_empty() { String::new() } else { format!(": {}", call.note) };
         call.note = format!("rollback of {}{reason}", revision.index);
         if let Reply::Txn(Err(errors)) = call.propose_once(Command::Txn(ops)).await? {
             return Err(failed(&errors));
         }
     }
-    Ok(Answer::json(json!({ "Changes": undone })))
+    Ok(with_notice(Answer::json(json!({ "Changes": undone }))))
 }
 
 fn refused(error: &RollbackError) -> ApiError {

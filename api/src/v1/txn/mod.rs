@@ -2,12 +2,14 @@
 
 mod authorize;
 mod catalog;
+pub(super) mod conditions;
 mod config;
 mod kv;
 mod request;
 
 use http::{HeaderName, StatusCode};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
+use weft_model::feature::CONDITIONS;
 use weft_model::txn::TxnOutcome;
 use weft_model::{Command, Reply, TxnError, TxnOp};
 use weft_state::StateView;
@@ -32,6 +34,7 @@ pub(crate) async fn run(call: Call) -> Outcome {
         return write(&call, ops).await;
     }
     let ops: Vec<_> = ops.into_iter().map(|op| op.op).collect();
+    conditions::of(&call, &ops)?;
     call.mark_authorized();
     let fresh = Freshness::reach(&*call.host.cluster, &options).await?;
     let contact = fresh.contact(&*call.host.cluster, false);
@@ -56,7 +59,7 @@ async fn write(call: &Call, ops: Vec<request::Op>) -> Outcome {
         call.mark_authorized();
         return Ok(answer(Err(unfit), None));
     }
-    let ops: Vec<TxnOp> = ops.into_iter().map(|op| op.op).collect();
+    let mut ops: Vec<TxnOp> = ops.into_iter().map(|op| op.op).collect();
     let state = call.host.store.current();
     // The primary would run the other operations on its own data.
     if state.is_secondary() && ops.iter().any(TxnOp::is_config) && !ops.iter().all(TxnOp::is_config) {
@@ -68,8 +71,20 @@ async fn write(call: &Call, ops: Vec<request::Op>) -> Outcome {
     if !denied.is_empty() {
         return Ok(answer(Err(denied), None));
     }
+    let conditions = conditions::of(call, &ops)?;
+    if let (Some(policy), Some(mark)) = (&call.policy, conditions::mark(call)) {
+        policy.pruning(mark);
+    }
     if is_dry_run(call)? {
-        return dry_run(call, &ops).await;
+        return dry_run(call, &[ops, conditions].concat()).await;
+    }
+    if state.level() >= CONDITIONS {
+        ops.extend(conditions);
+    } else if !conditions.is_empty() && !state.is_secondary() {
+        // Older servers cannot apply conditions, so they are checked just before the write.
+        if let Err(errors) = call.caught_up().await?.with(&[ops.clone(), conditions].concat(), weft_clock::now()) {
+            return Ok(answer(Err(errors), None));
+        }
     }
     let reserved = authorize::reserved(&state, &ops);
     if !reserved.is_empty() {

@@ -15,7 +15,7 @@ use weft_mesh::plan::{self, ListenerForm, PlannedUpstream};
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::catalog::Service;
 use weft_model::health::CheckStatus;
-use weft_model::{NodeName, ServiceId, ServiceName};
+use weft_model::{Datacenter, NodeName, ServiceId, ServiceName};
 use weft_state::StateView;
 
 use super::{stream, worst};
@@ -38,6 +38,9 @@ struct AllProxies {
     in_force: usize,
     total: usize,
     proxies: Vec<ProxyRow>,
+    /// The other datacenters of the federation. Their proxies are not listed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    other_datacenters: Vec<Datacenter>,
 }
 
 #[derive(Serialize)]
@@ -79,6 +82,7 @@ pub(crate) async fn proxies(call: Call) -> Outcome {
         index => index,
     };
     let mut proxies = registered(&call, &StateView::new(&state))?;
+    let other_datacenters = state.other_members();
     drop(state);
     let (servers, streams) = call.host.proxies.streams(StreamsQuery { index: revision, records }).await;
     let mut by_proxy = BTreeMap::<_, Vec<_>>::new();
@@ -89,7 +93,7 @@ pub(crate) async fn proxies(call: Call) -> Outcome {
         row.add(by_proxy.remove(&(row.node.clone(), row.id.clone())).unwrap_or_default());
     }
     let in_force = proxies.iter().filter(|row| row.in_force).count();
-    Ok(Answer::json(AllProxies { servers, revision, in_force, total: proxies.len(), proxies }))
+    Ok(Answer::json(AllProxies { servers, revision, in_force, total: proxies.len(), proxies, other_datacenters }))
 }
 
 /// The sidecars and gateways in the catalog, as if none had a stream.

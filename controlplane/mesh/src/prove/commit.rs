@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use weft_model::config_entry::{Assertion, Invariant, Kind};
 use weft_model::intention::DefaultPolicy;
+use weft_state::history::Subject;
 use weft_state::{State, StateView};
 
 use super::{Proof, Prover};
@@ -15,26 +16,37 @@ pub struct Breach {
     pub invariant: String,
     /// The position of the assertion in [`Invariant::assertions`].
     pub position: usize,
+    /// Whether the write also removes the assertion. `position` is then that in the former invariant.
+    pub is_removed: bool,
     /// Never [`Proof::Holds`].
     pub proof: Proof,
 }
 
-/// The first breach of each invariant of the state `after`. A caller for which a stored assertion is broken in `before`
-/// too does not count, so that a broken invariant blocks neither its repair nor unrelated writes.
+/// The first breach of each invariant of the state `after`, and then of the assertions that the write removes. A caller
+/// for which a stored assertion is broken in `before` too does not count, so that a broken invariant blocks neither its
+/// repair nor unrelated writes.
 #[must_use]
 pub fn breaches(before: &State, after: &State, default: DefaultPolicy) -> Vec<Breach> {
+    let changes_rules =
+        after.differences(before).iter().any(|one| !matches!(one.subject, Subject::Entry(Kind::Invariant, _)));
     let (before, after) = (StateView::new(before), StateView::new(after));
-    let of_invariant = |invariant: &Invariant| {
-        let stored = before.config_entry(Kind::Invariant, &invariant.name);
-        let stored = stored.as_ref().and_then(|stored| stored.value.document::<Invariant>());
+    let first_breach = |invariant: &Invariant, is_removed: bool| {
+        let other = if is_removed { &after } else { &before }.config_entry(Kind::Invariant, &invariant.name);
+        let other = other.as_ref().and_then(|other| other.value.document::<Invariant>());
         invariant.assertions().enumerate().find_map(|(position, assertion)| {
-            let is_stored = stored.is_some_and(|stored| stored.assertions().any(|other| other == assertion));
-            let proof = breach(is_stored.then_some(&before), &after, default, assertion)?;
-            Some(Breach { invariant: invariant.name.clone(), position, proof })
+            let is_kept = other.is_some_and(|other| other.assertions().any(|known| known == assertion));
+            if is_removed && is_kept {
+                return None;
+            }
+            let proof = breach((is_kept || is_removed).then_some(&before), &after, default, assertion)?;
+            Some(Breach { invariant: invariant.name.clone(), position, is_removed, proof })
         })
     };
-    let invariants = after.config_entries(Kind::Invariant);
-    invariants.iter().filter_map(|entry| of_invariant(entry.value.document()?)).collect()
+    let current = after.config_entries(Kind::Invariant).into_iter().map(|entry| (entry, false));
+    // A write of invariants alone may remove any assertion, also one that cannot be proven.
+    let former =
+        before.config_entries(Kind::Invariant).into_iter().filter(|_| changes_rules).map(|entry| (entry, true));
+    current.chain(former).filter_map(|(entry, is_removed)| first_breach(entry.value.document()?, is_removed)).collect()
 }
 
 fn breach(

@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 use weft_mesh::prove::{Proof, access_changes, breaches, prove};
 use weft_model::config_entry::{ConfigEntry, Invariant, Kind};
-use weft_model::feature::{self, REVISIONS};
+use weft_model::feature::{self, CONDITIONS, REVISIONS};
 use weft_model::intention::DefaultPolicy::{self, Allow, Deny};
-use weft_model::{ApplyError, Command, Envelope, RequestId, Timestamp, Topic};
+use weft_model::{ApplyError, Command, ConfigOp, Envelope, RequestId, Timestamp, Topic, TxnOp};
 use weft_state::{Applied, PROOF_TOPICS, State, StateView, apply};
 
 #[test]
@@ -139,6 +139,26 @@ fn a_plan_lists_only_the_callers_whose_access_changes() {
     ];
     assert_eq!(lines, expected);
     assert_eq!(access_changes((&before, &after), Deny, |name| *name != "payments", 10), []);
+}
+
+#[test]
+fn a_write_cannot_remove_an_assertion_and_break_it() {
+    let never = |from: &str| named(json!({"Never": [{"From": from, "To": "payments"}]}));
+    let set = |document| TxnOp::Config(ConfigOp::Set { entry: Box::new(decoded(document)), cas: None });
+    let allow = |from: &str| {
+        set(json!({"Kind": "service-intentions", "Name": "payments", "Sources": [{"Name": from, "Action": "allow"}]}))
+    };
+    let delete = TxnOp::Config(ConfigOp::Delete { kind: Kind::Invariant, name: "rule".into(), cas: None });
+    let state = after(&shop(), entry(never("web")));
+    for removal in [delete.clone(), set(never("cron"))] {
+        assert!(breaks(&state, Command::Txn(vec![removal.clone(), allow("web")])));
+        assert!(!breaks(&state, Command::Txn(vec![removal.clone(), allow("cart")])));
+        assert!(!breaks(&state, Command::Txn(vec![removal])));
+    }
+    // Logs of earlier levels have such writes without a proof.
+    let both = Command::Txn(vec![delete, allow("web")]);
+    assert!(applied(&state, both.clone(), None).reply.is_ok());
+    assert_eq!(applied(&after(&state, Command::Level(CONDITIONS)), both, None).reply, Err(ApplyError::Unproven));
 }
 
 #[test]

@@ -170,6 +170,12 @@ pub const ENTERPRISE_KINDS: [(&str, &str); 2] = [
 ];
 
 impl Kind {
+    /// Whether the create index of an entry has an effect: of two routes of an API gateway, the older one wins.
+    #[must_use]
+    pub const fn is_ordered_by_age(self) -> bool {
+        matches!(self, Self::HttpRoute | Self::TcpRoute)
+    }
+
     fn row(self) -> Option<&'static KindRow> {
         KINDS.iter().find(|row| row.kind == self)
     }

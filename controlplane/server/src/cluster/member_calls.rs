@@ -15,13 +15,14 @@ use weft_xds::ledger::Ledger;
 use crate::access_logs::{self, LocalAccessLogs};
 use crate::edges::{EDGE_HISTORY, EDGES, LocalEdges};
 use crate::peering::{PEERING_STREAMS, Streams};
-use crate::proxies::{resources, standings};
+use crate::proxies::{Deregistered, resources, standings};
 
 /// Answers the requests that servers send to any member. `ledger` has the proxies that are connected to this server.
 pub(crate) fn serve_members(
     raft: &Arc<Raft>,
     store: Arc<Store>,
     ledger: Ledger,
+    deregistered: Deregistered,
     streams: Streams,
     edges: LocalEdges,
     logs: LocalAccessLogs,
@@ -30,10 +31,11 @@ pub(crate) fn serve_members(
     raft.on_call(move |name, body| {
         let (raft, ledger, streams) = (weak.upgrade(), ledger.clone(), streams.clone());
         let (store, edges, logs) = (Arc::clone(&store), edges.clone(), logs.clone());
+        let deregistered = deregistered.clone();
         async move {
             let raft = raft.ok_or_else(|| "this server is shutting down".to_owned())?;
             let answer = match name.as_str() {
-                standings::PROXY_STANDINGS => standings::answer(&raft, &store, &ledger, &body).await?,
+                standings::PROXY_STANDINGS => standings::answer(&raft, &store, (&ledger, &deregistered), &body).await?,
                 standings::PROXIES_PENDING => standings::answer_pending(&raft, &ledger, &body).await?,
                 crate::proxies::streams::PROXY_STREAMS => crate::proxies::streams::answer(&ledger, &body)?,
                 resources::PROXY_RESOURCES => resources::answer(&ledger, &body).await?,

@@ -23,6 +23,7 @@ use super::introduction::{self, INTRODUCTION, Introduction};
 use super::join_token::{JOIN, JoinRequest};
 use super::lookup::{DNS, QUERY};
 use super::promotion::HANDOVER;
+use super::rollout::{CUT, ROLLOUT};
 use crate::agent_sessions::message::TOKEN;
 
 /// The HTTP path prefix of the messages between datacenters. Other paths belong to the REST API.
@@ -103,6 +104,8 @@ impl Datacenters {
             INSTANCE_FEED => self.send_instances(caller.clone(), read(&body)?),
             INTERMEDIATE => json(&self.sign_intermediate(caller, &read::<Vec<u8>>(&body)?).await?),
             ROOT_ROLLOUT => json(&self.root_rollout(&read::<String>(&body)?).await),
+            ROLLOUT => json(&self.answer_rollout(caller, &read(&body)?, &token).await?),
+            CUT => json(&self.answer_cut(caller, read(&body)?).await?),
             HANDOVER => json(&self.hand_over(caller, read(&body)?).await?),
             QUERY => json(&self.answer_query(&read(&body)?, &token)?),
             DNS => json(&self.answer_dns(names.with_access(self.0.parts.acl.for_dns(token)), read(&body)?).await?),

@@ -18,12 +18,14 @@ mod operations;
 mod promotion;
 mod registry;
 mod rest;
+mod rollout;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 use weft_ca::seal::Keyring;
 use weft_mesh::Mesh;
@@ -70,11 +72,13 @@ struct Inner {
     links: Mutex<BTreeMap<Datacenter, Arc<Link>>>,
     /// What fails at the moment, by subject.
     problems: Mutex<BTreeMap<String, String>>,
+    cut_retries: Arc<Semaphore>,
 }
 
 impl Datacenters {
     pub(crate) fn new(parts: Parts) -> Self {
-        Self(Arc::new(Inner { parts, links: Mutex::default(), problems: Mutex::default() }))
+        let cut_retries = Arc::new(Semaphore::new(rollout::CUT_RETRIES_MAX));
+        Self(Arc::new(Inner { parts, links: Mutex::default(), problems: Mutex::default(), cut_retries }))
     }
 
     pub(crate) fn downgrade(&self) -> WeakDatacenters {

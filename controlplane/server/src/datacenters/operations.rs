@@ -7,12 +7,12 @@ use axum::body::Body;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::{Request, Response};
-use weft_api::host::{self, DatacenterLink};
-use weft_model::Datacenter;
+use weft_api::host::{self, Change, DatacenterLink, VisibleEnforcement};
 use weft_model::datacenter::{Federation, FederationOp, JoinGrant};
 use weft_model::prepared_query::ServiceQuery;
 use weft_model::secret::Secret;
-use weft_state::{FailoverResult, secret_hash};
+use weft_model::{Datacenter, ServiceName};
+use weft_state::{FailoverResult, State, secret_hash};
 
 use super::Datacenters;
 use super::join_token::JoinToken;
@@ -39,6 +39,20 @@ impl host::Datacenters for Datacenters {
         self.try_others(query, token).boxed()
     }
 
+    fn enforcement(
+        &self,
+        change: Change,
+        token: Secret,
+        max_wait: Duration,
+    ) -> BoxFuture<'_, BTreeMap<Datacenter, Result<VisibleEnforcement, String>>> {
+        let token = if token.is_empty() { self.0.parts.acl.default_token() } else { token };
+        async move { self.ask_members(change, &token, max_wait).await }.boxed()
+    }
+
+    fn cut(&self, rules: Change, cut: u64, services: Vec<ServiceName>) -> BoxFuture<'_, Vec<Datacenter>> {
+        self.cut_members(rules, cut, services).boxed()
+    }
+
     fn join(&self, address: String) -> BoxFuture<'_, Result<(), String>> {
         async move {
             let address = join::address(&address)?;
@@ -55,6 +69,10 @@ impl host::Datacenters for Datacenters {
 
     fn become_secondary(&self) -> BoxFuture<'_, Result<(), String>> {
         self.follow_primary().boxed()
+    }
+
+    fn check_join(&self) -> BoxFuture<'_, Result<(), String>> {
+        std::future::ready(self.place_as_secondary(&self.registry().store.current()).map(drop)).boxed()
     }
 
     fn promote(&self, is_forced: bool) -> BoxFuture<'_, Result<(), String>> {
@@ -98,13 +116,19 @@ impl Datacenters {
 
     /// Makes this datacenter a secondary of the configured primary, although it has data of its own.
     async fn follow_primary(&self) -> Result<(), String> {
+        let state = self.registry().store.current();
+        let Some(place) = self.place_as_secondary(&state)? else { return Ok(()) };
+        self.registry().set_place(&state, place).await
+    }
+
+    /// The place that this datacenter gets by joining the configured primary; `None` if it has joined already.
+    fn place_as_secondary(&self, state: &State) -> Result<Option<Federation>, String> {
         let registry = self.registry();
-        let state = registry.store.current();
         let primary = registry.configured_primary().ok_or("set primary_datacenter to the name of the primary first")?;
         if state.place().is_some_and(|place| place.primary == *primary) {
-            return Ok(());
+            return Ok(None);
         }
-        if !is_independent(&state) {
+        if !is_independent(state) {
             return Err("this datacenter already belongs to another federation".to_owned());
         }
         let link = self.link(primary).filter(|link| link.servers.is_connected());
@@ -113,7 +137,6 @@ impl Datacenters {
         if !theirs.is_empty() && theirs != *primary {
             return Err(format!("datacenter {primary} is a secondary itself: set primary_datacenter = \"{theirs}\""));
         }
-        let place = Federation { own: registry.name().clone(), primary: primary.clone(), ..Federation::default() };
-        registry.set_place(&state, place).await
+        Ok(Some(Federation { own: registry.name().clone(), primary: primary.clone(), ..Federation::default() }))
     }
 }

@@ -51,12 +51,40 @@ pub(super) fn touched_by(state: &State, change: Change) -> impl Fn(&Topic) -> bo
 
 /// Returns a function that says whether a log entry in a range of indexes may have written something that a change names.
 pub(super) fn builds_on(state: &State, change: Change) -> impl Fn(RangeInclusive<u64>) -> bool + Sync + '_ {
-    let subjects: BTreeSet<&Subject> = revision(state, change).into_iter().flat_map(Revision::subjects).collect();
+    let own = state.revisions().skip_while(|one| one.index > change.index).take_while(|one| one.index >= change.since);
+    let subjects: BTreeSet<&Subject> = own.flat_map(Revision::subjects).collect();
     move |indexes| {
         let mut earlier = state.revisions().filter(|one| one.index < change.index && indexes.contains(&one.index));
         (*indexes.start() <= change.index && *indexes.end() >= change.since)
             || earlier.any(|one| one.subjects().any(|subject| subjects.contains(subject)))
     }
+}
+
+/// The topics of the single objects that a change may name, by which another datacenter finds its copy of the change.
+pub(crate) fn named(state: &State, change: Change) -> BTreeSet<Topic> {
+    if let Some(revision) = revision(state, change) {
+        return revision.subjects().map(Subject::topic).collect();
+    }
+    let is_cut = is_cut(state, change);
+    let is_named = |topic: &&Topic| {
+        matches!(topic, Topic::ConfigEntry(..))
+            || (**topic == Topic::Ca && state.touched_at(topic) >= change.index)
+            || (is_cut && matches!(topic, Topic::Cut(_)))
+    };
+    let policy = Some(Topic::DefaultPolicy).filter(|topic| state.touched_at(topic) >= change.since);
+    state.touched_since(change.since).filter(is_named).cloned().chain(policy).collect()
+}
+
+/// Whether a change may be a cut of connections. The state has only the last cut of each service, so a log entry counts too
+/// if a cut has followed it and nothing else is known about it.
+pub(crate) fn is_cut(state: &State, change: Change) -> bool {
+    let (cuts, others): (Vec<_>, Vec<_>) =
+        state.touched_since(change.index).partition(|topic| matches!(topic, Topic::Cut(_)));
+    let is_at_change = |topic: &&Topic| state.touched_at(topic) == change.index;
+    let is_in_history = state.history_floor().is_some_and(|floor| floor.index < change.index);
+    state.revision(change.index).is_none()
+        && !others.iter().any(is_at_change)
+        && (cuts.iter().any(is_at_change) || (is_in_history && !cuts.is_empty()))
 }
 
 /// The revision that lists all that a change names.
@@ -76,7 +104,7 @@ fn topics(subject: &Subject) -> Vec<Topic> {
     topics
 }
 
-fn is_policy(topic: &Topic) -> bool {
+pub(super) fn is_policy(topic: &Topic) -> bool {
     matches!(
         topic,
         Topic::ConfigEntry(..)

@@ -76,7 +76,7 @@ impl ProxyLedger for LedgerView {
     }
 
     fn enforcement(&self, change: Change, max_wait: Duration) -> BoxFuture<'_, Enforcement> {
-        self.rollouts.of_change(change, max_wait).boxed()
+        self.rollouts.of_policy(change, max_wait).boxed()
     }
 
     fn resources(&self, proxy: ProxyId, bodies: bool) -> BoxFuture<'_, (ServersAsked, Option<Vec<Value>>)> {

@@ -9,14 +9,16 @@
 //!
 //! The xDS node ID is the service ID of the sidecar or gateway. Its catalog node is the one in the xDS node metadata, or else that
 //! of the client agent that forwards the stream, or of this agent. When a proxy is deregistered, its stream ends with
-//! an error that says so; the proxy keeps its configuration, as Envoy does without a control plane.
+//! an error that says so; the proxy keeps its configuration, as Envoy does without a control plane. Its next
+//! stream waits for a registration, so that writes of policy know that the proxy still runs.
 //!
 //! A proxy that holds its own private key gets its leaf from `certificates`, under the same authorization rules.
 
 mod authenticator;
 mod certificate_quota;
 mod certificates;
-mod concerned;
+pub(crate) mod concerned;
+mod deregistered;
 mod freshness;
 mod gateway_leaves;
 mod impact;
@@ -29,6 +31,7 @@ mod stream;
 pub(crate) mod streams;
 mod tap;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,7 +46,7 @@ use weft_model::catalog::Node;
 use weft_model::envoy::LISTENER_FORM;
 use weft_model::mutant::{self, Mutant};
 use weft_model::secret::Secret;
-use weft_model::{NodeName, ServiceName};
+use weft_model::{NodeName, ServiceName, Topic};
 use weft_proto::certificate::OWN_KEY;
 use weft_proto::envoy;
 use weft_proto::google::protobuf::value::Kind as Value;
@@ -58,6 +61,7 @@ use crate::authority::LocalAuthority;
 use crate::checks::Checks;
 pub(crate) use authenticator::Authenticator;
 pub(crate) use certificates::Certificates;
+pub(crate) use deregistered::Deregistered;
 pub(crate) use ledger::LedgerView;
 use notices::LoggedNotices;
 use stream::{KeyHolder, ProxyStream};
@@ -87,6 +91,7 @@ struct Shared {
     acl: Acl,
     resources: Arc<SharedResources>,
     logged_notices: LoggedNotices,
+    deregistered: Deregistered,
     /// This agent's node.
     node: NodeName,
     catch_up: CatchUp,
@@ -104,10 +109,9 @@ impl Proxies {
     ) -> Self {
         let resources = SharedResources::new(mesh);
         let (logged_notices, node) = (LoggedNotices::default(), node.name.clone());
-        Self {
-            shared: Arc::new(Shared { store, authority, checks, acl, resources, logged_notices, node, catch_up }),
-            taps: None,
-        }
+        let deregistered = Deregistered::default();
+        let shared = Shared { store, authority, checks, acl, resources, logged_notices, deregistered, node, catch_up };
+        Self { shared: Arc::new(shared), taps: None }
     }
 
     /// Lets the proxies of the services that are tapped send their requests.
@@ -118,6 +122,11 @@ impl Proxies {
     /// Authenticates the other gRPC calls of proxies.
     pub(crate) fn authenticator(&self) -> Authenticator {
         Authenticator(Arc::clone(&self.shared))
+    }
+
+    /// The proxies that still run after their deregistration.
+    pub(crate) fn deregistered(&self) -> Deregistered {
+        self.shared.deregistered.clone()
     }
 
     /// Makes the plans of dry runs.
@@ -139,7 +148,10 @@ impl ResourceSource for Proxies {
         shared.wait_current(&opening).await?;
         let behalf = opening.extensions.get::<OnBehalf>();
         let proxy = identify(&opening.node, behalf.map_or(&shared.node, |agent| &agent.node));
-        let token = opening.token.unwrap_or_default();
+        let token = opening.token.clone().unwrap_or_default();
+        if shared.wait_registered(&opening, &token, &proxy).await {
+            shared.wait_current(&opening).await?;
+        }
         let service = shared.admit(&shared.store.current(), &token, &proxy)?;
         if proxy.node == shared.node {
             // The proxy is about to open its listeners: probe it soon, so that its check turns passing.
@@ -170,6 +182,29 @@ impl Shared {
         }
         tracing::debug!(proxy = opening.node.id, why, "the xDS stream begins with a state that may not be current");
         Ok(())
+    }
+
+    /// Lets the stream of a proxy that has resources and no registration wait for one. Returns whether it has waited.
+    async fn wait_registered(&self, opening: &Opening, token: &Secret, proxy: &ProxyId) -> bool {
+        if !opening.resumes || identity(&self.store.current(), proxy).is_ok() {
+            return false;
+        }
+        // A proxy that names no node may be registered with another server, which it tries after a refusal.
+        let has_node = !node_name(&opening.node).is_empty() || opening.extensions.get::<OnBehalf>().is_some();
+        let stated = || has_node.then(|| opening.node.cluster.as_str().into());
+        let Some(service) = self.deregistered.service_of(proxy).or_else(stated) else { return false };
+        let need = Permission::Named(NamedResource::Service, service.to_string(), AccessLevel::Write);
+        if self.require(&self.store.current(), token, &need).is_err() {
+            return false;
+        }
+        tracing::warn!(proxy = proxy.id.as_str(), "a proxy runs without a registration, and keeps its former rules");
+        let stream = self.deregistered.waiting(proxy, service);
+        let mut changes = self.store.subscribe(BTreeSet::from([Topic::Instance(proxy.node.clone(), proxy.id.clone())]));
+        while identity(&self.store.current(), proxy).is_err() {
+            changes.changed().await;
+        }
+        stream.registered();
+        true
     }
 
     /// Logs the notices about a proxy's ignored settings that were not logged before.

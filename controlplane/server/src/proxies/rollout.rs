@@ -8,7 +8,7 @@
 //! The ledger of a server has only the proxies that are connected to that server. So every member is asked, including
 //! learners and this server. Proxies move between servers, so the question is repeated in rounds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use weft_xds::ledger::{Standing, StreamStanding};
 use weft_xds::resources::SharedResources;
 
 use super::concerned::{self, Registered};
-use super::standings::{PROXY_STANDINGS, Question};
+use super::standings::{PROXY_STANDINGS, Question, Reported};
 use crate::cluster::{Answers, ask_all};
 
 /// How long servers wait for their proxies in the first round, and at most in a later one. A silent server delays the
@@ -45,13 +45,30 @@ pub(crate) struct Rollouts {
     compiling: Arc<Semaphore>,
 }
 
+/// The proxies that a wait is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Counted {
+    Registered,
+    /// Also those that still run after their deregistration.
+    Running,
+}
+
 impl Rollouts {
     pub(crate) fn new(raft: Weak<Raft>, store: Arc<Store>, mesh: Arc<Mesh>) -> Self {
         Self { raft, store, resources: SharedResources::new(mesh), compiling: Arc::new(Semaphore::new(1)) }
     }
 
-    /// Waits until every concerned proxy enforces or has refused a change, for at most `max_wait`.
+    /// Waits until every concerned proxy in the catalog enforces or has refused a change, for at most `max_wait`.
     pub(crate) async fn of_change(&self, change: Change, max_wait: Duration) -> Enforcement {
+        self.wait(change, max_wait, Counted::Registered).await
+    }
+
+    /// Like [`Self::of_change`], and a deregistered proxy is open while it runs, because it still admits calls.
+    pub(crate) async fn of_policy(&self, change: Change, max_wait: Duration) -> Enforcement {
+        self.wait(change, max_wait, Counted::Running).await
+    }
+
+    async fn wait(&self, change: Change, max_wait: Duration, counted: Counted) -> Enforcement {
         let deadline = Instant::now() + max_wait;
         // Whether the change concerns each proxy that was absent in a round.
         let mut is_concerned = BTreeMap::new();
@@ -67,6 +84,7 @@ impl Rollouts {
                 sleep_until(round_end).await;
                 continue;
             }
+            let (answers, mut deregistered) = split(answers);
             let (mut enforcement, absent) = merge(concerned::registered(&state), answers);
             let unknown: Vec<_> =
                 absent.iter().filter(|proxy| !is_concerned.contains_key(&proxy.id)).cloned().collect();
@@ -74,8 +92,15 @@ impl Rollouts {
             let absent = absent.into_iter().filter(|proxy| is_concerned.get(&proxy.id) != Some(&false));
             add_absent(&mut enforcement, absent);
 
-            let is_decided = enforcement.open.iter().all(|open| open.standing == OpenStanding::Refused);
-            if is_decided || Instant::now() >= deadline {
+            if counted == Counted::Running {
+                // A proxy that is registered again may be open already.
+                deregistered.retain(|one| {
+                    !enforcement.open.iter().any(|open| open.node == one.node && open.proxy == one.proxy)
+                });
+                enforcement.open.append(&mut deregistered);
+            }
+
+            if enforcement.is_decided() || Instant::now() >= deadline {
                 return enforcement;
             }
             tokio::select! {
@@ -85,7 +110,7 @@ impl Rollouts {
         }
     }
 
-    async fn ask(&self, change: Change, max_wait: Duration) -> Answers<Vec<StreamStanding>> {
+    async fn ask(&self, change: Change, max_wait: Duration) -> Answers<Vec<Reported>> {
         let Some(raft) = self.raft.upgrade() else { return Answers { answered: Vec::new(), unreported: Vec::new() } };
         let timeout_ms = u64::try_from(max_wait.as_millis()).unwrap_or_default();
         let question = Question { index: change.index, since: Some(change.since), timeout_ms };
@@ -104,6 +129,29 @@ impl Rollouts {
         };
         tokio::task::spawn_blocking(move || (absent.into_iter().map(judge).collect(), turn).0).await.unwrap_or_default()
     }
+}
+
+/// Separates the streams from the deregistered proxies. A proxy that has a stream again is not among the latter.
+fn split(answers: Answers<Vec<Reported>>) -> (Answers<Vec<StreamStanding>>, Vec<OpenProxy>) {
+    let key = |stream: &StreamStanding| (stream.node.to_ascii_lowercase(), stream.proxy.clone());
+    let (mut answered, mut connected, mut deregistered) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
+    for (server, reported) in answers.answered {
+        let mut streams = Vec::new();
+        for Reported { stream, deregistered: service } in reported {
+            let Some(service) = service else {
+                connected.insert(key(&stream));
+                streams.push(stream);
+                continue;
+            };
+            let (node, proxy) = (stream.node.as_str().into(), stream.proxy.as_str().into());
+            let why = "the proxy still runs with its former rules: stop it, or register it again".to_owned();
+            deregistered
+                .insert(key(&stream), OpenProxy { node, proxy, service, standing: OpenStanding::Deregistered, why });
+        }
+        answered.push((server, streams));
+    }
+    deregistered.retain(|key, _| !connected.contains(key));
+    (Answers { answered, unreported: answers.unreported }, deregistered.into_values().collect())
 }
 
 /// Merges the answers of the servers by proxy, and returns the proxies without a stream too. Of two streams of a proxy,

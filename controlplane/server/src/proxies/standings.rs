@@ -5,11 +5,12 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout, timeout_at};
 use weft_api::host::Change;
+use weft_model::ServiceName;
 use weft_raft::Raft;
-use weft_state::Store;
-use weft_xds::ledger::{Ledger, PolicyChange, Standing};
+use weft_state::{StateView, Store};
+use weft_xds::ledger::{Ledger, PolicyChange, Standing, StreamStanding};
 
-use super::concerned;
+use super::{Deregistered, concerned};
 
 /// The name of the RPC that asks a server for the standing of each of its xDS streams.
 pub(crate) const PROXY_STANDINGS: &str = "proxy-standings";
@@ -34,8 +35,23 @@ pub(super) struct Question {
     pub(super) timeout_ms: u64,
 }
 
+/// An element of the answer to [`PROXY_STANDINGS`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Reported {
+    #[serde(flatten)]
+    pub(super) stream: StreamStanding,
+    /// For a concerned proxy that runs without a registration: its service, which is empty if it is not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) deregistered: Option<ServiceName>,
+}
+
 /// Answers [`PROXY_STANDINGS`] when each concerned proxy has accepted or refused the change, or the time is over.
-pub(crate) async fn answer(raft: &Raft, store: &Store, ledger: &Ledger, question: &[u8]) -> Result<Vec<u8>, String> {
+pub(crate) async fn answer(
+    raft: &Raft,
+    store: &Store,
+    (ledger, deregistered): (&Ledger, &Deregistered),
+    question: &[u8],
+) -> Result<Vec<u8>, String> {
     let (change, deadline) = applied(raft, question).await?;
     let state = store.current();
     let (touches, builds_on) = (concerned::touched_by(&state, change), concerned::builds_on(&state, change));
@@ -47,7 +63,22 @@ pub(crate) async fn answer(raft: &Raft, store: &Store, ledger: &Ledger, question
             *text = text[..text.floor_char_boundary(REFUSAL_MAX)].into();
         }
     }
-    serde_json::to_vec(&streams).map_err(|error| error.to_string())
+    let running = deregistered.concerned(&touches).into_iter().map(|(proxy, service)| {
+        let (node, proxy) = (proxy.node.to_string(), proxy.id.to_string());
+        Reported {
+            stream: StreamStanding { node, proxy, standing: Some(Standing::Pending) },
+            deregistered: Some(service),
+        }
+    });
+    // The stream of a proxy ends a moment after its deregistration.
+    let view = StateView::new(&state);
+    let of_stream = |stream: StreamStanding| {
+        let is_ending = stream.standing == Some(Standing::Pending)
+            && view.own_service(&stream.node.as_str().into(), &stream.proxy.as_str().into()).is_none();
+        Reported { stream, deregistered: is_ending.then(|| "".into()) }
+    };
+    let reported: Vec<_> = streams.into_iter().map(of_stream).chain(running).collect();
+    serde_json::to_vec(&reported).map_err(|error| error.to_string())
 }
 
 /// Answers [`PROXIES_PENDING`].

@@ -102,8 +102,10 @@ impl ProxyStream {
         // The ACK of a resource set counts for all changes up to its Raft index, so the set must contain all of them.
         let (state, mut changed_topics) = self.shared.store.current_with_changes(&mut self.changes);
         changed_topics.append(&mut self.changed_topics);
+        let former_topics = Arc::clone(self.compiler.topics());
         let update = self.compiler.update(&state, &changed_topics);
         if self.compiler.readiness() == Readiness::Unregistered {
+            self.shared.deregistered.ended(&self.proxy, &self.current_leaf.0, former_topics);
             self.shared.log_notices(&state, &self.proxy, Vec::new());
             return Err(StreamRefused::UnknownProxy(self.proxy.id.as_str().to_owned()));
         }

@@ -39,12 +39,15 @@ impl Txn {
             Err(format!("failed to {verb} config entry {}/{name}, index is stale", kind.as_str()))
         };
         match op {
-            ConfigOp::Set { entry, cas } => {
+            ConfigOp::Set { entry, cas } | ConfigOp::Restore { entry, cas, .. } => {
                 let (kind, name) = (entry.kind(), entry.name());
                 if !self.cas_holds(kind, name, *cas) {
                     return stale("set", kind, name);
                 }
                 self.put_config((**entry).clone());
+                if let ConfigOp::Restore { create_index, .. } = op {
+                    self.set_create_index(kind, name, *create_index);
+                }
                 Ok(vec![TxnResult::Config { kind, name: name.to_owned(), modify_index: self.index_of(kind, name) }])
             }
             ConfigOp::Delete { kind, name, cas } => {
@@ -58,6 +61,7 @@ impl Txn {
                 let is_set = self.default_policy_set(*policy, *cas) == Reply::Swapped(true);
                 if is_set { Ok(vec![]) } else { Err("failed to set the default policy, index is stale".into()) }
             }
+            ConfigOp::Unchanged { since, mark } => self.state.check_unchanged(*since, mark.as_deref()).map(|()| vec![]),
         }
     }
 
@@ -139,6 +143,14 @@ impl Txn {
             self.state.jwt_keys.remove(&name);
         }
         self.state.config.insert((kind, name), stored);
+    }
+
+    pub(super) fn set_create_index(&mut self, kind: Kind, name: &str, create_index: u64) {
+        let stored = self.state.config.get_mut(&(kind, name.to_owned()));
+        if let Some(stored) = stored.filter(|stored| stored.create_index != create_index) {
+            (stored.create_index, stored.modify_index) = (create_index, self.index);
+            self.touch_config(kind, name);
+        }
     }
 
     pub(super) fn remove_config(&mut self, kind: Kind, name: &str) {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::ConfigEntry;
+use weft_model::feature::CONDITIONS;
 use weft_model::mutant::{self, Mutant};
 use weft_model::replication::{Change, Cursor, Feed, ImportedInstance, Listing, Origin, Replication, Row, RowKey};
 use weft_model::{ApplyError, Datacenter, Topic};
@@ -104,8 +105,13 @@ impl Txn {
     }
 
     fn copy_config(&mut self, entry: &Indexed<ConfigEntry>) {
+        let (kind, name) = (entry.value.kind(), entry.value.name());
         self.put_config((*entry.value).clone());
-        self.state.config.insert((entry.value.kind(), entry.value.name().to_owned()), entry.clone());
+        // Gateways have to learn of a route of which only the age has changed.
+        if kind.is_ordered_by_age() && self.state.level >= CONDITIONS {
+            self.set_create_index(kind, name, entry.create_index);
+        }
+        self.state.config.insert((kind, name.to_owned()), entry.clone());
     }
 
     fn import(&mut self, origin: &Origin, change: &Change) -> Result<(), ApplyError> {

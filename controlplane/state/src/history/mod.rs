@@ -8,6 +8,7 @@
 //! A revision is named by the index of its log entry. It keeps only the values that it has replaced, so the size of the
 //! history depends on the changes, not on the size of the mesh.
 
+mod marks;
 mod rollback;
 mod setting;
 
@@ -16,7 +17,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use weft_model::feature::REVISIONS;
+use weft_model::feature::{CONDITIONS, REVISIONS};
 use weft_model::{Author, Command, Envelope, Timestamp, Topic};
 
 use crate::state::State;
@@ -160,7 +161,8 @@ impl State {
         }
         let (mut changed, mut reindexed) = (Vec::new(), Vec::new());
         for difference in self.differences_with_indexes(before) {
-            let list = if difference.changes_value() { &mut changed } else { &mut reindexed };
+            let has_effect = difference.changes_value() || (self.level >= CONDITIONS && difference.changes_age());
+            let list = if has_effect { &mut changed } else { &mut reindexed };
             list.push((difference.subject, difference.before));
         }
         if changed.is_empty() && reindexed.is_empty() {

@@ -2,6 +2,7 @@
 
 use thiserror::Error;
 use weft_model::config_entry::{ConfigEntry, InlineCertificate};
+use weft_model::feature::CONDITIONS;
 use weft_model::{ConfigOp, TxnOp};
 
 use super::setting::{is_same, key_digest};
@@ -44,18 +45,21 @@ impl State {
     }
 
     /// The operations that undo the [changes of a revision](State::changes_of). Each fails if its subject changes
-    /// before the commit. Subjects that have their former values already get none.
+    /// before the commit. Subjects that have their former values already get none. From the feature level
+    /// [`CONDITIONS`], a route that the revision has deleted also gets its former age.
     ///
     /// # Errors
     /// A former value cannot be written, or `later` refuses to overwrite a later change.
     pub fn rollback(&self, changes: &[Difference], later: LaterChanges) -> Result<Vec<TxnOp>, RollbackError> {
         let (mut ops, mut changed) = (Vec::new(), Vec::new());
-        for Difference { subject, before, after } in changes {
+        for change @ Difference { subject, before, after } in changes {
             let now = self.setting(subject);
-            if is_same(now.as_ref(), before.as_ref()) {
+            let has_value = is_same(now.as_ref(), before.as_ref());
+            let age = self.lost_age(change).filter(|_| self.level >= CONDITIONS);
+            if has_value && age.is_none() {
                 continue;
             }
-            if later == LaterChanges::Refuse && !is_same(now.as_ref(), after.as_ref()) {
+            if later == LaterChanges::Refuse && !has_value && !is_same(now.as_ref(), after.as_ref()) {
                 let last = self.revisions().find(|revision| revision.before(subject).is_some());
                 changed.extend(last.map(|revision| (subject.clone(), revision.clone())));
             }
@@ -63,7 +67,10 @@ impl State {
             ops.push(TxnOp::Config(match (subject, before) {
                 (_, Some(Setting::Entry(entry))) => {
                     let entry = self.with_key(&entry.value).ok_or_else(|| RollbackError::KeyIsGone(subject.clone()))?;
-                    ConfigOp::Set { entry: Box::new(entry), cas }
+                    match age {
+                        Some(create_index) => ConfigOp::Restore { entry: Box::new(entry), cas, create_index },
+                        None => ConfigOp::Set { entry: Box::new(entry), cas },
+                    }
                 }
                 (Subject::Entry(kind, name), None) => ConfigOp::Delete { kind: *kind, name: name.clone(), cas },
                 (_, Some(Setting::DefaultPolicy(policy))) => ConfigOp::DefaultPolicy { policy: *policy.value, cas },
@@ -72,6 +79,13 @@ impl State {
             }));
         }
         if changed.is_empty() { Ok(ops) } else { Err(RollbackError::Changed(changed)) }
+    }
+
+    /// The age that a route had before a change, if the rollback of the change has to restore it.
+    #[must_use]
+    pub fn lost_age(&self, change: &Difference) -> Option<u64> {
+        let (former, now) = (change.before.as_ref()?.age()?, self.setting(&change.subject));
+        now.is_none_or(|now| change.changes_age() && now.age() != Some(former)).then_some(former)
     }
 
     /// A former entry as it can be written. An inline certificate gets its private key from the current entry; `None`

@@ -94,12 +94,24 @@ impl Setting {
             Self::CaConfig(_) => 0,
         }
     }
+
+    /// The create index of an entry for which it has an effect.
+    #[must_use]
+    pub fn age(&self) -> Option<u64> {
+        let Self::Entry(entry) = self else { return None };
+        entry.value.kind().is_ordered_by_age().then_some(entry.create_index)
+    }
 }
 
 impl Difference {
     /// Whether more than the indexes differ.
     pub(super) fn changes_value(&self) -> bool {
         !is_same(self.before.as_ref(), self.after.as_ref())
+    }
+
+    /// Whether a route of a gateway has been created or deleted, or has another place among the routes.
+    pub(super) fn changes_age(&self) -> bool {
+        self.before.as_ref().and_then(Setting::age) != self.after.as_ref().and_then(Setting::age)
     }
 }
 
@@ -127,10 +139,10 @@ impl State {
         }
     }
 
-    /// The subjects whose values differ from those in the state `older`, sorted.
+    /// The subjects whose values or [ages](Setting::age) differ from those in the state `older`, sorted.
     #[must_use]
     pub fn differences(&self, older: &Self) -> Vec<Difference> {
-        self.differences_with_indexes(older).filter(Difference::changes_value).collect()
+        self.differences_with_indexes(older).filter(|one| one.changes_value() || one.changes_age()).collect()
     }
 
     /// As [`State::differences`], and the subjects of which only the indexes differ.

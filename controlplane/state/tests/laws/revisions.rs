@@ -6,9 +6,11 @@ use sha2::{Digest, Sha256};
 use uuid::Uuid;
 use weft_model::ca::{CaConfig, CaState};
 use weft_model::config_entry::{ConfigEntry, KINDS, Kind};
-use weft_model::feature::{self, REVISIONS};
+use weft_model::datacenter::{Federation, FederationOp};
+use weft_model::feature::{self, CONDITIONS, REVISIONS};
 use weft_model::intention::DefaultPolicy;
-use weft_model::{Author, Command, ConfigOp, Envelope, Reply, RequestId, Timestamp, TxnOp};
+use weft_model::replication::{Feed, Replication};
+use weft_model::{Author, Command, ConfigOp, Envelope, Reply, RequestId, Timestamp, Topic, TxnOp};
 use weft_state::history::{BYTES_MAX, Cause, LaterChanges, REVISIONS_MAX, RollbackError, Setting, Subject};
 use weft_state::{State, StateView, apply};
 
@@ -206,6 +208,77 @@ fn the_history_has_no_private_keys() {
     assert!(!world.state.encode().windows(13).any(|word| word == b"former-secret"));
 }
 
+#[test]
+fn a_rollback_restores_the_age_of_a_route_in_all_datacenters() {
+    for (kind, is_written_again) in
+        [Kind::HttpRoute, Kind::TcpRoute].into_iter().flat_map(|kind| [(kind, false), (kind, true)])
+    {
+        let route =
+            |name: &str| upsert(json!({ "Kind": kind.as_str(), "Name": name, "Parents": [{ "Name": "edge" }] }));
+        let age = |state: &State| StateView::new(state).config_entry(kind, "old").unwrap().create_index;
+        let (mut world, mut secondary) = (started(), started());
+        let federation = Federation { own: "dc2".into(), primary: "dc1".into(), ..Federation::default() };
+        secondary.run(FederationOp::Set { federation, expected: None }.into()).unwrap();
+        let mut sent = State::default();
+        let mut copy = |primary: &State| {
+            let (feed, changes) = (Feed::Primary("dc1".into()), primary.primary_changes(&sent));
+            let after = secondary.state.cursor(&feed).written_at;
+            sent = primary.clone();
+            secondary.run(Command::Level(CONDITIONS)).unwrap();
+            let replication = Replication { feed, after, source_index: Some(primary.index()), changes };
+            secondary.apply(FederationOp::Replicate(replication).into())
+        };
+        for command in [Command::Level(CONDITIONS), route("old"), route("new")] {
+            world.run(command).unwrap();
+        }
+        let first = world.state.clone();
+        world.run(Command::ConfigDelete { kind, name: "old".into(), cas: None }).unwrap();
+        let deletion = world.state.changes_of(world.index()).unwrap();
+        if is_written_again {
+            world.run(route("old")).unwrap();
+        }
+        assert_eq!(world.state.differences(&first).len(), 1, "the route is missing, or is the newer one");
+        copy(&world.state);
+
+        let ops = Command::Txn(world.state.rollback(&deletion, LaterChanges::Refuse).unwrap());
+        assert_eq!(feature::missing(&ops, REVISIONS).unwrap().level, CONDITIONS);
+        for applied in [world.apply(ops), copy(&world.state)] {
+            assert_eq!(age(&applied.state), age(&first));
+            assert!(applied.changed.0.contains(&Topic::ConfigKind(kind)), "gateways are woken");
+            assert!(applied.state.revision(applied.state.index()).is_some());
+        }
+        assert_eq!(world.state.differences(&first), []);
+        assert_eq!(world.state.rollback(&deletion, LaterChanges::Refuse).unwrap(), []);
+    }
+}
+
+#[test]
+fn a_condition_fails_after_a_change_of_what_it_names() {
+    let marked = |name: &str, mark: &str| {
+        upsert(json!({ "Kind": "service-defaults", "Name": name, "Meta": { "weft-apply": mark } }))
+    };
+    let delete = Command::ConfigDelete { kind: Kind::ServiceDefaults, name: "web".into(), cas: None };
+    for (command, keeps_mark, keeps_policy) in [
+        (marked("web", "shop"), true, true),
+        (marked("db", "billing"), true, false),
+        (Command::DefaultPolicySet { policy: DefaultPolicy::Allow, cas: None }, true, false),
+        (marked("db", "shop"), false, false),
+        (marked("web", "billing"), false, false),
+        (delete, false, false),
+    ] {
+        let mut world = started();
+        world.run(marked("web", "shop")).unwrap();
+        let planned = world.index();
+        world.run(command.clone()).unwrap();
+        let holds = |since, mark: Option<&str>| {
+            let condition = ConfigOp::Unchanged { since, mark: mark.map(str::to_owned) };
+            world.state.with(&[TxnOp::Config(condition)], Timestamp(0)).is_ok()
+        };
+        assert_eq!((holds(planned, Some("shop")), holds(planned, None)), (keeps_mark, keeps_policy), "{command:?}");
+        assert!(holds(world.index(), None) && !holds(world.index() + 1, None) && !holds(0, Some("other")));
+    }
+}
+
 /// A state with a history and a default policy.
 fn started() -> World {
     let mut world = World { state: State::default() };
@@ -285,6 +358,7 @@ fn alone(op: ConfigOp) -> Command {
         ConfigOp::Set { entry, cas } => Command::ConfigUpsert { entry, cas },
         ConfigOp::Delete { kind, name, cas } => Command::ConfigDelete { kind, name, cas },
         ConfigOp::DefaultPolicy { policy, cas } => Command::DefaultPolicySet { policy, cas },
+        ConfigOp::Restore { .. } | ConfigOp::Unchanged { .. } => Command::Txn(vec![TxnOp::Config(op)]),
     }
 }
 

@@ -16,7 +16,7 @@ async fn new_token(server: &Server, is_local: bool) -> (String, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_secondary_answers_for_its_own_proxies_and_delays_the_primarys_new_root() {
+async fn the_proxies_of_a_secondary_delay_writes_and_the_primarys_new_root() {
     let cluster = federation(143, 2, "").await;
     let [dc1, dc2] = &cluster.servers[..] else { panic!("two servers") };
     let web = json!({ "Name": "web", "Port": 9, "Connect": { "SidecarService": {} } });
@@ -35,7 +35,13 @@ async fn a_secondary_answers_for_its_own_proxies_and_delays_the_primarys_new_roo
         ok(dc2, "GET", &format!("/v1/weft/changes/{}", report["Change"]), NOTHING).await["Open"],
         report["Open"]
     );
-    assert_eq!(write(dc1, "grpc").await.header("x-weft-enforced"), Some("0/0"));
+    until_ok("the primary names the proxy of the secondary", 30 * SECOND, async || {
+        let reply = write(dc1, "grpc").await;
+        assert_eq!(reply.status, 202, "{}", reply.text());
+        let is_named = reply.header("x-weft-enforced") == Some("0/1") && reply.json()["Open"][0]["Datacenter"] == "dc2";
+        if is_named { Ok(()) } else { Err(reply.text()) }
+    })
+    .await;
 
     let rotation = ok(dc2, "POST", "/v1/weft/rotation", NOTHING).await;
     assert_eq!((&rotation["Phase"], &rotation["Distribution"]["OpenDatacenters"]), (&json!("staged"), &json!(["dc2"])));

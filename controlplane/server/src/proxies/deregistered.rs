@@ -1,0 +1,99 @@
+//! The proxies that still run after their deregistration. Such a proxy gets no more resources, and admits calls by the rules
+//! that it has.
+//!
+//! ```text
+//! deregistration ─> the stream ends ─> the proxy reconnects ─> its stream waits, until it is registered or disconnects
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use weft_mesh::ProxyId;
+use weft_model::{ServiceName, Topic};
+
+use super::concerned::is_policy;
+
+/// How long a proxy counts as running after its stream was ended, so that it can reconnect.
+const RECONNECT_MAX: Duration = Duration::from_secs(5);
+
+/// The deregistered proxies of this server. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct Deregistered(Arc<Mutex<BTreeMap<ProxyId, Running>>>);
+
+struct Running {
+    service: ServiceName,
+    /// The topics from which the last resources of the proxy were built; `None` if this server has not built them.
+    topics: Option<Arc<BTreeSet<Topic>>>,
+    /// The number of its streams that wait for a registration.
+    streams: usize,
+    /// Until when the proxy counts as running without a stream.
+    until: Instant,
+}
+
+/// A stream of a deregistered proxy. The proxy counts as running until this value is dropped.
+pub(super) struct WaitingStream {
+    all: Deregistered,
+    proxy: ProxyId,
+}
+
+impl Deregistered {
+    /// Records that the stream of a proxy ends because of its deregistration.
+    pub(super) fn ended(&self, proxy: &ProxyId, service: &ServiceName, topics: Arc<BTreeSet<Topic>>) {
+        let mut all = self.0.lock();
+        all.retain(|_, running| running.counts());
+        let streams = all.get(proxy).map_or(0, |running| running.streams);
+        let until = Instant::now() + RECONNECT_MAX;
+        all.insert(proxy.clone(), Running { service: service.clone(), topics: Some(topics), streams, until });
+    }
+
+    /// The service of a proxy that counts as running.
+    pub(super) fn service_of(&self, proxy: &ProxyId) -> Option<ServiceName> {
+        self.0.lock().get(proxy).filter(|running| running.counts()).map(|running| running.service.clone())
+    }
+
+    /// Records a stream that waits for the registration of its proxy.
+    pub(super) fn waiting(&self, proxy: &ProxyId, service: ServiceName) -> WaitingStream {
+        let mut all = self.0.lock();
+        all.retain(|_, running| running.counts());
+        let running =
+            all.entry(proxy.clone()).or_insert(Running { service, topics: None, streams: 0, until: Instant::now() });
+        (running.streams, running.until) = (running.streams + 1, Instant::now());
+        WaitingStream { all: self.clone(), proxy: proxy.clone() }
+    }
+
+    /// The running proxies whose resources may be built from a topic that a change touches, with their services.
+    pub(super) fn concerned(&self, touches: impl Fn(&Topic) -> bool) -> Vec<(ProxyId, ServiceName)> {
+        let is_concerned =
+            |topics: &Arc<BTreeSet<Topic>>| topics.iter().any(|topic| is_policy(topic) && touches(topic));
+        let all = self.0.lock();
+        let concerned =
+            all.iter().filter(|(_, running)| running.counts() && running.topics.as_ref().is_none_or(is_concerned));
+        concerned.map(|(proxy, running)| (proxy.clone(), running.service.clone())).collect()
+    }
+}
+
+impl Running {
+    fn counts(&self) -> bool {
+        self.streams > 0 || Instant::now() < self.until
+    }
+}
+
+impl WaitingStream {
+    /// Ends the wait because the proxy is registered again. It counts as running until its stream can be in the ledger.
+    pub(super) fn registered(self) {
+        if let Some(running) = self.all.0.lock().get_mut(&self.proxy) {
+            running.until = Instant::now() + RECONNECT_MAX;
+        }
+    }
+}
+
+impl Drop for WaitingStream {
+    fn drop(&mut self) {
+        if let Some(running) = self.all.0.lock().get_mut(&self.proxy) {
+            running.streams -= 1;
+        }
+    }
+}
