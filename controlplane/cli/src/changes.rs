@@ -1,17 +1,12 @@
 //! Prints revisions, the differences of objects field by field, and the plans of dry runs.
 
-use std::collections::BTreeMap;
+mod fields;
 
 use serde_json::Value;
 
 use crate::client::{Client, Request};
-use crate::figures::{caller, rows};
+use crate::figures::{caller, other_datacenters, rows};
 use crate::output::{plain, printable};
-
-/// Fields that the agent computes, or that the heading of an object shows.
-const OMITTED: [&str; 4] = ["Kind", "Name", "CreateIndex", "ModifyIndex"];
-const OMITTED_IN_SOURCES: [&str; 7] =
-    ["Name", "Peer", "Precedence", "Type", "LegacyID", "LegacyCreateTime", "LegacyUpdateTime"];
 
 /// The flags for the reason of a write, and for the invariants that it may break.
 #[derive(Clone, Debug, clap::Args)]
@@ -27,6 +22,15 @@ pub(crate) struct NoteFlag {
 impl NoteFlag {
     pub(crate) fn add_to(&self, client: Client) -> Client {
         client.writing_with("note", self.note.as_slice()).writing_with("override", &self.overrides)
+    }
+
+    pub(crate) fn note(&self) -> Option<&str> {
+        self.note.as_deref()
+    }
+
+    /// The flags with this note, unless they have one.
+    pub(crate) fn or_note(&self, note: Option<&str>) -> Self {
+        Self { note: self.note().or(note).map(str::to_owned), ..self.clone() }
     }
 }
 
@@ -93,7 +97,9 @@ pub(crate) fn plan(plan: &Value) -> String {
     if plan["HasMoreAccess"] == true {
         lines.push("Access: more pairs of services change, and are not shown".to_owned());
     }
-    lines.push(format!("Proxies: {}", effect(&plan["Proxies"])));
+    let scope =
+        other_datacenters(&plan["Proxies"]).map(|names| format!(" in the primary datacenter; not known for {names}"));
+    lines.push(format!("Proxies: {}{}", effect(&plan["Proxies"]), scope.unwrap_or_default()));
     for service in rows(&plan["Proxies"]["Services"]) {
         lines.push(format!("    {}: {}", plain(&service["Service"]), effect(service)));
         lines.extend(rows(&service["Notices"]).iter().map(|notice| format!("        warning: {}", plain(notice))));
@@ -126,47 +132,6 @@ fn change(change: &Value) -> Vec<String> {
         (Value::Null, _) if change["ModifyIndex"].as_u64().unwrap_or(0) == 0 => '+',
         _ => '~',
     };
-    let [before, after] = ["Before", "After"].map(|key| {
-        let mut found = Vec::new();
-        fields("", &change[key], &OMITTED, &mut found);
-        found
-    });
-    let [old_values, new_values] = [&before, &after].map(|list| list.iter().cloned().collect::<BTreeMap<_, _>>());
-    let mut lines = vec![format!("{sign} {}", object(change))];
-    for (path, old) in &before {
-        match new_values.get(path) {
-            None => lines.push(format!("    - {path}: {old}")),
-            Some(new) if new != old => lines.push(format!("    ~ {path}: {old} -> {new}")),
-            Some(_) => {}
-        }
-    }
-    let added = after.iter().filter(|(path, _)| !old_values.contains_key(path));
-    lines.extend(added.map(|(path, new)| format!("    + {path}: {new}")));
-    lines
-}
-
-/// Collects the path and the JSON of each field that is not empty.
-fn fields(path: &str, value: &Value, omitted: &[&str], found: &mut Vec<(String, String)>) {
-    match value {
-        Value::Object(object) => {
-            for (name, field) in object.iter().filter(|(name, _)| !omitted.contains(&name.as_str())) {
-                fields(&if path.is_empty() { name.clone() } else { format!("{path}.{name}") }, field, &[], found);
-            }
-        }
-        // The sources of intentions have names, so that a new one does not move the others.
-        Value::Array(sources) if path == "Sources" => {
-            for source in sources {
-                let peer = source["Peer"].as_str().map(|peer| format!("{peer}/")).unwrap_or_default();
-                fields(&format!("Sources[{peer}{}]", plain(&source["Name"])), source, &OMITTED_IN_SOURCES, found);
-            }
-        }
-        Value::Array(items) if items.iter().all(Value::is_object) => {
-            items.iter().enumerate().for_each(|(at, item)| fields(&format!("{path}[{at}]"), item, &[], found));
-        }
-        Value::Null => {}
-        Value::String(text) if text.is_empty() => {}
-        Value::Array(_) | Value::Bool(_) | Value::Number(_) | Value::String(_) => {
-            found.push((path.to_owned(), value.to_string()));
-        }
-    }
+    let fields = fields::lines(&change["Before"], &change["After"]).into_iter().map(|line| format!("    {line}"));
+    std::iter::once(format!("{sign} {}", object(change))).chain(fields).collect()
 }

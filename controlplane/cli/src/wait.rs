@@ -5,14 +5,14 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::time::Instant;
 use weft_model::GoDuration;
 
-use crate::client::Client;
+use crate::client::{Client, ClientError};
 use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::figures::rows;
-use crate::output::{self, Format, plain};
+use crate::output::{self, Format, plain, printable};
 use crate::view::FOUND_FAULT;
 
 /// The flags `--wait` and `--timeout`.
@@ -61,15 +61,13 @@ impl WaitFlags {
             return Ok(DONE);
         }
         let (changes, begun, mut code) = (client.changes(), Instant::now(), DONE);
-        if changes.writes.is_empty() {
+        let Some((newest, oldest)) = changes.span() else {
             let why = "the server is too old, or this datacenter has not copied the write from its primary yet";
             return Err(Failure::new(format!("Committed, but cannot wait: {why}")).with_code(FOUND_FAULT));
-        }
-        let writes = changes.writes.into_iter().map(|(index, since)| ("Committed", index, since));
-        for (verb, change, since) in writes.chain(changes.cuts.into_iter().map(|index| ("Cut", index, None))) {
-            let since = since.map(|index| index.to_string());
-            let request = client.get(format!("/v1/weft/changes/{change}")).param_if("since", since.as_deref());
-            let report = request.wait(self.timeout.0.saturating_sub(begun.elapsed())).fetch().await;
+        };
+        let cuts = changes.cuts.into_iter().map(|index| ("Cut", index, index));
+        for (verb, change, since) in std::iter::once(("Committed", newest, oldest)).chain(cuts) {
+            let report = report(client, (change, since), self.timeout.0.saturating_sub(begun.elapsed())).await;
             let report = report.context(format!("{verb} as {change}, but cannot wait for the proxies"));
             let report = report.map_err(|failure| failure.with_code(FOUND_FAULT))?;
             match format {
@@ -84,20 +82,59 @@ impl WaitFlags {
     }
 }
 
+/// Waits for the proxies that a change concerns, and returns the report about them.
+pub(crate) async fn report(
+    client: &Client,
+    (change, since): (u64, u64),
+    max_wait: Duration,
+) -> Result<Value, ClientError> {
+    let since = (since < change).then(|| since.to_string());
+    let request = client.get(format!("/v1/weft/changes/{change}")).param_if("since", since.as_deref());
+    let mut report = request.wait(max_wait).fetch().await?;
+    // A server of an earlier version answers for its own datacenter only.
+    if report.is_object()
+        && report["Datacenters"].is_null()
+        && rows(&client.get("/v1/catalog/datacenters").fetch().await?).len() > 1
+    {
+        let why = "the server is too old to ask them";
+        report["Datacenters"] = json!([{ "Name": "*", "Complete": false, "Unreported": why }]);
+        report["Complete"] = false.into();
+    }
+    Ok(report)
+}
+
 fn describe(verb: &str, report: &Value, took: Duration) -> String {
     let [change, enforced, concerned] = ["Change", "Enforced", "Concerned"].map(|key| &report[key]);
-    if concerned == 0 {
-        return format!("{verb} as {change}. The change concerns no proxy.");
-    }
-    let (seconds, open) = (took.as_secs_f64(), open_proxies(report));
-    format!("{verb} as {change}. Enforced by {enforced} of {concerned} proxies after {seconds:.2} s.\n{open}")
+    let (seconds, open, unreported) = (took.as_secs_f64(), open_proxies(report), unreported_datacenters(report));
+    let count = format!("{enforced} of {concerned} proxies");
+    let result = match (concerned == 0, unreported.is_empty()) {
+        (true, true) => "The change concerns no proxy.".to_owned(),
+        (false, true) => format!("Enforced by {count} after {seconds:.2} s."),
+        (_, false) => {
+            format!("Not known to be enforced. The datacenters that have answered: {count}.")
+        }
+    };
+    format!("{verb} as {change}. {result}\n{open}{unreported}")
+}
+
+/// One line for each datacenter that has not reported its proxies.
+pub(crate) fn unreported_datacenters(report: &Value) -> String {
+    let line = |datacenter: &Value| {
+        let why = datacenter["Unreported"].as_str()?;
+        let name = plain(&datacenter["Name"]);
+        let subject =
+            if name == "*" { "The other datacenters have".to_owned() } else { format!("The datacenter {name} has") };
+        Some(printable(&format!("  {subject} not reported: {why}")) + "\n")
+    };
+    rows(&report["Datacenters"]).iter().filter_map(line).collect()
 }
 
 /// One line for each proxy in the report about a change that does not enforce the change.
 pub(crate) fn open_proxies(report: &Value) -> String {
     let row = |open: &Value| {
         let [node, proxy, standing, why] = ["Node", "Proxy", "Standing", "Why"].map(|key| plain(&open[key]));
-        [format!("  {node}/{proxy}"), standing, why.trim_end().to_owned()]
+        let place = open["Datacenter"].as_str().map(|name| format!(" in {name}")).unwrap_or_default();
+        [format!("  {node}/{proxy}{place}"), standing, why.trim_end().to_owned()]
     };
     let named: Vec<_> = rows(&report["Open"]).iter().map(row).collect();
     let [enforced, concerned] = ["Enforced", "Concerned"].map(|key| report[key].as_u64().unwrap_or_default());

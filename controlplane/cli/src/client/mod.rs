@@ -49,6 +49,16 @@ pub(crate) struct Changes {
     pub(crate) cuts: BTreeSet<u64>,
 }
 
+impl Changes {
+    /// All writes as one change: the newest index and the oldest one. `None` if there is no write, or if this datacenter
+    /// has not copied one, which has the index 0.
+    pub(crate) fn span(&self) -> Option<(u64, u64)> {
+        let oldest =
+            self.writes.iter().map(|(index, since)| since.unwrap_or(*index)).min().filter(|index| *index > 0)?;
+        Some((self.writes.last()?.0, oldest))
+    }
+}
+
 /// An agent's address, and the settings of all requests to it.
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
@@ -118,6 +128,11 @@ impl Client {
     /// The indexes of the changes of policy that this client has made.
     pub(crate) fn changes(&self) -> Changes {
         self.changes.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Records a change of policy that the command relies on, and has found written already.
+    pub(crate) fn found_written(&self, index: u64) {
+        self.changes.lock().unwrap_or_else(PoisonError::into_inner).writes.insert((index, None));
     }
 
     pub(crate) fn get(&self, path: impl AsRef<str>) -> Request<'_> {

@@ -94,6 +94,62 @@ async fn a_proxy_that_is_stuck_or_away_is_named_and_delays_only_its_own_changes(
 }
 
 #[tokio::test]
+async fn a_repeated_command_waits_for_all_that_its_first_run_has_written() {
+    let mesh = Plan::of(Protocol::Http).denying().with_own(OwnProxy::Both).start().await;
+    let dir = mesh.scratch.path().join("policies");
+    std::fs::create_dir(&dir).unwrap();
+    let write = |name: &str, source: &str| {
+        let entry =
+            json!({"Kind": "service-intentions", "Name": name, "Sources": [{"Name": source, "Action": "allow"}]});
+        std::fs::write(dir.join(format!("{name}.json")), entry.to_string()).unwrap();
+    };
+    let apply = format!("apply -f {} --mark shop --prune --wait", dir.display());
+    let is_open = async |command: &str| {
+        let (code, text) = weft(&mesh, &format!("{command} --timeout 200ms")).await;
+        assert!(
+            code == 2 && text.contains("api-1-sidecar-proxy") && text.matches("Committed as").count() == 1,
+            "{text}"
+        );
+    };
+    write("api", "web");
+    write("db", "web");
+    assert_eq!(weft(&mesh, &apply).await.0, 0);
+    mesh.api.envoy.process.signal("STOP");
+    std::fs::remove_file(dir.join("api.json")).unwrap();
+    is_open(&apply).await;
+    is_open(&apply).await;
+    write("db", "cron");
+    is_open(&apply).await;
+    mesh.api.envoy.process.signal("CONT");
+    assert_eq!(weft(&mesh, &apply).await.0, 0);
+    assert!(mesh.call().await.unwrap_err().starts_with("403"));
+
+    mesh.api.envoy.process.signal("STOP");
+    for _ in 0..2 {
+        is_open("connect expose --service api --ingress-gateway edge --port 8080 --protocol http --wait").await;
+    }
+    mesh.api.envoy.process.signal("CONT");
+}
+
+#[tokio::test]
+async fn a_deregistered_proxy_is_open_while_it_runs() {
+    let check = async |own: OwnProxy| {
+        let mut mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+        mesh.agent.deregister("api-1").await;
+        let denied = intend(&mesh, "deny", "0s").await;
+        assert_eq!((denied.status, open(&denied.json())), (202, ("api-1-sidecar-proxy", "deregistered")));
+        // The wait is longer than the time that a proxy gets to reconnect.
+        let (code, text) = weft(&mesh, "intention create --deny --replace web api --wait --timeout 6s").await;
+        assert!(code == 2 && text.contains("api-1-sidecar-proxy  deregistered"), "{own:?}: {text}");
+        let (code, text) = weft(&mesh, "intention create api web --wait").await;
+        assert!(code == 0 && text.contains("Enforced by 1 of 1 proxies"), "{text}");
+        mesh.api.envoy.kill();
+        assert_eq!(intend(&mesh, "deny", "9s").await.header("x-weft-enforced"), Some("0/0"));
+    };
+    tokio::join!(check(OwnProxy::Neither), check(OwnProxy::Both));
+}
+
+#[tokio::test]
 async fn a_refusal_is_reported_with_the_proxys_text_and_blocks_no_later_change() {
     for own in [OwnProxy::Neither, OwnProxy::Both] {
         let mesh = Plan::of(Protocol::Http).with_own(own).start().await;

@@ -1,8 +1,9 @@
 //! `weft apply`, `weft history`, `weft explain` and `weft rollback` with real sidecars.
 
+use std::path::Path;
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::harness::{Agent, Http1, Mesh, OwnProxy, Parallelism, Plan, Protocol, Scratch, run, until_ok};
 
@@ -17,11 +18,11 @@ async fn try_command(agent: &Agent, command: &str, code: i32, texts: &[&str]) ->
     if fits { Ok(()) } else { Err(format!("weft {command}: exit code {}\n{printed}", shown.code)) }
 }
 
-async fn expect(agent: &Agent, command: &str, code: i32, texts: &[&str]) {
+pub(crate) async fn expect(agent: &Agent, command: &str, code: i32, texts: &[&str]) {
     try_command(agent, command, code, texts).await.unwrap_or_else(|fault| panic!("{fault}"));
 }
 
-async fn newest(agent: &Agent) -> u64 {
+pub(crate) async fn newest(agent: &Agent) -> u64 {
     agent.get("/v1/weft/revisions").await["Revisions"][0]["Index"].as_u64().unwrap()
 }
 
@@ -130,5 +131,114 @@ async fn a_folder_is_applied_as_a_whole_or_not_at_all() {
     ] {
         let reply = agent.send("GET", path, "").await;
         assert!(reply.status == status && reply.text().contains(text), "{path}: {} {}", reply.status, reply.text());
+    }
+}
+
+/// Writes a file of a config entry, and the folders above it.
+fn write_entry(file: &Path, entry: &Value) {
+    std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+    std::fs::write(file, entry.to_string()).unwrap();
+}
+
+fn intention(source: &str, destination: &str, action: &str) -> Value {
+    json!({ "Kind": "service-intentions", "Name": destination, "Sources": [{ "Name": source, "Action": action }] })
+}
+
+#[tokio::test]
+async fn no_write_deletes_a_rule_together_with_its_invariant() {
+    let scratch = Scratch::new(Parallelism::Shared).await;
+    let (agent, root) = (&Agent::dev(&scratch).await, scratch.path());
+    let path = |name: &str| root.join(name).display().to_string();
+    let apply = |folders: &str| format!("apply --mark shop --prune -f {}", folders.replace('@', &path("")));
+    let guard = json!({ "Kind": "invariant", "Name": "guard", "Never": [{ "From": "web", "To": "payments" }] });
+    write_entry(&root.join("policies/cart/rule.json"), &intention("web", "cart", "allow"));
+    write_entry(&root.join("shared/rule.json"), &intention("*", "payments", "deny"));
+    write_entry(&root.join("shared/guard.json"), &guard);
+    std::fs::create_dir(root.join("empty")).unwrap();
+    for (target, link) in [("shared", "policies/payments"), ("policies", "shared/loop")] {
+        std::os::unix::fs::symlink(root.join(target), root.join(link)).unwrap();
+    }
+    expect(agent, "operator policy set-default allow", 0, &[]).await;
+    expect(agent, &apply("@policies"), 0, &["+ invariant/guard", "+ service-intentions/payments"]).await;
+    let written = newest(agent).await;
+
+    expect(agent, &apply("@policies/cart -f @empty"), 1, &[&format!("file in {}", path("empty"))]).await;
+    std::fs::rename(root.join("shared"), root.join("moved")).unwrap();
+    expect(agent, &apply("@policies"), 1, &["cannot follow the link", "policies/payments"]).await;
+    let broken = "breaks the invariant \"guard\" and removes the assertion, which needs --override";
+    expect(agent, &apply("@policies/cart"), 1, &[broken]).await;
+    expect(agent, &format!("rollback {written}"), 1, &[broken]).await;
+    let delete = |entry: &Value| json!({ "Config": { "Verb": "delete", "Entry": entry } });
+    let reply = agent
+        .send("PUT", "/v1/txn", json!([delete(&guard), delete(&intention("*", "payments", "deny"))]).to_string())
+        .await;
+    assert!(reply.status == 500 && reply.text().contains(broken), "{}", reply.text());
+    assert!(newest(agent).await == written && !agent.check("web", "payments").await);
+
+    for result in ["Applied.", "No changes."] {
+        expect(agent, &apply("@policies/cart --override guard --wait"), 0, &[result]).await;
+    }
+    assert!(agent.check("web", "payments").await);
+}
+
+#[tokio::test]
+async fn a_saved_plan_does_no_more_than_it_has_shown() {
+    let scratch = Scratch::new(Parallelism::Shared).await;
+    let (agent, root) = (&Agent::dev(&scratch).await, scratch.path());
+    let [rule, saved, old] = ["rule.json", "plan.json", "old.json"].map(|name| root.join(name).display().to_string());
+    expect(agent, "operator policy set-default deny", 0, &[]).await;
+    agent.write_config(&intention("*", "db", "deny")).await;
+    write_entry(rule.as_ref(), &intention("web", "db", "allow"));
+    expect(agent, &format!("apply -f {rule} --out {saved} --note release-81"), 0, &["Access: web -> db"]).await;
+    // An earlier version saves only the steps.
+    let steps = serde_json::from_str::<Value>(&std::fs::read_to_string(&saved).unwrap()).unwrap()["Steps"].clone();
+    write_entry(old.as_ref(), &steps);
+
+    expect(agent, "operator policy set-default allow", 0, &[]).await;
+    for file in [&saved, &old] {
+        expect(agent, &format!("apply {file}"), 1, &["Nothing was written", "the access * -> db is: everything"]).await;
+    }
+    assert!(!agent.check("cron", "db").await);
+    expect(agent, "operator policy set-default deny", 0, &[]).await;
+    expect(agent, &format!("apply {old} --dry-run"), 0, &["Dry run"]).await;
+    expect(agent, &format!("apply {saved}"), 0, &["Applied."]).await;
+    expect(agent, "history --limit 1", 0, &["release-81"]).await;
+
+    let ops = json!([{ "Config": { "Verb": "set", "Entry": intention("web", "cart", "allow") } }]).to_string();
+    let index = newest(agent).await;
+    for (query, status) in [(format!("policy-index={}", index - 1), 409), (format!("mark-index={index}"), 400)] {
+        assert_eq!(agent.send("PUT", &format!("/v1/txn?{query}"), ops.clone()).await.status, status, "{query}");
+    }
+    assert_eq!(agent.send("PUT", &format!("/v1/txn?policy-index={index}"), ops).await.status, 200);
+}
+
+#[tokio::test]
+async fn a_mark_has_the_entries_of_one_folder() {
+    let scratch = Scratch::new(Parallelism::Shared).await;
+    let (agent, root) = (&Agent::dev(&scratch).await, scratch.path());
+    let file = |name: &str| {
+        let file = root.join(format!("{name}.json"));
+        write_entry(&file, &json!({ "Kind": "service-defaults", "Name": name }));
+        file.display().to_string()
+    };
+    let apply = |name: &str, mark: &str| format!("apply -f {} --mark {mark} --prune", file(name));
+    let plans = ["one", "two"].map(|name| (name, root.join(format!("{name}.plan")).display().to_string()));
+    for (name, plan) in &plans {
+        expect(agent, &format!("{} --out {plan}", apply(name, "shop")), 0, &[]).await;
+    }
+    expect(agent, &format!("apply {}", plans[0].1), 0, &["Applied."]).await;
+    expect(agent, &format!("apply {}", plans[1].1), 1, &["an entry with the mark \"shop\" has changed"]).await;
+
+    expect(agent, &apply("one", "billing"), 1, &["service-defaults/one: the entry has the mark \"shop\""]).await;
+    expect(agent, &format!("{} --take-over", apply("one", "billing")), 0, &["loses the mark \"shop\""]).await;
+    expect(agent, &format!("apply -f {}", file("one")), 0, &["service-defaults/one loses the mark \"billing\""]).await;
+
+    for round in 0..6 {
+        let mark = format!("round{round}");
+        let [one, other] = ["a", "b"].map(|side| apply(&format!("{side}{round}"), &mark));
+        drop(tokio::join!(try_command(agent, &one, 0, &[]), try_command(agent, &other, 0, &[])));
+        let entries = agent.get("/v1/config/service-defaults").await;
+        let marked = entries.as_array().unwrap().iter().filter(|entry| entry["Meta"]["weft-apply"] == *mark);
+        assert_eq!(marked.count(), 1, "{entries}");
     }
 }

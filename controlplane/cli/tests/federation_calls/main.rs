@@ -8,6 +8,7 @@ mod harness;
 
 mod calls;
 mod demo;
+mod enforced;
 mod failover;
 mod names;
 mod operations;

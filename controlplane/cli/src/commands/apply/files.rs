@@ -1,34 +1,46 @@
 //! Reads the config entries of files and folders.
 
-use std::collections::BTreeMap;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
+use weft_model::txn::MARK;
 
 use crate::commands::config::decode;
 use crate::document;
-use crate::failure::{Context, Failure};
-
-/// The key in the `Meta` of an entry for the value of `--mark`.
-pub(super) const MARK: &str = "weft-apply";
+use crate::failure::{Context, Failure, plain_io};
 
 const EXTENSIONS: [&str; 3] = ["hcl", "json", "toml"];
 
 /// The documents of config entries with their files, by `kind/name`.
 pub(super) type Entries = BTreeMap<String, (String, Value)>;
 
-/// Reads and validates all entries. The error lists the faults of all files.
-pub(super) fn load(paths: &[String], mark: Option<&str>) -> Result<Entries, Failure> {
+/// What a folder contains, at any depth.
+#[derive(Default)]
+struct Found {
+    files: Vec<String>,
+    /// The real paths of the folders, so that a loop of links ends.
+    folders: BTreeSet<PathBuf>,
+    /// The links whose targets cannot be read. Each may be meant for a folder of entries.
+    broken_links: Vec<String>,
+}
+
+/// Reads and validates all entries. The error lists the faults of all files. With `prunes`, a missing entry is deleted, so
+/// no link may be broken.
+pub(super) fn load(paths: &[String], mark: Option<&str>, prunes: bool) -> Result<Entries, Failure> {
     let (mut files, mut entries, mut faults) = (Vec::new(), Entries::new(), Vec::new());
     for path in paths {
-        if Path::new(path).is_dir() {
-            find(Path::new(path), &mut files)?;
-        } else {
+        if !Path::new(path).is_dir() {
             files.push(path.clone());
+            continue;
         }
-    }
-    if files.is_empty() {
-        return Err(Failure::new(format!("no .hcl, .json or .toml file in {}", paths.join(", "))));
+        let mut found = Found::default();
+        find(Path::new(path), &mut found)?;
+        faults.extend(found.files.is_empty().then(|| format!("no .hcl, .json or .toml file in {path}")));
+        files.append(&mut found.files);
+        for link in found.broken_links {
+            if prunes { faults.push(link) } else { eprintln!("Warning: {link}") }
+        }
     }
     for file in files {
         match entry(&file, mark) {
@@ -42,18 +54,23 @@ pub(super) fn load(paths: &[String], mark: Option<&str>) -> Result<Entries, Fail
     if faults.is_empty() { Ok(entries) } else { Err(Failure::new(faults.join("\n"))) }
 }
 
-/// Adds the files below a folder in the order of their names. Hidden files and links to folders are skipped.
-fn find(folder: &Path, files: &mut Vec<String>) -> Result<(), Failure> {
+/// Adds the files below a folder in the order of their names. Hidden files are skipped, and links are followed.
+fn find(folder: &Path, found: &mut Found) -> Result<(), Failure> {
+    if !found.folders.insert(folder.canonicalize().context(format!("cannot read {}", folder.display()))?) {
+        return Ok(());
+    }
     let listed = std::fs::read_dir(folder).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let mut listed = listed.context(format!("cannot read {}", folder.display()))?;
     listed.retain(|one| !one.file_name().as_encoded_bytes().starts_with(b"."));
     listed.sort_by_key(std::fs::DirEntry::file_name);
     for one in listed {
         let path = one.path();
-        if one.file_type().is_ok_and(|kind| kind.is_dir()) {
-            find(&path, files)?;
+        if path.is_dir() {
+            find(&path, found)?;
         } else if path.extension().is_some_and(|end| EXTENSIONS.iter().any(|known| end.eq_ignore_ascii_case(known))) {
-            files.push(path.to_string_lossy().into_owned());
+            found.files.push(path.to_string_lossy().into_owned());
+        } else if let Err(error) = path.metadata() {
+            found.broken_links.push(format!("cannot follow the link {}: {}", path.display(), plain_io(&error)));
         } else if path
             .extension()
             .is_some_and(|end| end.eq_ignore_ascii_case("yaml") || end.eq_ignore_ascii_case("yml"))

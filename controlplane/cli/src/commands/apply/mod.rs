@@ -5,24 +5,29 @@
 //! ```
 
 mod files;
+mod saved;
+pub(crate) mod transaction;
 mod trial;
 
-use std::io::Write as _;
-
-use http::StatusCode;
 use serde_json::{Value, json};
 use weft_model::config_entry::KINDS;
+use weft_model::txn::MARK;
 
 use crate::changes::{self, NoteFlag};
-use crate::client::{Client, ClientError, HttpFlags};
+use crate::client::{Client, HttpFlags, Request};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
-use crate::figures::rows;
-use crate::input;
-use crate::output::{self, Format, FormatFlag, plain, printable};
+use crate::figures::{other_datacenters, rows};
+use crate::output::{self, Format, FormatFlag, printable};
+use crate::view::FOUND_FAULT;
 use crate::wait::WaitFlags;
-use files::{Entries, MARK};
+use files::Entries;
+use saved::SavedPlan;
+use transaction::{Step, nothing_written, refused};
 use trial::TrialFlags;
+
+/// How often a reviewed plan is checked again because other policy has changed between the check and the commit.
+const ATTEMPTS_MAX: usize = 8;
 
 /// The exit code if a trial exceeds its budget, or its result is not known.
 const TRIAL_FAILED: u8 = 2;
@@ -41,7 +46,7 @@ Examples:
   weft apply -f policies/ --out plan.json        # review the plan, then:
   weft apply plan.json")]
 pub(crate) struct Apply {
-    /// Plan that --out has saved; refused if one of its entries has changed since
+    /// Plan that --out has saved; refused if one of its entries has changed since, or if it would do more than it has shown
     #[arg(value_name = "PLAN", conflicts_with_all = ["file", "mark", "out"])]
     plan: Option<String>,
     /// File with one config entry, or folder of such .hcl, .json and .toml files; may be given several times
@@ -59,6 +64,9 @@ pub(crate) struct Apply {
     /// Delete the entries that have the mark and are in no file
     #[arg(long, requires = "mark")]
     prune: bool,
+    /// Also overwrite entries that have another mark
+    #[arg(long, requires = "mark")]
+    take_over: bool,
     #[command(flatten)]
     trial: TrialFlags,
     #[command(flatten)]
@@ -71,61 +79,120 @@ pub(crate) struct Apply {
     http: HttpFlags,
 }
 
-/// An operation of a transaction, with the `kind/name` of its entry.
-#[derive(Clone, serde::Serialize, serde::Deserialize)]
-#[serde(rename_all = "PascalCase", deny_unknown_fields)]
-struct Step {
-    object: String,
-    config: Value,
-}
-
 impl Apply {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let client = self.note.add_to(self.http.client(env)?);
-        let steps = match &self.plan {
-            Some(file) => saved(file)?,
-            None => self.steps(&client).await?,
+        let saved = self.plan.as_deref().map(SavedPlan::read).transpose()?;
+        let note = self.note.or_note(saved.as_ref().and_then(|saved| saved.note.as_deref()));
+        let client = note.add_to(self.http.client(env)?);
+        let (reviewed, plan) = match saved {
+            Some(saved) => self.plan_again(&client, saved).await?,
+            None => self.plan_files(&client).await?,
         };
-        let plan = plan(&client, &steps).await?;
-        match self.format.format {
-            Format::Json => output::print_json(&plan)?,
-            Format::Pretty => output::print(&changes::plan(&plan))?,
-        }
-        let changing = planned(&steps, &plan);
-        if let Some(report) = self.trial.run(&client, client.put("/v1/txn").json(body(&changing))).await? {
+        let report = self.trial.run(&client, transaction::request(&client, &reviewed.steps)).await?;
+        if let Some(report) = &report {
             match self.format.format {
-                Format::Json => output::print_json(&report)?,
-                Format::Pretty => output::print(&trial::listing(&report))?,
+                Format::Json => output::print_json(report)?,
+                Format::Pretty => output::print(&trial::listing(report))?,
             }
-            if !trial::has_passed(&report) {
+            if !trial::has_passed(report) {
                 return Ok(TRIAL_FAILED);
+            }
+            if let Some(names) = other_datacenters(&plan["Proxies"]) {
+                self.say(&format!("This is about the primary datacenter. No call was judged in {names}."))?;
             }
         }
         if let Some(file) = &self.out {
-            save(file, &changing).context(format!("cannot write {file}"))?;
+            reviewed.save(file).context(format!("cannot write {file}"))?;
             return self.say(&format!("The plan is saved. To write it: weft apply {file}"));
         }
         if self.dry_run {
             return self.say("Dry run: nothing was written.");
         }
-        if !changing.is_empty() {
-            commit(&client, &changing).await?;
+        if !reviewed.steps.is_empty() {
+            commit(&client, &reviewed, plan.clone(), self.plan.is_some() || report.is_some()).await?;
             self.say("Applied.")?;
-            let is_unchanged = |step: &&Step| !changing.iter().any(|changed| changed.object == step.object);
-            let unchanged: Vec<_> = steps.iter().filter(is_unchanged).cloned().collect();
-            if self.wait.wait && !unchanged.is_empty() {
-                self::plan(&client, &unchanged).await?;
+        }
+        self.finish(&client, &reviewed, &plan).await
+    }
+
+    /// Makes and prints the plan for the files.
+    async fn plan_files(&self, client: &Client) -> Result<(SavedPlan, Value), Failure> {
+        let (steps, pruned_mark) = (self.steps(client).await?, self.mark.clone().filter(|_| self.prune));
+        let request = transaction::request(client, &steps).param_if("mark", pruned_mark.as_deref());
+        let plan = dry_run(request, &steps).await?;
+        let is_listed = |object: &String| steps.iter().any(|step| step.object == *object);
+        let added: Vec<_> =
+            rows(&plan["Marked"]).iter().map(changes::object).filter(|object| !is_listed(object)).collect();
+        if !added.is_empty() {
+            return Err(nothing_written(
+                added.iter().map(|object| format!("{object}: another write has just marked it")),
+            ));
+        }
+        self.print(&plan)?;
+        self.check_marks(&plan)?;
+        let (steps, unchanged) = transaction::planned(&steps, &plan);
+        let (note, effects) = (self.note.note().map(str::to_owned), Some(saved::effects(&plan)));
+        Ok((SavedPlan { steps, unchanged, pruned_mark, note, index: plan["Index"].as_u64(), effects }, plan))
+    }
+
+    /// Makes and prints the current plan for the steps of a saved one.
+    async fn plan_again(&self, client: &Client, saved: SavedPlan) -> Result<(SavedPlan, Value), Failure> {
+        let plan = dry_run(guarded(client, &saved), &saved.steps).await?;
+        self.print(&plan)?;
+        check_reviewed(&saved, &plan)?;
+        Ok((saved, plan))
+    }
+
+    fn print(&self, plan: &Value) -> Result<(), Failure> {
+        match self.format.format {
+            Format::Json => output::print_json(plan),
+            Format::Pretty => output::print(&changes::plan(plan)),
+        }
+    }
+
+    /// Refuses to overwrite an entry that has another mark, and warns if an entry loses its mark.
+    fn check_marks(&self, plan: &Value) -> Result<(), Failure> {
+        let mut taken = Vec::new();
+        for change in rows(&plan["Changes"]).iter().filter(|change| !change["After"].is_null()) {
+            let [was, is] = ["Before", "After"].map(|key| change[key]["Meta"][MARK].as_str());
+            let (Some(was), object) = (was.filter(|was| Some(*was) != is), changes::object(change)) else { continue };
+            if self.mark.is_some() && !self.take_over {
+                taken.push(format!("{object}: the entry has the mark {was:?}; overwrite it with --take-over"));
+            } else {
+                let warning = format!("{object} loses the mark {was:?}, so --prune with that mark will not delete it");
+                eprintln!("Warning: {}", printable(&warning));
             }
-        } else if steps.is_empty() {
+        }
+        if taken.is_empty() { Ok(()) } else { Err(nothing_written(taken)) }
+    }
+
+    /// With `--wait`, waits once for all entries. Proxies may still lack the earlier changes of those that this run has left
+    /// as they were, and the earlier deletions of entries with the mark. A dry run without changes names these.
+    async fn finish(&self, client: &Client, reviewed: &SavedPlan, plan: &Value) -> CommandResult {
+        let (unchanged, mark) = (&reviewed.unchanged, reviewed.pruned_mark.as_deref());
+        if !self.wait.wait || (reviewed.steps.is_empty() && unchanged.is_empty()) {
             return Ok(DONE);
         }
-        // A plan without changes has named the last changes of its entries, which proxies may still lack.
-        self.wait.finish_in(self.format.format, &client).await
+        if mark.is_some() && plan["Marked"].is_null() && reviewed.steps.is_empty() {
+            let why = "Cannot wait: the server is too old to name the entries that an earlier run has pruned";
+            return Err(Failure::new(why).with_code(FOUND_FAULT));
+        }
+        if !unchanged.is_empty() {
+            let named =
+                transaction::request(client, unchanged).param_if("mark", mark).param("dry-run", "").fetch().await;
+            let named =
+                named.context("Committed, but cannot wait").map_err(|failure| failure.with_code(FOUND_FAULT))?;
+            if let Some(change) = rows(&named["Changes"]).first() {
+                let why = format!("Committed, but cannot wait: another write has changed {}", changes::object(change));
+                return Err(Failure::new(printable(&why)).with_code(FOUND_FAULT));
+            }
+        }
+        self.wait.finish_in(self.format.format, client).await
     }
 
     /// Writes all entries of the files, and deletes those that `--prune` finds.
     async fn steps(&self, client: &Client) -> Result<Vec<Step>, Failure> {
-        let entries = files::load(&self.file, self.mark.as_deref())?;
+        let entries = files::load(&self.file, self.mark.as_deref(), self.prune)?;
         let pruned = match self.mark.as_deref().filter(|_| self.prune) {
             Some(mark) => pruned(client, mark, &entries).await?,
             None => Vec::new(),
@@ -161,61 +228,50 @@ async fn pruned(client: &Client, mark: &str, kept: &Entries) -> Result<Vec<Step>
     Ok(steps)
 }
 
-async fn plan(client: &Client, steps: &[Step]) -> Result<Value, Failure> {
-    let plan = client.put("/v1/txn").param("dry-run", "").json(body(steps)).fetch().await;
-    plan.map_err(|error| refused(&error, steps))
+async fn dry_run(request: Request<'_>, steps: &[Step]) -> Result<Value, Failure> {
+    request.param("dry-run", "").fetch().await.map_err(|error| refused(&error, steps))
 }
 
-/// The steps that change something, each on the condition that its entry is still as in the plan.
-fn planned(steps: &[Step], plan: &Value) -> Vec<Step> {
-    let pin = |mut step: Step| {
-        let change = rows(&plan["Changes"]).iter().find(|change| changes::object(change) == step.object)?;
-        step.config["Verb"] = if change["After"].is_null() { "delete-cas" } else { "cas" }.into();
-        step.config["Index"] = change["ModifyIndex"].clone();
-        Some(step)
-    };
-    steps.iter().cloned().filter_map(pin).collect()
+/// The transaction of a plan. With `--prune`, it fails if an entry with the mark has changed since the plan.
+fn request<'a>(client: &'a Client, reviewed: &SavedPlan) -> Request<'a> {
+    let (request, mark) = (transaction::request(client, &reviewed.steps), reviewed.pruned_mark.as_deref());
+    let index = reviewed.index.filter(|_| mark.is_some() && !reviewed.steps.is_empty()).map(|index| index.to_string());
+    request.param_if("mark", mark).param_if("mark-index", index.as_deref())
 }
 
-async fn commit(client: &Client, steps: &[Step]) -> Result<(), Failure> {
-    client.put("/v1/txn").json(body(steps)).send().await.map(drop).map_err(|error| refused(&error, steps))
+/// Like [`request`], for the dry run whose effects are compared with the reviewed ones.
+fn guarded<'a>(client: &'a Client, reviewed: &SavedPlan) -> Request<'a> {
+    let index = reviewed.index.filter(|_| reviewed.is_truncated()).map(|index| index.to_string());
+    request(client, reviewed).param_if("policy-index", index.as_deref())
 }
 
-fn body(steps: &[Step]) -> Value {
-    steps.iter().map(|step| json!({ "Config": step.config })).collect()
-}
-
-/// The error for a transaction that has failed, with the entry of each operation that was refused.
-fn refused(error: &ClientError, steps: &[Step]) -> Failure {
-    let outcome = if let ClientError::Status { status: StatusCode::CONFLICT, text, .. } = error {
-        serde_json::from_str(text).unwrap_or_default()
-    } else {
-        Value::Null
-    };
-    let line = |error: &Value| {
-        let step = error["OpIndex"].as_u64().and_then(|at| steps.get(usize::try_from(at).ok()?));
-        let what = plain(&error["What"]).split_whitespace().collect::<Vec<_>>().join(" ");
-        let what =
-            if what.ends_with("index is stale") { "the entry has changed since the plan was made" } else { &what };
-        format!("\n  {}", printable(&format!("{}: {what}", step.map_or("", |step| &step.object))))
-    };
-    match rows(&outcome["Errors"]) {
-        [] => Failure::new(format!("Error applying the config entries: {error}")),
-        errors => Failure::new(format!("Nothing was written:{}", errors.iter().map(line).collect::<String>())),
+fn check_reviewed(reviewed: &SavedPlan, plan: &Value) -> Result<(), Failure> {
+    let unreviewed = reviewed.unreviewed(plan);
+    if unreviewed.is_empty() {
+        return Ok(());
     }
+    let reason = match reviewed.effects {
+        Some(_) => "not in the reviewed plan",
+        None => "not known to be reviewed, because an earlier version has saved the plan",
+    };
+    let lines = unreviewed.into_iter().map(|effect| format!("{reason}: {effect}"));
+    Err(nothing_written(lines.chain(["Make a new plan, and review it.".to_owned()])))
 }
 
-fn saved(file: &str) -> Result<Vec<Step>, Failure> {
-    let hint = format!("{file} is no plan of --out; config entries need -f");
-    let text = input::text(file).context(&hint)?;
-    let steps: Vec<Step> = serde_json::from_str(&text).context(&hint)?;
-    if steps.iter().all(|step| step.config.is_object()) { Ok(steps) } else { Err(Failure::new(hint)) }
-}
-
-/// Only the user can read the file, because an entry can contain a private key.
-fn save(file: &str, steps: &[Step]) -> std::io::Result<()> {
-    let folder = std::path::Path::new(file).parent().filter(|folder| !folder.as_os_str().is_empty());
-    let mut draft = tempfile::NamedTempFile::new_in(folder.unwrap_or_else(|| ".".as_ref()))?;
-    writeln!(draft, "{}", output::json_text(&json!(steps), "  "))?;
-    draft.persist(file).map(drop).map_err(|error| error.error)
+/// Writes the steps. `is_delayed`: time has passed since the review, so the write depends on the state of `plan`, whose
+/// effects are reviewed ones.
+async fn commit(client: &Client, reviewed: &SavedPlan, mut plan: Value, is_delayed: bool) -> Result<(), Failure> {
+    let steps = &reviewed.steps;
+    for _ in 0..ATTEMPTS_MAX {
+        let index = plan["Index"].as_u64().filter(|_| is_delayed).map(|index| index.to_string());
+        let Err(error) = request(client, reviewed).param_if("policy-index", index.as_deref()).send().await else {
+            return Ok(());
+        };
+        if !is_delayed || !transaction::errors(&error).iter().any(|(position, _)| *position >= steps.len()) {
+            return Err(refused(&error, steps));
+        }
+        plan = dry_run(guarded(client, reviewed), steps).await?;
+        check_reviewed(reviewed, &plan)?;
+    }
+    Err(nothing_written(["other writes keep changing the policy: try again".to_owned()]))
 }

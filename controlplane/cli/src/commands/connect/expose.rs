@@ -81,6 +81,11 @@ impl Expose {
             request(client, "/v1/connect/intentions/exact").param("source", gateway).param("destination", service)
         });
         if read.send_optional().await.context("Error looking up the intention")?.is_some() {
+            if self.wait.wait {
+                // An earlier run may have written the intention, and proxies may still lack it.
+                let entry = client.get(format!("/v1/config/service-intentions/{}", encode_segment(service)));
+                client.found_written(entry.send().await.context("Error looking up the intention")?.index());
+            }
             return output::print(&format!("Intention already exists for {gateway:?} -> {service:?}"));
         }
         write.json(json!({"Action": "allow"})).send().await.context("Error creating the intention")?;

@@ -1,28 +1,39 @@
 //! `weft datacenter join`.
+//!
+//! ```text
+//! --import: check of the join ─> plan of the primary ─> one transaction there ─> join ─fails─> rollback there
+//! ```
 
-use serde_json::Value;
-use weft_model::config_entry::KINDS;
+use http::StatusCode;
 
 use super::OVERVIEW;
-use crate::client::{Client, HttpFlags, encode_segment};
+use super::import::{self, Import};
+use crate::changes;
+use crate::client::{Client, ClientError, HttpFlags};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
-use crate::output::{self, plain};
+use crate::output::{self, plain, printable};
 
 /// Make a datacenter that has data of its own a secondary of its primary_datacenter
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "Examples:\n  weft datacenter join --dry-run\n  weft datacenter join --import\n  weft datacenter join --discard"
-)]
+#[command(after_help = "\
+Examples:
+  weft datacenter join --dry-run
+  weft datacenter join --import --dry-run
+  weft datacenter join --import
+  weft datacenter join --discard")]
 #[command(group = clap::ArgGroup::new("choice").required(true).multiple(true))]
 #[allow(clippy::doc_markdown, reason = "the comment is the help text")]
 pub(crate) struct Join {
-    /// List what the primary's data would replace, and change nothing
-    #[arg(long, group = "choice", conflicts_with_all = ["import", "discard"])]
+    /// List what the primary's data would replace, or with --import print the plan of the import; change nothing
+    #[arg(long, group = "choice")]
     dry_run: bool,
-    /// First write the config entries and intentions to the primary, without overwriting any there
+    /// First write the config entries and intentions to the primary in one transaction, without overwriting any there
     #[arg(long, group = "choice")]
     import: bool,
+    /// Also import the entries for all services: those named "*", proxy-defaults, mesh and exported-services
+    #[arg(long, requires = "import")]
+    import_global: bool,
     /// ACL token of the primary for --import [default: that of --token]
     #[arg(long, value_name = "TOKEN", requires = "import")]
     import_token: Option<String>,
@@ -48,39 +59,106 @@ impl Join {
                  datacenter that joins, after restarting its servers with --primary-token or primary_datacenter"
             )));
         }
-        let entries = config_entries(&client).await?;
-        let acls = ["Policies", "Roles", "Tokens"].map(|key| overview["OwnData"][key].as_u64().unwrap_or(0));
+        let entries = import::config_entries(&client).await?;
+        let count = |key: &str| overview["OwnData"][key].as_u64().unwrap_or(0);
+        let hidden = count("ConfigEntries").saturating_sub(entries.len() as u64);
+        let acls = ["Policies", "Roles", "Tokens"].map(count);
         let [policies, roles, tokens] = acls;
-        let acl_line = format!("{policies} ACL policies, {roles} roles and {tokens} global tokens");
-        let acl_line = (acls != [0; 3]).then_some(acl_line);
+        let mut lost =
+            Vec::from_iter((hidden > 0).then(|| format!("{hidden} config entries that the token may not read")));
+        lost.extend(
+            (acls != [0; 3]).then(|| format!("{policies} ACL policies, {roles} roles and {tokens} global tokens")),
+        );
         let policy = default_policy(&client).await?;
         let policy_line = format!("the default intention policy, {policy}");
-        if self.dry_run {
-            let domain = "the trust domain: all certificates are issued again".to_owned();
-            let lines: Vec<_> = entries.iter().map(name).chain(acl_line).chain([policy_line, domain]).collect();
-            output::print(&format!("The data of {primary} would replace:\n  {}", lines.join("\n  ")))?;
-            return Ok(DONE);
-        }
         if self.import {
-            let there = self
-                .http
-                .client(env)?
-                .in_datacenter(&primary)
-                .with_token("--import-token", self.import_token.as_deref());
-            let policy_line = (default_policy(&there).await? != policy).then_some(policy_line);
-            let left: Vec<_> = import(&there, entries).await?.into_iter().chain(acl_line).chain(policy_line).collect();
-            if !left.is_empty() && !self.discard {
-                return Err(Failure::new(format!(
-                    "Not joined, because this could not be imported:\n  {}\nRun the command with --import --discard to \
-                     join without it.",
-                    left.join("\n  ")
-                )));
+            check_join(&client).await?;
+            let there = self.http.client(env)?.in_datacenter(&primary);
+            let there = there.with_token("--import-token", self.import_token.as_deref());
+            let there = there.writing_with("note", &[format!("import of the datacenter {own}")]);
+            lost.extend((default_policy(&there).await? != policy).then_some(policy_line));
+            let import = Import::plan(&there, &entries, self.import_global).await?;
+            if !import.plan.is_null() {
+                output::print(&format!("The import into {primary}:\n{}", changes::plan(&import.plan)))?;
             }
+            if import::reorders_routes(&entries) {
+                eprintln!(
+                    "Warning: imported routes of API gateways have the same age: of two that conflict, the first name wins"
+                );
+            }
+            if !self.goes_on(&[&import.left[..], &lost[..]].concat())? {
+                return Ok(DONE);
+            }
+            import_and_join(&client, &there, &import).await?;
+        } else if self.dry_run {
+            let domain = "the trust domain: all certificates are issued again".to_owned();
+            let lines: Vec<_> = entries.iter().map(changes::object).chain(lost).chain([policy_line, domain]).collect();
+            output::print(&format!("The data of {primary} would replace:{}", list(&lines)))?;
+            return Ok(DONE);
+        } else {
+            join(&client).await.context("Error joining")?;
         }
-        client.post("/v1/weft/federation/join").send().await.context("Error joining")?;
         output::print(&format!("Datacenter {own} is a secondary of {primary}"))?;
         Ok(DONE)
     }
+
+    /// Whether to import and join although the data `left` is not imported. A dry run does neither.
+    fn goes_on(&self, left: &[String]) -> Result<bool, Failure> {
+        let is_refused = !left.is_empty() && !self.discard;
+        let remedy = "Run the command with --import --discard to join without it.";
+        if is_refused && !self.dry_run {
+            return Err(Failure::new(format!(
+                "Not joined, and nothing was imported, because this cannot be imported:{}\n{remedy}",
+                list(left)
+            )));
+        }
+        if is_refused {
+            output::print(&format!(
+                "The join would be refused, because this cannot be imported:{}\n{remedy}",
+                list(left)
+            ))?;
+        } else if !left.is_empty() {
+            output::print(&format!("Not imported:{}", list(left)))?;
+        }
+        if self.dry_run {
+            output::print("Dry run: nothing was written.")?;
+        }
+        Ok(!self.dry_run)
+    }
+}
+
+/// Writes the import and joins. If the join fails, the import is rolled back.
+async fn import_and_join(client: &Client, primary: &Client, import: &Import) -> Result<(), Failure> {
+    let revision = import.commit(primary).await?;
+    let Err(error) = join(client).await else {
+        return import.objects().try_for_each(|object| output::print(&printable(&format!("Imported {object}"))));
+    };
+    let Some(revision) = revision else { return Err(Failure::new(format!("Error joining: {error}"))) };
+    // Without an answer, the join may have been committed, and this datacenter would then need the entries.
+    let is_denied = matches!(error, ClientError::Status { status: StatusCode::FORBIDDEN, .. });
+    let undone = match client.get(OVERVIEW).param("consistent", "").fetch().await {
+        Ok(overview) if overview["Role"] == "secondary" => return Ok(()),
+        Err(unknown) if !is_denied => {
+            Err(Failure::new(format!("it is not known whether the datacenter has joined: {unknown}")))
+        }
+        Ok(_) | Err(_) => import.undo(primary, revision).await,
+    };
+    Err(Failure::new(match undone {
+        Ok(()) => format!("Error joining: {error}\nThe import was rolled back."),
+        Err(why) => format!(
+            "Error joining: {error}\nThe import is still in the primary: {why}\nRun this command again, or `weft rollback \
+             {revision}` in the primary."
+        ),
+    }))
+}
+
+async fn join(client: &Client) -> Result<(), ClientError> {
+    client.post("/v1/weft/federation/join").send().await.map(drop)
+}
+
+/// Fails if the join would. A server of an earlier version has no such check.
+async fn check_join(client: &Client) -> Result<(), Failure> {
+    client.post("/v1/weft/federation/check-join").send_optional().await.map(drop).context("Error joining")
 }
 
 async fn default_policy(client: &Client) -> Result<String, Failure> {
@@ -88,57 +166,6 @@ async fn default_policy(client: &Client) -> Result<String, Failure> {
     Ok(plain(&answer.context("Error reading the default intention policy")?["DefaultPolicy"]))
 }
 
-/// The config entries of all kinds.
-async fn config_entries(client: &Client) -> Result<Vec<Value>, Failure> {
-    let mut all = Vec::new();
-    for kind in KINDS {
-        let listed = client.get(format!("/v1/config/{}", kind.name)).fetch().await;
-        let listed = listed.context(format!("Error listing config entries for kind {:?}", kind.name))?;
-        all.extend(listed.as_array().into_iter().flatten().cloned().map(writable));
-    }
-    Ok(all)
-}
-
-/// A config entry without the fields that servers set, which a write would refuse.
-fn writable(mut entry: Value) -> Value {
-    if let Some(fields) = entry.as_object_mut() {
-        fields.retain(|key, _| !matches!(key.as_str(), "CreateIndex" | "ModifyIndex" | "Status"));
-    }
-    let sources = entry.get_mut("Sources").and_then(Value::as_array_mut).into_iter().flatten();
-    sources.filter_map(Value::as_object_mut).for_each(|source| source.retain(|key, _| !key.starts_with("Legacy")));
-    entry
-}
-
-fn name(entry: &Value) -> String {
-    format!("{}/{}", plain(&entry["Kind"]), plain(&entry["Name"]))
-}
-
-/// Writes the entries that the primary lacks, and returns why the others are not there. An entry may depend on a later
-/// one, so refused entries are tried again as long as others succeed.
-async fn import(primary: &Client, mut entries: Vec<Value>) -> Result<Vec<String>, Failure> {
-    loop {
-        let (count, mut left, mut reasons) = (entries.len(), Vec::new(), Vec::new());
-        for entry in entries {
-            let path = format!("/v1/config/{}/{}", plain(&entry["Kind"]), encode_segment(&plain(&entry["Name"])));
-            let there = primary.get(path).fetch_optional().await.context("Error reading from the primary")?;
-            let reason = match there.map(writable) {
-                Some(there) if there == entry => continue,
-                Some(_) => "the primary has another entry with this name".to_owned(),
-                None => match primary.put("/v1/config").param("cas", "0").json(entry.clone()).send().await {
-                    Ok(answer) if answer.is_true() => {
-                        output::print(&format!("Imported {}", name(&entry)))?;
-                        continue;
-                    }
-                    Ok(_) => "the primary has got an entry with this name meanwhile".to_owned(),
-                    Err(error) => error.to_string(),
-                },
-            };
-            reasons.push(format!("{}: {reason}", name(&entry)));
-            left.push(entry);
-        }
-        if left.is_empty() || left.len() == count {
-            return Ok(reasons);
-        }
-        entries = left;
-    }
+fn list(lines: &[String]) -> String {
+    lines.iter().map(|line| format!("\n  {}", printable(line))).collect()
 }

@@ -1,6 +1,7 @@
 //! `weft datacenter`.
 
 mod forget;
+mod import;
 mod join;
 mod list;
 mod promote;

@@ -14,6 +14,7 @@ use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
 use crate::figures::{self, rows};
 use crate::view::{View, ViewFlags};
+use crate::wait;
 
 /// Show whether each proxy has accepted its configuration
 ///
@@ -111,10 +112,33 @@ impl Proxies {
             // With a mistyped service or without a token, the list is empty, which must not count as done.
             let has_fault = !lacking.is_empty() || json["Total"] == 0;
             if lacking.is_empty() || begun.elapsed() >= self.timeout.0 {
-                return Ok(View { has_fault, ..registered::view(json, true) });
+                let view = View { has_fault, ..registered::view(json, true) };
+                return self.with_other_datacenters(client, view, index, begun).await;
             }
             sleep(POLL).await;
         }
+    }
+
+    /// Once a change is in force here, waits for the proxies that it concerns in the other datacenters.
+    async fn with_other_datacenters(
+        &self,
+        client: &Client,
+        mut view: View,
+        index: u64,
+        begun: Instant,
+    ) -> Result<View, Failure> {
+        if view.has_fault || index == 0 || self.service.is_some() || figures::other_datacenters(&view.json).is_none() {
+            return Ok(view);
+        }
+        let report = wait::report(client, (index, index), self.timeout.0.saturating_sub(begun.elapsed())).await;
+        let report = report.context("Error asking the other datacenters")?;
+        view.has_fault = report["Complete"] != true;
+        view.text += &match view.has_fault {
+            true => format!("Not confirmed:\n{}{}", wait::open_proxies(&report), wait::unreported_datacenters(&report)),
+            false => "The other datacenters have confirmed it for the proxies that it concerns.\n".to_owned(),
+        };
+        view.json["Federation"] = report;
+        Ok(view)
     }
 }
 

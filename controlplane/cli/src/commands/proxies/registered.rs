@@ -13,8 +13,10 @@ pub(super) fn view(mut json: Value, only_lagging: bool) -> View {
     }
     let proxies = rows(&json["Proxies"]);
     let refusals: String = proxies.iter().filter_map(refusal).collect();
+    let scope = figures::other_datacenters(&json).map(|names| format!(" of this datacenter. Not counted: {names}"));
+    let [revision, in_force, total] = ["Revision", "InForce", "Total"].map(|key| &json[key]);
     let count =
-        format!("Revision {} is in force on {} of {} proxies.\n", json["Revision"], json["InForce"], json["Total"]);
+        format!("Revision {revision} is in force on {in_force} of {total} proxies{}.\n", scope.unwrap_or_default());
     let paragraphs = [table(proxies), refusals, count + &figures::incomplete(&json)];
     let text = paragraphs.into_iter().filter(|text| !text.is_empty()).collect::<Vec<_>>().join("\n");
     View { has_fault: proxies.iter().any(lags), json, text }

@@ -4,8 +4,10 @@ use std::os::unix::fs::OpenOptionsExt as _;
 
 use serde_json::{Value, json};
 
-use super::{DEFAULTS, datacenter, defaults, federation, names, ok, reachable, until, until_problem, weft};
-use crate::harness::{Cluster, Setup, clock_offset, run};
+use super::{
+    ACLS, DEFAULTS, SECOND, datacenter, defaults, federation, names, ok, reachable, until, until_problem, weft,
+};
+use crate::harness::{Cluster, Setup, clock_offset, run, until_ok};
 
 /// The setup of a datacenter with a join secret of its own, and with a join token unless that is empty.
 async fn with_token(cluster: &Cluster, number: u8, name: &str, token: &str) -> Setup {
@@ -106,6 +108,7 @@ async fn joining_destroys_no_entry_of_a_datacenter() {
     let refusal = weft(dc2, "datacenter join --import").await.unwrap_err();
     assert!(refusal.contains("service-defaults/both: the primary has another entry"), "{refusal}");
     assert_eq!(dc2.get(&format!("{DEFAULTS}/both")).await["Protocol"], "http");
+    assert_eq!(names(&dc1.get(DEFAULTS).await), ["both"]);
     assert_eq!(dc2.get("/v1/agent/connect/ca/leaf/web").await["ServiceURI"], before["ServiceURI"]);
 
     weft(dc2, "datacenter join --import --discard").await.unwrap();
@@ -122,6 +125,54 @@ async fn joining_destroys_no_entry_of_a_datacenter() {
     );
     weft(dc2, "datacenter set-aside --delete").await.unwrap();
     assert_eq!(ok(dc2, "GET", "/v1/weft/datacenters", &Value::Null).await["SetAside"], 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_is_planned_and_opens_nothing_unless_it_joins() {
+    let mut cluster = Cluster::start(131, 0);
+    cluster.add(datacenter(&cluster, 1, "dc1", ""));
+    cluster.add(datacenter(&cluster, 2, "dc2", ACLS));
+    let [dc1, dc2] = &mut cluster.servers[..] else { panic!("two servers") };
+    for server in [&*dc1, &*dc2] {
+        let set_default = async || weft(server, "operator policy set-default deny").await;
+        until_ok("the cluster has a leader", 30 * SECOND, set_default).await;
+    }
+    for command in ["intention create * *", "intention create web db"] {
+        weft(dc2, command).await.unwrap();
+    }
+    ok(dc2, "PUT", "/v1/config", &json!({ "Kind": "mesh", "AllowEnablingPermissiveMutualTLS": true })).await;
+    let rules = r#"operator = "write" mesh = "read" service_prefix "" { policy = "read" }"#;
+    ok(dc2, "PUT", "/v1/acl/policy", &json!({ "Name": "operator", "Rules": rules })).await;
+    let operator = ok(dc2, "PUT", "/v1/acl/token", &json!({ "Policies": [{ "Name": "operator" }] })).await;
+    dc2.terminate().await;
+    dc2.setup.more.extend(["--hcl", "primary_datacenter = \"dc1\""].map(str::to_owned));
+    dc2.restart();
+    until(dc2, "/v1/weft/datacenters", |overview| reachable(overview) == 1).await;
+
+    let revisions = dc1.get("/v1/weft/revisions").await;
+    let plan = weft(dc2, "datacenter join --import --dry-run").await.unwrap();
+    assert!(
+        plan.contains("Access: web -> db") && !plan.contains("Access: *") && plan.contains("would be refused"),
+        "{plan}"
+    );
+    let plan = weft(dc2, "datacenter join --import --import-global --discard --dry-run").await.unwrap();
+    assert!(plan.contains("Access: * -> *") && plan.contains("+ mesh/mesh"), "{plan}");
+    let refusal = weft(dc2, "datacenter join --import").await.unwrap_err();
+    assert!(
+        ["service-intentions/*", "mesh/mesh"].iter().all(|name| refusal.contains(&format!("{name}: it concerns all"))),
+        "{refusal}"
+    );
+    // This token may read all entries, and may not join.
+    let (address, token) = (format!("{}:8500", dc2.setup.address), operator["SecretID"].as_str().unwrap());
+    let denied = run(&["datacenter", "join", "--import", "--discard", "--http-addr", &address, "--token", token]).await;
+    assert!(denied.code == 1 && denied.stderr.contains("acl:write"), "{}", denied.stderr);
+    assert_eq!(dc1.get("/v1/weft/revisions").await, revisions);
+
+    let joined = weft(dc2, "datacenter join --import --discard").await.unwrap();
+    assert!(joined.contains("Access: web -> db") && joined.contains("is a secondary of dc1"), "{joined}");
+    let imported = &dc1.get("/v1/weft/revisions").await["Revisions"][0];
+    assert_eq!(imported["Objects"], json!([{ "Kind": "service-intentions", "Name": "db" }]));
+    assert_eq!(dc1.get("/v1/connect/intentions/check?source=anybody&destination=payments").await["Allowed"], false);
 }
 
 #[tokio::test(flavor = "multi_thread")]

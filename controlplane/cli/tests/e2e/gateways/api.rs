@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use weft_jwt::Signer;
 
 use super::{Authority, Client, Service, containing, mesh_root, until_healthy};
-use crate::harness::{Agent, Envoy, Identity, Parallelism, SECOND, Scratch, free_port, tcp, until_ok};
+use crate::harness::{Agent, Envoy, Http1, Identity, Parallelism, SECOND, Scratch, free_port, tcp, until, until_ok};
+use crate::revisions::{expect, newest};
 
 fn route(name: &str, hostnames: &[&str], rules: &Value) -> Value {
     json!({ "Kind": "http-route", "Name": name, "Parents": [{ "Name": "edge" }], "Hostnames": hostnames, "Rules": rules })
@@ -20,6 +21,54 @@ fn rule(kind: &str, path: &str, service: &str) -> Value {
 
 fn inline(name: &str, identity: &Identity) -> Value {
     json!({ "Kind": "inline-certificate", "Name": name, "Certificate": identity.chain, "PrivateKey": identity.key })
+}
+
+#[tokio::test]
+async fn the_rollback_of_deleted_routes_brings_their_traffic_back() {
+    let scratch = Scratch::new(Parallelism::Shared).await;
+    let agent = Agent::dev(&scratch).await;
+    let _services =
+        (Service::start(&scratch, &agent, "web", "http").await, Service::start(&scratch, &agent, "db", "tcp").await);
+    agent.write_config(&json!({ "Kind": "service-defaults", "Name": "absent", "Protocol": "http" })).await;
+    let [http, stream] = std::array::from_fn(|_| free_port());
+    let _gateway = Envoy::gateway(&scratch, &agent, "api", "edge", free_port(), &[]).await;
+    let listeners = json!([
+        { "Name": "http", "Port": http, "Protocol": "http" }, { "Name": "db", "Port": stream, "Protocol": "tcp" },
+    ]);
+    agent.write_config(&json!({ "Kind": "api-gateway", "Name": "edge", "Listeners": listeners })).await;
+    for (name, web, db) in [("old", "web", "db"), ("new", "absent", "absent-db")] {
+        agent.write_config(&route(name, &[], &json!([rule("prefix", "/", web)]))).await;
+        let services = json!([{ "Name": db }]);
+        agent
+            .write_config(
+                &json!({ "Kind": "tcp-route", "Name": name, "Parents": [{ "Name": "edge" }], "Services": services }),
+            )
+            .await;
+    }
+    for kind in ["http-route", "tcp-route"] {
+        let until_served = async |is_served: bool| {
+            let call = async || match kind {
+                "tcp-route" => tcp(stream).await.is_ok(),
+                _ => Http1::to(http).get("/").await.is_ok_and(|reply| reply.status == 200),
+            };
+            until(kind, 20 * SECOND, async || call().await == is_served).await;
+        };
+        until_served(true).await;
+        let (before, delete) = (newest(&agent).await, format!("config delete --kind {kind} --name old"));
+        expect(&agent, &delete, 0, &[]).await;
+        until_served(false).await;
+        expect(&agent, &format!("rollback {}", newest(&agent).await), 0, &["Rolled back"]).await;
+        until_served(true).await;
+        expect(&agent, &format!("history diff {before} now"), 0, &["No changes."]).await;
+
+        let entry = agent.get(&format!("/v1/config/{kind}/old")).await;
+        expect(&agent, &delete, 0, &[]).await;
+        let deletion = newest(&agent).await;
+        agent.write_config(&entry).await;
+        expect(&agent, &format!("history diff {before} now"), 0, &["~ CreateIndex: "]).await;
+        expect(&agent, &format!("rollback {deletion}"), 0, &["~ CreateIndex: "]).await;
+        until_served(true).await;
+    }
 }
 
 #[tokio::test]

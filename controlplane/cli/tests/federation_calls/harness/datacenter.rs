@@ -87,6 +87,13 @@ impl Datacenter {
         self.server.until_answered("PUT", path, &if body.is_null() { String::new() } else { body.to_string() }).await;
     }
 
+    /// Runs a command with the server of this datacenter, and returns its exit code and all that it has printed.
+    pub(crate) async fn weft(&self, command: &str) -> (i32, String) {
+        let address = format!("{}:8500", self.address);
+        let ended = run(&command.split(' ').chain(["--http-addr", &address]).collect::<Vec<_>>()).await;
+        (ended.code, ended.stdout + &ended.stderr)
+    }
+
     pub(crate) async fn write_config(&self, entry: &Value) {
         self.put("/v1/config", entry).await;
     }
@@ -190,6 +197,10 @@ impl Datacenter {
     pub(crate) fn kill(&mut self) {
         self.server.process.kill();
         self.proxies.iter_mut().for_each(|proxy| proxy.process.kill());
+    }
+
+    pub(crate) fn kill_server(&mut self) {
+        self.server.process.kill();
     }
 
     pub(crate) fn kill_proxy(&mut self, id: &str) {

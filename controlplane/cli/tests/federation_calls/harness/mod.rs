@@ -30,6 +30,7 @@ mod program;
 mod upstream;
 
 pub(crate) use background_calls::BackgroundCalls;
+pub(crate) use call::Line;
 pub(crate) use datacenter::{Datacenter, Federation, Sidecar};
 use ports::free_port;
 pub(crate) use scratch::{Parallelism, Scratch};

@@ -1,0 +1,220 @@
+//! The differences between two documents, with a line for each field. Different documents have at least one line.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use weft_model::config_entry::{ConfigEntry, Kind};
+
+use crate::output::plain;
+
+/// Fields that the agent computes, or that the heading of an object shows.
+const OMITTED: [&str; 4] = ["Kind", "Name", "CreateIndex", "ModifyIndex"];
+const OMITTED_IN_SOURCES: [&str; 7] =
+    ["Name", "Peer", "Precedence", "Type", "LegacyID", "LegacyCreateTime", "LegacyUpdateTime"];
+
+/// The paths of fields with their values as JSON.
+type Fields = Vec<(String, String)>;
+
+/// The lines for an object that has changed. `null` stands for an object that does not exist.
+pub(super) fn lines(before: &Value, after: &Value) -> Vec<String> {
+    let mut lines = differences(&fields(before, true), &fields(after, true));
+    if before.is_null() || after.is_null() {
+        return lines;
+    }
+    let kind = after["Kind"].as_str().and_then(Kind::parse);
+    let (was, is) = (&before["CreateIndex"], &after["CreateIndex"]);
+    if kind.is_some_and(Kind::is_ordered_by_age) && was != is {
+        lines.push(format!("~ CreateIndex: {was} -> {is} (of two routes, the older one wins)"));
+    }
+    if lines.is_empty() {
+        // The sources have another order, or have lost their IDs.
+        lines = differences(&fields(before, false), &fields(after, false));
+    }
+    if lines.is_empty() {
+        let field = if kind == Some(Kind::InlineCertificate) { "PrivateKey" } else { "a field" };
+        lines.push(format!("~ {field}: the value is hidden"));
+    }
+    lines
+}
+
+fn differences(before: &Fields, after: &Fields) -> Vec<String> {
+    let [old_values, new_values] = [before, after].map(|list| list.iter().cloned().collect::<BTreeMap<_, _>>());
+    let mut lines = Vec::new();
+    for (path, old) in before {
+        match new_values.get(path) {
+            None => lines.push(format!("- {path}: {old}")),
+            Some(new) if new != old => lines.push(format!("~ {path}: {old} -> {new}")),
+            Some(_) => {}
+        }
+    }
+    let added = after.iter().filter(|(path, _)| !old_values.contains_key(path));
+    lines.extend(added.map(|(path, new)| format!("+ {path}: {new}")));
+    lines
+}
+
+/// The fields of a document. With `names_sources`, a new source of intentions does not move the others.
+fn fields(document: &Value, names_sources: bool) -> Fields {
+    let (defaults, mut found) = (defaults(document), Vec::new());
+    for (name, value) in
+        document.as_object().into_iter().flatten().filter(|(name, _)| !OMITTED.contains(&name.as_str()))
+    {
+        match value.as_array().filter(|_| names_sources && name == "Sources") {
+            Some(sources) => sources.iter().enumerate().for_each(|(at, source)| {
+                let peer = source["Peer"].as_str().map(|peer| format!("{peer}/")).unwrap_or_default();
+                let path = format!("Sources[{peer}{}]", plain(&source["Name"]));
+                let mut source = source.clone();
+                retain(&mut source, |name| !OMITTED_IN_SOURCES.contains(&name));
+                item(&path, &source, defaults[name].get(at), &mut found);
+            }),
+            None => collect(&join("", name), value, defaults.get(name), &mut found),
+        }
+    }
+    found
+}
+
+/// The entry as the agent would return it without its empty values. So an empty value that is there too has no meaning,
+/// unlike a subset without a filter, or a header that is set to the empty text. `null` for other documents.
+fn defaults(document: &Value) -> Value {
+    let mut written = without_empty(document);
+    retain(&mut written, |name| !["CreateIndex", "ModifyIndex"].contains(&name));
+    for source in written.get_mut("Sources").and_then(Value::as_array_mut).into_iter().flatten() {
+        retain(source, |name| !name.starts_with("Legacy"));
+    }
+    let entry = ConfigEntry::decode(written).ok();
+    entry.and_then(|entry| entry.serialize_document(serde_json::value::Serializer).ok()).unwrap_or_default()
+}
+
+fn without_empty(value: &Value) -> Value {
+    match value {
+        Value::Object(fields) => {
+            let fields = fields.iter().map(|(name, field)| (name.clone(), without_empty(field)));
+            Value::Object(fields.filter(|(_, field)| !is_empty(field)).collect())
+        }
+        Value::Array(items) => items.iter().map(without_empty).collect(),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => value.clone(),
+    }
+}
+
+fn is_empty(value: &Value) -> bool {
+    value.is_null() || [json!(""), json!({}), json!([])].contains(value)
+}
+
+fn retain(object: &mut Value, keeps: impl Fn(&str) -> bool) {
+    if let Some(fields) = object.as_object_mut() {
+        fields.retain(|name, _| keeps(name));
+    }
+}
+
+/// Collects the fields below a path, without the empty ones that equal their default.
+fn collect(path: &str, value: &Value, default: Option<&Value>, found: &mut Fields) {
+    if is_empty(value) {
+        found.extend((default != Some(value)).then(|| (path.to_owned(), value.to_string())));
+    } else if let Some(fields) = value.as_object() {
+        for (name, field) in fields {
+            collect(&join(path, name), field, default.and_then(|default| default.get(name)), found);
+        }
+    } else if let Some(items) = value.as_array().filter(|items| items.iter().all(Value::is_object)) {
+        for (at, one) in items.iter().enumerate() {
+            item(&format!("{path}[{at}]"), one, default.and_then(|default| default.get(at)), found);
+        }
+    } else {
+        found.push((path.to_owned(), value.to_string()));
+    }
+}
+
+/// Collects the fields of an item of a list. An item without fields counts too: such a route takes all requests.
+fn item(path: &str, value: &Value, default: Option<&Value>, found: &mut Fields) {
+    let count = found.len();
+    collect(path, value, default, found);
+    if found.len() == count {
+        found.push((path.to_owned(), "{}".to_owned()));
+    }
+}
+
+/// The path of a field. A name that could be read as a path is quoted.
+fn join(path: &str, name: &str) -> String {
+    match (path, name.is_empty() || name.contains(['.', '[', ']', '"'])) {
+        (_, true) => format!("{path}[{}]", json!(name)),
+        ("", false) => name.to_owned(),
+        (_, false) => format!("{path}.{name}"),
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::sample::select;
+
+    use super::*;
+
+    /// A document as the agent returns it.
+    fn stored(document: Value) -> Value {
+        let entry = ConfigEntry::decode(document).unwrap();
+        let mut stored = entry.serialize_document(serde_json::value::Serializer).unwrap();
+        stored["Kind"] = entry.kind().as_str().into();
+        stored
+    }
+
+    fn entry(kind: &str, mut fields: Value) -> Value {
+        (fields["Kind"], fields["Name"]) =
+            (kind.into(), if kind == "proxy-defaults" { "global" } else { "web" }.into());
+        stored(fields)
+    }
+
+    #[test]
+    fn empty_values_are_shown_if_they_have_a_meaning() {
+        let admin = json!({ "Match": { "HTTP": { "PathPrefix": "/admin" } } });
+        let cleared = json!({ "Destination": { "RequestHeaders": { "Set": { "authorization": "" } } } });
+        for (kind, before, after, line) in [
+            ("service-resolver", json!({}), json!({ "Subsets": { "all": {} } }), "+ Subsets.all"),
+            ("service-router", json!({ "Routes": [admin] }), json!({ "Routes": [{}, admin] }), "+ Routes[0]: {}"),
+            ("service-router", json!({ "Routes": [{}] }), json!({ "Routes": [cleared] }), "Set.authorization: \"\""),
+        ] {
+            let after = entry(kind, after);
+            for shown in [lines(&entry(kind, before), &after), lines(&Value::Null, &after)] {
+                assert!(shown.iter().any(|one| one.contains(line)), "{line}: {shown:?}");
+            }
+        }
+        let defaults = entry("service-defaults", json!({ "Protocol": "http" }));
+        assert_eq!(lines(&Value::Null, &defaults), ["+ Protocol: \"http\""]);
+        let hidden =
+            json!({ "Kind": "inline-certificate", "Name": "shop", "Certificate": "c", "PrivateKey": "hidden" });
+        assert_eq!(lines(&hidden, &hidden), ["~ PrivateKey: the value is hidden"]);
+    }
+
+    proptest! {
+        #[test]
+        fn different_entries_have_a_line_that_names_a_field((before, after) in pair()) {
+            let shown = lines(&before, &after);
+            prop_assert!(!shown.is_empty());
+            prop_assert_eq!(shown[0].ends_with("is hidden"), before == after, "{:?}", shown);
+        }
+    }
+
+    /// Two entries of one kind, which mostly differ in empty values.
+    fn pair() -> impl Strategy<Value = (Value, Value)> {
+        let list = |items: Value| prop::collection::vec(select(items.as_array().unwrap().clone()), 0..3);
+        let map = |values: BoxedStrategy<Value>| {
+            prop::collection::btree_map(select(&["a", "b", "a.b", ""][..]), values, 0..3).prop_map(|map| json!(map))
+        };
+        let leaves = select(vec![json!(null), json!(""), json!({}), json!([]), json!([{}]), json!(1), json!("1")]);
+        let free = leaves.prop_recursive(2, 6, 2, move |inner| map(inner.boxed()));
+        let headers = |set: Value| json!({ "Destination": { "RequestHeaders": { "Set": set } } });
+        let routes = json!([{}, { "Match": {} }, { "Match": { "HTTP": {} } }, { "Destination": {} },
+            headers(json!({ "a": "" })), headers(json!({ "b": "" }))]);
+        let sources = json!([{ "Name": "a", "Action": "allow" }, { "Name": "b", "Action": "allow" },
+            { "Name": "a", "Peer": "b", "Action": "allow" }, { "Name": "b/a", "Action": "allow" },
+            { "Name": "a", "Permissions": [{ "Action": "allow" }] },
+            { "Name": "a", "Permissions": [{ "Action": "allow", "HTTP": {} }] }]);
+        let subsets = select(vec![json!({}), json!({ "OnlyPassing": true })]);
+        let kinds = vec![
+            map(free.boxed()).prop_map(|config| entry("proxy-defaults", json!({ "Config": config }))).boxed(),
+            map(Just(json!("")).boxed()).prop_map(|meta| entry("service-defaults", json!({ "Meta": meta }))).boxed(),
+            map(subsets.boxed()).prop_map(|subsets| entry("service-resolver", json!({ "Subsets": subsets }))).boxed(),
+            list(routes).prop_map(|routes| entry("service-router", json!({ "Routes": routes }))).boxed(),
+            list(sources).prop_map(|sources| entry("service-intentions", json!({ "Sources": sources }))).boxed(),
+        ];
+        select(kinds).prop_flat_map(|kind| (kind.clone(), kind))
+    }
+}

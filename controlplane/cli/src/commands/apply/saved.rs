@@ -1,0 +1,170 @@
+//! A plan that somebody has reviewed, and whether its write would still do no more than the plan has shown.
+
+use std::io::Write as _;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::transaction::Step;
+use crate::failure::{Context, Failure};
+use crate::figures::{caller, rows};
+use crate::input;
+use crate::output::{self, plain};
+
+/// The fields of a plan that are no effects on calls. All others are reviewed, also those that a later server adds.
+const NOT_EFFECTS: [&str; 4] = ["Index", "Changes", "Proxies", "Marked"];
+
+/// The content of the file of `--out`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+pub(super) struct SavedPlan {
+    /// The steps that change something, each on the condition that its entry is as in the plan.
+    pub(super) steps: Vec<Step>,
+    /// The other entries of the files, for `--wait`.
+    pub(super) unchanged: Vec<Step>,
+    /// The mark of `--prune`.
+    pub(super) pruned_mark: Option<String>,
+    pub(super) note: Option<String>,
+    /// The log index of the state on which the plan was made.
+    pub(super) index: Option<u64>,
+    /// The [`effects`] that the plan has shown; `None` in the file of an earlier version, which has only the steps.
+    pub(super) effects: Option<Vec<Effect>>,
+}
+
+/// A line of a plan about what its write does to calls.
+#[derive(PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+pub(super) struct Effect {
+    /// The field of the plan, such as `Access`.
+    field: String,
+    value: Value,
+}
+
+/// The changes of access and the warnings of a plan.
+pub(super) fn effects(plan: &Value) -> Vec<Effect> {
+    let effect = |field: &str, value: &Value| Effect { field: field.to_owned(), value: value.clone() };
+    let mut effects = Vec::new();
+    for (field, value) in
+        plan.as_object().into_iter().flatten().filter(|(field, _)| !NOT_EFFECTS.contains(&field.as_str()))
+    {
+        let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+        effects.extend(
+            values.iter().filter(|value| !value.is_null() && **value != false).map(|value| effect(field, value)),
+        );
+    }
+    let notices = rows(&plan["Proxies"]["Services"]).iter().flat_map(|service| rows(&service["Notices"]));
+    effects.extend(notices.map(|notice| effect("Notices", notice)));
+    effects
+}
+
+impl SavedPlan {
+    pub(super) fn read(file: &str) -> Result<Self, Failure> {
+        let hint = format!("{file} is no plan of --out; config entries need -f");
+        let text = input::text(file).context(&hint)?;
+        let plan = match text.trim_start().starts_with('[') {
+            true => Self { steps: serde_json::from_str(&text).context(&hint)?, ..Self::default() },
+            false => serde_json::from_str(&text).context(&hint)?,
+        };
+        let is_whole = plan.steps.iter().chain(&plan.unchanged).all(|step| step.config.is_object());
+        if is_whole { Ok(plan) } else { Err(Failure::new(hint)) }
+    }
+
+    /// Only the user can read the file, because an entry can contain a private key.
+    pub(super) fn save(&self, file: &str) -> std::io::Result<()> {
+        let folder = std::path::Path::new(file).parent().filter(|folder| !folder.as_os_str().is_empty());
+        let mut draft = tempfile::NamedTempFile::new_in(folder.unwrap_or_else(|| ".".as_ref()))?;
+        writeln!(draft, "{}", output::json_text(&json!(self), "  "))?;
+        draft.persist(file).map(drop).map_err(|error| error.error)
+    }
+
+    /// Whether the plan has omitted changes of access. These cannot be compared, so no policy may change after it.
+    pub(super) fn is_truncated(&self) -> bool {
+        self.effects.iter().flatten().any(|effect| effect.field == "HasMoreAccess")
+    }
+
+    /// The effects in the current `plan` of the steps that nobody has reviewed.
+    pub(super) fn unreviewed(&self, plan: &Value) -> Vec<String> {
+        let is_reviewed = |effect: &Effect| match &self.effects {
+            Some(reviewed) => reviewed.contains(effect),
+            None => {
+                effect.field == "Notices" || (effect.field == "Access" && opens_only_as_written(&effect.value, plan))
+            }
+        };
+        effects(plan).iter().filter(|effect| !is_reviewed(effect)).map(Effect::describe).collect()
+    }
+}
+
+/// Whether a change of access allows no more calls, or is an intention with the action `allow` that the plan adds.
+fn opens_only_as_written(access: &Value, plan: &Value) -> bool {
+    let is_allowed_by = |entry: &Value| {
+        let is_caller =
+            |source: &&Value| source["Name"] == access["From"] && plain(&source["Peer"]) == plain(&access["Peer"]);
+        rows(&entry["Sources"]).iter().find(is_caller).is_some_and(|source| source["Action"] == "allow")
+    };
+    let adds_allow = |change: &Value| {
+        change["Kind"] == "service-intentions"
+            && change["Name"] == access["To"]
+            && is_allowed_by(&change["After"])
+            && !is_allowed_by(&change["Before"])
+    };
+    let only_refuses =
+        access["NewlyRefused"].is_string() && access["NewlyAllowed"].is_null() && access["Unknown"].is_null();
+    only_refuses || rows(&plan["Changes"]).iter().any(adds_allow)
+}
+
+impl Effect {
+    fn describe(&self) -> String {
+        let Self { field, value } = self;
+        match field.as_str() {
+            "Access" => format!("the access {} -> {} is: {}", caller(value), plain(&value["To"]), plain(&value["Is"])),
+            "HasMoreAccess" => "more pairs of services change than a plan shows".to_owned(),
+            _ => format!("the warning {value}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn access(from: &str, allowed: Option<&str>, refused: Option<&str>) -> Value {
+        json!({ "From": from, "To": "db", "Was": "", "Is": "everything", "NewlyAllowed": allowed, "NewlyRefused": refused })
+    }
+
+    #[test]
+    fn every_line_of_a_plan_has_to_be_reviewed() {
+        let shown = json!({ "Index": 4, "Access": [access("web", Some("any"), None)], "HasMoreAccess": false,
+            "Proxies": { "Changed": 1, "Services": [{ "Notices": ["known"] }] } });
+        let saved = SavedPlan { effects: Some(effects(&shown)), ..SavedPlan::default() };
+        for (field, value, count) in [
+            ("Index", json!(9), 0),
+            ("Access", json!([]), 0),
+            ("Proxies", json!({ "Changed": 7, "Services": [{ "Notices": ["known"] }] }), 0),
+            ("Proxies", json!({ "Services": [{ "Notices": ["new"] }] }), 1),
+            ("Access", json!([access("web", Some("any"), None), access("*", Some("any"), None)]), 1),
+            ("Access", json!([access("cron", None, Some("any"))]), 1),
+            ("HasMoreAccess", json!(true), 1),
+            ("OfALaterServer", json!(["db is open"]), 1),
+        ] {
+            let mut plan = shown.clone();
+            plan[field] = value;
+            assert_eq!(saved.unreviewed(&plan).len(), count, "{plan}");
+        }
+    }
+
+    #[test]
+    fn a_plan_of_an_earlier_version_may_open_only_what_its_entries_say() {
+        let after = json!({ "Sources": [{ "Name": "web", "Action": "allow" }] });
+        let changes = json!([{ "Kind": "service-intentions", "Name": "db", "Before": null, "After": after }]);
+        for (row, count) in [
+            (access("web", Some("any"), None), 0),
+            (access("cron", None, Some("any")), 0),
+            (access("*", Some("any"), None), 1),
+            (access("cron", Some("GET /"), Some("PUT /")), 1),
+            (access("cron", None, None), 1),
+        ] {
+            let plan = json!({ "Changes": changes, "Access": [row] });
+            assert_eq!(SavedPlan::default().unreviewed(&plan).len(), count, "{plan}");
+        }
+    }
+}

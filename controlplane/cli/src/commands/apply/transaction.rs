@@ -1,0 +1,71 @@
+//! The transaction that writes config entries: its dry run, its commit, and its errors.
+
+use std::collections::BTreeMap;
+
+use http::StatusCode;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::changes;
+use crate::client::{Client, ClientError, Request};
+use crate::failure::Failure;
+use crate::figures::rows;
+use crate::output::{plain, printable};
+
+/// An operation of a transaction, with the `kind/name` of its entry.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+pub(crate) struct Step {
+    pub(crate) object: String,
+    pub(crate) config: Value,
+}
+
+/// The request for a transaction of these steps.
+pub(crate) fn request<'a>(client: &'a Client, steps: &[Step]) -> Request<'a> {
+    client.put("/v1/txn").json(steps.iter().map(|step| json!({ "Config": step.config })).collect())
+}
+
+/// The steps that change something, each on the condition that its entry is still as in the plan; and the other steps.
+pub(super) fn planned(steps: &[Step], plan: &Value) -> (Vec<Step>, Vec<Step>) {
+    let changes: BTreeMap<_, _> =
+        rows(&plan["Changes"]).iter().map(|change| (changes::object(change), change)).collect();
+    let (mut changing, unchanged): (Vec<_>, _) =
+        steps.iter().cloned().partition(|step| changes.contains_key(&step.object));
+    for step in &mut changing {
+        let change = changes[&step.object];
+        step.config["Verb"] = if change["After"].is_null() { "delete-cas" } else { "cas" }.into();
+        step.config["Index"] = change["ModifyIndex"].clone();
+    }
+    (changing, unchanged)
+}
+
+/// The reasons for which a transaction has failed, each with the position of its step. A condition follows the steps.
+pub(crate) fn errors(error: &ClientError) -> Vec<(usize, String)> {
+    let ClientError::Status { status: StatusCode::CONFLICT, text, .. } = error else { return Vec::new() };
+    let outcome: Value = serde_json::from_str(text).unwrap_or_default();
+    let reason = |error: &Value| {
+        let position = error["OpIndex"].as_u64().and_then(|at| usize::try_from(at).ok()).unwrap_or(usize::MAX);
+        let what = plain(&error["What"]).split_whitespace().collect::<Vec<_>>().join(" ");
+        let is_stale = what.ends_with("index is stale");
+        (position, if is_stale { "the entry has changed since the plan was made".to_owned() } else { what })
+    };
+    rows(&outcome["Errors"]).iter().map(reason).collect()
+}
+
+/// The error for a transaction that has failed, with the entry of each operation that was refused.
+pub(crate) fn refused(error: &ClientError, steps: &[Step]) -> Failure {
+    let line = |(position, what): (usize, String)| match steps.get(position) {
+        Some(step) => format!("{}: {what}", step.object),
+        None => format!("{what}, at which the plan was made"),
+    };
+    match errors(error) {
+        errors if errors.is_empty() => Failure::new(format!("Error applying the config entries: {error}")),
+        errors => nothing_written(errors.into_iter().map(line)),
+    }
+}
+
+/// The error that lists why nothing was written.
+pub(super) fn nothing_written(reasons: impl IntoIterator<Item = String>) -> Failure {
+    let lines: String = reasons.into_iter().map(|reason| format!("\n  {}", printable(&reason))).collect();
+    Failure::new(format!("Nothing was written:{lines}"))
+}

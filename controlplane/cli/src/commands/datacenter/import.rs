@@ -1,0 +1,135 @@
+//! The import of a joining datacenter's config entries into its primary, as one transaction.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use weft_model::config_entry::{KINDS, Kind};
+use weft_model::names::WILDCARD;
+
+use crate::changes::object;
+use crate::client::{Client, encode_segment};
+use crate::commands::apply::transaction::{self, Step, refused};
+use crate::failure::{Context, Failure};
+use crate::figures::rows;
+use crate::output::plain;
+
+/// The kinds of which a federation has one entry for all its services.
+const GLOBAL_KINDS: [Kind; 3] = [Kind::ProxyDefaults, Kind::Mesh, Kind::ExportedServices];
+
+/// What an import would write.
+pub(super) struct Import {
+    /// Each step creates an entry.
+    steps: Vec<Step>,
+    /// The plan of the primary for the steps; `null` without steps.
+    pub(super) plan: Value,
+    /// The other entries that the primary lacks, each with the reason.
+    pub(super) left: Vec<String>,
+}
+
+/// The config entries of all kinds. Each has a `Name`, which the API omits for the kind `mesh`.
+pub(super) async fn config_entries(client: &Client) -> Result<Vec<Value>, Failure> {
+    let mut all = Vec::new();
+    for kind in KINDS {
+        let listed = client.get(format!("/v1/config/{}", kind.name)).fetch().await;
+        let listed = listed.context(format!("Error listing config entries for kind {:?}", kind.name))?;
+        all.extend(rows(&listed).iter().cloned().map(named));
+    }
+    Ok(all)
+}
+
+impl Import {
+    /// Plans the import of the entries that the primary lacks. Those for all services need `with_global`.
+    pub(super) async fn plan(primary: &Client, entries: &[Value], with_global: bool) -> Result<Self, Failure> {
+        let (mut steps, mut left) = (Vec::new(), Vec::new());
+        for entry in entries {
+            let path = format!("/v1/config/{}/{}", plain(&entry["Kind"]), encode_segment(&plain(&entry["Name"])));
+            let there = primary.get(path).fetch_optional().await.context("Error reading from the primary")?;
+            let reason = match there.map(|there| writable(&named(there))) {
+                Some(there) if there == writable(entry) => continue,
+                Some(_) => "the primary has another entry with this name",
+                None if is_global(entry) && !with_global => {
+                    "it concerns all services of all datacenters, and needs --import-global"
+                }
+                None if entry["PrivateKey"] == "hidden" => "the API does not return its private key",
+                None => {
+                    let config = json!({ "Verb": "cas", "Index": 0, "Entry": writable(entry) });
+                    steps.push(Step { object: object(entry), config });
+                    continue;
+                }
+            };
+            left.push(format!("{}: {reason}", object(entry)));
+        }
+        // An entry may need one that is left out. Each round removes at least one step.
+        while !steps.is_empty() {
+            let error = match transaction::request(primary, &steps).param("dry-run", "").fetch().await {
+                Ok(plan) => return Ok(Self { steps, plan, left }),
+                Err(error) => error,
+            };
+            let reasons: BTreeMap<_, _> =
+                transaction::errors(&error).into_iter().filter(|(at, _)| *at < steps.len()).collect();
+            if reasons.is_empty() {
+                return Err(Failure::new(format!("Not joined, because the primary refuses the import: {error}")));
+            }
+            left.extend(reasons.into_iter().rev().map(|(at, reason)| format!("{}: {reason}", steps.remove(at).object)));
+        }
+        Ok(Self { steps, plan: Value::Null, left })
+    }
+
+    /// The entries that the import creates.
+    pub(super) fn objects(&self) -> impl Iterator<Item = &str> {
+        self.steps.iter().map(|step| step.object.as_str())
+    }
+
+    /// Writes all steps or none. Returns the revision; `None` without steps.
+    pub(super) async fn commit(&self, primary: &Client) -> Result<Option<u64>, Failure> {
+        if self.steps.is_empty() {
+            return Ok(None);
+        }
+        let written = transaction::request(primary, &self.steps).fetch().await;
+        let written = written.map_err(|error| refused(&error, &self.steps)).context("Not joined")?;
+        Ok(written["Results"][0]["Config"]["ModifyIndex"].as_u64())
+    }
+
+    /// Deletes the entries that [`Import::commit`] has created.
+    pub(super) async fn undo(&self, primary: &Client, revision: u64) -> Result<(), Failure> {
+        let invariants = self.objects().filter_map(|object| object.strip_prefix("invariant/"));
+        let request = primary.put(format!("/v1/weft/rollback/{revision}"));
+        let request = invariants.fold(request, |request, name| request.param("override", name));
+        request.send().await.map(drop).map_err(Failure::new)
+    }
+}
+
+/// Whether the routes of a kind have another order by age than by name. Imported routes have the same age, so their names
+/// decide.
+pub(super) fn reorders_routes(entries: &[Value]) -> bool {
+    let has_age = |entry: &Value| entry["Kind"].as_str().and_then(Kind::parse).is_some_and(Kind::is_ordered_by_age);
+    entries.windows(2).any(|pair| {
+        has_age(&pair[0])
+            && pair[0]["Kind"] == pair[1]["Kind"]
+            && pair[0]["CreateIndex"].as_u64() > pair[1]["CreateIndex"].as_u64()
+    })
+}
+
+fn is_global(entry: &Value) -> bool {
+    entry["Name"] == WILDCARD || GLOBAL_KINDS.iter().any(|kind| entry["Kind"] == kind.as_str())
+}
+
+fn named(mut entry: Value) -> Value {
+    if entry.is_object() && entry["Name"].is_null() {
+        entry["Name"] = entry["Kind"].clone();
+    }
+    entry
+}
+
+/// A config entry without the fields that servers set, which a write would refuse.
+fn writable(entry: &Value) -> Value {
+    let (mut entry, is_mesh) = (entry.clone(), entry["Kind"] == Kind::Mesh.as_str());
+    if let Some(fields) = entry.as_object_mut() {
+        fields.retain(|key, _| {
+            !(matches!(key.as_str(), "CreateIndex" | "ModifyIndex" | "Status") || (is_mesh && key == "Name"))
+        });
+    }
+    let sources = entry.get_mut("Sources").and_then(Value::as_array_mut).into_iter().flatten();
+    sources.filter_map(Value::as_object_mut).for_each(|source| source.retain(|key, _| !key.starts_with("Legacy")));
+    entry
+}
