@@ -189,6 +189,19 @@ fn refusal(
     text.chars().map(|one| if one.is_control() { one.escape_default().to_string() } else { one.to_string() }).collect()
 }
 
+/// The name of each invariant for which a write from one state to the other would be refused, with the error text.
+pub(crate) fn refusals(
+    (before, after): (&State, &State),
+    default: DefaultPolicy,
+    allows: &dyn Fn(&Permission) -> bool,
+) -> Vec<(String, String)> {
+    let named = |breach: Breach| {
+        let error = refuse((before, after), std::slice::from_ref(&breach), &[], allows).err()?;
+        Some((breach.invariant, error.to_string()))
+    };
+    prove::breaches(before, after, default).into_iter().filter_map(named).collect()
+}
+
 /// Whether a token may read all intentions that the proof of an assertion depends on.
 pub(crate) fn may_prove(view: &StateView<'_>, assertion: Assertion<'_>, allows: &dyn Fn(&Permission) -> bool) -> bool {
     let reads = |service: &str| allows(&Permission::Intention(service.to_owned(), AccessLevel::Read));
@@ -196,7 +209,8 @@ pub(crate) fn may_prove(view: &StateView<'_>, assertion: Assertion<'_>, allows: 
         let entries = view.config_entries(Kind::ServiceIntentions);
         entries.iter().map(|entry| entry.value.name()).chain([WILDCARD]).all(reads)
     };
-    reads(assertion.calls.to.as_str()) && (assertion.mode != AssertionMode::NeverThrough || reads_all())
+    prove::services_of(view, assertion.calls).iter().all(|service| reads(service.as_str()))
+        && (assertion.mode != AssertionMode::NeverThrough || reads_all())
 }
 
 impl Call {

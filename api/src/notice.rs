@@ -5,13 +5,16 @@
 //! Command ─subjects─> Written ─(applied)─> review ─> Notices of the request ─> X-Weft-Notice, one line each
 //! ```
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::iter::once;
 
 use parking_lot::Mutex;
+use weft_mesh::prove::unknown_names;
 use weft_mesh::{Notice, Written, review};
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::{Service, ServiceKind};
+use weft_model::config_entry::{Invariant, Kind};
 use weft_model::txn::{CatalogVerb, ConfigOp, TxnOp};
 use weft_model::{Command, NodeName, Reply, ServiceName};
 use weft_state::StateView;
@@ -120,6 +123,13 @@ impl Notices {
         };
         let view = StateView::new(&state);
         self.0.lock().extend(written.iter().flat_map(|written| review(&call.host.mesh, &view, written, &may_see)));
+        for written in written {
+            let Written::Entry { kind: kind @ Kind::Invariant, name } = written else { continue };
+            let entry = view.config_entry(*kind, name);
+            let assertions = entry.iter().filter_map(|entry| entry.value.document()).flat_map(Invariant::assertions);
+            let unknown: BTreeSet<_> = assertions.flat_map(|one| unknown_names(&view, one.calls, &may_see)).collect();
+            self.0.lock().extend(unknown);
+        }
     }
 
     /// Adds a notice that [`Notices::review`] cannot find, for example about a setting that was dropped before the

@@ -11,8 +11,9 @@ pub(super) const ROUTES: &[Route] = &[
         .of_datacenter()
         .access(Access::IntentionRead)
         .params(&[
-            param("from", Form::Required, "The calling service."),
+            param("from", Form::Required, "The calling service or gateway; `peer/service` for a service of a peer."),
             param("to", Form::Required, "The called service."),
+            param("port", Form::Text, "The name of the called port; by default that of the caller's upstream."),
             param("method", Form::Text, "The method of an HTTP request; by default GET."),
             param("path", Form::Text, "The path of an HTTP request, which can have a query; by default `/`."),
             param("header", Form::Texts, "A header of an HTTP request, as `name:value`; repeat for several headers."),

@@ -6,12 +6,13 @@ use http::Method;
 use http::header::{HeaderName, HeaderValue};
 use serde_json::{Value, json};
 use weft_mesh::Mesh;
-use weft_mesh::explain::{Action, Decision, Explanation, Leg, Route};
+use weft_mesh::explain::{Action, Decision, Explanation, Leg, Obstacle, Question, Route, answer};
 use weft_mesh::request::Request;
 use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::names::WILDCARD;
 use weft_state::StateView;
+use weft_state::history::Revision;
 
 use crate::access::{self, AclFilter};
 use crate::answer::{Answer, Outcome};
@@ -20,30 +21,39 @@ use crate::error::ApiError;
 use crate::query::hex;
 use crate::v1::connect::{required, service};
 use crate::v1::{provenance, revisions};
-use crate::wire::explain::{ExplanationRow, LegRow, RouteRow, RuleRow, TargetRow, UpstreamRow};
+use crate::wire::explain::{ExplanationRow, LegRow, RouteRow, Routed, RuleRow, TargetRow, UpstreamRow};
 
 /// The maximum number of names in the path of a claim.
 const CLAIM_LEVELS_MAX: usize = 16;
 
 /// Explains one HTTP request, or without one all calls from one service to another.
 pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> Outcome {
-    let (from, to) = (named(call, "from")?, named(call, "to")?);
+    let ((peer, from), to) = (caller(call, view)?, named(call, "to")?);
     call.require(view.state(), &intentions(&to))?;
     let request = request(call)?;
-    let explanation = weft_mesh::explain::explain(&call.host.mesh, view, &from, &to, request.as_ref());
+    let question = Question { from: &from, peer, to: &to, port: call.query.get("port"), request: request.as_ref() };
+    let explanation = answer(&call.host.mesh, view, question);
     let (reader, decision) = (Reader(call.acl_filter(view.state())?), explanation.decision.clone());
-    let mut row = reader.explanation(explanation, &from, &to);
+    let mut row = reader.explanation(explanation, question);
     let decision = decision.filter(|decision| reader.0.allows(&intentions(&decision.service)));
-    if let Some(decision) = &decision
-        && let Some((subject, revision)) = provenance::last_change(view.state(), decision)
-        && reader.0.allows(&revisions::permission(&subject, AccessLevel::Read))
-    {
-        row.revision = Some(revisions::row(&reader.0, revision));
-        let former = view.state().as_of(revision.index - 1).and_then(|past| {
+    if let Some(decision) = decision.as_ref().filter(|_| peer.is_empty()) {
+        let decided_before = |revision: &Revision| {
             // The shared cache must not get values of a former state.
-            let mesh = Mesh::new(call.host.mesh.scope().clone());
-            weft_mesh::explain::explain(&mesh, &StateView::new(&past), &from, &to, request.as_ref()).decision
-        });
+            let (past, mesh) = (view.state().as_of(revision.index - 1)?, Mesh::new(call.host.mesh.scope().clone()));
+            answer(&mesh, &StateView::new(&past), question).decision
+        };
+        let readable = |(subject, revision)| {
+            reader.0.allows(&revisions::permission(&subject, AccessLevel::Read)).then_some(revision)
+        };
+        let of_rule = provenance::last_change(view.state(), decision).and_then(readable);
+        let is_detour =
+            |revision: &Revision| decided_before(revision).is_none_or(|one| one.service != decision.service);
+        let of_route = provenance::route_changes(view.state(), &to, decision).find(|(_, revision)| is_detour(revision));
+        let of_route = of_route.and_then(readable);
+        let row_of = |revision| revisions::row(&reader.0, revision);
+        row.revision = of_rule.map(row_of);
+        row.routed = of_route.map(|revision| Routed { service: decision.service.clone(), revision: row_of(revision) });
+        let former = of_rule.into_iter().chain(of_route).max_by_key(|revision| revision.index).and_then(decided_before);
         row.before = former.filter(|former| former != decision).map(|former| reader.decision(former));
     }
     // Proxies enforce the current intentions, not former ones.
@@ -61,6 +71,16 @@ fn intentions(service: &ServiceName) -> Permission {
 
 fn invalid(parameter: &str, text: &str, reason: &str) -> ApiError {
     ApiError::bad_request(format!("{parameter} {text:?} is invalid: {reason}"))
+}
+
+/// The peer and the name of the caller. A service of a peer is `PEER/SERVICE`, as in the header `x-weft-rule`.
+fn caller<'a>(call: &'a Call, view: &StateView<'_>) -> Result<(&'a str, ServiceName), ApiError> {
+    match call.query.text("from").split_once('/') {
+        Some((peer, name)) if view.peering(peer).is_some() && !name.is_empty() && !name.contains(['/', '*']) => {
+            Ok((peer, name.into()))
+        }
+        Some(_) | None => Ok(("", named(call, "from")?)),
+    }
 }
 
 /// The service in a required query parameter.
@@ -157,21 +177,30 @@ impl Reader<'_> {
         self.0.shows(&access::service(service.as_str(), AccessLevel::Read))
     }
 
-    fn explanation(&self, explanation: Explanation, from: &ServiceName, to: &ServiceName) -> ExplanationRow {
-        let Explanation { decision, rules, upstream, routes } = explanation;
+    fn explanation(&self, explanation: Explanation, question: Question<'_>) -> ExplanationRow {
+        let Explanation { decision, obstacle, rules, upstream, routes } = explanation;
+        let Question { from, peer, to, .. } = question;
+        let obstacle = obstacle.map(|Obstacle { service, text, is_certain }| match self.may_read(&service) {
+            true => (is_certain, text),
+            false => (is_certain, "the reason is a setting of a service that the token may not read".to_owned()),
+        });
+        let text_if = |wanted| obstacle.clone().filter(|(is_certain, _)| *is_certain == wanted).map(|(_, text)| text);
         let upstream = UpstreamRow { sidecars: upstream.sidecars, configured: upstream.configured };
         let (routes, fault) = match routes {
-            _ if !self.may_read(to) => (None, String::new()),
+            _ if !self.may_read(to) || !peer.is_empty() => (None, String::new()),
             Ok(routes) => (Some(routes.into_iter().map(|route| self.route(route)).collect()), String::new()),
             Err(fault) => (None, self.fault(fault)),
         };
         ExplanationRow {
             decision: decision.map(|decision| self.decision(decision)),
+            fails: text_if(true),
+            unknown: text_if(false),
             rules: rules.into_iter().map(RuleRow::from).collect(),
-            upstream: self.may_read(from).then_some(upstream),
+            upstream: (self.may_read(from) && peer.is_empty()).then_some(upstream),
             routes,
             fault,
             revision: None,
+            routed: None,
             before: None,
             in_force: None,
         }

@@ -6,6 +6,7 @@ use http::StatusCode;
 use serde::Serialize;
 use weft_mesh::prove::access_changes;
 use weft_model::acl::{AccessLevel, Permission};
+use weft_model::config_entry::Invariant;
 use weft_model::{Datacenter, ServiceName};
 use weft_state::State;
 use weft_state::history::{Difference, Setting, Subject};
@@ -63,6 +64,11 @@ pub(super) async fn answer(call: &Call, before: Arc<State>, after: State) -> Out
     let (index, differences) = (before.index(), after.differences(&before));
     let candidate = Arc::new(after.clone());
     call.check_invariants(&before, &candidate).await?;
+    let written = differences.iter().filter_map(|one| match &one.after {
+        Some(Setting::Entry(entry)) => entry.value.document::<Invariant>(),
+        Some(Setting::DefaultPolicy(_) | Setting::CaConfig(_)) | None => None,
+    });
+    super::prove::note_unknown_names(call, &after, written.flat_map(Invariant::assertions).map(|one| one.calls))?;
     let mut access = changes_of_access(call, Arc::clone(&before), candidate).await?;
     let has_more_access = access.len() > ACCESS_MAX;
     access.truncate(ACCESS_MAX);

@@ -1,12 +1,13 @@
 //! `/v1/weft/prove`: whether intentions never allow, or always allow, a set of calls.
 
-use weft_mesh::Notice;
-use weft_mesh::prove::{prove, statement};
-use weft_model::Faults;
+use std::collections::BTreeSet;
+
+use weft_mesh::authz::space::Unknown;
+use weft_mesh::prove::{Proof, prove_with_sidecars, statement, unknown_names};
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::config_entry::{Assertion, AssertionMode, Calls, Invariant, Kind};
 use weft_model::intention::HeaderPermission;
-use weft_model::names::WILDCARD;
+use weft_model::{Faults, ServiceName};
 use weft_state::{State, StateView};
 
 use crate::access;
@@ -29,19 +30,37 @@ pub(crate) async fn run(call: Call) -> Outcome {
     Freshness::reach(&*call.host.cluster, &call.options).await?;
     let (state, default) = (call.host.store.current(), call.host.mesh.scope().default_policy);
     let is_asked = PARAMETERS.iter().any(|name| call.query.has(name));
-    let (questions, hidden) = if is_asked { (vec![asked(&call, &state)?], Vec::new()) } else { stored(&call, &state)? };
+    let (questions, hidden) = if is_asked { asked(&call, &state)? } else { stored(&call, &state)? };
+    note_unknown_names(&call, &state, questions.iter().map(|(_, _, calls)| calls))?;
     let (index, mut rows) = (state.index(), Vec::new());
     // Each proof waits for its turn, and none follows after the client has disconnected.
     for (invariant, mode, calls) in questions {
         let state = state.clone();
         let row = call.host.provers.read(move || {
             let assertion = Assertion { mode, calls: &calls };
-            ProofRow::new(invariant, statement(assertion), prove(&StateView::new(&state), default, assertion))
+            ProofRow::new(
+                invariant,
+                statement(assertion),
+                prove_with_sidecars(&StateView::new(&state), default, assertion),
+            )
         });
         rows.push(row.await?);
     }
     rows.extend(hidden);
     Ok(Answer::json(ProofsRow::new(index, rows)))
+}
+
+/// Adds a notice for each service of these assertions that is not registered.
+pub(super) fn note_unknown_names<'a>(
+    call: &Call,
+    state: &State,
+    all: impl Iterator<Item = &'a Calls>,
+) -> Result<(), ApiError> {
+    let (view, acl_filter) = (StateView::new(state), call.acl_filter(state)?);
+    let may_see = |name: &ServiceName| acl_filter.allows(&access::service(name.as_str(), AccessLevel::Read));
+    let notices: BTreeSet<_> = all.flat_map(|calls| unknown_names(&view, calls, &may_see)).collect();
+    notices.into_iter().for_each(|notice| call.notices.note(notice));
+    Ok(())
 }
 
 /// The assertions of the invariants, and rows that stand for those about intentions that the token may not read.
@@ -58,24 +77,21 @@ fn stored(call: &Call, state: &State) -> Result<(Vec<Question>, Vec<ProofRow>), 
     Ok((questions, hidden))
 }
 
-fn asked(call: &Call, state: &State) -> Result<Question, ApiError> {
+fn asked(call: &Call, state: &State) -> Result<(Vec<Question>, Vec<ProofRow>), ApiError> {
     let (mode, calls) = (mode(call)?, calls(call)?);
     let (assertion, mut faults) = (Assertion { mode, calls: &calls }, Faults::default());
     assertion.validate("Assertion", &mut faults);
     faults.into_result().map_err(|faults| ApiError::bad_request(faults.to_string()))?;
     call.require(state, &Permission::Intention(calls.to.to_string(), AccessLevel::Read))?;
     let acl_filter = call.acl_filter(state)?;
-    if !may_prove(&StateView::new(state), assertion, &|need| acl_filter.allows(need)) {
+    if may_prove(&StateView::new(state), assertion, &|need| acl_filter.allows(need)) {
+        return Ok((vec![(String::new(), mode, calls)], Vec::new()));
+    }
+    if mode == AssertionMode::NeverThrough {
         return Err(ApiError::forbidden("Permission denied: ?through needs 'intention:read' on all services"));
     }
-    let view = StateView::new(state);
-    for name in [&calls.from, &calls.to].into_iter().filter(|name| **name != WILDCARD) {
-        let may_read = acl_filter.allows(&access::service(name.as_str(), AccessLevel::Read));
-        if may_read && view.instances(name).is_empty() && view.connect_instances(name).is_empty() {
-            call.notices.note(Notice::new(format!("service {name}"), "is not registered in this datacenter"));
-        }
-    }
-    Ok((String::new(), mode, calls))
+    let reason = "routes lead to a service whose intentions the token may not read";
+    Ok((Vec::new(), vec![ProofRow::new(String::new(), statement(assertion), Proof::Unknown(Unknown::new(reason)))]))
 }
 
 fn mode(call: &Call) -> Result<AssertionMode, ApiError> {

@@ -15,6 +15,12 @@ use crate::host::ServersAsked;
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ExplanationRow {
     pub(crate) decision: Option<RuleRow>,
+    /// Why the call fails although no intention refuses it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) fails: Option<String>,
+    /// Why the result is not known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unknown: Option<String>,
     pub(crate) rules: Vec<RuleRow>,
     /// `None` if the token may not read the caller.
     pub(crate) upstream: Option<UpstreamRow>,
@@ -26,11 +32,22 @@ pub(crate) struct ExplanationRow {
     /// The revision that last changed the deciding rule, if the history has it and the token may read it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) revision: Option<RevisionRow>,
-    /// The decision before that revision, if it was another one.
+    /// The revision that has led the calls to the deciding service, if that is another one than the called service.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) routed: Option<Routed>,
+    /// The decision before the newer of these revisions, if it was another one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) before: Option<RuleRow>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) in_force: Option<InForce>,
+}
+
+/// The change of routes by which a service gets the calls for another one.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Routed {
+    pub(crate) service: ServiceName,
+    pub(crate) revision: RevisionRow,
 }
 
 /// How many proxies of a service enforce its current intentions.

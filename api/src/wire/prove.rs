@@ -4,16 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use serde_json::Value;
-use weft_mesh::prove::{AccessChange, Counterexample, Proof};
+use weft_mesh::prove::{AccessChange, Counterexample, Proof, Way};
 use weft_mesh::request::Request;
 use weft_model::ServiceName;
 
 use super::explain::RuleRow;
 
 /// The ways to a service that intentions do not guard.
-const NOT_COVERED: [&str; 5] = [
+const NOT_COVERED: [&str; 4] = [
     "application ports that are reachable without the sidecar",
-    "exposed paths and permissive mTLS",
     "clients of ingress and API gateways",
     "listeners and filters that users replace or patch",
     "holders of another service's private key",
@@ -55,6 +54,10 @@ struct ExampleRow {
     #[serde(skip_serializing_if = "String::is_empty")]
     peer: String,
     via: Vec<ServiceName>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    port: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    routed_to: Option<ServiceName>,
     /// `None`: a TCP connection.
     request: Option<RequestRow>,
     rule: RuleRow,
@@ -79,6 +82,12 @@ pub(crate) struct AccessRow {
     #[serde(skip_serializing_if = "String::is_empty")]
     peer: String,
     to: ServiceName,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    port: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    routed_to: Option<BTreeSet<ServiceName>>,
+    #[serde(rename = "WithoutTLS", skip_serializing_if = "std::ops::Not::not")]
+    without_tls: bool,
     was: String,
     is: String,
     newly_allowed: Option<String>,
@@ -88,10 +97,24 @@ pub(crate) struct AccessRow {
 }
 
 impl From<AccessChange> for AccessRow {
-    fn from(AccessChange { from, to, was, is, examples }: AccessChange) -> Self {
+    fn from(AccessChange { from, to, port, way, was, is, examples }: AccessChange) -> Self {
         let unknown = examples.as_ref().err().map(ToString::to_string);
         let [newly_allowed, newly_refused] = examples.unwrap_or_default();
-        Self { from: from.service, peer: from.peer, to, was, is, newly_allowed, newly_refused, unknown }
+        let without_tls = way == Way::WithoutTls;
+        let routed_to = if let Way::Routed(services) = way { Some(services) } else { None };
+        Self {
+            from: from.service,
+            peer: from.peer,
+            to,
+            port,
+            routed_to,
+            without_tls,
+            was,
+            is,
+            newly_allowed,
+            newly_refused,
+            unknown,
+        }
     }
 }
 
@@ -121,8 +144,18 @@ impl ProofRow {
 impl From<Counterexample> for ExampleRow {
     fn from(example: Counterexample) -> Self {
         let text = example.to_string();
-        let Counterexample { caller, via, request, rule, .. } = example;
-        Self { text, from: caller.service, peer: caller.peer, via, request: request.map(Into::into), rule: rule.into() }
+        let Counterexample { caller, via, port, routed, request, rule, .. } = example;
+        let routed_to = routed.map(|(_, service)| service);
+        Self {
+            text,
+            from: caller.service,
+            peer: caller.peer,
+            via,
+            port,
+            routed_to,
+            request: request.map(Into::into),
+            rule: rule.into(),
+        }
     }
 }
 

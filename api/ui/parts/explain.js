@@ -56,11 +56,13 @@ export function explainBox() {
     }`;
 }
 
-function answer(from, to, { Decision, Rules, Upstream, Routes, Fault, Revision }) {
+function answer(from, to, { Decision, Fails, Unknown, Rules, Upstream, Routes, Fault, Revision }) {
   const verdict = Decision
     ? html`${mark(Decision.Action, Decision.Action === 'allow' ? 'Allowed' : 'Refused')} by ${ruleLink(Decision)}
         ${Decision.Text && Decision.Text !== Decision.Action ? html`<code>${Decision.Text}</code>` : nothing}`
-    : mark('depends', 'Depends on the request, its route or a cluster peer');
+    : Fails
+      ? mark('deny', `Fails: ${Fails}`)
+      : mark('depends', Unknown ? `Not known: ${Unknown}` : 'Depends on the request, its route or a cluster peer');
   const enforcing = (proxies) =>
     html`<p>${proxies.Total ? inForce(proxies, ` of ${to}`) : `${to} has no proxy that could enforce the rule.`}</p>`;
   const rules = () =>

@@ -110,7 +110,16 @@ pub(crate) fn plan(plan: &Value) -> String {
 /// A line for a pair of services whose access changes, and below it a line for each example.
 fn access(row: &Value) -> Vec<String> {
     let [to, was, is] = ["To", "Was", "Is"].map(|key| plain(&row[key]));
-    let mut lines = vec![format!("Access: {} -> {to}   was: {was}   is: {is}", caller(row))];
+    let from = if row["WithoutTLS"] == true { "clients without a certificate".to_owned() } else { caller(row) };
+    let port = row["Port"]
+        .as_str()
+        .map(|port| if port.is_empty() { ", default port".into() } else { format!(", port {port}") });
+    let routed = row["RoutedTo"].as_array().map(|all| match all.iter().map(plain).collect::<Vec<_>>().join(", ") {
+        names if names.is_empty() => ", by its routes".to_owned(),
+        names => format!(", routed to {names}"),
+    });
+    let to = [Some(to), port, routed].into_iter().flatten().collect::<String>();
+    let mut lines = vec![format!("Access: {from} -> {to}   was: {was}   is: {is}")];
     for (key, words) in [
         ("NewlyAllowed", "newly allowed, for example"),
         ("NewlyRefused", "newly refused, for example"),

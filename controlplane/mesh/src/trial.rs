@@ -1,16 +1,20 @@
-//! Which services a trial of a candidate state concerns, and how it judges the calls to TCP services.
+//! Which services a trial of a candidate state concerns, and how it judges the calls to TCP ports.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use weft_model::catalog::{Service, ServiceKind};
 use weft_model::config_entry::{Kind, Protocol};
-use weft_model::intention::{Action, DefaultPolicy, Intention};
+use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_model::names::WILDCARD;
 use weft_model::trial::{Trial, TrialService};
 use weft_model::{ServiceName, Topic};
-use weft_state::{State, StateView};
+use weft_state::{ROUTE_TOPICS, State, StateView};
 
 use crate::authz::{self, Terms};
-use crate::explain::protocol_of_sidecars;
+use crate::delivery::Router;
+use crate::ports::{Basis, Ports};
+use crate::{effective, openings, prove};
 
 /// The services with instances in the mesh that enforce other intentions in `after` than in `before`.
 ///
@@ -26,8 +30,10 @@ pub fn services(before: &State, after: &State) -> Result<BTreeMap<ServiceName, T
         if (was.is_empty() && intentions.is_empty()) || before.connect_instances(name).is_empty() {
             continue;
         }
-        let is_http = protocol_of_sidecars(&before, name).is_http();
-        if protocol_of_sidecars(&after, name).is_http() != is_http {
+        let [ports, later] = [&before, &after].map(|view| Ports::of(view, name, Basis::Registrations));
+        let kinds = |ports: &Ports, port| Vec::from_iter(ports.of_sidecars(port).iter().map(|one| one.is_http()));
+        let is_http = ports.has_http();
+        if ports.names().chain(later.names()).any(|port| kinds(&ports, port) != kinds(&later, port)) {
             return Err(format!("a trial cannot judge the change of protocol of {name}: apply that first"));
         }
         if is_http && !authz::jwt_providers(&intentions).is_subset(&authz::jwt_providers(&was)) {
@@ -40,6 +46,111 @@ pub fn services(before: &State, after: &State) -> Result<BTreeMap<ServiceName, T
         }
     }
     Ok(services)
+}
+
+/// Why the candidate can make calls fail in a way that no sidecar can try; empty if it cannot. `shows` tells the services
+/// that the reasons may name.
+#[must_use]
+pub fn unjudged(
+    (before, after): (&State, &State),
+    default: DefaultPolicy,
+    shows: &dyn Fn(&ServiceName) -> bool,
+) -> Vec<String> {
+    let mut reasons = prove::rerouted_to_refusals((before, after), default, shows);
+    let views = [before, after].map(StateView::new);
+    let [was, is] = views.each_ref().map(|view| view.default_policy().unwrap_or(default));
+    if was != is && is == DefaultPolicy::Deny {
+        reasons.push("a trial cannot judge the change of the default policy".to_owned());
+    }
+    let names: BTreeSet<_> = views[0].registered_services().filter_map(|one| one.mesh_destination()).collect();
+    for name in names {
+        let shown = if shows(name) { name.as_str() } else { "a service that the token may not read" };
+        let [was, is] = views.each_ref().map(|view| openings::of(view, name, Basis::Registrations));
+        if !was.is_subset(&is) {
+            reasons.push(format!("a trial cannot judge the calls without TLS, which {shown} would no longer accept"));
+        }
+        let [was, is] = views.each_ref().map(|view| {
+            let extensions =
+                effective::proxy(view, &Service { name: name.clone(), ..Service::default() }).envoy_extensions;
+            (view.service_defaults(name.as_str()).and_then(|defaults| defaults.ext_authz), extensions)
+        });
+        if (is.0.is_some() && was.0 != is.0) || is.1.iter().any(|extension| !was.1.contains(extension)) {
+            reasons.push(format!("a trial cannot judge the new ExtAuthz or EnvoyExtensions of {shown}"));
+        }
+    }
+    reasons
+}
+
+/// A service in a trial, with what tells whether its calls are all judged.
+#[derive(Debug)]
+pub struct Coverage {
+    /// Whether the candidate may refuse a request that is allowed now.
+    pub narrows_requests: bool,
+    /// Whether the candidate refuses the connections of some service to a TCP port that are allowed now.
+    pub narrows_connections: bool,
+    /// Whether the rules for callers at a peer change. Their proxies report no connections to this cluster.
+    pub changes_peers: bool,
+    pub has_tcp: bool,
+    /// The callers whose upstreams or routes end at a TCP port, and those whose upstreams end at an HTTP port.
+    pub tcp_callers: BTreeSet<ServiceName>,
+    pub http_callers: BTreeSet<ServiceName>,
+}
+
+/// The coverage of each service of a trial.
+#[must_use]
+pub fn coverage(view: &StateView<'_>, trial: &Trial, default: DefaultPolicy) -> BTreeMap<ServiceName, Coverage> {
+    let ends = OnceCell::new();
+    let of_service = |(name, tried): (&ServiceName, &TrialService)| {
+        let (ports, was) = (Ports::of(view, name, Basis::Registrations), enforced(view, name));
+        let (has_tcp, all) = (ports.has_tcp(), || was.iter().chain(&tried.intentions));
+        let sources: BTreeSet<ServiceName> = all().map(|one| one.source.clone()).chain([WILDCARD.into()]).collect();
+        let peers = view.consumers_of(name);
+        let of_peers =
+            peers.iter().map(|peer| [&was, &tried.intentions].map(|all| authz::intentions_of_peer(all, peer)));
+        let of_peers: Vec<_> = of_peers.collect();
+        let lists = of_peers.iter().cloned().chain([[&was, &tried.intentions].map(|all| of_this_mesh(all))]);
+        let callers = |is_http: bool| {
+            let ends = has_tcp.then(|| ends.get_or_init(|| Router::new(view).declared_ends())).into_iter().flatten();
+            let speaks = |port: &str| ports.protocols(port).iter().any(|protocol| protocol.is_http() == is_http);
+            ends.filter(|end| end.to == *name && speaks(&end.port)).map(|end| end.from.clone()).collect()
+        };
+        let loses =
+            |from: &ServiceName| authz::check(view, from, name, default) && !would_connect(from, tried, default);
+        let coverage = Coverage {
+            narrows_requests: Vec::from_iter(lists)
+                .iter()
+                .any(|[was, is]| sources.iter().any(|from| may_narrow([was, is], from, default))),
+            narrows_connections: has_tcp && sources.iter().any(loses),
+            changes_peers: of_peers.iter().any(|[was, is]| was != is),
+            has_tcp,
+            tcp_callers: callers(false),
+            http_callers: callers(true),
+        };
+        (name.clone(), coverage)
+    };
+    trial.services.iter().map(of_service).collect()
+}
+
+/// Whether the second list of intentions may refuse a request of a caller that the first one allows.
+fn may_narrow(lists: [&Vec<Intention>; 2], from: &ServiceName, default: DefaultPolicy) -> bool {
+    let usual = if default == DefaultPolicy::Allow { Action::Allow } else { Action::Deny };
+    let [was, is] = lists.map(|intentions| {
+        authz::deciding(intentions, from).map_or((Rule::Action(usual), None), |one| (one.rule.clone(), one.jwt.clone()))
+    });
+    was != is && was.0 != Rule::Action(Action::Deny) && is != (Rule::Action(Action::Allow), None)
+}
+
+/// Whether a caller can reach any port of any service without an upstream.
+#[must_use]
+pub fn is_transparent(view: &StateView<'_>, caller: &ServiceName) -> bool {
+    let instances = view.connect_instances(caller);
+    let mut sidecars =
+        instances.iter().map(|one| &one.service.value).filter(|one| one.kind == ServiceKind::ConnectProxy);
+    sidecars.any(|sidecar| effective::proxy(view, sidecar).is_transparent())
+}
+
+fn of_this_mesh(intentions: &[Intention]) -> Vec<Intention> {
+    intentions.iter().filter(|intention| intention.source_peer.is_empty()).cloned().collect()
 }
 
 /// The intentions that a service enforces, without the fields that decide nothing.
@@ -55,12 +166,13 @@ pub fn is_outdated(state: &State, trial: &Trial) -> bool {
         [Topic::Intentions(name.clone()), Topic::ConfigEntry(Kind::ServiceDefaults, name.to_string())]
     };
     let general = [Topic::Intentions(WILDCARD.into()), Topic::DefaultPolicy, Topic::ConfigKind(Kind::ProxyDefaults)];
-    trial.services.keys().flat_map(of_service).chain(general).any(|topic| state.touched_at(&topic) > trial.based_on)
+    let topics = trial.services.keys().flat_map(of_service).chain(general);
+    topics.chain(ROUTE_TOPICS).any(|topic| state.touched_at(&topic) > trial.based_on)
 }
 
-/// Whether the candidate allows the connections of a service of this mesh to a TCP service.
+/// Whether the candidate allows the connections of a service of this mesh to a TCP port.
 #[must_use]
 pub fn would_connect(from: &ServiceName, to: &TrialService, default: DefaultPolicy) -> bool {
-    let own: Vec<_> = to.intentions.iter().filter(|intention| intention.source_peer.is_empty()).cloned().collect();
+    let own = of_this_mesh(&to.intentions);
     authz::decide(&own, Terms { default, protocol: Protocol::Tcp, guard_paths: true }, from, None) == Action::Allow
 }

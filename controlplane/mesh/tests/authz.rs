@@ -5,6 +5,8 @@
 mod draw;
 #[path = "authz/prove.rs"]
 mod prove;
+#[path = "authz/routes.rs"]
+mod routes;
 #[path = "authz/space.rs"]
 mod space;
 

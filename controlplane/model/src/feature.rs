@@ -44,6 +44,9 @@ pub const REVISIONS: u32 = 6;
 /// history, and the deletion of the last invariant needs a proof.
 pub const CONDITIONS: u32 = 7;
 
+/// The feature level from which a write of routes needs a proof of the invariants.
+pub const ROUTE_PROOFS: u32 = 7;
+
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
     // `Command::Level`, which raises the feature level, is itself a feature. The leader proposes it when all servers
@@ -100,6 +103,8 @@ pub const FEATURES: &[Feature] = &[
             matches!(command, Command::Txn(ops) if ops.iter().any(is_new))
         },
     },
+    // Apply refuses more commands from this level on, so all servers have to know the rule.
+    Feature { level: ROUTE_PROOFS, name: "proofs for writes of routes", is_written_by: |_| false },
 ];
 
 /// Whether a command writes, deletes or copies a config entry of the kind `invariant`.
@@ -158,7 +163,7 @@ mod tests {
 
     #[test]
     fn levels_only_grow() {
-        assert!(FEATURES.is_sorted_by(|before, after| before.level < after.level));
+        assert!(FEATURES.is_sorted_by(|before, after| before.level <= after.level));
     }
 
     /// The Raft commands of the released commit 8182390, in its order, followed by those that a feature has added

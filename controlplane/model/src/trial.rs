@@ -24,7 +24,8 @@ pub struct Trial {
 pub struct TrialService {
     /// The intentions that the service would enforce, sorted by precedence.
     pub intentions: Vec<Intention>,
-    /// Only the sidecars of HTTP services judge: a change of the rules for TCP would close all connections.
+    /// Whether the service has an HTTP port. Sidecars judge only there: a change of the rules for TCP would close all
+    /// connections.
     pub is_http: bool,
 }
 

@@ -40,7 +40,7 @@ pub use codec::DecodeError;
 pub use diff::CheckChange;
 pub use lock_delay::LockDelay;
 pub use mesh_destinations::{MeshDestination, Sidecar};
-pub use proof::PROOF_TOPICS;
+pub use proof::{PROOF_TOPICS, ROUTE_TOPICS};
 pub use replication::{primary_topics, reconcile};
 pub use state::State;
 pub use store::{Committed, Proposal, ProposeError, Store};

@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 
 use weft_model::config_entry::Kind;
-use weft_model::feature::CONDITIONS;
+use weft_model::feature::{CONDITIONS, ROUTE_PROOFS};
 use weft_model::{Command, Envelope, Topic};
 
 use crate::state::State;
 
-/// The topics of all data that a proof reads. Apply depends on this list, so a change needs a feature level.
+/// The topics of the rules that a proof reads. Apply depends on this list, so a change needs a feature level.
 pub const PROOF_TOPICS: [Topic; 7] = [
     Topic::ConfigKind(Kind::Invariant),
     Topic::ConfigKind(Kind::ServiceIntentions),
@@ -20,11 +20,26 @@ pub const PROOF_TOPICS: [Topic; 7] = [
     Topic::DefaultPolicy,
 ];
 
+/// The topics of the routes that a proof follows. Apply watches them from the level [`ROUTE_PROOFS`] on.
+pub const ROUTE_TOPICS: [Topic; 7] = [
+    Topic::ConfigKind(Kind::ServiceRouter),
+    Topic::ConfigKind(Kind::ServiceSplitter),
+    Topic::ConfigKind(Kind::ServiceResolver),
+    Topic::ConfigKind(Kind::IngressGateway),
+    Topic::ConfigKind(Kind::ApiGateway),
+    Topic::ConfigKind(Kind::HttpRoute),
+    Topic::ConfigKind(Kind::TcpRoute),
+];
+
 impl State {
+    fn watched_topics(&self) -> impl Iterator<Item = Topic> {
+        PROOF_TOPICS.into_iter().chain(ROUTE_TOPICS.into_iter().filter(|_| self.level >= ROUTE_PROOFS))
+    }
+
     /// The log index of the last change to anything that a proof reads.
     #[must_use]
     pub fn proof_index(&self) -> u64 {
-        PROOF_TOPICS.iter().map(|topic| self.touched_at(topic)).max().unwrap_or(0)
+        self.watched_topics().map(|topic| self.touched_at(&topic)).max().unwrap_or(0)
     }
 
     /// Whether a log entry that leads from this state to `after` lacks a proof that it needs.
@@ -38,7 +53,7 @@ impl State {
         );
         // A write that deletes the last invariant may break it too.
         let is_guarded = |state: &Self| state.entries_of(Kind::Invariant).next().is_some();
-        PROOF_TOPICS.iter().any(|topic| changed.contains(topic))
+        self.watched_topics().any(|topic| changed.contains(&topic))
             && !is_exempt
             && (is_guarded(after) || (self.level >= CONDITIONS && is_guarded(self)))
             && envelope.proven_on.is_none_or(|index| index < self.proof_index())

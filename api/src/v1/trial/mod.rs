@@ -14,7 +14,7 @@ use std::time::Duration;
 use serde_json::Value;
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::trial::Trial;
-use weft_model::{Command, GoDuration};
+use weft_model::{Command, GoDuration, ServiceName};
 use weft_state::{State, StateView};
 
 use crate::answer::{Answer, Outcome};
@@ -32,7 +32,7 @@ const GRACE: Duration = Duration::from_secs(60);
 const BYTES_MAX: usize = 1 << 20;
 
 /// Starts a trial of the candidate `after`, and answers with its first report, or with `null` if no service would
-/// enforce other intentions. The token has the permissions for the write.
+/// enforce other intentions. No trial starts if calls can fail in a way that it would not see. The token has the permissions for the write.
 pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> Outcome {
     let (duration, budget, based_on) = (duration(call.query.text("trial"))?, Budget::of(call)?, before.index());
     if let Some(reason) = budget.unjudged_datacenters(&before) {
@@ -40,8 +40,17 @@ pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> Outc
     }
     let after = Arc::new(after);
     call.check_invariants(&before, &after).await?;
-    let services = call.host.provers.read(move || weft_mesh::trial::services(&before, &after)).await?;
-    let services = services.map_err(ApiError::bad_request)?;
+    let (reader, default) = (call.clone(), call.host.mesh.scope().default_policy);
+    let compare = move || -> Result<_, ApiError> {
+        let acl_filter = reader.acl_filter(&before)?;
+        let shows = |name: &ServiceName| acl_filter.allows(&Permission::Intention(name.to_string(), AccessLevel::Read));
+        let services = weft_mesh::trial::services(&before, &after).map_err(ApiError::bad_request)?;
+        Ok((services, weft_mesh::trial::unjudged((&before, &after), default, &shows)))
+    };
+    let (services, unjudged) = call.host.provers.read(compare).await??;
+    if !unjudged.is_empty() {
+        return Ok(Answer::json(report::not_started(unjudged)));
+    }
     if services.is_empty() {
         return Ok(Answer::json(Value::Null));
     }

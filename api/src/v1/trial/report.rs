@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use weft_mesh::trial::Coverage;
 use weft_mesh::{authz, trial};
 use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
+use weft_model::intention::DefaultPolicy;
 use weft_model::trial::Trial;
 use weft_state::{State, StateView};
 
@@ -14,19 +16,35 @@ use super::budget::Budget;
 use crate::access::{self, AclFilter};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::{EdgeQuery, JudgedRequests, TrialPair};
+use crate::host::{EdgeQuery, EdgeSummary, JudgedRequests, TrialPair};
 use crate::wire::rfc3339;
 
-/// How far back the connections to TCP services count.
+/// How far back the connections to TCP ports count.
 const PAST: Duration = Duration::from_secs(3600);
+
+/// How long a connection may take to appear in the reports: two intervals of a proxy.
+const REPORT_DELAY: Duration = Duration::from_secs(10);
+
+/// The number of reasons that the answer for a trial lists which has not started.
+const REASONS_MAX: usize = 10;
 
 /// What all servers have received.
 #[derive(Default)]
 struct Observed {
-    pairs: BTreeMap<TrialPair, JudgedRequests>,
+    requests: BTreeMap<TrialPair, JudgedRequests>,
+    connections: BTreeMap<TrialPair, JudgedRequests>,
     reporting: BTreeSet<(String, String)>,
     /// The reasons why calls may be missing.
     gaps: Vec<String>,
+}
+
+/// The report for a candidate that no trial can judge. Its ID is 0.
+pub(super) fn not_started(mut reasons: Vec<String>) -> Value {
+    reasons.truncate(REASONS_MAX);
+    json!({
+        "ID": 0, "Until": rfc3339(weft_clock::now()), "Services": [], "Proxies": 0, "Reporting": 0,
+        "Requests": 0, "Refused": 0, "Allowed": 0, "Pairs": [], "Result": "unknown", "Reasons": reasons,
+    })
 }
 
 /// The counts of the trial `id`, and whether they keep the budget. A trial with gaps never passes.
@@ -39,34 +57,52 @@ pub(super) async fn report(
 ) -> Result<Value, ApiError> {
     let mut observed = Observed::default();
     observed.add_requests(call, id).await;
-    if trial.services.values().any(|service| !service.is_http) {
-        observed.add_connections(call, state, trial).await;
+    let coverage = {
+        let view = StateView::new(state);
+        trial::coverage(&view, trial, call.host.mesh.default_policy(&view))
+    };
+    if coverage.values().any(|service| service.has_tcp) {
+        let summary = call.host.edges.summary(EdgeQuery { window: PAST, ..EdgeQuery::default() }).await;
+        if summary.omitted > 0 || !summary.servers.unreported.is_empty() {
+            observed.gaps.push("the reports about connections are incomplete".to_owned());
+        }
+        let view = StateView::new(state);
+        let ports = TcpPorts { view: &view, default: call.host.mesh.default_policy(&view), trial, summary: &summary };
+        for (name, service) in coverage.iter().filter(|(_, service)| service.has_tcp) {
+            observed.add_connections(&ports, name, service, budget);
+        }
     }
-    let Observed { pairs, reporting, mut gaps } = observed;
+    let Observed { requests, connections, reporting, mut gaps } = observed;
+    let pairs = || {
+        let of_tcp = connections.iter().map(|(pair, judged)| (pair, judged, "tcp"));
+        requests.iter().map(|(pair, judged)| (pair, judged, "http")).chain(of_tcp)
+    };
     let mut total = JudgedRequests::default();
-    pairs.values().for_each(|judged| total.add(judged.clone()));
+    pairs().for_each(|(_, judged, _)| total.add(judged.clone()));
     let view = StateView::new(state);
     let proxies: usize = trial.http_services().map(|name| view.connect_instances(name).len()).sum();
     if reporting.len() < proxies {
         gaps.push(format!("only {} of {proxies} proxies report their requests", reporting.len()));
     }
-    let is_unseen = |name: &ServiceName| !pairs.keys().any(|pair| pair.to == *name);
-    let unseen = trial.services.iter().filter(|(name, service)| !service.is_http && is_unseen(name));
-    gaps.extend(unseen.map(|(name, _)| format!("no proxy has reported a connection to the TCP service {name}")));
+    let is_unseen = |name: &&ServiceName| {
+        let narrows = coverage.get(*name).is_some_and(|service| service.narrows_requests);
+        narrows && budget.requests_min > 0 && !requests.keys().any(|pair| pair.to == **name)
+    };
+    gaps.extend(trial.http_services().filter(is_unseen).map(|name| format!("no request to {name} was judged")));
     if trial::is_outdated(state, trial) {
         gaps.push("the policy of its services has changed during the trial".to_owned());
     }
     if total.requests < budget.requests_min {
         gaps.push(format!("{} calls were judged, and {} are needed", total.requests, budget.requests_min));
     }
-    let (result, reasons) = match budget.excess(&total, pairs.values()) {
+    let (result, reasons) = match budget.excess(&total, pairs().map(|(_, judged, _)| judged)) {
         Some(excess) => ("exceeded", vec![excess]),
         None if gaps.is_empty() => ("passed", gaps),
         None => ("unknown", gaps),
     };
     let acl_filter = call.acl_filter(state)?;
-    let changed = pairs.iter().filter(|(_, judged)| judged.refused + judged.allowed > 0);
-    let rows: Vec<_> = changed.map(|(pair, judged)| row(pair, judged, trial, &acl_filter)).collect();
+    let changed = pairs().filter(|(_, judged, _)| judged.refused + judged.allowed > 0);
+    let rows: Vec<_> = changed.map(|(pair, judged, protocol)| row(pair, judged, protocol, &acl_filter)).collect();
     Ok(json!({
         "ID": id, "Until": rfc3339(trial.until), "Services": Vec::from_iter(trial.services.keys()),
         "Proxies": proxies, "Reporting": reporting.len(),
@@ -76,12 +112,11 @@ pub(super) async fn report(
 }
 
 /// As for refusals, the paths of requests need `service:write`.
-fn row(pair: &TrialPair, judged: &JudgedRequests, trial: &Trial, acl_filter: &AclFilter<'_>) -> Value {
+fn row(pair: &TrialPair, judged: &JudgedRequests, protocol: &str, acl_filter: &AclFilter<'_>) -> Value {
     let examples = judged.examples.iter().filter(|_| acl_filter.shows(&access::service(&pair.to, AccessLevel::Write)));
     let examples: Vec<_> = examples.map(|line| format!("{} {}", line.method, line.path)).collect();
-    let is_http = trial.services.get(&pair.to).is_some_and(|service| service.is_http);
     json!({
-        "From": pair.from, "Peer": pair.peer, "To": pair.to, "Protocol": if is_http { "http" } else { "tcp" },
+        "From": pair.from, "Peer": pair.peer, "To": pair.to, "Protocol": protocol,
         "Requests": judged.requests, "Refused": judged.refused, "Allowed": judged.allowed, "Examples": examples,
     })
 }
@@ -96,32 +131,70 @@ impl Observed {
         }
         for counts in answers {
             self.reporting.extend(counts.reporting);
-            counts.pairs.into_iter().for_each(|(pair, judged)| self.pairs.entry(pair).or_default().add(judged));
+            counts.pairs.into_iter().for_each(|(pair, judged)| self.requests.entry(pair).or_default().add(judged));
         }
     }
 
-    /// Adds the connections to TCP services that the callers' proxies have reported.
-    async fn add_connections(&mut self, call: &Call, state: &State, trial: &Trial) {
-        let summary = call.host.edges.summary(EdgeQuery { window: PAST, ..EdgeQuery::default() }).await;
-        if summary.omitted > 0 || !summary.servers.unreported.is_empty() {
-            self.gaps.push("the reports about connections are incomplete".to_owned());
-        }
-        let view = StateView::new(state);
-        let default = call.host.mesh.default_policy(&view);
-        for edge in summary.edges.into_iter().filter(|edge| edge.datacenter.is_empty() && edge.peer.is_empty()) {
-            let Some(service) = trial.services.get(&edge.to).filter(|service| !service.is_http) else { continue };
+    /// Adds the connections to the TCP ports of a service that the callers' proxies have reported. The reports do not tell
+    /// ports apart, so a caller's upstreams tell which kind of port it calls.
+    fn add_connections(&mut self, ports: &TcpPorts<'_>, name: &ServiceName, coverage: &Coverage, budget: &Budget) {
+        let TcpPorts { view, default, trial, summary } = *ports;
+        let Some(service) = trial.services.get(name) else { return };
+        let decisions = |from| (authz::check(view, from, name, default), trial::would_connect(from, service, default));
+        let mut seen = BTreeSet::new();
+        for edge in
+            summary.edges.iter().filter(|edge| edge.to == *name && edge.datacenter.is_empty() && edge.peer.is_empty())
+        {
+            let (from, (was_allowed, would_allow)) = (&edge.from, decisions(&edge.from));
+            let uses_http = service.is_http && (edge.figures.requests > 0 || coverage.http_callers.contains(from));
+            if uses_http && !coverage.tcp_callers.contains(from) && !trial::is_transparent(view, from) {
+                continue;
+            }
+            seen.insert(from);
+            if uses_http {
+                let gap =
+                    || format!("the connections of {from} to TCP ports of {name} cannot be told from its requests");
+                self.gaps.extend((was_allowed && !would_allow).then(gap));
+                continue;
+            }
             let requests = edge.figures.connections_opened.max(edge.figures.connections.unwrap_or(0));
-            let was_allowed = authz::check(&view, &edge.from, &edge.to, default);
-            let would_allow = trial::would_connect(&edge.from, service, default);
             let count = |applies: bool| if applies { requests } else { 0 };
             let (refused, allowed) = (count(was_allowed && !would_allow), count(!was_allowed && would_allow));
-            let pair = TrialPair { to: edge.to, from: Some(edge.from), peer: None };
-            self.pairs.entry(pair).or_default().add(JudgedRequests {
-                requests,
-                refused,
-                allowed,
-                examples: Vec::new(),
-            });
+            let pair = TrialPair { to: name.clone(), from: Some(from.clone()), peer: None };
+            let judged = JudgedRequests { requests, refused, allowed, examples: Vec::new() };
+            self.connections.entry(pair).or_default().add(judged);
         }
+        if seen.is_empty() && !service.is_http {
+            self.gaps.push(format!("no proxy has reported a connection to the TCP service {name}"));
+        } else if seen.is_empty() && coverage.narrows_connections && budget.requests_min > 0 {
+            self.gaps.push(format!("no proxy has reported a connection to a TCP port of {name}"));
+        }
+        if coverage.changes_peers {
+            self.gaps.push(format!("peers do not report their connections to TCP ports of {name}"));
+        }
+        let silent =
+            coverage.tcp_callers.iter().filter(|from| !seen.contains(from) && decisions(from) == (true, false));
+        let unsure = silent.filter(|from| !ports.has_reported(from));
+        self.gaps.extend(
+            unsure.map(|from| format!("the proxies of {from} have not reported yet whether it connects to {name}")),
+        );
+    }
+}
+
+/// What the connections to TCP ports are judged with.
+#[derive(Clone, Copy)]
+struct TcpPorts<'a> {
+    view: &'a StateView<'a>,
+    default: DefaultPolicy,
+    trial: &'a Trial,
+    summary: &'a EdgeSummary,
+}
+
+impl TcpPorts<'_> {
+    /// Whether the reports of all proxies of a caller cover the beginning of the trial.
+    fn has_reported(&self, caller: &ServiceName) -> bool {
+        let own = self.summary.services.iter().find(|service| service.name == *caller);
+        own.is_some_and(|own| own.reporting >= self.view.connect_instances(caller).len().max(1))
+            && weft_clock::now().since(self.trial.since) >= REPORT_DELAY
     }
 }

@@ -7,8 +7,8 @@ use tokio::sync::Semaphore;
 use weft_mesh::Mesh;
 use weft_mesh::lint::{self, Code, Finding};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
-use weft_model::config_entry::ConfigEntry;
-use weft_model::{ApplyError, Command, Envelope, RequestId};
+use weft_model::config_entry::{ConfigEntry, Kind};
+use weft_model::{ApplyError, Command, ConfigOp, Envelope, RequestId, TxnOp};
 use weft_state::{State, StateView, apply};
 
 use super::unused;
@@ -16,6 +16,7 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::host::EdgeQuery;
+use crate::invariants;
 use crate::v1::config_entry::drop_read_only;
 
 /// Without this permission nothing would be checked, which must not look like a result without findings.
@@ -67,6 +68,13 @@ pub(crate) async fn lint_entries(call: Call) -> Outcome {
                 if reads_all || writes { error.to_string() } else { "it contradicts other entries".to_owned() };
             Code::Refused.in_entry(entry, format!("a write would be refused: {reason}"))
         }));
+        let default = call.host.mesh.scope().default_policy;
+        for (name, reason) in invariants::refusals((&before, &after), default, &|need| acl_filter.allows(need)) {
+            let entry = [&after, &*before]
+                .into_iter()
+                .find_map(|state| StateView::new(state).config_entry(Kind::Invariant, &name));
+            found.extend(entry.and_then(|entry| Code::BrokenInvariant.in_entry(&entry.value, reason)));
+        }
         Ok(found)
     })
     .await
@@ -103,8 +111,12 @@ fn decode(call: &Call) -> Result<Vec<ConfigEntry>, ApiError> {
     decoded.collect()
 }
 
-/// The state after writing the entries in an order that works, and the entries that are refused in any case.
+/// The state after writing the entries in one transaction, or else in an order that works, and the entries that are refused in any case.
 fn with_entries<'e>(state: &State, entries: &'e [ConfigEntry]) -> (State, Vec<(&'e ConfigEntry, ApplyError)>) {
+    let set = |entry: &ConfigEntry| TxnOp::Config(ConfigOp::Set { entry: Box::new(entry.clone()), cas: None });
+    if let Ok(after) = state.with(&entries.iter().map(set).collect::<Vec<_>>(), weft_clock::now()) {
+        return (after, Vec::new());
+    }
     let (mut state, origin, mut refused) = (state.clone(), rand::random(), Vec::new());
     let mut open: Vec<_> = entries.iter().collect();
     for _ in 0..ROUNDS_MAX {

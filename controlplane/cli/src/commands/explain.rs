@@ -6,7 +6,7 @@ use crate::changes::{self, AsOfFlag};
 use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE};
-use crate::output::{self, Format, FormatFlag, plain};
+use crate::output::{self, Format, FormatFlag, plain, printable};
 
 /// The exit code if the call is refused.
 const REFUSED: u8 = 2;
@@ -17,7 +17,7 @@ const USUAL_TIMEOUT: &str = "15s";
 /// Explain why a request is allowed or refused, and where it goes
 ///
 /// Without a request (--method, --path, --header, --claim), the output lists all rules and routes. Exit code 0 means allowed, 2
-/// refused or only partly allowed, 1 an error. Permissions and routes are counted from 0, in the order of their config
+/// refused, failing, only partly allowed or not known, 1 an error. Permissions and routes are counted from 0, in the order of their config
 /// entries.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -27,12 +27,15 @@ Examples:
   weft explain web payments --path / --header x-beta:yes --header host:pay.example.com
   weft explain web payments --path /admin --claim okta:role=admin")]
 pub(crate) struct Explain {
-    /// Name of the calling service
+    /// Name of the calling service or gateway; PEER/SERVICE for a service of a peer
     #[arg(value_name = "FROM")]
     from: String,
     /// Name of the called service
     #[arg(value_name = "TO")]
     to: String,
+    /// Name of the called port; by default that of the caller's upstream
+    #[arg(long, value_name = "NAME")]
+    port: Option<String>,
     /// Method of the request; GET if only other parts are given
     #[arg(long, value_name = "METHOD")]
     method: Option<String>,
@@ -61,6 +64,7 @@ impl Explain {
         let client = self.http.client(env)?;
         let mut request = client.get("/v1/weft/explain").param("from", &self.from).param("to", &self.to);
         request = request.param_if("method", self.method.as_deref()).param_if("path", self.path.as_deref());
+        request = request.param_if("port", self.port.as_deref());
         for header in &self.header {
             request = request.param("header", header);
         }
@@ -79,6 +83,11 @@ impl Explain {
 
     /// Whether the call is allowed, and the exit code.
     fn result(&self, explanation: &Value) -> (Line, u8) {
+        for (key, word) in [("Fails", "fails"), ("Unknown", "not known")] {
+            if let Some(reason) = explanation[key].as_str() {
+                return ((word, printable(reason)), REFUSED);
+            }
+        }
         match decided(&explanation["Decision"]) {
             Some((ALLOWED, by)) => ((ALLOWED, by), DONE),
             Some(refused) => (refused, REFUSED),
@@ -174,18 +183,30 @@ impl Explain {
 fn provenance(explanation: &Value) -> impl Iterator<Item = Line> {
     let (revision, in_force) = (&explanation["Revision"], &explanation["InForce"]);
     let written = revision.is_object().then(|| ("written", format!("in {}", changes::revision(revision))));
+    let routed = explanation["Routed"]["Service"].as_str().map(|service| {
+        ("routed", format!("to {service} in {}", changes::revision(&explanation["Routed"]["Revision"])))
+    });
     let before = decided(&explanation["Before"]).map(|(word, by)| ("before", format!("{word} {by}")));
     let enforced = in_force["Total"].as_u64().map(|total| {
         let service = plain(&in_force["Service"]);
         let silent: Vec<_> = items(&in_force["Servers"]["Unreported"]).map(plain).collect();
         let silent = if silent.is_empty() { String::new() } else { format!("; no answer from {}", silent.join(", ")) };
         let text = match total {
+            0 if is_elsewhere(explanation) => {
+                format!("not known here: {service} runs in another datacenter or at a peer")
+            }
             0 => format!("nowhere: {service} has no proxy"),
             total => format!("on {} of {total} proxies of {service}{silent}", in_force["Enforcing"]),
         };
         ("in force", text)
     });
-    [written, before, enforced].into_iter().flatten()
+    [written, routed, before, enforced].into_iter().flatten()
+}
+
+/// Whether a route leads to a target outside this datacenter.
+fn is_elsewhere(explanation: &Value) -> bool {
+    let legs = items(&explanation["Routes"]).flat_map(|route| items(&route["Legs"]));
+    legs.flat_map(|leg| items(&leg["Targets"])).any(|target| target["MeshGatewayMode"].is_string())
 }
 
 /// `, through remote mesh gateways`; empty for a target that is called directly.

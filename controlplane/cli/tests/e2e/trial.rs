@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{Agent, Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, run, until, until_ok};
+use crate::harness::{
+    Agent, Backend, Envoy, Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, caller, free_port, run, tcp, until, until_ok,
+};
 
 /// The method, the path, the tenant and the number of the requests.
 const TRAFFIC: [(&str, &str, &str, usize); 5] = [
@@ -126,4 +128,67 @@ async fn the_connections_of_the_past_count_for_a_tcp_service() {
         if found == json!(["exceeded", "web", "tcp"]) { Ok(()) } else { Err(report.to_string()) }
     })
     .await;
+}
+
+#[tokio::test]
+async fn tcp_ports_silent_services_and_routes_are_not_passed() {
+    let mesh = Plan::of(Protocol::Http).denying().with_own(OwnProxy::Both).start().await;
+    let (agent, raw, local) = (&mesh.agent, Backend::tcp("db").await, free_port());
+    let defaults =
+        json!({"Kind": "service-defaults", "Name": "store", "Protocol": "http", "PortProtocols": {"db": "tcp"}});
+    agent.write_config(&defaults).await;
+    let ports =
+        json!([{"Name": "http", "Port": mesh.api.backend.port, "Default": true}, {"Name": "db", "Port": raw.port}]);
+    let sidecar = json!({"Port": free_port(), "Ports": [{"Name": "db", "Port": free_port()}]});
+    agent.register(&json!({"Name": "store", "Ports": ports, "Connect": {"SidecarService": sidecar}})).await;
+    let upstreams = json!([{"DestinationName": "store", "DestinationPort": "db", "LocalBindPort": local}]);
+    agent.register(&caller("cron", free_port(), &upstreams)).await;
+    agent.intend("cron", "store", "allow").await;
+    let _sidecars =
+        futures::future::join_all(["store", "cron"].map(|id| Envoy::own_sidecar_for(&mesh.scratch, agent, id))).await;
+
+    let set = |entry: Value| json!({"Config": {"Verb": "set", "Entry": entry}});
+    let closed = json!({"Kind": "service-intentions", "Name": "store", "Sources": [{"Name": "*", "Action": "deny"}]});
+    let transaction = json!([set(closed), set(intentions(&json!([{"Action": "allow", "HTTP": {"PathPrefix": "/"}}])))]);
+    let path =
+        format!("/v1/weft/trial/{}", agent.send("PUT", "/v1/txn?trial=1h", transaction.to_string()).await.json()["ID"]);
+    let (report, _) = until_ok("a request to api is judged", 10 * SECOND, async || {
+        mesh.call().await?;
+        let report = agent.get(&format!("{path}?min-requests=1")).await;
+        if report["Requests"] != 0 && report["Reporting"] == 2 { Ok(report) } else { Err(report.to_string()) }
+    })
+    .await;
+    for reason in ["no request to store was judged", "no proxy has reported a connection to a TCP port of store"] {
+        assert!(report["Result"] == "unknown" && report["Reasons"].to_string().contains(reason), "{report}");
+    }
+    until_ok("cron connects", 10 * SECOND, async || tcp(local).await).await;
+    until_ok("the connections of cron exceed the budget", 30 * SECOND, async || {
+        let report = agent.get(&format!("{path}?min-requests=0")).await;
+        let found = json!([report["Result"], report["Pairs"][0]["From"], report["Pairs"][0]["Protocol"]]);
+        if found == json!(["exceeded", "cron", "tcp"]) { Ok(()) } else { Err(report.to_string()) }
+    })
+    .await;
+    agent.delete(&path).await;
+
+    let (file, address) = (mesh.scratch.path().join("redirect.json"), agent.address());
+    let redirect = json!({"Kind": "service-resolver", "Name": "api", "Redirect": {"Service": "store"}});
+    std::fs::write(&file, redirect.to_string()).unwrap();
+    let expect = async |command: &str, code: i32, text: &str| {
+        let command = command.replace("FILE", file.to_str().unwrap());
+        let shown = run(&command.split(' ').chain(["--http-addr", &address]).collect::<Vec<_>>()).await;
+        let output = shown.stdout + &shown.stderr;
+        assert!(shown.code == code && output.contains(text), "{command}: {}\n{output}", shown.code);
+    };
+    expect("apply -f FILE --dry-run", 0, "Access: web -> api, routed to store   was: everything   is: nothing").await;
+    expect("apply -f FILE --trial 1s", 2, "not known: a trial cannot judge the new routes of web for api").await;
+    expect("lint FILE", 2, "[refused-route] service-resolver api: web calls api and is sent to store").await;
+    let (always, never) = (json!([{"From": "web", "To": "api"}]), json!([{"From": "wbe", "To": "api"}]));
+    agent.write_config(&json!({"Kind": "invariant", "Name": "shop", "Always": always, "Never": never})).await;
+    expect("prove", 0, "service wbe: is not registered").await;
+    expect("lint FILE", 2, "error [broken-invariant] invariant shop").await;
+    expect("config write FILE", 1, "web -> api (to store): GET /, refused by the default policy").await;
+    expect("config write --override shop --note canary FILE", 0, "").await;
+    expect("explain web api", 2, "routed    to store in revision").await;
+    expect("explain web api", 2, "before    allowed by intention web => api").await;
+    expect("troubleshoot proxy --proxy-id web --upstream api", 2, "create --replace web store").await;
 }

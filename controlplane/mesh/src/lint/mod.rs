@@ -2,9 +2,11 @@
 //!
 //! ```text
 //! each config entry ─> references, shadowed rules, notices ─┐
+//! routes, ports and openings against the intentions ────────┤
 //! each instance ─> upstreams, protocols, ports, notices ────┴─ without the codes in its Meta ─> Findings
 //! ```
 
+mod access;
 mod instances;
 mod references;
 mod shadows;
@@ -29,6 +31,8 @@ pub const IGNORE_META: &str = "weft-lint-ignore";
 pub enum Code {
     /// A write of the config entry would be refused.
     Refused,
+    /// A write of the config entries would break an invariant.
+    BrokenInvariant,
     UnknownService,
     NotInMesh,
     EmptySubset,
@@ -41,6 +45,11 @@ pub enum Code {
     UnusedIntention,
     /// A security fix has changed the effect of a stored object.
     ChangedByUpgrade,
+    RefusedRoute,
+    PermissionsOnTcp,
+    OpenService,
+    /// A registration exposes a path, as those of pods do for their probes.
+    ExposedPath,
 }
 
 /// How sure it is that a finding needs a change.
@@ -71,6 +80,7 @@ impl Code {
         use Severity::{Error, Info, Warning};
         match self {
             Self::Refused => ("refused", Error, "Change the entry, or add the entries that it depends on"),
+            Self::BrokenInvariant => ("broken-invariant", Error, "Change the entries, or write them with --override"),
             Self::UnknownService => ("unknown-service", Warning, "Correct the name, or register the service"),
             Self::NotInMesh => {
                 ("not-in-mesh", Warning, "Register a sidecar for the service, or link it to a terminating gateway")
@@ -81,6 +91,16 @@ impl Code {
             Self::ProtocolMismatch => {
                 ("protocol-mismatch", Warning, "Set the protocol only in the service-defaults of the called service")
             }
+            Self::RefusedRoute => {
+                ("refused-route", Warning, "Allow the caller at the service that gets its calls, or change the route")
+            }
+            Self::PermissionsOnTcp => (
+                "permissions-on-tcp",
+                Warning,
+                "Give the caller the action allow or deny, or the port an HTTP protocol",
+            ),
+            Self::OpenService => ("open-service", Warning, "Remove the setting, unless anybody may make these calls"),
+            Self::ExposedPath => ("exposed-path", Info, "Remove the path, unless anybody may call it"),
             Self::PortClash => ("port-clash", Warning, "Change one of the ports"),
             Self::IgnoredSetting => ("ignored-setting", Warning, "Correct or remove the setting"),
             Self::UnusedIntention => {
@@ -159,6 +179,7 @@ pub fn lint(mesh: &Mesh, view: &StateView<'_>, allows: &dyn Fn(&Permission) -> b
         found.extend(upgrade::of_entry(&context, &entry));
         findings.extend(found.into_iter().filter_map(|(code, message)| code.in_entry(&entry, message)));
     }
+    findings.extend(access::findings(&context));
     for node in view.nodes().into_iter().map(|node| node.value) {
         if allows(&Permission::Named(NamedResource::Node, node.name.to_string(), AccessLevel::Read)) {
             findings.extend(instances::on_node(&context, &node));

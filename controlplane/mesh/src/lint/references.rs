@@ -8,10 +8,8 @@ use weft_model::discovery_chain::Target;
 use weft_model::names::WILDCARD;
 
 use super::{Code, Context};
+use crate::delivery::CHAIN_KINDS;
 use crate::{chain, endpoints, gateway};
-
-/// The kinds that send the calls of a name elsewhere, in the order in which they apply.
-const ROUTING: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
 
 /// The findings about the services that a config entry names. There are none in a federation: all datacenters share
 /// the config entries, and the service may run in another one.
@@ -20,8 +18,8 @@ pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code,
         return Vec::new();
     }
     let name = ServiceName::from(entry.name());
-    if ROUTING.contains(&entry.kind()) {
-        let first = ROUTING.into_iter().find(|kind| context.view.config_entry(*kind, name.as_str()).is_some());
+    if CHAIN_KINDS.contains(&entry.kind()) {
+        let first = CHAIN_KINDS.into_iter().find(|kind| context.view.config_entry(*kind, name.as_str()).is_some());
         return if first == Some(entry.kind()) { of_chain(context, &name) } else { Vec::new() };
     }
     let unknown = named(entry).into_iter().filter(|(_, service)| is_unknown(context, service));
@@ -91,7 +89,7 @@ fn is_unknown(context: &Context<'_>, service: &ServiceName) -> bool {
 
 /// Whether config entries route the calls to this name, so that it needs no instances of its own.
 fn is_virtual(context: &Context<'_>, service: &ServiceName) -> bool {
-    ROUTING.into_iter().any(|kind| context.view.config_entry(kind, service.as_str()).is_some())
+    CHAIN_KINDS.into_iter().any(|kind| context.view.config_entry(kind, service.as_str()).is_some())
 }
 
 /// Whether the name stands for addresses outside the catalog.

@@ -221,7 +221,7 @@ fn with_filters(plan: &mut Plan, view: &StateView<'_>, about: &str, inbound: Inb
 }
 
 /// Whether the config entries allow connections without TLS. This needs the consent of the `mesh` entry.
-fn is_permissive(view: &StateView<'_>, service: &ServiceName, notices: &mut Vec<Notice>) -> bool {
+pub(crate) fn is_permissive(view: &StateView<'_>, service: &ServiceName, notices: &mut Vec<Notice>) -> bool {
     let own = view.service_defaults(service.as_str()).map(|defaults| defaults.mutual_tls_mode);
     let general = || view.proxy_defaults().map(|defaults| defaults.mutual_tls_mode);
     let mode = own.filter(|mode| !mode.is_empty()).or_else(general).unwrap_or_default();

@@ -46,6 +46,7 @@ pub use extensions::{Extension, ExtensionFilterRef, ExtensionKind, ExtensionSett
 pub use far::Pings;
 pub use gateway::*;
 pub use health_check::{HealthCheck, HealthRequest};
+pub(crate) use inbound::is_permissive;
 pub use inbound::{Inbound, Linked, LocalApp};
 pub use listener_form::ListenerForm;
 pub use outbound::{Outbound, RouteTable};
@@ -235,7 +236,7 @@ pub(crate) fn identity(service: &ServiceName, mesh: &Mesh) -> Option<Notice> {
 
 impl Part {
     /// This part without the changes of the user.
-    fn inner(&self) -> &Self {
+    pub(crate) fn inner(&self) -> &Self {
         if let Self::Patched(patched) = self { &patched.part } else { self }
     }
 

@@ -1,6 +1,7 @@
 //! What a change of policy newly allows or refuses, for the plan of a dry run.
 
 use std::collections::BTreeSet;
+use std::rc::Rc;
 
 use weft_model::ServiceName;
 use weft_model::config_entry::{Calls, Kind};
@@ -8,14 +9,18 @@ use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::names::WILDCARD;
 use weft_state::{State, StateView};
 
-use super::destination::Destination;
+use super::access::{self, Access};
+use super::conditions::Edited;
+use super::routed::{Found, Routed};
 use super::{Caller, text};
 use crate::authz;
 use crate::authz::space::{self, Budget, Policy, Unknown};
-use crate::explain::protocol_of_sidecars;
+use crate::delivery::{Declared, Table};
+use crate::openings::Opening;
+use crate::ports::Basis;
 
-/// The number of rules that the description of a caller's access lists.
-const RULES_MAX: usize = 4;
+/// The number of deliveries of each state in which examples for a change of routes are searched.
+const SEARCHED_MAX: usize = 32;
 
 /// A caller and a service between which some call gets another decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,17 +28,38 @@ pub struct AccessChange {
     pub from: Caller,
     /// `*` stands for any service without config entries of its own.
     pub to: ServiceName,
+    /// The name of the port, which is empty for the default one; `None`: all ports.
+    pub port: Option<String>,
+    pub way: Way,
     /// The allowed calls before and after the change: `everything`, `nothing`, or the rules in their order.
     pub was: String,
     pub is: String,
     pub examples: Examples,
 }
 
+/// The calls that a change of access is about.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Way {
+    /// Those that arrive at the sidecars of the service.
+    Direct,
+    /// Those for the service, wherever routes lead them. After the change, these services can get them.
+    Routed(BTreeSet<ServiceName>),
+    /// Those of clients without a certificate.
+    WithoutTls,
+}
+
 /// One of the calls that only the new rules allow, and one of those that only the former rules allow.
 type Examples = Result<[Option<String>; 2], Unknown>;
 
+/// The states before and after a change. All searches share one budget.
+pub(super) struct Comparison<'a> {
+    pub(super) states: [Routed<'a>; 2],
+    pub(super) shows: &'a dyn Fn(&ServiceName) -> bool,
+    pub(super) budget: Budget,
+}
+
 /// The first `count_max` changes of access to the services for which `shows` is true. Rules that are written in another
-/// way and decide alike are no change. All searches share one budget.
+/// way and decide alike are no change.
 #[must_use]
 pub fn access_changes(
     (before, after): (&State, &State),
@@ -42,33 +68,174 @@ pub fn access_changes(
     count_max: usize,
 ) -> Vec<AccessChange> {
     let views = [before, after].map(StateView::new);
+    let mut comparison = Comparison::new(&views, default, &shows);
     let kinds = [Kind::ServiceIntentions, Kind::ServiceDefaults];
     let entries = views.iter().flat_map(|view| kinds.into_iter().flat_map(move |kind| view.config_entries(kind)));
-    let names: BTreeSet<ServiceName> =
-        entries.map(|entry| entry.value.name().into()).chain([WILDCARD.into()]).collect();
-    let (mut changes, mut budget) = (Vec::new(), Budget::default());
+    let mut guarded: BTreeSet<ServiceName> = entries.map(|entry| entry.value.name().into()).collect();
+    guarded.insert(WILDCARD.into());
+    let routed = comparison.routed_names();
+    let registered = views[0].registered_services().filter_map(|service| service.mesh_destination().cloned());
+    let names: BTreeSet<ServiceName> = guarded.iter().chain(&routed).cloned().chain(registered).collect();
+    let mut changes = Vec::new();
     for name in names.iter().filter(|name| shows(name)) {
-        let destination = |view| Destination::of(view, default, name).with_protocol(protocol_of_sidecars(view, name));
-        let [was, is] = views.each_ref().map(destination);
-        if was == is {
-            continue;
-        }
-        for caller in was.callers().chain(is.callers()).collect::<BTreeSet<_>>() {
-            if changes.len() == count_max {
-                return changes;
+        changes.extend(comparison.without_tls(name));
+        let is_routed = routed.contains(name);
+        if is_routed || guarded.contains(name) {
+            for caller in comparison.callers(name, is_routed) {
+                if changes.len() >= count_max {
+                    break;
+                }
+                changes.extend(comparison.of_caller(&caller, name, is_routed));
             }
-            changes.extend(
-                change(was.policy(&caller), is.policy(&caller), &mut budget).map(|(was, is, examples)| AccessChange {
-                    from: caller.clone(),
-                    to: name.clone(),
-                    was,
-                    is,
-                    examples,
-                }),
-            );
+        }
+        if changes.len() >= count_max {
+            break;
         }
     }
+    changes.truncate(count_max);
     changes
+}
+
+impl<'a> Comparison<'a> {
+    pub(super) fn new(
+        views: &'a [StateView<'a>; 2],
+        default: DefaultPolicy,
+        shows: &'a dyn Fn(&ServiceName) -> bool,
+    ) -> Self {
+        let states = views.each_ref().map(|view| Routed::new(view, default, Basis::Registrations));
+        Self { states, shows, budget: Budget::default() }
+    }
+
+    pub(super) fn routed_names(&self) -> BTreeSet<ServiceName> {
+        self.states.iter().flat_map(|state| state.router.routed_names()).collect()
+    }
+
+    pub(super) fn ports(&self, to: &ServiceName) -> BTreeSet<String> {
+        self.states.iter().flat_map(|state| Vec::from_iter(state.destination(to).ports.names().cloned())).collect()
+    }
+
+    /// The tables of a call in both states. A gateway has none in the state without its config entry.
+    pub(super) fn tables(&self, call: &Declared) -> [Vec<Rc<Table>>; 2] {
+        let is_gateway = self.states.iter().any(|state| state.router.is_gateway(&call.from));
+        self.states.each_ref().map(|state| match state.router.is_gateway(&call.from) == is_gateway {
+            true => state.router.tables(&call.from, &call.to, &call.port).unwrap_or_default(),
+            false => Vec::new(),
+        })
+    }
+
+    /// The callers whose access to a service may differ.
+    fn callers(&self, to: &ServiceName, is_routed: bool) -> BTreeSet<Caller> {
+        let [was, is] = self.states.each_ref().map(|state| state.destination(to));
+        let mut callers: BTreeSet<_> = was.callers().chain(is.callers()).filter(|_| was != is).collect();
+        if is_routed {
+            let [was, is] = self.states.each_ref().map(|state| state.inputs(&WILDCARD.into(), to));
+            if was != is {
+                callers.extend(was.callers().union(&is.callers()).map(Caller::own));
+            }
+        }
+        callers
+    }
+
+    /// The changes for one pair of services. They name ports only if these differ.
+    fn of_caller(&mut self, caller: &Caller, to: &ServiceName, is_routed: bool) -> Vec<AccessChange> {
+        let mut by_port = Vec::new();
+        for port in self.ports(to) {
+            let mut changes = self.direct(caller, to, &port);
+            if is_routed && caller.peer.is_empty() {
+                let call = Declared { from: caller.service.clone(), to: to.clone(), port: port.clone() };
+                changes.extend(self.routed(&call, &changes));
+            }
+            by_port.push((port, changes));
+        }
+        let texts = |changes: &[AccessChange]| -> Vec<_> {
+            changes.iter().map(|change| (change.way.clone(), change.was.clone(), change.is.clone())).collect()
+        };
+        if by_port.iter().all(|(_, changes)| texts(changes) == texts(&by_port[0].1)) {
+            return by_port.into_iter().take(1).flat_map(|(_, changes)| changes).collect();
+        }
+        let named = |(port, changes): (String, Vec<AccessChange>)| {
+            changes.into_iter().map(move |change| AccessChange { port: Some(port.clone()), ..change })
+        };
+        by_port.into_iter().flat_map(named).collect()
+    }
+
+    /// The changes at the sidecars of a service: one, unless the sidecars have different protocols on the port.
+    fn direct(&mut self, caller: &Caller, to: &ServiceName, port: &str) -> Vec<AccessChange> {
+        let [was, is] = self.states.each_ref().map(|state| state.destination(to));
+        let protocols: BTreeSet<_> = was.ports.of_sidecars(port).iter().zip(is.ports.of_sidecars(port)).collect();
+        let changes = protocols.into_iter().filter_map(|(before, after)| {
+            let (was, is, examples) = change(was.policy(caller, *before), is.policy(caller, *after), &mut self.budget)?;
+            Some(AccessChange { from: caller.clone(), to: to.clone(), port: None, way: Way::Direct, was, is, examples })
+        });
+        changes.collect()
+    }
+
+    /// The change for the calls that follow the routes, if it is not among the `direct` ones. Beside a direct change it
+    /// is also listed if nothing changes, because callers then do not get what the direct one says.
+    fn routed(&mut self, call: &Declared, direct: &[AccessChange]) -> Option<AccessChange> {
+        let tables = self.tables(call);
+        let is_direct = |table: &Rc<Table>| {
+            let deliveries = table.deliveries(&call.from, &call.to);
+            table.listener.is_none()
+                && deliveries.iter().all(|one| one.service() == Some(&call.to) && Edited::by(one) == Edited::default())
+        };
+        if tables.iter().flatten().all(is_direct) {
+            return None;
+        }
+        let [was, is] = [0, 1].map(|at| self.states[at].access(call, &tables[at], self.shows, &mut self.budget));
+        let is_same = was == is;
+        let (was, is) = (was.to_string(), is.to_string());
+        if (is_same && direct.is_empty()) || direct.iter().any(|change| change.was == was && change.is == is) {
+            return None;
+        }
+        let examples = if is_same { Ok([None, None]) } else { self.examples(call, &tables) };
+        let way =
+            Way::Routed(access::targets(call, &tables[1]).into_iter().filter(|name| (self.shows)(name)).collect());
+        Some(AccessChange { from: Caller::own(&call.from), to: call.to.clone(), port: None, way, was, is, examples })
+    }
+
+    /// Tries the examples of the deliveries of both states in both states. Unlike the search between two intentions, this
+    /// can miss an example.
+    fn examples(&mut self, call: &Declared, tables: &[Vec<Rc<Table>>; 2]) -> Examples {
+        let mut candidates = Vec::new();
+        for (state, tables) in self.states.iter().zip(tables) {
+            let deliveries = tables.iter().flat_map(|table| table.deliveries(&call.from, &call.to));
+            let readable = deliveries.filter(|delivery| delivery.service().is_none_or(self.shows));
+            for delivery in readable.take(SEARCHED_MAX) {
+                for action in [Action::Allow, Action::Deny] {
+                    let found = state.find((call, &delivery), action, &Calls::default(), &mut self.budget)?;
+                    if let Found::Example(example) = found {
+                        candidates.push(example.request);
+                    }
+                }
+            }
+        }
+        Ok([Action::Allow, Action::Deny].map(|action| {
+            let example = candidates.iter().map(Option::as_ref).find(|request| {
+                let [was, is] = [0, 1].map(|at| self.states[at].actions(call, &tables[at], *request));
+                is.contains(&action) && !was.contains(&action)
+            });
+            example.map(text::call)
+        }))
+    }
+
+    /// The change for clients without a certificate.
+    fn without_tls(&self, to: &ServiceName) -> Option<AccessChange> {
+        let [was, is] = self.states.each_ref().map(|state| state.destination(to));
+        let text = |openings: &BTreeSet<Opening>| match openings.is_empty() {
+            true => "nothing".to_owned(),
+            false => openings.iter().map(Opening::to_string).collect::<Vec<_>>().join("; "),
+        };
+        (was.openings != is.openings).then(|| AccessChange {
+            from: Caller::own(&WILDCARD.into()),
+            to: to.clone(),
+            port: None,
+            way: Way::WithoutTls,
+            was: text(&was.openings),
+            is: text(&is.openings),
+            examples: Ok([None, None]),
+        })
+    }
 }
 
 fn change(was: Policy<'_>, is: Policy<'_>, budget: &mut Budget) -> Option<(String, String, Examples)> {
@@ -85,21 +252,6 @@ fn change(was: Policy<'_>, is: Policy<'_>, budget: &mut Budget) -> Option<(Strin
         Ok(found.map(|request| text::call(Some(&request).filter(|_| has_requests))))
     };
     let examples: Examples = example(is, was).and_then(|allowed| Ok([allowed, example(was, is)?]));
-    (examples != Ok([None, None])).then(|| (access(was, budget), access(is, budget), examples))
-}
-
-/// The calls that a policy allows, as text.
-fn access(policy: Policy<'_>, budget: &mut Budget) -> String {
-    for (action, without) in [(Action::Allow, "nothing"), (Action::Deny, "everything")] {
-        if space::find(policy, action, &Calls::default(), budget) == Ok(None) {
-            return without.to_owned();
-        }
-    }
-    let mut rules: Vec<_> =
-        authz::rules(policy.intentions, policy.terms, policy.source).into_iter().map(|rule| rule.text).collect();
-    if rules.len() > RULES_MAX {
-        let more = rules.split_off(RULES_MAX - 1).len();
-        rules.push(format!("{more} more rules"));
-    }
-    rules.join("; ")
+    let mut access = |policy| Access::of(policy, budget).to_string();
+    (examples != Ok([None, None])).then(|| (access(was), access(is), examples))
 }

@@ -57,23 +57,19 @@ fn breach(
 ) -> Option<Proof> {
     let mut before = before.map(|before| Prover::new(before, default, assertion));
     let mut after = Prover::new(after, default, assertion);
-    if !after.follows_chains() && before.as_ref().is_some_and(|before| before.destination == after.destination) {
+    if !after.follows_chains() && before.as_ref().is_some_and(|before| before.inputs == after.inputs) {
         return None;
     }
     // A caller whose intention the write deletes is among the others afterwards, who may have been allowed before.
     let former: BTreeSet<_> = before.iter().flat_map(Prover::callers).collect();
     let mut callers = after.callers();
     callers.extend(&former - &callers.iter().cloned().collect());
-    callers.into_iter().find_map(|caller| {
+    let found = callers.into_iter().find_map(|caller| {
         let proof = match after.refute(&caller) {
             Ok(found) => Proof::Broken(Box::new(found?)),
             Err(unknown) => Proof::Unknown(unknown),
         };
-        // A chain that was open excuses other chains, and no direct call.
-        let is_direct = matches!(&proof, Proof::Broken(example) if example.via.is_empty());
-        let was_broken = before.as_mut().is_some_and(|before| {
-            matches!(if is_direct { before.direct(&caller) } else { before.refute(&caller) }, Ok(Some(_)))
-        });
-        (!was_broken).then_some(proof)
-    })
+        (!before.as_mut().is_some_and(|before| before.excuses(&caller, &proof))).then_some(proof)
+    });
+    found.or_else(|| after.opened_since(before.as_mut()?))
 }

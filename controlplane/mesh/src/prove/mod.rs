@@ -1,33 +1,46 @@
 //! Proves that intentions never allow, or always allow, a set of calls.
 //!
 //! ```text
-//! assertion ─> callers that the intentions distinguish ─> a search for each (authz::space) ─> Proof
+//! assertion ─> callers that the intentions distinguish ─> their routes ─> a search for each (authz::space) ─> Proof
 //! ```
 //!
-//! A proof reads only the topics of [`weft_state::PROOF_TOPICS`], and so no registration: it also holds for services
-//! and sidecars that do not exist yet.
+//! The proof for a write reads only the topics of [`weft_state::PROOF_TOPICS`] and [`weft_state::ROUTE_TOPICS`], and so no
+//! registration: it also holds for services and sidecars that do not exist yet.
 
+mod access;
 mod chain;
 mod changes;
 mod commit;
+mod conditions;
 mod destination;
+mod detours;
+mod routed;
 mod text;
 
 use std::collections::BTreeSet;
+use std::rc::Rc;
 
 use weft_model::ServiceName;
-use weft_model::config_entry::{Assertion, AssertionMode};
+use weft_model::config_entry::{Assertion, AssertionMode, Calls};
 use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::names::WILDCARD;
 use weft_state::StateView;
 
-use crate::authz::ListedRule;
+use crate::Notice;
 use crate::authz::space::{self, Budget, Unknown};
+use crate::authz::{Expr, ListedRule};
+use crate::delivery::{Declared, Router};
+use crate::openings::Opening;
+use crate::ports::Basis;
 use crate::request::Request;
+use crate::text::{Form, Text};
+use conditions::Edited;
 use destination::Destination;
+use routed::{Found, Inputs, Routed};
 
-pub use changes::{AccessChange, access_changes};
+pub use changes::{AccessChange, Way, access_changes};
 pub use commit::{Breach, breaches};
+pub(crate) use detours::{refused_routes, rerouted_to_refusals};
 pub use text::statement;
 
 /// The result of an attempt to prove an assertion.
@@ -48,9 +61,13 @@ pub struct Counterexample {
     /// The services between the caller and the destination. The last one sends `request`.
     pub via: Vec<ServiceName>,
     pub destination: ServiceName,
+    /// The name of the called port; empty for the default one.
+    pub port: String,
+    /// The way to the service that gets the call, and that service, if routes lead it to another one than `destination`.
+    pub routed: Option<(String, ServiceName)>,
     /// `None`: a TCP connection.
     pub request: Option<Request>,
-    /// The rule of the destination that decides about the request.
+    /// The rule that decides about the request where it ends.
     pub rule: ListedRule,
     /// The config entries give the destination the protocol TCP, and the rule decides so only with HTTP. The
     /// registration of a sidecar can choose HTTP at any time.
@@ -66,29 +83,54 @@ pub struct Caller {
     pub service: ServiceName,
 }
 
-/// Proves or refutes an assertion. `default` applies while the state has no default intention policy.
+/// Proves or refutes an assertion by the config entries. `default` applies while the state has no default intention
+/// policy.
 #[must_use]
 pub fn prove(view: &StateView<'_>, default: DefaultPolicy, assertion: Assertion<'_>) -> Proof {
-    let mut prover = Prover::new(view, default, assertion);
-    let mut unknown = None;
-    for caller in prover.callers() {
-        match prover.refute(&caller) {
-            Ok(None) => {}
-            Ok(Some(example)) => return Proof::Broken(Box::new(example)),
-            Err(reason) => unknown = unknown.or(Some(reason)),
-        }
+    Prover::new(view, default, assertion).prove()
+}
+
+/// Like [`prove`], but the assertion also has to hold with the protocols and exposed paths of the registered sidecars.
+#[must_use]
+pub fn prove_with_sidecars(view: &StateView<'_>, default: DefaultPolicy, assertion: Assertion<'_>) -> Proof {
+    match prove(view, default, assertion) {
+        Proof::Holds { .. } => Prover::on(Routed::new(view, default, Basis::Registrations), assertion).prove(),
+        other @ (Proof::Broken(_) | Proof::Unknown(_)) => other,
     }
-    unknown.map_or(Proof::Holds { rests_on: prover.rests_on }, Proof::Unknown)
+}
+
+/// The services at which the calls of an assertion can end. Its proof tells about their intentions.
+#[must_use]
+pub fn services_of(view: &StateView<'_>, calls: &Calls) -> BTreeSet<ServiceName> {
+    let inputs = Routed::new(view, DefaultPolicy::Deny, Basis::Entries).inputs(&calls.from, &calls.to);
+    inputs.destinations.into_keys().collect()
+}
+
+/// Notices about the names in an assertion that may be misspelt: an assertion about a service that does not exist holds
+/// easily. `may_see` tells the services that the reader may see.
+#[must_use]
+pub fn unknown_names(view: &StateView<'_>, calls: &Calls, may_see: &dyn Fn(&ServiceName) -> bool) -> Vec<Notice> {
+    let router = Router::new(view);
+    let is_known = |name: &ServiceName| {
+        !view.instances(name).is_empty() || !view.connect_instances(name).is_empty() || router.has_chain(name)
+    };
+    let unknown = [&calls.from, &calls.to].into_iter().filter(|name| **name != WILDCARD && !is_known(name));
+    let notice = |name| Notice::new(format!("service {name}"), "is not registered in this datacenter");
+    unknown.filter(|name| may_see(name)).map(notice).collect()
 }
 
 /// The proof of one assertion in one state. All its searches share a budget.
 struct Prover<'a> {
-    view: &'a StateView<'a>,
-    default: DefaultPolicy,
+    state: Routed<'a>,
     assertion: Assertion<'a>,
-    destination: Destination,
+    destination: Rc<Destination>,
+    inputs: Inputs,
     budget: Budget,
     rests_on: BTreeSet<String>,
+    /// The services from which a chain leads to the destination, as far as a search has got.
+    links: BTreeSet<ServiceName>,
+    /// The results `Unknown` whose cause is a route, and not the limit of a search.
+    doubts: Vec<Unknown>,
 }
 
 impl Caller {
@@ -99,8 +141,34 @@ impl Caller {
 
 impl<'a> Prover<'a> {
     fn new(view: &'a StateView<'a>, default: DefaultPolicy, assertion: Assertion<'a>) -> Self {
-        let destination = Destination::of(view, default, &assertion.calls.to);
-        Self { view, default, assertion, destination, budget: Budget::default(), rests_on: BTreeSet::new() }
+        Self::on(Routed::new(view, default, Basis::Entries), assertion)
+    }
+
+    fn on(state: Routed<'a>, assertion: Assertion<'a>) -> Self {
+        let Calls { from, to, .. } = assertion.calls;
+        Self {
+            destination: state.destination(to),
+            inputs: state.inputs(from, to),
+            state,
+            assertion,
+            budget: Budget::default(),
+            rests_on: BTreeSet::new(),
+            links: BTreeSet::new(),
+            doubts: Vec::new(),
+        }
+    }
+
+    fn prove(mut self) -> Proof {
+        let mut unknown = None;
+        for caller in self.callers() {
+            match self.refute(&caller) {
+                Ok(None) => {}
+                Ok(Some(example)) => return Proof::Broken(Box::new(example)),
+                Err(reason) => unknown = unknown.or(Some(reason)),
+            }
+        }
+        let unknown = unknown.or_else(|| self.openings().first().map(|opening| Unknown::new(opening)));
+        unknown.map_or(Proof::Holds { rests_on: self.rests_on }, Proof::Unknown)
     }
 
     /// One caller for each decision that the assertion depends on. Nobody promises the services of peers anything, so
@@ -114,15 +182,23 @@ impl<'a> Prover<'a> {
             true => !calls.except.contains(&caller.service),
             false => mode != AssertionMode::Always,
         };
-        self.destination.callers().filter(counts).collect()
+        let of_sidecars: Vec<_> = self.destination.callers().collect();
+        let of_routes: BTreeSet<_> = self.inputs.callers().iter().map(Caller::own).collect();
+        let of_routes = &of_routes - &of_sidecars.iter().cloned().collect();
+        of_sidecars.into_iter().chain(of_routes).filter(counts).collect()
     }
 
     /// A call of this caller that refutes the assertion.
     fn refute(&mut self, caller: &Caller) -> Result<Option<Counterexample>, Unknown> {
-        match self.direct(caller)? {
-            None if self.follows_chains() => self.chain(caller),
-            found => Ok(found),
+        let direct = self.direct(caller);
+        let is_open = direct.as_ref().map_or_else(|reason| self.doubts.contains(reason), Option::is_none);
+        if is_open
+            && self.follows_chains()
+            && let Some(found) = self.chain(caller)?
+        {
+            return Ok(Some(found));
         }
+        direct
     }
 
     /// With `*` as the caller, the last link of any chain is a caller itself.
@@ -130,15 +206,126 @@ impl<'a> Prover<'a> {
         self.assertion.mode == AssertionMode::NeverThrough && self.assertion.calls.from != WILDCARD
     }
 
+    /// A call that the caller makes itself. `always` is about the calls that follow the routes. `never` is about those too,
+    /// and about all that reach the sidecars, because a caller can connect to these without its routes.
     fn direct(&mut self, caller: &Caller) -> Result<Option<Counterexample>, Unknown> {
-        let action = if self.assertion.mode == AssertionMode::Always { Action::Deny } else { Action::Allow };
-        if action == Action::Allow {
-            space::check_conditions(self.assertion.calls, &mut self.budget)?;
+        if self.assertion.mode == AssertionMode::Always {
+            return self.routed(caller, Action::Deny);
         }
-        let found = self.destination.find(caller, action, self.assertion.calls, &mut self.budget)?;
+        match self.at_sidecars(caller)? {
+            None if caller.peer.is_empty() => self.routed(caller, Action::Allow),
+            found => Ok(found),
+        }
+    }
+
+    /// A call that the sidecars of the destination allow.
+    fn at_sidecars(&mut self, caller: &Caller) -> Result<Option<Counterexample>, Unknown> {
+        space::check_conditions(self.assertion.calls, &mut self.budget)?;
+        let found = self.destination.find_allowed(caller, self.assertion.calls, &mut self.budget)?;
         if found.is_none() {
             self.rests_on.extend(self.destination.deciders(caller));
         }
         Ok(found)
+    }
+
+    /// A call for the destination that gets `action` where its routes let it end.
+    fn routed(&mut self, caller: &Caller, action: Action) -> Result<Option<Counterexample>, Unknown> {
+        let (calls, mut doubts, mut has_call) = (self.assertion.calls, Vec::new(), false);
+        for port in self.ports(action) {
+            let call = Declared { from: caller.service.clone(), to: calls.to.clone(), port };
+            let tables =
+                self.state.router.tables(&call.from, &call.to, &call.port).map_err(|why| Unknown::new(&why))?;
+            for delivery in tables.iter().flat_map(|table| table.deliveries(&call.from, &call.to)) {
+                let is_direct = delivery.service() == Some(&call.to) && Edited::by(&delivery) == Edited::default();
+                if action == Action::Allow && is_direct {
+                    continue;
+                }
+                match self.state.find((&call, &delivery), action, calls, &mut self.budget)? {
+                    Found::NoCall => continue,
+                    Found::NoExample => {
+                        let target = delivery.service().map(|service| self.state.destination(service));
+                        self.rests_on.extend(target.iter().flat_map(|target| target.deciders(caller)));
+                    }
+                    Found::Example(example) => return Ok(Some(*example)),
+                    Found::Doubt(doubt) if doubts.contains(&doubt) => {}
+                    Found::Doubt(doubt) => doubts.push(doubt),
+                }
+                has_call = true;
+            }
+        }
+        if action == Action::Deny && !has_call {
+            if !self.state.router.is_gateway(&caller.service) {
+                return Err(Unknown::only_ambiguous());
+            }
+            // A gateway is among all callers only with the routes that it has.
+            let lacking = || format!("no route of the gateway {caller} takes these calls to {}", calls.to);
+            doubts.extend((calls.from != WILDCARD).then(lacking));
+        }
+        if doubts.is_empty() {
+            return Ok(None);
+        }
+        let unknown = Unknown::new(&doubts.join("; "));
+        self.doubts.push(unknown.clone());
+        Err(unknown)
+    }
+
+    /// The ports that the assertion is about. An `always` with conditions for requests says nothing about TCP ports, unless
+    /// there are no others.
+    fn ports(&self, action: Action) -> Vec<String> {
+        let (calls, ports) = (self.assertion.calls, &self.destination.ports);
+        let has_conditions = calls.http() != Calls::default().http() || calls.jwt.is_some();
+        let needs_http = action == Action::Deny && has_conditions && ports.has_http();
+        let counts = |port: &&String| !needs_http || ports.protocols(port).iter().any(|protocol| protocol.is_http());
+        ports.names().filter(counts).cloned().collect()
+    }
+
+    /// The ways on which clients without a certificate pass a `never`, each as text.
+    fn openings(&mut self) -> BTreeSet<String> {
+        let Assertion { mode, calls } = self.assertion;
+        let mut found = BTreeSet::new();
+        if mode == AssertionMode::Always {
+            return found;
+        }
+        let text = |service: &ServiceName, opening: &Opening| {
+            format!("{} is open: any client without a certificate can call {opening}", text::service(service))
+        };
+        let matching = space::matching(calls, Action::Allow, false);
+        for opening in &self.destination.openings {
+            if let Opening::Exposed(path) = opening {
+                let within = Expr::All(vec![matching.clone(), Expr::Path(Text::of(Form::Exact, path))]);
+                if space::request(&within, Action::Allow, false, &mut self.budget) == Ok(None) {
+                    continue;
+                }
+            }
+            found.insert(text(&calls.to, opening));
+        }
+        if self.follows_chains() && self.links.is_empty() {
+            drop(self.chain(&Caller::own(&calls.from)));
+        }
+        for link in &self.links {
+            found.extend(self.state.destination(link).openings.iter().map(|opening| text(link, opening)));
+        }
+        found
+    }
+
+    /// The first opening that the state of `before` does not have.
+    fn opened_since(&mut self, before: &mut Prover<'_>) -> Option<Proof> {
+        let openings = Some(self.openings()).filter(|openings| !openings.is_empty())?;
+        openings.difference(&before.openings()).next().map(|opening| Proof::Unknown(Unknown::new(opening)))
+    }
+
+    /// Whether this state has already had what a later one is refused for. A chain that was open excuses other chains, and
+    /// no direct call; a route to another service excuses no call that the sidecars of the destination allow.
+    fn excuses(&mut self, caller: &Caller, proof: &Proof) -> bool {
+        let found = match proof {
+            Proof::Broken(example) if !example.via.is_empty() => self.refute(caller),
+            Proof::Broken(example) if example.routed.is_none() && self.assertion.mode != AssertionMode::Always => {
+                self.at_sidecars(caller)
+            }
+            Proof::Broken(_) => self.direct(caller),
+            Proof::Unknown(_) | Proof::Holds { .. } => self.refute(caller),
+        };
+        let is_same_doubt = |reason: Unknown| self.doubts.contains(&reason) && *proof == Proof::Unknown(reason);
+        found.map_or_else(is_same_doubt, |example| example.is_some())
     }
 }

@@ -24,7 +24,7 @@ pub fn statement(Assertion { mode, calls }: Assertion<'_>) -> String {
     format!("{}{limits}", text.trim_end())
 }
 
-fn service(name: &ServiceName) -> &str {
+pub(super) fn service(name: &ServiceName) -> &str {
     if *name == WILDCARD { "any other service" } else { name.as_str() }
 }
 
@@ -49,7 +49,11 @@ impl fmt::Display for Caller {
 impl fmt::Display for Counterexample {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let called: Vec<_> = self.via.iter().chain([&self.destination]).map(service).collect();
-        write!(f, "{} -> {}: {}", self.caller, called.join(" -> "), call(self.request.as_ref()))?;
+        let port = (!self.port.is_empty()).then(|| format!("port {}", self.port));
+        let routed = self.routed.as_ref().map(|(way, target)| format!("{way} {target}"));
+        let place: Vec<_> = port.into_iter().chain(routed).collect();
+        let place = if place.is_empty() { String::new() } else { format!(" ({})", place.join(", ")) };
+        write!(f, "{} -> {}{place}: {}", self.caller, called.join(" -> "), call(self.request.as_ref()))?;
         if self.needs_http { f.write_str(", if a sidecar is registered with an HTTP protocol") } else { Ok(()) }
     }
 }

@@ -6,7 +6,7 @@ use weft_model::config_entry::{ConfigEntry, Invariant, Kind};
 use weft_model::feature::{self, CONDITIONS, REVISIONS};
 use weft_model::intention::DefaultPolicy::{self, Allow, Deny};
 use weft_model::{ApplyError, Command, ConfigOp, Envelope, RequestId, Timestamp, Topic, TxnOp};
-use weft_state::{Applied, PROOF_TOPICS, State, StateView, apply};
+use weft_state::{Applied, PROOF_TOPICS, ROUTE_TOPICS, State, StateView, apply};
 
 #[test]
 fn assertions_hold_or_have_a_counterexample() {
@@ -186,7 +186,8 @@ fn proven(state: &State, default: DefaultPolicy, document: Value) -> String {
         let is_intentions = matches!(topic, Topic::Intentions(_) | Topic::AllIntentions);
         let watched = if let Topic::ConfigEntry(kind, _) = topic { Topic::ConfigKind(kind) } else { topic };
         let watched = if is_intentions { Topic::ConfigKind(Kind::ServiceIntentions) } else { watched };
-        assert!(PROOF_TOPICS.contains(&watched), "{watched:?}");
+        // A discovery chain has the trust domain of the CA only in its server names.
+        assert!(PROOF_TOPICS.iter().chain(&ROUTE_TOPICS).chain([&Topic::Ca]).any(|one| *one == watched), "{watched:?}");
     }
     match proof {
         Proof::Holds { rests_on } => format!("holds: {}", Vec::from_iter(rests_on).join("; ")),

@@ -73,6 +73,15 @@ async fn entries_are_checked_together_without_being_written() {
     assert_eq!(lines(&both, &FIELDS), ["unknown-service service-router api the target apj is not registered"]);
     let chain = as_root(&client, "GET", "/v1/discovery-chain/api", &Value::Null).await;
     assert_eq!(chain["Chain"]["Protocol"], "tcp");
+    let defaults =
+        |protocol| ["api", "apj"].map(|name| json!({"Kind": "service-defaults", "Name": name, "Protocol": protocol}));
+    write(&client, &json!([&defaults("http")[0], &defaults("http")[1], router])).await;
+    let together = as_root(&client, "POST", "/v1/weft/lint", &json!(defaults("grpc"))).await;
+    assert_eq!(
+        lines(&together, &["Code", "Name"]),
+        ["unknown-service apj"],
+        "both protocols change in one transaction"
+    );
     let path = format!("/v1/weft/lint?token={}", crate::ROOT);
     let invalid = client.call("POST", &path, r#"[{"Kind": "mesh"}, {"Kind": "mash"}]"#).await;
     assert!(invalid.status == 400 && invalid.body.starts_with("Config entry 1 is invalid"), "{}", invalid.body);

@@ -49,8 +49,8 @@ impl TrialFlags {
         let start = self.with_budget(transaction).param("dry-run", "").param("trial", &duration.to_string());
         let start = start.param_if("primary-only", self.primary_only.then_some("true"));
         let first = start.fetch().await.context("Error starting the trial")?;
-        let Some(id) = first["ID"].as_u64() else {
-            return if first.is_null() {
+        let Some(id) = first["ID"].as_u64().filter(|id| *id > 0) else {
+            return if first.is_null() || first["ID"] == 0 {
                 Ok(Some(first))
             } else {
                 Err(Failure::new("The server has no trials: upgrade it"))
@@ -98,7 +98,7 @@ pub(super) fn has_passed(report: &Value) -> bool {
 /// The report of a trial as text.
 pub(super) fn listing(report: &Value) -> String {
     if report.is_null() {
-        return "No trial is needed: no service in the mesh gets other intentions.".to_owned();
+        return "No trial is needed: no service in the mesh gets other intentions, and no route leads to a new refusal.".to_owned();
     }
     let [reporting, proxies, requests, refused, allowed] =
         ["Reporting", "Proxies", "Requests", "Refused", "Allowed"].map(|key| &report[key]);
@@ -121,6 +121,9 @@ pub(super) fn listing(report: &Value) -> String {
             format!("Nothing was written, because the result is not known: {}.", output::printable(&reasons))
         }
     };
+    if report["ID"] == 0 {
+        return result;
+    }
     format!(
         "Trial on {reporting} of {proxies} proxies: of {requests} calls, {refused} more would be refused and {allowed} more \
          allowed.\n{pairs}{result}"

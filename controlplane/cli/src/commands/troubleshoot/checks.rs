@@ -157,9 +157,9 @@ fn references<'a>(resource: &'a Value, of: &'a str) -> impl Iterator<Item = &'a 
 
 /// Judges the answer of `/v1/weft/explain`: the instances of each target, and the intentions.
 pub(super) fn call(from: &str, to: &str, explanation: &Value) -> Vec<Check> {
-    let legs = rows(&explanation["Routes"]).iter().flat_map(|route| rows(&route["Legs"]));
+    let legs = || rows(&explanation["Routes"]).iter().flat_map(|route| rows(&route["Legs"]));
     let mut checks: Vec<Check> = Vec::new();
-    for check in legs.filter_map(|leg| instances(rows(&leg["Targets"]))) {
+    for check in legs().filter_map(|leg| instances(rows(&leg["Targets"]))) {
         if checks.iter().all(|known| known.message != check.message) {
             checks.push(check);
         }
@@ -168,20 +168,53 @@ pub(super) fn call(from: &str, to: &str, explanation: &Value) -> Vec<Check> {
         checks.push(Check::failed(format!("Calls to {to} have no route: {fault}"), "Correct the config entries."));
     }
     let (decision, command) = (&explanation["Decision"], format!("\"weft explain {from} {to}\""));
-    checks.push(match decision["Action"].as_str() {
-        Some("allow") => Check::passed(format!("{from} may call {to}, by {}", explain::name(decision))),
-        Some(_) => Check::failed(
-            format!("{from} may not call {to}, by {}", explain::name(decision)),
-            format!("{command} lists the rules, and \"weft intention create --replace {from} {to}\" allows the calls."),
-        ),
-        None => Check::note(format!("Whether {from} may call {to} depends on the request: see {command}")),
-    });
+    let mut refusals: Vec<_> = legs()
+        .filter(|leg| leg["Decision"]["Action"] == "deny")
+        .map(|leg| {
+            let service = receiver(rows(&leg["Targets"])).and_then(|target| target["Service"].as_str());
+            (service, &leg["Decision"])
+        })
+        .collect();
+    refusals.dedup();
+    if refusals.is_empty() && decision["Action"] == "deny" {
+        refusals.push((Some(to), decision));
+    }
+    for (service, rule) in &refusals {
+        let route = if *service == Some(to) { String::new() } else { format!(", which gets its calls for {to}") };
+        let advice = match *service {
+            None => "Ask with a token that may read the service.".to_owned(),
+            Some(service) if plain(&rule["Text"]).contains("HTTP protocol") => {
+                format!("The intention has permissions: give {service} an HTTP protocol, or the intention an action.")
+            }
+            Some(service) => {
+                format!(
+                    "{command} lists the rules, and \"weft intention create --replace {from} {service}\" allows the calls."
+                )
+            }
+        };
+        let service = service.unwrap_or("a service that the token may not read");
+        checks.push(Check::failed(format!("{from} may not call {service}{route}, by {}", explain::name(rule)), advice));
+    }
+    if let Some(reason) = explanation["Fails"].as_str().filter(|_| !explanation["Fault"].is_string()) {
+        checks.push(Check::failed(format!("Calls to {to} fail: {reason}"), format!("{command} shows their route.")));
+    } else if let Some(reason) = explanation["Unknown"].as_str() {
+        checks.push(Check::note(format!("Whether {from} may call {to} is not known: {reason}")));
+    } else if decision["Action"] == "allow" {
+        checks.push(Check::passed(format!("{from} may call {to}, by {}", explain::name(decision))));
+    } else if refusals.is_empty() {
+        checks.push(Check::note(format!("Whether {from} may call {to} depends on the request: see {command}")));
+    }
     checks
 }
 
-/// Checks the first of a route's targets that has a passing instance, or else its first one.
+/// The first of a route's targets that has a passing instance, or else its first one.
+fn receiver(targets: &[Value]) -> Option<&Value> {
+    targets.iter().find(|target| target["Healthy"].as_u64() > Some(0)).or(targets.first())
+}
+
+/// Checks the instances of the target that gets the calls of a route.
 fn instances(targets: &[Value]) -> Option<Check> {
-    let target = targets.iter().find(|target| target["Healthy"].as_u64() > Some(0)).or(targets.first())?;
+    let target = receiver(targets)?;
     let (service, healthy, all) =
         (target["Service"].as_str()?, target["Healthy"].as_u64()?, target["Instances"].as_u64()?);
     let name = match plain(&target["ServiceSubset"]).as_str() {
@@ -229,6 +262,18 @@ mod tests {
             [json!(0.5), json!(0.0), Value::Null].map(outcome),
             [Some(Outcome::Failed), Some(Outcome::Passed), None]
         );
+    }
+
+    #[test]
+    fn the_advice_names_the_service_that_refuses() {
+        let leg = |service: &str, action: &str| {
+            let targets = json!([{"Service": service, "Healthy": 1, "Instances": 1}]);
+            json!({"Targets": targets, "Decision": {"Action": action, "By": "default-policy"}})
+        };
+        let split = json!({"Decision": null, "Routes": [{"Legs": [leg("api", "allow"), leg("api-v2", "deny")]}]});
+        let text: String = call("web", "api", &split).iter().map(Check::lines).collect();
+        assert!(text.contains("✕ web may not call api-v2, which gets its calls for api"), "{text}");
+        assert!(text.contains("create --replace web api-v2\""), "{text}");
     }
 
     #[test]

@@ -97,7 +97,14 @@ async fn of_proxy(sidecar: &Sidecar, answer: &Value) -> Vec<Check> {
 async fn of_upstream(client: &Client, proxy: &Value, answer: &Value, wanted: &Wanted) -> Vec<Check> {
     let mut upstreams = rows(&answer["Upstreams"]).iter();
     let (upstream, id) = match wanted {
-        Wanted::Id(id) => (upstreams.find(|upstream| upstream["ID"] == id.as_str()), id.clone()),
+        Wanted::Id(id) => {
+            // The name alone stands for the only upstream with it, such as `api?dc=dc2`.
+            let named: Vec<_> =
+                upstreams.clone().filter(|one| plain(&one["ID"]).split('?').next() == Some(id)).collect();
+            let only = named.first().copied().filter(|_| named.len() == 1);
+            let upstream = upstreams.find(|upstream| upstream["ID"] == id.as_str()).or(only);
+            (upstream, upstream.map_or_else(|| id.clone(), |upstream| plain(&upstream["ID"])))
+        }
         Wanted::Ip(ip) => match upstreams.find(|upstream| rows(&upstream["IPs"]).contains(&json!(ip))) {
             Some(upstream) => (Some(upstream), plain(&upstream["ID"])),
             None => return vec![checks::no_upstream(&ip.to_string())],
@@ -113,13 +120,19 @@ async fn of_upstream(client: &Client, proxy: &Value, answer: &Value, wanted: &Wa
         return checks;
     }
     let (from, to) = (plain(&proxy["Service"]), id.split('?').next().unwrap_or_default());
-    let is_namesake = |other: &Value| plain(&other["ID"]).split('?').next() == Some(to);
+    let port_of = |id: &str| id.split(['?', '&']).find_map(|part| part.strip_prefix("port=")).map(str::to_owned);
+    let port = port_of(&id);
+    let is_namesake = |other: &Value| {
+        let other = plain(&other["ID"]);
+        other.split('?').next() == Some(to) && port_of(&other) == port
+    };
     if id != to && rows(&answer["Upstreams"]).iter().filter(|other| is_namesake(other)).count() > 1 {
         checks.push(Check::note(format!("Instances and intentions are not checked: several upstreams call {to}")));
         return checks;
     }
     let ask = async |path: &str| client.get(path).param("from", &from).param("to", to).fetch().await;
-    match ask("/v1/weft/explain").await {
+    let explain = client.get("/v1/weft/explain").param("from", &from).param("to", to);
+    match explain.param_if("port", port.as_deref()).fetch().await {
         Ok(explanation) => checks.extend(checks::call(&from, to, &explanation)),
         Err(error) => checks.push(Check::note(format!("Instances and intentions are not checked: {error}"))),
     }

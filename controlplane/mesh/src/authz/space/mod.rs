@@ -73,6 +73,39 @@ pub fn find(
     calls: &Calls,
     budget: &mut Budget,
 ) -> Result<Option<Example>, Unknown> {
+    find_within(policy, action, &matching(calls, action, policy.terms.guard_paths), budget)
+}
+
+/// The condition for the requests among `calls` in a search for `action`.
+pub(crate) fn matching(calls: &Calls, action: Action, guard_paths: bool) -> Expr {
+    let doubt = if action == Action::Allow { Action::Deny } else { Action::Allow };
+    let matching = Permission { action: Some(doubt), http: Some(calls.http()), jwt: calls.jwt.clone(), audit: false };
+    condition::permission(&matching, guard_paths)
+}
+
+/// Finds a request that meets a condition, among those that a search for `action` considers.
+pub(crate) fn request(
+    within: &Expr,
+    action: Action,
+    guard_paths: bool,
+    budget: &mut Budget,
+) -> Result<Option<Request>, Unknown> {
+    let mut atoms = Atoms::new(budget);
+    let matching = atoms.formula(within, true);
+    let ordinary = Formula::all([matching.clone(), atoms.formula(&ordinary_request(guard_paths), true)]);
+    match search(&mut atoms, &ordinary)? {
+        None if action == Action::Allow => search(&mut atoms, &matching),
+        found => Ok(found),
+    }
+}
+
+/// Like [`find`], among the requests that meet a condition.
+pub(crate) fn find_within(
+    policy: Policy<'_>,
+    action: Action,
+    within: &Expr,
+    budget: &mut Budget,
+) -> Result<Option<Example>, Unknown> {
     let Terms { protocol, guard_paths, .. } = policy.terms;
     let mut atoms = Atoms::new(budget);
     let cases = cases(&mut atoms, policy, action)?;
@@ -80,17 +113,13 @@ pub fn find(
         let found = first(&mut atoms, &cases, &Formula::all([]))?;
         return found.map(|(by, _)| policy.example(None, &Verdict { action, by })).transpose();
     }
-    let doubt = if action == Action::Allow { Action::Deny } else { Action::Allow };
-    let matching = Permission { action: Some(doubt), http: Some(calls.http()), jwt: calls.jwt.clone(), audit: false };
-    let matching = atoms.formula(&condition::permission(&matching, guard_paths), true);
+    let matching = atoms.formula(within, true);
     let ordinary = Formula::all([matching.clone(), atoms.formula(&ordinary_request(guard_paths), true)]);
     let found = match action {
         // An ordinary example is easier to understand.
         Action::Allow => first(&mut atoms, &cases, &matching)?
             .map(|found| first(&mut atoms, &cases, &ordinary).ok().flatten().unwrap_or(found)),
-        Action::Deny if search(&mut atoms, &ordinary)?.is_none() => {
-            return Err(Unknown::new("no unambiguous request meets the conditions"));
-        }
+        Action::Deny if search(&mut atoms, &ordinary)?.is_none() => return Err(Unknown::only_ambiguous()),
         Action::Deny => first(&mut atoms, &cases, &ordinary)?,
     };
     found.map(|(by, request)| policy.example(Some(request), &Verdict { action, by })).transpose()
@@ -214,8 +243,13 @@ impl Budget {
 }
 
 impl Unknown {
-    fn new(reason: &str) -> Self {
+    #[must_use]
+    pub fn new(reason: &str) -> Self {
         Self(reason.to_owned())
+    }
+
+    pub(crate) fn only_ambiguous() -> Self {
+        Self::new("no unambiguous request meets the conditions")
     }
 
     fn too_complex() -> Self {

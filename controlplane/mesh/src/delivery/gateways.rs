@@ -1,0 +1,126 @@
+//! The route tables of ingress and API gateways, from their config entries alone.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use weft_model::ServiceName;
+use weft_model::config_entry::{
+    ApiGateway, ApiGatewayListener, HttpRoute, HttpRouteMatch, HttpRouteRule, IngressGateway, Kind,
+};
+use weft_model::names::WILDCARD;
+
+use super::{GATEWAY_KINDS, GatewayRule, Listener, Router, Table};
+use crate::gateway::{self, BoundListener, hosts};
+use crate::routing::{Action, Routing, http_route};
+
+pub(super) fn tables(router: &Router<'_>, name: &ServiceName) -> Vec<Table> {
+    let mut tables = Vec::new();
+    for entry in GATEWAY_KINDS.into_iter().filter_map(|kind| router.view.config_entry(kind, name.as_str())) {
+        tables.extend(entry.value.document::<IngressGateway>().into_iter().flat_map(|own| of_ingress(router, own)));
+        let bound = entry.value.document::<ApiGateway>().map(|own| gateway::bind(&router.mesh, router.view, own));
+        let (http, tcp): (Vec<_>, Vec<_>) =
+            bound.into_iter().flatten().partition(|one| one.listener.protocol == "http");
+        tables.extend(of_http_listeners(router, &http));
+        for bound in tcp {
+            let service = bound.routes.first().and_then(|route| gateway::route_services(route).pop_first());
+            tables.extend(service.and_then(|service| of_service(router, bound.listener.port, &service, false)));
+        }
+    }
+    tables
+}
+
+/// An ingress gateway calls each service as a sidecar does.
+fn of_ingress(router: &Router<'_>, gateway: &IngressGateway) -> Vec<Table> {
+    let mut tables = Vec::new();
+    for listener in &gateway.listeners {
+        let is_http = listener.protocol != "tcp";
+        for name in router.view.ingress_services(listener).into_keys() {
+            let named = |wanted: &str| listener.services.iter().find(|service| service.name == wanted);
+            let Some(service) = named(name.as_str()).or_else(|| named(WILDCARD)) else { continue };
+            let Some(mut table) = of_service(router, listener.port, &name, is_http) else { continue };
+            let edits = http_route::header_edits(service.request_headers.as_slice(), &mut Vec::new());
+            for route in &mut Arc::make_mut(&mut table.routing).routes {
+                let Action::Forward(forward) = &mut route.action else { continue };
+                forward.legs.iter_mut().for_each(|leg| leg.request_headers = leg.request_headers.with(&edits));
+            }
+            tables.push(table);
+        }
+    }
+    tables
+}
+
+/// The table of a listener that leaves all routing to the discovery chain of a service.
+fn of_service(router: &Router<'_>, port: u16, service: &ServiceName, is_http: bool) -> Option<Table> {
+    gateway::check_protocol(router.view, service, is_http).ok()?;
+    let routing = router.routing(service, is_http).ok()?;
+    let rule = GatewayRule { services: BTreeSet::from([service.clone()]), needs_token: false };
+    let listener = Listener { port, host: hosts::ANY.to_owned(), rules: vec![rule; routing.routes.len()] };
+    Some(Table { is_http, routing, listener: Some(listener) })
+}
+
+/// A table for each port and host of an API gateway, with the matches of its routes in the order of precedence.
+fn of_http_listeners(router: &Router<'_>, listeners: &[BoundListener<'_>]) -> Vec<Table> {
+    let mut by_host = BTreeMap::<(u16, String), Vec<_>>::new();
+    for BoundListener { listener, routes, .. } in listeners {
+        for route in routes.iter().filter_map(|route| route.document::<HttpRoute>()) {
+            for (position, rule) in route.rules.iter().enumerate() {
+                let services = rule.services.iter().map(|service| service.name.as_str().into()).collect();
+                let origin = GatewayRule { services, needs_token: needs_token(listener, rule) };
+                for found in &rule.matches {
+                    let routing = of_match(router, (route, position), (rule, found));
+                    for host in gateway::domains(listener, route) {
+                        let rank = (http_route::precedence(found), !origin.needs_token);
+                        by_host.entry((listener.port, host)).or_default().push((rank, routing.clone(), origin.clone()));
+                    }
+                }
+            }
+        }
+    }
+    let mut tables = Vec::new();
+    for ((port, host), mut matches) in by_host {
+        matches.sort_by(|one, other| Ord::cmp(&one.0, &other.0));
+        let (mut all, mut rules) = (Routing::default(), Vec::new());
+        for (_, routing, origin) in matches {
+            rules.extend(std::iter::repeat_n(origin, routing.routes.len()));
+            all.routes.extend(routing.routes);
+            all.targets.extend(routing.targets);
+        }
+        tables.push(Table { is_http: true, routing: Arc::new(all), listener: Some(Listener { port, host, rules }) });
+    }
+    tables
+}
+
+/// The routes for one match of the rule at `position` in an `http-route`, with their targets.
+fn of_match(
+    router: &Router<'_>,
+    (route, position): (&HttpRoute, usize),
+    (rule, found): (&HttpRouteRule, &HttpRouteMatch),
+) -> Routing {
+    let callable = rule.services.iter().filter_map(|service| {
+        let name = service.name.as_str().into();
+        gateway::check_protocol(router.view, &name, true).ok()?;
+        Some((service, router.routing(&name, true).ok()?))
+    });
+    let callable: Vec<_> = callable.collect();
+    if let ([(service, routing)], 1) = (callable.as_slice(), rule.services.len())
+        && route.uses_service_routers()
+        && router.view.config_entry(Kind::ServiceRouter, &service.name).is_some()
+    {
+        let mut routing = Routing::clone(routing);
+        // The last route matches all requests, which would not reach the next rule.
+        routing.routes.pop();
+        return routing;
+    }
+    let services: Vec<_> = callable.iter().map(|(service, routing)| (*service, &**routing)).collect();
+    let name = format!("{}[{position}]", route.name);
+    Routing {
+        routes: http_route::routes(&name, (rule, found), &services, false, &mut Vec::new()),
+        targets: services.iter().flat_map(|(_, routing)| routing.targets.clone()).collect(),
+    }
+}
+
+fn needs_token(listener: &ApiGatewayListener, rule: &HttpRouteRule) -> bool {
+    let of_listener = listener.overrides.iter().chain(&listener.default).map(|policy| &policy.jwt);
+    let of_rule = rule.services.iter().map(|service| &service.filters.jwt).chain([&rule.filters.jwt]);
+    of_listener.chain(of_rule).flatten().any(|required| !required.providers.is_empty())
+}

@@ -1,0 +1,338 @@
+//! Follows the calls for a service to where they end. Proofs, plans, trials, lint and explanations all ask here.
+//!
+//! ```text
+//! caller, called name ─┬─ sidecar: the discovery chain ──────┬─> Tables ─> Deliveries: route, leg, failover target
+//!                      └─ gateway: its listeners and routes ─┘
+//! ```
+//!
+//! Tables depend only on config entries, except for the wildcard of an ingress gateway. The health of instances does
+//! not count: each failover target is a possible end.
+
+mod gateways;
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::once;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use weft_model::catalog::{DestinationType, Service, ServiceKind};
+use weft_model::config_entry::{Kind, ServiceDefaults};
+use weft_model::discovery_chain::Target;
+use weft_model::intention::DefaultPolicy;
+use weft_model::names::WILDCARD;
+use weft_model::{Datacenter, ServiceName};
+use weft_state::StateView;
+
+use crate::explain::protocol_in;
+use crate::gateway::hosts;
+use crate::request::Request;
+use crate::routing::{self, Action, Criteria, Forward, Leg, MILLION, Route, Routing, SHARES};
+use crate::{Mesh, Scope, effective};
+
+/// The kinds that send the calls of a name elsewhere, in the order in which they apply.
+pub const CHAIN_KINDS: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
+
+/// The kinds of the gateways that call services for their clients.
+pub(crate) const GATEWAY_KINDS: [Kind; 2] = [Kind::IngressGateway, Kind::ApiGateway];
+
+/// Finds the route tables of callers in one state.
+pub(crate) struct Router<'a> {
+    view: &'a StateView<'a>,
+    /// A cache of its own, because the state may be a candidate or a former one.
+    mesh: Mesh,
+    gateways: RefCell<BTreeMap<ServiceName, Rc<[Rc<Table>]>>>,
+}
+
+/// The routes that a caller's proxy tries in their order: those of an upstream, or of one host of a gateway's listener.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Table {
+    /// `false`: the only route takes all connections.
+    pub(crate) is_http: bool,
+    pub(crate) routing: Arc<Routing>,
+    /// `None` for a sidecar.
+    pub(crate) listener: Option<Listener>,
+}
+
+/// The part of a gateway that has a route table.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Listener {
+    pub(crate) port: u16,
+    /// The pattern of the hosts.
+    pub(crate) host: String,
+    /// For each route of the table, the rule from which it is compiled.
+    pub(crate) rules: Vec<GatewayRule>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct GatewayRule {
+    /// The services that the rule names. Its requests count as calls for each of them.
+    pub(crate) services: BTreeSet<ServiceName>,
+    pub(crate) needs_token: bool,
+}
+
+/// One way in which calls end.
+#[derive(Clone, Copy)]
+pub(crate) struct Delivery<'a> {
+    pub(crate) table: &'a Table,
+    pub(crate) from: &'a ServiceName,
+    /// The position of the route in the table.
+    pub(crate) position: usize,
+    pub(crate) end: End<'a>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum End<'a> {
+    /// The intentions of the target decide. It is that of the leg, or one of its failover targets.
+    Target { target: &'a Target, forward: &'a Forward, leg: &'a Leg },
+    /// The caller's proxy answers with this HTTP status.
+    Answer(u32),
+}
+
+/// A service or gateway with a name that it calls.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Declared {
+    pub(crate) from: ServiceName,
+    pub(crate) to: ServiceName,
+    pub(crate) port: String,
+}
+
+/// Whether a status tells the caller that its request has failed.
+pub(crate) const fn is_error(status: u32) -> bool {
+    status >= 400
+}
+
+impl<'a> Router<'a> {
+    /// A router for callers in any datacenter: all of them share the config entries, and so the intentions.
+    pub(crate) fn new(view: &'a StateView<'a>) -> Self {
+        Self::in_datacenter(view, Datacenter::default())
+    }
+
+    pub(crate) fn in_datacenter(view: &'a StateView<'a>, datacenter: Datacenter) -> Self {
+        let mesh = Mesh::new(Scope { datacenter, default_policy: DefaultPolicy::Deny });
+        Self { view, mesh, gateways: RefCell::default() }
+    }
+
+    /// The tables that take the calls of `from` for a port of `to`: one for a sidecar, any number for a gateway.
+    ///
+    /// # Errors
+    /// The discovery chain of `to` does not compile.
+    pub(crate) fn tables(&self, from: &ServiceName, to: &ServiceName, port: &str) -> Result<Vec<Rc<Table>>, String> {
+        if self.is_gateway(from) {
+            // Gateways call only default ports.
+            let names = |table: &&Rc<Table>| port.is_empty() && table.services().any(|service| service == to);
+            return Ok(self.of_gateway(from).iter().filter(names).cloned().collect());
+        }
+        let caller = Service { name: from.clone(), ..Service::default() };
+        let upstream = effective::unregistered_upstream(self.view, &caller, to, port);
+        Ok(vec![self.of_upstream(to, protocol_in(&upstream.config).is_http())?])
+    }
+
+    /// The table of a sidecar that sends requests, or connections, to a service.
+    pub(crate) fn of_upstream(&self, to: &ServiceName, is_http: bool) -> Result<Rc<Table>, String> {
+        Ok(Rc::new(Table { is_http, routing: self.routing(to, is_http)?, listener: None }))
+    }
+
+    fn routing(&self, service: &ServiceName, is_http: bool) -> Result<Arc<Routing>, String> {
+        let chain = self.mesh.chain(self.view, service);
+        if is_http { chain.value.requests.clone() } else { chain.value.connections.clone() }
+    }
+
+    fn of_gateway(&self, name: &ServiceName) -> Rc<[Rc<Table>]> {
+        let compile = || gateways::tables(self, name).into_iter().map(Rc::new).collect();
+        Rc::clone(self.gateways.borrow_mut().entry(name.clone()).or_insert_with(compile))
+    }
+
+    /// Whether a gateway chooses this table for a host: that with the longest pattern on its port. The tables of an
+    /// ingress gateway have no patterns, so each of them serves any host.
+    pub(crate) fn serves(&self, gateway: &ServiceName, table: &Table, host: &str) -> bool {
+        let Some(own) = &table.listener else { return true };
+        let rank = |listener: &Listener| (listener.host == host, listener.host.len());
+        let tables = self.of_gateway(gateway);
+        let others = tables.iter().filter_map(|other| other.listener.as_ref()).filter(|other| other.port == own.port);
+        let best = others.filter(|other| hosts::matches(&other.host, host)).map(rank).max();
+        hosts::matches(&own.host, host) && best == Some(rank(own))
+    }
+
+    pub(crate) fn is_gateway(&self, name: &ServiceName) -> bool {
+        GATEWAY_KINDS.into_iter().any(|kind| self.view.config_entry(kind, name.as_str()).is_some())
+    }
+
+    /// Whether a router, splitter or resolver has this name.
+    pub(crate) fn has_chain(&self, name: &ServiceName) -> bool {
+        CHAIN_KINDS.into_iter().any(|kind| self.view.config_entry(kind, name.as_str()).is_some())
+    }
+
+    fn names_of(&self, kinds: &[Kind]) -> BTreeSet<ServiceName> {
+        kinds.iter().flat_map(|kind| self.view.config_entries(*kind)).map(|entry| entry.value.name().into()).collect()
+    }
+
+    /// Each gateway with each service that its routes name.
+    pub(crate) fn gateway_calls(&self) -> BTreeSet<Declared> {
+        let mut calls = BTreeSet::new();
+        for from in self.names_of(&GATEWAY_KINDS) {
+            for to in self.of_gateway(&from).iter().flat_map(|table| table.services()) {
+                calls.insert(Declared { from: from.clone(), to: to.clone(), port: String::new() });
+            }
+        }
+        calls
+    }
+
+    /// The names whose calls routes can send elsewhere.
+    pub(crate) fn routed_names(&self) -> BTreeSet<ServiceName> {
+        self.names_of(&CHAIN_KINDS).into_iter().chain(self.gateway_calls().into_iter().map(|call| call.to)).collect()
+    }
+
+    /// One caller for each set of tables that lead to `to`: `*`, the gateways, and the services whose
+    /// `service-defaults` choose the protocol of upstreams.
+    pub(crate) fn routing_callers(&self, to: &ServiceName) -> BTreeSet<ServiceName> {
+        let gateways = self.gateway_calls().into_iter().filter(|call| call.to == *to).map(|call| call.from);
+        let entries = if self.has_chain(to) { self.view.config_entries(Kind::ServiceDefaults) } else { Vec::new() };
+        let chooses = |defaults: &&ServiceDefaults| {
+            let mut settings =
+                defaults.upstream_config.iter().flat_map(|all| all.overrides.iter().chain(&all.defaults));
+            settings.any(|upstream| !upstream.protocol.is_empty())
+        };
+        let choosing = entries.iter().filter_map(|entry| entry.value.document::<ServiceDefaults>()).filter(chooses);
+        choosing.map(|defaults| defaults.name.as_str().into()).chain(gateways).chain([WILDCARD.into()]).collect()
+    }
+
+    /// The upstreams of the registered sidecars in this mesh, and the services of gateways.
+    pub(crate) fn declared(&self) -> BTreeSet<Declared> {
+        let mut calls = self.gateway_calls();
+        let sidecars = self.view.registered_services().filter(|service| service.kind == ServiceKind::ConnectProxy);
+        for proxy in sidecars.filter_map(|sidecar| sidecar.proxy.as_deref()) {
+            let own = proxy.upstreams.iter().filter(|upstream| {
+                upstream.destination_type == DestinationType::Service
+                    && upstream.destination_peer.is_empty()
+                    && upstream.destination_name != WILDCARD
+            });
+            calls.extend(own.map(|upstream| Declared {
+                from: proxy.destination_service_name.clone(),
+                to: upstream.destination_name.clone(),
+                port: upstream.destination_port.to_ascii_lowercase(),
+            }));
+        }
+        calls
+    }
+
+    /// Like [`Router::declared`], with the services of this mesh at which the calls can end in place of the called names.
+    pub(crate) fn declared_ends(&self) -> BTreeSet<Declared> {
+        let mut ends = BTreeSet::new();
+        for call in self.declared() {
+            let tables = self.tables(&call.from, &call.to, &call.port).unwrap_or_default();
+            let deliveries = tables.iter().flat_map(|table| table.deliveries(&call.from, &call.to));
+            let services = deliveries.filter_map(|delivery| delivery.service());
+            ends.extend(services.map(|service| Declared { to: service.clone(), ..call.clone() }));
+        }
+        ends
+    }
+}
+
+impl Table {
+    /// The services that the rules of a gateway name.
+    fn services(&self) -> impl Iterator<Item = &ServiceName> {
+        self.listener.iter().flat_map(|listener| &listener.rules).flat_map(|rule| &rule.services)
+    }
+
+    /// Whether the requests of a route are calls for `to`. All routes of a sidecar's table are.
+    pub(crate) fn is_for(&self, position: usize, to: &ServiceName) -> bool {
+        self.listener.as_ref().is_none_or(|own| own.rules.get(position).is_some_and(|rule| rule.services.contains(to)))
+    }
+
+    /// All ways in which the calls of `from` for `to` can end.
+    pub(crate) fn deliveries<'a>(&'a self, from: &'a ServiceName, to: &ServiceName) -> Vec<Delivery<'a>> {
+        let mut deliveries = Vec::new();
+        let routes = self.routing.routes.iter().enumerate();
+        for (position, route) in routes.filter(|(_, route)| applies(route, from)) {
+            if self.is_for(position, to) {
+                deliveries.extend(self.ends(route).into_iter().map(|end| Delivery {
+                    table: self,
+                    from,
+                    position,
+                    end,
+                }));
+            }
+            if route.criteria == Criteria::any() {
+                break;
+            }
+        }
+        deliveries
+    }
+
+    fn ends<'a>(&'a self, route: &'a Route) -> Vec<End<'a>> {
+        let forward = match &route.action {
+            Action::Forward(forward) => &**forward,
+            Action::Redirect(redirect) => return vec![End::Answer(redirect.status)],
+            Action::Respond(respond) => return vec![End::Answer(respond.status)],
+        };
+        let abort = forward.fault.and_then(|fault| fault.abort).filter(|(_, share)| *share > 0);
+        let mut ends = Vec::from_iter(abort.map(|(status, _)| End::Answer(status)));
+        for leg in forward.legs.iter().filter(|_| abort.is_none_or(|(_, share)| share < MILLION)) {
+            let failover = self.routing.targets.get(&leg.target).into_iter().flat_map(|target| &target.failover);
+            let targets = once(&leg.target).chain(failover.map(|(target, _)| target));
+            ends.extend(targets.map(|target| End::Target { target, forward, leg }));
+        }
+        ends
+    }
+}
+
+/// Whether some requests of a caller can take a route.
+fn applies(route: &Route, from: &ServiceName) -> bool {
+    route.criteria.share > 0 && (route.callers.is_empty() || route.callers.contains(from))
+}
+
+impl<'a> Delivery<'a> {
+    pub(crate) fn route(&self) -> &'a Route {
+        &self.table.routing.routes[self.position]
+    }
+
+    /// The service of this mesh that gets the calls.
+    pub(crate) fn service(&self) -> Option<&'a ServiceName> {
+        match self.end {
+            End::Target { target, .. } => target.peer.is_empty().then_some(&target.service),
+            End::Answer(_) => None,
+        }
+    }
+
+    /// The criteria of the earlier routes that leave none of their requests to this one.
+    pub(crate) fn earlier(&self) -> impl Iterator<Item = &'a Criteria> + use<'a> {
+        let from = self.from;
+        let earlier = self.table.routing.routes[..self.position].iter().filter(move |route| applies(route, from));
+        earlier.map(|route| &route.criteria).filter(|criteria| criteria.share == MILLION)
+    }
+
+    /// Whether a request can end in this way.
+    pub(crate) fn takes(&self, request: &Request) -> bool {
+        self.route().criteria.matches(request) && !self.earlier().any(|criteria| criteria.matches(request))
+    }
+
+    /// The request as the target receives it.
+    pub(crate) fn received(&self, request: &Request) -> Request {
+        match self.end {
+            End::Target { forward, leg, .. } => routing::received(&self.route().criteria, forward, leg, request),
+            End::Answer(_) => request.clone(),
+        }
+    }
+
+    /// The calls that take the route, as text: `path /v2*`. Empty for all calls of a sidecar.
+    pub(crate) fn conditions(&self) -> String {
+        let (criteria, any) = (&self.route().criteria, Criteria::any());
+        let listener = self.table.listener.iter().map(|listener| match listener.host.as_str() {
+            WILDCARD => format!("port {}", listener.port),
+            host => format!("port {}, host {host}", listener.port),
+        });
+        let own = criteria.conditions().filter(|condition| any.conditions().all(|trivial| trivial != *condition));
+        let share = (criteria.share < MILLION).then(|| format!("{} %", f64::from(criteria.share) / 10_000.0));
+        listener.chain(own.map(|condition| condition.to_string())).chain(share).collect::<Vec<_>>().join(", ")
+    }
+
+    /// How the calls get to their target, as text: `10 % to`, `failover to`.
+    pub(crate) fn way(&self) -> String {
+        match self.end {
+            End::Target { target, leg, .. } if *target != leg.target => "failover to".to_owned(),
+            End::Target { leg, .. } if leg.share < SHARES => format!("{} % to", f64::from(leg.share) / 100.0),
+            End::Target { .. } | End::Answer(_) => "to".to_owned(),
+        }
+    }
+}

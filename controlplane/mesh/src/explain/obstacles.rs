@@ -1,0 +1,121 @@
+//! What else than intentions keeps a request from the application.
+
+use std::collections::BTreeSet;
+
+use weft_model::ServiceName;
+use weft_model::catalog::{Service, ServiceKind};
+use weft_model::config_entry::EnvoyExtension;
+use weft_state::{Instance, StateView};
+
+use super::Obstacle;
+use crate::authz::{self, Terms};
+use crate::plan::{self, ListenerForm, Part, ProxyId};
+use crate::request::Request;
+use crate::settings::{EscapedSlashes, HttpRules, Underscores};
+use crate::{Mesh, effective};
+
+/// The steps of a service's sidecars before and after its intentions.
+pub(super) struct Filters {
+    service: ServiceName,
+    escaped_slashes: EscapedSlashes,
+    underscores: Underscores,
+    /// The obstacle for all calls.
+    general: Option<Obstacle>,
+}
+
+impl Filters {
+    pub(super) fn of(mesh: &Mesh, view: &StateView<'_>, service: &ServiceName, port: &str, terms: Terms) -> Self {
+        let HttpRules { escaped_slashes, underscores, .. } = mesh.settings(view).value.http;
+        let refuses = || authz::authz(view, service, terms, "").refuse_underscores;
+        let underscores =
+            underscores.unwrap_or_else(|| if refuses() { Underscores::Reject } else { Underscores::Allow });
+        let (escaped_slashes, underscores) = match terms.protocol.is_http() {
+            true => (escaped_slashes, underscores),
+            false => (EscapedSlashes::Keep, Underscores::Allow),
+        };
+        Self { service: service.clone(), escaped_slashes, underscores, general: general(mesh, view, service, port) }
+    }
+
+    /// The request as the intentions see it.
+    pub(super) fn normalized(&self, mut request: Request) -> Request {
+        request.headers.retain(|(name, _)| self.underscores != Underscores::Drop || !name.contains('_'));
+        if request.lines("x-forwarded-proto").is_empty() {
+            request.headers.push(("x-forwarded-proto".to_owned(), b"http".to_vec()));
+        }
+        request
+    }
+
+    pub(super) fn obstacle(&self, request: Option<&Request>) -> Option<Obstacle> {
+        let service = &self.service;
+        let underscored = request.and_then(|request| request.headers.iter().find(|(name, _)| name.contains('_')));
+        if let Some((name, _)) = underscored.filter(|_| self.underscores == Underscores::Reject) {
+            return Some(Obstacle::certain(
+                service,
+                format!("{service} answers 400 to the underscore in the header {name}"),
+            ));
+        }
+        let path = request.map(|request| request.bare_path().to_ascii_lowercase()).unwrap_or_default();
+        match self.escaped_slashes {
+            _ if !path.contains("%2f") && !path.contains("%5c") => self.general.clone(),
+            EscapedSlashes::Keep => self.general.clone(),
+            EscapedSlashes::Reject | EscapedSlashes::Redirect => {
+                Some(Obstacle::certain(service, format!("{service} forwards no path with an escaped slash")))
+            }
+            EscapedSlashes::Forward => Some(Obstacle::possible(
+                service,
+                format!("{service} unescapes slashes first: explain the unescaped path"),
+            )),
+        }
+    }
+}
+
+/// The obstacle for all calls to a port. Only one of the sidecars with equal settings is planned.
+fn general(mesh: &Mesh, view: &StateView<'_>, service: &ServiceName, port: &str) -> Option<Obstacle> {
+    let mut sidecars = view.connect_instances(service);
+    sidecars.retain(|instance| instance.service.value.kind == ServiceKind::ConnectProxy);
+    let mut seen = BTreeSet::new();
+    sidecars.retain(|sidecar| {
+        let settings = sidecar.service.value.proxy.as_ref().map(|proxy| (&proxy.config, &proxy.envoy_extensions));
+        seen.insert(format!("{settings:?}"))
+    });
+    let closed = sidecars.iter().filter(|sidecar| !listens(mesh, view, sidecar, port)).count();
+    if closed > 0 {
+        let port = if port.is_empty() { "its default port".to_owned() } else { format!("the port {port}") };
+        let text = format!("a sidecar of {service} has no listener for {port}: \"weft lint\" shows invalid settings");
+        return Some(Obstacle { service: service.clone(), text, is_certain: closed == sidecars.len() });
+    }
+    let unregistered = Service { name: service.clone(), ..Service::default() };
+    let registered = sidecars.iter().map(|sidecar| &*sidecar.service.value);
+    let proxies = registered.chain(sidecars.is_empty().then_some(&unregistered));
+    let extension = proxies.flat_map(|proxy| effective::proxy(view, proxy).envoy_extensions).find_map(|item| {
+        let EnvoyExtension { name, is_required, is_outbound, .. } = EnvoyExtension::read(&item).ok()?;
+        let decides = is_required || name == "builtin/ext-authz" || name == "builtin/ext-proc";
+        (decides && !is_outbound).then(|| format!("the extension {name} of {service} decides too"))
+    });
+    authorizer(mesh, view, service).or_else(|| extension.map(|text| Obstacle::possible(service, text)))
+}
+
+/// Whether the plan of a sidecar has a public listener for a port. It has none if the sidecar cannot enforce a setting.
+fn listens(mesh: &Mesh, view: &StateView<'_>, sidecar: &Instance, port: &str) -> bool {
+    let (node, service) = (&sidecar.node.value, &sidecar.service.value);
+    let is_default = service.ports.iter().any(|own| own.default && own.name.eq_ignore_ascii_case(port));
+    let port = if is_default { "" } else { port };
+    let is_wanted = |part: &Part| matches!(part.inner(), Part::Inbound(own) if own.port.eq_ignore_ascii_case(port));
+    let proxy = ProxyId { node: node.name.clone(), id: service.id.clone() };
+    plan::plan(mesh, view, &proxy, ListenerForm::default()).is_none_or(|plan| plan.parts.iter().any(is_wanted))
+}
+
+fn authorizer(mesh: &Mesh, view: &StateView<'_>, service: &ServiceName) -> Option<Obstacle> {
+    let settings = view.service_defaults(service.as_str())?.ext_authz?;
+    let name = ServiceName::from(settings.service.as_str());
+    let chain = mesh.chain(view, &name);
+    let mut targets = chain.value.connections.iter().flat_map(|routing| routing.all_targets());
+    match (targets.any(|target| !mesh.endpoints(view, target).value.is_empty()), settings.fail_open) {
+        (true, _) => Some(Obstacle::possible(service, format!("{name} decides too, by ExtAuthz of {service}"))),
+        (false, true) => None,
+        (false, false) => {
+            let text = format!("{service} answers 503, because its ExtAuthz service {name} has no healthy instance");
+            Some(Obstacle::certain(service, text))
+        }
+    }
+}

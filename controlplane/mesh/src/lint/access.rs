@@ -1,0 +1,114 @@
+//! Findings about calls that get another decision than the intentions of the called service suggest: routes to a service
+//! that refuses the caller, rules for requests on a TCP port, and ways around the intentions.
+
+use std::collections::BTreeSet;
+
+use weft_model::ServiceName;
+use weft_model::acl::{AccessLevel, Permission};
+use weft_model::config_entry::{Kind, PROXY_DEFAULTS_NAME, Protocol};
+use weft_model::discovery_chain::protocol;
+use weft_model::intention::{Action, DefaultPolicy, Rule};
+use weft_model::names::WILDCARD;
+
+use super::{Code, Context, Finding};
+use crate::delivery::{CHAIN_KINDS, GATEWAY_KINDS, Router};
+use crate::openings::{self, Opening};
+use crate::ports::{Basis, Ports};
+use crate::{authz, prove};
+
+pub(super) fn findings(context: &Context<'_>) -> Vec<Finding> {
+    let (view, mut findings) = (context.view, Vec::new());
+    let shows = |name: &ServiceName| {
+        context.may_see(name) && (context.allows)(&Permission::Intention(name.to_string(), AccessLevel::Read))
+    };
+    for route in prove::refused_routes(view, context.mesh.default_policy(view), &shows) {
+        let of_gateway = GATEWAY_KINDS.map(|kind| (kind, route.from.as_str()));
+        let places = of_gateway.into_iter().chain(CHAIN_KINDS.map(|kind| (kind, route.to.as_str())));
+        findings.extend(in_first(context, places, Code::RefusedRoute, route.text));
+    }
+    findings.extend(on_tcp_ports(context, &shows));
+    let with_entry = view.config_entries(Kind::ServiceDefaults).into_iter().map(|entry| entry.value.name().into());
+    let in_mesh = context.registered.iter().filter(|name| !view.connect_instances(name).is_empty());
+    let services: BTreeSet<ServiceName> = in_mesh.map(|name| (*name).clone()).chain(with_entry).collect();
+    for service in services.iter().filter(|service| shows(service) && is_guarded(context, service)) {
+        findings.extend(open(context, service));
+    }
+    findings
+}
+
+/// The finding in the first of these config entries that exists.
+fn in_first<'a>(
+    context: &Context<'_>,
+    places: impl IntoIterator<Item = (Kind, &'a str)>,
+    code: Code,
+    message: String,
+) -> Option<Finding> {
+    let entry = places.into_iter().find_map(|(kind, name)| context.view.config_entry(kind, name))?;
+    code.in_entry(&entry.value, message)
+}
+
+/// Callers with an upstream to a TCP port, whose intention needs requests. If the service itself has the protocol TCP, a
+/// notice says so already.
+fn on_tcp_ports(context: &Context<'_>, shows: &dyn Fn(&ServiceName) -> bool) -> Vec<Finding> {
+    let (view, mut findings) = (context.view, Vec::new());
+    for call in
+        Router::new(view).declared_ends().into_iter().filter(|call| shows(&call.to) && context.may_see(&call.from))
+    {
+        let intentions = view.enforced_intentions_to(&call.to);
+        let Some(intention) = authz::deciding(&intentions, &call.from) else { continue };
+        let needs_requests = match intention.rule {
+            Rule::Permissions(_) => true,
+            Rule::Action(action) => action == Action::Allow && intention.jwt.is_some(),
+        };
+        if needs_requests
+            && Protocol::parse(&protocol(view, call.to.as_str())).is_http()
+            && Ports::of(view, &call.to, Basis::Registrations).protocols(&call.port).contains(&Protocol::Tcp)
+        {
+            let port = if call.port.is_empty() { "default port".to_owned() } else { format!("port {}", call.port) };
+            let about = authz::about(&intention.source, &intention.destination);
+            let message = format!(
+                "{} calls the {port} of {}, which uses tcp: the {about} needs HTTP, and refuses all these connections",
+                call.from, call.to
+            );
+            let place = (Kind::ServiceIntentions, intention.destination.as_str());
+            findings.extend(in_first(context, [place], Code::PermissionsOnTcp, message));
+        }
+    }
+    findings
+}
+
+/// Whether the intentions of a service may refuse a call.
+fn is_guarded(context: &Context<'_>, service: &ServiceName) -> bool {
+    let intentions = context.view.enforced_intentions_to(service);
+    let has_default = intentions.iter().all(|intention| intention.source != WILDCARD);
+    (has_default && context.mesh.default_policy(context.view) == DefaultPolicy::Deny)
+        || intentions.iter().any(|intention| intention.rule != Rule::Action(Action::Allow) || intention.jwt.is_some())
+}
+
+fn open(context: &Context<'_>, service: &ServiceName) -> Vec<Finding> {
+    let (view, mut findings) = (context.view, Vec::new());
+    let of_entries = openings::of(view, service, Basis::Entries);
+    for opening in openings::of(view, service, Basis::Registrations) {
+        let message = format!("clients without a certificate pass the intentions of {service} with {opening}");
+        if of_entries.contains(&opening) {
+            let defaults = view.service_defaults(service.as_str()).unwrap_or_default();
+            let is_own = match opening {
+                Opening::Permissive => !defaults.mutual_tls_mode.is_empty(),
+                Opening::Exposed(_) => !defaults.expose.paths.is_empty(),
+            };
+            let place = match is_own {
+                true => (Kind::ServiceDefaults, service.as_str()),
+                false => (Kind::ProxyDefaults, PROXY_DEFAULTS_NAME),
+            };
+            findings.extend(in_first(context, [place], Code::OpenService, message));
+        } else if let Some(instance) = view.connect_instances(service).first() {
+            findings.extend(Code::ExposedPath.finding(
+                "service",
+                service.as_str(),
+                &instance.service.value.meta,
+                message,
+            ));
+        }
+    }
+    findings
+}

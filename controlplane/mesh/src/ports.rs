@@ -1,0 +1,82 @@
+//! The protocols of the ports of a service. Intentions decide about requests on an HTTP port and about connections on a
+//! TCP port, so one intention can allow a caller on one port and refuse it on another one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use weft_model::ServiceName;
+use weft_model::catalog::ServiceKind;
+use weft_model::config_entry::Protocol;
+use weft_model::discovery_chain::protocol;
+use weft_state::StateView;
+
+use crate::effective;
+use crate::explain::protocol_in;
+
+/// The data on which an answer about policy rests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Basis {
+    /// Only config entries, so that the answer also holds for sidecars that do not exist yet.
+    Entries,
+    /// Also the settings in the registrations of sidecars.
+    Registrations,
+}
+
+/// The ports of a service. The default port has the empty name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Ports {
+    /// The protocol of each sidecar on each port; without sidecars, that of the config entries.
+    protocols: BTreeMap<String, Vec<Protocol>>,
+}
+
+impl Ports {
+    pub(crate) fn of(view: &StateView<'_>, service: &ServiceName, basis: Basis) -> Self {
+        let defaults = view.service_defaults(service.as_str()).unwrap_or_default();
+        let configured = Protocol::parse(&protocol(view, service.as_str()));
+        let mut ports = Self { protocols: BTreeMap::new() };
+        let instances = if basis == Basis::Registrations { view.connect_instances(service) } else { Vec::new() };
+        let sidecars = instances.iter().map(|instance| &*instance.service.value);
+        for sidecar in sidecars.filter(|sidecar| sidecar.kind == ServiceKind::ConnectProxy) {
+            let has_settings = sidecar.proxy.as_ref().is_some_and(|proxy| !proxy.config.is_empty());
+            let general = if has_settings { protocol_in(&effective::proxy(view, sidecar).config) } else { configured };
+            let of_port = |name: &str| defaults.port_protocol(name).map_or(general, Protocol::parse);
+            let default = sidecar.ports.iter().find(|port| port.default).map_or("", |port| &port.name);
+            ports.add("", of_port(default));
+            for port in sidecar.ports.iter().filter(|port| !port.default) {
+                ports.add(&port.name, of_port(&port.name));
+            }
+        }
+        if ports.protocols.is_empty() {
+            ports.add("", configured);
+            defaults.port_protocols.iter().for_each(|(name, protocol)| ports.add(name, Protocol::parse(protocol)));
+        }
+        ports
+    }
+
+    fn add(&mut self, port: &str, protocol: Protocol) {
+        self.protocols.entry(port.to_ascii_lowercase()).or_default().push(protocol);
+    }
+
+    /// The names of the ports in lower case, the default port first.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
+        self.protocols.keys()
+    }
+
+    /// The protocol of each sidecar on a port. A port without settings of its own has those of the default port.
+    pub(crate) fn of_sidecars(&self, port: &str) -> &[Protocol] {
+        let own = self.protocols.get(&port.to_ascii_lowercase());
+        own.or_else(|| self.protocols.get("")).map_or(&[], Vec::as_slice)
+    }
+
+    /// The different protocols on a port; one unless the registrations of sidecars disagree.
+    pub(crate) fn protocols(&self, port: &str) -> BTreeSet<Protocol> {
+        self.of_sidecars(port).iter().copied().collect()
+    }
+
+    pub(crate) fn has_http(&self) -> bool {
+        self.protocols.values().flatten().any(|protocol| protocol.is_http())
+    }
+
+    pub(crate) fn has_tcp(&self) -> bool {
+        self.protocols.values().flatten().any(|protocol| !protocol.is_http())
+    }
+}
