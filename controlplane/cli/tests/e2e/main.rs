@@ -6,6 +6,7 @@
 
 mod harness;
 
+mod answers_agree;
 mod authorization;
 mod bad_input;
 mod bad_registration;

@@ -1,0 +1,157 @@
+//! Draws the config entries of a small mesh, and changes of them.
+
+use std::collections::BTreeMap;
+
+use rand::RngExt;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use serde_json::{Value, json};
+
+/// The services with the protocol `http`, whose port `side` uses TCP. Each may route calls to the later ones.
+pub(super) const HTTP: [&str; 3] = ["a", "b", "c"];
+/// The services with the protocol `tcp`, whose port `side` uses HTTP.
+pub(super) const TCP: [&str; 2] = ["t", "u"];
+/// A name like those in [`HTTP`] that has no instance, so that all its calls are redirected or fail over.
+pub(super) const VIRTUAL: &str = "v";
+pub(super) const CALLERS: [&str; 2] = ["web", "cron"];
+pub(super) const GATEWAY: &str = "edge";
+
+/// The entries that a change can write or delete. `Sources` and `Rules` are never empty.
+const SLOTS: [(&str, &str); 14] = [
+    ("service-intentions", "a"),
+    ("service-intentions", "b"),
+    ("service-intentions", "c"),
+    ("service-intentions", "t"),
+    ("service-intentions", "u"),
+    ("service-intentions", "*"),
+    ("service-router", "a"),
+    ("service-router", VIRTUAL),
+    ("service-splitter", "a"),
+    ("service-resolver", "a"),
+    ("service-resolver", "b"),
+    ("service-resolver", "t"),
+    ("service-resolver", VIRTUAL),
+    ("http-route", "site"),
+];
+
+/// Config entries by kind and name, without these two fields.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Policy(BTreeMap<(&'static str, &'static str), Value>);
+
+impl Policy {
+    pub(super) fn draw(draw: &mut StdRng) -> Self {
+        Self(SLOTS.into_iter().filter_map(|slot| Some((slot, entry(draw, slot)?))).collect())
+    }
+
+    /// The policy with one or two entries drawn again.
+    pub(super) fn changed(&self, draw: &mut StdRng) -> Self {
+        let mut changed = self.clone();
+        while changed.0 == self.0 {
+            for _ in 0..draw.random_range(1..=2) {
+                let slot = *SLOTS.choose(draw).unwrap();
+                changed.0.remove(&slot);
+                changed.0.extend(entry(draw, slot).map(|entry| (slot, entry)));
+            }
+        }
+        changed
+    }
+
+    /// The transaction that leads from any policy to this one.
+    pub(super) fn transaction(&self) -> String {
+        let operation = |slot @ (kind, name): (&'static str, &'static str)| {
+            let mut entry = self.0.get(&slot).cloned().unwrap_or_else(|| json!({}));
+            (entry["Kind"], entry["Name"]) = (kind.into(), name.into());
+            json!({"Config": {"Verb": if self.0.contains_key(&slot) { "set" } else { "delete" }, "Entry": entry}})
+        };
+        json!(SLOTS.map(operation)).to_string()
+    }
+
+    /// The services that the gateway's rule for a path names. With routers, a request can go on to the next rule.
+    pub(super) fn behind_gateway(&self, path: &str) -> Vec<String> {
+        let route = &self.0[&("http-route", "site")];
+        let count = if route["Meta"] == json!({}) { 1 } else { usize::MAX };
+        let matches = |rule: &&Value| path.starts_with(rule["Matches"][0]["Path"]["Value"].as_str().unwrap());
+        let rules = route["Rules"].as_array().unwrap().iter().rev().filter(matches).take(count);
+        rules
+            .flat_map(|rule| rule["Services"].as_array().unwrap())
+            .map(|service| service["Name"].as_str().unwrap().to_owned())
+            .collect()
+    }
+}
+
+fn entry(draw: &mut StdRng, (kind, name): (&str, &str)) -> Option<Value> {
+    let targets: &[&str] = match name {
+        "t" => &TCP[1..],
+        "b" => &HTTP[2..],
+        "a" => &HTTP[1..],
+        _ => &HTTP,
+    };
+    let target = *targets.choose(draw).unwrap();
+    match kind {
+        "service-intentions" => draw.random_bool(if name == "*" { 0.3 } else { 0.9 }).then(|| intentions(draw, name)),
+        "service-router" => draw.random_bool(0.5).then(|| json!({"Routes": [route(draw, name, target)]})),
+        "service-splitter" => {
+            draw.random_bool(0.3).then(|| json!({"Splits": [{"Weight": 50}, {"Weight": 50, "Service": target}]}))
+        }
+        "service-resolver" => (name == VIRTUAL || draw.random_bool(0.4)).then(|| match draw.random() {
+            true => json!({"Redirect": {"Service": target}}),
+            false => json!({"Failover": {"*": {"Service": target}}}),
+        }),
+        _ => {
+            let rules = ["/", "/x"].map(|path| rule(draw, path));
+            let meta = if draw.random_bool(0.3) { json!({"weft-service-routers": "true"}) } else { json!({}) };
+            Some(json!({"Parents": [{"Name": GATEWAY}], "Rules": rules[..draw.random_range(1..=2)], "Meta": meta}))
+        }
+    }
+}
+
+fn intentions(draw: &mut StdRng, destination: &str) -> Value {
+    let mut sources = Vec::new();
+    for name in CALLERS.into_iter().chain([GATEWAY, "*"]) {
+        if name == CALLERS[0] || draw.random_bool(if name == "*" { 0.3 } else { 0.8 }) {
+            sources.push(match draw.random_range(0..10) {
+                0..3 if destination != "*" => json!({"Name": name, "Permissions": permissions(draw)}),
+                0..8 => json!({"Name": name, "Action": "allow"}),
+                _ => json!({"Name": name, "Action": "deny"}),
+            });
+        }
+    }
+    json!({"Sources": sources})
+}
+
+fn permissions(draw: &mut StdRng) -> Value {
+    let http = conditions(draw);
+    match draw.random_range(0..3) {
+        0 => json!([{"Action": "allow", "HTTP": {"PathPrefix": "/"}}]),
+        1 => json!([{"Action": "allow", "HTTP": http}]),
+        _ => json!([{"Action": "deny", "HTTP": http}, {"Action": "allow", "HTTP": {"PathPrefix": "/"}}]),
+    }
+}
+
+fn conditions(draw: &mut StdRng) -> Value {
+    let all = [json!({"PathPrefix": "/x"}), json!({"PathExact": "/y"}), json!({"Methods": ["POST"]})];
+    all.choose(draw).unwrap().clone()
+}
+
+fn route(draw: &mut StdRng, name: &str, target: &str) -> Value {
+    let mut http = conditions(draw);
+    let destination = match draw.random_range(0..6) {
+        0 => json!({"Fault": {"Abort": {"Status": 418}}}),
+        1 | 2 => {
+            http = json!({"PathPrefix": "/x"});
+            json!({"Service": if draw.random() { name } else { target }, "PrefixRewrite": "/y"})
+        }
+        _ => json!({"Service": target}),
+    };
+    if draw.random_bool(0.2) {
+        http["Callers"] = json!([CALLERS.choose(draw)]);
+    }
+    json!({"Match": {"HTTP": http}, "Destination": destination})
+}
+
+fn rule(draw: &mut StdRng, path: &str) -> Value {
+    let count = if draw.random_bool(0.3) { 2 } else { 1 };
+    let services: Vec<_> = [VIRTUAL, "a", "b", "c"].sample(draw, count).map(|name| json!({"Name": name})).collect();
+    let filters = if path == "/x" && draw.random_bool(0.3) { json!({"URLRewrite": {"Path": "/y"}}) } else { json!({}) };
+    json!({"Matches": [{"Path": {"Match": "prefix", "Value": path}}], "Services": services, "Filters": filters})
+}

@@ -1,0 +1,133 @@
+//! The processes of the mesh, and the real calls through them.
+
+use rand::RngExt;
+use rand::rngs::StdRng;
+use serde_json::{Value, json};
+
+use super::policy::{CALLERS, GATEWAY, HTTP, Policy, TCP, VIRTUAL};
+use crate::harness::{
+    Agent, Backend, Envoy, Http1, OwnProxy, Parallelism, SECOND, Scratch, caller, closing_tcp, free_port, tcp, until,
+};
+
+const REQUESTS: [(&str, &str); 3] = [("GET", "/x"), ("GET", "/y"), ("POST", "/")];
+
+/// A call that the test makes in each state.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Probe {
+    pub(super) from: &'static str,
+    /// Empty for the gateway, whose routes choose the service.
+    pub(super) to: &'static str,
+    pub(super) port: &'static str,
+    /// The method and the path; `None`: a TCP connection.
+    pub(super) request: Option<(&'static str, &'static str)>,
+    local: u16,
+}
+
+/// The results that repetitions of a call have had.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) struct Seen {
+    pub(super) allowed: bool,
+    pub(super) refused: bool,
+}
+
+pub(super) struct World {
+    pub(super) probes: Vec<Probe>,
+    _proxies: Vec<Envoy>,
+    _backends: Vec<Backend>,
+    pub(super) agent: Agent,
+    _scratch: Scratch,
+}
+
+impl World {
+    /// Starts the services. One caller and one service of each protocol have an Envoy, and another one weft's own proxy.
+    pub(super) async fn start(draw: &mut StdRng) -> Self {
+        let scratch = Scratch::new(Parallelism::Exclusive).await;
+        let agent = Agent::dev(&scratch).await;
+        let (mut backends, mut probes) = (Vec::new(), Vec::new());
+        for name in HTTP.into_iter().chain(TCP).chain([VIRTUAL]) {
+            let [main, side] = if TCP.contains(&name) { ["tcp", "http"] } else { ["http", "tcp"] };
+            let defaults =
+                json!({"Kind": "service-defaults", "Name": name, "Protocol": main, "PortProtocols": {"side": side}});
+            agent.write_config(&defaults).await;
+            if name == VIRTUAL {
+                continue;
+            }
+            let mut own = [Backend::http(name).await, Backend::tcp(name).await];
+            own.rotate_left(usize::from(main == "tcp"));
+            let ports =
+                json!([{"Name": "main", "Port": own[0].port, "Default": true}, {"Name": "side", "Port": own[1].port}]);
+            // The usual check of a sidecar would take seconds to pass.
+            let check = json!({"TTL": "24h", "Status": "passing"});
+            let sidecar =
+                json!({"Port": free_port(), "Ports": [{"Name": "side", "Port": free_port()}], "Check": check});
+            agent.register(&json!({"Name": name, "Ports": ports, "Connect": {"SidecarService": sidecar}})).await;
+            backends.extend(own);
+        }
+        for from in CALLERS {
+            let mut upstreams = Vec::new();
+            for (to, port) in ["a", "b", "t", VIRTUAL].into_iter().flat_map(|to| [(to, ""), (to, "side")]) {
+                let probe = Probe { from, to, port, request: None, local: free_port() };
+                upstreams.push(json!({"DestinationName": to, "DestinationPort": port, "LocalBindPort": probe.local}));
+                probes.extend(if TCP.contains(&to) == port.is_empty() { vec![probe] } else { probe.requests() });
+            }
+            agent.register(&caller(from, free_port(), &json!(upstreams))).await;
+        }
+        let edge = Probe { from: GATEWAY, to: "", port: "", request: None, local: free_port() };
+        probes.extend(edge.requests());
+        let listeners = json!([{"Name": "http", "Port": edge.local, "Protocol": "http"}]);
+        agent.write_config(&json!({"Kind": "api-gateway", "Name": GATEWAY, "Listeners": listeners})).await;
+        let first = usize::from(draw.random::<bool>());
+        let names = HTTP.into_iter().chain(TCP).chain(CALLERS).enumerate();
+        let sidecars = names.map(|(at, name)| {
+            [OwnProxy::Both, OwnProxy::Neither][(first + at) % 2].sidecar_for(&scratch, &agent, name)
+        });
+        let gateway = Envoy::gateway(&scratch, &agent, "api", GATEWAY, free_port(), &[]);
+        let (mut proxies, gateway) = tokio::join!(futures::future::join_all(sidecars), gateway);
+        proxies.push(gateway);
+        Self { probes, _proxies: proxies, _backends: backends, agent, _scratch: scratch }
+    }
+
+    pub(super) async fn transact(&self, query: &str, policy: &Policy) -> Value {
+        let reply = self.agent.send("PUT", &format!("/v1/txn{query}"), policy.transaction()).await;
+        assert_eq!(reply.status, 200, "{}: {}", policy.transaction(), reply.text());
+        reply.json()
+    }
+
+    /// Writes a policy, and waits until all proxies have it.
+    pub(super) async fn write(&self, policy: &Policy) {
+        self.transact("", policy).await;
+        self.until_in_force(&self.agent.get("/v1/weft/revisions?limit=1").await["Revisions"][0]["Index"]).await;
+    }
+
+    pub(super) async fn until_in_force(&self, index: &Value) {
+        until("all proxies have the change", 10 * SECOND, async || {
+            let proxies = self.agent.get(&format!("/v1/weft/proxies?all&index={index}")).await;
+            proxies["InForce"] == proxies["Total"]
+        })
+        .await;
+    }
+}
+
+impl Probe {
+    fn requests(self) -> Vec<Self> {
+        REQUESTS.map(|request| Self { request: Some(request), ..self }).into()
+    }
+
+    /// Makes the call several times. An error is a result that is neither an answer of a service nor a refusal.
+    pub(super) async fn call(&self, times: usize) -> Result<Seen, String> {
+        let (mut seen, mut client) = (Seen::default(), Http1::to(self.local));
+        for _ in 0..times {
+            let is_allowed = match self.request {
+                Some((method, path)) => match client.send(method, path, &[]).await?.status {
+                    200 => true,
+                    403 | 404 | 418 => false,
+                    other => return Err(format!("status {other} for {self:?}")),
+                },
+                None if tcp(self.local).await.is_ok() => true,
+                None => closing_tcp(self.local).await.map(|()| false)?,
+            };
+            *(if is_allowed { &mut seen.allowed } else { &mut seen.refused }) = true;
+        }
+        Ok(seen)
+    }
+}
