@@ -1,30 +1,42 @@
-//! The public keys that verify JWTs: in PEM, or a JSON Web Key Set (RFC 7517).
+//! The keys that verify JWTs: in PEM, or a JSON Web Key Set (RFC 7517).
 
+use std::fmt;
+
+use aws_lc_rs::hmac;
 use aws_lc_rs::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, SubjectPublicKeyInfoDer};
-use serde::Deserialize;
+use serde_json::Value;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
-/// A public key.
-#[derive(Clone, Debug)]
+use crate::base64url;
+
+/// A key that verifies signatures. Debug output does not show its material, which may be secret.
+#[derive(Clone)]
 pub struct Key {
     /// The key ID (`kid`).
     id: Option<String>,
+    /// The only algorithm that the key is for (`alg`); `None`: all of its type.
+    algorithm: Option<String>,
     material: Material,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 enum Material {
     Rsa { n: Vec<u8>, e: Vec<u8> },
     P256(Vec<u8>),
     P384(Vec<u8>),
     P521(Vec<u8>),
     Ed25519(Vec<u8>),
+    Symmetric(Vec<u8>),
+}
+
+impl fmt::Debug for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Key").field("id", &self.id).field("algorithm", &self.algorithm).finish_non_exhaustive()
+    }
 }
 
 impl Key {
@@ -37,8 +49,13 @@ impl Key {
         }
     }
 
-    /// Whether this key has signed the JWT. The algorithm must be one for this type of key.
+    /// Whether this key has signed the JWT. The algorithm must be one for this type of key, and the one that the key names.
     pub(crate) fn has_signed(&self, algorithm: &str, message: &[u8], signed: &[u8]) -> bool {
+        if self.algorithm.as_ref().is_some_and(|own| own != algorithm) {
+            return false;
+        }
+        let keyed =
+            |algorithm, secret: &[u8]| hmac::verify(&hmac::Key::new(algorithm, secret), message, signed).is_ok();
         let plain = |algorithm: &'static dyn VerificationAlgorithm, key: &[u8]| {
             UnparsedPublicKey::new(algorithm, key).verify(message, signed).is_ok()
         };
@@ -59,17 +76,67 @@ impl Key {
             (Material::P384(point), "ES384") => plain(&signature::ECDSA_P384_SHA384_FIXED, point),
             (Material::P521(point), "ES512") => plain(&signature::ECDSA_P521_SHA512_FIXED, point),
             (Material::Ed25519(point), "EdDSA") => plain(&signature::ED25519, point),
-            (Material::P256(_) | Material::P384(_) | Material::P521(_) | Material::Ed25519(_), _) => false,
+            (Material::Symmetric(secret), "HS256") => keyed(hmac::HMAC_SHA256, secret),
+            (Material::Symmetric(secret), "HS384") => keyed(hmac::HMAC_SHA384, secret),
+            (Material::Symmetric(secret), "HS512") => keyed(hmac::HMAC_SHA512, secret),
+            (
+                Material::P256(_)
+                | Material::P384(_)
+                | Material::P521(_)
+                | Material::Ed25519(_)
+                | Material::Symmetric(_),
+                _,
+            ) => false,
         }
     }
 
-    /// Reads the keys of a JSON Web Key Set. Keys of an unsupported type are left out.
+    /// Reads the public keys for signatures in a JSON Web Key Set. Other keys, and those that cannot be decoded, are left
+    /// out (RFC 7517, 5).
     ///
     /// # Errors
     /// The text is not a key set.
     pub fn read_set(text: &[u8]) -> Result<Vec<Self>, String> {
-        let set: Jwks = serde_json::from_slice(text).map_err(|error| format!("error reading keys: {error}"))?;
-        Ok(set.keys.into_iter().filter_map(Jwk::into_key).collect())
+        let set = json(text)?;
+        let keys = jwks(&set)?.iter().filter(|jwk| is_for_signatures(jwk)).filter_map(Self::from_jwk);
+        Ok(keys.filter(|key| !matches!(key.material, Material::Symmetric(_))).collect())
+    }
+
+    /// Reads the keys that Envoy takes from a JSON Web Key Set: also symmetric ones, whatever their `use`, and of RSA keys
+    /// only those with a usual exponent. The text may also be an object with certificates in PEM by key ID.
+    ///
+    /// # Errors
+    /// The text is not a key set.
+    pub fn read_set_as_envoy(text: &[u8]) -> Result<Vec<Self>, String> {
+        let set = json(text)?;
+        let certified =
+            |(id, pem): (&String, &Value)| Some(Self { id: Some(id.clone()), ..Self::from_pem(pem.as_str()?)? });
+        if let Some(keys) = set.as_object().and_then(|by_id| by_id.iter().map(certified).collect()) {
+            return Ok(keys);
+        }
+        let is_unusual = |key: &Self| matches!(&key.material, Material::Rsa { e, .. } if *e != [3] && *e != [1, 0, 1]);
+        Ok(jwks(&set)?.iter().filter_map(Self::from_jwk).filter(|key| !is_unusual(key)).collect())
+    }
+
+    /// The key of a JWK, if its type is supported.
+    fn from_jwk(jwk: &Value) -> Option<Self> {
+        let text = |name: &str| jwk[name].as_str().filter(|text| !text.is_empty());
+        let number = |name: &str| base64url(text(name)?).filter(|bytes| !bytes.is_empty());
+        // Some issuers leave out the leading zeros of a coordinate, or add one.
+        let coordinate = |name: &str, length: usize| {
+            let digits = stripped(&number(name)?);
+            Some([vec![0; length.checked_sub(digits.len())?], digits].concat())
+        };
+        let point = |length| Some([vec![4], coordinate("x", length)?, coordinate("y", length)?].concat());
+        let material = match (text("kty")?, text("crv"), text("alg")) {
+            ("RSA", ..) => Material::Rsa { n: stripped(&number("n")?), e: stripped(&number("e")?) },
+            ("EC", Some("P-256"), _) | ("EC", None, None | Some("ES256")) => Material::P256(point(32)?),
+            ("EC", Some("P-384"), _) | ("EC", None, Some("ES384")) => Material::P384(point(48)?),
+            ("EC", Some("P-521"), _) | ("EC", None, Some("ES512")) => Material::P521(point(66)?),
+            ("OKP", Some("Ed25519"), _) => Material::Ed25519(number("x")?),
+            ("oct", ..) => Material::Symmetric(number("k")?),
+            _ => return None,
+        };
+        Some(Self { id: text("kid").map(str::to_owned), algorithm: text("alg").map(str::to_owned), material })
     }
 
     /// Reads a public key, or the key of a certificate, in PEM.
@@ -101,7 +168,7 @@ impl Key {
             "1.3.101.112" => Material::Ed25519(point),
             _ => return None,
         };
-        Some(Self { id: None, material })
+        Some(Self { id: None, algorithm: None, material })
     }
 }
 
@@ -110,40 +177,19 @@ fn stripped(number: &[u8]) -> Vec<u8> {
     number.iter().copied().skip_while(|byte| *byte == 0).collect()
 }
 
-#[derive(Debug, Deserialize)]
-struct Jwks {
-    keys: Vec<Jwk>,
+fn json(text: &[u8]) -> Result<Value, String> {
+    serde_json::from_slice(text).map_err(|error| format!("error reading keys: {error}"))
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Jwk {
-    kid: Option<String>,
-    kty: String,
-    r#use: String,
-    crv: String,
-    n: String,
-    e: String,
-    x: String,
-    y: String,
+fn jwks(set: &Value) -> Result<&Vec<Value>, String> {
+    set["keys"].as_array().ok_or_else(|| "error reading keys: expected an object with the list \"keys\"".to_owned())
 }
 
-impl Jwk {
-    /// The public key of a JWK, if its type is supported and it is for signatures.
-    fn into_key(self) -> Option<Key> {
-        if !matches!(self.r#use.as_str(), "" | "sig") {
-            return None;
-        }
-        let number = |text: &str| URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok().filter(|n| !n.is_empty());
-        let point = || Some([vec![4], number(&self.x)?, number(&self.y)?].concat());
-        let material = match (self.kty.as_str(), self.crv.as_str()) {
-            ("RSA", _) => Material::Rsa { n: stripped(&number(&self.n)?), e: stripped(&number(&self.e)?) },
-            ("EC", "P-256") => Material::P256(point()?),
-            ("EC", "P-384") => Material::P384(point()?),
-            ("EC", "P-521") => Material::P521(point()?),
-            ("OKP", "Ed25519") => Material::Ed25519(number(&self.x)?),
-            _ => return None,
-        };
-        Some(Key { id: self.kid, material })
-    }
+/// Whether `use` and `key_ops` of a JWK allow it to verify signatures.
+fn is_for_signatures(jwk: &Value) -> bool {
+    let is_for_them = |operation: &Value| operation == "verify" || operation == "sign";
+    matches!(jwk["use"].as_str(), None | Some("" | "sig"))
+        && jwk["key_ops"]
+            .as_array()
+            .is_none_or(|operations| operations.is_empty() || operations.iter().any(is_for_them))
 }
