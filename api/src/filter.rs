@@ -3,7 +3,8 @@
 use serde_json::Value;
 
 pub(crate) use weft_model::filter::{
-    CATALOG_ROW, CHECK, Filter, HEALTH_ROW, IDENTITY, INTENTION, MEMBER, NODE, NODE_DUMP, SERVICE, Schema, entry,
+    CATALOG_ROW, CHECK, CLAIMS, Filter, HEALTH_ROW, INTENTION, MEMBER, NODE, NODE_DUMP, SERVICE, SERVICE_ACCOUNT,
+    Schema, entry,
 };
 
 /// Removes the list elements that do not match the `filter` parameter. `row` converts an element to its JSON form; it

@@ -28,7 +28,7 @@ struct MethodBody {
     token_locality: String,
     config: Map<String, Value>,
     #[serde(rename = "NamespaceRules")]
-    _namespace_rules: Value,
+    namespace_rules: Value,
     #[serde(rename = "Namespace")]
     _namespace: Value,
     #[serde(rename = "Partition")]
@@ -44,6 +44,11 @@ pub(crate) async fn put(call: Call) -> Outcome {
     let body: MethodBody = call.decode_as(DECODE_FAILED)?;
     if !call.rest.is_empty() && !body.name.is_empty() && body.name != call.rest {
         return Err(ApiError::bad_request("Bad request: AuthMethod Name in URL and payload do not match"));
+    }
+    if body.namespace_rules.as_array().is_some_and(|rules| !rules.is_empty()) {
+        return Err(ApiError::bad_request(
+            "Bad request: NamespaceRules cannot be enforced, because there is only the namespace \"default\"",
+        ));
     }
     let mut method = AuthMethod {
         name: if body.name.is_empty() { call.rest.clone() } else { body.name },

@@ -9,13 +9,12 @@ use weft_model::acl::{BindingRule, Identities, Link, NodeIdentity, ServiceIdenti
 use weft_model::acl::{is_identity_name, is_name};
 
 use crate::access::Verified;
-use crate::filter::{Filter, IDENTITY};
+use crate::filter::{CLAIMS, Filter, SERVICE_ACCOUNT};
 
 /// Validates a binding rule against the variables that its auth method provides.
 pub(super) fn check(rule: &BindingRule, variables: &Verified) -> Result<(), String> {
     if !rule.selector.is_empty() {
-        Filter::parse(&rule.selector, &IDENTITY)
-            .map_err(|reason| format!("invalid Binding Rule: Selector is invalid: {reason}"))?;
+        selector(rule, variables).map_err(|reason| format!("invalid Binding Rule: Selector is invalid: {reason}"))?;
     }
     let name = fill_in(&rule.bind_name, variables);
     name.map_err(|error| format!("Invalid Binding Rule: invalid BindName: {error}"))?;
@@ -25,8 +24,8 @@ pub(super) fn check(rule: &BindingRule, variables: &Verified) -> Result<(), Stri
     Ok(())
 }
 
-/// Adds the grants of a binding rule to a token. A rule whose selector does not match, or whose bound name is invalid,
-/// grants nothing.
+/// Adds the grants of a binding rule to a token. A rule whose selector does not match, or whose bound name is invalid
+/// or needs a claim that the identity does not have, grants nothing.
 pub(super) fn grant(rule: &BindingRule, verified: &Verified, datacenter: &str, token: &mut Token) {
     if !holds(rule, verified) {
         return;
@@ -55,8 +54,14 @@ pub(super) fn grant(rule: &BindingRule, verified: &Verified, datacenter: &str, t
 }
 
 fn holds(rule: &BindingRule, verified: &Verified) -> bool {
-    rule.selector.is_empty()
-        || Filter::parse(&rule.selector, &IDENTITY).is_ok_and(|selector| selector.keep(&tree(verified)))
+    rule.selector.is_empty() || selector(rule, verified).is_ok_and(|selector| selector.grants(&tree(verified)))
+}
+
+/// Parses the selector of a rule. It can only name the variables of this kind of identity: a negated condition on those of
+/// another kind would hold for everybody.
+fn selector(rule: &BindingRule, identity: &Verified) -> Result<Filter, String> {
+    let is_account = identity.values.keys().any(|name| name.starts_with("serviceaccount."));
+    Filter::parse(&rule.selector, if is_account { &SERVICE_ACCOUNT } else { &CLAIMS })
 }
 
 /// The identity's variables as a JSON object, on which selectors are evaluated: `value.team` becomes a nested field.
@@ -131,6 +136,46 @@ mod tests {
         assert_eq!(granted(&rule("node", "n1", "")).identities.nodes[0].datacenter, "dc1");
         assert_eq!(granted(&rule("service", "Bad Name", "")), Token::default());
         assert_eq!(granted(&rule("templated-policy", "builtin/service", "")), Token::default());
+    }
+
+    #[test]
+    fn an_absent_claim_is_absent() {
+        for (selector, grants) in [
+            (r#""team" in value"#, true),
+            (r#""team" not in value"#, false),
+            (r#""other" in value"#, false),
+            (r#""other" not in value"#, true),
+            (r#""others" in list"#, false),
+            (r#"value.other == """#, false),
+            (r#"value.other == "" or "other" not in value"#, true),
+            ("value.other != ops", true),
+            ("value.other matches `.*`", false),
+            ("value.other not matches `ops`", true),
+            ("a in list.others", false),
+            ("a not in list.others", true),
+            ("list.others is empty", true),
+            ("list.others is not empty", false),
+            // These selectors ask for a claim with a value.
+            (r#"value.other != """#, false),
+            (r#"not (value.other == "")"#, false),
+            ("value.other not matches `^$`", false),
+            // A JWT has no service account.
+            ("serviceaccount.namespace != guests", false),
+        ] {
+            assert_eq!(granted(&rule("role", "r", selector)).roles.len(), usize::from(grants), "{selector}");
+        }
+        assert_eq!(granted(&rule("role", "admin${value.other}", "")), Token::default());
+    }
+
+    #[test]
+    fn a_service_account_has_no_claims() {
+        let values = [("serviceaccount.name".to_owned(), "web".to_owned())].into();
+        let account = Verified { values, ..Verified::default() };
+        for (selector, is_valid) in [("serviceaccount.name != db", true), ("value.team != guests", false)] {
+            let (rule, mut token) = (rule("role", "r", selector), Token::default());
+            grant(&rule, &account, "dc1", &mut token);
+            assert_eq!((check(&rule, &account).is_ok(), !token.roles.is_empty()), (is_valid, is_valid), "{selector}");
+        }
     }
 
     #[test]

@@ -6,21 +6,31 @@ use serde_json::Value as Json;
 use super::check::{Condition, Step, Value};
 use super::expression::Operator;
 
+/// How a condition treats the value under a key that a map does not have.
+#[derive(Clone, Copy)]
+pub(super) enum MissingKey {
+    /// The value equals, contains and matches nothing.
+    HasNoValue,
+    /// The value is the zero value of its type.
+    IsEmpty,
+}
+
 impl Condition {
-    pub(super) fn holds(&self, row: &Json) -> bool {
-        self.holds_from(&self.steps, row)
+    pub(super) fn holds(&self, row: &Json, missing: MissingKey) -> bool {
+        self.holds_from(&self.steps, row, missing)
     }
 
-    fn holds_from(&self, steps: &[Step], here: &Json) -> bool {
+    fn holds_from(&self, steps: &[Step], here: &Json, missing: MissingKey) -> bool {
         match steps {
             [] => self.holds_for(here),
-            [Step::Field(name), rest @ ..] => self.holds_from(rest, here.get(name).unwrap_or(&Json::Null)),
-            [Step::Key(key), rest @ ..] => match here.get(key) {
-                Some(inner) => self.holds_from(rest, inner),
-                None => self.operator.holds_for_nothing(),
+            [Step::Field(name), rest @ ..] => self.holds_from(rest, here.get(name).unwrap_or(&Json::Null), missing),
+            [Step::Key(key), rest @ ..] => match (here.get(key), missing) {
+                (Some(inner), _) => self.holds_from(rest, inner, missing),
+                (None, MissingKey::IsEmpty) => self.holds_from(rest, &Json::Null, missing),
+                (None, MissingKey::HasNoValue) => self.operator.holds_for_nothing(),
             },
             [Step::Each, rest @ ..] => {
-                here.as_array().is_some_and(|items| items.iter().any(|item| self.holds_from(rest, item)))
+                here.as_array().is_some_and(|items| items.iter().any(|item| self.holds_from(rest, item, missing)))
             }
         }
     }

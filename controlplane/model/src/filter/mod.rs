@@ -16,10 +16,11 @@ pub(crate) mod schema;
 use serde_json::Value;
 
 use check::Condition;
+use evaluate::MissingKey;
 use expression::Expression;
 
 pub use schema::{
-    CATALOG_ROW, CHECK, HEALTH_ROW, IDENTITY, INTENTION, MEMBER, NODE, NODE_DUMP, SERVICE, Schema, entry,
+    CATALOG_ROW, CHECK, CLAIMS, HEALTH_ROW, INTENTION, MEMBER, NODE, NODE_DUMP, SERVICE, SERVICE_ACCOUNT, Schema, entry,
 };
 
 /// A filter that was checked against the type of the filtered elements.
@@ -40,7 +41,14 @@ impl Filter {
     /// Whether the filter matches the element.
     #[must_use]
     pub fn keep(&self, row: &Value) -> bool {
-        self.0.holds(&|condition| condition.holds(row))
+        self.0.holds(&|condition| condition.holds(row, MissingKey::HasNoValue))
+    }
+
+    /// Whether the filter matches the element, and would also match if missing keys of maps had empty values. Filters
+    /// that grant access use this: to [`Self::keep`], a missing key fulfils `value.team != ""`.
+    #[must_use]
+    pub fn grants(&self, row: &Value) -> bool {
+        self.keep(row) && self.0.holds(&|condition| condition.holds(row, MissingKey::IsEmpty))
     }
 }
 

@@ -155,12 +155,12 @@ pub static CATALOG_ROW: Schema = Fields(&[
     ("ServiceConnect", CONNECT),
 ]);
 
-/// The fields of the identity that logs in, which the selectors of binding rules can use.
-pub static IDENTITY: Schema = Fields(&[
-    ("value", PAIRS),
-    ("list", Map(&TEXTS)),
-    ("serviceaccount", Fields(&[("namespace", Text), ("name", Text), ("uid", Text)])),
-]);
+/// The claims of a JWT that logs in, which the selectors of binding rules can use.
+pub static CLAIMS: Schema = Fields(&[("value", PAIRS), ("list", Map(&TEXTS))]);
+
+/// The Kubernetes service account that logs in, which the selectors of binding rules can use.
+pub static SERVICE_ACCOUNT: Schema =
+    Fields(&[("serviceaccount", Fields(&[("namespace", Text), ("name", Text), ("uid", Text)]))]);
 
 /// The fields by which `/connect/intentions` can be filtered.
 pub static INTENTION: Schema = Fields(&[

@@ -135,23 +135,30 @@ pub(super) fn verify(
 }
 
 fn check_claims(settings: &JwtConfig, signers: &Signers, token: &Token<'_>, now: i64) -> Result<(), String> {
+    // A time or an audience of another type would count as absent, and so restrict nothing.
+    let is_set = |name: &&str| token.claims.get(*name).is_some_and(|value| !value.is_null());
+    if let Some(name) = ["iat", "nbf", "exp", "aud"].into_iter().filter(is_set).find(|name| token.has_wrong_type(name))
+    {
+        return Err(format!("error validating claims: the claim {name} has the wrong type"));
+    }
     let time = |name: &str| token.time(name).filter(|time| *time != 0);
     let (mut issued, mut expires, mut not_before) = (time("iat"), time("exp"), time("nbf"));
     if issued.is_none() && expires.is_none() && not_before.is_none() {
         return Err("no issue time, notBefore, or expiration time encoded in token".to_owned());
     }
     let start = not_before.or(issued);
-    let end = expires.or_else(|| issued.max(not_before).map(|latest| latest + settings.expiration_leeway));
-    not_before = start.or_else(|| expires.map(|expires| expires - settings.not_before_leeway));
+    let end =
+        expires.or_else(|| issued.max(not_before).map(|latest| latest.saturating_add(settings.expiration_leeway)));
+    not_before = start.or_else(|| expires.map(|expires| expires.saturating_sub(settings.not_before_leeway)));
     (issued, expires) = (issued.or(not_before), end);
     let skew = settings.clock_skew;
-    if expires.is_some_and(|expires| now > expires + skew) {
+    if expires.is_some_and(|expires| now - skew > expires) {
         return Err("error validating claims: token is expired (exp)".to_owned());
     }
-    if not_before.is_some_and(|start| now < start - skew) {
+    if not_before.is_some_and(|start| now + skew < start) {
         return Err("error validating claims: token not valid yet (nbf)".to_owned());
     }
-    if issued.is_some_and(|issued| now < issued - skew) {
+    if issued.is_some_and(|issued| now + skew < issued) {
         return Err("error validating claims: token issued in the future (iat)".to_owned());
     }
     let issuer = token.issuer();
@@ -179,11 +186,9 @@ fn check_claims(settings: &JwtConfig, signers: &Signers, token: &Token<'_>, now:
 fn values(settings: &JwtConfig, claims: &Map<String, Value>) -> Result<BTreeMap<String, String>, LoginError> {
     let mut values = BTreeMap::new();
     for (claim, name) in &settings.claims {
-        let text = match find(claims, claim) {
-            None | Some(Value::Null) => String::new(),
-            Some(value) => written(value)
-                .ok_or_else(|| LoginError::Failed(format!("error converting claim '{claim}' to string")))?,
-        };
+        let Some(value) = find(claims, claim) else { continue };
+        let text =
+            written(value).ok_or_else(|| LoginError::Failed(format!("error converting claim '{claim}' to string")))?;
         values.insert(format!("value.{name}"), text);
     }
     Ok(values)
@@ -193,14 +198,13 @@ fn lists(settings: &JwtConfig, claims: &Map<String, Value>) -> Result<BTreeMap<S
     let mut lists = BTreeMap::new();
     for (claim, name) in &settings.list_claims {
         let fault = || LoginError::Failed(format!("{claim:?} list claim could not be converted to string list"));
-        let list = match find(claims, claim) {
-            None | Some(Value::Null) => Vec::new(),
-            Some(Value::Array(items)) => {
-                let texts = items.iter().map(|item| written(item).ok_or_else(fault)).collect::<Result<Vec<_>, _>>()?;
-                texts.into_iter().filter(|text| !text.is_empty()).collect()
-            }
-            Some(one) => vec![written(one).ok_or_else(fault)?],
+        let items = match find(claims, claim) {
+            None => continue,
+            Some(Value::Array(items)) => items.as_slice(),
+            Some(one) => std::slice::from_ref(one),
         };
+        let mut list = items.iter().map(|item| written(item).ok_or_else(fault)).collect::<Result<Vec<_>, _>>()?;
+        list.retain(|text| !text.is_empty());
         lists.insert(format!("list.{name}"), list);
     }
     Ok(lists)
@@ -219,16 +223,18 @@ fn written(value: &Value) -> Option<String> {
     }
 }
 
-/// Finds a claim by its name, or by a JSON pointer if the name begins with a slash.
+/// Finds a claim by its name, or by a JSON pointer (RFC 6901) if the name begins with a slash. A claim that is null is
+/// absent.
 fn find<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
-    match name.strip_prefix('/') {
+    let found = match name.strip_prefix('/') {
         None => claims.get(name),
         Some(path) => {
             let (first, rest) = path.split_once('/').unwrap_or((path, ""));
-            let value = claims.get(first)?;
+            let value = claims.get(&first.replace("~1", "/").replace("~0", "~"))?;
             if rest.is_empty() { Some(value) } else { value.pointer(&format!("/{rest}")) }
         }
-    }
+    };
+    found.filter(|value| !value.is_null())
 }
 
 #[cfg(test)]
@@ -350,6 +356,11 @@ mod tests {
             (key.sign(&json!({"alg": "ES256", "crit": ["x"]}), &claims()), "not supported"),
             (with("exp", json!(NOW - 61)), "expired"),
             (with("nbf", json!(NOW + 61)), "not valid yet"),
+            (with("nbf", json!((NOW + 61).to_string())), "nbf has the wrong type"),
+            (with("exp", json!("1")), "exp has the wrong type"),
+            (with("aud", json!(["weft", 1])), "aud has the wrong type"),
+            (with("exp", json!(-1e30)), "expired"),
+            (with("nbf", json!(1e30)), "not valid yet"),
             (with("iss", json!("you")), "issuer"),
             (with("aud", json!("them")), "bound audience"),
             (with("team", json!(["a"])), "converting claim"),
@@ -432,9 +443,21 @@ mod tests {
             check(&configured(&key.pem(), mapped.clone()), &key.sign(&json!({"alg": "ES256"}), &claims)).unwrap();
         assert_eq!((found.values["value.n"].as_str(), found.values["value.b"].as_str()), ("7", "true"));
         assert_eq!(found.lists["list.l"], ["a", "1", "2.5", "false"]);
-        assert_eq!((&found.lists["list.one"][..], found.lists["list.none"].len()), (&["3".to_owned()][..], 0));
+        assert_eq!(found.lists["list.one"], ["3"]);
         let nested = json!({"exp": NOW + 10, "l": [["a"]]});
         assert!(check(&configured(&key.pem(), mapped), &key.sign(&json!({"alg": "ES256"}), &nested)).is_err());
+    }
+
+    #[test]
+    fn absent_and_null_claims_set_no_variable() {
+        let key = Elliptic::new();
+        let values = json!({"empty": "empty", "null": "null", "none": "none", "/a~1b": "url", "x": "x", "y": "x"});
+        let lists = json!({"empty": "empty", "null": "null", "none": "none"});
+        let settings = configured(&key.pem(), json!({"ClaimMappings": values, "ListClaimMappings": lists}));
+        let claims = json!({"exp": NOW + 10, "nbf": null, "empty": "", "null": null, "a/b": "guest", "x": "1"});
+        let found = check(&settings, &key.sign(&json!({"alg": "ES256"}), &claims)).unwrap();
+        assert_eq!(json!(found.values), json!({"value.empty": "", "value.url": "guest", "value.x": "1"}));
+        assert_eq!(json!(found.lists), json!({"list.empty": []}));
     }
 
     #[test]

@@ -25,6 +25,12 @@ pub(super) struct KubernetesConfig {
 impl KubernetesConfig {
     pub(super) fn read(config: &Map<String, Value>) -> Result<Self, String> {
         let config = MethodConfig::new(config, &KNOWN)?;
+        if config.is_on("MapNamespaces") {
+            // Service accounts with the same name in different namespaces would get the same identity.
+            return Err("Config.MapNamespaces cannot be enforced, because there is only the namespace \"default\": \
+                        remove it, and use serviceaccount.namespace in the binding rules"
+                .to_owned());
+        }
         let (host, ca, own) = (config.text("Host")?, config.text("CACert")?, config.text("ServiceAccountJWT")?);
         if host.is_empty() {
             return Err("Config.Host is required".to_owned());
@@ -132,6 +138,17 @@ mod tests {
             assert_eq!(read(host).as_deref(), Ok(url));
         }
         assert!(read("ftp://k8s").is_err() && read("a b").is_err());
+    }
+
+    #[test]
+    fn namespaces_cannot_be_mapped() {
+        let ca = rcgen::generate_simple_self_signed(vec!["k".to_owned()]).unwrap().cert.pem();
+        for (maps, is_valid) in
+            [(json!(false), true), (json!("false"), true), (json!(true), false), (json!("1"), false)]
+        {
+            let config = json!({ "Host": "k", "CACert": ca, "ServiceAccountJWT": "a.b.c", "MapNamespaces": maps });
+            assert_eq!(KubernetesConfig::read(config.as_object().unwrap()).is_ok(), is_valid, "{maps}");
+        }
     }
 
     #[test]

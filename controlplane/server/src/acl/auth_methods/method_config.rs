@@ -5,6 +5,16 @@ use serde_json::{Map, Value};
 /// The `Config` of one auth method, without unknown keys.
 pub(super) struct MethodConfig<'a>(&'a Map<String, Value>);
 
+/// Checks that no key has different values under two spellings, of which only the first would count.
+pub(super) fn check_spellings(config: &Map<String, Value>) -> Result<(), String> {
+    for (key, value) in config {
+        if let Some((other, _)) = config.iter().find(|(other, its)| other.eq_ignore_ascii_case(key) && *its != value) {
+            return Err(format!("Config.{key} and Config.{other} are the same setting with different values"));
+        }
+    }
+    Ok(())
+}
+
 impl<'a> MethodConfig<'a> {
     pub(super) fn new(config: &'a Map<String, Value>, known: &[&str]) -> Result<Self, String> {
         let is_unknown = |key: &&String| !known.iter().any(|known| known.eq_ignore_ascii_case(key));
@@ -19,6 +29,12 @@ impl<'a> MethodConfig<'a> {
     fn get(&self, key: &str) -> Option<&'a Value> {
         let found = self.0.iter().find(|(known, _)| known.eq_ignore_ascii_case(key)).map(|(_, value)| value);
         found.filter(|value| !value.is_null())
+    }
+
+    /// Whether a switch has another value than "off".
+    pub(super) fn is_on(&self, key: &str) -> bool {
+        let is_off = |text: &str| matches!(text.to_ascii_lowercase().as_str(), "" | "0" | "f" | "false");
+        self.get(key).is_some_and(|value| value != false && value != 0 && !value.as_str().is_some_and(is_off))
     }
 
     pub(super) fn text(&self, key: &str) -> Result<String, String> {

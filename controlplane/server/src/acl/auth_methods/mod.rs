@@ -20,6 +20,7 @@ pub(super) use storage::stored;
 use weft_clock::now;
 
 fn check(method: &AuthMethod) -> Result<(), String> {
+    method_config::check_spellings(&method.config)?;
     match method.kind.as_str() {
         "kubernetes" => KubernetesConfig::read(&method.config).map(drop),
         _ => JwtConfig::read(&method.config).map(drop),

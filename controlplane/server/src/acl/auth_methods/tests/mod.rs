@@ -90,6 +90,32 @@ async fn jwks_keys_are_fetched_at_each_login() {
 }
 
 #[tokio::test]
+async fn only_public_keys_for_the_algorithm_of_the_token_verify_logins() {
+    let (signer, secret) = (Signer::new("one"), Signer::of_kind("two", "HS256"));
+    let keys = Arc::new(Mutex::new(Value::Null));
+    let shown = Arc::clone(&keys);
+    let endpoint = Endpoint::start(move |_, _| Answer::Json(json!({"keys": shown.lock().clone()}))).await;
+    let method = jwks(&format!("{}/keys", endpoint.url), &endpoint.ca);
+    for (field, value, is_accepted) in [
+        ("use", Value::Null, true),
+        ("use", json!("enc"), false),
+        ("key_ops", json!(["verify"]), true),
+        ("key_ops", json!(["encrypt"]), false),
+        ("alg", json!("ECDH-ES"), false),
+    ] {
+        *keys.lock() = json!([7, {"kty": null}, with(signer.jwk(), field, value.clone()), secret.jwk()]);
+        assert_eq!(login(&method, &signer.sign(&claims("me"))).await.is_ok(), is_accepted, "{field}: {value}");
+        refusal(&method, &secret.sign(&claims("me"))).await;
+    }
+}
+
+#[test]
+fn a_setting_cannot_have_two_values() {
+    let config = json!({"JWKSURL": "https://x", "boundIssuer": "", "BoundIssuer": "me"});
+    assert!(super::check(&method("jwt", config)).unwrap_err().contains("the same setting"));
+}
+
+#[tokio::test]
 async fn oidc_discovery_finds_the_keys() {
     let signer = Signer::new("one");
     let (jwk, said) = (signer.jwk(), Arc::new(Mutex::new(Value::Null)));
