@@ -85,7 +85,7 @@ async fn intentions_need_tokens(own: OwnProxy) {
     let mesh = Plan::of(Protocol::Http).denying().with_own(own).start().await;
     let (old, new) = (Signer::new("old"), Signer::new("new"));
     let issuer = Issuer::start(&old).await;
-    let provider = json!({ "Kind": "jwt-provider", "Name": "okta", "Issuer": "https://issuer.test", "Audiences": ["api"],
+    let mut provider = json!({ "Kind": "jwt-provider", "Name": "okta", "Issuer": "https://issuer.test", "Audiences": ["api"],
         "JSONWebKeySet": { "Remote": { "URI": issuer.url, "CacheDuration": "1s" } },
         "ClaimHeaders": [{ "Claim": "role", "Header": "x-role" }] });
     mesh.agent.write_config(&provider).await;
@@ -135,6 +135,11 @@ async fn intentions_need_tokens(own: OwnProxy) {
     .await;
     assert_eq!(status(&mut client, "/admin", &renewed).await, 200);
     crate::traffic::echo(&mut websocket).await;
+    // An issuer that withdraws all keys leaves none valid. A changed entry makes the leader fetch them at once.
+    *issuer.keys.lock().unwrap() = Some(json!({ "keys": [] }));
+    provider["JSONWebKeySet"]["Remote"]["CacheDuration"] = json!("2s");
+    mesh.agent.write_config(&provider).await;
+    until_status(&mesh, "/admin", &renewed, 401).await;
 }
 
 #[tokio::test]

@@ -68,6 +68,8 @@ pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>) {
         while let Some(Ok((name, remote, found))) = fetches.join_next().await {
             let pause = match (&found, remote.cache_duration.0) {
                 (Err(_), _) => TRY_AGAIN,
+                (Ok(fetched), Duration::ZERO) if fetched.keys.is_empty() => TRY_AGAIN,
+                (Ok(fetched), duration) if fetched.keys.is_empty() => duration.min(TRY_AGAIN),
                 (Ok(_), Duration::ZERO) => CACHE_DURATION,
                 (Ok(_), duration) => duration,
             };
@@ -87,13 +89,10 @@ fn remotes(view: &StateView<'_>) -> BTreeMap<String, RemoteKeySet> {
 
 /// Writes new keys or a new error to the replicated state. After a failure, the former keys stay in use. Returns
 /// whether the state has the result.
-async fn save(store: &Store, provider: &str, found: Result<String, String>) -> bool {
+async fn save(store: &Store, provider: &str, found: Result<FetchedKeys, String>) -> bool {
     let former = StateView::new(&store.current()).jwt_keys(provider);
     let former = former.as_deref().cloned().unwrap_or_default();
-    let fetched = match found {
-        Ok(keys) => FetchedKeys { keys, error: String::new() },
-        Err(error) => FetchedKeys { error, ..former.clone() },
-    };
+    let fetched = found.unwrap_or_else(|error| FetchedKeys { error, ..former.clone() });
     if fetched == former {
         return true;
     }
@@ -109,7 +108,7 @@ async fn save(store: &Store, provider: &str, found: Result<String, String>) -> b
     saved.is_ok()
 }
 
-async fn fetch(remote: &RemoteKeySet) -> Result<String, String> {
+async fn fetch(remote: &RemoteKeySet) -> Result<FetchedKeys, String> {
     // Everybody who may read notices sees the error.
     fetch_keys(remote).await.map_err(|error| error.replace(&remote.uri, &without_secrets(&remote.uri)))
 }
@@ -123,7 +122,7 @@ fn without_secrets(url: &str) -> String {
     format!("{scheme}://{host}{path}")
 }
 
-async fn fetch_keys(remote: &RemoteKeySet) -> Result<String, String> {
+async fn fetch_keys(remote: &RemoteKeySet) -> Result<FetchedKeys, String> {
     let ca = trusted_ca(remote).await?;
     let fetched = http_client::get(&remote.uri, &ca);
     let limit = Some(remote.request_timeout_ms).filter(|ms| *ms > 0).map(Duration::from_millis);
@@ -134,10 +133,17 @@ async fn fetch_keys(remote: &RemoteKeySet) -> Result<String, String> {
     if bytes.len() > BYTES_MAX {
         return Err(format!("{}: the key set is larger than {} KiB", remote.uri, BYTES_MAX >> 10));
     }
-    if Key::read_set(&bytes).map_err(|why| format!("{}: {why}", remote.uri))?.is_empty() {
-        return Err(format!("{}: no key has a supported type", remote.uri));
+    read(&bytes).map_err(|why| format!("{}: {why}", remote.uri))
+}
+
+/// Reads the response of an issuer. A set without a public key is no failure: the issuer has withdrawn the former keys.
+fn read(bytes: &[u8]) -> Result<FetchedKeys, String> {
+    if Key::read_set(bytes)?.is_empty() {
+        let error = "the issuer's key set has no public key of a supported type".to_owned();
+        return Ok(FetchedKeys { keys: String::new(), error });
     }
-    String::from_utf8(bytes.to_vec()).map_err(|_| format!("{}: the key set is not valid text", remote.uri))
+    let keys = String::from_utf8(bytes.to_vec()).map_err(|_| "the key set is not valid text")?;
+    Ok(FetchedKeys { keys, error: String::new() })
 }
 
 /// The certificates in PEM that verify the issuer's server. Empty: those of the system.
@@ -170,6 +176,19 @@ async fn read_file(path: &str) -> Result<String, String> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+    use weft_jwt::Signer;
+
+    #[test]
+    fn a_set_without_public_keys_withdraws_the_former_ones() {
+        let has_keys =
+            |set: Value| super::read(set.to_string().as_bytes()).map(|fetched| !fetched.keys.is_empty()).ok();
+        assert_eq!(has_keys(json!({"keys": []})), Some(false));
+        assert_eq!(has_keys(json!({"keys": [{"kty": "RSA"}, Signer::of_kind("a", "HS256").jwk()]})), Some(false));
+        assert_eq!(has_keys(json!({"keys": [{"use": null}, 1, Signer::new("a").jwk()]})), Some(true));
+        assert_eq!(has_keys(json!({"error": "try again"})), None, "the former keys stay in use");
+    }
+
     #[test]
     fn errors_contain_no_credentials() {
         let shown = super::without_secrets("https://user:secret@idp.test:8443/keys?token=secret#a");
