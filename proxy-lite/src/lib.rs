@@ -14,7 +14,8 @@
 //! `stats` holds the counters, `reports` sends them to the control plane, `access_log` writes the access logs, and `admin` is the admin interface, which drains
 //! listeners and ends the proxy through `lifecycle`.
 //!
-//! A listener whose configuration holds a rule that this proxy cannot enforce is rejected as a whole.
+//! A resource with a field that this proxy cannot enforce is rejected as a whole, and the calls that depend on it are
+//! refused.
 
 mod access_log;
 mod admin;
@@ -39,6 +40,7 @@ mod tls;
 mod xds;
 
 pub use admin::SetLogLevel;
+pub use config::check_resource;
 pub use hot_restart::Predecessor;
 pub use run::{ControlPlane, Settings, run};
 pub use state::{Saved, StateDir};

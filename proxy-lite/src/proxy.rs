@@ -201,8 +201,9 @@ impl Proxy {
                     // Endpoints refer to no other resources, so the subscriptions stay the same.
                     let follows = if kind == Some(Kind::Endpoints) { Vec::new() } else { self.session.update_subscriptions() };
                     self.store.changed();
-                    if matches!(kind, Some(Kind::Listener | Kind::Routes)) {
-                        // These resources contain the intentions, and a restart must not bring back older ones.
+                    if matches!(kind, Some(Kind::Listener | Kind::Routes | Kind::Filter)) {
+                        // These resources contain the intentions, keys and limits, and a restart must not bring back older
+                        // ones.
                         self.store.flush(&mut self.session, self.credentials.as_ref()).await;
                     }
                     self.apply_config((kind == Some(Kind::Endpoints)).then_some(&received.names)).await;

@@ -152,6 +152,11 @@ impl Http {
         self.filter(|filter| if let Filter::Tokens(tokens) = filter { Some(tokens) } else { None })
     }
 
+    /// Whether this proxy has rejected the settings of one of the listener's filters.
+    pub(crate) fn has_rejected_filter(&self) -> bool {
+        self.filters.iter().any(|settings| matches!(settings.filter, Filter::Rejected))
+    }
+
     fn filter<'a, T: ?Sized>(&'a self, of_kind: impl Fn(&'a Filter) -> Option<&'a T>) -> Option<&'a T> {
         self.filters.iter().find_map(|settings| of_kind(&settings.filter))
     }
@@ -391,7 +396,7 @@ impl Assembler<'_> {
     fn identity(&mut self, tls: &Transport) -> Result<Arc<Identity>, AssembleError> {
         let leaf = self.resources.leaf(&tls.leaf).ok_or(AssembleError::Missing)?;
         let roots = self.resources.roots.get(&tls.roots).ok_or(AssembleError::Missing)?;
-        self.identities.of(leaf, roots, tls.takes_tls_12).map_err(AssembleError::Invalid)
+        self.identities.of(leaf, roots, &tls.suites).map_err(AssembleError::Invalid)
     }
 }
 

@@ -28,6 +28,8 @@ pub(crate) enum Filter {
     SharedLimit(Arc<SharedLimit>),
     /// The filter does nothing.
     Idle,
+    /// This proxy has rejected the settings of the filter, which therefore refuses all requests.
+    Rejected,
 }
 
 impl PartialEq for FilterSettings {
@@ -53,6 +55,11 @@ impl FilterSettings {
             return Err("RBAC rules have to be in the route configuration".to_owned());
         };
         Ok(Self { message: wire.encode_to_vec(), filter })
+    }
+
+    /// The settings in the place of those that this proxy has rejected.
+    pub(super) const fn rejected() -> Self {
+        Self { message: Vec::new(), filter: Filter::Rejected }
     }
 
     /// Checks that this proxy supports the filter whose settings come from this source.

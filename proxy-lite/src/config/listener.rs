@@ -17,7 +17,7 @@ use weft_proto::envoy::mutation_rules::header_mutation::Action;
 use weft_proto::google::protobuf::BoolValue;
 
 use super::called_address::CalledAddresses;
-use super::refuse::refuse;
+use super::refuse::{only, refuse};
 use super::server_names::ServerNames;
 use super::telemetry::Telemetry;
 use super::tracer::Tracer;
@@ -129,8 +129,29 @@ pub(crate) enum ClientCert {
 impl Listener {
     /// Reads a listener. The filter chains of a transparent proxy's listener become further listeners.
     pub(crate) fn read(wire: &Wire) -> Result<(Self, Vec<Self>), Fault> {
+        only!(
+            wire,
+            reads [
+                name, address, filter_chains, filter_chain_matcher, default_filter_chain, listener_filters,
+                transparent, access_log
+            ],
+            ignores [
+                stat_prefix, stats_matcher, metadata, traffic_direction, drain_type, listener_filters_timeout,
+                continue_on_listener_filters_timeout, per_connection_buffer_limit_bytes, connection_balance_config,
+                freebind, tcp_fast_open_queue_length, tcp_backlog_size, tcp_keepalive, reuse_port, enable_reuse_port,
+                enable_mptcp, max_connections_to_accept_per_socket_event, ignore_global_conn_limit,
+                bypass_overload_manager
+            ]
+        );
         let is_redirected = matches!(wire.listener_filters.as_slice(), [only] if only.name == ORIGINAL_DST);
         let server_names = if inspects_tls(wire) { ServerNames::read(&wire.filter_chains) } else { None };
+        if is_redirected {
+            for chain in &wire.filter_chains {
+                refuse!(chain, filter_chain_match);
+            }
+        } else {
+            refuse!(wire, filter_chain_matcher);
+        }
         if !is_redirected && server_names.is_none() {
             return Ok((Self::read_one(wire)?, Vec::new()));
         }
@@ -182,6 +203,7 @@ impl Listener {
     }
 
     fn of_chain(wire: &Wire, chain: &WireChain) -> Result<Self, Fault> {
+        only!(chain, reads [name, filter_chain_match, filters, transport_socket], ignores [metadata]);
         Ok(Self {
             name: wire.name.clone(),
             address: NetAddr::read(wire.address.as_ref())?,
@@ -230,6 +252,7 @@ fn spoken(filters: &[Filter]) -> Result<FilterChain, Fault> {
         if own.matcher.is_some() || own.shadow_rules.is_some() || own.shadow_matcher.is_some() || rules.is_some() {
             return Err("expected one RBAC filter, without matchers and shadow rules".to_owned());
         }
+        only!(own, reads [rules], ignores [stat_prefix, shadow_rules_stat_prefix, enforcement_type, delay_deny]);
         rules = Some(Rules::read(&own.rules.unwrap_or_default())?);
     }
     Ok(FilterChain::Tcp { rules, proxy: TcpProxy::read(&unpack(last)?)? })
@@ -246,7 +269,42 @@ fn http(wire: &HttpConnectionManager) -> Result<FilterChain, Fault> {
     let Some(RouteSpecifier::Rds(routes)) = &wire.route_specifier else {
         return Err("routes are only supported as a separate resource (RDS)".to_owned());
     };
+    only!(
+        wire,
+        reads [
+            stat_prefix, route_specifier, http_filters, common_http_protocol_options, http_protocol_options,
+            http2_protocol_options, max_request_headers_kb, normalize_path, merge_slashes,
+            path_with_escaped_slashes_action, early_header_mutation_extensions, forward_client_cert_details,
+            upgrade_configs, access_log, tracing
+        ],
+        ignores [
+            http1_safe_max_connection_duration, set_current_client_cert_details, local_reply_config, server_name,
+            server_header_transformation, add_user_agent, via, generate_request_id, preserve_external_request_id,
+            always_set_request_id_in_response, proxy_100_continue, drain_timeout, drain_timeout_jitter,
+            delayed_close_timeout, access_log_options, access_log_flush_interval, flush_access_log_on_new_request,
+            stream_error_on_invalid_http_message
+        ]
+    );
     let common = wire.common_http_protocol_options.unwrap_or_default();
+    only!(
+        common,
+        reads [max_connection_duration, headers_with_underscores_action],
+        ignores [max_connection_duration_jitter]
+    );
+    if let Some(options) = &wire.http_protocol_options {
+        only!(
+            options,
+            reads [],
+            ignores [header_key_format, accept_http_10, default_host_for_http_10, ignore_http_11_upgrade]
+        );
+    }
+    if let Some(options) = &wire.http2_protocol_options {
+        only!(
+            options,
+            reads [],
+            ignores [allow_connect, hpack_table_size, initial_stream_window_size, initial_connection_window_size]
+        );
+    }
     let forwarded = ForwardClientCertDetails::try_from(wire.forward_client_cert_details);
     for upgrade in &wire.upgrade_configs {
         refuse!(upgrade, filters);
@@ -321,6 +379,7 @@ impl Filters {
     }
 
     fn add(&mut self, filter: &HttpFilter) -> Result<(), Fault> {
+        only!(filter, reads [name, config_type, is_optional]);
         if let Some(http_filter::ConfigType::ConfigDiscovery(source)) = &filter.config_type {
             match FilterSettings::check(source) {
                 Ok(()) => self.separate.push(filter.name.clone()),
@@ -377,8 +436,10 @@ fn dropped(wire: &HttpConnectionManager) -> Result<Vec<String>, Fault> {
             unpack(extension.typed_config.as_ref().ok_or("an early header mutation has no typed_config")?)?;
         for mutation in mutation.mutations {
             match mutation.action {
-                Some(Action::Remove(name)) => names.push(name.to_ascii_lowercase()),
-                _ => return Err("early header mutations can only remove headers".to_owned()),
+                Some(Action::Remove(name)) if name.to_ascii_lowercase().starts_with("x-") => {
+                    names.push(name.to_ascii_lowercase());
+                }
+                _ => return Err("early header mutations can only remove headers that begin with x-".to_owned()),
             }
         }
     }

@@ -53,6 +53,7 @@ pub(crate) use kind::Kind;
 pub(crate) use listener::{ClientCert, ConnectionSource, FilterChain, HttpSettings, Listener, Slashes, Underscores};
 pub(crate) use rate_limits::RateLimits;
 pub(crate) use rbac::{RequestAttributes, Rules, Verdict};
+pub use resource::check_resource;
 pub(crate) use resource::{ByName, OwnLeaf, Resource, Resources};
 pub(crate) use routes::{
     Action, Failure, Forward, HashPolicy, HeaderChanges, InjectedFaults, Mirror, PathRewrite, RBAC, Random,

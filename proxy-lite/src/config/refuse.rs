@@ -1,4 +1,8 @@
-//! The check for fields that Envoy obeys and this proxy does not support.
+//! The checks for fields that Envoy obeys and this proxy does not support.
+
+use std::fmt::Debug;
+
+use super::Fault;
 
 /// Returns an error from the calling function if one of these fields of a protobuf message is set. The error names the
 /// field.
@@ -16,6 +20,36 @@ macro_rules! refuse {
 }
 pub(super) use refuse;
 
+/// Returns an error from the calling function if a protobuf message has any other field than these. The proxy obeys the
+/// fields after `reads`. Those after `ignores` restrict no call.
+///
+/// So a field that the control plane begins to send is rejected until it has a place in one of the lists. The tests of
+/// `weft-xds` give all their resources to [`check_resource`](crate::check_resource).
+macro_rules! only {
+    ($message:expr, reads [$($read:ident),*] $(, ignores [$($ignored:ident),*])?) => {
+        #[allow(deprecated, clippy::clone_on_copy)]
+        let rest = {
+            let mut rest = $message.clone();
+            $(rest.$read = Default::default();)*
+            $($(rest.$ignored = Default::default();)*)?
+            rest
+        };
+        $crate::config::refuse::expect_empty(&rest)?;
+    };
+}
+pub(super) use only;
+
 pub(super) fn is_set<T: Default + PartialEq>(field: &T) -> bool {
     *field != T::default()
+}
+
+/// Checks that no field of a message is set. The error names the first one, but not its value.
+pub(super) fn expect_empty<M: Debug + Default + PartialEq>(message: &M) -> Result<(), Fault> {
+    if !is_set(message) {
+        return Ok(());
+    }
+    // Debug output has one line for each field that is not set.
+    let (found, empty) = (format!("{message:#?}"), format!("{:#?}", M::default()));
+    let line = found.lines().zip(empty.lines()).find(|(found, empty)| found != empty).map_or("", |(line, _)| line);
+    Err(format!("{} is not supported", line.trim().split(':').next().unwrap_or_default()))
 }

@@ -81,6 +81,14 @@ impl Resource {
     }
 }
 
+/// Checks that this proxy accepts an encoded xDS resource. It subscribes to no resources of other types.
+///
+/// # Errors
+/// Why the proxy rejects the resource.
+pub fn check_resource(type_url: &str, bytes: &[u8]) -> Result<(), String> {
+    Kind::of(type_url).map_or(Ok(()), |kind| Resource::read(kind, bytes).map(drop))
+}
+
 impl Resources {
     pub(crate) fn insert(&mut self, name: String, resource: Resource) {
         match resource {
@@ -101,22 +109,20 @@ impl Resources {
         }
     }
 
-    /// Handles the rejection of a resource's new version. The former version stays in use, unless it allows clients by
-    /// outdated RBAC rules: then no client is allowed.
+    /// Handles the rejection of a resource's new version. The former version may allow what the new one forbids, so the
+    /// calls that depend on the resource are refused. Only endpoints and certificates stay in use.
     pub(crate) fn refuse(&mut self, kind: Kind, name: &str) {
-        match kind {
-            Kind::Listener => {
-                if self.listeners.get(name).is_some_and(|listener| listener.transport.is_some()) {
-                    Arc::make_mut(&mut self.listeners).remove(name);
-                }
-            }
-            Kind::Routes => {
-                if self.routes.get(name).is_some_and(|routes| routes.rules.is_some()) {
-                    Arc::make_mut(&mut self.routes).insert(name.to_owned(), Arc::default());
-                }
-            }
-            Kind::Cluster | Kind::Endpoints | Kind::Secret | Kind::Filter => {}
-        }
+        let closed = match kind {
+            Kind::Listener => return self.remove_listener(name),
+            Kind::Routes => Resource::Routes(Routes::default()),
+            Kind::Filter => Resource::Filter(FilterSettings::rejected()),
+            Kind::Cluster => match Cluster::rejected(name) {
+                Ok(cluster) => Resource::Cluster(cluster),
+                Err(_) => return self.remove(kind, name),
+            },
+            Kind::Endpoints | Kind::Secret => return,
+        };
+        self.insert(name.to_owned(), closed);
     }
 
     pub(crate) fn remove(&mut self, kind: Kind, name: &str) {

@@ -15,6 +15,7 @@ use weft_proto::envoy::extension::tls::{
 };
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
+use super::refuse::only;
 use super::{Fault, unpack};
 
 /// The certificate chain of this proxy, and its private key.
@@ -75,6 +76,7 @@ impl SecretContent {
 
 impl Roots {
     fn read(context: &CertificateValidationContext) -> Result<Self, Fault> {
+        only!(context, reads [trusted_ca, custom_validator_config]);
         let Some(validator) = &context.custom_validator_config else {
             let certificates = certificates(bytes(context.trusted_ca.as_ref())?)?;
             return Ok(Self { store: store(&certificates)?, by_domain: BTreeMap::new(), certificates });

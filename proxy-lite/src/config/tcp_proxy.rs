@@ -5,7 +5,7 @@ use std::time::Duration;
 use weft_proto::envoy::filter::network::tcp_proxy::TcpProxy as Wire;
 use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::ClusterSpecifier;
 
-use super::refuse::refuse;
+use super::refuse::{only, refuse};
 use super::{Fault, duration};
 
 #[derive(Clone, Debug, Default)]
@@ -20,7 +20,11 @@ pub(crate) struct TcpProxy {
 
 impl TcpProxy {
     pub(crate) fn read(wire: &Wire) -> Result<Self, Fault> {
-        refuse!(wire, hash_policy, max_downstream_connection_duration, metadata_match, on_demand, tunneling_config);
+        only!(
+            wire,
+            reads [stat_prefix, cluster_specifier, idle_timeout, max_connect_attempts, access_log],
+            ignores [backoff_options, access_log_options, access_log_flush_interval, flush_access_log_on_connected]
+        );
         let clusters: Vec<_> = match &wire.cluster_specifier {
             Some(ClusterSpecifier::Cluster(cluster)) => vec![(cluster.clone(), 1)],
             Some(ClusterSpecifier::WeightedClusters(weighted)) => {

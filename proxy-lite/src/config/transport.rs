@@ -1,13 +1,33 @@
 //! The mutual TLS settings of a transport socket.
 
+use rustls::CipherSuite;
 use weft_proto::envoy::core::{TransportSocket, transport_socket};
 use weft_proto::envoy::extension::tls::common_tls_context::ValidationContextType;
 use weft_proto::envoy::extension::tls::tls_parameters::TlsProtocol;
 use weft_proto::envoy::extension::tls::{
-    CommonTlsContext, DownstreamTlsContext, SdsSecretConfig, UpstreamTlsContext, subject_alt_name_matcher::SanType,
+    CommonTlsContext, DownstreamTlsContext, SdsSecretConfig, TlsParameters, UpstreamTlsContext,
+    subject_alt_name_matcher::SanType,
 };
 
+use super::refuse::only;
 use super::{Fault, TextMatcher, unpack};
+
+/// The cipher suites of TLS 1.3, which no setting restricts. The fastest one comes first; all are equally safe.
+const TLS_13: [CipherSuite; 3] = [
+    CipherSuite::TLS13_AES_128_GCM_SHA256,
+    CipherSuite::TLS13_AES_256_GCM_SHA384,
+    CipherSuite::TLS13_CHACHA20_POLY1305_SHA256,
+];
+
+/// The supported cipher suites of TLS 1.2, with their names in Envoy.
+const TLS_12: [(&str, CipherSuite); 6] = [
+    ("ECDHE-ECDSA-AES128-GCM-SHA256", CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256),
+    ("ECDHE-ECDSA-AES256-GCM-SHA384", CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384),
+    ("ECDHE-ECDSA-CHACHA20-POLY1305", CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256),
+    ("ECDHE-RSA-AES128-GCM-SHA256", CipherSuite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256),
+    ("ECDHE-RSA-AES256-GCM-SHA384", CipherSuite::TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384),
+    ("ECDHE-RSA-CHACHA20-POLY1305", CipherSuite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256),
+];
 
 #[derive(Clone, Debug)]
 pub(crate) struct Transport {
@@ -20,14 +40,21 @@ pub(crate) struct Transport {
     pub(crate) alpn: Vec<Vec<u8>>,
     /// The server name to send in the TLS handshake (SNI); empty for a listener.
     pub(crate) server_name: String,
-    /// Whether TLS 1.2 is accepted.
-    pub(crate) takes_tls_12: bool,
+    /// The allowed cipher suites, in order of preference. Each belongs to one version of TLS, so they also determine the
+    /// allowed versions.
+    pub(crate) suites: Vec<CipherSuite>,
 }
 
 impl Transport {
     /// Reads the TLS settings of a listener.
     pub(crate) fn downstream(socket: &TransportSocket) -> Result<Self, Fault> {
         let context: DownstreamTlsContext = unpack(config(socket)?)?;
+        // This proxy resumes no TLS sessions.
+        only!(
+            context,
+            reads [common_tls_context, require_client_certificate],
+            ignores [disable_stateful_session_resumption, session_ticket_keys_type]
+        );
         if !context.require_client_certificate.is_some_and(|wanted| wanted.value) {
             return Err("a TLS listener needs require_client_certificate".to_owned());
         }
@@ -37,29 +64,55 @@ impl Transport {
     /// Reads the TLS settings of a cluster.
     pub(crate) fn upstream(socket: &TransportSocket) -> Result<Self, Fault> {
         let context: UpstreamTlsContext = unpack(config(socket)?)?;
+        only!(context, reads [common_tls_context, sni]);
         Self::read(context.common_tls_context, context.sni)
     }
 
     fn read(common: Option<CommonTlsContext>, server_name: String) -> Result<Self, Fault> {
         let common = common.ok_or("the transport socket has no common_tls_context")?;
+        only!(common, reads [tls_params, tls_certificate_sds_secret_configs, validation_context_type, alpn_protocols]);
         let Some(ValidationContextType::CombinedValidationContext(validation)) = common.validation_context_type else {
             return Err("the TLS context needs a combined_validation_context".to_owned());
         };
-        let ids = validation.default_validation_context.unwrap_or_default().match_typed_subject_alt_names;
-        let ids = ids.iter().map(|id| match &id.matcher {
+        only!(validation, reads [default_validation_context, validation_context_sds_secret_config]);
+        let peers = validation.default_validation_context.unwrap_or_default();
+        only!(peers, reads[match_typed_subject_alt_names]);
+        let ids = peers.match_typed_subject_alt_names.iter().map(|id| match &id.matcher {
             Some(text) if id.san_type == i32::from(SanType::Uri) => TextMatcher::read(text),
             Some(_) | None => Err("peers can only be matched by URI, their SPIFFE id".to_owned()),
         });
-        let parameters = common.tls_params.unwrap_or_default();
         Ok(Self {
             leaf: name(common.tls_certificate_sds_secret_configs.first())?,
             roots: name(validation.validation_context_sds_secret_config.as_ref())?,
             peers: ids.collect::<Result<_, _>>()?,
             alpn: common.alpn_protocols.into_iter().map(String::into_bytes).collect(),
             server_name,
-            takes_tls_12: parameters.tls_minimum_protocol_version != i32::from(TlsProtocol::TlSv13),
+            suites: suites(&common.tls_params.unwrap_or_default())?,
         })
     }
+}
+
+/// The cipher suites of the allowed versions of TLS.
+fn suites(wire: &TlsParameters) -> Result<Vec<CipherSuite>, Fault> {
+    only!(wire, reads [tls_minimum_protocol_version, tls_maximum_protocol_version, cipher_suites]);
+    let (min, max) = (wire.tls_minimum_protocol_version, wire.tls_maximum_protocol_version);
+    let allows =
+        |version: TlsProtocol| min <= version as i32 && (max == TlsProtocol::TlsAuto as i32 || version as i32 <= max);
+    let named = |name: &String| {
+        let known = TLS_12.iter().find(|(known, _)| *known == name.as_str());
+        known.map(|(_, suite)| *suite).ok_or_else(|| format!("the cipher suite {name} is not supported"))
+    };
+    let mut suites = if allows(TlsProtocol::TlSv13) { TLS_13.to_vec() } else { Vec::new() };
+    if allows(TlsProtocol::TlSv12) {
+        match wire.cipher_suites.as_slice() {
+            [] => suites.extend(TLS_12.map(|(_, suite)| suite)),
+            names => suites.extend(names.iter().map(named).collect::<Result<Vec<_>, _>>()?),
+        }
+    }
+    if suites.is_empty() {
+        return Err("the TLS parameters allow neither TLS 1.2 nor TLS 1.3, the supported versions".to_owned());
+    }
+    Ok(suites)
 }
 
 fn config(socket: &TransportSocket) -> Result<&weft_proto::Any, Fault> {
@@ -71,4 +124,31 @@ fn config(socket: &TransportSocket) -> Result<&weft_proto::Any, Fault> {
 
 fn name(secret: Option<&SdsSecretConfig>) -> Result<String, Fault> {
     secret.map(|secret| secret.name.clone()).ok_or_else(|| "the TLS context refers to no secret".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_and_names_select_the_cipher_suites() {
+        use TlsProtocol::{TlSv11, TlSv12, TlSv13, TlsAuto};
+        let read = |min: TlsProtocol, max: TlsProtocol, names: &[&str]| {
+            suites(&TlsParameters {
+                tls_minimum_protocol_version: min.into(),
+                tls_maximum_protocol_version: max.into(),
+                cipher_suites: names.iter().map(|name| (*name).to_owned()).collect(),
+                ..TlsParameters::default()
+            })
+        };
+        let (name, suite) = TLS_12[1];
+        assert_eq!(read(TlSv13, TlSv13, &[name]), Ok(TLS_13.to_vec()));
+        assert_eq!(read(TlSv12, TlSv12, &[name]), Ok(vec![suite]));
+        assert_eq!(read(TlSv12, TlSv13, &[name]), Ok([&TLS_13[..], &[suite]].concat()));
+        assert_eq!(read(TlsAuto, TlsAuto, &[]).map(|all| all.len()), Ok(9));
+        assert_eq!(read(TlSv12, TlSv12, &["AES128-SHA"]), Err("the cipher suite AES128-SHA is not supported".into()));
+        assert!(read(TlSv11, TlSv11, &[]).is_err());
+        let curves = TlsParameters { ecdh_curves: vec!["P-384".to_owned()], ..TlsParameters::default() };
+        assert_eq!(suites(&curves), Err("ecdh_curves is not supported".to_owned()));
+    }
 }

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
 
-use rustls::ProtocolVersion;
 use rustls::server::Acceptor;
+use rustls::{CipherSuite, ProtocolVersion};
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::runtime::{Builder, LocalOptions};
@@ -272,9 +272,9 @@ async fn apply(update: Update, listeners: &mut HashMap<String, Listener>, shared
     let gone = listeners.extract_if(|name, listener| {
         let live = config.listeners.get(name);
         // A connection gets its maximum age when it begins, so those from before a new limit are replaced now.
-        let is_replaced = live
-            .zip(listener.current.get())
-            .is_some_and(|(new, old)| is_shorter(age_max(new), age_max(&old)) || new.chain != old.chain);
+        let is_replaced = live.zip(listener.current.get()).is_some_and(|(new, old)| {
+            is_shorter(age_max(new), age_max(&old)) || new.chain != old.chain || suites(new) != suites(&old)
+        });
         listener.current.set(live.cloned());
         let is_leaving = live.is_some_and(|live| config.leaving.include(live));
         if is_replaced || (is_leaving && !listener.is_leaving) {
@@ -418,11 +418,13 @@ async fn serve_tcp(stream: TcpStream, called: Option<SocketAddr>, current: Liste
             () = until_only_tls(&current) => {}
         };
     }
+    let mut suite = None;
     let (conn, peer) = match &live.secured {
         None => (Conn::new(Stream::Tcp(stream)).redirected_from(called), None),
         Some((wanted, identity)) => match identity.accept(stream, wanted, is_http(&live)).await {
             Ok((stream, peer)) => {
                 live.stats.happened(DownstreamEvent::TlsHandshake);
+                suite = stream.get_ref().1.negotiated_cipher_suite().map(|agreed| agreed.suite());
                 let is_newest = stream.get_ref().1.protocol_version() == Some(ProtocolVersion::TLSv1_3);
                 live.stats.happened(if is_newest { DownstreamEvent::Tls13 } else { DownstreamEvent::Tls12 });
                 (Conn::new(Stream::Tls(Box::new(stream))), Some(peer))
@@ -464,13 +466,18 @@ async fn serve_tcp(stream: TcpStream, called: Option<SocketAddr>, current: Liste
         () = until_distrusted(&current, identity, &known) => {
             tracing::debug!(caller = known.id, "closing a connection: its root certificate is no longer trusted");
         }
-        () = until_cut(&current, &chain) => tracing::debug!(caller = known.id, "closing a connection: it was cut"),
+        () = until_cut(&current, &chain, suite) => tracing::debug!(caller = known.id, "closing a connection: it was cut"),
     }
 }
 
 /// The time after which a client connection of the listener takes no new requests.
 fn age_max(live: &ActiveListener) -> Option<Duration> {
     if let Service::Http(http) = &live.service { http.settings.age_max } else { None }
+}
+
+/// The cipher suites that a listener allows; none for a listener without TLS.
+fn suites(live: &ActiveListener) -> &[CipherSuite] {
+    live.secured.as_ref().map_or(&[], |(transport, _)| &transport.suites)
 }
 
 /// Whether a limit is below another one; `None` is no limit.
@@ -493,9 +500,12 @@ async fn until_only_tls(current: &ListenerHandle) {
     }
 }
 
-/// Waits until the filter chain of a connection has another name, and active requests have had time to finish.
-async fn until_cut(current: &ListenerHandle, chain: &str) {
-    while current.get().is_none_or(|live| *live.chain == *chain) {
+/// Waits until the filter chain of a connection has another name or no longer allows its cipher suite, and active
+/// requests have had time to finish.
+async fn until_cut(current: &ListenerHandle, chain: &str, suite: Option<CipherSuite>) {
+    let stays =
+        |live: Arc<ActiveListener>| *live.chain == *chain && suite.is_none_or(|own| suites(&live).contains(&own));
+    while current.get().is_none_or(stays) {
         current.changed().await;
     }
     sleep(CUT_GRACE).await;

@@ -79,6 +79,10 @@ impl Caller {
             let details = "jwt_authn_access_denied";
             return incoming.reply(LocalReply { headers, details, ..LocalReply::new(status, text) });
         }
+        if admitted && http.has_rejected_filter() {
+            let reply = LocalReply::new(503, "the proxy has rejected the settings of a filter");
+            return incoming.reply(LocalReply { details: "missing_filter_config", ..reply });
+        }
         if admitted {
             let limits = http.rate_limits();
             return match limits.filter(|limits| !self.is_within(limits, live, &sent)) {

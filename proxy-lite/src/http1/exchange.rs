@@ -83,6 +83,10 @@ pub(crate) enum Expired {
     /// The timeout for the beginning of the response to one attempt.
     Attempt,
     Idle,
+    /// The timeout of a route for a whole gRPC call.
+    Call,
+    /// The deadline that a gRPC client has chosen. It does not show that the endpoint is slow.
+    Caller,
 }
 
 /// The body of a request or response that is being forwarded.
@@ -111,6 +115,7 @@ struct Request {
     received: Option<Instant>,
     sent: Option<Instant>,
     timeouts: Timeouts,
+    deadline: Option<(Instant, Expired)>,
     /// How long the endpoint may take until its response begins; `None`: as long as for the whole response.
     attempt_timeout: Option<Duration>,
     /// The number of forwarded bytes of the request's and the response's body together, and the time when it last grew.
@@ -141,6 +146,7 @@ pub(crate) async fn exchange(
         received: None,
         sent: None,
         timeouts,
+        deadline: info.deadline,
         attempt_timeout: hooks.as_ref().and_then(Hooks::attempt_timeout),
         moved: (0, clock::now()),
     };
@@ -261,8 +267,8 @@ impl Request {
         // Use the timer of a connection, and not of an HTTP/2 stream: only a connection can use it again for the next
         // request.
         let keeper = if client.stream().is_some() { endpoint } else { &mut *client };
-        let first =
-            limits.into_iter().filter_map(|(until, expired)| Some((until?, expired))).min_by_key(|(until, _)| *until);
+        let limits = limits.into_iter().filter_map(|(until, expired)| Some((until?, expired)));
+        let first = limits.chain(self.deadline).min_by_key(|(until, _)| *until);
         if let Some((until, expired)) = first
             && keeper.answer_deadline.poll(cx, until).is_ready()
         {

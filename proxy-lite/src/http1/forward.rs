@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::body::{Body, Framing};
 use super::caller::Caller;
@@ -25,6 +25,9 @@ use crate::data::{Choice, Conn, ListenerHandle, PoolError, PooledConn, Pools, Wa
 use crate::http2;
 use crate::shared_limits;
 use crate::stats::UpstreamEvent;
+
+/// The gRPC status of a call that has taken too long. Clients repeat calls with the status for 504, `UNAVAILABLE`.
+const DEADLINE_EXCEEDED: u32 = 4;
 
 /// A request to forward.
 pub(super) struct ForwardRequest {
@@ -148,10 +151,13 @@ impl Forwarding<'_> {
                 None => return Err(self.gone()),
             }
         }
-        if let Some(state) = &mut self.state
-            && state.start(self.client, &self.request.body.0, self.pools).await.is_none()
-        {
-            return Err(self.gone());
+        let deadline = self.request.info.deadline;
+        if let Some(state) = &mut self.state {
+            match before(deadline, state.start(self.client, &self.request.body.0, self.pools)).await {
+                Ok(Some(())) => {}
+                Ok(None) => return Err(self.gone()),
+                Err(expired) => return Err(Some(timed_out(expired))),
+            }
         }
         let first = if self.request.info.upgrades { Want::Upgrade } else { Want::Any };
         let mut want = first;
@@ -195,10 +201,10 @@ impl Forwarding<'_> {
             want = first;
             if let Some(state) = &mut self.state {
                 // The future is in a box, because it is large and rarely needed.
-                match Box::pin(state.pause(self.client, self.request.timeouts)).await {
-                    Some(Ok(())) => {}
-                    Some(Err(expired)) => return Err(Some(timed_out(expired))),
-                    None => return Err(self.gone()),
+                match Box::pin(before(deadline, state.pause(self.client, self.request.timeouts))).await {
+                    Ok(Some(Ok(()))) => {}
+                    Ok(Some(Err(expired))) | Err(expired) => return Err(Some(timed_out(expired))),
+                    Ok(None) => return Err(self.gone()),
                 }
             }
         }
@@ -331,17 +337,12 @@ impl Forwarding<'_> {
         if let Some(held) = ready.await {
             return Ok(held);
         }
-        let deadline = state.as_ref().and_then(|state| state.deadline(request.timeouts));
-        let taking = Box::pin(async {
-            let taking = pools.take(&request.target, want, choice);
-            match deadline {
-                Some(deadline) => timeout_at(deadline, taking).await.ok(),
-                None => Some(taking.await),
-            }
-        });
+        let of_retries = || Some((state.as_ref()?.deadline(request.timeouts)?, Expired::Response));
+        let deadline = request.info.deadline.or_else(of_retries);
+        let taking = Box::pin(before(deadline, pools.take(&request.target, want, choice)));
         match unless_gone(client, taking).await {
-            Some(Some(Ok(held))) => Ok(held),
-            Some(Some(Err(untaken))) => {
+            Some(Ok(Ok(held))) => Ok(held),
+            Some(Ok(Err(untaken))) => {
                 let failure = matches!(untaken, PoolError::Failed(_)).then_some(Failure::Connect);
                 let reply = refused(&untaken, &request.target.cluster.name);
                 if let PoolError::Failed(why) = untaken {
@@ -349,7 +350,7 @@ impl Forwarding<'_> {
                 }
                 Err(Failed::Unanswered(reply, failure))
             }
-            Some(None) => Err(Failed::Unanswered(timed_out(Expired::Response), None)),
+            Some(Err(expired)) => Err(Failed::Unanswered(timed_out(expired), None)),
             None => {
                 self.gone();
                 Err(Failed::Finally)
@@ -382,6 +383,7 @@ fn failed(error: ExchangeError, request: &ForwardRequest, held: &PooledConn, out
             let reply = LocalReply::new(502, "upstream connect error: invalid response");
             (LocalReply { flags: Flags::UPSTREAM_PROTOCOL_ERROR, details, ..reply }, Failure::Reset)
         }
+        ExchangeError::TimedOut(Expired::Caller) => return Failed::Unanswered(timed_out(Expired::Caller), None),
         ExchangeError::TimedOut(expired) => {
             stats.happened(UpstreamEvent::Timeout);
             held.conn.stream().into_iter().for_each(http2::Stream::on_timeout);
@@ -419,8 +421,20 @@ fn timed_out(expired: Expired) -> Box<LocalReply> {
         Expired::Response => ("upstream request timeout", Flags::UPSTREAM_REQUEST_TIMEOUT, "response_timeout"),
         Expired::Attempt => ("upstream request timeout", Flags::UPSTREAM_REQUEST_TIMEOUT, "upstream_per_try_timeout"),
         Expired::Idle => ("stream timeout", Flags::STREAM_IDLE_TIMEOUT, "stream_idle_timeout"),
+        Expired::Call | Expired::Caller => {
+            ("downstream duration timeout", Flags::DURATION_TIMEOUT, "max_duration_timeout")
+        }
     };
-    Box::new(LocalReply { flags, details, ..LocalReply::new(504, text) })
+    let grpc_status = matches!(expired, Expired::Call | Expired::Caller).then_some(DEADLINE_EXCEEDED);
+    Box::new(LocalReply { flags, details, grpc_status, ..LocalReply::new(504, text) })
+}
+
+/// Waits for a future, but not beyond a deadline. The error is the limit that has set the deadline.
+async fn before<T>(deadline: Option<(Instant, Expired)>, future: impl Future<Output = T>) -> Result<T, Expired> {
+    match deadline {
+        Some((until, expired)) => timeout_at(until, future).await.map_err(|_| expired),
+        None => Ok(future.await),
+    }
 }
 
 fn refused(untaken: &PoolError, cluster: &str) -> Box<LocalReply> {

@@ -50,6 +50,7 @@ impl OwnRequest {
             is_on_stream: true,
             is_bridged: false,
             is_inbound: false,
+            deadline: None,
         };
         let (begun, stats) = (clock::now(), &self.target.stats);
         let exchanged = exchange(&mut client, &mut held.conn, self.body, info, timeouts, None).await;

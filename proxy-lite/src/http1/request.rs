@@ -138,6 +138,8 @@ pub(crate) struct ForwardedRequest<'r> {
     pub(crate) is_secured: bool,
     /// The verification of tokens by the listener, and the valid tokens of the request.
     tokens: Option<(&'r Tokens, ValidTokens)>,
+    /// The path and the query, if a token was removed from them.
+    target: Option<String>,
     /// The new value of the request header `x-request-id`, if the client has sent none.
     id: Option<[u8; 36]>,
 }
@@ -151,7 +153,15 @@ impl<'r> ForwardedRequest<'r> {
     ) -> Self {
         let is_id = |header: &&Header<'_>| header.name.eq_ignore_ascii_case("x-request-id");
         let has_id = request.headers.iter().filter(is_id).any(|header| request.passes(header, rules));
-        Self { request, rules, caller, is_secured, tokens: None, id: (!has_id).then(|| id(rand::random())) }
+        Self {
+            request,
+            rules,
+            caller,
+            is_secured,
+            tokens: None,
+            target: None,
+            id: (!has_id).then(|| id(rand::random())),
+        }
     }
 
     /// Verifies the tokens of the request, whose headers then have their claims.
@@ -163,8 +173,14 @@ impl<'r> ForwardedRequest<'r> {
             Ok(valid) => (valid, Ok(())),
             Err(invalid) => (ValidTokens::default(), Err(invalid)),
         };
+        self.target = valid.target(&self.request.path);
         self.tokens = Some((tokens, valid));
         result
+    }
+
+    /// The path and the query that the application receives.
+    fn target(&self) -> &str {
+        self.target.as_deref().unwrap_or(&self.request.path)
     }
 
     /// Whether a header of the client is forwarded.
@@ -193,9 +209,9 @@ impl<'r> ForwardedRequest<'r> {
 
     /// Appends the head of the request for the application to `out`.
     pub(crate) fn write(&self, upgrades: bool, out: &mut Vec<u8>) {
-        let Request { method, path, authority, headers, fields, length, .. } = self.request;
+        let Request { method, authority, headers, fields, length, .. } = self.request;
         out.reserve(length + 256);
-        for part in [method.as_bytes(), b" ", path.as_bytes(), b" HTTP/1.1\r\nhost: ", authority, b"\r\n"] {
+        for part in [method.as_bytes(), b" ", self.target().as_bytes(), b" HTTP/1.1\r\nhost: ", authority, b"\r\n"] {
             out.extend_from_slice(part);
         }
         let mut has_proto = false;
@@ -243,7 +259,7 @@ impl RequestAttributes for ForwardedRequest<'_> {
         let request = self.request;
         match name {
             ":method" => return Some(request.method.as_bytes().into()),
-            ":path" => return Some(request.path.as_bytes().into()),
+            ":path" => return Some(self.target().as_bytes().into()),
             ":authority" => return Some(request.authority.into()),
             ":scheme" => return self.header("x-forwarded-proto"),
             "x-forwarded-client-cert" => return self.caller.map(|caller| caller.as_bytes().into()),
@@ -255,8 +271,9 @@ impl RequestAttributes for ForwardedRequest<'_> {
                 "x-forwarded-proto" => Some(self.scheme().into()),
                 "x-request-id" => self.id.as_ref().map(|id| id.as_slice().into()),
                 _ => {
-                    let own = self.claim_headers().find(|(own, _)| own.eq_ignore_ascii_case(name));
-                    own.map(|(_, value)| value.as_bytes().into())
+                    let own = self.claim_headers().filter(|(own, _)| own.eq_ignore_ascii_case(name));
+                    let values: Vec<_> = own.map(|(_, value)| value.as_str()).collect();
+                    (!values.is_empty()).then(|| values.join(",").into_bytes().into())
                 }
             };
         };

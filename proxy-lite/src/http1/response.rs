@@ -1,9 +1,11 @@
 //! The head of a response: parsed, and written for the client.
 
 use httparse::Status;
+use tokio::time::Instant;
 
 use super::ParseError;
 use super::body::{Body, Framing, Source};
+use super::exchange::Expired;
 use super::fields::Fields;
 use super::request::{line, slots};
 use crate::access_log::agent::RULE_HEADER;
@@ -11,7 +13,7 @@ use crate::access_log::agent::RULE_HEADER;
 /// The maximum length of a response's head in bytes.
 const HEAD_MAX: usize = 256 << 10;
 
-/// The properties of the request on which the form of its response depends.
+/// The properties of the request on which its response depends.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestInfo {
     /// The method of the request is `HEAD`: the response has no body.
@@ -28,6 +30,8 @@ pub(crate) struct RequestInfo {
     pub(crate) is_bridged: bool,
     /// The client is another proxy, which must not take a header of the application for the name of a rule.
     pub(crate) is_inbound: bool,
+    /// When a gRPC call ends, however far it has come, and by which limit.
+    pub(crate) deadline: Option<(Instant, Expired)>,
 }
 
 /// An ordinary request on a connection that stays open.
@@ -40,6 +44,7 @@ pub(super) const ORDINARY: RequestInfo = RequestInfo {
     is_on_stream: false,
     is_bridged: false,
     is_inbound: false,
+    deadline: None,
 };
 
 /// A response whose head has been written for the client.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::authorization::{Check, peer};
 use super::caller::Caller;
+use super::exchange::Expired;
 use super::forward::ForwardRequest;
 use super::head::Head;
 use super::local_reply::LocalReply;
@@ -19,6 +20,7 @@ use super::route_changes::{RouteChanges, rewrite};
 use super::route_state::RouteState;
 use super::serve::{Next, Reply};
 use crate::access_log::{Entry, Flags};
+use crate::clock;
 use crate::config::{
     Action, Forward, HashPolicy, Http, Protocol, Random, RequestHash, Route, Timeouts, WeightedCluster,
 };
@@ -110,7 +112,10 @@ impl Incoming<'_> {
         self.record.propagate(target, &mut head);
         let (is_head, is_grpc, is_on_stream) = (request.method == "HEAD", request.is_grpc(), request.is_on_stream());
         let is_bridged = is_grpc && !is_on_stream && target.speaks() == Protocol::Http2;
-        let timeouts = request.deadline().map_or(forward.timeouts, |callers| forward.timeouts.within(callers));
+        let timeouts = forward.timeouts;
+        let of_caller = request.deadline().and_then(|callers| Some((timeouts.of_caller(callers)?, Expired::Caller)));
+        let limit = of_caller.or_else(|| Some((timeouts.of_call()?, Expired::Call)));
+        let deadline = limit.and_then(|(limit, expired)| Some((clock::now().checked_add(limit)?, expired)));
         let body = (request.body.clone(), request.framing);
         let check = self.http.authorizer().map(|(service, target)| Check {
             service: Arc::clone(service),
@@ -169,13 +174,13 @@ impl Incoming<'_> {
                 is_on_stream,
                 is_bridged,
                 is_inbound: self.caller.peer.is_some(),
+                deadline,
             },
             is_grpc,
             may_repeat: request.may_repeat(),
             target: Arc::clone(target),
-            // After an upgrade to WebSocket, no response timeout applies: the connection may last as long as it is
-            // used.
-            timeouts: if upgrades { Timeouts { response: None, ..timeouts } } else { timeouts },
+            // A deadline replaces the response timeout. That of a WebSocket ends with the response that accepts it.
+            timeouts: if deadline.is_some() { Timeouts { response: None, ..timeouts } } else { timeouts },
             state,
         }))
     }

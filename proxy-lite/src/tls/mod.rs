@@ -13,7 +13,7 @@ use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::{ServerName, UnixTime};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use rustls::{CipherSuite, ClientConfig, ServerConfig, SupportedProtocolVersion, version};
+use rustls::{CipherSuite, ClientConfig, ServerConfig};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
@@ -36,7 +36,7 @@ const LEAVE_BEFORE: Duration = Duration::from_secs(300);
 pub(crate) struct Identity {
     leaf: Arc<Leaf>,
     roots: Arc<Roots>,
-    takes_tls_12: bool,
+    suites: Vec<CipherSuite>,
     /// The identity in the certificate of this proxy.
     pub(crate) own: Peer,
     /// The TLS settings of listeners: first for those that proxy TCP, then for those that speak HTTP.
@@ -49,7 +49,7 @@ pub(crate) struct Identity {
 pub(crate) struct Identities(Vec<Arc<Identity>>);
 
 impl Identities {
-    /// The [`Identity`] with this certificate and these trusted roots.
+    /// The [`Identity`] with this certificate, these trusted roots and these cipher suites.
     ///
     /// # Errors
     /// The certificate or the roots cannot be used.
@@ -57,32 +57,34 @@ impl Identities {
         &mut self,
         leaf: &Arc<Leaf>,
         roots: &Arc<Roots>,
-        takes_tls_12: bool,
+        suites: &[CipherSuite],
     ) -> Result<Arc<Identity>, String> {
         self.0.retain(|known| Arc::strong_count(known) > 1);
         let is_it = |known: &&Arc<Identity>| {
-            Arc::ptr_eq(&known.leaf, leaf) && Arc::ptr_eq(&known.roots, roots) && known.takes_tls_12 == takes_tls_12
+            Arc::ptr_eq(&known.leaf, leaf) && Arc::ptr_eq(&known.roots, roots) && known.suites == suites
         };
         if let Some(known) = self.0.iter().find(is_it) {
             return Ok(Arc::clone(known));
         }
-        let made =
-            Identity::new(leaf, roots, takes_tls_12).map_err(|error| format!("invalid certificate: {error:#}"))?;
+        let made = Identity::new(leaf, roots, suites).map_err(|error| format!("invalid certificate: {error:#}"))?;
         self.0.push(Arc::new(made));
         Ok(Arc::clone(&self.0[self.0.len() - 1]))
     }
 }
 
 impl Identity {
-    fn new(leaf: &Arc<Leaf>, roots: &Arc<Roots>, takes_tls_12: bool) -> anyhow::Result<Self> {
-        const NEWEST: &[&SupportedProtocolVersion] = &[&version::TLS13];
-        const BOTH: &[&SupportedProtocolVersion] = &[&version::TLS13, &version::TLS12];
-        let (provider, versions) = (Arc::new(provider()), if takes_tls_12 { BOTH } else { NEWEST });
+    fn new(leaf: &Arc<Leaf>, roots: &Arc<Roots>, suites: &[CipherSuite]) -> anyhow::Result<Self> {
+        let provider = Arc::new(provider(suites));
+        let versions: Vec<_> = provider.cipher_suites.iter().map(|suite| suite.version()).collect();
         let (chain, key) = (leaf.chain.clone(), leaf.key.clone_key());
+        let algorithm = provider.key_provider.load_private_key(key.clone_key())?.algorithm();
+        if !provider.cipher_suites.iter().any(|suite| suite.usable_for_signature_algorithm(algorithm)) {
+            tracing::warn!("TLS handshakes will fail: none of the cipher suites {suites:?} is for {algorithm:?} keys");
+        }
         let clients =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots.store), Arc::clone(&provider)).build()?;
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
-            .with_protocol_versions(versions)?
+            .with_protocol_versions(&versions)?
             .with_client_cert_verifier(clients)
             .with_single_cert(chain.clone(), key.clone_key())?;
         // No TLS session resumption: it would accept a certificate that has expired, or whose root was removed.
@@ -90,7 +92,7 @@ impl Identity {
         server.send_tls13_tickets = 0;
         let servers = Arc::new(ChainOnly::new(Arc::clone(&roots.store), &provider));
         let mut client = ClientConfig::builder_with_provider(provider)
-            .with_protocol_versions(versions)?
+            .with_protocol_versions(&versions)?
             .dangerous()
             .with_custom_certificate_verifier(servers)
             .with_client_auth_cert(chain, key)?;
@@ -99,7 +101,7 @@ impl Identity {
         Ok(Self {
             leaf: Arc::clone(leaf),
             roots: Arc::clone(roots),
-            takes_tls_12,
+            suites: suites.to_vec(),
             own,
             servers: [false, true].map(|is_http| {
                 let mut server = server.clone();
@@ -122,7 +124,11 @@ impl Identity {
         let Some(roots) = self.roots.of_identity(&peer.id) else { return false };
         let time = peer.ends.map_or_else(SystemTime::now, |ends| ends.min(SystemTime::now()));
         let time = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        ChainOnly::new(Arc::clone(roots), &provider()).verify(certificate, above, UnixTime::since_unix_epoch(time))
+        ChainOnly::new(Arc::clone(roots), &provider(&self.suites)).verify(
+            certificate,
+            above,
+            UnixTime::since_unix_epoch(time),
+        )
     }
 
     /// How long a connection with this peer may take new requests: until shortly before one of both certificates
@@ -189,9 +195,10 @@ fn late() -> HandshakeError {
     HandshakeError::Other("the TLS handshake has timed out".to_owned())
 }
 
-/// The cryptography for TLS. Prefers the fastest cipher suite; all of them are equally safe.
-fn provider() -> CryptoProvider {
-    let mut provider = aws_lc_rs::default_provider();
-    provider.cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
-    provider
+/// The cryptography for TLS with only these cipher suites, in this order of preference.
+fn provider(suites: &[CipherSuite]) -> CryptoProvider {
+    let all = aws_lc_rs::default_provider();
+    let supported = |wanted: &CipherSuite| all.cipher_suites.iter().find(|suite| suite.suite() == *wanted).copied();
+    let cipher_suites = suites.iter().filter_map(supported).collect();
+    CryptoProvider { cipher_suites, ..all }
 }

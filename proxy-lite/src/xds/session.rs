@@ -107,8 +107,8 @@ impl Session {
         self.changed.insert(kind);
     }
 
-    /// Reads the resources of a response from the control plane. If one is rejected, its former version stays in use,
-    /// unless it allows clients by RBAC rules, which may be outdated.
+    /// Reads the resources of a response from the control plane. If one is rejected, the calls that depend on it are
+    /// refused.
     pub(crate) fn receive(&mut self, response: DeltaDiscoveryResponse) -> Received {
         let DeltaDiscoveryResponse { resources, removed_resources, type_url, nonce, .. } = response;
         let mut received = Received { type_url, names: BTreeSet::new(), nonce, faults: Vec::new() };
@@ -252,12 +252,12 @@ mod tests {
     }
 
     #[test]
-    fn a_rejected_resource_is_named_and_its_former_version_stays() {
+    fn a_rejected_cluster_is_named_and_has_no_endpoints() {
         let mut session = Session::default();
         session.receive(clusters(&["a"], DiscoveryType::Eds));
         let received = session.receive(clusters(&["a"], DiscoveryType::LogicalDns));
         let reply = Session::reply(received, &BTreeMap::new());
         assert!(reply.error_detail.unwrap().message.starts_with("a: "));
-        assert!(session.resources.clusters.contains_key("a"));
+        assert!(session.resources.clusters["a"].inline_endpoints().unwrap().list.is_empty());
     }
 }

@@ -24,7 +24,7 @@ const CALLERS: [&str; 4] = ["web", "w.b", "web-2", "cron"];
 const SOURCES: [&str; 5] = ["web", "w.b", "web-2", "cron", "*"];
 const ROUNDS: usize = 20;
 
-fn generator() -> StdRng {
+pub(crate) fn generator() -> StdRng {
     let seed = std::env::var("WEFT_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or_else(rand::random);
     eprintln!("replay with WEFT_SEED={seed}");
     StdRng::seed_from_u64(seed)

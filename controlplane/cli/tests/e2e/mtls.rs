@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use rustls::ProtocolVersion;
+use rustls::{CipherSuite, ProtocolVersion};
 use serde_json::json;
 
 use crate::harness::{
-    Envoy, Handshake, Identity, Mesh, OtherAuthority, Plan, Protocol, Xds, callee, caller, closing_tcp, free_port, raw,
-    tcp, until_ok,
+    Envoy, Handshake, Identity, Mesh, OtherAuthority, OwnProxy, Plan, Protocol, SECOND, Xds, callee, caller,
+    closing_tcp, free_port, raw, tcp, until, until_ok,
 };
 
 async fn spiffe_id(mesh: &Mesh, service: &str) -> String {
@@ -46,6 +46,43 @@ async fn a_sidecar_has_the_spiffe_id_of_its_service_and_supports_only_tls_1_3() 
 
     let older = Handshake::dial(mesh.api.public, Some(&web), &[&rustls::version::TLS12]).await;
     assert!(older.is_err(), "TLS 1.2 was accepted");
+}
+
+#[tokio::test]
+async fn both_proxies_obey_the_tls_parameters_of_the_mesh() {
+    const AES: CipherSuite = CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384;
+    const CHACHA: CipherSuite = CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256;
+    const NEWEST: CipherSuite = CipherSuite::TLS13_AES_128_GCM_SHA256;
+    let up_to = |max: &str, suite: CipherSuite| json!({ "TLSMinVersion": "TLSv1_2", "TLSMaxVersion": max, "CipherSuites": [suite.as_str()] });
+    for own in [OwnProxy::Both, OwnProxy::Neither] {
+        let mesh = Plan::of(Protocol::Tcp).with_own(own).start().await;
+        let web = Identity::of_service(&mesh.agent, "web").await;
+        let dial = async |suite| Handshake::dial_with(mesh.api.public, &web, suite).await;
+        let set = async |incoming, outgoing, wanted: [bool; 3]| {
+            let tls = json!({ "Incoming": incoming, "Outgoing": outgoing });
+            mesh.agent.write_config(&json!({ "Kind": "mesh", "TLS": tls })).await;
+            until_ok(&format!("{own:?} obeys {tls}"), 5 * SECOND, async || {
+                let found = [dial(AES).await.is_ok(), dial(CHACHA).await.is_ok(), dial(NEWEST).await.is_ok()];
+                if found == wanted { Ok(()) } else { Err(format!("{found:?}")) }
+            })
+            .await;
+        };
+        let mut earlier = dial(NEWEST).await.unwrap();
+        earlier.exchange(b"hello\n").await.unwrap();
+        set(up_to("TLSv1_2", AES), up_to("TLSv1_2", AES), [true, false, false]).await;
+        until_ok("the call succeeds", 5 * SECOND, async || mesh.call().await).await;
+        if own == OwnProxy::Both {
+            until("the connection with TLS 1.3 ends", 5 * SECOND, async || earlier.exchange(b"hello\n").await.is_err())
+                .await;
+        }
+
+        // A caller that offered TLS 1.3 or another suite would get a connection.
+        set(up_to("TLSv1_3", AES), up_to("TLSv1_2", CHACHA), [true, false, true]).await;
+        until("the caller finds no common suite", 5 * SECOND, async || mesh.call().await.is_err()).await;
+        assert!(mesh.call().await.is_err(), "{own:?}");
+        set(up_to("TLSv1_3", CHACHA), up_to("TLSv1_2", CHACHA), [false, true, true]).await;
+        until_ok("the call succeeds again", 5 * SECOND, async || mesh.call().await).await;
+    }
 }
 
 #[tokio::test]

@@ -208,7 +208,7 @@ fn with_filters(plan: &mut Plan, view: &StateView<'_>, about: &str, inbound: Inb
     }
     let has_tokens = has_all_filters || !tokens.0.is_empty();
     if has_tokens {
-        plan.parts.insert(Part::Tokens(Arc::new(tokens)));
+        plan.parts.insert(Part::Tokens(Arc::new(tokens.for_form(inbound.form))));
     }
     Inbound {
         is_permissive,

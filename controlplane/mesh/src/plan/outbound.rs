@@ -50,6 +50,8 @@ pub struct RouteTable {
     /// The name of the upstream.
     pub name: String,
     pub protocol: Protocol,
+    /// Whether the table is for weft's own proxy.
+    pub is_for_own_proxy: bool,
     pub routing: Arc<Routing>,
     /// The customization of all clusters of the upstream; see [`ClusterId`].
     pub customization: String,
@@ -152,7 +154,8 @@ pub(super) fn prepare(
     let (routing, name) = (routing?, names::upstream(upstream));
     policy.far = far::targets(mesh, view, &plan.proxy, upstream, &routing);
     let (customization, mut parts) = policy.clusters(&name, &routing, plan, view);
-    let table = RouteTable { name: name.clone(), protocol: policy.protocol, routing, customization };
+    let is_for_own_proxy = listeners.form == ListenerForm::OwnProxy;
+    let table = RouteTable { name: name.clone(), protocol: policy.protocol, is_for_own_proxy, routing, customization };
     let cluster = (!policy.protocol.is_http()).then(|| table.routing.targets.keys().next()).flatten();
     let outbound = Outbound {
         name,

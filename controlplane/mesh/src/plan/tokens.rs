@@ -1,10 +1,12 @@
 //! The JSON Web Tokens that a service's sidecars verify: those of the `jwt-provider` entries that its intentions name.
 
+use serde_json::Value;
 use weft_model::ServiceName;
 use weft_model::config_entry::{JwtLocation, JwtProvider, KeySet};
 use weft_model::intention::Intention;
 use weft_state::StateView;
 
+use super::ListenerForm;
 use crate::Notice;
 use crate::authz::jwt_providers;
 
@@ -33,6 +35,8 @@ pub struct TokenProvider {
     pub claim_headers: Vec<(String, String)>,
     /// The number of verified JWTs that a proxy remembers.
     pub cache_size: u32,
+    /// Whether the settings are for weft's own proxy.
+    pub is_for_own_proxy: bool,
 }
 
 /// The place of a JWT in a request.
@@ -51,8 +55,9 @@ pub enum VerificationKeys {
     File(String),
 }
 
-/// A JSON Web Key Set that verifies no token. Envoy rejects the settings of all providers if one set is empty, so this
-/// one has a public key whose private key nobody knows: it is the SHA-256 hash of the text `weft: no keys`.
+/// A JSON Web Key Set that verifies no token. Envoy rejects the settings of all providers, and goes on with their former
+/// keys, if one set has no key that it can use. So this one has a public key whose private key nobody knows: it is the
+/// SHA-256 hash of the text `weft: no keys`.
 const NO_KEYS: &str = r#"{"keys":[{"kty":"OKP","crv":"Ed25519","x":"dDXp82krijugoPcYwfCNBvN1m3l_RctBNUUgjAuA6cM"}]}"#;
 
 impl Tokens {
@@ -60,6 +65,12 @@ impl Tokens {
     pub(super) fn of(view: &StateView<'_>, service: &ServiceName, notices: &mut Vec<Notice>) -> Self {
         let enforced: Vec<_> = view.intentions_to(service).into_iter().filter(Intention::is_enforced).collect();
         Self::named(view, jwt_providers(&enforced), notices)
+    }
+
+    /// The same providers for a proxy with this form of listeners.
+    pub(super) fn for_form(mut self, form: ListenerForm) -> Self {
+        self.0.iter_mut().for_each(|provider| provider.is_for_own_proxy = form == ListenerForm::OwnProxy);
+        self
     }
 
     /// The providers with these names, which are sorted.
@@ -98,7 +109,7 @@ fn keys(view: &StateView<'_>, provider: &JwtProvider) -> Result<(VerificationKey
         }
         Some(KeySet { local: Some(local), .. }) => {
             let keys = local.decoded().ok_or("JSONWebKeySet.Local.JWKS is not a text in base64")?;
-            Ok((VerificationKeys::Set(keys), None))
+            Ok((usable(&keys).map_err(|why| format!("JSONWebKeySet.Local.JWKS {why}"))?, None))
         }
         Some(KeySet { remote: Some(_), .. }) => {
             let fetched = view.jwt_keys(&provider.name).ok_or("the leader has not fetched them yet")?;
@@ -106,10 +117,27 @@ fn keys(view: &StateView<'_>, provider: &JwtProvider) -> Result<(VerificationKey
             if fetched.keys.is_empty() {
                 return Err(error.unwrap_or_default());
             }
-            Ok((VerificationKeys::Set(fetched.keys.clone()), error))
+            Ok((usable(&fetched.keys).map_err(|why| format!("the fetched text {why}"))?, error))
         }
         _ => Err("JSONWebKeySet is missing".to_owned()),
     }
+}
+
+/// A key set that Envoy accepts even if it can use none of the keys in `text`: it also has the key of [`NO_KEYS`].
+fn usable(text: &str) -> Result<VerificationKeys, &'static str> {
+    const NO_SET: &str = "is not a JSON Web Key Set";
+    let mut set: Value = serde_json::from_str(text).map_err(|_| NO_SET)?;
+    let is_certificate = |pem: &Value| pem.as_str().is_some_and(|pem| pem.starts_with("-----BEGIN CERTIFICATE-----"));
+    // Envoy also takes an object with certificates by key ID.
+    if set.as_object().is_some_and(|by_id| !by_id.is_empty() && by_id.values().all(is_certificate)) {
+        return Ok(VerificationKeys::Set(text.to_owned()));
+    }
+    let keys = set.get_mut("keys").and_then(Value::as_array_mut).ok_or(NO_SET)?;
+    if keys.is_empty() {
+        return Err("has no keys");
+    }
+    keys.extend(serde_json::from_str::<Value>(NO_KEYS).map(|mut set| set["keys"][0].take()));
+    Ok(VerificationKeys::Set(set.to_string()))
 }
 
 impl TokenProvider {
@@ -128,6 +156,7 @@ impl TokenProvider {
                 .map(|forwarding| (forwarding.header_name, forwarding.pad_forward_payload_header)),
             claim_headers: provider.claim_headers.into_iter().map(|one| (one.claim, one.header)).collect(),
             cache_size: provider.cache_config.map_or(0, |cache| cache.size),
+            is_for_own_proxy: false,
         }
     }
 }

@@ -55,10 +55,12 @@ impl<'a> Stream<'a> {
         let config = &shared.config;
         let number = shared.ledger.next_stream();
         let age = config.age_max.map(|age| age.mul_f64(rand::random_range(0.9..1.1)));
+        let session = Session::new(identity.protocol, number, config.limits.clone());
+        let is_own_proxy = identity.agent.split(' ').next() == Some("weft");
         Self {
             config,
             node: identity.node.clone(),
-            session: Session::new(identity.protocol, number, config.limits.clone()),
+            session: if is_own_proxy { session.without_former_versions() } else { session },
             entry: shared.ledger.enter(number, identity, subscription.freshness(), subscription.notices()),
             settled: PerType::default(),
             unknown: HashSet::new(),

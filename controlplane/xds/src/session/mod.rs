@@ -79,6 +79,14 @@ impl Session {
         }
     }
 
+    /// The session of a client that does not keep the former version of a resource that it rejects. Such a client gets the
+    /// former version again if the change is taken back.
+    #[must_use]
+    pub fn without_former_versions(mut self) -> Self {
+        ResourceType::all().for_each(|of| self.types[of].drops_former_versions = true);
+        self
+    }
+
     /// Processes an xDS request. Returns the ACK or NACK that it contains, if it matches the last response.
     pub fn receive(&mut self, request: Request) -> Result<Option<Acknowledgement>, TooManyNames> {
         let of = request.of;

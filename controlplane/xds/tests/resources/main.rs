@@ -5,6 +5,7 @@ mod authority;
 mod datacenters;
 mod golden;
 mod laws;
+mod own_proxy;
 mod render;
 mod scale;
 mod world;

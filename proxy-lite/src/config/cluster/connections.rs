@@ -9,7 +9,7 @@ use weft_proto::envoy::extension::upstream_http::http_protocol_options::Upstream
 use weft_proto::envoy::extension::upstream_http::http_protocol_options::explicit_http_config::ProtocolConfig;
 use weft_proto::google::protobuf::value::Kind;
 
-use crate::config::refuse::refuse;
+use crate::config::refuse::{only, refuse};
 use crate::config::{Fault, duration};
 
 /// How long a connection without requests is kept by default. Envoy keeps it for an hour.
@@ -46,25 +46,10 @@ pub(crate) struct Keepalive {
 impl ConnectionSettings {
     pub(super) fn read(wire: &Wire, http: Option<&HttpProtocolOptions>) -> Result<Self, Fault> {
         if let Some(http) = http {
-            refuse!(
-                http,
-                hash_policy,
-                http_filters,
-                outlier_detection,
-                request_mirror_policies,
-                retry_policy,
-                upstream_http_protocol_options,
-            );
+            only!(http, reads [common_http_protocol_options, upstream_protocol_options]);
         }
         let common = http.and_then(|http| http.common_http_protocol_options).unwrap_or_default();
-        refuse!(
-            common,
-            headers_with_underscores_action,
-            max_connection_duration_jitter,
-            max_headers_count,
-            max_response_headers_kb,
-            max_stream_duration,
-        );
+        only!(common, reads [idle_timeout, max_connection_duration, max_requests_per_connection]);
         let options = wire.upstream_connection_options.unwrap_or_default();
         refuse!(options, set_local_interface_name_on_upstream_connections);
         let keepalive = options.tcp_keepalive.map(|wire| {

@@ -5,7 +5,7 @@ use weft_proto::envoy::cluster::circuit_breakers::Thresholds;
 use weft_proto::google::protobuf::UInt32Value;
 
 use crate::config::Fault;
-use crate::config::refuse::refuse;
+use crate::config::refuse::{only, refuse};
 
 /// The circuit breakers of a cluster, for all worker threads together.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -35,6 +35,13 @@ impl Limits {
             refuse!(wire, per_host_thresholds);
         }
         let thresholds = wire.and_then(|wire| wire.thresholds.iter().find(|one| one.priority == 0));
+        if let Some(wire) = thresholds {
+            only!(
+                wire,
+                reads [priority, max_connections, max_pending_requests, max_requests, max_retries, retry_budget],
+                ignores [track_remaining, max_connection_pools]
+            );
+        }
         let limit = |of: fn(&Thresholds) -> Option<UInt32Value>, default| {
             thresholds.and_then(of).map_or(default, |limit| limit.value)
         };

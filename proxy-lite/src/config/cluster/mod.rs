@@ -18,7 +18,7 @@ use weft_proto::envoy::extension::upstream_http::HttpProtocolOptions;
 use weft_proto::envoy::extension::upstream_http::http_protocol_options::UpstreamProtocolOptions;
 use weft_proto::envoy::extension::upstream_http::http_protocol_options::explicit_http_config::ProtocolConfig;
 
-use super::refuse::refuse;
+use super::refuse::{only, refuse};
 use super::{Endpoints, Fault, Transport, duration, unpack};
 
 pub(crate) use connections::{ConnectionSettings, Keepalive, Pings};
@@ -76,23 +76,20 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) fn read(wire: &Wire) -> Result<Self, Fault> {
-        refuse!(
+        only!(
             wire,
-            common_http_protocol_options,
-            connection_pool_per_downstream_connection,
-            filters,
-            http2_protocol_options,
-            http_protocol_options,
-            lb_subset_config,
-            load_balancing_policy,
-            max_requests_per_connection,
-            protocol_selection,
-            queuing_policies,
-            transport_socket_matcher,
-            transport_socket_matches,
-            upstream_bind_config,
-            upstream_config,
-            upstream_http_protocol_options,
+            reads [
+                name, cluster_discovery_type, eds_cluster_config, load_assignment, lb_policy, lb_config,
+                common_lb_config, connect_timeout, circuit_breakers, outlier_detection, health_checks,
+                transport_socket, typed_extension_protocol_options, upstream_connection_options, metadata
+            ],
+            ignores [
+                alt_stat_name, stats_matcher, track_cluster_stats, track_timeout_budgets, lrs_server,
+                lrs_report_endpoint_metrics, per_connection_buffer_limit_bytes, preconnect_policy, cleanup_interval,
+                wait_for_warm_on_init, ignore_health_on_host_removal, close_connections_on_host_health_failure,
+                dns_lookup_family, dns_refresh_rate, dns_failure_refresh_rate, dns_jitter, respect_dns_ttl,
+                use_tcp_for_dns_lookups, dns_resolvers, dns_resolution_config, typed_dns_resolver_config
+            ]
         );
         let discovery = Discovery::read(wire)?;
         let policy = match discovery {
@@ -117,6 +114,12 @@ impl Cluster {
             outliers: wire.outlier_detection.as_ref().map(Outliers::read).transpose()?,
             health_check: HealthCheck::read(&wire.health_checks)?,
         })
+    }
+
+    /// The cluster in the place of one that this proxy has rejected. It has no endpoints, and suits HTTP and TCP listeners.
+    pub(super) fn rejected(name: &str) -> Result<Self, Fault> {
+        let empty = Wire { name: name.to_owned(), load_assignment: Some(Default::default()), ..Wire::default() };
+        Ok(Self { protocol: Protocol::Http1, ..Self::read(&empty)? })
     }
 
     /// The endpoints that are a part of the cluster itself.
@@ -192,7 +195,10 @@ fn protocol(options: &HttpProtocolOptions) -> Result<(Protocol, bool), Fault> {
                 Some(HeaderFormat::ProperCaseWords(_)) => Err("proper_case_words is not supported".to_owned()),
             }
         }
-        Some(ProtocolConfig::Http2ProtocolOptions(_)) => Ok((Protocol::Http2, false)),
+        Some(ProtocolConfig::Http2ProtocolOptions(options)) => {
+            refuse!(options, max_concurrent_streams, max_header_field_size_kb);
+            Ok((Protocol::Http2, false))
+        }
         Some(ProtocolConfig::Http3ProtocolOptions(_)) | None => Err("HTTP/3 is not supported".to_owned()),
     }
 }

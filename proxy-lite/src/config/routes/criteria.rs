@@ -161,7 +161,7 @@ impl Cookie {
 }
 
 /// The value of the first query parameter with this name, as the client has written it.
-pub(in crate::config) fn query_parameter(request: &dyn RequestAttributes, name: &str) -> Option<Vec<u8>> {
+pub(super) fn query_parameter(request: &dyn RequestAttributes, name: &str) -> Option<Vec<u8>> {
     let target = request.header(":path")?;
     let start = target.iter().position(|byte| *byte == b'?')? + 1;
     target.get(start..)?.split(|byte| *byte == b'&').find_map(|parameter| {

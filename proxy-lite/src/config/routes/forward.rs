@@ -7,7 +7,11 @@ use weft_proto::envoy::route::route_action::{ClusterSpecifier, HostRewriteSpecif
 use weft_proto::envoy::route::weighted_cluster::{ClusterWeight, RandomValueSpecifier};
 use weft_proto::envoy::route::{RouteAction, WeightedCluster as Wire};
 
-use super::super::{Fault, listener::takes_websockets, refuse::refuse};
+use super::super::{
+    Fault,
+    listener::takes_websockets,
+    refuse::{only, refuse},
+};
 use super::criteria::Random;
 use super::hash_policy::HashPolicy;
 use super::header_changes::HeaderChanges;
@@ -69,11 +73,14 @@ impl ClusterNames {
 impl Forward {
     /// `prefix` is the length of the prefix that the route matches.
     pub(super) fn read(wire: &RouteAction, prefix: Option<usize>, names: &mut ClusterNames) -> Result<Self, Fault> {
-        refuse!(wire, cluster_not_found_response_code, metadata_match, path_rewrite_policy, path_rewrite);
-        refuse!(wire, flush_timeout, early_data_policy, retry_policy_typed_config);
-        refuse!(wire, priority, include_vh_rate_limits, cors);
-        refuse!(wire, max_grpc_timeout, grpc_timeout_offset, internal_redirect_policy);
-        refuse!(wire, internal_redirect_action, max_internal_redirects);
+        only!(
+            wire,
+            reads [
+                cluster_specifier, prefix_rewrite, regex_rewrite, host_rewrite_specifier, append_x_forwarded_host,
+                timeout, idle_timeout, max_stream_duration, retry_policy, hedge_policy, hash_policy,
+                request_mirror_policies, upgrade_configs, rate_limits
+            ]
+        );
         for upgrade in &wire.upgrade_configs {
             refuse!(upgrade, connect_config);
         }

@@ -22,8 +22,8 @@ use weft_proto::envoy::filter::http::rbac::RbacPerRoute;
 use weft_proto::envoy::rbac::Rbac;
 use weft_proto::envoy::route::{RouteConfiguration, VirtualHost};
 
+pub(super) use criteria::cookie;
 pub(crate) use criteria::{Random, is_grpc};
-pub(super) use criteria::{cookie, query_parameter};
 pub(crate) use fault::InjectedFaults;
 pub(crate) use forward::{Forward, WeightedCluster};
 pub(crate) use hash_policy::{HashPolicy, RequestHash};
@@ -34,7 +34,7 @@ pub(crate) use rewrite::PathRewrite;
 pub(crate) use route::{Action, Route};
 pub(crate) use timeouts::Timeouts;
 
-use super::refuse::refuse;
+use super::refuse::only;
 use super::{Fault, RequestAttributes, Rules, unpack};
 use forward::ClusterNames;
 use route::Shared;
@@ -59,18 +59,28 @@ pub(crate) struct Routes {
 
 impl Routes {
     pub(crate) fn read(wire: &RouteConfiguration) -> Result<Self, Fault> {
-        refuse!(wire, vhds, internal_only_headers, cluster_specifier_plugins, request_mirror_policies, vhost_header);
-        refuse!(wire, ignore_path_parameters_in_path_matching, typed_per_filter_config, route_specifiers);
+        only!(
+            wire,
+            reads [
+                name, virtual_hosts, request_headers_to_add, request_headers_to_remove, response_headers_to_add,
+                response_headers_to_remove, most_specific_header_mutations_wins, max_direct_response_body_size_bytes
+            ],
+            ignores [validate_clusters, ignore_port_in_host_matching, metadata]
+        );
         let [host] = wire.virtual_hosts.as_slice() else {
             return Err("expected exactly one virtual host".to_owned());
         };
         if host.domains != ["*"] {
             return Err("the domains of the virtual host have to be *".to_owned());
         }
-        refuse!(host, matcher, require_tls, rate_limits, cors, include_request_attempt_count);
-        refuse!(host, include_attempt_count_in_response, include_is_timeout_retry_header, retry_policy);
-        refuse!(host, retry_policy_typed_config, hedge_policy, per_request_buffer_limit_bytes);
-        refuse!(host, request_body_buffer_limit, request_mirror_policies, route_specifiers);
+        only!(
+            host,
+            reads [
+                domains, routes, typed_per_filter_config, request_headers_to_add, request_headers_to_remove,
+                response_headers_to_add, response_headers_to_remove
+            ],
+            ignores [name, virtual_clusters, metadata]
+        );
         let (shared, mut names) = (Shared::read(wire, host)?, ClusterNames::default());
         let routes = host.routes.iter().enumerate().map(|(index, route)| {
             let read = Route::read(route, &shared, &mut names).map(Arc::new);

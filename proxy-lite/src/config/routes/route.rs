@@ -3,7 +3,7 @@
 use weft_proto::envoy::route::route::Action as WireAction;
 use weft_proto::envoy::route::{Route as Wire, RouteConfiguration, VirtualHost};
 
-use super::super::{Fault, refuse::refuse, unpack};
+use super::super::{Fault, refuse::only, unpack};
 use super::criteria::{Criteria, prefix_length};
 use super::fault::InjectedFaults;
 use super::forward::{ClusterNames, Forward};
@@ -84,7 +84,14 @@ impl Shared {
 
 impl Route {
     pub(super) fn read(wire: &Wire, shared: &Shared, names: &mut ClusterNames) -> Result<Self, Fault> {
-        refuse!(wire, per_request_buffer_limit_bytes, request_body_buffer_limit, route_specifiers);
+        only!(
+            wire,
+            reads [
+                name, r#match, action, typed_per_filter_config, request_headers_to_add, request_headers_to_remove,
+                response_headers_to_add, response_headers_to_remove
+            ],
+            ignores [metadata, decorator, tracing, stat_prefix]
+        );
         let matching = wire.r#match.as_ref().ok_or("the route has no match")?;
         let prefix = prefix_length(matching);
         let action = match &wire.action {

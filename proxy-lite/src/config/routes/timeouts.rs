@@ -18,8 +18,8 @@ pub(crate) struct Timeouts {
     pub(crate) response: Option<Duration>,
     /// The idle timeout: how long a request may go on without a byte in either direction.
     pub(crate) idle: Option<Duration>,
-    /// The limit for the response timeout that gRPC clients choose with `grpc-timeout`. 0: no limit; `None`: their
-    /// choice has no effect.
+    /// The limit for the deadline that gRPC clients choose with `grpc-timeout`. 0: no limit; `None`: the route is not one
+    /// for gRPC, and their choice has no effect.
     pub(crate) caller_max: Option<Duration>,
 }
 
@@ -41,19 +41,35 @@ impl Timeouts {
         Self { response: Some(response), idle: self.idle.or(Some(response)), ..self }
     }
 
-    /// Applies the response timeout that a gRPC client chooses with the header `grpc-timeout`.
-    pub(crate) fn within(self, callers: Duration) -> Self {
-        match self.caller_max {
-            None => self,
-            Some(Duration::ZERO) => Self { response: Some(callers), ..self },
-            Some(most) => Self { response: Some(callers.min(most)), ..self },
-        }
+    /// The time that a gRPC client has chosen for its call with the header `grpc-timeout`, if the route allows as much and
+    /// has no shorter timeout.
+    pub(crate) fn of_caller(self, callers: Duration) -> Option<Duration> {
+        let callers = self.caller_max.map(|most| if most.is_zero() { callers } else { callers.min(most) })?;
+        self.response.is_none_or(|limit| callers < limit).then_some(callers)
+    }
+
+    /// How long a call of a route for gRPC may take from its beginning: the request of a stream need never end.
+    pub(crate) fn of_call(self) -> Option<Duration> {
+        self.caller_max.and(self.response)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_caller_can_only_shorten_the_timeout() {
+        let seconds = |count| Some(Duration::from_secs(count));
+        let chosen = |response, caller_max, callers| {
+            Timeouts { response, idle: None, caller_max }.of_caller(Duration::from_secs(callers))
+        };
+        assert_eq!(chosen(seconds(5), seconds(0), 1), seconds(1));
+        assert_eq!(chosen(seconds(5), seconds(0), 10), None);
+        assert_eq!(chosen(seconds(5), seconds(5), 10), None);
+        assert_eq!(chosen(None, seconds(0), 10), seconds(10));
+        assert_eq!(chosen(seconds(5), None, 1), None);
+    }
 
     #[test]
     fn a_copy_always_has_a_timeout() {

@@ -50,3 +50,15 @@ fn an_idle_websocket_is_closed() {
         assert_eq!(next.await.unwrap(), None);
     });
 }
+
+#[test]
+fn asking_for_an_upgrade_does_not_lift_the_timeout_of_the_route() {
+    run(async {
+        let silent = Endpoint::start(|_| Some(String::new())).await;
+        let timeout = Some(Duration { seconds: 0, nanos: 50_000_000 });
+        let action = Action::Route(RouteAction { timeout, ..to("up") });
+        let proxy = Proxy::new(&table(vec![route(action)]), &[("up", &[silent.address])]);
+        let response = tokio::time::timeout(std::time::Duration::from_secs(60), proxy.ask(REQUEST)).await.unwrap();
+        assert!(response.ends_with("upstream request timeout"), "{response}");
+    });
+}

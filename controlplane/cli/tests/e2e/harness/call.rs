@@ -153,7 +153,14 @@ pub(crate) async fn http2(port: u16, target: &str) -> Result<Reply, String> {
 
 /// Makes a unary gRPC call with an empty message, on a new connection.
 pub(crate) async fn grpc(port: u16, method: &str) -> Result<Reply, String> {
-    let request = Request::builder()
+    grpc_with(port, method, &[]).await
+}
+
+/// The same with further headers.
+pub(crate) async fn grpc_with(port: u16, method: &str, headers: &[(&str, &str)]) -> Result<Reply, String> {
+    let request = headers
+        .iter()
+        .fold(Request::builder(), |request, (name, value)| request.header(*name, *value))
         .method("POST")
         .uri(format!("http://api{method}"))
         .header("content-type", "application/grpc")

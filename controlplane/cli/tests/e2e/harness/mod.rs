@@ -16,7 +16,7 @@ mod until;
 pub(crate) use agent::Agent;
 pub(crate) use backend::{Backend, Body, Failure, grpc_message};
 pub(crate) use background_calls::BackgroundCalls;
-pub(crate) use call::{Http1, Line, closing_tcp, exchange, grpc, http2_at_once, raw, tcp};
+pub(crate) use call::{Http1, Line, closing_tcp, exchange, grpc, grpc_with, http2_at_once, raw, tcp};
 pub(crate) use envoy::{Envoy, Xds, state_dir};
 pub(crate) use http::Reply;
 pub(crate) use mesh::{Instance, Mesh, OwnProxy, Plan, Protocol, callee, caller};

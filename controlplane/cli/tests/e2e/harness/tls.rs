@@ -5,7 +5,9 @@ use std::sync::Arc;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, SanType};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
-use rustls::{ClientConfig, DigitallySignedStruct, Error, ProtocolVersion, SignatureScheme, SupportedProtocolVersion};
+use rustls::{
+    CipherSuite, ClientConfig, DigitallySignedStruct, Error, ProtocolVersion, SignatureScheme, SupportedProtocolVersion,
+};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -77,6 +79,14 @@ impl Handshake {
         Self::connect(port, config).await
     }
 
+    /// Connects to a sidecar's public port, and offers only this cipher suite and its version of TLS.
+    pub(crate) async fn dial_with(port: u16, identity: &Identity, suite: CipherSuite) -> Result<Self, String> {
+        let mut provider = aws_lc_rs::default_provider();
+        provider.cipher_suites.retain(|known| known.suite() == suite);
+        let version = provider.cipher_suites[0].version();
+        Self::connect(port, config_of(provider, Some(identity), &[version])).await
+    }
+
     async fn connect(port: u16, config: ClientConfig) -> Result<Self, String> {
         let connector = TlsConnector::from(Arc::new(config));
         let tcp = TcpStream::connect(("127.0.0.1", port)).await.map_err(|error| error.to_string())?;
@@ -123,7 +133,15 @@ pub(crate) fn any_server() -> ClientConfig {
 }
 
 fn config(identity: Option<&Identity>, versions: &[&'static SupportedProtocolVersion]) -> ClientConfig {
-    let provider = Arc::new(aws_lc_rs::default_provider());
+    config_of(aws_lc_rs::default_provider(), identity, versions)
+}
+
+fn config_of(
+    provider: CryptoProvider,
+    identity: Option<&Identity>,
+    versions: &[&'static SupportedProtocolVersion],
+) -> ClientConfig {
+    let provider = Arc::new(provider);
     let verifier = Arc::new(AnyServer(Arc::clone(&provider)));
     let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(versions).unwrap();
     let builder = builder.dangerous().with_custom_certificate_verifier(verifier);

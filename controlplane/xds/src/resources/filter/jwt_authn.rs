@@ -1,7 +1,7 @@
 //! The filter that verifies JSON Web Tokens. A request without a token passes; the intentions decide whether it needs
 //! one. The settings are a resource of their own, because new keys must not close connections.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use weft_mesh::plan::{EdgeHttp, EdgeTokens, Inbound, TokenLocation, TokenProvider, Tokens, VerificationKeys};
 use weft_proto::envoy::core::{DataSource, TypedExtensionConfig, data_source};
@@ -35,17 +35,58 @@ pub(super) fn payload_key(provider: &str) -> String {
     format!("jwt_payload_{provider}")
 }
 
+/// A provider with some of its locations: all those that no other provider has, or one that others have too.
+struct Unit {
+    name: String,
+    provider: JwtProvider,
+    /// The position of the location among the shared ones.
+    shared: Option<usize>,
+}
+
 /// The settings of the filter.
 pub(in crate::resources) fn settings(tokens: &Tokens) -> Resource {
+    // weft's own proxy finds shared locations and headers itself, and its version 0.1.0 would reject their requirements.
+    let is_plain = tokens.0.iter().any(|spec| spec.is_for_own_proxy);
+    let shared = if is_plain { BTreeMap::new() } else { shared_locations(tokens) };
+    let units = units(tokens, &shared);
+    let chains = if is_plain { BTreeMap::new() } else { shared_headers(&units) };
+    let (mut providers, mut requirements) = (HashMap::new(), Vec::new());
+    let mut require = |choices: Vec<(String, JwtProvider)>, otherwise: fn(Empty) -> RequiresType| {
+        requirements.push(one_of(choices.iter().map(|(name, _)| name.clone()), otherwise(Empty {})));
+        providers.extend(choices);
+    };
+    // Envoy removes the claim headers of each provider that it tries, also if another provider has just set them. So the
+    // first unit with a valid token sets a shared header, and no other one is tried for it.
+    for (position, (setters, headers)) in chains.iter().enumerate() {
+        let setter = |unit: &Unit| {
+            let provider = with_headers(&unit.provider, |name| headers.contains(name));
+            let provider = JwtProvider { forward: true, payload_in_metadata: String::new(), ..provider };
+            (format!("{}*headers{position}", unit.name), provider)
+        };
+        require(setters.iter().map(|unit| setter(&units[*unit])).collect(), RequiresType::AllowMissingOrFailed);
+    }
+    let rest = |unit: &Unit| with_headers(&unit.provider, |name| !chains.values().any(|all| all.contains(name)));
     // Each provider has a requirement of its own: a request may have the tokens of several, and Envoy only removes the
     // headers of providers that it has tried. A request with an invalid token is refused, also if it needs none.
+    for unit in units.iter().filter(|unit| unit.shared.is_none()) {
+        require(vec![(unit.name.clone(), rest(unit))], RequiresType::AllowMissing);
+    }
+    // Such a requirement would refuse the tokens of other providers in a shared location. There, each provider first takes
+    // the claims of a token that is valid for it. Then one of them has to accept the token, and removes it.
+    for position in 0..shared.len() {
+        let sharing = || units.iter().filter(move |unit| unit.shared == Some(position));
+        for unit in sharing() {
+            let claims = (format!("{}*claims", unit.name), JwtProvider { forward: true, ..rest(unit) });
+            require(vec![claims], RequiresType::AllowMissingOrFailed);
+        }
+        let check = |unit: &Unit| {
+            let provider =
+                JwtProvider { payload_in_metadata: String::new(), ..with_headers(&unit.provider, |_| false) };
+            (unit.name.clone(), provider)
+        };
+        require(sharing().map(check).collect(), RequiresType::AllowMissing);
+    }
     let of = |requirement| JwtRequirement { requires_type: Some(requirement) };
-    let optional = |provider: &TokenProvider| {
-        let requirements =
-            vec![of(RequiresType::ProviderName(provider.name.clone())), of(RequiresType::AllowMissing(Empty {}))];
-        of(RequiresType::RequiresAny(JwtRequirementOrList { requirements }))
-    };
-    let mut requirements: Vec<_> = tokens.0.iter().map(optional).collect();
     let requirement = match requirements.len() {
         0 | 1 => requirements.pop(),
         _ => Some(of(RequiresType::RequiresAll(JwtRequirementAndList { requirements }))),
@@ -53,15 +94,94 @@ pub(in crate::resources) fn settings(tokens: &Tokens) -> Resource {
     let any_path = RouteMatch { path_specifier: Some(PathSpecifier::Prefix("/".to_owned())), ..RouteMatch::default() };
     let rule =
         RequirementRule { r#match: Some(any_path), requirement_type: requirement.map(RequirementType::Requires) };
-    let providers: HashMap<_, _> = tokens.0.iter().map(|one| (one.name.clone(), provider(one))).collect();
     let rules = if providers.is_empty() { Vec::new() } else { vec![rule] };
     let filter = JwtAuthentication { providers, rules, ..JwtAuthentication::default() };
     Resource::of(&TypedExtensionConfig { name: NAME.to_owned(), typed_config: Some(any(&filter)) })
 }
 
+/// The units of all providers, in the order in which their tokens are verified. No provider has `*` in its name.
+fn units(tokens: &Tokens, shared: &BTreeMap<TokenLocation, Vec<&TokenProvider>>) -> Vec<Unit> {
+    let mut units = Vec::new();
+    for spec in &tokens.0 {
+        let mut own = locations(spec);
+        own.retain(|location| !shared.contains_key(location));
+        if !own.is_empty() {
+            units.push(Unit { name: spec.name.clone(), provider: provider(spec, &own), shared: None });
+        }
+    }
+    for (position, (location, specs)) in shared.iter().enumerate() {
+        units.extend(specs.iter().map(|spec| Unit {
+            name: format!("{}*{position}", spec.name),
+            provider: provider(spec, std::slice::from_ref(location)),
+            shared: Some(position),
+        }));
+    }
+    units
+}
+
+/// The headers with claims that several units set, in lower case, by the positions of these units.
+fn shared_headers(units: &[Unit]) -> BTreeMap<BTreeSet<usize>, BTreeSet<String>> {
+    let mut setters: BTreeMap<String, BTreeSet<usize>> = BTreeMap::new();
+    for (position, Unit { provider, .. }) in units.iter().enumerate() {
+        let names = provider.claim_to_headers.iter().map(|header| &header.header_name);
+        for name in names.chain([&provider.forward_payload_header]).filter(|name| !name.is_empty()) {
+            setters.entry(name.to_ascii_lowercase()).or_default().insert(position);
+        }
+    }
+    let mut shared: BTreeMap<_, BTreeSet<String>> = BTreeMap::new();
+    for (name, setters) in setters.into_iter().filter(|(_, setters)| setters.len() > 1) {
+        shared.entry(setters).or_default().insert(name);
+    }
+    shared
+}
+
+/// A provider that sets only the headers whose names in lower case fulfil `stays`.
+fn with_headers(provider: &JwtProvider, stays: impl Fn(&str) -> bool) -> JwtProvider {
+    let mut provider = provider.clone();
+    provider.claim_to_headers.retain(|header| stays(&header.header_name.to_ascii_lowercase()));
+    if !stays(&provider.forward_payload_header.to_ascii_lowercase()) {
+        provider.forward_payload_header.clear();
+    }
+    provider
+}
+
+/// The locations that several providers have, each with these providers.
+fn shared_locations(tokens: &Tokens) -> BTreeMap<TokenLocation, Vec<&TokenProvider>> {
+    let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for spec in &tokens.0 {
+        for location in BTreeSet::from_iter(locations(spec)) {
+            all.entry(location).or_default().push(spec);
+        }
+    }
+    all.retain(|_, specs| specs.len() > 1);
+    all
+}
+
+/// The locations of a provider's tokens, with the names of headers in lower case.
+fn locations(spec: &TokenProvider) -> Vec<TokenLocation> {
+    let mut all = spec.locations.clone();
+    if all.is_empty() {
+        all.push(TokenLocation::Header { name: "authorization".to_owned(), prefix: "Bearer ".to_owned() });
+    }
+    for location in &mut all {
+        if let TokenLocation::Header { name, .. } = location {
+            name.make_ascii_lowercase();
+        }
+    }
+    all
+}
+
+/// Requires a token of one of these providers, or else `otherwise`.
+fn one_of(providers: impl IntoIterator<Item = String>, otherwise: RequiresType) -> JwtRequirement {
+    let of = |requirement| JwtRequirement { requires_type: Some(requirement) };
+    let requirements = providers.into_iter().map(RequiresType::ProviderName).chain([otherwise]).map(of).collect();
+    of(RequiresType::RequiresAny(JwtRequirementOrList { requirements }))
+}
+
 /// The settings of the filter on an API gateway. It verifies only the requests of routes that name a requirement.
 pub(in crate::resources) fn of_gateway(tokens: &EdgeTokens) -> Resource {
-    let providers: HashMap<_, _> = tokens.providers.0.iter().map(|one| (one.name.clone(), provider(one))).collect();
+    let providers: HashMap<_, _> =
+        tokens.providers.0.iter().map(|one| (one.name.clone(), provider(one, &locations(one)))).collect();
     let of = |requirement| JwtRequirement { requires_type: Some(requirement) };
     let any_of = |names: &BTreeSet<String>| {
         let known = names.iter().filter(|name| providers.contains_key(*name));
@@ -87,7 +207,7 @@ fn requirement_name(providers: &BTreeSet<String>) -> String {
     format!("any of {providers:?}")
 }
 
-fn provider(spec: &TokenProvider) -> JwtProvider {
+fn provider(spec: &TokenProvider, locations: &[TokenLocation]) -> JwtProvider {
     let keys = match &spec.keys {
         VerificationKeys::Set(text) => data_source::Specifier::InlineString(text.clone()),
         VerificationKeys::File(path) => data_source::Specifier::Filename(path.clone()),
@@ -115,7 +235,7 @@ fn provider(spec: &TokenProvider) -> JwtProvider {
         jwks_source_specifier: Some(JwksSourceSpecifier::LocalJwks(keys)),
         ..JwtProvider::default()
     };
-    for location in &spec.locations {
+    for location in locations {
         match location {
             TokenLocation::Header { name, prefix } => {
                 provider.from_headers.push(JwtHeader { name: name.clone(), value_prefix: prefix.clone() });
@@ -123,9 +243,6 @@ fn provider(spec: &TokenProvider) -> JwtProvider {
             TokenLocation::QueryParameter(name) => provider.from_params.push(name.clone()),
             TokenLocation::Cookie(name) => provider.from_cookies.push(name.clone()),
         }
-    }
-    if spec.locations.is_empty() {
-        provider.from_headers.push(JwtHeader { name: "authorization".to_owned(), value_prefix: "Bearer ".to_owned() });
     }
     provider
 }

@@ -34,6 +34,7 @@ const RESELECT_MAX: i64 = 5;
 /// The clusters to which routes send requests.
 pub(in crate::resources) struct Clusters<'a> {
     pub(in crate::resources) protocol: Protocol,
+    pub(in crate::resources) is_for_own_proxy: bool,
     /// Returns the name of a target's cluster.
     pub(in crate::resources) name: &'a dyn Fn(&Target) -> String,
 }
@@ -114,7 +115,7 @@ fn forwarding(forward: &Forward, to: &Clusters<'_>) -> RouteAction {
         host_rewrite_specifier: host,
         timeout: forward.timeouts.request_ms.map(millis).or_else(|| default_timeout(to.protocol)),
         idle_timeout: forward.timeouts.idle_ms.map(millis),
-        max_stream_duration: deadlines(to.protocol),
+        max_stream_duration: deadlines(to.protocol, forward.timeouts.request_ms, to.is_for_own_proxy),
         retry_policy: forward.retries.as_ref().map(|retries| retry_policy(retries, forward, to.protocol)),
         hedge_policy: forward
             .retries

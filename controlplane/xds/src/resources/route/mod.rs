@@ -31,7 +31,11 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorizati
         // allows more time.
         timeout: Some(inbound.request_timeout_ms.map(millis).unwrap_or_default()),
         idle_timeout: inbound.idle_timeout_ms.map(millis),
-        max_stream_duration: deadlines(inbound.protocol),
+        max_stream_duration: deadlines(
+            inbound.protocol,
+            inbound.request_timeout_ms,
+            inbound.form == ListenerForm::OwnProxy,
+        ),
         rate_limits: if inbound.has_rate_limits { vec![ratelimit::of_route()] } else { Vec::new() },
         ..RouteAction::default()
     };
@@ -66,7 +70,7 @@ pub(super) fn exposed(name: &str, exposed: &ExposedPath) -> Resource {
 /// The routes of an upstream.
 pub(super) fn outbound(table: &RouteTable, trust_domain: &str) -> Resource {
     let name = |target: &Target| table.cluster(target).name(trust_domain);
-    let clusters = action::Clusters { protocol: table.protocol, name: &name };
+    let clusters = action::Clusters { protocol: table.protocol, is_for_own_proxy: table.is_for_own_proxy, name: &name };
     let routes = table.routing.routes.iter().flat_map(|route| action::routes(route, &clusters)).collect();
     Resource::of(&RouteConfiguration {
         name: table.name.clone(),
@@ -81,10 +85,17 @@ fn default_timeout(protocol: Protocol) -> Option<Duration> {
     (protocol == Protocol::Grpc).then(Duration::default)
 }
 
-/// Lets Envoy apply the `grpc-timeout` header of a client's gRPC call without an upper limit.
-fn deadlines(protocol: Protocol) -> Option<MaxStreamDuration> {
-    let honoured = MaxStreamDuration { grpc_timeout_header_max: Some(Duration::default()), ..Default::default() };
-    (protocol == Protocol::Grpc).then_some(honoured)
+/// The time limit of gRPC calls: that in the caller's header `grpc-timeout`, but at most `limit_ms`.
+///
+/// Envoy ignores the `timeout` of a route with these settings, so they repeat the limit. weft's own proxy takes it from
+/// `timeout`, and its version 0.1.0 would reject a route with `max_stream_duration`.
+fn deadlines(protocol: Protocol, limit_ms: Option<u64>, is_for_own_proxy: bool) -> Option<MaxStreamDuration> {
+    let limit = limit_ms.filter(|ms| *ms > 0).map(millis);
+    (protocol == Protocol::Grpc).then(|| MaxStreamDuration {
+        max_stream_duration: limit.filter(|_| !is_for_own_proxy),
+        grpc_timeout_header_max: Some(limit.unwrap_or_default()),
+        ..MaxStreamDuration::default()
+    })
 }
 
 fn host(name: &str, routes: Vec<Route>) -> VirtualHost {

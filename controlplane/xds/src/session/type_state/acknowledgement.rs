@@ -98,6 +98,9 @@ impl TypeState {
             }
             match item {
                 Some(resource) if alone || named_resources.contains(&name) => {
+                    if self.drops_former_versions {
+                        self.copies.insert(name.clone(), Held::Unknown(Some(Arc::clone(&resource))));
+                    }
                     if !touched {
                         self.rejected.insert(name, resource.version());
                     }

@@ -56,6 +56,8 @@ pub(super) struct TypeState {
     copies: HashMap<Name, Held>,
     /// Resource versions that the client has rejected. They are not sent again unless the client requests them.
     rejected: HashMap<Name, Version>,
+    /// Whether the client loses the former version of a resource when it rejects a new one.
+    pub(super) drops_former_versions: bool,
     /// Names of resources that may differ between the client and the latest resource set.
     dirty: BTreeSet<Name>,
     /// The resources of a rejected response that the client may not have rejected. They are sent again after the next

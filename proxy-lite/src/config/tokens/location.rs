@@ -1,0 +1,96 @@
+//! The places of a request at which Envoy looks for tokens.
+
+use super::super::RequestAttributes;
+use super::super::routes::cookie;
+
+/// The place of a token in a request.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Location {
+    /// The name is in lower case.
+    Header {
+        name: String,
+        prefix: String,
+    },
+    QueryParameter(String),
+    Cookie(String),
+}
+
+impl Location {
+    /// The name of the header, if the place is one.
+    pub(super) fn header(&self) -> Option<&str> {
+        if let Self::Header { name, .. } = self { Some(name) } else { None }
+    }
+
+    /// The texts at this place of a request: each line of a header, and the first query parameter or cookie.
+    pub(super) fn tokens(&self, request: &dyn RequestAttributes) -> Vec<String> {
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let mut found = Vec::new();
+        match self {
+            // Envoy joins the lines of this header.
+            Self::Header { name, prefix } if name == "authorization" => {
+                found.extend(request.header(name).and_then(|value| after(prefix, &text(&value))));
+            }
+            Self::Header { name, prefix } => {
+                request.each_value(name, &mut |value| found.extend(after(prefix, &text(value))))
+            }
+            Self::QueryParameter(name) => {
+                let target = text(&request.header(":path").unwrap_or_default());
+                let mut parameters = target.split_once('?').into_iter().flat_map(|(_, query)| query.split('&'));
+                found.extend(parameters.find_map(|parameter| value_of(name, parameter)));
+            }
+            Self::Cookie(name) => found.extend(cookie(request, name).map(|value| text(&value))),
+        }
+        found
+    }
+}
+
+/// The token in the value of a header. The prefix may be anywhere in the value.
+fn after(prefix: &str, value: &str) -> Option<String> {
+    let (_, rest) = value.split_once(prefix)?;
+    let is_skipped = |c: char| !prefix.is_empty() && !c.is_ascii_alphanumeric() && !matches!(c, '-' | '_' | '.');
+    Some(rest.trim_start_matches(is_skipped).to_owned())
+}
+
+/// The decoded value of a query parameter, if the parameter has this name.
+fn value_of(name: &str, parameter: &str) -> Option<String> {
+    let (own, value) = parameter.split_once('=').unwrap_or((parameter, ""));
+    (decoded(own) == name).then(|| decoded(value))
+}
+
+/// Undoes percent-encoding.
+fn decoded(text: &str) -> String {
+    let mut parts = text.split('%');
+    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
+    for part in parts {
+        let digits = part.get(..2).filter(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()));
+        let byte = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
+        bytes.push(byte.unwrap_or(b'%'));
+        bytes.extend_from_slice(&part.as_bytes()[if byte.is_some() { 2 } else { 0 }..]);
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+/// A request target without the query parameters among these locations; `None`: there is no such location. The other
+/// parameters keep their order and their bytes.
+pub(super) fn without_parameters(target: &str, locations: &[Location]) -> Option<String> {
+    let names =
+        locations.iter().filter_map(|place| if let Location::QueryParameter(name) = place { Some(name) } else { None });
+    names.clone().next()?;
+    let (path, query) = target.split_once('?')?;
+    let stays = |parameter: &&str| names.clone().all(|name| value_of(name, parameter).is_none());
+    let rest: Vec<_> = query.split('&').filter(stays).collect();
+    Some(if rest.is_empty() { path.to_owned() } else { format!("{path}?{}", rest.join("&")) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_parameter_with_the_token_is_removed() {
+        let without = |target| without_parameters(target, &[Location::QueryParameter("token".to_owned())]);
+        assert_eq!(without("/a?token=1").as_deref(), Some("/a"));
+        assert_eq!(without("/a?z=%26+&%74oken=1&tokens&token=2&b=%").as_deref(), Some("/a?z=%26+&tokens&b=%"));
+        assert_eq!(without_parameters("/a?token=1", &[Location::Cookie("token".to_owned())]), None);
+    }
+}

@@ -1,0 +1,202 @@
+//! The verification of JSON Web Tokens, with the semantics of Envoy's filter `jwt_authn`. A request without a token
+//! passes; the RBAC rules decide whether it needs one.
+//!
+//! A token in a location that several providers have must be valid for one of them, and has the claims of each provider
+//! for which it is valid. A header with claims comes from the first provider and location with valid tokens. For Envoy, the
+//! control plane writes both rules out as requirements.
+
+mod location;
+mod provider;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde_json::Value;
+use weft_proto::envoy::filter::http::jwt_authn::jwt_requirement::RequiresType;
+use weft_proto::envoy::filter::http::jwt_authn::requirement_rule::RequirementType;
+use weft_proto::envoy::filter::http::jwt_authn::{JwtAuthentication, JwtRequirement};
+use weft_proto::envoy::route::route_match::PathSpecifier;
+
+use super::refuse::only;
+use super::{Fault, RequestAttributes};
+use location::Location;
+use provider::{Provider, VerifiedToken};
+
+#[derive(Debug)]
+pub(crate) struct Tokens {
+    providers: Vec<Provider>,
+    /// The order in which tokens are verified.
+    steps: Vec<Step>,
+    /// The headers in which the application receives claims. Clients cannot set them.
+    own_headers: Vec<String>,
+}
+
+/// Locations whose tokens all have to be valid for one of some providers.
+#[derive(Debug)]
+struct Step {
+    locations: Vec<Location>,
+    /// Positions in [`Tokens::providers`].
+    providers: Vec<usize>,
+}
+
+/// The valid tokens of a request.
+#[derive(Default)]
+pub(crate) struct ValidTokens {
+    /// The tokens in the order of their verification.
+    tokens: Vec<Arc<VerifiedToken>>,
+    /// The headers with claims for the application.
+    headers: Vec<(String, String)>,
+    /// The locations of the tokens that the application does not receive. Cookies stay, as in Envoy.
+    removed: Vec<Location>,
+}
+
+/// Why a token is refused: the status and the text of the response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct InvalidToken {
+    pub(crate) status: u16,
+    pub(crate) text: &'static str,
+}
+
+impl Tokens {
+    pub(super) fn read(wire: &JwtAuthentication) -> Result<Self, Fault> {
+        only!(wire, reads[providers, rules], ignores[stat_prefix]);
+        let [rule] = wire.rules.as_slice() else { return Err("expected one rule for JWTs".to_owned()) };
+        let path = rule.r#match.as_ref().and_then(|wanted| wanted.path_specifier.as_ref());
+        if !matches!(path, Some(PathSpecifier::Prefix(prefix)) if prefix == "/") {
+            return Err("the rule for JWTs has to match all paths".to_owned());
+        }
+        let Some(RequirementType::Requires(requirement)) = &rule.requirement_type else {
+            return Err("the rule for JWTs has no requirement".to_owned());
+        };
+        let all = match &requirement.requires_type {
+            Some(RequiresType::RequiresAll(all)) => all.requirements.as_slice(),
+            _ => std::slice::from_ref(requirement),
+        };
+        let provider = |requirement| {
+            let name = optional_provider(requirement).ok_or("a JWT has to be optional")?;
+            let provider = wire.providers.get(name).ok_or_else(|| format!("the JWT provider {name} is missing"))?;
+            Provider::read(name, provider).map_err(|fault| format!("JWT provider {name}: {fault}"))
+        };
+        let providers = all.iter().map(provider).collect::<Result<Vec<_>, Fault>>()?;
+        let own_headers = providers.iter().flat_map(Provider::own_headers).cloned().collect();
+        Ok(Self { own_headers, steps: steps(&providers), providers })
+    }
+
+    /// Whether only this proxy may set the request header with this name.
+    pub(crate) fn owns(&self, header: &str) -> bool {
+        self.own_headers.iter().any(|own| own.eq_ignore_ascii_case(header))
+    }
+
+    /// Verifies the tokens of a request. `now` is the time in seconds since 1970.
+    ///
+    /// # Errors
+    /// A token is not valid for any provider.
+    pub(crate) fn verify(&self, request: &dyn RequestAttributes, now: i64) -> Result<ValidTokens, InvalidToken> {
+        let mut valid = ValidTokens::default();
+        // The headers of the providers that have had valid tokens so far.
+        let mut settled = Vec::new();
+        for step in &self.steps {
+            let mut found = Vec::new();
+            for location in &step.locations {
+                if !location.header().is_some_and(|name| self.owns(name) || valid.removes(name)) {
+                    found.extend(location.tokens(request).into_iter().map(|text| (location, text)));
+                }
+            }
+            let mut result = Err(InvalidToken::UNKNOWN_ISSUER);
+            for provider in step.providers.iter().map(|position| &self.providers[*position]) {
+                let own = valid.take(provider, found.iter().map(|(_, text)| text.as_str()), &settled, now);
+                if own.is_ok() && !found.is_empty() {
+                    settled.extend(provider.own_headers());
+                }
+                if result.is_err() && own != Err(InvalidToken::UNKNOWN_ISSUER) {
+                    result = own.map(|()| provider);
+                }
+            }
+            if !result?.is_forwarded {
+                valid.removed.extend(found.into_iter().map(|(location, _)| location.clone()));
+            }
+        }
+        Ok(valid)
+    }
+}
+
+/// One step for the locations that only one provider has, and then one for each location that several have.
+fn steps(providers: &[Provider]) -> Vec<Step> {
+    let mut users: BTreeMap<&Location, Vec<usize>> = BTreeMap::new();
+    for (position, provider) in providers.iter().enumerate() {
+        provider.locations.iter().for_each(|location| users.entry(location).or_default().push(position));
+    }
+    let own = (0..providers.len()).map(|position| {
+        let locations = users.iter().filter(|(_, users)| **users == [position]);
+        Step { locations: locations.map(|(location, _)| (*location).clone()).collect(), providers: vec![position] }
+    });
+    let shared = users.iter().filter(|(_, users)| users.len() > 1);
+    let shared =
+        shared.map(|(location, users)| Step { locations: vec![(*location).clone()], providers: users.clone() });
+    own.filter(|step| !step.locations.is_empty()).chain(shared).collect()
+}
+
+/// The provider of an optional token.
+fn optional_provider(requirement: &JwtRequirement) -> Option<&str> {
+    let Some(RequiresType::RequiresAny(any)) = &requirement.requires_type else { return None };
+    match any.requirements.as_slice() {
+        [
+            JwtRequirement { requires_type: Some(RequiresType::ProviderName(name)) },
+            JwtRequirement { requires_type: Some(RequiresType::AllowMissing(_)) },
+        ] => Some(name),
+        _ => None,
+    }
+}
+
+impl InvalidToken {
+    const UNKNOWN_ISSUER: Self = Self::unauthorized("Jwt issuer is not configured");
+
+    const fn unauthorized(text: &'static str) -> Self {
+        Self { status: 401, text }
+    }
+}
+
+impl ValidTokens {
+    /// Adds the tokens of a provider, and its headers except the `settled` ones. Like Envoy, it begins with the last token,
+    /// and ends with the first one that is not valid.
+    fn take<'a>(
+        &mut self,
+        provider: &Provider,
+        texts: impl DoubleEndedIterator<Item = &'a str>,
+        settled: &[&String],
+        now: i64,
+    ) -> Result<(), InvalidToken> {
+        self.headers.retain(|(name, _)| settled.contains(&name) || !provider.own_headers().any(|own| own == name));
+        for text in texts.rev() {
+            let token = provider.check(text, now)?;
+            self.headers.extend(token.headers.iter().filter(|(name, _)| !settled.contains(&name)).cloned());
+            self.tokens.push(token);
+        }
+        Ok(())
+    }
+
+    /// The claim at this path, whose first element is the name of the provider's payload. Of several tokens of a provider,
+    /// the one that was verified last counts.
+    pub(crate) fn claim(&self, path: &[String]) -> Option<&Value> {
+        let (payload, names) = path.split_first()?;
+        let token = self.tokens.iter().rfind(|token| token.payload == *payload)?;
+        // Without a name, the path only asks whether there is a token.
+        let Some((first, rest)) = names.split_first() else { return Some(&Value::Bool(true)) };
+        rest.iter().try_fold(token.claims.get(first)?, |claims, name| claims.get(name))
+    }
+
+    /// Whether the application does not receive the request header with this name.
+    pub(crate) fn removes(&self, header: &str) -> bool {
+        self.removed.iter().filter_map(Location::header).any(|removed| removed.eq_ignore_ascii_case(header))
+    }
+
+    /// A request target without the query parameters that have tokens; `None`: the target stays as it is.
+    pub(crate) fn target(&self, target: &str) -> Option<String> {
+        location::without_parameters(target, &self.removed)
+    }
+
+    /// The headers with claims for the application.
+    pub(crate) fn headers(&self) -> impl Iterator<Item = &(String, String)> {
+        self.headers.iter()
+    }
+}
