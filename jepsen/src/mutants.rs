@@ -38,14 +38,15 @@ const fn quick(mutant: Mutant) -> Mutant {
 /// leader is partitioned; `wake` runs W4 with fault-free time between leader changes; `reconnect` runs W1 while links
 /// flap; `rot` runs W2 and damages the disk of one of two servers that hold writes which the third has missed;
 /// `operator` runs W10 alone, because a restore replaces all keys; `upgrade` starts with servers of the released
-/// version; `federation` runs W11 in two datacenters; `enforced` runs W6 with faults of the sidecars too.
+/// version; `federation` runs W11 in two datacenters; `enforced` runs W6 with faults of the sidecars too; `tokens`
+/// runs W9.
 ///
 /// M6 (`LateLogTruncation`) is missing: it needs a crash between a truncation of the log and the first entries
 /// after it, which simulated clusters hit and real ones hardly ever do. M16 (`RootWithoutCrossSigning`) is missing
 /// too: it needs a proxy that misses a new root while another one gets a leaf of it, and no fault cuts off a single
 /// proxy. M26 (`UnconfirmedStream`) needs a proxy that moves to a server at the moment at which that server lags; the
 /// `cluster` tests arrange this.
-pub const MUTANTS: [Mutant; 24] = [
+pub const MUTANTS: [Mutant; 25] = [
     quick(mutant("M1", "AckAppendBeforeSync", "a log append is acknowledged before it is synced", "S2", "C2")),
     mutant("M2", "AckVoteBeforeSync", "a vote is answered before it is synced", "S2", "C8"),
     mutant("M3", "AckWriteBeforeCommit", "a write is acknowledged before it is committed", "S1", "C1"),
@@ -70,6 +71,7 @@ pub const MUTANTS: [Mutant; 24] = [
     mutant("M24", "CopyAcceptsWrites", "a secondary applies the primary's writes to its copy", "federation", "C12"),
     mutant("M25", "AckOfEarlierSet", "the ACK of an earlier resource set counts for the newest", "enforced", "C6"),
     mutant("M27", "AbsentProxyEnforces", "a proxy without a stream counts as enforcing", "enforced", "C6"),
+    mutant("M28", "TokenFromStaleState", "the token of a write is checked in a stale state", "tokens", "C13"),
 ];
 
 impl Mutant {

@@ -25,6 +25,7 @@ pub(crate) use token::of_request;
 
 use http::header::HeaderName;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
+use weft_model::mutant::{self, Mutant};
 use weft_state::State;
 
 use crate::answer::Outcome;
@@ -50,7 +51,7 @@ pub(crate) async fn await_current_state(route: &Route, call: &Call) -> Result<()
     }
     // Async reads honor `stale` and `max_stale` like other reads.
     let stale = route.verb == Verb::Get && (call.query.has("stale") || call.query.has("max_stale"));
-    if stale {
+    if stale || (mutant::active(Mutant::TokenFromStaleState) && route.verb != Verb::Get) {
         return Ok(());
     }
     match call.host.cluster.read_index().await {

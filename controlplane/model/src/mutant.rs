@@ -3,7 +3,7 @@
 //! With the feature `mutants`, `WEFT_MUTANT=M3` activates mutant M3 in this process, and its test must fail. Release
 //! builds refuse the feature; without it, [`active`] is a constant and the binary contains no mutants.
 
-/// The mutants, in the order of their numbers M1 to M27.
+/// The mutants, in the order of their numbers M1 to M28.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
     /// Bug: a log append is acknowledged before it is synced to disk.
@@ -60,11 +60,13 @@ pub enum Mutant {
     UnconfirmedStream,
     /// Bug: a proxy without an xDS stream counts as enforcing every change.
     AbsentProxyEnforces,
+    /// Bug: the token of a write is checked against a state that the leader has not confirmed.
+    TokenFromStaleState,
 }
 
 /// The mutants by number, as `WEFT_MUTANT` names them.
 #[cfg(feature = "mutants")]
-const NUMBERS: [(&str, Mutant); 27] = [
+const NUMBERS: [(&str, Mutant); 28] = [
     ("M1", Mutant::AckAppendBeforeSync),
     ("M2", Mutant::AckVoteBeforeSync),
     ("M3", Mutant::AckWriteBeforeCommit),
@@ -92,6 +94,7 @@ const NUMBERS: [(&str, Mutant); 27] = [
     ("M25", Mutant::AckOfEarlierSet),
     ("M26", Mutant::UnconfirmedStream),
     ("M27", Mutant::AbsentProxyEnforces),
+    ("M28", Mutant::TokenFromStaleState),
 ];
 
 /// Whether the mutant is active in this process: never without the feature `mutants`.

@@ -19,6 +19,7 @@ pub mod set;
 pub mod slowness;
 #[cfg(test)]
 pub(crate) mod testing;
+pub mod tokens;
 pub mod verdict;
 pub mod watch;
 
@@ -41,6 +42,7 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         Box::new(process::Process),
         Box::new(recovery::Recovery),
         Box::new(federation::Federation),
+        Box::new(tokens::Tokens),
         Box::new(coverage::Coverage),
     ]
 }

@@ -132,7 +132,7 @@ mod tests {
     fn only_power_cuts_need_root() {
         let lacks = |name, backend| named(name).map(|scenario| lacking(&scenario, backend));
         assert_eq!(lacks("S2", Backend::Plain), Some(vec!["power", "power-all"]));
-        for name in ["S1", "S3", "S4", "S5", "S6", "S7", "S8", "S9", "federation"] {
+        for name in ["S1", "S3", "S4", "S5", "S6", "S7", "S8", "S9", "federation", "tokens"] {
             assert_eq!(lacks(name, Backend::Plain), Some(Vec::new()), "{name}");
         }
         assert_eq!(lacks("S2", Backend::Root), Some(Vec::new()));

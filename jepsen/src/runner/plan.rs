@@ -129,6 +129,11 @@ impl Plan {
                 if self.scenario.has_sidecars() {
                     settings["default_intention_policy"] = json!("deny");
                 }
+                if self.scenario.has_acls() {
+                    // The harness sends its own requests without a token.
+                    let tokens = json!({"initial_management": crate::workload::tokens::MANAGEMENT});
+                    settings["acl"] = json!({"enabled": true, "default_policy": "allow", "tokens": tokens});
+                }
                 std::fs::write(&config, settings.to_string())?;
                 Arc::new(Weft { program, mutant: self.mutant.clone(), config })
             }

@@ -82,6 +82,12 @@ impl Scenario {
         self.workloads.iter().any(|name| name == "authz")
     }
 
+    /// Whether a workload needs servers with access control.
+    #[must_use]
+    pub fn has_acls(&self) -> bool {
+        self.workloads.iter().any(|name| name == "tokens")
+    }
+
     /// Whether a fault of the test scenario has this requirement.
     #[must_use]
     pub fn needs(&self, need: Need) -> bool {

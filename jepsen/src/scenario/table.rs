@@ -1,5 +1,5 @@
-//! The table of test scenarios. Every change must pass `S1` to `S9` and `federation`; the others run at night or for
-//! the self-test.
+//! The table of test scenarios. Every change must pass `S1` to `S9`, `federation` and `tokens`; the others run at night
+//! or for the self-test.
 
 use super::Scenario;
 
@@ -18,6 +18,7 @@ pub static SCENARIOS: &[(&str, bool, Build)] = &[
     ("S8", true, s8),
     ("S9", true, s9),
     ("federation", true, federation),
+    ("tokens", true, tokens),
     ("wan-outage", false, wan_outage),
     ("enforced", false, enforced),
     ("clock", false, clock),
@@ -96,6 +97,11 @@ fn federation() -> Scenario {
     // Replication resumes in the pauses, so that the next fault interrupts a working stream.
     scenario.rest_ms = 3000;
     scenario.hold(5000, 8000)
+}
+
+fn tokens() -> Scenario {
+    let what = "requests with live and deleted ACL tokens while servers pause, are partitioned and are killed";
+    Scenario::new("tokens", what, &["tokens"], &["pause", "partition", "kill"], 30).both(&["F3"])
 }
 
 fn wan_outage() -> Scenario {

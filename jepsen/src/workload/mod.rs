@@ -21,6 +21,7 @@ pub mod session;
 pub mod set;
 pub mod spec;
 pub mod store;
+pub mod tokens;
 pub mod txn;
 pub mod wait;
 pub mod watch;
@@ -53,6 +54,7 @@ pub fn named(name: &str, system: &str) -> Option<Arc<dyn Workload>> {
         "lock" if weft => Some(Arc::new(locks::LocksWorkload::default())),
         "modes" if weft => Some(Arc::new(modes::ModesWorkload::default())),
         "operator" if weft => Some(Arc::new(operator::OperatorWorkload::default())),
+        "tokens" if weft => Some(Arc::new(tokens::TokensWorkload::default())),
         "watch" if weft => Some(Arc::new(watch::WatchWorkload::default())),
         "register" => Some(Arc::new(register::RegisterWorkload::new(store))),
         "set" => Some(Arc::new(set::SetWorkload::new(store))),
