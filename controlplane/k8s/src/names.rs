@@ -12,6 +12,8 @@ pub(crate) const GATEWAY_LABEL: &str = "weft.internal/gateway";
 pub(crate) const SYNCED_LABEL: &str = "weft.internal/synced";
 /// The annotation of a namespace that lists the names of the services that the namespace may use.
 pub(crate) const SERVICES_ANNOTATION: &str = "weft.internal/services";
+/// The annotation of a namespace whose pods may be mesh gateways.
+pub(crate) const MESH_GATEWAYS_ANNOTATION: &str = "weft.internal/mesh-gateways";
 pub(crate) const FINALIZER: &str = "weft.internal/config-entry";
 /// The `controllerName` of weft's GatewayClasses.
 pub(crate) const GATEWAY_CONTROLLER: &str = "weft.internal/gateway-controller";

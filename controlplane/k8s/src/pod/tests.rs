@@ -24,19 +24,39 @@ fn annotated(annotations: &Value) -> Object {
     serde_json::from_value(json!({"metadata": {"annotations": annotations}, "spec": {"serviceAccountName": "web", "containers": containers}})).unwrap()
 }
 
+/// A namespace that may run mesh gateways.
+fn with_gateways() -> Value {
+    let mut shop = namespace("shop");
+    shop["metadata"]["annotations"] = json!({"weft.internal/mesh-gateways": "true"});
+    shop
+}
+
+#[test]
+fn a_mesh_gateway_needs_the_namespace_of_the_installation_or_an_annotation() {
+    let dir = repository().join("controlplane/k8s/testdata/injection");
+    let gateway = object(&std::fs::read_to_string(dir.join("gateway.yaml")).unwrap());
+    assert!(admit(gateway.clone(), &namespace(&settings().namespace)).is_ok());
+    assert!(admit(gateway.clone(), &namespace("shop")).unwrap_err().contains("weft.internal/mesh-gateways=true"));
+    // The controller decides again, because a pod can get its label after the webhook has seen it.
+    let mut pod = admit(gateway, &with_gateways()).unwrap().pod.unwrap();
+    (pod.spec["nodeName"], pod.status) = (json!("n1"), json!({"hostIP": "10.0.0.1", "podIP": "10.1.0.1"}));
+    let (cluster, key) = (cluster_of(vec![namespace("shop")]), Key::new("shop", "a"));
+    assert!(register(&settings(), &cluster, &ServiceIndex::default(), &key, &Pod::read(&pod)).is_err());
+}
+
 #[test]
 fn pods_get_their_containers_and_instances() {
     for name in ["transparent", "envoy", "gateway"] {
         let dir = repository().join("controlplane/k8s/testdata/injection");
         let given = object(&std::fs::read_to_string(dir.join(format!("{name}.yaml"))).unwrap());
-        let Injection { pod: Some(mut injected), warnings } = admit(given, &namespace("shop")).unwrap() else {
+        let Injection { pod: Some(mut injected), warnings } = admit(given, &with_gateways()).unwrap() else {
             panic!("{name}")
         };
-        assert_eq!(admit(injected.clone(), &namespace("shop")).unwrap().pod.unwrap(), injected, "a pod gets one proxy");
+        assert_eq!(admit(injected.clone(), &with_gateways()).unwrap().pod.unwrap(), injected, "a pod gets one proxy");
         let mut result = json!({"warnings": warnings, "metadata": injected.metadata, "spec": injected.spec});
         (injected.spec["nodeName"], injected.status) =
             (json!("n1"), json!({"hostIP": "10.0.0.1", "podIP": "10.1.0.1"}));
-        let (cluster, key) = (cluster_of(vec![namespace("shop")]), Key::new("shop", "a"));
+        let (cluster, key) = (cluster_of(vec![with_gateways()]), Key::new("shop", "a"));
         let instances =
             register(&settings(), &cluster, &ServiceIndex::default(), &key, &Pod::read(&injected)).unwrap().instances;
         result["instances"] =
@@ -80,7 +100,7 @@ fn a_pod_that_would_bypass_its_proxy_or_never_be_ready_is_refused() {
     };
     let gateway =
         object("{metadata: {labels: {weft.internal/gateway: mesh}}, spec: {serviceAccountName: a, containers: []}}");
-    assert_eq!(admit(gateway, &namespace("shop")).unwrap_err(), "expected a pod with containers");
+    assert_eq!(admit(gateway, &with_gateways()).unwrap_err(), "expected a pod with containers");
     assert!(with("securityContext", json!({"runAsUser": 5995})).contains("bypass the proxy"));
     assert!(
         with("readinessProbe", json!({"httpGet": {"port": 8443, "scheme": "HTTPS"}}))

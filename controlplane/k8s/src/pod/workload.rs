@@ -10,7 +10,7 @@ use weft_model::catalog::{ExposePath, ServiceKind, TransparentProxy, Upstream};
 use super::annotations::{self, Annotations, expected};
 use super::{ADMIN_PORT, PUBLIC_PORT, READY_PORT, upstreams};
 use crate::kubernetes::{Labels, Object, items, text};
-use crate::names::{GATEWAY_LABEL, is_label};
+use crate::names::{GATEWAY_LABEL, MESH_GATEWAYS_ANNOTATION, is_label};
 use crate::settings::{Settings, may_use};
 
 /// The most ports of a service instance.
@@ -181,7 +181,25 @@ impl Workload {
                 annotations::SERVICE_NAME
             ));
         }
+        self.check_mesh_gateway(settings, namespace)?;
         may_use(namespace, name).map(|()| name.to_owned())
+    }
+
+    /// Checks that a namespace may run the pod, if that is a mesh gateway. The controller registers pods with its own
+    /// token, which has `mesh:write`.
+    fn check_mesh_gateway(&self, settings: &Settings, namespace: &Object) -> Result<(), String> {
+        let is_mesh_gateway = self.gateway.as_ref().is_some_and(|gateway| gateway.kind == ServiceKind::MeshGateway);
+        let is_allowed = settings.bootstrap_token.is_none()
+            || namespace.name() == settings.namespace
+            || namespace.annotation(MESH_GATEWAYS_ANNOTATION) == Some("true");
+        if is_mesh_gateway && !is_allowed {
+            return Err(format!(
+                "the namespace {} may not run a mesh gateway, which gets the calls of all services between datacenters: \
+                 give it the annotation {MESH_GATEWAYS_ANNOTATION}=true",
+                namespace.name()
+            ));
+        }
+        Ok(())
     }
 
     /// The ports of the sidecar for the ports of the application, in their order. There is at least one.
