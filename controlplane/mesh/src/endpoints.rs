@@ -9,6 +9,7 @@ use weft_model::config_entry::{Kind, ServiceResolver};
 use weft_model::discovery_chain::Target;
 use weft_model::filter::{Filter, HEALTH_ROW};
 use weft_model::health::{self, CheckStatus};
+use weft_model::peering::ADDRESS_CHECK;
 use weft_model::replication::{Listing, Origin};
 use weft_state::wire::health::health_value;
 use weft_state::{Instance, StateView};
@@ -96,6 +97,7 @@ impl Endpoints {
         let mut by_name = BTreeMap::new();
         let mut notices = Vec::new();
         for (instance, weight) in instances {
+            notices.extend(refused_address(&instance));
             let Some(weight) = weight else { continue };
             let (service, node) = (&instance.service.value, &instance.node.value);
             match place_in(network, service, node, port) {
@@ -113,6 +115,13 @@ impl Endpoints {
         let list = by_address.into_iter().map(endpoint).collect();
         Self { list, names: by_name.into_iter().map(named).collect(), notices }
     }
+}
+
+/// The notice about a mesh gateway of a peer whose address this cluster has refused.
+fn refused_address(instance: &Instance) -> Option<Notice> {
+    let check = instance.checks.iter().find(|check| check.value.id == ADDRESS_CHECK)?;
+    let about = format!("instance {} on {}", instance.service.value.id, instance.node.value.name);
+    Some(Notice::new(about, check.value.output.clone()))
 }
 
 /// Counts the instances of `target` for callers in the datacenter `local`.

@@ -19,6 +19,10 @@ use crate::{Command, Datacenter, ServiceName, Timestamp};
 /// The largest number of peerings of a datacenter.
 pub const PEERINGS_MAX: usize = 256;
 
+/// The ID of the critical check that an imported mesh gateway gets if this cluster refuses its address. The output is the
+/// reason.
+pub const ADDRESS_CHECK: &str = "weft:refused-address";
+
 /// The relation of this cluster to one peer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Peering {

@@ -91,6 +91,8 @@ struct Inner {
 /// An open connection.
 pub(crate) struct Connection {
     pub(crate) address: String,
+    /// The IP address at which the server was reached.
+    pub(crate) ip: Option<std::net::IpAddr>,
     pub(crate) since: Instant,
     /// The server's certificate.
     pub(crate) certificate: Option<CertificateDer<'static>>,
@@ -297,6 +299,7 @@ impl Servers {
                 RequestError::Unreachable(why)
             }
         })?;
+        let ip = stream.get_ref().0.peer_addr().ok().map(|reached| reached.ip());
         let certificates = stream.get_ref().1.peer_certificates();
         let certificate = certificates.and_then(|chain| chain.first()).map(|leaf| leaf.clone().into_owned());
         let mut builder = http2::Builder::new(TokioExecutor::new());
@@ -316,7 +319,8 @@ impl Servers {
             }
         });
         let driver = driver.abort_handle();
-        let connection = Connection { address: address.to_owned(), since: Instant::now(), certificate, sender, driver };
+        let connection =
+            Connection { address: address.to_owned(), ip, since: Instant::now(), certificate, sender, driver };
         self.update_known(&self.0.greeting.greet(&connection).await?);
         Ok(connection)
     }

@@ -153,7 +153,7 @@ impl OtherAgents for AgentListener {
             let (inside, admitted) = (inside.clone(), Arc::clone(&admitted));
             async move {
                 let response = match request.uri().path().starts_with(peering::MESSAGES) {
-                    true => inside.peerings.answer(request.map(Body::new)).await,
+                    true => inside.peerings.answer(request.map(Body::new), remote.ip()).await,
                     false => inside.datacenters.answer_token(request.map(Body::new)).await,
                 };
                 admitted.fetch_or(response.status().is_success(), Ordering::Relaxed);

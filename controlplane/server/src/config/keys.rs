@@ -187,6 +187,7 @@ const KEYS: &[(&str, Read)] = &[
     ("node_meta", |draft, value| read::pairs(value).map(|pairs| draft.node_meta.extend(pairs))),
     ("node_name", |draft, value| set(&mut draft.node_name, read::text(value))),
     ("non_voting_server", |draft, value| set(&mut draft.read_replica, read::boolean(value))),
+    ("peering.allowed_networks", |draft, value| add(&mut draft.peer_networks, http::networks(value))),
     ("peering.enabled", |draft, value| set(&mut draft.peering, read::boolean(value))),
     ("performance.raft_multiplier", |draft, value| set(&mut draft.raft_multiplier, read::integer(value))),
     ("pid_file", |draft, value| file(&mut draft.pid_file, value)),
@@ -390,7 +391,7 @@ fn apply_block(source: &ConfigSource, above: &str, block: &Map<String, Value>, d
 /// default
 /// might protect less than intended.
 fn is_unset(path: &str, value: &Value) -> bool {
-    const NEVER_EMPTY: [&str; 17] = [
+    const NEVER_EMPTY: [&str; 18] = [
         "acl.default_policy",
         "acl.down_policy",
         "acl.enabled",
@@ -400,6 +401,7 @@ fn is_unset(path: &str, value: &Value) -> bool {
         "default_intention_policy",
         "http_config.allow_write_http_from",
         "http_config.block_endpoints",
+        "peering.allowed_networks",
         "tls.defaults.verify_incoming",
         "tls.grpc.verify_incoming",
         "tls.https.verify_incoming",

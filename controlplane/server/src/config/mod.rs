@@ -105,6 +105,8 @@ pub struct Config {
     pub(crate) federation: FederationConfig,
     /// `peering.enabled`.
     pub(crate) has_peering: bool,
+    /// `peering.allowed_networks`.
+    pub(crate) peer_networks: Vec<weft_api::Network>,
     pub security: ServerSecurity,
     /// Whether the agent measures and publishes network coordinates.
     pub tells_coordinates: bool,

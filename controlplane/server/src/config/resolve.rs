@@ -105,6 +105,7 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
         cluster,
         federation,
         has_peering: draft.peering.unwrap_or(true),
+        peer_networks: draft.peer_networks.clone(),
         security: ServerSecurity { encrypt: draft.encrypt, certificates, auto_encrypt },
         source: source.clone(),
         tells_coordinates: !draft.disable_coordinates,

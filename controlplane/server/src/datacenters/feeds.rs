@@ -131,7 +131,7 @@ impl Datacenters {
             Ok(opened) => opened,
             Err(why) => return why,
         };
-        let why = replication::receive(&self.registry().store, feed, body, |_| Ok(()), in_step).await;
+        let why = replication::receive(&self.registry().store, feed, body, replication::Trusted, in_step).await;
         // The server may be cut off from its leader, so the next stream goes to another one.
         link.servers.retire(&connection);
         why

@@ -1,5 +1,6 @@
 //! The side of a peering that generates the token and answers the dialer.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -86,9 +87,9 @@ impl Peerings {
         Ok(PeeringToken { roots, addresses, is_manual, datacenter, trust_domain, peer_id, secret }.encode())
     }
 
-    /// Answers a request of a dialer.
-    pub(crate) async fn answer(&self, request: Request<Body>) -> Response<Body> {
-        let (status, body) = match self.answer_or_refuse(request).await {
+    /// Answers a request of a dialer whose connection comes from `remote`.
+    pub(crate) async fn answer(&self, request: Request<Body>, remote: IpAddr) -> Response<Body> {
+        let (status, body) = match self.answer_or_refuse(request, remote).await {
             Ok(body) => (StatusCode::OK, body),
             Err(Refusal(status, why)) => (status, Body::from(why)),
         };
@@ -97,7 +98,7 @@ impl Peerings {
         response
     }
 
-    async fn answer_or_refuse(&self, request: Request<Body>) -> Result<Body, Refusal> {
+    async fn answer_or_refuse(&self, request: Request<Body>, remote: IpAddr) -> Result<Body, Refusal> {
         if !self.is_enabled {
             return Err("peering is disabled in the configuration of the other cluster".to_owned().into());
         }
@@ -108,7 +109,7 @@ impl Peerings {
         let state = self.registry.store.current();
         match head.uri.path() {
             EXCHANGE => Ok(self.accept(state.check_peering_token(id, &secret)?, secret, body).await?),
-            STREAM => Ok(self.stream(Session::of(authenticate(&state, id, secret)?), body)),
+            STREAM => Ok(self.stream(Session::of(authenticate(&state, id, secret)?), body, remote)),
             TERMINATE => {
                 let peering = authenticate(&state, id, secret)?;
                 self.propose(PeeringOp::Terminate { id, expected: peering.side.clone() }).await?;
@@ -131,9 +132,9 @@ impl Peerings {
     }
 
     /// The response body of a stream. When one direction ends, the other one does too.
-    fn stream(&self, session: Session, incoming: Body) -> Body {
+    fn stream(&self, session: Session, incoming: Body, remote: IpAddr) -> Body {
         let (this, id, outgoing) = (self.clone(), session.id, self.send(&session));
-        let receiving = tokio::spawn(async move { this.receive(&session, incoming).await });
+        let receiving = tokio::spawn(async move { this.receive(&session, incoming, Some(remote)).await });
         self.streams.replace(id, receiving.abort_handle());
         Body::from_stream(outgoing.into_data_stream().take_until(AbortOnDropHandle::new(receiving)))
     }

@@ -21,7 +21,7 @@ use weft_state::{StateView, secret_hash};
 use super::acceptor::{EXCHANGE, Exchange, STREAM, TERMINATE, credential};
 use super::streams::Session;
 use super::token::PeeringToken;
-use super::{Peerings, description};
+use super::{Peerings, addresses, description};
 use crate::agent_sessions::message::TOKEN;
 use crate::datacenters::{Backoff, LEADER_CHECK};
 use crate::peer_tls;
@@ -97,7 +97,8 @@ impl Peerings {
         let (node, seeds) = (Arc::clone(&self.registry.node), dialer.addresses.clone());
         let servers = Servers::new(tls, Arc::new(NoGreeting), node, seeds).without_warnings();
         if !dialer.is_manual {
-            servers.update_known(&peer.addresses);
+            servers
+                .update_known(&addresses::of_servers(&self.allowed_networks, &dialer.addresses, &peer.addresses).await);
         }
         let connection = servers.connection().await.map_err(|error| error.to_string())?;
         Ok(Dialed { servers, connection })
@@ -168,7 +169,7 @@ impl Peerings {
             Err(_) => return Err(format!("no answer within {ANSWER_MAX:?}")),
         };
         match response.status() {
-            StatusCode::OK => Ok(self.receive(&session, Body::new(response.into_body())).await),
+            StatusCode::OK => Ok(self.receive(&session, Body::new(response.into_body()), dialed.connection.ip).await),
             StatusCode::GONE => {
                 tracing::info!(peer = peering.name, "a cluster peer has deleted its peering");
                 self.propose(PeeringOp::Terminate { id: peering.id, expected: peering.side.clone() }).await?;

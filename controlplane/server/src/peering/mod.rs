@@ -8,6 +8,7 @@
 //! The dialer verifies the acceptor by the CAs in the token, and the acceptor verifies the dialer by a secret.
 
 mod acceptor;
+mod addresses;
 mod description;
 mod dialer;
 mod export;
@@ -21,6 +22,7 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use uuid::Uuid;
+use weft_api::Network;
 use weft_api::host::{self, PeeringRequest, StreamStatus};
 use weft_ca::seal::Keyring;
 use weft_mesh::Mesh;
@@ -41,6 +43,8 @@ pub(crate) struct Peerings {
     /// The keys that seal stream secrets.
     seal_keys: Keyring,
     streams: Streams,
+    /// `peering.allowed_networks`.
+    allowed_networks: Arc<[Network]>,
     /// `peering.enabled`.
     is_enabled: bool,
     /// Whether this server listens on the server port.
@@ -50,7 +54,16 @@ pub(crate) struct Peerings {
 impl Peerings {
     pub(crate) fn new(config: &Config, registry: Registry, mesh: Arc<Mesh>) -> Self {
         let (seal_keys, is_enabled) = (config.ca_seal_keys.clone(), config.has_peering);
-        Self { registry, mesh, seal_keys, streams: Streams::default(), is_enabled, has_listener: !config.dev }
+        let allowed_networks = config.peer_networks.as_slice().into();
+        Self {
+            registry,
+            mesh,
+            seal_keys,
+            streams: Streams::default(),
+            allowed_networks,
+            is_enabled,
+            has_listener: !config.dev,
+        }
     }
 
     pub(crate) fn streams(&self) -> Streams {

@@ -1,6 +1,7 @@
 //! The stream of a peering at one of its ends, and what the servers know about the streams that they carry.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -14,15 +15,16 @@ use weft_api::host::StreamStatus;
 use weft_clock::now;
 use weft_model::Topic;
 use weft_model::peering::{Peering, Side};
-use weft_model::replication::{Feed, Origin};
+use weft_model::replication::{Change, Feed, Origin};
 use weft_raft::Raft;
 use weft_state::{State, StateView};
 
 use super::Peerings;
+use super::addresses::AddressGuard;
 use super::export::PeerExport;
 use super::quota::Quota;
 use crate::cluster::ask_all;
-use crate::replication;
+use crate::replication::{self, Admission};
 
 /// The name of the RPC that asks a server about the streams of peerings.
 pub(crate) const PEERING_STREAMS: &str = "peering-streams";
@@ -146,6 +148,19 @@ impl Drop for Working<'_> {
     }
 }
 
+/// The limits on the rows of a peer.
+struct PeerAdmission<'a> {
+    quota: Quota,
+    guard: &'a AddressGuard,
+}
+
+impl Admission for PeerAdmission<'_> {
+    async fn admit(&mut self, change: &mut Change) -> Result<(), String> {
+        self.quota.admit(change)?;
+        self.guard.mark(change).await
+    }
+}
+
 impl Peerings {
     /// The body with this cluster's exports.
     pub(super) fn send(&self, session: &Session) -> Body {
@@ -154,8 +169,9 @@ impl Peerings {
         self.streams.timed(session.id, body, |status| status.last_send = Some(now()))
     }
 
-    /// Stores the peer's exports until the stream or the session ends. Returns whether the stream has worked.
-    pub(super) async fn receive(&self, session: &Session, body: Body) -> bool {
+    /// Stores the peer's exports until the stream or the session ends. Returns whether the stream has worked. `server`
+    /// is the address of the peer's end of the connection.
+    pub(super) async fn receive(&self, session: &Session, body: Body, server: Option<IpAddr>) -> bool {
         let (store, feed) = (&self.registry.store, Feed::Instances(Origin::Peer(session.name.clone())));
         let working = Working { streams: &self.streams, session, has_begun: AtomicBool::new(false) };
         let body = self.streams.timed(session.id, body, |status| status.last_receive = Some(now()));
@@ -165,13 +181,16 @@ impl Peerings {
                 changes.changed().await;
             }
         };
-        let mut quota = Quota::default();
-        let copying = replication::receive(store, feed, body, |change| quota.admit(change), || working.in_step());
+        let guard = AddressGuard::new(&session.name, &self.allowed_networks, server);
+        let admission = PeerAdmission { quota: Quota::default(), guard: &guard };
+        let copying = replication::receive(store, feed, body, admission, || working.in_step());
         tokio::select! {
             // Nothing of a former peer may be stored under a name that another one has got.
             biased;
             () = ended => {}
             why = copying => self.streams.fail(session, &why),
+            // The next stream begins with all rows, which are judged again.
+            why = guard.outdated() => self.streams.fail(session, &why),
         }
         working.has_begun.load(Ordering::Relaxed)
     }

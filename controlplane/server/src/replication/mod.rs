@@ -14,5 +14,5 @@ mod receiver;
 mod sender;
 
 pub(crate) use instances::{InstanceExport, Selection};
-pub(crate) use receiver::receive;
+pub(crate) use receiver::{Admission, Trusted, receive};
 pub(crate) use sender::{Export, Update, send};

@@ -18,16 +18,30 @@ const SILENCE_MAX: Duration = BEAT.saturating_mul(3);
 /// The size limit of the changes that wait in memory until their update is complete, in bytes.
 const UPDATE_MAX: usize = 256 << 20;
 
+/// Checks the changes of a stream before they are stored, and may amend them.
+pub(crate) trait Admission: Send {
+    fn admit(&mut self, change: &mut Change) -> impl Future<Output = Result<(), String>> + Send;
+}
+
+/// Admits all changes of a source that has validated its own rows.
+pub(crate) struct Trusted;
+
+impl Admission for Trusted {
+    fn admit(&mut self, _: &mut Change) -> impl Future<Output = Result<(), String>> + Send {
+        std::future::ready(Ok(()))
+    }
+}
+
 /// Copies the rows of a stream until it ends, and returns the reason for the end. `in_step` is called whenever the copy
-/// has all changes that have arrived. A change that `admit` refuses ends the stream.
+/// has all changes that have arrived. A change that `admission` refuses ends the stream.
 pub(crate) async fn receive(
     store: &Store,
     feed: Feed,
     body: Body,
-    admit: impl FnMut(&Change) -> Result<(), String>,
+    admission: impl Admission,
     in_step: impl Fn(),
 ) -> String {
-    let Err(why) = copy(store, &feed, FrameReader::new(body), admit, in_step).await;
+    let Err(why) = copy(store, &feed, FrameReader::new(body), admission, in_step).await;
     why
 }
 
@@ -35,14 +49,16 @@ async fn copy(
     store: &Store,
     feed: &Feed,
     mut frames: FrameReader,
-    mut admit: impl FnMut(&Change) -> Result<(), String>,
+    mut admission: impl Admission,
     in_step: impl Fn(),
 ) -> Result<Infallible, String> {
     // The value of `Cursor::written_at` after the last command of this stream; `None` until all rows have arrived.
     let mut written_at = None;
     loop {
         if let Some((mut changes, index)) = next_update(&mut frames, written_at.is_some()).await? {
-            changes.iter().try_for_each(&mut admit)?;
+            for change in &mut changes {
+                admission.admit(change).await?;
+            }
             let state = store.current();
             let cursor = state.cursor(feed);
             if written_at.is_none() {

@@ -189,3 +189,32 @@ async fn every_server_knows_the_state_and_the_stream_survives_their_failures() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn both_sides_refuse_gateways_outside_the_allowed_networks() {
+    let cluster = two_clusters(214, r#"peering { allowed_networks = ["127.0.214.0/24"] }"#).await;
+    let (acceptor, dialer) = (&cluster.servers[0], &cluster.servers[1]);
+    peer(acceptor, dialer).await;
+    for (exporter, importer, consumer, name) in
+        [(acceptor, dialer, "customer", "supplier"), (dialer, acceptor, "supplier", "customer")]
+    {
+        let api =
+            json!({"Kind": "connect-proxy", "Service": "proxy", "Port": 1, "Proxy": {"DestinationServiceName": "api"}});
+        let gateways = ["127.0.214.9", "127.0.0.1", "::ffff:127.0.0.1", "localhost"].iter().enumerate();
+        let gateways = gateways.map(|(id, address)| {
+            json!({"Kind": "mesh-gateway", "Service": "gateway", "ID": id.to_string(), "Address": address, "Port": 1})
+        });
+        for service in gateways.chain([api]) {
+            put(exporter, "/v1/catalog/register", json!({"Node": "host", "Address": "127.0.0.77", "Service": service}))
+                .await;
+        }
+        export(exporter, consumer, &["api"]).await;
+        let path = format!("/v1/health/connect/api?peer={name}");
+        until(importer, &path, |all| all.as_array().unwrap().len() == 4).await;
+        let passing = get(importer, &format!("{path}&passing")).await;
+        let addresses: Vec<_> = passing.as_array().unwrap().iter().map(|found| &found["Service"]["Address"]).collect();
+        assert_eq!(addresses, ["127.0.214.9"]);
+        let explained = get(importer, &path).await.to_string();
+        assert!(explained.contains("127.0.0.1 is not in peering.allowed_networks"), "{explained}");
+    }
+}
