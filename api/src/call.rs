@@ -27,6 +27,7 @@ use crate::metrics;
 use crate::notice::{self, Notices};
 use crate::options::QueryOptions;
 use crate::query::Query;
+use crate::sealing;
 
 /// The beginning of the error text for most request bodies that cannot be decoded.
 const DECODE_FAILED: &str = "Request decode failed";
@@ -172,6 +173,8 @@ impl Call {
         {
             self.require_primary()?;
         }
+        let command = sealing::seal(&self.host.agent.sealing_keys, &self.host.store.current(), command)
+            .map_err(|error| ApiError::failed(error.to_string()))?;
         let (area, begun) = (metrics::area(&command), Instant::now());
         let subjects = notice::subjects(&command);
         let span = self.span.and_then(|parent| self.host.metrics.spans.of_command(parent, command.kind()));

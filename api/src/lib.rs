@@ -41,6 +41,7 @@ mod response_cache;
 mod route;
 mod router;
 mod routes;
+pub mod sealing;
 mod serve;
 pub mod spans;
 mod translate;

@@ -79,7 +79,9 @@ pub(crate) fn area(command: &Command) -> Option<usize> {
         Command::Register(_) | Command::UpdateCheck { .. } => "catalog.register",
         Command::Deregister { .. } => "catalog.deregister",
         Command::SessionCreate(_) | Command::SessionDestroy(_) | Command::SessionExpire { .. } => "session.apply",
-        Command::QueryCreate(_) | Command::QueryUpdate(_) | Command::QueryDelete(_) => "prepared-query.apply",
+        Command::QueryCreate(_) | Command::QueryUpdate(_) | Command::QueryDelete(_) | Command::QueryReseal { .. } => {
+            "prepared-query.apply"
+        }
         Command::IntentionUpsert(_) | Command::IntentionDelete(_) => "intention.apply",
         Command::ConfigUpsert { .. } | Command::ConfigDelete { .. } => "config_entry.apply",
         Command::Acl(_) => "acl.apply",

@@ -68,6 +68,7 @@ pub(crate) fn subjects(command: &Command) -> Vec<Written> {
         | Command::QueryCreate(_)
         | Command::QueryUpdate(_)
         | Command::QueryDelete(_)
+        | Command::QueryReseal { .. }
         | Command::CoordinatesUpdate(_)
         | Command::VirtualIpsAssign { .. }
         | Command::EventFire(_)

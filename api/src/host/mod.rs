@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tracing::Level;
 use uuid::Uuid;
+use weft_ca::seal::Keyring;
 use weft_mesh::Mesh;
 use weft_metrics::Telemetry;
 use weft_model::ca::{CaConfig, Leaf};
@@ -86,6 +87,8 @@ pub struct AgentInfo {
     pub translates_addresses: bool,
     /// Whether reads of `inline-certificate` entries return the private key.
     pub reveals_certificate_keys: bool,
+    /// The keys of `connect.ca_seal_key_file`.
+    pub sealing_keys: Keyring,
     /// The Consul release that the agent reports as its version.
     pub version: String,
     pub weft_version: String,
@@ -313,6 +316,12 @@ pub trait Cluster: Send + Sync {
 
     /// Restarts a session's TTL on the leader. Returns false if the session does not exist.
     fn renew_session(&self, session: Uuid) -> BoxFuture<'_, Result<bool, ClusterError>>;
+
+    /// Whether the servers know a mesh gateway with this name that the local state lacks. Only a client agent has a state
+    /// that is not the whole catalog.
+    fn knows_mesh_gateway(&self, _name: ServiceName) -> BoxFuture<'_, Result<bool, ClusterError>> {
+        Box::pin(std::future::ready(Ok(false)))
+    }
 
     /// The servers not known to support this feature level, each with its name, address and version.
     fn below(&self, _level: u32) -> Vec<String> {

@@ -72,7 +72,8 @@ pub(crate) async fn update(call: Call) -> Outcome {
     if !place.coord.is_valid() {
         return Err(ApiError::failed("incompatible coordinate"));
     }
-    call.require_now(&access::node(&place.node, AccessLevel::Write))?;
-    call.propose(Command::CoordinatesUpdate(vec![place])).await?;
+    let command = Command::CoordinatesUpdate(vec![place]);
+    super::catalog::authorize::write(&call, &command)?;
+    call.propose(command).await?;
     Ok(Answer::empty())
 }

@@ -108,7 +108,7 @@ impl Agent {
             read_indexes: Arc::clone(&read_indexes),
         };
         let agent = info(default_policy);
-        let scope = Scope { datacenter: agent.node.datacenter.clone(), default_policy };
+        let scope = Scope { datacenter: agent.node.datacenter.clone(), default_policy, unsealer: None };
         let host = Host {
             store: Arc::clone(&store),
             mesh: Arc::new(Mesh::new(scope)),
@@ -204,6 +204,7 @@ fn info(default_policy: DefaultPolicy) -> AgentInfo {
         primary_datacenter: own_node().datacenter,
         translates_addresses: false,
         reveals_certificate_keys: false,
+        sealing_keys: weft_ca::seal::Keyring::default(),
         version: "1.8.7".into(),
         weft_version: "0.1.0".into(),
         revision: String::new(),

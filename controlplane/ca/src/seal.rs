@@ -1,5 +1,4 @@
-//! Encryption ("sealing") of the CA's private keys and of the secrets of auth methods, so that
-//! neither is stored in clear text.
+//! Encryption ("sealing") of the CA's private keys and of other stored secrets, so that none is stored in clear text.
 //!
 //! ```text
 //! PEM ─Keyring::seal(place)─> weft-sealed:v1:<key id>:<base64 of nonce, ciphertext, tag> ─> Command, log, snapshot
@@ -10,6 +9,7 @@
 //! so a sealed key that is copied to another root cannot be opened. The sealing keys come from the
 //! operator's `connect.ca_seal_key_file`. [`state`] seals and opens all keys of a CA.
 
+pub mod field;
 mod peering;
 pub mod secret;
 pub mod state;

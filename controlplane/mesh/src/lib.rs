@@ -40,7 +40,7 @@ pub mod text;
 pub mod trial;
 pub mod trust;
 
-pub use mesh::{Mesh, Scope};
+pub use mesh::{Mesh, Scope, Unsealer};
 pub use no_effect::entry as settings_without_effect;
 pub use notice::Notice;
 pub use plan::{Part, Plan, ProxyId};

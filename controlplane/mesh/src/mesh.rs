@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
-use weft_model::config_entry::Protocol;
+use weft_model::config_entry::{InlineCertificate, Protocol};
 use weft_model::discovery_chain::Target;
 use weft_model::intention::DefaultPolicy;
 use weft_model::replication::Origin;
+use weft_model::secret::Secret;
 use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
@@ -19,12 +20,23 @@ use crate::settings::{self, Settings};
 use crate::trust::{self, Trust};
 
 /// The settings of this server's configuration that affect the configuration of proxies.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Scope {
     pub datacenter: Datacenter,
     /// The default intention policy, which applies only while none is stored in the state; see
     /// [`Mesh::default_policy`].
     pub default_policy: DefaultPolicy,
+    /// `None`: no sealed key can be opened.
+    pub unsealer: Option<Arc<dyn Unsealer>>,
+}
+
+/// Opens the sealed private keys of `inline-certificate` entries with the sealing keys of this server.
+pub trait Unsealer: std::fmt::Debug + Send + Sync {
+    /// The private key in PEM.
+    ///
+    /// # Errors
+    /// Why the key cannot be opened.
+    fn private_key(&self, certificate: &InlineCertificate) -> Result<Secret, String>;
 }
 
 /// The number of values that each cache can contain before it drops those that no reader holds.
@@ -69,6 +81,20 @@ impl Mesh {
     #[must_use]
     pub fn default_policy(&self, view: &StateView<'_>) -> DefaultPolicy {
         view.default_policy().unwrap_or(self.scope.default_policy)
+    }
+
+    /// The private key of an inline certificate in PEM.
+    ///
+    /// # Errors
+    /// The key is sealed, and this server cannot open it.
+    pub fn private_key(&self, certificate: &InlineCertificate) -> Result<Secret, String> {
+        if certificate.sealed_key().is_none() {
+            return Ok(certificate.private_key.clone());
+        }
+        let unsealer = self.scope.unsealer.as_ref().ok_or_else(|| "there is no sealing key".to_owned());
+        unsealer.and_then(|unsealer| unsealer.private_key(certificate)).map_err(|why| {
+            format!("the private key of the inline-certificate {} cannot be opened: {why}", certificate.name)
+        })
     }
 
     /// The discovery chain of a service for callers in this datacenter.

@@ -111,7 +111,7 @@ fn state(entries: impl IntoIterator<Item = Value>) -> State {
 }
 
 fn mesh() -> Mesh {
-    Mesh::new(Scope { datacenter: "dc1".into(), default_policy: DefaultPolicy::Deny })
+    Mesh::new(Scope { datacenter: "dc1".into(), default_policy: DefaultPolicy::Deny, unsealer: None })
 }
 
 /// Each listener of `edge` with its routes.

@@ -109,7 +109,7 @@ fn request(method: &str, path: &str) -> Request {
 }
 
 fn explained(state: &State, from: &str, to: &str, request: Option<&Request>) -> Explanation {
-    let mesh = Mesh::new(Scope { datacenter: "dc1".into(), default_policy: DefaultPolicy::Deny });
+    let mesh = Mesh::new(Scope { datacenter: "dc1".into(), default_policy: DefaultPolicy::Deny, unsealer: None });
     explain(&mesh, &StateView::new(state), &from.into(), &to.into(), request)
 }
 

@@ -25,6 +25,7 @@ use crate::kv::{Key, KvOp};
 use crate::names::{CheckId, NodeName, ServiceId, ServiceName};
 use crate::prepared_query::PreparedQuery;
 use crate::registration::Registration;
+use crate::secret::Secret;
 use crate::session::{Session, SessionId};
 use crate::time::Timestamp;
 use crate::trial::Trial;
@@ -170,6 +171,8 @@ pub enum Command {
     TrialEnd(u64),
     /// Makes the proxies of these services close the connections that are open now. `*` stands for all services.
     ConnectionsCut(Vec<ServiceName>),
+    /// Replaces the token of a prepared query by its sealed form, if the query's modify index is still the expected one.
+    QueryReseal { id: Uuid, expected_modify_index: u64, token: Secret },
 }
 
 /// What a [`Command::Deregister`] removes.
@@ -307,6 +310,7 @@ impl Command {
             Self::TrialStart(_) => "TrialStart",
             Self::TrialEnd(_) => "TrialEnd",
             Self::ConnectionsCut(_) => "ConnectionsCut",
+            Self::QueryReseal { .. } => "QueryReseal",
         }
     }
 

@@ -7,7 +7,7 @@
 
 use crate::Command;
 use crate::catalog::{Proxy, Service};
-use crate::config_entry::Kind;
+use crate::config_entry::{ConfigEntry, InlineCertificate, Kind};
 use crate::datacenter::FederationOp;
 use crate::intention::Permission;
 use crate::replication::{Change, RowKey};
@@ -46,6 +46,13 @@ pub const CONDITIONS: u32 = 7;
 
 /// The feature level from which a write of routes needs a proof of the invariants.
 pub const ROUTE_PROOFS: u32 = 7;
+
+/// The feature level from which the private keys of `inline-certificate` entries and the tokens of prepared queries are
+/// sealed.
+pub const SEALED_ENTRIES: u32 = 7;
+
+/// The feature level from which the state keeps the names of mesh gateways whose agents have left.
+pub const DEPARTED_GATEWAYS: u32 = 7;
 
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
@@ -105,7 +112,19 @@ pub const FEATURES: &[Feature] = &[
     },
     // Apply refuses more commands from this level on, so all servers have to know the rule.
     Feature { level: ROUTE_PROOFS, name: "proofs for writes of routes", is_written_by: |_| false },
+    // Apply fills this table by itself, once the cluster has the level.
+    Feature { level: DEPARTED_GATEWAYS, name: "the names of departed mesh gateways", is_written_by: |_| false },
+    Feature { level: SEALED_ENTRIES, name: "sealed keys of certificates and tokens of queries", is_written_by: seals },
 ];
+
+/// Whether a command writes the sealed key of an inline certificate, or seals the token of a prepared query.
+fn seals(command: &Command) -> bool {
+    let is_sealed = |entry: &ConfigEntry| entry.document().and_then(InlineCertificate::sealed_key).is_some();
+    let writes = |op: &TxnOp| matches!(op, TxnOp::Config(ConfigOp::Set { entry, .. }) if is_sealed(entry));
+    matches!(command, Command::ConfigUpsert { entry, .. } if is_sealed(entry))
+        || matches!(command, Command::Txn(ops) if ops.iter().any(writes))
+        || matches!(command, Command::QueryReseal { .. })
+}
 
 /// Whether a command writes, deletes or copies a config entry of the kind `invariant`.
 fn names_invariant(command: &Command) -> bool {
@@ -173,7 +192,7 @@ mod tests {
         `LockDelayOver`, `Timekeeper`, `Txn`, `KvReap`, `AutopilotSet`, `QueryCreate`, `QueryUpdate`, `QueryDelete`, \
         `CoordinatesUpdate`, `VirtualIpsAssign`, `EventFire`, `Acl`, `Retire`, `RestoreChunk`, `RestoreCommit`, \
         `Once`, `Mark`, `Verify`, `Level`, `DefaultPolicySet`, `JwtKeysSet`, `Federation`, `TrialStart`, `TrialEnd`, \
-        `ConnectionsCut`";
+        `ConnectionsCut`, `QueryReseal`";
 
     #[test]
     fn every_command_is_known_to_all_servers_or_belongs_to_a_feature() {

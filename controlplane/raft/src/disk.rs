@@ -75,6 +75,14 @@ pub trait Records: Send + Sync + 'static {
     /// The disk failed, and its contents are unknown.
     fn flush(&self) -> io::Result<()>;
 
+    /// Rewrites the files of the log, so that none contains an entry that was removed.
+    ///
+    /// # Errors
+    /// The disk failed.
+    fn compact(&self) -> io::Result<()> {
+        Ok(())
+    }
+
     /// The duration of the next sync on a simulated disk.
     fn latency(&self) -> Duration {
         Duration::ZERO

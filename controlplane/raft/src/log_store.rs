@@ -96,6 +96,12 @@ impl LogStore {
         (cache.last(), cache.purged())
     }
 
+    /// Rewrites the files of the log without the purged entries.
+    pub(crate) async fn compact(&self) -> io::Result<()> {
+        let records = Arc::clone(&self.inner.records);
+        blocking(move || records.compact()).await
+    }
+
     /// The last log entry that is on the disk.
     pub(crate) fn last_durable(&self) -> Option<LogId> {
         self.inner.cache.lock().last_durable()

@@ -13,9 +13,10 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
 use openraft::metrics::WaitError;
 use tokio::sync::{Mutex, mpsc};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
+use weft_model::Command;
 use weft_state::{Proposal, ProposeError, Store};
 
 use crate::cluster_state::{self, ClusterState, LeaderContact};
@@ -42,6 +43,9 @@ use crate::transport::{Inbound, Transport, TransportError};
 use crate::types::Metrics;
 use crate::verify;
 use crate::wire;
+
+/// How often [`Raft::erase_through`] checks whether its current step has ended.
+const ERASE_CHECK: Duration = Duration::from_millis(50);
 
 /// How long a server that is the only voter may take to lead and to apply its own log.
 const RECOVERY_MAX: Duration = Duration::from_secs(300);
@@ -323,6 +327,40 @@ impl Raft {
                 Err(WaitError::Timeout(..)) => {}
                 Err(error @ WaitError::ShuttingDown) => return Err(failed(error)),
             }
+        }
+    }
+
+    /// Removes the log entries up to `index`, which this server has applied, from its disk, and the raft snapshots of
+    /// earlier states. Followers that still lack these entries get a raft snapshot.
+    ///
+    /// # Errors
+    /// There is no leader, the disk fails, or Raft is stopping.
+    pub async fn erase_through(&self, index: u64) -> Result<(), StartError> {
+        let older = self.snapshot_from(index).await?;
+        // Two raft snapshots are kept. An entry without effect gives the second one an index of its own.
+        let (next, _) = self.core.store.propose(Command::Level(0)).await.map_err(failed)?;
+        self.snapshot_from(next).await?;
+        // The log stays complete after the older raft snapshot, which replaces a damaged newer one.
+        self.core.raft.trigger().purge_log(older).await.map_err(failed)?;
+        loop {
+            let log = self.core.storage().ok_or_else(|| failed("Raft is stopping"))?.log;
+            if log.ends().1.is_some_and(|purged| purged.index >= older) {
+                return log.compact().await.map_err(failed);
+            }
+            drop(log);
+            sleep(ERASE_CHECK).await;
+        }
+    }
+
+    /// Writes a raft snapshot that covers the log entry at `index`, and returns the last index that it covers.
+    async fn snapshot_from(&self, index: u64) -> Result<u64, StartError> {
+        loop {
+            self.trigger_snapshot().await?;
+            let written = written_index(&self.core.raft.metrics().borrow_watched());
+            if written >= index {
+                return Ok(written);
+            }
+            sleep(ERASE_CHECK).await;
         }
     }
 

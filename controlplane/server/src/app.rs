@@ -248,7 +248,7 @@ impl Agent {
             if config.acl.enabled {
                 duties::acl_tokens::create_initial_tokens(&store, config.acl.initial_management.as_ref()).await?;
             }
-            bootstrap_entries::write(&store, &config.entries, config.default_policy).await?;
+            bootstrap_entries::write(&store, &config.entries, config.default_policy, &seal_keys).await?;
             tasks.push(spawn(self_registration.keep()));
         } else {
             tasks.push(spawn(self_registration.run()));
@@ -270,7 +270,13 @@ impl Agent {
         }
         if !config.entries.is_empty() {
             let (entries, default) = (config.entries.clone(), config.default_policy);
-            tasks.push(spawn(bootstrap_entries::run(Arc::clone(&store), Arc::clone(&raft), entries, default)));
+            tasks.push(spawn(bootstrap_entries::run(
+                Arc::clone(&store),
+                Arc::clone(&raft),
+                entries,
+                default,
+                seal_keys.clone(),
+            )));
         }
         tasks.push(spawn(timers.run()));
         let coordinates =
@@ -281,6 +287,9 @@ impl Agent {
         tasks.push(spawn(runner.run()));
         if !config.dev {
             tasks.push(spawn(authority::log_key_encryption(Arc::clone(&store), Arc::clone(&raft), seal_keys.clone())));
+        }
+        if let Some(data_dir) = config.data_dir.clone().filter(|_| !seal_keys.is_empty()) {
+            tasks.push(spawn(crate::clear_text::erase(Arc::clone(&store), Arc::clone(&raft), data_dir)));
         }
         let default_policy = config.default_policy;
         tasks.push(spawn(duties::default_policy::log_difference(Arc::clone(&store), default_policy)));
@@ -614,7 +623,8 @@ pub(crate) async fn push_metrics(host: Host) {
 /// The cache of values that the REST API and xDS derive from the state, such as discovery chains.
 pub(crate) fn mesh(config: &Config, node: &Node) -> Arc<Mesh> {
     let (datacenter, default_policy) = (node.datacenter.clone(), config.default_policy);
-    Arc::new(Mesh::new(Scope { datacenter, default_policy }))
+    let unsealer = Arc::new(weft_api::sealing::CertificateKeys(config.ca_seal_keys.clone()));
+    Arc::new(Mesh::new(Scope { datacenter, default_policy, unsealer: Some(unsealer) }))
 }
 
 pub(crate) fn describe(config: &Config, node: &Node, addresses: &Addresses) -> AgentInfo {
@@ -624,6 +634,7 @@ pub(crate) fn describe(config: &Config, node: &Node, addresses: &Addresses) -> A
         primary_datacenter: config.federation.primary.clone().unwrap_or_else(|| node.datacenter.clone()),
         translates_addresses: config.federation.translates_addresses,
         reveals_certificate_keys: config.http.reveals_certificate_keys,
+        sealing_keys: config.ca_seal_keys.clone(),
         version: CONSUL_VERSION.to_owned(),
         weft_version: VERSION.to_owned(),
         revision: REVISION.to_owned(),

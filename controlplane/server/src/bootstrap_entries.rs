@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use anyhow::bail;
 use tokio::time::sleep;
-use weft_api::{ProvenWrite, Provers};
+use weft_api::{ProvenWrite, Provers, sealing};
+use weft_ca::seal::Keyring;
 use weft_model::config_entry::ConfigEntry;
 use weft_model::intention::DefaultPolicy;
 use weft_model::{Author, Command};
@@ -20,12 +21,18 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 /// Writes the missing config entries each time this server becomes the leader.
-pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>, entries: Vec<ConfigEntry>, default: DefaultPolicy) {
+pub(crate) async fn run(
+    store: Arc<Store>,
+    raft: Arc<Raft>,
+    entries: Vec<ConfigEntry>,
+    default: DefaultPolicy,
+    keys: Keyring,
+) {
     let mut done_in = None;
     loop {
         let status = raft.status();
         if status.role == Role::Leader && done_in != Some(status.term) {
-            match write(&store, &entries, default).await {
+            match write(&store, &entries, default, &keys).await {
                 Ok(()) => done_in = Some(status.term),
                 Err(error) => {
                     tracing::warn!("config_entries.bootstrap: {error:#}");
@@ -39,7 +46,12 @@ pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>, entries: Vec<ConfigE
 
 /// Writes the config entries that do not exist yet. An entry may depend on a later one in the list, so refused entries
 /// are retried as long as other entries succeed.
-pub(crate) async fn write(store: &Store, entries: &[ConfigEntry], default: DefaultPolicy) -> anyhow::Result<()> {
+pub(crate) async fn write(
+    store: &Store,
+    entries: &[ConfigEntry],
+    default: DefaultPolicy,
+    keys: &Keyring,
+) -> anyhow::Result<()> {
     if store.current().is_secondary() {
         return Ok(());
     }
@@ -53,6 +65,7 @@ pub(crate) async fn write(store: &Store, entries: &[ConfigEntry], default: Defau
                 continue;
             }
             let command = Command::ConfigUpsert { entry: Box::new(entry.clone()), cas: Some(0) };
+            let command = sealing::seal(keys, &state, command)?;
             let author = Some(Author { accessor: String::new(), name: "config_entries.bootstrap".to_owned() });
             let write = ProvenWrite { command, author, note: String::new(), overrides: Vec::new(), allows: &|_| true };
             match Provers::default().propose(store, default, write).await {

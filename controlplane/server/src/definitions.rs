@@ -77,7 +77,7 @@ pub(crate) async fn register(
 fn log_notices(store: &Store, node: &Node, written: &[Written]) {
     // The default intention policy does not matter here: notices about intentions are not about this service's
     // settings.
-    let scope = Scope { datacenter: node.datacenter.clone(), default_policy: DefaultPolicy::Allow };
+    let scope = Scope { datacenter: node.datacenter.clone(), default_policy: DefaultPolicy::Allow, unsealer: None };
     let mesh = Mesh::new(scope);
     let state = store.current();
     let view = StateView::new(&state);

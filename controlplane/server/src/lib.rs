@@ -18,6 +18,7 @@ mod banner;
 mod bootstrap_entries;
 pub mod certificates;
 pub mod checks;
+mod clear_text;
 mod client_agent;
 mod cluster;
 pub mod config;

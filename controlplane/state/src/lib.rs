@@ -46,7 +46,6 @@ pub use state::State;
 pub use store::{Committed, Proposal, ProposeError, Store};
 pub use summary::{Table, rows, summary};
 pub use view::{
-    CatalogPermissions, FailoverResult, IngressRoute, Instance, NEAR_IP, OwnData, Reads, StateView,
-    destination_permission,
+    CatalogPermissions, FailoverResult, IngressRoute, Instance, NEAR_IP, NEW_MESH_GATEWAY, OwnData, Reads, StateView,
 };
 pub use waiters::{Changes, Subscription};

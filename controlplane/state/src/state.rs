@@ -87,6 +87,10 @@ pub struct State {
     /// The log index of the last cut of each service's connections. An empty table is not encoded, for the same reason.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub(crate) cuts: OrdMap<ServiceName, u64>,
+    /// The names of mesh gateways that were removed with the node of their agent, which registers them again when it
+    /// returns. An empty table is not encoded, for the same reason.
+    #[serde(skip_serializing_if = "OrdSet::is_empty")]
+    pub(crate) departed_gateways: OrdSet<ServiceName>,
     #[serde(skip)]
     pub(crate) derived: Derived,
     #[serde(skip)]

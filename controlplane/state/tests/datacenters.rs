@@ -11,8 +11,9 @@ use support::sessions::World;
 use support::{pick, register};
 use uuid::Uuid;
 use weft_model::acl::{AclOp, Policy, Role, SecretHash, Token, TokenForm};
-use weft_model::config_entry::ServiceDefaults;
+use weft_model::config_entry::{InlineCertificate, ServiceDefaults};
 use weft_model::datacenter::{Federation, FederationOp, JoinGrant, OTHERS_MAX, OtherDatacenter, WanServer};
+use weft_model::feature::SEALED_ENTRIES;
 use weft_model::replication::{Change, Feed, Listing, Origin, Replication, Row};
 use weft_model::{ApplyError, Command, Datacenter, Timestamp, Topic};
 use weft_state::{State, reconcile};
@@ -232,5 +233,40 @@ proptest! {
         }
         // The indexes by name and by secret are those that the tables give.
         prop_assert_eq!(&State::decode(&secondary.state.encode()).unwrap(), &secondary.state);
+    }
+}
+
+fn write_certificate(world: &mut World, key: &str) {
+    let entry = InlineCertificate { name: "shop".into(), private_key: key.into(), ..InlineCertificate::default() };
+    world.run(Command::ConfigUpsert { entry: Box::new(entry.into()), cas: None }).unwrap();
+}
+
+#[test]
+fn rows_that_are_set_aside_keep_no_private_key() {
+    for level in [SEALED_ENTRIES - 1, SEALED_ENTRIES] {
+        let mut world = World { state: State::default() };
+        world.run(Command::Level(level)).unwrap();
+        write_certificate(&mut world, "private\nk3y");
+        let federation = Federation { own: "dc2".into(), primary: "dc1".into(), ..Federation::default() };
+        world.run(FederationOp::Set { federation, expected: None }.into()).unwrap();
+        let changes = reconcile(world.state.copies(&primary_feed()), []);
+        world.run(replicate(&world, primary_feed(), changes)).unwrap();
+        let has_key = |world: &World| world.state.encode().windows(3).any(|bytes| bytes == b"k3y");
+        assert_eq!(has_key(&world), level < SEALED_ENTRIES, "older servers keep the key");
+        world.run(Command::Level(SEALED_ENTRIES)).unwrap();
+        assert!(!has_key(&world) && world.view().set_aside().len() == 1);
+    }
+}
+
+#[test]
+fn a_feed_of_instances_writes_no_row_of_a_primary() {
+    let mut source = World { state: State::default() };
+    write_certificate(&mut source, "k3y");
+    let mut world = World { state: State::default() };
+    world.run(add("dc2", "a", "10.0.0.1:8300")).unwrap();
+    let row = all_rows(&source.state).remove(0);
+    for change in [Change::Remove(row.key()), Change::Set(row)] {
+        let command = replicate(&world, Feed::Instances(Origin::Datacenter("dc2".into())), vec![change]);
+        assert!(matches!(world.run(command), Err(ApplyError::Refused(why)) if why.contains("does not belong")));
     }
 }

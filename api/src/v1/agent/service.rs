@@ -71,7 +71,7 @@ pub(crate) async fn register_service(call: Call) -> Outcome {
     let refuse = |faults: Faults| ApiError::bad_request(faults.to_string());
     let mut registration =
         definition.into_registration(&agent.node, agent.sidecar_ports, replace_checks).map_err(refuse)?;
-    authorize::write(&call, &Command::Register(Box::new(registration.clone())))?;
+    authorize::own_service(&call, &registration).await?;
     StateView::new(&call.host.store.current()).settle_ports(&mut registration);
     call.host.checks.registering(&registration, &token);
     call.propose(Command::Register(Box::new(registration))).await?;

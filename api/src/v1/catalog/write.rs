@@ -146,7 +146,6 @@ pub(crate) async fn register(call: Call) -> Outcome {
     let registration = request.into_registration(&call)?;
     let command = Command::Register(Box::new(registration.clone()));
     authorize::write(&call, &command)?;
-    authorize::rename(&call, &registration.node)?;
     refuse_reserved(&call, &registration)?;
     let outcome = call.propose(command).await;
     outcome.map_err(|refusal| match refusal.text.starts_with("Missing service registration") {

@@ -1,48 +1,61 @@
 //! Permissions for prepared queries. They depend on the query's name, which for a template is a prefix. A query without
 //! a name needs no permission: only its ID gives access.
 
+use std::sync::Arc;
+
 use uuid::Uuid;
 use weft_model::acl::{AccessLevel, GlobalResource, NamedResource, Permission};
 use weft_model::catalog::Indexed;
-use weft_model::prepared_query::PreparedQuery;
+use weft_model::prepared_query::{PreparedQuery, REDACTED_TOKEN};
 use weft_state::StateView;
 
 use crate::access;
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::sealing;
+
+/// The permission to read all prepared queries, with their tokens.
+const MANAGEMENT: Permission = Permission::Global(GlobalResource::Acl, AccessLevel::Write);
 
 fn need(query: &PreparedQuery, wanted: AccessLevel) -> Option<Permission> {
     let is_named = !query.name.is_empty() || query.is_template();
     is_named.then(|| access::of(NamedResource::Query, &query.name, wanted))
 }
 
-/// Removes the prepared queries that the token may not read.
+/// Removes the prepared queries that the token may not read, and the tokens of the others unless it may read those.
 pub(super) fn filter(
     call: &Call,
     view: &StateView<'_>,
     queries: &mut Vec<Indexed<PreparedQuery>>,
 ) -> Result<(), ApiError> {
     let acl_filter = call.acl_filter(view.state())?;
-    if acl_filter.allows(&Permission::Global(GlobalResource::Acl, AccessLevel::Write)) {
-        return Ok(());
-    }
-    queries.retain(|query| need(&query.value, AccessLevel::Read).is_some_and(|need| acl_filter.shows(&need)));
+    let manages = acl_filter.allows(&MANAGEMENT);
+    queries
+        .retain(|query| manages || need(&query.value, AccessLevel::Read).is_some_and(|need| acl_filter.shows(&need)));
+    queries.iter_mut().for_each(|query| show_token(call, query, manages));
     Ok(())
 }
 
-/// Checks the permission to read a prepared query. Management tokens may read all.
+/// Checks the permission to read a prepared query, and returns the query as the token may see it.
 pub(super) fn read(
     call: &Call,
     view: &StateView<'_>,
-    query: Indexed<PreparedQuery>,
+    mut query: Indexed<PreparedQuery>,
 ) -> Result<Indexed<PreparedQuery>, ApiError> {
-    if call.acl_filter(view.state())?.allows(&Permission::Global(GlobalResource::Acl, AccessLevel::Write)) {
-        return Ok(query);
-    }
-    if let Some(need) = need(&query.value, AccessLevel::Read) {
+    let manages = call.acl_filter(view.state())?.allows(&MANAGEMENT);
+    if let Some(need) = need(&query.value, AccessLevel::Read).filter(|_| !manages) {
         call.require(view.state(), &need)?;
     }
+    show_token(call, &mut query, manages);
     Ok(query)
+}
+
+/// Replaces the stored token of a query by the token in clear text for a management token, else by a placeholder.
+fn show_token(call: &Call, query: &mut Indexed<PreparedQuery>, manages: bool) {
+    if !query.value.token.is_empty() {
+        let open = manages.then(|| sealing::open_token(&call.host.agent.sealing_keys, &query.value).ok()).flatten();
+        Arc::make_mut(&mut query.value).token = open.unwrap_or_else(|| REDACTED_TOKEN.into());
+    }
 }
 
 /// Checks the permission to write a prepared query.

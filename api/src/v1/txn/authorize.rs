@@ -3,7 +3,7 @@
 use weft_model::acl::{AccessLevel, GlobalResource, NamedResource, Permission};
 use weft_model::txn::{CatalogVerb, TxnOutcome};
 use weft_model::{KvOp, KvVerb, NodeName, TxnError, TxnOp, TxnResult};
-use weft_state::{State, StateView};
+use weft_state::{CatalogPermissions, State, StateView};
 
 use crate::access;
 use crate::call::Call;
@@ -17,9 +17,9 @@ pub(super) fn denied(call: &Call, state: &State, ops: &[TxnOp]) -> Result<Vec<Tx
     let view = StateView::new(state);
     let mut denied = Vec::new();
     for (op, found) in ops.iter().enumerate() {
-        if let Some(need) = needs(call, &view, found).into_iter().find(|need| !acl_filter.allows(need)) {
+        if let Some(need) = needs(call, &view, found).missing(|need| acl_filter.allows(need)) {
             let bearer = call.bearer(state)?;
-            denied.push(TxnError { op, what: call.denied(&bearer, &need).text });
+            denied.push(TxnError { op, what: call.denied(&bearer, need).text });
         }
     }
     Ok(denied)
@@ -40,42 +40,15 @@ pub(super) fn reserved(state: &State, ops: &[TxnOp]) -> Vec<TxnError> {
     ops.iter().enumerate().filter_map(|(op, found)| Some(TxnError { op, what: taken(found)? })).collect()
 }
 
-fn needs(call: &Call, view: &StateView<'_>, op: &TxnOp) -> Vec<Permission> {
+fn needs(call: &Call, view: &StateView<'_>, op: &TxnOp) -> CatalogPermissions {
     match op {
-        TxnOp::Kv(op) => kv_need(call, op).into_iter().collect(),
-        TxnOp::Config(op) => match op.entry() {
-            Some((kind, name)) => kind.permission(name, AccessLevel::Write).into_iter().collect(),
-            None => vec![Permission::Global(GlobalResource::Operator, AccessLevel::Write)],
-        },
-        TxnOp::Node { verb: CatalogVerb::Get, .. }
-        | TxnOp::Service { verb: CatalogVerb::Get, .. }
-        | TxnOp::Check { verb: CatalogVerb::Get, .. }
-        | TxnOp::Invalid(_) => Vec::new(),
-        TxnOp::Node { node, .. } => {
-            let own = access::node(node.name.as_str(), AccessLevel::Write);
-            [Some(own), view.rename_permission(node)].into_iter().flatten().collect()
-        }
-        TxnOp::Service { verb, node, service } => {
-            let former = view.instance_permission(node, &service.id);
-            let own = access::service(service.name.as_str(), AccessLevel::Write);
-            match verb {
-                CatalogVerb::Set | CatalogVerb::Cas { .. } => {
-                    [Some(own), former, weft_state::destination_permission(service)].into_iter().flatten().collect()
-                }
-                CatalogVerb::Get | CatalogVerb::Delete | CatalogVerb::DeleteCas { .. } => {
-                    vec![former.unwrap_or(own)]
-                }
-            }
-        }
-        TxnOp::Check { verb, check } => {
-            let former = view.stored_check_permission(&check.node, &check.id);
-            let own = || view.check_permission(&check.node, &check.service_id);
-            match verb {
-                CatalogVerb::Set | CatalogVerb::Cas { .. } => [Some(own()), former].into_iter().flatten().collect(),
-                CatalogVerb::Get | CatalogVerb::Delete | CatalogVerb::DeleteCas { .. } => {
-                    vec![former.unwrap_or_else(own)]
-                }
-            }
+        TxnOp::Kv(op) => CatalogPermissions::all(kv_need(call, op)),
+        TxnOp::Config(op) => CatalogPermissions::all(match op.entry() {
+            Some((kind, name)) => kind.permission(name, AccessLevel::Write),
+            None => Some(Permission::Global(GlobalResource::Operator, AccessLevel::Write)),
+        }),
+        TxnOp::Node { .. } | TxnOp::Service { .. } | TxnOp::Check { .. } | TxnOp::Invalid(_) => {
+            view.operation_permissions(op)
         }
     }
 }

@@ -30,11 +30,11 @@ fn line(byte: u8) -> String {
     STANDARD.encode([byte; 32])
 }
 
-fn ring(byte: u8) -> Keyring {
+pub(crate) fn ring(byte: u8) -> Keyring {
     Keyring::read(&line(byte)).unwrap()
 }
 
-fn key_file(cluster: &Cluster, bytes: &[u8]) -> PathBuf {
+pub(crate) fn key_file(cluster: &Cluster, bytes: &[u8]) -> PathBuf {
     let path = cluster.path().join("seal.key");
     let lines: Vec<_> = bytes.iter().map(|byte| line(*byte)).collect();
     fs::write(&path, lines.join("\n")).unwrap();
@@ -51,13 +51,13 @@ fn setup(cluster: &Cluster) -> Setup {
     setup
 }
 
-fn sealed_by(mut setup: Setup, file: &Path) -> Setup {
+pub(crate) fn sealed_by(mut setup: Setup, file: &Path) -> Setup {
     setup.more.extend(["--ca-seal-key-file".to_owned(), file.to_str().unwrap().to_owned()]);
     setup
 }
 
 /// Every file below a directory.
-fn files(dir: &Path) -> Vec<PathBuf> {
+pub(crate) fn files(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
@@ -96,7 +96,8 @@ fn files_with_key(server: &Server, key: &PrivateKeyPem) -> Vec<PathBuf> {
     let mut found = files(&server.setup.data_dir);
     assert!(found.len() > 5, "{found:?}");
     found.retain(|file| {
-        let bytes = fs::read(file).unwrap();
+        // A running server may have deleted the file.
+        let bytes = fs::read(file).unwrap_or_default();
         forms.iter().any(|form| find(&bytes, form).is_some())
     });
     found

@@ -77,7 +77,7 @@ impl Planned {
 
     /// The routes of a service.
     pub(crate) fn routes(&self, service: &str) -> Vec<Route> {
-        let mesh = Mesh::new(Scope { datacenter: "dc1".into(), default_policy: DefaultPolicy::Deny });
+        let mesh = Mesh::new(Scope { datacenter: "dc1".into(), default_policy: DefaultPolicy::Deny, unsealer: None });
         mesh.chain(&StateView::new(&self.state), &service.into()).value.requests.as_ref().unwrap().routes.clone()
     }
 

@@ -109,7 +109,7 @@ impl<'a> Router<'a> {
     }
 
     pub(crate) fn in_datacenter(view: &'a StateView<'a>, datacenter: Datacenter) -> Self {
-        let mesh = Mesh::new(Scope { datacenter, default_policy: DefaultPolicy::Deny });
+        let mesh = Mesh::new(Scope { datacenter, default_policy: DefaultPolicy::Deny, unsealer: None });
         Self { view, mesh, gateways: RefCell::default() }
     }
 

@@ -22,7 +22,7 @@ pub struct BoundListener<'a> {
     pub routes: Vec<Arc<ConfigEntry>>,
     /// The names of the TCP routes that are not bound, because an older one has the listener's port.
     pub displaced: Vec<String>,
-    /// The listener's certificates that exist.
+    /// The listener's certificates that exist, and whose keys this server can open.
     pub certificates: Vec<&'a ResourceReference>,
 }
 
@@ -45,7 +45,12 @@ pub fn bind<'a>(mesh: &Mesh, view: &StateView<'_>, gateway: &'a ApiGateway) -> V
             let others = own.extract_if(.., |route| Some(route.name()) != owner);
             displaced.extend(others.map(|route| route.name().to_owned()));
         }
-        let certificates = listener.tls.certificates.iter().filter(|reference| exists(view, reference)).collect();
+        let certificates = listener
+            .tls
+            .certificates
+            .iter()
+            .filter(|reference| check_certificate(mesh, view, reference).is_ok())
+            .collect();
         BoundListener { listener, routes: own, displaced, certificates }
     };
     gateway.listeners.iter().map(bound).collect()
@@ -140,10 +145,14 @@ pub(crate) fn check_protocol(view: &StateView<'_>, service: &ServiceName, is_htt
     ))
 }
 
-/// Whether the certificate that a listener names exists.
-pub(super) fn exists(view: &StateView<'_>, certificate: &ResourceReference) -> bool {
-    let entry = || view.config_entry(Kind::parse(&certificate.kind)?, &certificate.name);
-    certificate.kind == BUILTIN_CA || entry().is_some()
+/// Checks that the certificate that a listener names exists, and that this server can open its key.
+pub(super) fn check_certificate(mesh: &Mesh, view: &StateView<'_>, named: &ResourceReference) -> Result<(), String> {
+    if named.kind == BUILTIN_CA {
+        return Ok(());
+    }
+    let entry = Kind::parse(&named.kind).and_then(|kind| view.config_entry(kind, &named.name));
+    let entry = entry.ok_or_else(|| format!("the {} {} does not exist", named.kind, named.name))?;
+    entry.value.document().map_or(Ok(()), |inline| mesh.private_key(inline).map(drop))
 }
 
 pub(super) fn parents(route: &ConfigEntry) -> &[ResourceReference] {

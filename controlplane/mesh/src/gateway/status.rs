@@ -82,9 +82,8 @@ pub(crate) fn notices(mesh: &Mesh, view: &StateView<'_>, entry: &ConfigEntry) ->
 fn of_gateway(mesh: &Mesh, view: &StateView<'_>, gateway: &ApiGateway) -> Vec<Condition> {
     let mut references: Vec<Condition> = Vec::new();
     for certificate in gateway.listeners.iter().flat_map(|listener| &listener.tls.certificates) {
-        let missing = (!binding::exists(view, certificate)).then(|| {
-            ("InvalidCertificateRef", format!("the {} {} does not exist", certificate.kind, certificate.name))
-        });
+        let missing =
+            binding::check_certificate(mesh, view, certificate).err().map(|why| ("InvalidCertificateRef", why));
         let condition = Condition::unless("ResolvedRefs", "the certificate exists", missing).about(certificate);
         if !references.contains(&condition) {
             references.push(condition);

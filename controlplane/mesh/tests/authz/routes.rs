@@ -268,7 +268,7 @@ fn explained(state: &State, from: &str, port: Option<&str>, headers: &[&str]) ->
 }
 
 fn mesh() -> Mesh {
-    Mesh::new(Scope { datacenter: "dc1".into(), default_policy: Deny })
+    Mesh::new(Scope { datacenter: "dc1".into(), default_policy: Deny, unsealer: None })
 }
 
 /// `web` calls `api` and may do so. `v2` runs, and allows nobody.

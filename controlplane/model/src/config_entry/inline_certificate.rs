@@ -15,9 +15,26 @@ pub struct InlineCertificate {
     pub name: String,
     /// The certificate chain in PEM, starting with the leaf.
     pub certificate: String,
+    /// The key in PEM, or its [sealed form](Self::sealed_key).
     pub private_key: Secret,
     #[serde(skip_serializing_if = "Meta::is_empty")]
     pub meta: Meta,
+}
+
+impl InlineCertificate {
+    /// The ciphertext of a sealed private key, and the digest of the key in clear text. `None` if the key is not sealed.
+    #[must_use]
+    pub fn sealed_key(&self) -> Option<(&str, &str)> {
+        let key = self.private_key.reveal();
+        // A key in PEM has several lines, whatever text precedes its block.
+        key.split_once(' ').filter(|_| key.starts_with("weft-sealed:") && !key.contains('\n'))
+    }
+
+    /// The entry with a sealed private key. The digest lets the history compare keys without opening them.
+    #[must_use]
+    pub fn with_sealed_key(&self, ciphertext: &str, digest: &str) -> Self {
+        Self { private_key: format!("{ciphertext} {digest}").as_str().into(), ..self.clone() }
+    }
 }
 
 impl Entry for InlineCertificate {

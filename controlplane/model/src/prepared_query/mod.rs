@@ -29,7 +29,7 @@ pub struct PreparedQuery {
     pub name: String,
     /// The prepared query is removed when this session ends.
     pub session: Option<SessionId>,
-    /// The ACL token with which the prepared query runs, instead of the caller's.
+    /// An ACL token, sealed if the servers have a sealing key. Queries run with the token of their caller.
     pub token: Secret,
     pub template: Template,
     pub service: ServiceQuery,

@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode,
-    DEFAULT_COLUMN_FAMILY_NAME, ErrorKind, IteratorMode, LogLevel, Options, ReadOptions, WriteBatch, WriteOptions,
+    BlockBasedOptions, BottommostLevelCompaction, Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB,
+    DBCompressionType, DBRecoveryMode, DEFAULT_COLUMN_FAMILY_NAME, ErrorKind, IteratorMode, LogLevel, Options,
+    ReadOptions, WriteBatch, WriteOptions,
 };
 use weft_model::mutant::{Mutant, active};
 
@@ -138,6 +139,18 @@ impl Records for Db {
 
     fn flush(&self) -> io::Result<()> {
         self.rocks.flush_wal(false).map_err(io_error)
+    }
+
+    fn compact(&self) -> io::Result<()> {
+        self.sync()?;
+        // RocksDB deletes a write-ahead log when the tables of all families have its writes.
+        for family in [self.logs(), self.meta()] {
+            self.rocks.flush_cf(family).map_err(io_error)?;
+        }
+        let mut options = CompactOptions::default();
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
+        self.rocks.compact_range_cf_opt(self.logs(), None::<&[u8]>, None::<&[u8]>, &options);
+        Ok(())
     }
 }
 

@@ -13,7 +13,7 @@ use weft_model::catalog::Node;
 use weft_model::command::Target;
 use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_model::secret::Secret;
-use weft_model::{ApplyError, Command, NodeName, Topic};
+use weft_model::{ApplyError, Command, NodeName, ServiceName, Topic};
 use weft_raft::Raft;
 use weft_state::{ProposeError, State, StateView, Store};
 
@@ -70,7 +70,7 @@ impl AgentHandler {
             self.raft.read_index().await.map_err(|error| unavailable(error.to_string()))?;
         }
         self.blocking_read(&ask.node, ask.index, |state| {
-            self.require(token, state, &node_write(&ask.node))?;
+            self.require(token, state, &StateView::new(state).node_permission(&ask.node))?;
             let rows = rows(state, &ask.node);
             Ok((rows.index, rows))
         })
@@ -132,7 +132,7 @@ impl AgentHandler {
             join_all(apply.commands.into_iter().map(|command| self.write(&apply.node, command, token, &state)));
         let outcomes = outcomes.await;
         let state = self.store.current();
-        let may_see = self.require(token, &state, &node_write(&apply.node)).is_ok();
+        let may_see = self.require(token, &state, &StateView::new(&state).node_permission(&apply.node)).is_ok();
         Ok(Written { outcomes, rows: may_see.then(|| rows(&state, &apply.node)) })
     }
 
@@ -156,6 +156,10 @@ impl AgentHandler {
 
     fn authorize(&self, node: &NodeName, command: &Command, token: &Secret, state: &State) -> Result<(), String> {
         check_command(node, command)?;
+        self.permit(command, token, state)
+    }
+
+    fn permit(&self, command: &Command, token: &Secret, state: &State) -> Result<(), String> {
         if !self.acl.enabled() {
             return Ok(());
         }
@@ -168,12 +172,18 @@ impl AgentHandler {
 
     /// Deregisters the node of an agent that leaves, with its services and checks.
     pub(super) async fn leave(&self, beat: &Heartbeat, token: &Secret) -> Result<(), AgentError> {
-        self.require(token, &self.store.current(), &node_write(&beat.node))?;
+        self.raft.read_index().await.map_err(|error| unavailable(error.to_string()))?;
         let command = Command::Deregister { node: beat.node.clone(), target: Target::Node };
+        self.permit(&command, token, &self.store.current()).map_err(|why| AgentError(StatusCode::FORBIDDEN, why))?;
         self.store.propose(command).await.map_err(|error| unavailable(error.to_string()))?;
         self.last_seen.remove(&beat.node);
         tracing::info!(node = %beat.node, "client agent has left");
         Ok(())
+    }
+
+    pub(super) async fn is_mesh_gateway(&self, name: &ServiceName) -> Result<bool, AgentError> {
+        self.raft.read_index().await.map_err(|error| unavailable(error.to_string()))?;
+        Ok(StateView::new(&self.store.current()).is_mesh_gateway(name))
     }
 
     /// The identity and rules of a token, if it exists.
@@ -267,10 +277,6 @@ fn check_command(own: &NodeName, command: &Command) -> Result<(), String> {
 
 fn node_read(node: &NodeName) -> Permission {
     Permission::Named(NamedResource::Node, node.as_str().to_owned(), AccessLevel::Read)
-}
-
-fn node_write(node: &NodeName) -> Permission {
-    Permission::Named(NamedResource::Node, node.as_str().to_owned(), AccessLevel::Write)
 }
 
 fn rows(state: &State, node: &NodeName) -> Rows {

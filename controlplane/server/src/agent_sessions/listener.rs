@@ -34,7 +34,7 @@ use weft_xds::ads::Ads;
 use super::handler::{AgentError, AgentHandler};
 use super::message::{
     ALIAS_HEALTH, APPLY, COORDINATES, DNS, DNS_CLIENT, DNS_SETTINGS, DNS_TRANSPORT, HEADERS_MAX, HEARTBEAT, HELLO,
-    LEAVE, NODE, NODE_ENTRIES, RESOLVE_TOKEN, TOKEN,
+    LEAVE, MESH_GATEWAY, NODE, NODE_ENTRIES, RESOLVE_TOKEN, TOKEN,
 };
 use crate::datacenters::{Datacenters, Inside};
 use crate::grpc;
@@ -269,6 +269,7 @@ impl Services {
             LEAVE => json(&self.handler.leave(&read(&body)?, &token).await?),
             COORDINATES => json(&self.handler.coordinates(&read(&body)?, &token)?),
             ALIAS_HEALTH => json(&self.handler.alias_health(&read(&body)?, &token).await?),
+            MESH_GATEWAY => json(&self.handler.is_mesh_gateway(&read(&body)?).await?),
             RESOLVE_TOKEN => json(&self.handler.resolve_token(&token)),
             DNS => self.answer_dns(&body, &head.headers, token).await,
             other => Err(AgentError(

@@ -43,6 +43,8 @@ pub(crate) const RESOLVE_TOKEN: &str = "/weft/client/who";
 pub(crate) const LEAVE: &str = "/weft/client/leave";
 /// Takes a [`Heartbeat`] and returns network coordinates: [`Coordinates`](crate::coordinates::Coordinates).
 pub(crate) const COORDINATES: &str = "/weft/client/places";
+/// Takes the name of a service, and returns whether a mesh gateway has it.
+pub(crate) const MESH_GATEWAY: &str = "/weft/client/mesh-gateway";
 pub(crate) const ALIAS_HEALTH: &str = "/weft/client/aliased";
 
 /// The first message of a client agent on each connection to a server.

@@ -16,17 +16,21 @@ use weft_api::host::{
     Member, NoLeader, PeerRef, ProxyLedger, RaftConfiguration, ReadFrom,
 };
 use weft_model::ca::CaConfig;
+use weft_model::secret::Secret;
 use weft_model::{NodeName, ServiceName};
 
 use crate::acl::Acl;
-use crate::agent_sessions::message::{APPLY, Apply, Heartbeat, LEAVE, Written};
+use crate::agent_sessions::message::{APPLY, Apply, Heartbeat, LEAVE, MESH_GATEWAY, Written};
 use crate::cluster::{ANNOUNCE_MAX, join_error, stats};
 use crate::node;
 use crate::self_registration::Departure;
-use crate::servers::{ConnectionState, Servers};
+use crate::servers::{ConnectionState, RequestError, Servers};
 
 /// How long a client agent that leaves the cluster tries to deregister its node.
 const LEAVE_MAX: Duration = Duration::from_secs(5);
+
+/// The time limit for the servers' answer to a question.
+const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// The error of REST API requests that only servers support.
 const SERVER_ONLY: &str = "this is a client agent: only servers support this request";
@@ -128,6 +132,21 @@ impl Cluster for ClientCluster {
 
     fn renew_session(&self, _: Uuid) -> BoxFuture<'_, Result<bool, ClusterError>> {
         refused()
+    }
+
+    fn knows_mesh_gateway(&self, name: ServiceName) -> BoxFuture<'_, Result<bool, ClusterError>> {
+        async move {
+            match self.servers.ask(MESH_GATEWAY, &name, &Secret::default(), ANSWER_MAX).await {
+                // Servers that do not know the question accept a mesh gateway with any name.
+                Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => Ok(true),
+                answer => answer.map_err(|error| {
+                    ClusterError::Unavailable(format!(
+                        "the token lacks mesh:write, and it is not known whether the mesh gateway {name} exists: {error}"
+                    ))
+                }),
+            }
+        }
+        .boxed()
     }
 
     fn debug(&self) -> Value {

@@ -16,8 +16,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
+use weft_api::sealing;
 use weft_ca::seal::Keyring;
 use weft_model::acl::AclTable;
+use weft_model::config_entry::Kind;
 use weft_model::intention::DefaultPolicy;
 use weft_model::{ApplyError, Author, Command, Timestamp, Topic};
 use weft_raft::{Raft, Role};
@@ -42,7 +44,7 @@ struct PlanContext<'a> {
     level: u32,
     /// The default intention policy of this server's configuration.
     default_policy: DefaultPolicy,
-    /// The keys that encrypt the CA's private keys and the secrets of auth methods.
+    /// The keys that encrypt stored secrets.
     keys: &'a Keyring,
 }
 
@@ -51,6 +53,14 @@ const DUTIES: &[Duty] = &[
     Duty { name: "write the default intention policy", plan: default_policy::write },
     Duty { name: "seal the secrets of auth methods", plan: auth_method_secrets::seal },
     Duty { name: "seal the secrets of peerings", plan: peering_secrets::seal },
+    Duty {
+        name: "seal the keys of inline certificates",
+        plan: |state, context| Ok(sealing::reseal_certificates(context.keys, state)?),
+    },
+    Duty {
+        name: "seal the tokens of prepared queries",
+        plan: |state, context| Ok(sealing::reseal_query(context.keys, state)?),
+    },
     // Encrypting the CA's private keys comes before the other duties of the CA, which copy the private keys unchanged.
     Duty { name: "seal the CA's private keys", plan: ca::seal_keys },
     Duty { name: "replace an ageing root", plan: ca::replace_ageing },
@@ -66,9 +76,10 @@ pub(crate) async fn run(
     default_policy: DefaultPolicy,
     keys: Keyring,
 ) {
-    let mut subscription = store.subscribe(BTreeSet::from([Topic::Ca, Topic::Acl(AclTable::Methods)]));
+    let topics = [Topic::Ca, Topic::Acl(AclTable::Methods), Topic::ConfigKind(Kind::InlineCertificate), Topic::Queries];
+    let mut subscription = store.subscribe(BTreeSet::from(topics));
     loop {
-        // A new round of duties starts after a change of the CA or of an auth method as well as after the timeout.
+        // A new round of duties starts after a change of data with secrets as well as after the timeout.
         drop(timeout(ROUND_INTERVAL, subscription.changed()).await);
         let state = store.current();
         if raft.status().role == Role::Leader {

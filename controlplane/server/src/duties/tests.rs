@@ -3,8 +3,11 @@
 use serde_json::json;
 use weft_ca::CaKey;
 use weft_ca::rotation::{self, Activation, PlanInputs};
+use weft_mesh::Unsealer as _;
 use weft_model::ca::CaState;
-use weft_model::feature::LEVEL;
+use weft_model::config_entry::ConfigEntry;
+use weft_model::feature::{LEVEL, SEALED_ENTRIES};
+use weft_model::prepared_query::PreparedQuery;
 use weft_model::{Envelope, RequestId};
 use weft_state::StateView;
 
@@ -143,4 +146,79 @@ fn the_first_leaders_default_policy_is_written_once_all_servers_can_read_it() {
     assert_eq!(StateView::new(&state).default_policy(), Some(DefaultPolicy::Deny));
     let next_leader = PlanContext { default_policy: DefaultPolicy::Allow, ..context(&keys) };
     assert_eq!(default_policy::write(&state, next_leader).unwrap(), None);
+}
+
+fn keyring(bytes: &[u8]) -> Keyring {
+    use base64::Engine as _;
+    let lines = bytes.iter().map(|byte| base64::engine::general_purpose::STANDARD.encode([*byte; 32]));
+    Keyring::read(&lines.collect::<Vec<_>>().join("\n")).unwrap()
+}
+
+fn write_certificate(chain: &str, key: &str) -> Command {
+    let entry = json!({"Kind": "inline-certificate", "Name": "shop", "Certificate": chain, "PrivateKey": key});
+    Command::ConfigUpsert { entry: ConfigEntry::decode(entry).unwrap().into(), cas: None }
+}
+
+/// The private key of the certificate, as a server with these sealing keys opens it.
+fn opened(state: &State, keys: &[u8]) -> Result<String, String> {
+    let entry = StateView::new(state).config_entry(Kind::InlineCertificate, "shop").unwrap();
+    let key = sealing::CertificateKeys(keyring(keys)).private_key(entry.value.document().unwrap())?;
+    Ok(key.reveal().to_owned())
+}
+
+fn with_sealing_keys(mut state: State, bytes: &[u8]) -> State {
+    let keys = keyring(bytes);
+    for duty in DUTIES {
+        if let Some(command) = (duty.plan)(&state, context(&keys)).unwrap() {
+            assert!(weft_model::feature::missing(&command, state.level()).is_none());
+            state = after(&state, command);
+        }
+    }
+    state
+}
+
+fn contains_secret(state: &State) -> bool {
+    serde_json::to_string(&StateView::new(state).config_entries(Kind::InlineCertificate)).unwrap().contains("k3y")
+        || StateView::new(state).queries().iter().any(|query| query.value.token.reveal().contains("t0ken"))
+}
+
+#[test]
+fn stored_keys_and_tokens_are_sealed_without_a_revision_and_follow_the_first_sealing_key() {
+    // A key may begin like a sealed one.
+    const KEY: &str = "weft-sealed:v1: k3y\nk3y";
+    let query = PreparedQuery { name: "q".into(), token: "t0ken".into(), ..PreparedQuery::default() };
+    let mut state = after(&with_ca(now()), Command::Level(SEALED_ENTRIES - 1));
+    for command in [write_certificate("first", KEY), Command::QueryCreate(Box::new(query.clone()))] {
+        assert_eq!(sealing::seal(&keyring(&[1]), &state, command.clone()).unwrap(), command, "older servers read it");
+        state = after(&state, command);
+    }
+    let clear = after(&with_sealing_keys(state, &[1]), Command::Level(SEALED_ENTRIES));
+    assert!(contains_secret(&clear));
+
+    let sealed = with_sealing_keys(clear.clone(), &[1]);
+    assert!(!contains_secret(&sealed) && sealed.differences(&clear).is_empty());
+    assert_eq!(sealed.revisions().count(), clear.revisions().count());
+    assert_eq!(with_sealing_keys(sealed.clone(), &[1]).index(), sealed.index());
+    assert!(opened(&sealed, &[2]).unwrap_err().contains(keyring(&[1]).first_id().unwrap()));
+    assert_eq!(opened(&with_sealing_keys(sealed.clone(), &[2]), &[1]).unwrap(), KEY, "what cannot be opened stays");
+    assert_eq!(opened(&with_sealing_keys(sealed.clone(), &[2, 1]), &[2]).unwrap(), KEY);
+
+    let write = |state: &State, keys: &Keyring, command| sealing::seal(keys, state, command).map(|it| after(state, it));
+    for command in [write_certificate("first", KEY), Command::QueryUpdate(Box::new(query))] {
+        let again = write(&sealed, &keyring(&[1]), command).unwrap();
+        for topic in [Topic::ConfigKind(Kind::InlineCertificate), Topic::Queries] {
+            assert_eq!(again.touched_at(&topic), sealed.touched_at(&topic), "an unchanged secret changes nothing");
+        }
+    }
+    assert!(write(&sealed, &Keyring::default(), write_certificate("first", "other\nk3y")).is_err());
+    let rewritten = write(&sealed, &keyring(&[3]), write_certificate("first", KEY)).unwrap();
+    assert_eq!(opened(&rewritten, &[3]).unwrap(), KEY, "a write replaces the form of a lost sealing key");
+
+    let renewed = write(&sealed, &keyring(&[1]), write_certificate("second", KEY)).unwrap();
+    let changes = renewed.changes_of(renewed.index()).unwrap();
+    let rotated = with_sealing_keys(renewed, &[2, 1]);
+    let undo = Command::Txn(rotated.rollback(&changes, weft_state::history::LaterChanges::Refuse).unwrap());
+    let undone = write(&rotated, &keyring(&[2]), undo).unwrap();
+    assert!(undone.differences(&clear).is_empty() && !contains_secret(&undone));
+    assert_eq!(opened(&undone, &[2]).unwrap(), KEY);
 }

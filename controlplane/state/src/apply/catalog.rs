@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use weft_model::catalog::{Indexed, Node, Service};
+use weft_model::catalog::{Indexed, Node, Service, ServiceKind};
 use weft_model::command::Target;
+use weft_model::feature::DEPARTED_GATEWAYS;
 use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::{ApplyError, CheckId, NodeName, Reply, ServiceId, ServiceName, Topic};
@@ -178,6 +179,7 @@ impl Txn {
 
     pub(super) fn remove_node(&mut self, node: &NodeName) {
         self.end_sessions_on(node);
+        let gateways = self.gateways_of_agent(node);
         for id in self.state.services_on(node).map(|service| service.value.id.clone()).collect::<Vec<_>>() {
             self.remove_service(node, &id);
         }
@@ -190,11 +192,25 @@ impl Txn {
             self.touch(Topic::Node(node.clone()));
             self.remove_coordinate(node);
         }
+        self.state.departed_gateways.extend(gateways);
+    }
+
+    /// The names of the mesh gateways on a node that has an agent.
+    fn gateways_of_agent(&self, node: &NodeName) -> Vec<ServiceName> {
+        let has_agent = self.state.checks.contains_key(&(node.clone(), CheckId::from(SERF_HEALTH)));
+        if !has_agent || self.state.level < DEPARTED_GATEWAYS {
+            return Vec::new();
+        }
+        let gateways = self.state.services_on(node).filter(|service| service.value.kind == ServiceKind::MeshGateway);
+        gateways.map(|service| service.value.name.clone()).collect()
     }
 
     pub(super) fn remove_service(&mut self, node: &NodeName, id: &ServiceId) {
         let Some(former) = self.state.services.remove(&(node.clone(), id.clone())) else { return };
         self.state.derived.remove_service(node, &former.value);
+        if former.value.kind == ServiceKind::MeshGateway {
+            self.state.departed_gateways.remove(&former.value.name);
+        }
         if let Some(destination) = former.value.mesh_destination() {
             self.state.update_virtual_ip(destination);
             self.drop_invalid_chosen_ips(destination);

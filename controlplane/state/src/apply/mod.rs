@@ -122,6 +122,9 @@ impl Txn {
             Command::QueryCreate(query) => self.query_create(query),
             Command::QueryUpdate(query) => self.query_update(query),
             Command::QueryDelete(id) => self.query_delete(*id),
+            Command::QueryReseal { id, expected_modify_index, token } => {
+                self.query_reseal(*id, *expected_modify_index, token)
+            }
             Command::CoordinatesUpdate(places) => Ok(self.coordinates_update(places)),
             Command::VirtualIpsAssign { service, addresses } => Ok(self.virtual_ips_assign(service, addresses)),
             Command::EventFire(event) => Ok(self.event_fire(event)),
@@ -131,6 +134,7 @@ impl Txn {
             Command::Mark | Command::Verify { .. } => Ok(Reply::Done),
             Command::Level(level) => {
                 self.state.level = self.state.level.max(*level);
+                self.drop_keys_set_aside();
                 Ok(Reply::Done)
             }
             Command::DefaultPolicySet { policy, cas } => Ok(self.default_policy_set(*policy, *cas)),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 use weft_model::catalog::Indexed;
 use weft_model::prepared_query::PreparedQuery;
+use weft_model::secret::Secret;
 use weft_model::{ApplyError, Reply, SessionId, Topic};
 
 use super::Txn;
@@ -23,6 +24,12 @@ impl Txn {
             return Err(missing(query.id));
         }
         self.put_query(query)
+    }
+
+    pub(super) fn query_reseal(&mut self, id: Uuid, modify_index: u64, token: &Secret) -> Result<Reply, ApplyError> {
+        let stored = self.state.queries.get(&id).filter(|stored| stored.modify_index == modify_index);
+        let query = PreparedQuery::clone(&stored.ok_or(ApplyError::Stale)?.value);
+        self.put_query(&PreparedQuery { token: token.clone(), ..query })
     }
 
     pub(super) fn query_delete(&mut self, id: Uuid) -> Result<Reply, ApplyError> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::ConfigEntry;
-use weft_model::feature::CONDITIONS;
+use weft_model::feature::{CONDITIONS, SEALED_ENTRIES};
 use weft_model::mutant::{self, Mutant};
 use weft_model::replication::{Change, Cursor, Feed, ImportedInstance, Listing, Origin, Replication, Row, RowKey};
 use weft_model::{ApplyError, Datacenter, Topic};
@@ -64,15 +64,34 @@ impl Txn {
             RowKey::DefaultPolicy | RowKey::Roots | RowKey::Datacenter(_) | RowKey::Instance(..) | RowKey::Peer => None,
         };
         let is_same = |own: &Row| match (own, change) {
-            (Row::Entry(own), Change::Set(Row::Entry(new))) => own.value == new.value,
+            (Row::Entry(own), Change::Set(Row::Entry(new))) => {
+                state.without_key(own).value == state.without_key(new).value
+            }
             (Row::Policy(own), Change::Set(Row::Policy(new))) => own.value == new.value,
             (Row::Role(own), Change::Set(Row::Role(new))) => own.value == new.value,
             (Row::Token(own), Change::Set(Row::Token(new))) => own.value == new.value,
             _ => false,
         };
         if let Some(own) = own.filter(|own| !is_same(own)) {
+            let own = self.as_set_aside(own);
             self.state.federation.set_aside.push_back(own);
         }
+    }
+
+    /// Removes the private keys from the rows that were set aside below the feature level [`SEALED_ENTRIES`].
+    pub(super) fn drop_keys_set_aside(&mut self) {
+        let rows = std::mem::take(&mut self.state.federation.set_aside);
+        self.state.federation.set_aside = rows.into_iter().map(|row| self.as_set_aside(row)).collect();
+    }
+
+    /// A row without its private key, which no read of rows that were set aside returns.
+    fn as_set_aside(&self, row: Row) -> Row {
+        if let Row::Entry(entry) = &row
+            && self.state.level >= SEALED_ENTRIES
+        {
+            return Row::Entry(self.state.without_key(entry));
+        }
+        row
     }
 
     pub(super) fn copy(&mut self, primary: &Datacenter, change: &Change) -> Result<(), ApplyError> {

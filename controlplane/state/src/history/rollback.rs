@@ -5,7 +5,7 @@ use weft_model::config_entry::{ConfigEntry, InlineCertificate};
 use weft_model::feature::CONDITIONS;
 use weft_model::{ConfigOp, TxnOp};
 
-use super::setting::{is_same, key_digest};
+use super::setting::is_same;
 use super::{Difference, Revision, Setting, Subject};
 use crate::state::State;
 
@@ -95,6 +95,6 @@ impl State {
         let current: &InlineCertificate =
             self.config.get(&(former.kind(), former.name().to_owned()))?.value.document()?;
         let with_key = InlineCertificate { private_key: current.private_key.clone(), ..certificate.clone() };
-        (key_digest(current) == key_digest(certificate)).then(|| with_key.into())
+        (self.key_digest(current) == self.key_digest(certificate)).then(|| with_key.into())
     }
 }

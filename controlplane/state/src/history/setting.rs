@@ -10,6 +10,7 @@ use weft_model::Topic;
 use weft_model::ca::{CaConfig, CaState};
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, Kind};
+use weft_model::feature::SEALED_ENTRIES;
 use weft_model::intention::DefaultPolicy;
 
 use crate::state::State;
@@ -130,13 +131,34 @@ impl State {
     pub fn setting(&self, subject: &Subject) -> Option<Setting> {
         match subject {
             Subject::Entry(kind, name) => {
-                let stored = self.config.get(&(*kind, name.clone()))?;
-                let value = stored.value.document().map_or_else(|| Arc::clone(&stored.value), with_digest);
-                Some(Setting::Entry(Indexed { value, ..*stored }))
+                Some(Setting::Entry(self.without_key(self.config.get(&(*kind, name.clone()))?)))
             }
             Subject::DefaultPolicy => self.default_policy.clone().map(Setting::DefaultPolicy),
             Subject::CaConfig => self.ca.as_ref().map(|ca| Setting::CaConfig(public(&ca.value.config))),
         }
+    }
+
+    /// A config entry in which a digest has replaced the private key, if it has one.
+    pub(crate) fn without_key(&self, stored: &Indexed<ConfigEntry>) -> Indexed<ConfigEntry> {
+        let Some(certificate) = stored.value.document::<InlineCertificate>() else { return stored.clone() };
+        let private_key = self.key_digest(certificate).as_str().into();
+        Indexed { value: Arc::new(InlineCertificate { private_key, ..certificate.clone() }.into()), ..*stored }
+    }
+
+    /// The digest of a certificate's private key: the same for the key in clear text, for its sealed forms, and for a
+    /// digest that has replaced the key.
+    #[must_use]
+    pub fn key_digest(&self, certificate: &InlineCertificate) -> String {
+        let key = certificate.private_key.reveal();
+        // A valid key has several lines, whatever text precedes its PEM block.
+        if key.starts_with(DIGEST) && !key.contains('\n') {
+            return key.to_owned();
+        }
+        // A secondary can copy a sealed key while it still has older servers, which hash the stored text.
+        if let Some((_, digest)) = certificate.sealed_key().filter(|_| self.level >= SEALED_ENTRIES) {
+            return digest.to_owned();
+        }
+        Sha256::digest(key).iter().fold(DIGEST.to_owned(), |text, byte| text + &format!("{byte:02x}"))
     }
 
     /// The subjects whose values or [ages](Setting::age) differ from those in the state `older`, sorted.
@@ -176,20 +198,6 @@ impl State {
             (Subject::CaConfig, None) => {}
         }
     }
-}
-
-fn with_digest(certificate: &InlineCertificate) -> Arc<ConfigEntry> {
-    Arc::new(InlineCertificate { private_key: key_digest(certificate).as_str().into(), ..certificate.clone() }.into())
-}
-
-/// The digest of a certificate's private key, also if the digest has replaced the key already.
-pub(super) fn key_digest(certificate: &InlineCertificate) -> String {
-    let key = certificate.private_key.reveal();
-    // A valid key has several lines, whatever text precedes its PEM block.
-    if key.starts_with(DIGEST) && !key.contains('\n') {
-        return key.to_owned();
-    }
-    Sha256::digest(key).iter().fold(DIGEST.to_owned(), |text, byte| text + &format!("{byte:02x}"))
 }
 
 fn public(config: &CaConfig) -> CaConfig {

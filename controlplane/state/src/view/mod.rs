@@ -28,7 +28,7 @@ use crate::state::State;
 pub use catalog::Instance;
 pub use datacenter::OwnData;
 pub use gateway::IngressRoute;
-pub use permissions::{CatalogPermissions, destination_permission};
+pub use permissions::{CatalogPermissions, NEW_MESH_GATEWAY};
 pub use prepared_query::{FailoverResult, NEAR_IP};
 
 /// A view of the replicated state that notes the topics that queries depend on.

@@ -1,12 +1,18 @@
 //! The ACL permissions that a write to the catalog needs, for the REST API, for agents and for transactions alike.
 
-use weft_model::acl::{AccessLevel, NamedResource, Permission};
+use weft_model::acl::{AccessLevel, GlobalResource, NamedResource, Permission};
 use weft_model::catalog::{Node, Service, ServiceKind};
 use weft_model::command::Target;
+use weft_model::health::Check;
 use weft_model::registration::Registration;
-use weft_model::{CheckId, Command, NodeName, ServiceId};
+use weft_model::txn::CatalogVerb;
+use weft_model::{CheckId, Command, NodeName, ServiceId, ServiceName, Topic, TxnOp};
 
 use super::StateView;
+
+/// The permission to give a mesh gateway a new name. Every mesh gateway gets calls for all services. Gateways of the other
+/// kinds get only what the config entry with their name gives them, and that entry needs the same permission.
+pub const NEW_MESH_GATEWAY: Permission = Permission::Global(GlobalResource::Mesh, AccessLevel::Write);
 
 /// The ACL permissions that the writer of a command to the catalog needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,6 +24,11 @@ pub struct CatalogPermissions {
 }
 
 impl CatalogPermissions {
+    /// Requires all of these permissions.
+    pub fn all(required: impl IntoIterator<Item = Permission>) -> Self {
+        Self { required: required.into_iter().collect(), sufficient: None }
+    }
+
     /// The first required ACL permission that the writer lacks.
     pub fn missing(&self, allows: impl Fn(&Permission) -> bool) -> Option<&Permission> {
         if self.sufficient.as_ref().is_some_and(&allows) {
@@ -27,88 +38,151 @@ impl CatalogPermissions {
     }
 }
 
-/// The permission for the service of a sidecar. Callers of that service connect to every sidecar that names it.
-#[must_use]
-pub fn destination_permission(service: &Service) -> Option<Permission> {
-    let proxy = service.proxy.as_ref().filter(|_| service.kind == ServiceKind::ConnectProxy)?;
-    Some(service_write(proxy.destination_service_name.as_str()))
-}
-
 impl StateView<'_> {
     /// The ACL permissions for a registration, a deregistration, the result of a health check, or network coordinates;
     /// `None` for commands that do not write to the catalog.
     #[must_use]
     pub fn catalog_permissions(&self, command: &Command) -> Option<CatalogPermissions> {
-        let required = |required| CatalogPermissions { required, sufficient: None };
         if let Command::Register(registration) = command {
-            Some(required(self.registration_permissions(registration)))
+            Some(CatalogPermissions::all(self.to_register(registration)))
         } else if let Command::Deregister { node, target } = command {
-            Some(self.deregistration_permissions(node, target))
+            let own = match target {
+                Target::Node => None,
+                Target::Service(id) => self.instance_permission(node, id),
+                Target::Check(id) => self.stored_check_permission(node, id),
+            };
+            Some(self.to_deregister(node, own))
         } else if let Command::UpdateCheck { node, check, .. } = command {
             // Updating a health check that does not exist changes nothing, so it needs no permission.
-            Some(required(self.stored_check_permission(node, check).into_iter().collect()))
+            Some(CatalogPermissions::all(self.stored_check_permission(node, check)))
         } else if let Command::CoordinatesUpdate(coordinates) = command {
-            Some(required(coordinates.iter().map(|coordinate| node_write(&coordinate.node)).collect()))
+            Some(CatalogPermissions::all(coordinates.iter().map(|coordinate| self.node_permission(&coordinate.node))))
         } else {
             None
         }
     }
 
-    fn registration_permissions(&self, registration: &Registration) -> Vec<Permission> {
+    /// The ACL permissions for an operation of a transaction; none if it does not write to the catalog.
+    #[must_use]
+    pub fn operation_permissions(&self, op: &TxnOp) -> CatalogPermissions {
+        use CatalogVerb::{Cas, Delete, DeleteCas, Get, Set};
+        match op {
+            TxnOp::Node { verb: Set | Cas { .. }, node } => {
+                CatalogPermissions::all(self.to_set_node(node).into_iter().chain(self.rename_permission(node)))
+            }
+            TxnOp::Service { verb: Set | Cas { .. }, node, service } => {
+                CatalogPermissions::all(self.to_set_service(node, service))
+            }
+            TxnOp::Check { verb: Set | Cas { .. }, check } => {
+                CatalogPermissions::all(self.to_set_check(&check.node, check))
+            }
+            TxnOp::Node { verb: Delete | DeleteCas { .. }, node } => self.to_deregister(&node.name, None),
+            TxnOp::Service { verb: Delete | DeleteCas { .. }, node, service } => {
+                let own = self.instance_permission(node, &service.id).unwrap_or_else(|| service_write(&service.name));
+                self.to_deregister(node, Some(own))
+            }
+            TxnOp::Check { verb: Delete | DeleteCas { .. }, check } => {
+                let stored = self.stored_check_permission(&check.node, &check.id);
+                let own = stored.unwrap_or_else(|| self.check_permission(&check.node, &check.service_id));
+                self.to_deregister(&check.node, Some(own))
+            }
+            TxnOp::Node { verb: Get, .. }
+            | TxnOp::Service { verb: Get, .. }
+            | TxnOp::Check { verb: Get, .. }
+            | TxnOp::Kv(_)
+            | TxnOp::Config(_)
+            | TxnOp::Invalid(_) => CatalogPermissions::default(),
+        }
+    }
+
+    fn to_register(&self, registration: &Registration) -> Vec<Permission> {
         let node = &registration.node.name;
         let mut required = Vec::new();
         // A registration of a service does not need `node:write` if the node stays as it is.
-        let is_unchanged = |known: &Node| registration.skip_node_update || *known == registration.node;
-        if self.node(node).is_none_or(|known| !is_unchanged(&known.value)) {
-            required.push(node_write(node));
+        let is_same = |known: &Node| *known == registration.node && known.name.as_str() == node.as_str();
+        if self.node(node).is_none_or(|known| !registration.skip_node_update && !is_same(&known.value)) {
+            required.extend(self.to_set_node(&registration.node));
         }
+        required.extend(self.rename_permission(&registration.node));
         for service in &registration.services {
-            required.push(service_write(service.service.name.as_str()));
-            required.extend(self.instance_permission(node, &service.service.id));
-            required.extend(destination_permission(&service.service));
+            required.extend(self.to_set_service(node, &service.service));
         }
         for check in &registration.checks {
-            let is_new = registration.services.iter().any(|service| service.service.id == check.service_id);
-            if !is_new {
-                required.push(self.check_permission(node, &check.service_id));
+            let mut ids = registration.services.iter().map(|service| &service.service.id);
+            if !check.service_id.is_empty() && ids.any(|id| *id == check.service_id) {
+                required.extend(self.stored_check_permission(node, &check.id));
+            } else {
+                required.extend(self.to_set_check(node, check));
             }
-            required.extend(self.stored_check_permission(node, &check.id));
         }
         required
     }
 
-    /// The ACL permissions for a deregistration. `node:write` allows to deregister anything from the node.
-    fn deregistration_permissions(&self, node: &NodeName, target: &Target) -> CatalogPermissions {
-        let own = match target {
-            Target::Node => None,
-            Target::Service(id) => self.instance_permission(node, id),
-            Target::Check(id) => self.stored_check_permission(node, id),
-        };
-        let required = vec![own.unwrap_or_else(|| node_write(node))];
-        CatalogPermissions { required, sufficient: Some(node_write(node)) }
+    /// Writing a node can change the spelling of its name, so it needs the permissions for both spellings.
+    fn to_set_node(&self, node: &Node) -> [Permission; 2] {
+        [node_write(&node.name), self.node_permission(&node.name)]
+    }
+
+    fn to_set_service(&self, node: &NodeName, service: &Service) -> Vec<Permission> {
+        let mut required = vec![service_write(&service.name)];
+        required.extend(self.instance_permission(node, &service.id));
+        match service.kind {
+            // Callers of a service connect to every sidecar that names it.
+            ServiceKind::ConnectProxy => {
+                required.extend(service.proxy.iter().map(|proxy| service_write(&proxy.destination_service_name)));
+            }
+            ServiceKind::MeshGateway if !self.is_mesh_gateway(&service.name) => required.push(NEW_MESH_GATEWAY),
+            ServiceKind::Typical
+            | ServiceKind::MeshGateway
+            | ServiceKind::IngressGateway
+            | ServiceKind::TerminatingGateway
+            | ServiceKind::ApiGateway => {}
+        }
+        required
+    }
+
+    fn to_set_check(&self, node: &NodeName, check: &Check) -> Vec<Permission> {
+        let own = self.check_permission(node, &check.service_id);
+        std::iter::once(own).chain(self.stored_check_permission(node, &check.id)).collect()
+    }
+
+    /// The permissions to remove what `own` guards, or else the node. `node:write` allows to remove anything from the node.
+    fn to_deregister(&self, node: &NodeName, own: Option<Permission>) -> CatalogPermissions {
+        let of_node = self.node_permission(node);
+        CatalogPermissions { required: vec![own.unwrap_or_else(|| of_node.clone())], sufficient: Some(of_node) }
+    }
+
+    /// Whether a mesh gateway with this name is registered, or was until its agent left.
+    #[must_use]
+    pub fn is_mesh_gateway(&self, name: &ServiceName) -> bool {
+        self.note(Topic::Service(name.clone()));
+        self.state.departed_gateways.contains(name)
+            || self.instances(name).iter().any(|found| found.service.value.kind == ServiceKind::MeshGateway)
+    }
+
+    /// The ACL permission to write a node. The catalog ignores the case of node names and ACL rules do not, so the
+    /// permission has the spelling of the registered node.
+    #[must_use]
+    pub fn node_permission(&self, name: &NodeName) -> Permission {
+        self.node(name).map_or_else(|| node_write(name), |known| node_write(&known.value.name))
     }
 
     /// A node that is registered with the ID of another node replaces it, which needs `node:write` for the former name.
-    #[must_use]
-    pub fn rename_permission(&self, node: &Node) -> Option<Permission> {
-        if node.id.is_empty() {
-            return None;
-        }
-        let is_former = |known: &Node| known.id == node.id && known.name != node.name;
-        Some(node_write(&self.nodes().iter().find(|known| is_former(&known.value))?.value.name))
+    fn rename_permission(&self, node: &Node) -> Option<Permission> {
+        self.note(Topic::Nodes);
+        let holder = self.state.derived.node_ids.get(&node.id).filter(|holder| **holder != node.name)?;
+        Some(self.node_permission(holder))
     }
 
     /// The ACL permission to write a registered service instance; `None` if it does not exist.
-    #[must_use]
-    pub fn instance_permission(&self, node: &NodeName, id: &ServiceId) -> Option<Permission> {
-        Some(service_write(self.own_service(node, id)?.value.name.as_str()))
+    fn instance_permission(&self, node: &NodeName, id: &ServiceId) -> Option<Permission> {
+        Some(service_write(&self.own_service(node, id)?.value.name))
     }
 
     /// The ACL permission to write a health check of a service, or of the node if the service is not registered.
-    #[must_use]
-    pub fn check_permission(&self, node: &NodeName, service: &ServiceId) -> Permission {
+    fn check_permission(&self, node: &NodeName, service: &ServiceId) -> Permission {
         let service = if service.is_empty() { None } else { self.instance_permission(node, service) };
-        service.unwrap_or_else(|| node_write(node))
+        service.unwrap_or_else(|| self.node_permission(node))
     }
 
     /// The ACL permission to write a registered health check; `None` if it does not exist.
@@ -122,6 +196,6 @@ fn node_write(node: &NodeName) -> Permission {
     Permission::Named(NamedResource::Node, node.as_str().to_owned(), AccessLevel::Write)
 }
 
-fn service_write(service: &str) -> Permission {
-    Permission::Named(NamedResource::Service, service.to_owned(), AccessLevel::Write)
+fn service_write(service: &ServiceName) -> Permission {
+    Permission::Named(NamedResource::Service, service.as_str().to_owned(), AccessLevel::Write)
 }

@@ -4,8 +4,10 @@ mod corpus;
 mod forwarding;
 mod joining;
 mod lookups;
+mod permissions;
 mod promotion;
 mod replication;
+mod sealing;
 
 use std::time::Duration;
 

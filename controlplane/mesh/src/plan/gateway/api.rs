@@ -53,7 +53,7 @@ fn add_listener(
 ) -> Result<(), String> {
     let has_tls = listeners.iter().any(|bound| !bound.listener.tls.certificates.is_empty());
     if has_tls && listeners.iter().all(|bound| bound.certificates.is_empty()) {
-        return Err("none of the certificates exists".to_owned());
+        return Err("none of the certificates can be used".to_owned());
     }
     let (prefix, names, traffic) = if listeners.iter().any(|bound| bound.listener.protocol == "http") {
         let hosts = virtual_hosts(edge, listeners);

@@ -19,7 +19,7 @@ pub(super) fn build(mesh: &Mesh, view: &StateView<'_>, part: &GatewayPart, trust
         GatewayPart::Listener(spec) => Built::of([edge::listener(spec, trust_domain, &mesh.settings(view).value)]),
         GatewayPart::Routes(table) => Built::of([edge::routes(table, trust_domain)]),
         GatewayPart::Tokens(tokens) => Built::of([jwt_authn::of_gateway(tokens)]),
-        GatewayPart::Secret(spec) => Built::of(secret::build(view, spec)),
+        GatewayPart::Secret(spec) => Built::of(secret::build(mesh, view, spec)),
         GatewayPart::Terminating(spec) => terminating::listener(mesh, view, spec),
         GatewayPart::LinkedRoutes(inbound) => terminating::routes(mesh, view, inbound),
         GatewayPart::LinkedCluster(spec) => terminating::cluster(view, spec, trust_domain),

@@ -1,5 +1,6 @@
 //! Builds the SDS secrets of gateways. Envoy reads the files of a secret again when another file is moved to their path.
 
+use weft_mesh::Mesh;
 use weft_mesh::plan::{GatewaySecret, SecretSource};
 use weft_model::ca::Leaf;
 use weft_model::config_entry::{InlineCertificate, Kind};
@@ -16,13 +17,14 @@ pub(in crate::resources) fn leaf(name: String, leaf: &Leaf) -> Resource {
     Resource::of(&Secret { name, r#type: Some(content) })
 }
 
-/// The secret with a certificate of the user; `None` if its config entry does not exist.
-pub(super) fn build(view: &StateView<'_>, spec: &GatewaySecret) -> Option<Resource> {
+/// The secret with a certificate of the user; `None` if its config entry does not exist or cannot be opened.
+pub(super) fn build(mesh: &Mesh, view: &StateView<'_>, spec: &GatewaySecret) -> Option<Resource> {
     let content = match &spec.source {
         SecretSource::Inline(name) => {
             let entry = view.config_entry(Kind::InlineCertificate, name)?;
             let inline = entry.value.document::<InlineCertificate>()?;
-            certificate(InlineString(inline.certificate.clone()), InlineString(inline.private_key.reveal().to_owned()))
+            let key = mesh.private_key(inline).ok()?;
+            certificate(InlineString(inline.certificate.clone()), InlineString(key.reveal().to_owned()))
         }
         SecretSource::Files { certificate: chain, key } => certificate(Filename(chain.clone()), Filename(key.clone())),
         SecretSource::CaFile(path) => secret::Type::ValidationContext(CertificateValidationContext {

@@ -23,7 +23,8 @@ pub(super) struct GatewayFlags {
     /// Accepted for compatibility with Consul: the same as --gateway mesh
     #[arg(long, hide = true)]
     mesh_gateway: bool,
-    /// Register the gateway with the agent first; its ID is --proxy-id, or else its service name
+    /// Register the gateway with the agent first; its ID is --proxy-id, or else its service name. A mesh gateway with a
+    /// new name needs a token with mesh:write
     #[arg(long)]
     register: bool,
     /// Service name of the gateway, which is also the name of its config entry [default: KIND-gateway]
