@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::Value;
+use weft_mesh::restrictions;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::{ConfigEntry, ENTERPRISE_KINDS, InlineCertificate, Kind, ServiceIntentions};
@@ -46,7 +47,8 @@ pub(super) fn decode(mut document: Value, place: impl Fn(&DecodeError) -> String
     refuse_unwritable(fields)?;
     let entry = ConfigEntry::decode(document).map_err(|error| refuse(format!("{error}{}", place(&error))))?;
     refuse_legacy(&entry).map_err(refuse)?;
-    entry.validate().map_err(|faults| ApiError::failed(faults.to_string()))?;
+    let checked = entry.validate().and_then(|()| restrictions::check_entry(&entry));
+    checked.map_err(|faults| ApiError::failed(faults.to_string()))?;
     Ok(entry)
 }
 

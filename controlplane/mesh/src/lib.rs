@@ -7,7 +7,7 @@
 //!
 //! Values that all proxies share are derived through a [`Mesh`], which caches each value until its inputs change. A
 //! setting that is invalid or not supported is omitted and reported as a notice; the rest of the configuration stays
-//! valid.
+//! valid. If the setting restricts calls, these calls are refused instead ([`restrictions`]).
 
 pub mod address;
 pub mod authz;
@@ -32,6 +32,7 @@ pub mod plan;
 mod ports;
 pub mod prove;
 pub mod request;
+pub mod restrictions;
 mod review;
 pub mod routing;
 pub mod settings;

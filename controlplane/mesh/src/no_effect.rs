@@ -1,7 +1,5 @@
-//! Finds settings that are stored but not supported by proxies.
-//!
-//! The supported fields are listed by path, and every other field with a value gives a notice. A field that is added
-//! to a config entry gives a notice until its path is listed here.
+//! Finds settings that are stored but not supported by proxies, by the table of all fields in
+//! [`restrictions`](crate::restrictions).
 
 use serde::Serialize;
 use serde_json::Value;
@@ -10,201 +8,11 @@ use weft_model::config_entry::{ConfigEntry, EnvoyExtension, ServiceResolver};
 use weft_model::faults::Faults;
 use weft_model::filter::{Filter, HEALTH_ROW};
 
-use crate::Notice;
 use crate::effective::is_ignored_protocol;
 use crate::opaque::Opaque;
 use crate::plan::check_tracing;
-
-/// The supported keys of the `Config` map of a sidecar.
-const PROXY_CONFIG: &[&str] = &[
-    "protocol",
-    "bind_address",
-    "bind_port",
-    "local_connect_timeout_ms",
-    "local_request_timeout_ms",
-    "local_idle_timeout_ms",
-    "max_request_headers_kb",
-    "max_inbound_connections",
-    "balance_inbound_connections",
-    "envoy_public_listener_json",
-    "envoy_local_cluster_json",
-];
-
-/// The supported keys of the `Config` map of a gateway.
-const GATEWAY_CONFIG: &[&str] = &[
-    "connect_timeout_ms",
-    "envoy_gateway_no_default_bind",
-    "envoy_gateway_bind_tagged_addresses",
-    "envoy_gateway_bind_addresses",
-    "envoy_mesh_gateway_no_default_bind",
-    "envoy_mesh_gateway_bind_tagged_addresses",
-    "envoy_mesh_gateway_bind_addresses",
-];
-
-/// The keys of the `Config` map of sidecars and gateways for the spans of their listeners.
-const TRACING_CONFIG: &[&str] = &["tracing", "envoy_listener_tracing_json"];
-
-/// The keys of the `Config` map of sidecars and gateways that `weft connect envoy` reads.
-const BOOTSTRAP_CONFIG: &[&str] = &[
-    "envoy_dogstatsd_url",
-    "envoy_extra_static_clusters_json",
-    "envoy_extra_static_listeners_json",
-    "envoy_extra_stats_sinks_json",
-    "envoy_prometheus_bind_addr",
-    "envoy_ready_bind_addr",
-    "envoy_stats_bind_addr",
-    "envoy_stats_config_json",
-    "envoy_stats_flush_interval",
-    "envoy_stats_tags",
-    "envoy_statsd_url",
-    "envoy_tracing_json",
-    "weft_stats",
-];
-
-/// The supported keys of an upstream's `Config` map.
-const UPSTREAM_CONFIG: &[&str] = &[
-    "protocol",
-    "connect_timeout_ms",
-    "limits",
-    "passive_health_check",
-    "active_health_check",
-    "balance_outbound_connections",
-    "retry_budget",
-    "pool",
-    "server_names",
-    "envoy_listener_json",
-    "envoy_cluster_json",
-];
-const LIMITS: &[&str] = &["max_connections", "max_pending_requests", "max_concurrent_requests"];
-const PASSIVE_HEALTH_CHECK: &[&str] = &[
-    "interval",
-    "max_failures",
-    "enforcing_consecutive_5xx",
-    "max_ejection_percent",
-    "base_ejection_time",
-    "max_ejection_time",
-    "gateway_failures",
-    "failure_percent",
-];
-const ACTIVE_HEALTH_CHECK: &[&str] = &["http", "grpc", "tcp", "interval", "timeout"];
-const RETRY_BUDGET: &[&str] = &["percent", "min_concurrency"];
-const POOL: &[&str] = &["idle_timeout", "max_age", "max_requests", "keepalive"];
-const KEEPALIVE: &[&str] = &["time", "interval", "probes"];
-
-/// The supported fields of the `Proxy` block of a registration. Upstreams are checked separately.
-const PROXY: &[&str] = &[
-    "DestinationServiceName",
-    "DestinationServiceID",
-    "LocalServiceAddress",
-    "LocalServicePort",
-    "LocalServiceSocketPath",
-    "Mode",
-    "TransparentProxy",
-    "Config",
-    "Upstreams",
-    "MeshGateway",
-    "Expose.Paths",
-    "EnvoyExtensions",
-];
-
-/// The supported fields of an upstream. `plan` reports unsupported values of `Datacenter` and `DestinationPeer`.
-const UPSTREAM: &[&str] = &[
-    "DestinationType",
-    "DestinationName",
-    "DestinationPort",
-    "DestinationPeer",
-    "Datacenter",
-    "LocalBindAddress",
-    "LocalBindPort",
-    "LocalBindSocketPath",
-    "LocalBindSocketMode",
-    "MeshGateway",
-    "Config",
-];
-
-const SERVICE_DEFAULTS: &[&str] = &[
-    "Name",
-    "Meta",
-    "Protocol",
-    "Mode",
-    "TransparentProxy",
-    "MutualTLSMode",
-    "MaxInboundConnections",
-    "LocalConnectTimeoutMs",
-    "LocalRequestTimeoutMs",
-    "BalanceInboundConnections",
-    "Expose.Paths",
-    "RateLimits",
-    "ExtAuthz",
-    "MaxConnectionAge",
-    "PreserveHeaderCase",
-    "HTTP2BetweenSidecars",
-    "PortProtocols",
-    "MeshGateway",
-    "EnvoyExtensions",
-    "UpstreamConfig.Defaults.Protocol",
-    "UpstreamConfig.Defaults.ConnectTimeoutMs",
-    "UpstreamConfig.Defaults.Limits",
-    "UpstreamConfig.Defaults.PassiveHealthCheck",
-    "UpstreamConfig.Defaults.ActiveHealthCheck",
-    "UpstreamConfig.Defaults.BalanceOutboundConnections",
-    "UpstreamConfig.Defaults.RetryBudget",
-    "UpstreamConfig.Defaults.Pool",
-    "UpstreamConfig.Defaults.MeshGateway",
-    "UpstreamConfig.Defaults.EnvoyListenerJSON",
-    "UpstreamConfig.Defaults.EnvoyClusterJSON",
-    "UpstreamConfig.Overrides.Name",
-    "UpstreamConfig.Overrides.Protocol",
-    "UpstreamConfig.Overrides.ConnectTimeoutMs",
-    "UpstreamConfig.Overrides.Limits",
-    "UpstreamConfig.Overrides.PassiveHealthCheck",
-    "UpstreamConfig.Overrides.ActiveHealthCheck",
-    "UpstreamConfig.Overrides.BalanceOutboundConnections",
-    "UpstreamConfig.Overrides.RetryBudget",
-    "UpstreamConfig.Overrides.Pool",
-    "UpstreamConfig.Overrides.MeshGateway",
-    "UpstreamConfig.Overrides.EnvoyListenerJSON",
-    "UpstreamConfig.Overrides.EnvoyClusterJSON",
-];
-
-const PROXY_DEFAULTS: &[&str] = &[
-    "Name",
-    "Meta",
-    "Config",
-    "Mode",
-    "TransparentProxy",
-    "MutualTLSMode",
-    "AccessLogs",
-    "Expose.Paths",
-    "PrioritizeByLocality",
-    "MeshGateway",
-    "EnvoyExtensions",
-];
-
-/// weft fetches remote keys itself: asynchronously, with retries, and with the SNI of the URL.
-const JWT_PROVIDER: &[&str] = &[
-    "Name",
-    "Meta",
-    "JSONWebKeySet.Local",
-    "JSONWebKeySet.Remote.URI",
-    "JSONWebKeySet.Remote.RequestTimeoutMs",
-    "JSONWebKeySet.Remote.CacheDuration",
-    "JSONWebKeySet.Remote.FetchAsynchronously",
-    "JSONWebKeySet.Remote.UseSNI",
-    "JSONWebKeySet.Remote.RetryPolicy",
-    "JSONWebKeySet.Remote.JWKSCluster.DiscoveryType",
-    "JSONWebKeySet.Remote.JWKSCluster.ConnectTimeout",
-    "JSONWebKeySet.Remote.JWKSCluster.TLSCertificates.TrustedCA",
-    "Issuer",
-    "Audiences",
-    "Locations",
-    "Forwarding",
-    "ClockSkewSeconds",
-    "CacheConfig",
-    "ClaimHeaders",
-];
-
-const MESH: &[&str] = &["Meta", "TLS", "HTTP", "AllowEnablingPermissiveMutualTLS", "TransparentProxy", "Peering"];
+use crate::restrictions::fields::{self, ALL_CONFIG, GATEWAY_CONFIG, SIDECAR_CONFIG, UPSTREAM_CONFIG};
+use crate::{Notice, restrictions};
 
 /// The only supported value of the settings that balance connections.
 pub(crate) const EXACT: &str = "exact_balance";
@@ -214,76 +22,67 @@ const PROTOCOLS: &[&str] = &["", "tcp", "http", "http2", "grpc"];
 
 /// Reports unsupported settings of a proxy's registration, except those of its upstreams.
 pub(crate) fn proxy(about: &str, proxy: &Proxy, notices: &mut Vec<Notice>) {
-    unlisted(about, proxy, PROXY, notices);
+    unlisted(about, proxy, &fields::with_effect("Proxy"), notices);
     extensions(about, &proxy.envoy_extensions, notices);
     let config = Opaque::new(about, [&proxy.config]);
-    config.report_unknown(&[PROXY_CONFIG, TRACING_CONFIG, BOOTSTRAP_CONFIG].concat(), notices);
+    config.report_unknown(&fields::keys(&[SIDECAR_CONFIG, ALL_CONFIG], ""), notices);
     protocol(about, config.text("protocol", &mut Vec::new()).unwrap_or_default(), notices);
 }
 
 /// Reports unsupported settings of a gateway's registration.
 pub(crate) fn gateway(about: &str, proxy: &Proxy, notices: &mut Vec<Notice>) {
-    unlisted(about, proxy, &["Config"], notices);
-    Opaque::new(about, [&proxy.config])
-        .report_unknown(&[GATEWAY_CONFIG, TRACING_CONFIG, BOOTSTRAP_CONFIG].concat(), notices);
+    unlisted(about, proxy, &["Config", "EnvoyExtensions"], notices);
+    extensions(about, &proxy.envoy_extensions, notices);
+    Opaque::new(about, [&proxy.config]).report_unknown(&fields::keys(&[GATEWAY_CONFIG, ALL_CONFIG], ""), notices);
 }
 
 /// Reports unsupported settings in the registration of an upstream.
 pub(crate) fn upstream(about: &str, upstream: &Upstream, notices: &mut Vec<Notice>) {
-    unlisted(about, upstream, UPSTREAM, notices);
-    let config = Opaque::new(about, [&upstream.config]);
-    config.report_unknown(UPSTREAM_CONFIG, notices);
-    config.check_blocks(&["limits", "passive_health_check", "active_health_check", "retry_budget", "pool"], notices);
+    const BLOCKS: [&str; 5] = ["limits", "passive_health_check", "active_health_check", "retry_budget", "pool"];
+    unlisted(about, upstream, &fields::with_effect("Upstream"), notices);
+    let (config, keys) = (Opaque::new(about, [&upstream.config]), |block| fields::keys(&[UPSTREAM_CONFIG], block));
+    config.report_unknown(&keys(""), notices);
+    config.check_blocks(&BLOCKS, notices);
     // Drop the notice about a protocol that is not a string, because `plan` reports it.
     protocol(about, config.text("protocol", &mut Vec::new()).unwrap_or_default(), notices);
-    config.section("limits").report_unknown(LIMITS, notices);
-    config.section("passive_health_check").report_unknown(PASSIVE_HEALTH_CHECK, notices);
-    config.section("active_health_check").report_unknown(ACTIVE_HEALTH_CHECK, notices);
-    config.section("retry_budget").report_unknown(RETRY_BUDGET, notices);
-    config.section("pool").report_unknown(POOL, notices);
-    config.section("pool").section("keepalive").report_unknown(KEEPALIVE, notices);
+    for block in BLOCKS {
+        config.section(block).report_unknown(&keys(block), notices);
+    }
+    config.section("pool").section("keepalive").report_unknown(&keys("pool.keepalive"), notices);
 }
 
-/// Reports unsupported settings of a config entry.
+/// Reports unsupported settings of a config entry, and those because of which a new write of it would be refused.
 #[must_use]
 pub fn entry(entry: &ConfigEntry) -> Vec<Notice> {
-    let about = format!("{} {}", entry.kind().as_str(), entry.name());
+    let kind = entry.kind().as_str();
+    let about =
+        if matches!(entry, ConfigEntry::Mesh(_)) { kind.to_owned() } else { format!("{kind} {}", entry.name()) };
     let mut notices = Vec::new();
-    match entry {
-        ConfigEntry::ServiceDefaults(defaults) => {
-            unlisted(&about, defaults, SERVICE_DEFAULTS, &mut notices);
-            extensions(&about, &defaults.envoy_extensions, &mut notices);
-            protocol(&about, &defaults.protocol, &mut notices);
+    if fields::has_notices(kind)
+        && let Ok(document) = entry.serialize_document(serde_json::value::Serializer)
+    {
+        unlisted(&about, &document, &fields::with_effect(kind), &mut notices);
+    }
+    if let ConfigEntry::ServiceDefaults(defaults) = entry {
+        extensions(&about, &defaults.envoy_extensions, &mut notices);
+        protocol(&about, &defaults.protocol, &mut notices);
+    } else if let ConfigEntry::ProxyDefaults(defaults) = entry {
+        extensions(&about, &defaults.envoy_extensions, &mut notices);
+        let config = Opaque::new(&about, [&defaults.config]);
+        config.report_unknown(&fields::keys(&[SIDECAR_CONFIG, GATEWAY_CONFIG, ALL_CONFIG], ""), &mut notices);
+        let ignored = defaults.config.keys().filter(|key| is_ignored_protocol(key));
+        let reason = |key: &String| format!("Config {key} has no effect: this key must be written \"protocol\"");
+        notices.extend(ignored.map(|key| Notice::new(&about, reason(key))));
+        protocol(&about, config.text("protocol", &mut notices).unwrap_or_default(), &mut notices);
+        values(&config, &mut notices);
+    } else if let ConfigEntry::ServiceResolver(resolver) = entry {
+        subsets(&about, resolver, &mut notices);
+    }
+    for fault in restrictions::check_entry(entry).err().unwrap_or_default().0 {
+        let notice = Notice::new(&about, fault.to_string());
+        if !notices.contains(&notice) {
+            notices.push(notice);
         }
-        ConfigEntry::ProxyDefaults(defaults) => {
-            unlisted(&about, defaults, PROXY_DEFAULTS, &mut notices);
-            extensions(&about, &defaults.envoy_extensions, &mut notices);
-            let config = Opaque::new(&about, [&defaults.config]);
-            config.report_unknown(
-                &[PROXY_CONFIG, GATEWAY_CONFIG, TRACING_CONFIG, BOOTSTRAP_CONFIG].concat(),
-                &mut notices,
-            );
-            let ignored = defaults.config.keys().filter(|key| is_ignored_protocol(key));
-            let reason = |key: &String| format!("Config {key} has no effect: this key must be written \"protocol\"");
-            notices.extend(ignored.map(|key| Notice::new(&about, reason(key))));
-            protocol(&about, config.text("protocol", &mut notices).unwrap_or_default(), &mut notices);
-            values(&config, &mut notices);
-        }
-        ConfigEntry::Mesh(mesh) => unlisted("mesh", mesh, MESH, &mut notices),
-        ConfigEntry::ServiceResolver(resolver) => subsets(&about, resolver, &mut notices),
-        ConfigEntry::IngressGateway(_)
-        | ConfigEntry::TerminatingGateway(_)
-        | ConfigEntry::ApiGateway(_)
-        | ConfigEntry::HttpRoute(_)
-        | ConfigEntry::TcpRoute(_)
-        | ConfigEntry::InlineCertificate(_)
-        | ConfigEntry::FileSystemCertificate(_) => {}
-        ConfigEntry::JwtProvider(provider) => unlisted(&about, provider, JWT_PROVIDER, &mut notices),
-        ConfigEntry::ServiceRouter(_)
-        | ConfigEntry::ServiceSplitter(_)
-        | ConfigEntry::ServiceIntentions(_)
-        | ConfigEntry::ExportedServices(_)
-        | ConfigEntry::Invariant(_) => {}
     }
     notices
 }
@@ -316,7 +115,13 @@ fn values(config: &Opaque<'_>, notices: &mut Vec<Notice>) {
 fn extensions(about: &str, extensions: &[Value], notices: &mut Vec<Notice>) {
     for (position, item) in extensions.iter().enumerate() {
         match EnvoyExtension::read(item) {
-            Ok(extension) if extension.settings.is_some() => {}
+            Ok(extension) if extension.settings.is_some() => {
+                let reason = "ConsulVersion and EnvoyVersion have no effect: the extension runs with all versions";
+                let notice = || Notice::new(about, format!("EnvoyExtensions[{position}] {reason}"));
+                notices.extend(extension.names_versions.then(notice));
+            }
+            // Proxies refuse calls because of this item, and `restrictions` says why.
+            Ok(_) if EnvoyExtension::must_run(item) => {}
             Ok(extension) => {
                 notices.push(Notice::no_effect(about, format!("EnvoyExtensions[{position}] {}", extension.name)));
             }

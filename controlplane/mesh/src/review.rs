@@ -2,7 +2,7 @@
 //! The configuration of proxies does not depend on this module; the plan of each proxy reports its own notices.
 
 use weft_model::catalog::{Service, ServiceKind};
-use weft_model::config_entry::{Kind, Protocol};
+use weft_model::config_entry::{Kind, Protocol, ServiceDefaults};
 use weft_model::discovery_chain::protocol;
 use weft_model::intention::{HttpPermission, Rule};
 use weft_model::registration::listeners;
@@ -12,7 +12,7 @@ use weft_state::StateView;
 use crate::authz::{self, Terms};
 use crate::endpoints::Place;
 use crate::plan::{self, ListenerForm, ProxyId, plan};
-use crate::{Mesh, Notice, endpoints, gateway, no_effect, settings};
+use crate::{Mesh, Notice, endpoints, gateway, no_effect, restrictions, settings};
 
 /// The object that a write in the REST API has created or changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -129,6 +129,9 @@ fn entry(mesh: &Mesh, view: &StateView<'_>, kind: Kind, name: &str) -> Vec<Notic
     }
     let mut notices = no_effect::entry(&entry.value);
     notices.extend(gateway::notices(mesh, view, &entry.value));
+    if let Some(defaults) = entry.value.document::<ServiceDefaults>() {
+        notices.extend(restrictions::on_tcp_ports(view, defaults));
+    }
     // Intentions with permissions need an HTTP protocol, which `service-defaults` can change.
     if matches!(kind, Kind::ServiceIntentions | Kind::ServiceDefaults) {
         notices.extend(intentions(mesh, view, &name.into()));

@@ -91,9 +91,19 @@ pub(crate) struct Tcp {
     pub(crate) proxy: TcpProxy,
     /// The clusters of the TCP proxy, in the same order.
     targets: Vec<Arc<Target>>,
+    /// The clusters of the authorization services, in the same order; `None`: the cluster is not known.
+    of_authorizers: Vec<Option<Arc<Target>>>,
 }
 
+/// A service that decides about calls, with its cluster if that is known.
+pub(crate) type Authorizer<'a> = (&'a Arc<AuthorizationService>, Option<&'a Arc<Target>>);
+
 impl Tcp {
+    /// The services that decide about connections, in the order in which they are asked.
+    pub(crate) fn authorizers(&self) -> impl Iterator<Item = Authorizer<'_>> {
+        self.proxy.authorizers.iter().zip(self.of_authorizers.iter().map(Option::as_ref))
+    }
+
     /// The cluster for the next connection: a random one, by weight.
     pub(crate) fn target(&self) -> Option<&Arc<Target>> {
         if let [only] = self.targets.as_slice() {
@@ -135,11 +145,13 @@ impl Http {
         self.filter(|filter| if let Filter::SharedLimit(limit) = filter { Some(limit) } else { None })
     }
 
-    /// The service that decides about requests, if there is one. Its cluster is `None` if that is not known.
-    pub(crate) fn authorizer(&self) -> Option<(&Arc<AuthorizationService>, Option<&Arc<Target>>)> {
-        let service = self.filter(|filter| if let Filter::Authorizer(service) = filter { Some(service) } else { None });
-        // The cluster comes after those of the route table.
-        service.map(|service| (service, self.target(self.routes.clusters.len())))
+    /// The services that decide about requests, in the order in which they are asked.
+    pub(crate) fn authorizers(&self) -> impl Iterator<Item = Authorizer<'_>> {
+        let services = self.filters.iter().filter_map(|settings| {
+            if let Filter::Authorizer(service) = &settings.filter { Some(service) } else { None }
+        });
+        // Their clusters come after those of the route table.
+        services.enumerate().map(|(position, service)| (service, self.target(self.routes.clusters.len() + position)))
     }
 
     /// The tracer of the listener with the cluster of its collector, if there are both.
@@ -261,8 +273,9 @@ impl Assembler<'_> {
         }
         let service = match (&listener.service, &from.routes) {
             (FilterChain::Tcp { rules, proxy }, _) => {
-                let targets = from.targets.iter().flatten().cloned().collect();
-                Service::Tcp(Tcp { rules: rules.clone(), proxy: proxy.clone(), targets })
+                let (targets, of_authorizers) = from.targets.split_at(proxy.clusters.len());
+                let (targets, of_authorizers) = (targets.iter().flatten().cloned().collect(), of_authorizers.to_vec());
+                Service::Tcp(Tcp { rules: rules.clone(), proxy: proxy.clone(), targets, of_authorizers })
             }
             (FilterChain::Http { .. }, None) => return Err(AssembleError::Missing),
             (FilterChain::Http { rules, .. }, Some(table)) => Service::Http(Http {
@@ -299,7 +312,11 @@ impl Assembler<'_> {
             FilterChain::Tcp { proxy, .. } => {
                 let target =
                     |(name, _): &(String, u32)| self.target(name, false)?.ok_or(AssembleError::Missing).map(Some);
-                (None, proxy.clusters.iter().map(target).collect::<Result<_, _>>()?)
+                let mut targets = proxy.clusters.iter().map(target).collect::<Result<Vec<_>, _>>()?;
+                for service in &proxy.authorizers {
+                    targets.push(self.target(&service.cluster, true)?);
+                }
+                (None, targets)
             }
             FilterChain::Http { routes, .. } => {
                 let table = self.resources.routes.get(routes).ok_or(AssembleError::Missing)?;

@@ -17,11 +17,14 @@ use weft_proto::envoy::mutation_rules::header_mutation::Action;
 use weft_proto::google::protobuf::BoolValue;
 
 use super::called_address::CalledAddresses;
+use super::rate_limits::ConnectionRate;
 use super::refuse::{only, refuse};
 use super::server_names::ServerNames;
 use super::telemetry::Telemetry;
 use super::tracer::Tracer;
-use super::{Fault, FilterSettings, InjectedFaults, NetAddr, Rules, TcpProxy, Transport, duration, unpack};
+use super::{
+    AuthorizationService, Fault, FilterSettings, InjectedFaults, NetAddr, Rules, TcpProxy, Transport, duration, unpack,
+};
 
 /// The listener filter that finds out which address the client of a redirected connection has called.
 const ORIGINAL_DST: &str = "envoy.filters.listener.original_dst";
@@ -235,8 +238,8 @@ fn inspects_tls(wire: &Wire) -> bool {
     matches!(wire.listener_filters.as_slice(), [only] if only.name == "envoy.filters.listener.tls_inspector")
 }
 
-/// Reads the filters of a listener's filter chain: an HTTP connection manager, or an optional RBAC filter and a TCP
-/// proxy.
+/// Reads the filters of a listener's filter chain: an HTTP connection manager, or a TCP proxy with the filters that
+/// decide about its connections.
 fn spoken(filters: &[Filter]) -> Result<FilterChain, Fault> {
     let (last, before) = filters.split_last().ok_or("the filter chain has no filters")?;
     let last = config(last)?;
@@ -246,16 +249,25 @@ fn spoken(filters: &[Filter]) -> Result<FilterChain, Fault> {
         }
         return http(&unpack(last)?);
     }
-    let mut rules = None;
+    let (mut rules, mut proxy) = (None, TcpProxy::read(&unpack(last)?)?);
     for filter in before {
-        let own: NetworkRbac = unpack(config(filter)?)?;
+        let config = config(filter)?;
+        if let Ok(limit) = unpack(config) {
+            proxy.rates.push(Arc::new(ConnectionRate::read(&limit)?));
+            continue;
+        }
+        if let Ok(authorizer) = unpack(config) {
+            proxy.authorizers.push(Arc::new(AuthorizationService::of_connections(&authorizer)?));
+            continue;
+        }
+        let own: NetworkRbac = unpack(config)?;
         if own.matcher.is_some() || own.shadow_rules.is_some() || own.shadow_matcher.is_some() || rules.is_some() {
             return Err("expected one RBAC filter, without matchers and shadow rules".to_owned());
         }
         only!(own, reads [rules], ignores [stat_prefix, shadow_rules_stat_prefix, enforcement_type, delay_deny]);
         rules = Some(Rules::read(&own.rules.unwrap_or_default())?);
     }
-    Ok(FilterChain::Tcp { rules, proxy: TcpProxy::read(&unpack(last)?)? })
+    Ok(FilterChain::Tcp { rules, proxy })
 }
 
 fn config(filter: &Filter) -> Result<&Any, Fault> {

@@ -37,8 +37,8 @@ mod transport;
 
 pub(crate) use access_log::{AccessLog, AccessLogs, Sink};
 pub(crate) use address::NetAddr;
-pub(crate) use assemble::{ActiveListener, Config, Http, Service, Tcp, same};
-pub(crate) use authorizer::AuthorizationService;
+pub(crate) use assemble::{ActiveListener, Authorizer, Config, Http, Service, Tcp, same};
+pub(crate) use authorizer::{AuthorizationService, HeaderNames};
 #[cfg(test)]
 pub(crate) use cluster::RetryLimit;
 pub(crate) use cluster::{

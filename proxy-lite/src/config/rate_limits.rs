@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use weft_proto::envoy::extension::rate_limit::LocalRateLimitDescriptor;
 use weft_proto::envoy::extension::rate_limit_expression::{Descriptor, descriptor::ExprSpecifier};
 use weft_proto::envoy::filter::http::local_ratelimit::LocalRateLimit;
+use weft_proto::envoy::filter::network::local_ratelimit::LocalRateLimit as NetworkRateLimit;
 use weft_proto::envoy::kind::TokenBucket;
 use weft_proto::envoy::route::RateLimit;
 use weft_proto::envoy::route::rate_limit::action::ActionSpecifier;
@@ -87,6 +88,27 @@ struct Bucket {
     empty_at: AtomicU64,
 }
 
+/// The limit for the new connections of a TCP listener.
+#[derive(Debug)]
+pub(crate) struct ConnectionRate(Bucket);
+
+impl ConnectionRate {
+    pub(super) fn read(wire: &NetworkRateLimit) -> Result<Self, Fault> {
+        refuse!(wire, runtime_enabled, share_key);
+        Bucket::read(wire.token_bucket.as_ref()).map(Self)
+    }
+
+    /// Takes a token. `false`: the bucket is empty. `now` is the time since an arbitrary one.
+    pub(crate) fn admit(&self, now: Duration) -> bool {
+        self.0.take(bucket_time(now))
+    }
+}
+
+/// The time in the nanoseconds that buckets count. They are full at the time 0.
+fn bucket_time(now: Duration) -> u64 {
+    u64::try_from(now.as_nanos()).unwrap_or(u64::MAX / 2).saturating_add(u64::MAX / 2)
+}
+
 impl RateLimits {
     /// `None`: the filter is switched off.
     pub(super) fn read(wire: &LocalRateLimit) -> Result<Option<Self>, Fault> {
@@ -124,8 +146,7 @@ impl RateLimits {
     /// Takes a token from each bucket that applies to the request. `false`: one of them is empty. `caller` is the SPIFFE
     /// ID of the client, and `now` the time since an arbitrary one.
     pub(crate) fn admit(&self, request: &dyn RequestAttributes, caller: Option<&str>, now: Duration) -> bool {
-        // The buckets are full at the time 0.
-        let now = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX / 2).saturating_add(u64::MAX / 2);
+        let now = bucket_time(now);
         let mut applies = false;
         for limit in &self.limits {
             let Some(value) = limit.part.value(request, caller) else { continue };

@@ -1,12 +1,14 @@
 //! A TCP proxy, which forwards each connection of its listener to a cluster.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use weft_proto::envoy::filter::network::tcp_proxy::TcpProxy as Wire;
 use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::ClusterSpecifier;
 
+use super::rate_limits::ConnectionRate;
 use super::refuse::{only, refuse};
-use super::{Fault, duration};
+use super::{AuthorizationService, Fault, duration};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TcpProxy {
@@ -16,6 +18,10 @@ pub(crate) struct TcpProxy {
     pub(crate) idle: Option<Duration>,
     /// How many endpoints are tried for a connection; `None`: as many as for an HTTP request.
     pub(crate) tries_max: Option<u32>,
+    /// The limits for the new connections that the RBAC rules allow.
+    pub(crate) rates: Vec<Arc<ConnectionRate>>,
+    /// The services that have to allow each of these connections.
+    pub(crate) authorizers: Vec<Arc<AuthorizationService>>,
 }
 
 impl TcpProxy {
@@ -23,7 +29,10 @@ impl TcpProxy {
         only!(
             wire,
             reads [stat_prefix, cluster_specifier, idle_timeout, max_connect_attempts, access_log],
-            ignores [backoff_options, access_log_options, access_log_flush_interval, flush_access_log_on_connected]
+            ignores [
+                backoff_options, access_log_options, access_log_flush_interval, flush_access_log_on_connected,
+                upstream_connect_mode, max_early_data_bytes
+            ]
         );
         let clusters: Vec<_> = match &wire.cluster_specifier {
             Some(ClusterSpecifier::Cluster(cluster)) => vec![(cluster.clone(), 1)],
@@ -43,6 +52,7 @@ impl TcpProxy {
             clusters,
             idle: wire.idle_timeout.map(duration).filter(|limit| !limit.is_zero()),
             tries_max: wire.max_connect_attempts.map(|most| most.value),
+            ..Self::default()
         })
     }
 }

@@ -11,7 +11,9 @@ use super::connect::{Connected, connect};
 use super::pool::TRIES_MAX;
 use super::{Choice, Conn, ListenerHandle, PoolError, Pools, Want, tunnel};
 use crate::access_log::{Entry, Flags};
+use crate::clock;
 use crate::config::{ActiveListener, Discovery, NetAddr, Protocol, Service, Target, Tcp};
+use crate::http1::Check;
 use crate::http2::Connection;
 use crate::tls::Peer;
 
@@ -75,6 +77,15 @@ pub(super) async fn serve(
         }
         return log.write(&down, &Entry { termination, ..log.entry() });
     }
+    if !tcp.proxy.rates.iter().all(|rate| rate.admit(clock::since_start())) {
+        return log.write(&down, &Entry { flags: Flags::RATE_LIMITED, ..log.entry() });
+    }
+    for authorizer in tcp.authorizers() {
+        let check = Check::new(authorizer, &live, log.ends.as_ref(), caller.as_deref(), "");
+        if !Box::pin(check.allows_connection(&pools)).await {
+            return log.write(&down, &Entry { flags: Flags::UNAUTHORIZED_EXTERNAL_SERVICE, ..log.entry() });
+        }
+    }
     let (choice, tries_max) = (Choice::default(), tcp.proxy.tries_max.map_or(TRIES_MAX, |most| most as usize));
     // HTTP servers get a connection without requests of others.
     let want = if target.speaks() == Protocol::Tcp { Want::Fresh } else { Want::Raw };
@@ -95,7 +106,7 @@ pub(super) async fn serve(
     let mut is_whole = true;
     tokio::select! {
         ended = tunnel(&mut down, &mut up.conn, tcp.proxy.idle) => is_whole = ended.is_ok(),
-        () = until_denied(&current, caller.as_deref()) => {
+        () = until_denied(&current, tcp, caller.as_deref()) => {
             tracing::debug!(listener = live.name, "a connection is closed, because RBAC now denies its client");
         }
     }
@@ -181,12 +192,15 @@ fn may(tcp: &Tcp, caller: Option<&Peer>) -> bool {
     }
 }
 
-/// Waits until the newest RBAC rules deny the client, or the listener is removed.
-async fn until_denied(current: &ListenerHandle, caller: Option<&Peer>) {
+/// Waits until the newest RBAC rules deny the client, the listener is removed, or it has an authorization service that
+/// `first`, its configuration at the beginning of the connection, has not asked.
+async fn until_denied(current: &ListenerHandle, first: &Tcp, caller: Option<&Peer>) {
+    let was_asked = |cluster: &str| first.proxy.authorizers.iter().any(|asked| asked.cluster == cluster);
     loop {
         let Some(live) = current.get() else { return };
         match &live.service {
-            Service::Tcp(tcp) if may(tcp, caller) => {}
+            Service::Tcp(tcp)
+                if may(tcp, caller) && tcp.proxy.authorizers.iter().all(|one| was_asked(&one.cluster)) => {}
             Service::Tcp(_) | Service::Http(_) => return,
         }
         current.changed().await;

@@ -1,9 +1,11 @@
-//! Asks an authorization service whether a request is allowed, as Envoy's filter `ext_authz` does.
+//! Asks an authorization service whether a request or a connection is allowed, as Envoy's filters `ext_authz` do.
 
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use weft_proto::Message as _;
 use weft_proto::envoy::authorization::attribute_context::{HttpRequest, Peer, Request};
 use weft_proto::envoy::authorization::check_response::HttpResponse;
@@ -14,14 +16,14 @@ use weft_proto::google::protobuf::Timestamp;
 
 use super::body::{Body, Framing};
 use super::exchange::Done;
-use super::head::{Head, add, remove, set, value};
+use super::head::{Head, add, remove, set, set_path, value};
 use super::local_reply::LocalReply;
 use super::own_request::OwnRequest;
 use super::request::line;
 use crate::access_log::Flags;
-use crate::clock;
-use crate::config::{AuthorizationService, NetAddr, Target, Timeouts};
+use crate::config::{ActiveListener, AuthorizationService, Authorizer, HeaderNames, NetAddr, Target, Timeouts};
 use crate::data::Pools;
+use crate::{clock, tls};
 
 /// The length of the prefix of a gRPC message.
 const PREFIX: usize = 5;
@@ -31,20 +33,20 @@ const PREFIX: usize = 5;
 const OWN_HEADERS: [&str; 7] =
     ["connection", "content-length", "expect", "keep-alive", "te", "transfer-encoding", "upgrade"];
 
-/// The question whether a request is allowed.
-pub(super) struct Check {
-    pub(super) service: Arc<AuthorizationService>,
+/// The question whether a request or a connection is allowed.
+pub(crate) struct Check {
+    service: Arc<AuthorizationService>,
     /// The cluster of the authorization service; `None`: it is not known.
-    pub(super) target: Option<Arc<Target>>,
-    pub(super) caller: Peer,
-    /// The address that the caller has connected to.
-    pub(super) called: Peer,
-    /// The protocol of the request: `HTTP/1.1` or `HTTP/2`.
-    pub(super) protocol: &'static str,
+    target: Option<Arc<Target>>,
+    caller: Peer,
+    /// The address that the caller has connected to, and the identity of this proxy.
+    called: Peer,
+    /// The protocol of a request: `HTTP/1.1` or `HTTP/2`.
+    protocol: &'static str,
 }
 
 /// One side of the caller's connection.
-pub(super) fn peer(address: Option<&NetAddr>, principal: &str) -> Peer {
+fn peer(address: Option<&NetAddr>, principal: &str) -> Peer {
     let address = if let Some(NetAddr::Ip(ip)) = address {
         let port_specifier = Some(PortSpecifier::PortValue(ip.port().into()));
         let socket = SocketAddress { address: ip.ip().to_string(), port_specifier, ..SocketAddress::default() };
@@ -61,6 +63,8 @@ pub(super) struct Allowed {
     set: Vec<(String, Vec<u8>)>,
     /// Further values of headers that the request has.
     added: Vec<(String, Vec<u8>)>,
+    /// Further lines, also of headers that the request does not have.
+    appended: Vec<(String, Vec<u8>)>,
     removed: Vec<String>,
     /// The headers that are added to the response.
     pub(super) of_response: Vec<(String, Vec<u8>)>,
@@ -72,15 +76,43 @@ impl Allowed {
         self.removed.iter().for_each(|name| remove(head, name));
         self.set.iter().for_each(|(name, value)| set(head, name, value));
         let known = self.added.iter().filter(|(name, _)| value(head, name).is_some()).collect::<Vec<_>>();
-        known.into_iter().for_each(|(name, value)| add(head, name, value));
+        known.into_iter().chain(&self.appended).for_each(|(name, value)| add(head, name, value));
     }
 }
 
 impl Check {
+    /// `addresses` are the remote and the local one of the client's connection, and `identity` is that of the client.
+    pub(crate) fn new(
+        (service, target): Authorizer<'_>,
+        listener: &ActiveListener,
+        addresses: Option<&(NetAddr, NetAddr)>,
+        identity: Option<&tls::Peer>,
+        protocol: &'static str,
+    ) -> Self {
+        let own = listener.secured.as_ref().map_or("", |(_, identity)| &identity.own.id);
+        let mut caller = peer(addresses.map(|(remote, _)| remote), identity.map_or("", |identity| &identity.id));
+        if let Some(leaf) = identity.and_then(|identity| identity.chain.first()).filter(|_| service.sends_certificate) {
+            caller.certificate = escaped_pem(leaf);
+        }
+        let called = peer(addresses.map(|(_, local)| local), own);
+        Self { service: Arc::clone(service), target: target.cloned(), caller, called, protocol }
+    }
+
+    /// Asks a gRPC service about a TCP connection.
+    pub(crate) async fn allows_connection(&self, pools: &Rc<Pools>) -> bool {
+        let response = self.send(self.grpc_request(None), pools).await;
+        let decision = response.and_then(|(done, body)| grpc_decision(&done, &body));
+        decision.map_or(self.service.fails_open, |decision| decision.is_ok())
+    }
+
     /// Asks about a request with this head. The error is the reply to a request that is not allowed.
     pub(super) async fn ask(&self, head: &[u8], pools: &Rc<Pools>) -> Result<Allowed, Box<LocalReply>> {
         let flags = Flags::UNAUTHORIZED_EXTERNAL_SERVICE;
-        let response = self.send(head, pools).await;
+        let request = match self.service.is_grpc {
+            true => self.grpc_request(Some(self.attributes(head))),
+            false => (self.http_request(head), Vec::new()),
+        };
+        let response = self.send(request, pools).await;
         let decision = response.and_then(|(done, body)| match self.service.is_grpc {
             true => grpc_decision(&done, &body),
             false => self.http_decision(&done, &body),
@@ -97,30 +129,31 @@ impl Check {
         }
     }
 
-    async fn send(&self, head: &[u8], pools: &Rc<Pools>) -> Option<(Done, Vec<u8>)> {
-        let (head, input) =
-            if self.service.is_grpc { self.grpc_request(head) } else { (http_request(head), Vec::new()) };
+    async fn send(&self, (mut head, input): (Vec<u8>, Vec<u8>), pools: &Rc<Pools>) -> Option<(Done, Vec<u8>)> {
+        self.service.added.iter().for_each(|(name, value)| set(&mut head, name, value.as_bytes()));
         let body = if input.is_empty() { Body::Done } else { Body::Length(input.len() as u64) };
         let timeouts = Timeouts { response: Some(self.service.timeout), idle: None, caller_max: None };
         let target = Arc::clone(self.target.as_ref()?.member());
         OwnRequest { target, head, body: (body, Framing::Same), timeouts }.send(input, true, pools).await
     }
 
-    fn grpc_request(&self, head: &[u8]) -> (Vec<u8>, Vec<u8>) {
-        let message = CheckRequest { attributes: Some(self.attributes(head)) }.encode_to_vec();
+    fn grpc_request(&self, request: Option<Request>) -> (Vec<u8>, Vec<u8>) {
+        let (source, destination) = (Some(self.caller.clone()), Some(self.called.clone()));
+        let attributes = AttributeContext { source, destination, request, ..AttributeContext::default() };
+        let message = CheckRequest { attributes: Some(attributes) }.encode_to_vec();
         let mut input = vec![0];
         input.extend(u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes());
         input.extend(message);
         let head = format!(
             "POST /envoy.service.auth.v3.Authorization/Check HTTP/1.1\r\nhost: {}\r\ncontent-type: application/grpc\r\n\
              te: trailers\r\ncontent-length: {}\r\n\r\n",
-            self.service.cluster,
+            self.service.authority,
             input.len()
         );
         (head.into_bytes(), input)
     }
 
-    fn attributes(&self, head: &[u8]) -> AttributeContext {
+    fn attributes(&self, head: &[u8]) -> Request {
         let text = |value: Option<&[u8]>| String::from_utf8_lossy(value.unwrap_or_default()).into_owned();
         let of = |name: &str| text(Head(head).header(name));
         let mut headers: HashMap<String, String> = HashMap::new();
@@ -146,26 +179,45 @@ impl Check {
             headers,
             ..HttpRequest::default()
         };
-        AttributeContext {
-            source: Some(self.caller.clone()),
-            destination: Some(self.called.clone()),
-            request: Some(Request { time: Some(now()), http: Some(request) }),
-            ..AttributeContext::default()
-        }
+        Request { time: Some(now()), http: Some(request) }
+    }
+
+    /// The request to an HTTP service: the head without the body.
+    fn http_request(&self, original: &[u8]) -> Vec<u8> {
+        let mut head = original.to_vec();
+        let is_sent = |name: &str| is_among(name, &["host", "authorization"]) || self.service.sent.contains(name);
+        let names = lines(original).map(|(name, _)| name);
+        names.filter(|name| is_own(name) || !is_sent(name)).for_each(|name| remove(&mut head, name));
+        // The client may get the body of the response, which has to be text.
+        remove(&mut head, "accept-encoding");
+        add(&mut head, "content-length", b"0");
+        set_path(&mut head, &[self.service.path_prefix.as_bytes(), Head(original).path()].concat());
+        head
     }
 
     /// The decision in the response of an HTTP service; `None`: the service has failed.
     fn http_decision(&self, done: &Done, body: &[u8]) -> Option<Result<Allowed, LocalReply>> {
+        let service = &self.service;
+        let received = || lines(&done.head).filter(|(name, _)| !is_own(name));
+        let named = |names: &HeaderNames| {
+            let found = received().filter(|(name, _)| names.contains(name));
+            found.map(|(name, value)| (name.to_ascii_lowercase(), value.to_vec())).collect()
+        };
         match done.status {
-            200 => {
-                let names = self.service.headers.iter();
-                let set = names.filter_map(|name| Some((name.clone(), value(&done.head, name)?.to_vec()))).collect();
-                Some(Ok(Allowed { set, ..Allowed::default() }))
-            }
+            200 => Some(Ok(Allowed {
+                set: named(&service.replacing),
+                appended: named(&service.appended),
+                of_response: named(&service.of_approval),
+                ..Allowed::default()
+            })),
             500.. => None,
             status => {
                 let mut headers = Vec::new();
-                for (name, value) in lines(&done.head).filter(|(name, _)| !is_own(name)) {
+                let passes = |name: &str| {
+                    is_among(name, &["www-authenticate", "location"])
+                        || service.of_refusal.as_ref().is_none_or(|names| names.contains(name))
+                };
+                for (name, value) in received().filter(|(name, _)| passes(name)) {
                     line(&mut headers, name, value);
                 }
                 Some(Err(LocalReply { headers, ..LocalReply::new(status, &String::from_utf8_lossy(body)) }))
@@ -189,6 +241,7 @@ fn grpc_decision(done: &Done, body: &[u8]) -> Option<Result<Allowed, LocalReply>
         return Some(Ok(Allowed {
             set: values(set),
             added: values(added),
+            appended: Vec::new(),
             removed: removed.into_iter().filter(|name| !is_own(name) && !name.eq_ignore_ascii_case("host")).collect(),
             of_response: values(changes.response_headers_to_add.iter().collect()),
         }));
@@ -206,14 +259,11 @@ fn grpc_decision(done: &Done, body: &[u8]) -> Option<Result<Allowed, LocalReply>
     Some(Err(LocalReply { headers, ..LocalReply::new(status.unwrap_or(403), &denied.body) }))
 }
 
-/// The request to an HTTP service: the head without the body.
-fn http_request(head: &[u8]) -> Vec<u8> {
-    let mut head = head.to_vec();
-    OWN_HEADERS.iter().for_each(|name| remove(&mut head, name));
-    // The client may get the body of the response, which has to be text.
-    remove(&mut head, "accept-encoding");
-    add(&mut head, "content-length", b"0");
-    head
+/// A certificate in PEM, with the escapes of URLs.
+fn escaped_pem(certificate: &[u8]) -> String {
+    let lines: Vec<_> = certificate.chunks(48).map(|line| STANDARD.encode(line)).collect();
+    let body = lines.join("%0A").replace('+', "%2B").replace('/', "%2F").replace('=', "%3D");
+    format!("-----BEGIN%20CERTIFICATE-----%0A{body}%0A-----END%20CERTIFICATE-----%0A")
 }
 
 /// The headers in the lines of a head.
@@ -225,7 +275,11 @@ fn lines(head: &[u8]) -> impl Iterator<Item = (&str, &[u8])> {
 }
 
 fn is_own(name: &str) -> bool {
-    OWN_HEADERS.iter().any(|own| own.eq_ignore_ascii_case(name))
+    is_among(name, &OWN_HEADERS)
+}
+
+fn is_among(name: &str, names: &[&str]) -> bool {
+    names.iter().any(|other| other.eq_ignore_ascii_case(name))
 }
 
 /// Whether a header is added to those of the request with the same name, and does not replace them.

@@ -129,15 +129,14 @@ impl Forwarding<'_> {
     /// Sends the request until there is a response. The error is the local reply that the client gets instead; `None`:
     /// the client is gone, or has received a part of the response.
     async fn run(&mut self) -> Result<After, Option<Box<LocalReply>>> {
-        if let Some(state) = &mut self.state
-            && let Some(check) = state.check.take()
-        {
+        while let Some(state) = self.state.as_mut().filter(|state| !state.checks.is_empty()) {
+            let check = state.checks.remove(0);
             let asked = Box::pin(check.ask(&self.request.head, self.pools));
             match unless_gone(self.client, asked).await {
                 Some(allowed) => {
                     let allowed = allowed.map_err(Some)?;
                     allowed.apply(&mut self.request.head);
-                    state.authorized = allowed.of_response;
+                    state.authorized.extend(allowed.of_response);
                     self.request.record.update_request(&self.request.head);
                 }
                 None => return Err(self.gone()),

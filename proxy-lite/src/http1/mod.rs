@@ -29,6 +29,7 @@ mod spans;
 #[allow(clippy::unwrap_used)]
 mod tests;
 
+pub(crate) use authorization::Check;
 pub(crate) use body::is_token;
 pub(crate) use caller::Caller;
 pub(crate) use serve::{serve, serve_streams};

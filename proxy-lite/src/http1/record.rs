@@ -94,6 +94,11 @@ impl Outcome {
 }
 
 impl Record {
+    /// The listener that has received the request.
+    pub(super) fn listener(&self) -> &ActiveListener {
+        &self.live
+    }
+
     /// Begins to record a request for the statistics and the access log. `request` is `None` if the request could not
     /// be parsed.
     pub(super) fn begin(live: &Arc<ActiveListener>, request: Option<&ForwardedRequest<'_>>) -> Self {

@@ -27,8 +27,8 @@ pub(super) struct RouteState {
     pub(super) changes: RouteChanges,
     /// How long an injected fault delays the request.
     pub(super) delay: Duration,
-    /// The question whether the request is allowed; `None`: it is.
-    pub(super) check: Option<Check>,
+    /// The questions whether the request is allowed, in the order in which they are asked.
+    pub(super) checks: Vec<Check>,
     /// The limit of all instances together that the request has to be within.
     pub(super) shared_limit: Option<Arc<SharedLimit>>,
     /// The headers that an authorization service adds to the response.

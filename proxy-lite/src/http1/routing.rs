@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::authorization::{Check, peer};
+use super::authorization::Check;
 use super::caller::Caller;
 use super::exchange::Expired;
 use super::forward::ForwardRequest;
@@ -117,18 +117,13 @@ impl Incoming<'_> {
         let limit = of_caller.or_else(|| Some((timeouts.of_call()?, Expired::Call)));
         let deadline = limit.and_then(|(limit, expired)| Some((clock::now().checked_add(limit)?, expired)));
         let body = (request.body.clone(), request.framing);
-        let check = self.http.authorizer().map(|(service, target)| Check {
-            service: Arc::clone(service),
-            target: target.cloned(),
-            caller: peer(
-                self.caller.addresses.as_ref().map(|(remote, _)| remote),
-                self.caller.peer.as_ref().map_or("", |peer| &peer.id),
-            ),
-            called: peer(self.caller.addresses.as_ref().map(|(_, local)| local), ""),
-            protocol: protocol(self.request.is_on_stream()),
-        });
+        let (caller, protocol) = (self.caller, protocol(self.request.is_on_stream()));
+        let check = |authorizer| {
+            Check::new(authorizer, self.record.listener(), caller.addresses.as_ref(), caller.peer.as_deref(), protocol)
+        };
+        let checks: Vec<_> = self.http.authorizers().map(check).collect();
         let shared_limit = self.http.shared_limit().cloned();
-        let state = (!route.is_plain || check.is_some() || shared_limit.is_some()).then(|| {
+        let state = (!route.is_plain || !checks.is_empty() || shared_limit.is_some()).then(|| {
             let changes = RouteChanges::new(route, cluster);
             changes.change_request(&mut head, forward, cluster, &self.entry());
             self.record.update_request(&head);
@@ -146,7 +141,7 @@ impl Incoming<'_> {
             Box::new(RouteState {
                 changes,
                 delay: self.delay,
-                check,
+                checks,
                 shared_limit,
                 authorized: Vec::new(),
                 cookies: hash.cookies,

@@ -1,6 +1,7 @@
 //! `/v1/agent/service(s)`: the service instances of this agent.
 
 use http::header::HeaderName;
+use weft_mesh::restrictions;
 use weft_model::acl::AccessLevel;
 use weft_model::command::Target;
 use weft_model::registration::{CheckBody, ServiceDefinition};
@@ -71,6 +72,7 @@ pub(crate) async fn register_service(call: Call) -> Outcome {
     let refuse = |faults: Faults| ApiError::bad_request(faults.to_string());
     let mut registration =
         definition.into_registration(&agent.node, agent.sidecar_ports, replace_checks).map_err(refuse)?;
+    registration.services.iter().try_for_each(|one| restrictions::check_proxy(&one.service)).map_err(refuse)?;
     authorize::own_service(&call, &registration).await?;
     StateView::new(&call.host.store.current()).settle_ports(&mut registration);
     call.host.checks.registering(&registration, &token);

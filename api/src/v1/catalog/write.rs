@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::Value;
+use weft_mesh::restrictions;
 use weft_model::catalog::{
     Locality, Meta, Node, Proxy, Service, ServiceAddress, ServiceKind, ServicePort, Weights, settle_ports,
 };
@@ -265,6 +266,7 @@ impl ServiceBody {
             native: self.connect.native,
             sidecar_of: None,
         };
+        restrictions::check_proxy(&service).map_err(|faults| ApiError::failed(faults.to_string()))?;
         Ok(ServiceRegistration { service, ..ServiceRegistration::default() })
     }
 

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use tokio::sync::Semaphore;
-use weft_mesh::Mesh;
 use weft_mesh::lint::{self, Code, Finding};
+use weft_mesh::{Mesh, restrictions};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::config_entry::{ConfigEntry, Kind};
 use weft_model::{ApplyError, Command, ConfigOp, Envelope, RequestId, TxnOp};
@@ -105,7 +105,10 @@ fn decode(call: &Call) -> Result<Vec<ConfigEntry>, ApiError> {
         let invalid = |reason: String| ApiError::bad_request(format!("Config entry {position} is invalid: {reason}"));
         document.as_object_mut().into_iter().for_each(drop_read_only);
         let entry = ConfigEntry::decode(document).map_err(|error| invalid(error.to_string()))?;
-        entry.validate().map_err(|faults| invalid(faults.to_string()))?;
+        entry
+            .validate()
+            .and_then(|()| restrictions::check_entry(&entry))
+            .map_err(|faults| invalid(faults.to_string()))?;
         Ok(entry)
     });
     decoded.collect()

@@ -38,7 +38,7 @@ fn decide(head: Parts, body: Bytes) -> Response<Body> {
     response.body(Full::new(Bytes::from(text)).boxed()).unwrap()
 }
 
-fn verdict(key: Option<&String>) -> CheckResponse {
+pub(crate) fn verdict(key: Option<&String>) -> CheckResponse {
     let header = |key: &str, value: &str| HeaderValueOption {
         header: Some(HeaderValue { key: key.into(), value: value.into(), ..HeaderValue::default() }),
         ..HeaderValueOption::default()

@@ -123,16 +123,16 @@ async fn wefts_proxy_skips_extensions_unless_they_are_required() {
     extend(&mesh, &json!([required])).await;
     until_ok("the proxy refuses the extension by name", 3 * SECOND, async || {
         let proxies: Value = mesh.agent.get("/v1/weft/proxies").await;
-        if proxies.to_string().contains("the filter lua-0") { Ok(()) } else { Err(proxies.to_string()) }
+        if proxies.to_string().contains("does not support builtin/lua") { Ok(()) } else { Err(proxies.to_string()) }
     })
     .await;
-    assert_eq!(client.send("GET", "/", &[]).await.unwrap().status, 503);
+    crate::restrictions::expect(mesh.upstream, "/", &[], 503).await;
     extend(&mesh, &json!([])).await;
     until_user(&mut client, None).await;
 }
 
 /// An HTTP listener in the JSON form of Envoy's types, whose responses have the header `x-listener`.
-fn listener(name: &str, cluster: &str) -> String {
+pub(crate) fn listener(name: &str, cluster: &str) -> String {
     let manager = json!({
         "@type": "type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager",
         "stat_prefix": name,

@@ -33,6 +33,7 @@ mod proxies;
 mod rate_limits;
 mod refusals;
 mod restart;
+mod restrictions;
 mod revisions;
 mod rotation;
 mod secure_xds;

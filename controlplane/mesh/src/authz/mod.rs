@@ -27,7 +27,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use weft_model::ServiceName;
-use weft_model::config_entry::Protocol;
+use weft_model::config_entry::{EnvoyExtension, ExtensionSettings, Protocol};
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_model::names::WILDCARD;
 use weft_state::StateView;
@@ -149,8 +149,18 @@ pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trus
 /// Whether proxies set headers with data of the user that callers must not set. Many applications read `x_user` as
 /// `x-user`, so a caller could set the header by the other name.
 fn has_own_headers(view: &StateView<'_>, destination: &ServiceName, enforced: &[Intention]) -> bool {
-    let authorizer = view.service_defaults(destination.as_str()).and_then(|defaults| defaults.ext_authz);
-    let mut names: Vec<String> = authorizer.map(|authorizer| authorizer.headers).unwrap_or_default();
+    let defaults = view.service_defaults(destination.as_str()).unwrap_or_default();
+    let mut names: Vec<String> = defaults.ext_authz.map(|authorizer| authorizer.headers).unwrap_or_default();
+    for item in view.proxy_defaults().unwrap_or_default().envoy_extensions.iter().chain(&defaults.envoy_extensions) {
+        if let Ok(EnvoyExtension { is_outbound: false, settings: Some(ExtensionSettings::ExtAuthz(config)), .. }) =
+            EnvoyExtension::read(item)
+        {
+            let replaced = config.http_service.unwrap_or_default().authorization_response.allowed_upstream_headers;
+            names.extend(
+                replaced.into_iter().map(|it| [it.exact, it.prefix, it.suffix, it.contains, it.safe_regex].concat()),
+            );
+        }
+    }
     for provider in jwt_providers(enforced).into_iter().filter_map(|name| view.jwt_provider(name)) {
         names.extend(provider.claim_headers.iter().map(|claim| claim.header.clone()));
         names.extend(provider.forwarding.map(|forwarding| forwarding.header_name));

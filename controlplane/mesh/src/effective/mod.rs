@@ -6,7 +6,7 @@ mod upstreams;
 use serde_json::{Map, Value};
 use weft_model::ServiceName;
 use weft_model::catalog::{Proxy, ProxyMode, Service, ServiceKind, Upstream, is_same_setting};
-use weft_model::config_entry::{ProxyDefaults, ServiceDefaults};
+use weft_model::config_entry::{EnvoyExtension, ProxyDefaults, ServiceDefaults};
 use weft_state::StateView;
 
 use crate::mesh_gateways::GatewayMode;
@@ -125,9 +125,11 @@ fn fill_rest(proxy: &mut Proxy, own: &ServiceDefaults, proxy_defaults: &ProxyDef
         // Serializing plain data cannot fail.
         proxy.access_logs = proxy_defaults.access_logs.as_ref().and_then(|logs| serde_json::to_value(logs).ok());
     }
-    if proxy.envoy_extensions.is_empty() {
-        proxy.envoy_extensions = [proxy_defaults.envoy_extensions.as_slice(), &own.envoy_extensions].concat();
-    }
+    // The extensions of a registration replace those of config entries, except the ones that no call may pass without.
+    let registered = &proxy.envoy_extensions;
+    let stays = |item: &&Value| registered.is_empty() || (EnvoyExtension::must_run(item) && !registered.contains(item));
+    let central = proxy_defaults.envoy_extensions.iter().chain(&own.envoy_extensions).filter(stays);
+    proxy.envoy_extensions = central.chain(registered).cloned().collect();
 }
 
 /// The first text that is not empty.

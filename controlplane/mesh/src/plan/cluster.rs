@@ -76,6 +76,8 @@ pub(super) struct UpstreamPolicy {
     pub(super) keeps_header_case: bool,
     /// Whether sidecars call a service of the protocol `http` with HTTP/2.
     pub(super) uses_http2: bool,
+    /// Whether the plain names of clusters are taken: terminating and mesh gateways use them for their own clusters.
+    pub(super) is_customized: bool,
     /// The targets in other datacenters and at peers.
     pub(super) far: BTreeMap<Target, FarTarget>,
 }
@@ -190,7 +192,7 @@ impl UpstreamPolicy {
             let has_name = |known: &Arc<Cluster>| known.id.without_place() == cluster.id.without_place();
             plan.parts.iter().any(|known| known != part && known.cluster().is_some_and(has_name))
         };
-        if !parts.iter().any(clashes) {
+        if !self.is_customized && !parts.iter().any(clashes) {
             return (String::new(), parts);
         }
         let customization = digest(upstream);

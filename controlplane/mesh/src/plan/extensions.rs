@@ -1,16 +1,10 @@
-//! The HTTP filters of Envoy that users configure with `EnvoyExtensions`.
+//! The HTTP filters that only some listeners have, and the changes that users make to finished resources.
 
 use std::sync::Arc;
 
-use weft_model::catalog::{Proxy, Service};
-use weft_model::config_entry::{self, EnvoyExtension, PatchedResource, PropertyPatch, WasmPlugin};
-use weft_state::StateView;
+use weft_model::config_entry::{PatchedResource, PropertyPatch, WasmPlugin};
 
-use super::{ClusterId, OtlpLog, Part, Plan, outbound, telemetry};
-use crate::Mesh;
-use crate::routing::millis;
-
-const TIMEOUT_MS: u64 = 200;
+use super::{AuthorizationService, ClusterId, Part, RateLimits, SharedLimit};
 
 /// The settings of an extension.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -26,6 +20,10 @@ pub enum ExtensionSettings {
     Lua(String),
     Wasm(WasmPlugin),
     ExtProc(HeaderProcessor),
+    Authorizer(Box<AuthorizationService>),
+    /// The rate limits of a gateway, or of a service behind one.
+    RateLimits(RateLimits),
+    SharedLimit(SharedLimit),
 }
 
 /// A service that reads and changes the headers of requests.
@@ -52,16 +50,22 @@ pub enum ExtensionKind {
     Lua,
     Wasm,
     ExtProc,
+    Authorizer,
+    RateLimits,
+    SharedLimit,
 }
 
-/// The extensions of the HTTP listeners of a proxy.
-#[derive(Default)]
-pub(super) struct Extensions {
-    pub(super) inbound: Vec<ExtensionFilterRef>,
-    pub(super) outbound: Vec<ExtensionFilterRef>,
-    pub(super) inbound_logs: Vec<OtlpLog>,
-    pub(super) outbound_logs: Vec<OtlpLog>,
-    pub(super) patches: Vec<PropertyPatch>,
+impl ExtensionSettings {
+    pub(super) const fn kind(&self) -> ExtensionKind {
+        match self {
+            Self::Lua(_) => ExtensionKind::Lua,
+            Self::Wasm(_) => ExtensionKind::Wasm,
+            Self::ExtProc(_) => ExtensionKind::ExtProc,
+            Self::Authorizer(_) => ExtensionKind::Authorizer,
+            Self::RateLimits(_) => ExtensionKind::RateLimits,
+            Self::SharedLimit(_) => ExtensionKind::SharedLimit,
+        }
+    }
 }
 
 /// A part whose resources the user changes.
@@ -72,53 +76,6 @@ pub struct PatchedPart {
     /// intentions stay.
     pub replacement: Option<String>,
     pub patches: Vec<PropertyPatch>,
-}
-
-/// Adds the settings of the extensions of a proxy to its plan, and returns their filters. `proxy` is the effective
-/// configuration.
-pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, sidecar: &Service, proxy: &Proxy) -> Extensions {
-    let mut extensions = Extensions::default();
-    for (position, item) in proxy.envoy_extensions.iter().enumerate() {
-        // `no_effect` reports invalid extensions.
-        let Ok(EnvoyExtension { name, is_required, is_outbound, settings: Some(settings) }) =
-            EnvoyExtension::read(item)
-        else {
-            continue;
-        };
-        let (kind, settings) = match settings {
-            config_entry::ExtensionSettings::Lua(script) => (ExtensionKind::Lua, ExtensionSettings::Lua(script)),
-            config_entry::ExtensionSettings::Wasm(plugin) => (ExtensionKind::Wasm, ExtensionSettings::Wasm(plugin)),
-            config_entry::ExtensionSettings::Override(mut patches) => {
-                extensions.patches.append(&mut patches);
-                continue;
-            }
-            config_entry::ExtensionSettings::AccessLog(log) => {
-                let (logs, direction) = match is_outbound {
-                    true => (&mut extensions.outbound_logs, "outbound"),
-                    false => (&mut extensions.inbound_logs, "inbound"),
-                };
-                logs.extend(telemetry::add_log(plan, mesh, view, sidecar, (*log, direction)));
-                continue;
-            }
-            config_entry::ExtensionSettings::ExtProc(processor) => {
-                let about = format!("{name} of {}", plan.service);
-                let effect = if processor.fails_open { "forwarded without it" } else { "answered with an error" };
-                let service = processor.service.as_str();
-                let call = outbound::call_or_failure(plan, mesh, view, (&about, effect), (sidecar, service));
-                if call.is_planned && !call.is_grpc {
-                    plan.notice(&about, format!("{service} must have the protocol grpc; all requests are {effect}"));
-                }
-                let timeout_ms = Some(millis(processor.timeout)).filter(|ms| *ms > 0).unwrap_or(TIMEOUT_MS);
-                let processor = HeaderProcessor { cluster: call.cluster, timeout_ms, fails_open: processor.fails_open };
-                (ExtensionKind::ExtProc, ExtensionSettings::ExtProc(processor))
-            }
-        };
-        let name = format!("{}-{position}", name.trim_start_matches("builtin/"));
-        let list = if is_outbound { &mut extensions.outbound } else { &mut extensions.inbound };
-        list.push(ExtensionFilterRef { name: name.clone(), kind, is_required });
-        plan.parts.insert(Part::Extension(Arc::new(Extension { name, settings })));
-    }
-    extensions
 }
 
 /// The part with a cluster or a listener of the user; `None`: it stays as it is.
@@ -154,6 +111,7 @@ pub(super) fn patched(part: Part, patches: &[PropertyPatch]) -> Part {
         | Part::Authorizer(_)
         | Part::Extension(_)
         | Part::Collector(_)
+        | Part::LocalAuthorizer(_)
         | Part::CustomTracing(_)
         | Part::Patched(_)
         | Part::Aggregate(_)

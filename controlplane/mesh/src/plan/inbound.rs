@@ -8,13 +8,15 @@ use weft_model::catalog::{Indexed, Proxy, Service};
 use weft_model::config_entry::Protocol;
 use weft_state::StateView;
 
+use super::filters::Extensions;
 use super::{
-    ExtensionFilterRef, ListenerForm, Listeners, OtlpLog, Part, Plan, RateLimits, SharedLimit, Tokens, Tracing,
-    extensions, keeps_header_case,
+    Authorizer, ConnectionFilter, ExtensionFilterRef, ListenerForm, Listeners, OtlpLog, Part, Plan, RateLimits,
+    SharedLimit, Tokens, Tracing, extensions, keeps_header_case,
 };
 use crate::address::{Bind, Local};
 use crate::no_effect::EXACT;
 use crate::opaque::Opaque;
+use crate::restrictions::limits;
 use crate::routing::{HashPolicy, millis};
 use crate::{Notice, effective, names};
 
@@ -51,6 +53,8 @@ pub struct Inbound {
     pub has_authorizer: bool,
     /// The filters that the user added.
     pub extensions: Vec<ExtensionFilterRef>,
+    /// The filters that decide about connections, after the intentions.
+    pub connection_filters: Vec<ConnectionFilter>,
     /// The access logs that the user added.
     pub logs: Vec<OtlpLog>,
     pub tracing: Option<Tracing>,
@@ -131,6 +135,11 @@ fn add_listener(
         let protocol = own_protocol.unwrap_or(inbound.protocol);
         (Inbound { port: port.to_owned(), protocol, ..inbound }, LocalApp { port: port.to_owned(), protocol, ..app })
     });
+    let filters = &listeners.extensions.inbound;
+    let parts = parts.and_then(|(inbound, app)| {
+        limits::SIDECAR.check(&proxy.config, inbound.protocol)?;
+        filters.check(inbound.protocol).map(|()| (inbound, app))
+    });
     if port.is_empty() {
         // The other listeners have the same settings.
         plan.notices.append(&mut notices);
@@ -140,11 +149,12 @@ fn add_listener(
             let inbound = with_filters(
                 plan,
                 view,
-                &about,
+                (&about, &listeners.extensions),
                 Inbound {
                     form: listeners.form,
-                    extensions: listeners.extensions.inbound.clone(),
-                    logs: listeners.extensions.inbound_logs.clone(),
+                    extensions: filters.http.clone(),
+                    connection_filters: filters.of_connections(inbound.protocol),
+                    logs: filters.logs.clone(),
                     tracing: listeners.tracing.clone(),
                     cut: view.last_cut(&inbound.service),
                     ..inbound
@@ -161,24 +171,30 @@ fn add_listener(
 }
 
 /// The listener that a sidecar of a service behind a terminating gateway would have by the config entries, and the limit
-/// of the connections to the service.
+/// of the connections to the service. The error names a limit that is invalid.
 pub(super) fn of_linked(
     view: &StateView<'_>,
     service: &ServiceName,
     bind: Bind,
     about: &str,
     notices: &mut Vec<Notice>,
-) -> (Inbound, Option<u32>) {
+) -> Result<(Inbound, Option<u32>), String> {
     let proxy = effective::proxy(view, &Service { name: service.clone(), ..Service::default() });
     let config = Opaque::new(about, [&proxy.config]);
     let inbound = listener((service.clone(), keeps_header_case(view, service)), bind, &config, notices);
+    limits::LINKED.check(&proxy.config, inbound.protocol)?;
     let defaults = view.service_defaults(service.as_str()).unwrap_or_default();
     let max_age_ms = Some(millis(defaults.max_connection_age)).filter(|ms| *ms > 0);
-    (Inbound { max_age_ms, cut: view.last_cut(service), ..inbound }, max_connections(&config, notices))
+    Ok((Inbound { max_age_ms, cut: view.last_cut(service), ..inbound }, max_connections(&config, notices)))
 }
 
 /// Adds the settings of the filters to the plan, and returns the listener with these filters.
-fn with_filters(plan: &mut Plan, view: &StateView<'_>, about: &str, inbound: Inbound) -> Inbound {
+fn with_filters(
+    plan: &mut Plan,
+    view: &StateView<'_>,
+    (about, extensions): (&str, &Extensions),
+    inbound: Inbound,
+) -> Inbound {
     let mut notices = Vec::new();
     let is_permissive = is_permissive(view, &plan.service, &mut notices);
     let tokens = Tokens::of(view, &plan.service, &mut notices);
@@ -186,10 +202,8 @@ fn with_filters(plan: &mut Plan, view: &StateView<'_>, about: &str, inbound: Inb
     let defaults = view.service_defaults(plan.service.as_str()).unwrap_or_default();
     if !inbound.protocol.is_http() {
         let for_http = [
-            ("RateLimits", defaults.rate_limits.is_some()),
-            ("ExtAuthz", defaults.ext_authz.is_some()),
             ("MaxConnectionAge", !defaults.max_connection_age.is_zero()),
-            ("EnvoyExtensions", !inbound.extensions.is_empty() || !inbound.logs.is_empty()),
+            ("EnvoyExtensions", inbound.extensions.iter().any(|it| !it.is_required) || !inbound.logs.is_empty()),
         ];
         for (field, _) in for_http.into_iter().filter(|(_, is_set)| *is_set) {
             plan.notice(about, format!("{field} has no effect: it needs an HTTP protocol"));
@@ -210,11 +224,15 @@ fn with_filters(plan: &mut Plan, view: &StateView<'_>, about: &str, inbound: Inb
     if has_tokens {
         plan.parts.insert(Part::Tokens(Arc::new(tokens.for_form(inbound.form))));
     }
+    let has_authorizer = has_all_filters || extensions.authorizer.is_some();
+    if has_authorizer {
+        plan.parts.insert(Part::Authorizer(Arc::new(Authorizer(extensions.authorizer.clone()))));
+    }
     Inbound {
         is_permissive,
         has_tokens,
         has_rate_limits,
-        has_authorizer: has_all_filters || defaults.ext_authz.is_some(),
+        has_authorizer,
         max_age_ms: Some(millis(defaults.max_connection_age)).filter(|ms| *ms > 0),
         ..inbound
     }
@@ -261,6 +279,12 @@ fn max_connections(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> Option<u32
     config.number("max_inbound_connections", notices).and_then(|max| u32::try_from(max).ok()).filter(|max| *max > 0)
 }
 
+/// Ignores size limits for request headers that Envoy rejects: it accepts 1 to 8192 KiB.
+pub(super) fn max_request_headers_kb(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> Option<u32> {
+    let size = config.number("max_request_headers_kb", notices).and_then(|kb| u32::try_from(kb).ok());
+    size.filter(|kb| (1..=8192).contains(kb))
+}
+
 fn listener(
     (service, keeps_header_case): (ServiceName, bool),
     bind: Bind,
@@ -268,7 +292,6 @@ fn listener(
     notices: &mut Vec<Notice>,
 ) -> Inbound {
     let protocol = config.text("protocol", notices).map_or(Protocol::Tcp, Protocol::parse);
-    let max_request_headers_kb = config.number("max_request_headers_kb", notices).and_then(|kb| u32::try_from(kb).ok());
     Inbound {
         port: String::new(),
         service,
@@ -277,8 +300,7 @@ fn listener(
         bind,
         request_timeout_ms: config.number("local_request_timeout_ms", notices),
         idle_timeout_ms: config.number("local_idle_timeout_ms", notices),
-        // Ignore size limits for request headers that Envoy rejects: it accepts 1 to 8192 KiB.
-        max_request_headers_kb: max_request_headers_kb.filter(|kb| (1..=8192).contains(kb)),
+        max_request_headers_kb: max_request_headers_kb(config, notices),
         max_age_ms: None,
         keeps_header_case,
         balance: config.is("balance_inbound_connections", EXACT, notices).unwrap_or_default(),
@@ -287,6 +309,7 @@ fn listener(
         has_rate_limits: false,
         has_authorizer: false,
         extensions: Vec::new(),
+        connection_filters: Vec::new(),
         logs: Vec::new(),
         tracing: None,
         cut: 0,

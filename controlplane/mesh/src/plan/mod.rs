@@ -11,6 +11,7 @@ mod cluster;
 mod exposed;
 mod extensions;
 mod far;
+mod filters;
 mod gateway;
 mod health_check;
 mod inbound;
@@ -37,13 +38,14 @@ use crate::address::Bind;
 use crate::opaque::Opaque;
 use crate::{Mesh, Notice, effective, names, no_effect};
 
-use extensions::Extensions;
+use filters::Extensions;
 
-pub use authorizer::{AuthorizationService, Authorizer};
+pub use authorizer::{AuthorizationService, Authorizer, CheckHeaders, LocalAuthorizer};
 pub use cluster::{AggregateCluster, Cluster, ClusterId, ConnectionPool, Limits, OutlierDetection, RetryBudget};
 pub use exposed::ExposedPath;
 pub use extensions::{Extension, ExtensionFilterRef, ExtensionKind, ExtensionSettings, HeaderProcessor, PatchedPart};
 pub use far::Pings;
+pub use filters::ConnectionFilter;
 pub use gateway::*;
 pub use health_check::{HealthCheck, HealthRequest};
 pub(crate) use inbound::is_permissive;
@@ -109,6 +111,8 @@ pub enum Part {
     Tokens(Arc<Tokens>),
     /// The service that decides about the requests to the public listener.
     Authorizer(Arc<Authorizer>),
+    /// The cluster of an authorization service on the machine of the proxy.
+    LocalAuthorizer(LocalAuthorizer),
     /// The settings of an HTTP filter that the user added.
     Extension(Arc<Extension>),
     /// The cluster of a collector of spans or access logs.
@@ -192,7 +196,7 @@ fn sidecar(mut plan: Plan, mesh: &Mesh, view: &StateView<'_>, service: &Service,
     let listeners = Listeners {
         form,
         tracing: telemetry::add_tracing(&mut plan, &Opaque::new(&format!("proxy {id}"), [&effective.config])),
-        extensions: extensions::add(&mut plan, mesh, view, service, &effective),
+        extensions: filters::of_sidecar(&mut plan, mesh, view, (service, &effective), form),
     };
     inbound::add(&mut plan, view, service, &effective, &listeners);
     for (registered, upstream) in config.upstreams.iter().zip(&effective.upstreams) {
@@ -207,7 +211,6 @@ fn sidecar(mut plan: Plan, mesh: &Mesh, view: &StateView<'_>, service: &Service,
     if effective.is_transparent() {
         transparent::add(&mut plan, mesh, view, service, &effective, &listeners);
     }
-    authorizer::add(&mut plan, mesh, view, service);
     exposed::add(&mut plan, &effective);
     peers::add_callers(&mut plan, mesh, view);
     let patches = &listeners.extensions.patches;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use weft_model::catalog::{DestinationType, Service, Upstream};
+use weft_model::catalog::{DestinationType, Service, ServiceKind, Upstream};
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::Target;
 use weft_model::{Datacenter, ServiceName};
@@ -11,12 +11,13 @@ use weft_state::StateView;
 
 use super::cluster::UpstreamPolicy;
 use super::{
-    ClusterId, ConnectionPool, ExtensionFilterRef, HealthCheck, HealthRequest, Limits, ListenerForm, Listeners,
-    OtlpLog, OutlierDetection, Part, Plan, RetryBudget, Tracing, extensions, far, keeps_header_case, peers,
+    ClusterId, ConnectionFilter, ConnectionPool, ExtensionFilterRef, HealthCheck, HealthRequest, Limits, ListenerForm,
+    Listeners, OtlpLog, OutlierDetection, Part, Plan, RetryBudget, Tracing, extensions, far, keeps_header_case, peers,
 };
 use crate::address::Bind;
 use crate::no_effect::EXACT;
 use crate::opaque::Opaque;
+use crate::restrictions::limits;
 use crate::routing::Routing;
 use crate::{Mesh, Notice, effective, names};
 
@@ -37,6 +38,8 @@ pub struct Outbound {
     pub has_faults: bool,
     /// The filters that the user added.
     pub extensions: Vec<ExtensionFilterRef>,
+    /// The filters that decide about connections.
+    pub connection_filters: Vec<ConnectionFilter>,
     /// Balance connections evenly across the proxy's worker threads.
     pub balance: bool,
     /// The access logs that the user added.
@@ -151,7 +154,9 @@ pub(super) fn prepare(
         policy.cluster_json = None;
     }
     plan.notices.append(&mut notices);
-    let (routing, name) = (routing?, names::upstream(upstream));
+    let (routing, name, filters) = (routing?, names::upstream(upstream), &listeners.extensions.outbound);
+    limits::UPSTREAM.check(&upstream.config, policy.protocol)?;
+    filters.check(policy.protocol)?;
     policy.far = far::targets(mesh, view, &plan.proxy, upstream, &routing);
     let (customization, mut parts) = policy.clusters(&name, &routing, plan, view);
     let is_for_own_proxy = listeners.form == ListenerForm::OwnProxy;
@@ -169,9 +174,10 @@ pub(super) fn prepare(
         cluster: cluster.map(|target| table.cluster(target)),
         keeps_header_case: policy.keeps_header_case,
         has_faults: policy.protocol.is_http() && (listeners.form.is_uniform() || table.routing.has_faults()),
-        extensions: if policy.protocol.is_http() { listeners.extensions.outbound.clone() } else { Vec::new() },
+        extensions: if policy.protocol.is_http() { filters.http.clone() } else { Vec::new() },
+        connection_filters: filters.of_connections(policy.protocol),
         balance,
-        logs: listeners.extensions.outbound_logs.clone(),
+        logs: filters.logs.clone(),
         tracing: listeners.tracing.clone(),
     };
     if policy.protocol.is_http() {
@@ -190,6 +196,22 @@ pub(super) struct OwnCall {
     pub(super) is_planned: bool,
 }
 
+impl OwnCall {
+    /// The name of the cluster. Without a CA, the proxy gets no resources that could use it.
+    pub(super) fn cluster_name(&self, mesh: &Mesh, view: &StateView<'_>) -> String {
+        self.cluster.name(mesh.trust(view).value.as_ref().map_or("", |trust| &trust.domain))
+    }
+}
+
+/// The protocol with which a proxy itself calls a service.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OwnProtocol {
+    /// That of the service; HTTP/1.1 if it has `tcp`.
+    Any,
+    /// gRPC, also if the service has `tcp` or `http2`.
+    Grpc,
+}
+
 /// Adds the cluster of a service that takes part in each request to the plan. If there is no such cluster or no healthy
 /// instance, a notice about `about` says what the `effect` on requests is.
 pub(super) fn call_or_failure(
@@ -197,10 +219,10 @@ pub(super) fn call_or_failure(
     mesh: &Mesh,
     view: &StateView<'_>,
     (about, effect): (&str, &str),
-    (sidecar, service): (&Service, &str),
+    (proxy, service, protocol): (&Service, &str, OwnProtocol),
 ) -> OwnCall {
-    let upstream = effective::unregistered_upstream(view, sidecar, &service.into(), "");
-    let call = own_call(plan, mesh, view, about, &upstream).unwrap_or_else(|reason| {
+    let upstream = effective::unregistered_upstream(view, proxy, &service.into(), "");
+    let call = own_call(plan, mesh, view, about, (proxy.kind, &upstream, protocol)).unwrap_or_else(|reason| {
         plan.notice(about, format!("{reason}; all requests are {effect}"));
         // Proxies do not have this cluster, which counts as a failure of the service.
         let (service, datacenter) = (upstream.destination_name.clone(), mesh.scope().datacenter.clone());
@@ -219,14 +241,17 @@ fn own_call(
     mesh: &Mesh,
     view: &StateView<'_>,
     about: &str,
-    upstream: &Upstream,
+    (kind, upstream, protocol): (ServiceKind, &Upstream, OwnProtocol),
 ) -> Result<OwnCall, String> {
     let chain = &mesh.chain(view, &upstream.destination_name).value;
     let mut notices = Vec::new();
     let mut policy = policy(&Opaque::new(about, [&upstream.config]), &mut notices);
-    if !policy.protocol.is_http() {
+    if protocol == OwnProtocol::Grpc && policy.protocol != Protocol::Http {
+        policy.protocol = Protocol::Grpc;
+    } else if !policy.protocol.is_http() {
         policy.protocol = Protocol::Http;
     }
+    policy.is_customized = matches!(kind, ServiceKind::TerminatingGateway | ServiceKind::MeshGateway);
     let routing = chain.connections.clone().and_then(|routing| known(routing, mesh, view, about, &mut notices));
     plan.notices.append(&mut notices);
     let routing = routing?;
@@ -331,6 +356,7 @@ fn policy(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> UpstreamPolicy {
         pool: ConnectionPool::read(config, notices),
         keeps_header_case: false,
         uses_http2: false,
+        is_customized: false,
         far: BTreeMap::new(),
     }
 }

@@ -7,6 +7,7 @@ use weft_model::catalog::Service;
 use weft_model::config_entry::{CollectorAddress, OtelAccessLog};
 use weft_state::StateView;
 
+use super::outbound::OwnProtocol;
 use super::{Part, Plan, outbound};
 use crate::opaque::Opaque;
 use crate::{Mesh, Notice};
@@ -154,7 +155,13 @@ pub(super) fn add_log(
         }
         Err(_) => {
             let (about, service) = (format!("builtin/otel-access-logging of {}", plan.service), &target.service.name);
-            let call = outbound::call_or_failure(plan, mesh, view, (&about, "not logged"), (sidecar, service));
+            let call = outbound::call_or_failure(
+                plan,
+                mesh,
+                view,
+                (&about, "not logged"),
+                (sidecar, service, OwnProtocol::Any),
+            );
             if call.is_planned && !call.is_grpc {
                 plan.notice(&about, format!("{service} must have the protocol grpc; all requests are not logged"));
             }

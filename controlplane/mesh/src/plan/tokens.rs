@@ -7,8 +7,8 @@ use weft_model::intention::Intention;
 use weft_state::StateView;
 
 use super::ListenerForm;
-use crate::Notice;
 use crate::authz::jwt_providers;
+use crate::{Notice, restrictions};
 
 /// The providers whose JWTs a sidecar verifies, sorted by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -111,7 +111,8 @@ fn keys(view: &StateView<'_>, provider: &JwtProvider) -> Result<(VerificationKey
             let keys = local.decoded().ok_or("JSONWebKeySet.Local.JWKS is not a text in base64")?;
             Ok((usable(&keys).map_err(|why| format!("JSONWebKeySet.Local.JWKS {why}"))?, None))
         }
-        Some(KeySet { remote: Some(_), .. }) => {
+        Some(KeySet { remote: Some(remote), .. }) => {
+            restrictions::check_issuer(remote)?;
             let fetched = view.jwt_keys(&provider.name).ok_or("the leader has not fetched them yet")?;
             let error = Some(fetched.error.clone()).filter(|error| !error.is_empty());
             if fetched.keys.is_empty() {

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use weft_model::catalog::{DestinationType, Proxy, Service, Upstream};
-use weft_model::config_entry::Kind;
+use weft_model::config_entry::{Kind, ServiceDefaults};
 use weft_model::discovery_chain::Target;
 use weft_model::intention::{Action, DefaultPolicy, Rule};
 use weft_model::{ServiceName, Topic};
@@ -21,6 +21,9 @@ use crate::{Mesh, authz, effective};
 
 /// The kinds of config entries that can send the calls of a service to another one.
 const CHAIN_KINDS: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
+
+/// The name of the filter chain that closes connections.
+const REFUSED: &str = "refused";
 
 /// The listener to which the connections of the application are redirected.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -110,11 +113,15 @@ pub(super) fn add(
                 let upstream = upstream(view, sidecar, proxy, &destination.name, port);
                 listener.add_upstream(plan, mesh, view, listeners, &upstream, (&destination, number));
             }
-            listener.add_instances(view, mesh, &destination);
+            // Direct calls would bypass the filters of the upstream.
+            if listeners.extensions.outbound.passes_connections() {
+                listener.add_instances(view, mesh, &destination);
+            }
         } else {
             listener.refuse(&destination);
         }
     }
+    listener.refuse_outside_services(plan, view, default);
     plan.parts.insert(Part::Passthrough(listener.others.clone()));
     let others = listener.chains.values().filter_map(|chain| match chain {
         TransparentChain::Passthrough(to) => Some(Part::Passthrough(to.clone())),
@@ -207,13 +214,40 @@ impl TransparentListener {
     /// Closes the connections to the assigned addresses of a service that the application cannot call. Such an address,
     /// for example the cluster IP of a Service of Kubernetes, would otherwise lead to the service without mutual TLS.
     fn refuse(&mut self, destination: &MeshDestination) {
-        const CHAIN: &str = "refused";
         if self.others == Passthrough::Nowhere {
             return;
         }
         for address in &destination.chosen_ips {
-            self.addresses.entry(*address).or_default().others = Some(CHAIN.to_owned());
-            self.chains.insert(CHAIN.to_owned(), TransparentChain::Passthrough(Passthrough::Nowhere));
+            self.addresses.entry(*address).or_default().others = Some(REFUSED.to_owned());
+            self.chains.insert(REFUSED.to_owned(), TransparentChain::Passthrough(Passthrough::Nowhere));
+        }
+    }
+
+    /// Closes the connections to the addresses in a stored `Destination` if the intentions of its service do not allow all
+    /// calls of the application. Any address could be that of a host name.
+    fn refuse_outside_services(&mut self, plan: &mut Plan, view: &StateView<'_>, default: DefaultPolicy) {
+        if self.others == Passthrough::Nowhere {
+            return;
+        }
+        for entry in view.config_entries(Kind::ServiceDefaults) {
+            let Some(ServiceDefaults { name, destination: Some(outside), .. }) = entry.value.document() else {
+                continue;
+            };
+            if authz::check(view, &plan.service, &name.as_str().into(), default) {
+                continue;
+            }
+            for address in &outside.addresses {
+                if let Ok(ip) = address.parse() {
+                    self.forward((ip, outside.port), REFUSED, Passthrough::Nowhere);
+                } else {
+                    self.others = Passthrough::Nowhere;
+                    let reason = format!(
+                        "the intentions refuse calls to {name}, whose Destination has the host name {address}; all \
+                         connections to addresses outside the mesh are closed"
+                    );
+                    plan.notice(format!("transparent mode of {}", plan.proxy.id), reason);
+                }
+            }
         }
     }
 

@@ -153,7 +153,8 @@ impl Compiler<'_> {
         let weights: Vec<f64> = parts.iter().map(|(_, split)| split.map_or(100.0, |split| split.weight)).collect();
         let balancers = parts.iter().filter_map(|(node, _)| node.load_balancer.as_ref());
         let hash = balancers.map(|balancer| &balancer.hash_policies).find(|policies| !policies.is_empty());
-        let timeout = common_timeout(parts.iter().filter_map(|(node, _)| node.resolver.as_ref()));
+        let called = parts.iter().filter(|(_, split)| split.is_none_or(|split| split.weight > 0.0));
+        let timeout = shortest_timeout(called.filter_map(|(node, _)| node.resolver.as_ref()));
         let mut legs = Vec::new();
         for ((node, split), share) in parts.iter().zip(shares(&weights)) {
             let Some(target) = self.target(node) else { continue };
@@ -220,10 +221,9 @@ impl Compiler<'_> {
     }
 }
 
-/// The request timeout that all resolvers have in common, else 0: proxies have one timeout for all legs of a route.
-fn common_timeout<'a>(mut resolvers: impl Iterator<Item = &'a CompiledResolver>) -> GoDuration {
-    let first = resolvers.next().map(|resolver| resolver.request_timeout).unwrap_or_default();
-    if resolvers.all(|other| other.request_timeout == first) { first } else { GoDuration::default() }
+/// The shortest request timeout of the resolvers, else 0: proxies have one timeout for all legs of a route.
+fn shortest_timeout<'a>(resolvers: impl Iterator<Item = &'a CompiledResolver>) -> GoDuration {
+    resolvers.map(|resolver| resolver.request_timeout).filter(|timeout| !timeout.is_zero()).min().unwrap_or_default()
 }
 
 /// Converts weights into shares that add up to [`SHARES`], by the method of the largest remainder.

@@ -124,7 +124,10 @@ impl HeaderEdits {
             valid.map(|(name, value)| (name.clone(), value.clone())).collect()
         };
         let (add, set) = (pairs(&modifiers.add), pairs(&modifiers.set));
-        let remove = modifiers.remove.iter().filter(|name| is_valid(name, "")).cloned().collect();
+        let mut remove: Vec<_> = modifiers.remove.iter().filter(|name| is_valid(name, "")).cloned().collect();
+        // A value that cannot be set must not leave that of the caller in its place.
+        let is_skipped = |name: &&String| header_fault(name, "").is_none() && !set.iter().any(|(own, _)| own == *name);
+        remove.extend(modifiers.set.keys().filter(is_skipped).cloned());
         Self { add, set, remove }
     }
 

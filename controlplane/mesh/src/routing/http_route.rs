@@ -36,22 +36,26 @@ pub(crate) fn routes(
     is_grpc: bool,
     ignored: &mut Vec<String>,
 ) -> Vec<Route> {
+    let route = |criteria, action| Route { name: name.to_owned(), criteria, callers: Vec::new(), action };
+    let error = |body: &str| Action::Respond(Respond { status: 500, body: body.to_owned(), headers: Vec::new() });
     let criteria = match criteria(found) {
         Ok(criteria) => criteria,
+        // A later rule would forward the requests of this match without a JWT.
+        Err(why) if has_jwt(rule) => {
+            ignored.push(format!("{why}; all requests that the match could mean get status 500"));
+            let of_path = criteria(&HttpRouteMatch { path: found.path.clone(), ..HttpRouteMatch::default() });
+            return vec![route(of_path.unwrap_or_else(|_| Criteria::any()), error("the route has an invalid match\n"))];
+        }
         Err(why) => {
             ignored.push(format!("a match has no effect: {why}"));
             return Vec::new();
         }
     };
-    let route = |criteria, action| Route { name: name.to_owned(), criteria, callers: Vec::new(), action };
     let mut forward = |parts: &[(&HttpRouteService, &Forward)]| {
         Action::Forward(Box::new(forward(rule, &criteria, parts, is_grpc, ignored)))
     };
     match services {
-        [] => {
-            let respond = Respond { status: 500, body: "the route has no service\n".to_owned(), headers: Vec::new() };
-            vec![route(criteria.clone(), Action::Respond(respond))]
-        }
+        [] => vec![route(criteria.clone(), error("the route has no service\n"))],
         // A splitter with a cookie has a route for each value of the cookie.
         [(service, routing)] => defaults(routing)
             .map(|(own, to)| {
@@ -63,6 +67,11 @@ pub(crate) fn routes(
             vec![route(criteria.clone(), forward(&parts.collect::<Vec<_>>()))]
         }
     }
+}
+
+/// Whether a rule or one of its services requires a JWT.
+pub(crate) fn has_jwt(rule: &HttpRouteRule) -> bool {
+    rule.filters.jwt.is_some() || rule.services.iter().any(|service| service.filters.jwt.is_some())
 }
 
 /// The routes of a service for requests that no route of its router matches.
@@ -93,7 +102,7 @@ fn forward(
         ..RouteDestination::default()
     };
     let mut timeouts = Timeouts::of(Some(&to), GoDuration::default());
-    let of_resolvers = parts.iter().map(|(_, forward)| forward.timeouts.request_ms).max().flatten();
+    let of_resolvers = parts.iter().filter_map(|(_, forward)| forward.timeouts.request_ms).min();
     timeouts.request_ms = timeouts.request_ms.or(of_resolvers);
     let hashed = parts.iter().map(|(_, forward)| forward).find(|forward| !forward.hash.is_empty());
     let forward = Forward {
@@ -113,7 +122,7 @@ fn forward(
 }
 
 /// The filters of a rule, replaced by those of its only service. Proxies have one path, timeout and retry policy for all
-/// legs of a route.
+/// legs of a route, so the shortest timeouts of several services apply.
 fn filters(
     rule: &HttpRouteRule,
     parts: &[(&HttpRouteService, &Forward)],
@@ -126,9 +135,20 @@ fn filters(
             filters.url_rewrite = own.url_rewrite.or(filters.url_rewrite);
             filters.retry_filter = own.retry_filter.or(filters.retry_filter);
             filters.timeout_filter = own.timeout_filter.or(filters.timeout_filter);
-        } else if own.url_rewrite.is_some() || own.retry_filter.is_some() || own.timeout_filter.is_some() {
+            continue;
+        }
+        if let Some(timeouts) = own.timeout_filter {
+            let shorter = |one: GoDuration, other: GoDuration| {
+                [one, other].into_iter().filter(|timeout| !timeout.is_zero()).min().unwrap_or_default()
+            };
+            let all = filters.timeout_filter.get_or_insert_default();
+            all.request_timeout = shorter(all.request_timeout, timeouts.request_timeout);
+            all.idle_timeout = shorter(all.idle_timeout, timeouts.idle_timeout);
+            ignored.push(format!("the TimeoutFilter of the service {} limits all services of the rule", service.name));
+        }
+        if own.url_rewrite.is_some() || own.retry_filter.is_some() {
             ignored.push(format!(
-                "URLRewrite, RetryFilter and TimeoutFilter of the service {} have no effect, because the rule has \
+                "URLRewrite and RetryFilter of the service {} have no effect, because the rule has \
                  several services: move them to the Filters of the rule",
                 service.name
             ));
@@ -159,7 +179,7 @@ pub(crate) fn header_edits(modifiers: &[HeaderModifiers], ignored: &mut Vec<Stri
     modifiers.iter().fold(HeaderEdits::default(), |all, next| all.with(&HeaderEdits::of(Some(next), ignored)))
 }
 
-fn criteria(found: &HttpRouteMatch) -> Result<Criteria, String> {
+pub(crate) fn criteria(found: &HttpRouteMatch) -> Result<Criteria, String> {
     let value = found.path.value.clone();
     let path = match found.path.kind.as_str() {
         "exact" => PathCriterion::Exact(value),

@@ -46,7 +46,35 @@ impl TlsRules {
         let Some(direction) = direction else { return Self::default() };
         let min = version(&direction.tls_min_version, about, notices);
         let max = version(&direction.tls_max_version, about, notices).unwrap_or_default();
-        Self { min: min.unwrap_or_default().min(max), max, ciphers: ciphers(&direction.cipher_suites, about, notices) }
+        let ciphers = ciphers(&direction.cipher_suites, about, notices);
+        if ciphers.is_empty() && !direction.cipher_suites.is_empty() {
+            // An empty list would allow all suites. No handshake of TLS 1.2 can have one of the listed ones.
+            return Self::default();
+        }
+        let min = min.unwrap_or(max);
+        Self { min, max: max.max(min), ciphers }
+    }
+
+    /// The rules for handshakes that satisfy both. If these contradict each other, only TLS 1.3 is allowed.
+    pub(crate) fn and(self, other: Self) -> Self {
+        let (min, max) = (self.min.max(other.min), self.max.min(other.max));
+        if self.ciphers.is_empty() || other.ciphers.is_empty() {
+            return Self { min, max: max.max(min), ciphers: [self.ciphers, other.ciphers].concat() };
+        }
+        let ciphers: Vec<_> = self.ciphers.into_iter().filter(|name| other.ciphers.contains(name)).collect();
+        if ciphers.is_empty() { Self::default() } else { Self { min, max: max.max(min), ciphers } }
+    }
+
+    /// Checks that proxies can restrict handshakes to these cipher suites.
+    pub(crate) fn check_ciphers(names: &[String]) -> Result<(), String> {
+        if let Some(name) = names.iter().find(|name| name.starts_with("TLS_AES_") || name.starts_with("TLS_CHACHA20_"))
+        {
+            return Err(format!("cannot contain {name}: the cipher suites of TLS 1.3 cannot be restricted"));
+        }
+        if !names.is_empty() && ciphers(names, "", &mut Vec::new()).is_empty() {
+            return Err(format!("must contain one of {}", CIPHERS.map(|(iana, _)| iana).join(", ")));
+        }
+        Ok(())
     }
 }
 
@@ -103,6 +131,15 @@ mod tests {
         assert_eq!((rules.min, rules.max, notices), (TlsVersion::V1_2, TlsVersion::V1_2, 0));
         let (rules, notices) = read("TLSv1_0", "TLSv1_1", &[]);
         assert_eq!((rules.min, rules.max, notices), (TlsVersion::V1_2, TlsVersion::V1_2, 2));
+    }
+
+    #[test]
+    fn rules_that_no_handshake_of_tls_1_2_satisfies_allow_only_tls_1_3() {
+        assert_eq!(read("TLSv1_2", "", &["TLS_ECDHE_ECDSA_WITH_AES_256_GCM"]).0, TlsRules::default());
+        assert_eq!(read("TLSv1_3", "TLSv1_2", &[]).0, TlsRules::default());
+        let with = |position: usize| read("TLSv1_2", "", &[CIPHERS[position].0]).0;
+        assert_eq!(with(0).and(with(1)), TlsRules::default());
+        assert_eq!(read("TLSv1_2", "", &[]).0.and(with(1)), with(1));
     }
 
     #[test]

@@ -5,17 +5,21 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::catalog::setting;
 use crate::decode::{self, Flavor};
 use crate::faults::Faults;
 use crate::names::WILDCARD;
 use crate::time::GoDuration;
 
+use super::ext_authz::{ExtAuthzArguments, ExtAuthzConfig};
 use super::otel_access_log::OtelAccessLog;
 use super::property_override::{Patch, PropertyPatch};
 
-/// The extensions of Consul that weft stores without an effect.
-const WITHOUT_EFFECT: [&str; 3] = ["builtin/aws/lambda", "builtin/ext-authz", "builtin/http/localratelimit"];
+/// The extensions of Consul that no proxy runs.
+const WITHOUT_EFFECT: [&str; 2] = ["builtin/aws/lambda", LOCAL_RATE_LIMIT];
 
+const EXT_AUTHZ: &str = "builtin/ext-authz";
+const LOCAL_RATE_LIMIT: &str = "builtin/http/localratelimit";
 const PROPERTY_OVERRIDE: &str = "builtin/property-override";
 const OTEL_ACCESS_LOG: &str = "builtin/otel-access-logging";
 const LUA: &str = "builtin/lua";
@@ -32,7 +36,11 @@ pub struct EnvoyExtension {
     pub is_required: bool,
     /// Whether the extension processes the requests of the proxy's application, and not those to it.
     pub is_outbound: bool,
-    /// `None`: the extension has no effect.
+    /// Whether the extension is for API gateways, and not for sidecars.
+    pub is_for_api_gateways: bool,
+    /// Whether the item has `ConsulVersion` or `EnvoyVersion`. The extension runs with all versions nevertheless.
+    pub names_versions: bool,
+    /// `None`: no proxy runs the extension.
     pub settings: Option<ExtensionSettings>,
 }
 
@@ -42,6 +50,7 @@ pub enum ExtensionSettings {
     Lua(String),
     Wasm(WasmPlugin),
     ExtProc(ExternalProcessor),
+    ExtAuthz(Box<ExtAuthzConfig>),
     /// No filter, but an access log.
     AccessLog(Box<OtelAccessLog>),
     /// No filter, but changes of fields.
@@ -96,17 +105,15 @@ pub struct ExternalProcessor {
     pub fails_open: bool,
 }
 
-/// An item as users write it. The constraints `ConsulVersion` and `EnvoyVersion` are ignored.
+/// An item as users write it.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Item {
     name: String,
     required: bool,
     arguments: Value,
-    #[serde(rename = "ConsulVersion")]
-    _consul_version: String,
-    #[serde(rename = "EnvoyVersion")]
-    _envoy_version: String,
+    consul_version: String,
+    envoy_version: String,
 }
 
 /// The arguments of [`PROPERTY_OVERRIDE`].
@@ -191,6 +198,12 @@ impl EnvoyExtension {
                 let processor = ExternalProcessor { service, timeout, fails_open };
                 (proxy_type, ("Listener", listener), Some(ExtensionSettings::ExtProc(processor)))
             }
+            EXT_AUTHZ => {
+                let read: ExtAuthzArguments = arguments(item.arguments)?;
+                read.validate(&mut faults);
+                let settings = ExtensionSettings::ExtAuthz(read.config.into());
+                (read.proxy_type, ("ListenerType", read.listener_type), Some(settings))
+            }
             OTEL_ACCESS_LOG => {
                 let AccessLogArguments { proxy_type, listener_type, config } = arguments(item.arguments)?;
                 config.validate(&mut faults);
@@ -203,8 +216,9 @@ impl EnvoyExtension {
                 }
                 let place = |position| format!("Arguments.Patches[{position}]");
                 let patches = patches.into_iter().enumerate();
-                let patches =
-                    patches.filter_map(|(position, patch)| patch.read(&place(position), &mut faults)).collect();
+                let patches = patches
+                    .filter_map(|(position, patch)| patch.read(&place(position), item.required, &mut faults))
+                    .collect();
                 (proxy_type, ("", String::new()), Some(ExtensionSettings::Override(patches)))
             }
             name if WITHOUT_EFFECT.contains(&name) => Default::default(),
@@ -212,21 +226,45 @@ impl EnvoyExtension {
                 faults.add(
                     "Name",
                     format!(
-                        "{name:?} is unknown; the extensions are {LUA}, {WASM}, {EXT_PROC}, {OTEL_ACCESS_LOG} and \
-                         {PROPERTY_OVERRIDE}"
+                        "{name:?} is unknown; the extensions are {EXT_AUTHZ}, {LUA}, {WASM}, {EXT_PROC}, \
+                         {OTEL_ACCESS_LOG} and {PROPERTY_OVERRIDE}"
                     ),
                 );
                 Default::default()
             }
         };
-        if !["", "connect-proxy"].contains(&proxy_type.as_str()) {
-            faults.add("Arguments.ProxyType", "must be \"connect-proxy\"");
+        if !["", "connect-proxy", "api-gateway"].contains(&proxy_type.as_str()) {
+            faults.add("Arguments.ProxyType", "must be \"connect-proxy\" or \"api-gateway\"");
         }
         if !["", "inbound", "outbound"].contains(&listener.as_str()) {
             faults.add(format!("Arguments.{field}"), "must be \"inbound\" or \"outbound\"");
         }
         faults.into_result()?;
-        Ok(Self { name: item.name, is_required: item.required, is_outbound: listener == "outbound", settings })
+        Ok(Self {
+            name: item.name,
+            is_required: item.required,
+            is_outbound: listener == "outbound",
+            is_for_api_gateways: proxy_type == "api-gateway",
+            names_versions: !item.consul_version.is_empty() || !item.envoy_version.is_empty(),
+            settings,
+        })
+    }
+
+    /// Whether no call may pass without an item, which may be invalid: it is `Required`, or its purpose is to refuse
+    /// calls.
+    #[must_use]
+    pub fn must_run(item: &Value) -> bool {
+        let field = |key| setting(item.as_object()?, key).filter(|value| !value.is_null());
+        let is_false = |value: &Value| decode::from_value::<bool>(value.clone(), Flavor::ConfigEntry) == Ok(false);
+        field("Required").is_some_and(|required| !is_false(required))
+            || field("Name").is_some_and(|name| name == EXT_AUTHZ || name == LOCAL_RATE_LIMIT)
+    }
+
+    /// Whether an item, which may be invalid, is for the listeners of upstreams.
+    #[must_use]
+    pub fn names_outbound(item: &Value) -> bool {
+        let argument = |key| setting(setting(item.as_object()?, "Arguments")?.as_object()?, key);
+        ["Listener", "ListenerType"].into_iter().filter_map(argument).any(|listener| listener == "outbound")
     }
 }
 
@@ -287,6 +325,12 @@ mod tests {
     #[test]
     fn faults_name_the_argument() {
         let of = |name: &str, arguments: Value| fault(&json!({"Name": name, "Arguments": arguments}));
+        let authorizer = |more: Value| {
+            let mut config = json!({"GrpcService": {"Target": {"URI": "localhost:9191"}}});
+            config.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+            of(EXT_AUTHZ, json!({ "Config": config }))
+        };
+        assert_eq!(authorizer(json!({"StatusOnError": 503, "ClearRouteCache": true})), "");
         for (found, wanted) in [
             (of("builtin/luaa", json!({})), "EnvoyExtensions[0].Name \"builtin/luaa\" is unknown"),
             (of(LUA, json!({})), "EnvoyExtensions[0].Arguments.Script must be a Lua script"),
@@ -308,6 +352,20 @@ mod tests {
                     "TrafficDirection": "inbound"}, "Op": "remove", "Path": "/on_no_match/matcher".repeat(1000)}]}),
                 ),
                 "Arguments.Patches[0].Path must be the path of a field",
+            ),
+            (of(EXT_AUTHZ, json!({})), "Arguments.Config must have either GrpcService or HttpService"),
+            (authorizer(json!({"StatusOnError": 499})), "Arguments.Config.StatusOnError must be a standard"),
+            (authorizer(json!({"TransportApiVersion": "V2"})), "Arguments.Config.TransportApiVersion must be"),
+            (authorizer(json!({"WithRequestBody": {"PackAsBytes": true}})), "MaxRequestBytes must be above 0"),
+            (authorizer(json!({"Timeout": "1s"})), "Arguments.Config.Timeout"),
+            (
+                authorizer(json!({"GrpcService": {"Target": {"URI": "guard.test:1"}}})),
+                "Target.URI must be on localhost",
+            ),
+            (of(EXT_AUTHZ, json!({"InsertOptions": {"Location": "First"}})), "Arguments.InsertOptions must leave"),
+            (
+                of(EXT_AUTHZ, json!({"Config": {"HttpService": {"AuthorizationRequest": {"AllowedHeaders": [{}]}}}})),
+                "HttpService.AuthorizationRequest.AllowedHeaders[0] must have exactly one",
             ),
             (of(EXT_PROC, json!({"Service": "*"})), "Arguments.Service must be the name of a service"),
             (

@@ -24,6 +24,8 @@ pub struct PropertyPatch {
     pub path: Vec<String>,
     /// The new value in JSON; `None`: the field is removed.
     pub value: Option<String>,
+    /// Whether the resource serves no calls if the change is not possible.
+    pub is_required: bool,
 }
 
 /// The type of a resource that can be changed.
@@ -60,7 +62,7 @@ struct ServiceFilter {
 
 impl Patch {
     /// Checks the patch at `place`; `None`: it has errors, which are added to `faults`.
-    pub(super) fn read(self, place: &str, faults: &mut Faults) -> Option<PropertyPatch> {
+    pub(super) fn read(self, place: &str, is_required: bool, faults: &mut Faults) -> Option<PropertyPatch> {
         let before = faults.0.len();
         let mut check = |field: &str, is_valid: bool, message: &str| {
             if !is_valid {
@@ -98,6 +100,7 @@ impl Patch {
             services: services.into_iter().map(|service| service.name).collect(),
             path,
             value: (self.op == "add").then(|| self.value.to_string()),
+            is_required,
         };
         (faults.0.len() == before).then_some(patch)
     }

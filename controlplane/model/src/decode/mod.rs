@@ -10,6 +10,7 @@ mod contents;
 mod lenient;
 mod mismatch;
 mod place;
+pub mod shape;
 mod spelling_hint;
 mod text;
 mod weak;

@@ -7,7 +7,7 @@ use weft_mesh::endpoints::Endpoints;
 use weft_mesh::names;
 use weft_mesh::plan::{
     self, AggregateCluster, Cluster as Spec, Collector, CollectorProtocol, ConnectionPool, ExposedPath, HealthRequest,
-    Limits, LocalApp, Passthrough, Pings, RetryBudget,
+    Limits, LocalApp, LocalAuthorizer, Passthrough, Pings, RetryBudget,
 };
 use weft_mesh::routing::{Balance, SlowStart};
 use weft_mesh::settings::TlsRules;
@@ -93,6 +93,19 @@ pub(super) fn collector(collector: &Collector) -> Resource {
         typed_extension_protocol_options: protocol_options(protocol, false, &ConnectionPool::default()),
         ..local(&collector.cluster(), &app)
     })
+}
+
+/// The cluster for an authorization service on the machine of the proxy.
+pub(super) fn authorizer(spec: &LocalAuthorizer) -> Resource {
+    let app = LocalApp {
+        port: String::new(),
+        local: Local::Tcp { host: spec.address.ip().to_string(), port: spec.address.port() },
+        protocol: if spec.is_grpc { Protocol::Grpc } else { Protocol::Http },
+        connect_timeout_ms: 5000,
+        max_connections: None,
+        keeps_header_case: false,
+    };
+    Resource::of(&local(&spec.cluster(), &app))
 }
 
 fn local(name: &str, app: &LocalApp) -> Cluster {

@@ -264,6 +264,7 @@ impl ProxyCompiler {
             | Part::Authorizer(_)
             | Part::Extension(_)
             | Part::Collector(_)
+            | Part::LocalAuthorizer(_)
             | Part::CustomTracing(_)
             | Part::Outbound(_)
             | Part::ServerNames(_)

@@ -1,5 +1,6 @@
 //! Clusters and listeners that users write themselves in the JSON form of Envoy's types, as with Consul's settings
-//! `envoy_cluster_json` and `envoy_listener_json`. They keep the names, identities and intentions of those that they replace.
+//! `envoy_cluster_json` and `envoy_listener_json`. They keep the names, identities, intentions and limits of those that they
+//! replace, and all filters that no call may pass without.
 
 use std::sync::Arc;
 
@@ -10,11 +11,13 @@ use weft_proto::envoy::core::config_source::ConfigSourceSpecifier;
 use weft_proto::envoy::filter::http::rbac::RbacPerRoute;
 use weft_proto::envoy::filter::network::http_connection_manager::http_connection_manager::RouteSpecifier;
 use weft_proto::envoy::filter::network::http_connection_manager::{HttpConnectionManager, HttpFilter, http_filter};
+use weft_proto::envoy::filter::network::tcp_proxy::TcpProxy;
 use weft_proto::envoy::listener::filter::ConfigType;
 use weft_proto::envoy::listener::{FilterChain, Listener};
 use weft_proto::envoy::route::route::Action;
 use weft_proto::envoy::route::route_action::ClusterSpecifier as To;
 use weft_proto::envoy::route::{Route, RouteAction, RouteConfiguration};
+use weft_proto::google::protobuf::Duration;
 use weft_proto::{Any, Name, any};
 
 use super::filter::rbac;
@@ -68,7 +71,14 @@ fn cluster(mut custom: Cluster, own: Cluster) -> Cluster {
     for (name, options) in own.typed_extension_protocol_options {
         custom.typed_extension_protocol_options.entry(name).or_insert(options);
     }
-    let custom = Cluster { name: own.name, alt_stat_name: own.alt_stat_name, transport_socket: socket, ..custom };
+    let custom = Cluster {
+        name: own.name,
+        alt_stat_name: own.alt_stat_name,
+        transport_socket: socket,
+        circuit_breakers: custom.circuit_breakers.or(own.circuit_breakers),
+        connect_timeout: custom.connect_timeout.or(own.connect_timeout),
+        ..custom
+    };
     if custom.load_assignment.is_some() {
         return custom;
     }
@@ -89,7 +99,7 @@ fn listener(mut custom: Listener, own: &Listener, routes: Option<&RouteConfigura
         listener.filter_chains.clone_from(&own.filter_chains);
         return Ok(listener);
     }
-    let Some(secured) = own.filter_chains.first().filter(|chain| chain.transport_socket.is_some()) else {
+    let Some(secured) = own.filter_chains.first().filter(|chain| is_guarded(chain)) else {
         return Ok(listener);
     };
     for chain in listener.filter_chains.iter_mut().chain(&mut listener.default_filter_chain) {
@@ -98,28 +108,51 @@ fn listener(mut custom: Listener, own: &Listener, routes: Option<&RouteConfigura
     Ok(listener)
 }
 
-/// Gives a filter chain the mutual TLS and the intentions of the public listener.
+/// Whether one of weft's own filter chains has anything that decides about calls.
+fn is_guarded(chain: &FilterChain) -> bool {
+    let manager = last::<HttpConnectionManager>(chain);
+    chain.filters.len() > 1 || manager.is_some_and(|manager| manager.http_filters.iter().any(filter::protects))
+}
+
+/// The settings of the filter that serves the connections of a chain, if it has this type.
+fn last<M: prost::Message + Name + Default>(chain: &FilterChain) -> Option<M> {
+    let Some(ConfigType::TypedConfig(config)) = &chain.filters.last()?.config_type else { return None };
+    (config.type_url == M::type_url()).then(|| decode(&config.value).ok())?
+}
+
+/// Gives a filter chain what decides about the calls of weft's own chain. Only a public HTTP listener has `routes`.
 fn secure(chain: &mut FilterChain, own: &FilterChain, routes: Option<&RouteConfiguration>) -> Result<(), String> {
-    chain.transport_socket.clone_from(&own.transport_socket);
-    let Some(routes) = routes else {
-        let rules = own.filters.iter().find(|filter| filter.name == rbac::NETWORK);
-        chain.filters.splice(..0, rules.cloned());
-        return Ok(());
+    if own.transport_socket.is_some() {
+        chain.transport_socket.clone_from(&own.transport_socket);
+    }
+    let config = if let Some(manager) = last::<HttpConnectionManager>(own) {
+        let custom =
+            last(chain).ok_or("the last filter of an HTTP service's listener must be an HTTP connection manager")?;
+        Some(any(&guarded(custom, manager, routes)?))
+    } else {
+        last::<TcpProxy>(chain).zip(last::<TcpProxy>(own)).map(|(custom, own)| any(&limited(custom, &own)))
     };
-    let manager = |chain: &FilterChain| {
-        let config = chain.filters.last().and_then(|last| last.config_type.as_ref());
-        let Some(ConfigType::TypedConfig(config)) = config else { return None };
-        (config.type_url == HttpConnectionManager::type_url()).then(|| decode(&config.value))
-    };
-    let custom: HttpConnectionManager =
-        manager(chain).ok_or("the last filter of an HTTP service's listener must be an HTTP connection manager")??;
-    let own: HttpConnectionManager = manager(own).ok_or("the public listener has no HTTP connection manager")??;
-    check_manager(&custom)?;
-    let config = any(&guarded(custom, own, intentions(routes)?));
-    if let Some(last) = chain.filters.last_mut() {
+    if let Some((config, last)) = config.zip(chain.filters.last_mut()) {
         last.config_type = Some(ConfigType::TypedConfig(config));
     }
+    chain.filters.splice(..0, own.filters.split_last().map_or(&[][..], |(_, before)| before).iter().cloned());
     Ok(())
+}
+
+/// The TCP proxy of the user, which waits for an authorization service and ends idle connections as weft's own does.
+fn limited(mut custom: TcpProxy, own: &TcpProxy) -> TcpProxy {
+    if own.max_early_data_bytes.is_some() {
+        (custom.upstream_connect_mode, custom.max_early_data_bytes) =
+            (own.upstream_connect_mode, own.max_early_data_bytes);
+    }
+    TcpProxy { idle_timeout: shorter(custom.idle_timeout, own.idle_timeout), ..custom }
+}
+
+/// The user's time limit, unless weft's own is shorter. 0 is no limit.
+fn shorter(custom: Option<Duration>, own: Option<Duration>) -> Option<Duration> {
+    let Some(own) = own.filter(|limit| *limit != Duration::default()) else { return custom };
+    let limits = custom.into_iter().filter(|limit| *limit != Duration::default()).chain([own]);
+    limits.min_by_key(|limit| (limit.seconds, limit.nanos))
 }
 
 /// The intentions of the service, which are a part of its routes.
@@ -130,7 +163,7 @@ fn intentions(routes: &RouteConfiguration) -> Result<Any, String> {
 }
 
 /// Checks that nothing in the user's connection manager turns off a filter that protects the service.
-fn check_manager(custom: &HttpConnectionManager) -> Result<(), String> {
+fn check_manager(custom: &HttpConnectionManager, guards: &[HttpFilter]) -> Result<(), String> {
     if custom.upgrade_configs.iter().any(|upgrade| !upgrade.filters.is_empty()) {
         return Err("upgrade_configs cannot have filters".to_owned());
     }
@@ -157,28 +190,39 @@ fn check_manager(custom: &HttpConnectionManager) -> Result<(), String> {
     let of_hosts = routes.virtual_hosts.iter().flat_map(|host| host.typed_per_filter_config.keys().cloned());
     let of_table = routes.typed_per_filter_config.keys().cloned();
     let mut changed = changed.chain(of_hosts).chain(of_table).chain(all.flat_map(weighted));
-    match changed.find(|name| filter::protects(name)) {
+    match changed.find(|name| guards.iter().any(|guard| guard.name == *name)) {
         Some(name) => Err(format!("typed_per_filter_config cannot change {name}")),
         None => Ok(()),
     }
 }
 
-/// The connection manager of the user with the filters that protect the service, and with all settings on which its
-/// intentions depend.
-fn guarded(custom: HttpConnectionManager, own: HttpConnectionManager, intentions: Any) -> HttpConnectionManager {
-    let config_type = http_filter::ConfigType::TypedConfig(intentions);
-    let first =
-        own.http_filters.into_iter().filter(|own| filter::protects(&own.name)).map(|own| match own.name.as_str() {
-            rbac::HTTP => HttpFilter { config_type: Some(config_type.clone()), ..own },
-            _ => own,
-        });
-    let others = custom.http_filters.into_iter().filter(|other| !filter::protects(&other.name));
-    let underscores = own.common_http_protocol_options.unwrap_or_default().headers_with_underscores_action;
+/// The connection manager of the user with the filters that protect the service. That of a public listener also gets the
+/// service's limits, and all settings on which its intentions depend.
+fn guarded(
+    mut custom: HttpConnectionManager,
+    own: HttpConnectionManager,
+    routes: Option<&RouteConfiguration>,
+) -> Result<HttpConnectionManager, String> {
+    let mut guards: Vec<_> = own.http_filters.into_iter().filter(filter::protects).collect();
+    for guard in &guards {
+        rename(&mut custom, &guard.name);
+    }
+    check_manager(&custom, &guards)?;
+    for (guard, routes) in guards.iter_mut().filter(|guard| guard.name == rbac::HTTP).zip(routes) {
+        guard.config_type = Some(http_filter::ConfigType::TypedConfig(intentions(routes)?));
+    }
+    custom.http_filters.splice(..0, guards);
+    let Some(routes) = routes else { return Ok(custom) };
+    if let Some(RouteSpecifier::RouteConfig(table)) = &mut custom.route_specifier {
+        limit_routes(table, routes);
+    }
+    let own_options = own.common_http_protocol_options.unwrap_or_default();
     let mut options = custom.common_http_protocol_options.unwrap_or_default();
-    options.headers_with_underscores_action = underscores;
-    HttpConnectionManager {
-        http_filters: first.chain(others).collect(),
+    options.headers_with_underscores_action = own_options.headers_with_underscores_action;
+    let sizes = [custom.max_request_headers_kb, own.max_request_headers_kb];
+    Ok(HttpConnectionManager {
         common_http_protocol_options: Some(options),
+        max_request_headers_kb: sizes.into_iter().flatten().min_by_key(|size| size.value),
         normalize_path: own.normalize_path,
         merge_slashes: own.merge_slashes,
         path_with_escaped_slashes_action: own.path_with_escaped_slashes_action,
@@ -186,6 +230,38 @@ fn guarded(custom: HttpConnectionManager, own: HttpConnectionManager, intentions
         forward_client_cert_details: own.forward_client_cert_details,
         set_current_client_cert_details: own.set_current_client_cert_details,
         ..custom
+    })
+}
+
+/// Gives another name to the user's filters that have the name of one of weft's, so that both run, each with its settings.
+fn rename(custom: &mut HttpConnectionManager, name: &str) {
+    if !custom.http_filters.iter().any(|filter| filter.name == name) {
+        return;
+    }
+    let new = format!("custom.{name}");
+    custom.http_filters.iter_mut().filter(|filter| filter.name == name).for_each(|filter| filter.name.clone_from(&new));
+    let Some(RouteSpecifier::RouteConfig(table)) = &mut custom.route_specifier else { return };
+    let hosts = table.virtual_hosts.iter_mut().flat_map(|host| {
+        let routes = host.routes.iter_mut().map(|route| &mut route.typed_per_filter_config);
+        routes.chain([&mut host.typed_per_filter_config])
+    });
+    for settings in hosts.chain([&mut table.typed_per_filter_config]) {
+        if let Some(config) = settings.remove(name) {
+            settings.insert(new.clone(), config);
+        }
+    }
+}
+
+/// Gives the routes of the user the timeouts of the public listener's route, and counts their requests for a shared limit.
+fn limit_routes(table: &mut RouteConfiguration, own: &RouteConfiguration) {
+    let own = own.virtual_hosts.iter().flat_map(|host| &host.routes).find_map(|route| route.action.as_ref());
+    let Some(Action::Route(own)) = own else { return };
+    for route in table.virtual_hosts.iter_mut().flat_map(|host| &mut host.routes) {
+        if let Some(Action::Route(action)) = &mut route.action {
+            action.timeout = shorter(action.timeout, own.timeout);
+            action.idle_timeout = shorter(action.idle_timeout, own.idle_timeout);
+            action.rate_limits.extend(own.rate_limits.iter().cloned());
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Builds the listeners and clusters of a mesh gateway, which forwards TLS connections by their server name.
 
 use weft_mesh::endpoints::Endpoints;
-use weft_mesh::plan::{Hop, MeshGatewayListener, SniChain};
+use weft_mesh::plan::{ConnectionFilter, Hop, MeshGatewayListener, SniChain};
 use weft_mesh::settings::Settings;
 use weft_proto::envoy::filter::network::sni_cluster::SniCluster;
 use weft_proto::envoy::filter::network::tcp_proxy::TcpProxy;
@@ -10,6 +10,7 @@ use weft_proto::envoy::listener::{Filter, FilterChain, FilterChainMatch, Listene
 use weft_proto::{Any, any};
 
 use super::common::{bind_address, uint};
+use super::filter::connection;
 use super::listener::tls_inspector;
 use super::{access_log, cluster, endpoint};
 use crate::set::Resource;
@@ -25,7 +26,7 @@ pub(super) fn listener(spec: &MeshGatewayListener, settings: &Settings) -> Resou
             server_names: vec![server_name.clone()],
             ..FilterChainMatch::default()
         }),
-        filters: filters(chain, settings),
+        filters: filters(chain, &spec.filters, settings),
         ..FilterChain::default()
     });
     Resource::of(&Listener {
@@ -48,7 +49,7 @@ pub(super) fn hop(hop: &Hop, endpoints: &Endpoints) -> Vec<Resource> {
     }
 }
 
-fn filters(chain: &SniChain, settings: &Settings) -> Vec<Filter> {
+fn filters(chain: &SniChain, first: &[ConnectionFilter], settings: &Settings) -> Vec<Filter> {
     let proxy = |stat_prefix: &str, cluster: &str| {
         let proxy = TcpProxy {
             stat_prefix: stat_prefix.to_owned(),
@@ -60,9 +61,10 @@ fn filters(chain: &SniChain, settings: &Settings) -> Vec<Filter> {
         filter("envoy.filters.network.tcp_proxy", any(&proxy))
     };
     match chain {
-        SniChain::Cluster(cluster) => vec![proxy(&format!("mesh_gateway.{cluster}"), cluster)],
+        SniChain::Cluster(cluster) => connection::before(first, proxy(&format!("mesh_gateway.{cluster}"), cluster)),
         SniChain::ByServerName => {
-            vec![filter("envoy.filters.network.sni_cluster", any(&SniCluster {})), proxy("mesh_gateway_local", "")]
+            let by_name = filter("envoy.filters.network.sni_cluster", any(&SniCluster {}));
+            [vec![by_name], connection::before(first, proxy("mesh_gateway_local", ""))].concat()
         }
     }
 }

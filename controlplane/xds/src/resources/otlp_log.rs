@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use weft_mesh::plan::OtlpLog;
 use weft_model::GoDuration;
-use weft_model::config_entry::{LogHeader, LogRetries, LogService};
+use weft_model::config_entry::{ExtensionGrpcService, ExtensionHeader, LogRetries};
 use weft_proto::any;
 use weft_proto::envoy::accesslog::{AccessLog, access_log};
 use weft_proto::envoy::core::{BackoffStrategy, GrpcService, HeaderValue, RetryPolicy};
@@ -39,8 +39,8 @@ pub(super) fn log(OtlpLog { cluster, settings }: &OtlpLog) -> AccessLog {
     }
 }
 
-fn service(cluster: &str, service: &LogService) -> GrpcService {
-    let header = |LogHeader { key, value }: &LogHeader| HeaderValue {
+fn service(cluster: &str, service: &ExtensionGrpcService) -> GrpcService {
+    let header = |ExtensionHeader { key, value }: &ExtensionHeader| HeaderValue {
         key: key.to_ascii_lowercase(),
         value: value.clone(),
         ..HeaderValue::default()

@@ -41,13 +41,17 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
                 route::exposed(&name, exposed),
             ])
         }
-        Part::RateLimits(limits) => {
-            Built::of([local_ratelimit::settings(limits, &mesh.scope().datacenter, &trust.domain)])
-        }
-        Part::SharedLimit(limit) => Built::of([ratelimit::settings(limit)]),
+        Part::RateLimits(limits) => Built::of([local_ratelimit::settings(
+            local_ratelimit::NAME,
+            limits,
+            &mesh.scope().datacenter,
+            &trust.domain,
+        )]),
+        Part::SharedLimit(limit) => Built::of([ratelimit::settings(ratelimit::NAME, limit)]),
         Part::Tokens(tokens) => Built::of([jwt_authn::settings(tokens)]),
-        Part::Authorizer(authorizer) => Built::of([ext_authz::settings(authorizer, &trust.domain)]),
-        Part::Extension(spec) => Built::of([extension::settings(spec, &trust.domain)]),
+        Part::Authorizer(authorizer) => Built::of([ext_authz::settings(authorizer)]),
+        Part::LocalAuthorizer(local) => Built::of([cluster::authorizer(local)]),
+        Part::Extension(spec) => Built::of([extension::settings(spec, &mesh.scope().datacenter, &trust.domain)]),
         Part::Collector(collector) => Built::of([cluster::collector(collector)]),
         Part::CustomTracing(json) => Built { notices: Vec::from_iter(spans::check(json)), ..Built::default() },
         Part::Inbound(inbound) => {

@@ -12,6 +12,7 @@ use weft_mesh::plan::{Part, PatchedPart};
 use weft_model::config_entry::{PatchedResource, PropertyPatch};
 use weft_model::decode::spelling_hint;
 use weft_proto::envoy::cluster::Cluster;
+use weft_proto::envoy::endpoint::ClusterLoadAssignment;
 use weft_proto::envoy::listener::Listener;
 use weft_proto::envoy::route::RouteConfiguration;
 
@@ -22,7 +23,10 @@ use crate::set::{Body, Resource, ResourceType};
 pub(super) static TYPES: LazyLock<Option<DescriptorPool>> =
     LazyLock::new(|| DescriptorPool::decode(weft_proto::envoy::DESCRIPTORS).ok());
 
-/// The resources of a part with the changes of the user. A change that is not possible gives a notice.
+const CLOSED: &str = "all calls through this resource are refused";
+
+/// The resources of a part with the changes of the user. A change that is not possible gives a notice. If the
+/// change is `Required` or a whole resource, which may contain any restriction, the part also serves no calls.
 pub(super) fn apply(built: &Built, part: &PatchedPart) -> Built {
     let mut built = built.clone();
     if let Some(json) = &part.replacement
@@ -39,8 +43,10 @@ pub(super) fn apply(built: &Built, part: &PatchedPart) -> Built {
             "envoy_cluster_json"
         };
         let about = format!("{setting} for {}", names.join(", "));
-        built.notices.push(Notice::new(about, format!("{reason}; the resource of weft stays")));
+        built.notices.push(Notice::new(about, format!("{reason}; {CLOSED}")));
+        return closed(built);
     }
+    let mut is_closed = false;
     for patch in &part.patches {
         for resource in &mut built.resources {
             let changed = match (patch.resource, resource.resource_type()) {
@@ -55,12 +61,35 @@ pub(super) fn apply(built: &Built, part: &PatchedPart) -> Built {
                 Ok(changed) => *resource = Arc::new(changed),
                 Err(reason) => {
                     let about = format!("builtin/property-override of /{}", patch.path.join("/"));
-                    built.notices.push(Notice::new(about, format!("{reason}; the field keeps its value")));
+                    let effect = if patch.is_required { CLOSED } else { "the field keeps its value" };
+                    built.notices.push(Notice::new(about, format!("{reason}; {effect}")));
+                    is_closed |= patch.is_required;
                 }
             }
         }
     }
-    built
+    if is_closed { closed(built) } else { built }
+}
+
+/// The resources of a part that serves no calls. Its clusters and route tables stay, because other resources name them.
+fn closed(built: Built) -> Built {
+    let close = |resource: &Arc<Resource>| {
+        let (kind, body) = (resource.resource_type(), resource.body().clone());
+        if kind == ResourceType::Cluster {
+            let Cluster { name, connect_timeout, transport_socket, typed_extension_protocol_options, .. } =
+                Cluster::decode(body).ok()?;
+            let load_assignment = Some(ClusterLoadAssignment { cluster_name: name.clone(), ..Default::default() });
+            let empty = Cluster { name, connect_timeout, load_assignment, ..Cluster::default() };
+            Some(Resource::of(&Cluster { transport_socket, typed_extension_protocol_options, ..empty }))
+        } else if kind == ResourceType::RouteConfiguration {
+            let mut table = RouteConfiguration::decode(body).ok()?;
+            table.virtual_hosts.iter_mut().for_each(|host| host.routes.clear());
+            Some(Resource::of(&table))
+        } else {
+            None
+        }
+    };
+    Built { resources: built.resources.iter().filter_map(close).map(Arc::new).collect(), ..built }
 }
 
 fn changed<M: Body>(resource: &Resource, patch: &PropertyPatch) -> Result<Resource, String> {

@@ -15,6 +15,7 @@ use weft_proto::envoy::extension::tls::Secret;
 use weft_proto::envoy::filter::http::ext_authz::ExtAuthz;
 use weft_proto::envoy::filter::http::ext_authz::ext_authz::Services;
 use weft_proto::envoy::filter::http::ext_proc::ExternalProcessor;
+use weft_proto::envoy::filter::network::ext_authz::ExtAuthz as NetworkExtAuthz;
 use weft_proto::envoy::filter::network::http_connection_manager::{
     HttpConnectionManager, HttpFilter, http_connection_manager::RouteSpecifier, http_filter,
 };
@@ -212,6 +213,9 @@ fn filter_references(filter: &Filter) -> Vec<Ref> {
         HttpConnectionManager::decode(value).map_or_else(|_| Vec::new(), |http| http_references(&http))
     } else if config.type_url == <TcpProxy as prost::Name>::type_url() {
         TcpProxy::decode(value).map_or_else(|_| Vec::new(), |tcp| tcp_clusters(&tcp))
+    } else if config.type_url == NetworkExtAuthz::type_url() {
+        let cluster = NetworkExtAuthz::decode(value).ok().and_then(|filter| grpc_cluster(filter.grpc_service?));
+        cluster.map(|cluster| pointer(ResourceType::Cluster, &cluster)).into_iter().collect()
     } else {
         Vec::new()
     }

@@ -81,6 +81,26 @@ impl Backend {
         backend
     }
 
+    /// Starts a backend that answers each HTTP/1.1 request without a body with the request's head. It never answers a request
+    /// whose head contains `/hang`.
+    pub(crate) async fn of_heads() -> Self {
+        Self::serve(|stream, seen| {
+            tokio::spawn(async move {
+                let (mut stream, mut head) = (BufReader::new(stream), String::new());
+                while stream.read_line(&mut head).await? > 0 {
+                    if head.ends_with("\r\n\r\n") && !head.contains("/hang") {
+                        seen.fetch_add(1, Ordering::SeqCst);
+                        let response = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{head}", head.len());
+                        stream.write_all(response.as_bytes()).await?;
+                        head.clear();
+                    }
+                }
+                io::Result::Ok(())
+            });
+        })
+        .await
+    }
+
     /// Starts a backend that answers HTTP/1.1 and HTTP/2 requests with this function. It gets the head, and the body or
     /// the first gRPC message.
     pub(crate) async fn answering<F, R>(answer: F) -> Self

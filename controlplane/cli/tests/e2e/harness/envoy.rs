@@ -124,6 +124,14 @@ impl Envoy {
         envoy
     }
 
+    /// Starts the gateway with this kind and ID, which the agent has a registration of, and waits until it is live.
+    pub(crate) async fn registered_gateway(scratch: &Scratch, agent: &Agent, kind: &str, id: &str) -> Self {
+        let (admin, flags) = (free_port(), ["--gateway", kind, "--service", id, "--proxy-id", id]);
+        let envoy = Self { process: connect_envoy(scratch, agent, id, admin, &flags), admin: Api::of(admin) };
+        envoy.wait_live().await;
+        envoy
+    }
+
     /// The value of an Envoy counter, or `None` if Envoy does not answer yet.
     pub(crate) async fn try_stat(&self, name: &str) -> Option<u64> {
         let reply = self.admin.send("GET", &format!("/stats?format=json&filter=^{name}$"), "").await.ok()?;

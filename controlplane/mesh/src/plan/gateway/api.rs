@@ -14,10 +14,11 @@ use super::{
     EdgeChain, EdgeRoutes, EdgeTls, EdgeTokens, EdgeTraffic, Gateway, GatewayPart, GatewaySecret, RouteGroup,
     SecretRef, SecretSource, TokenRequirement, VirtualHost,
 };
-use crate::Mesh;
 use crate::gateway::{self, BoundListener, hosts};
 use crate::plan::{Plan, Tokens};
 use crate::routing::http_route;
+use crate::settings::TlsRules;
+use crate::{Mesh, restrictions};
 
 /// The providers that the routes of a gateway name; see [`EdgeTokens::choices`].
 type Choices = BTreeSet<BTreeSet<String>>;
@@ -55,6 +56,7 @@ fn add_listener(
     if has_tls && listeners.iter().all(|bound| bound.certificates.is_empty()) {
         return Err("none of the certificates can be used".to_owned());
     }
+    listeners.iter().filter(|_| !has_tls).try_for_each(|bound| restrictions::check_plain_text(&bound.listener.tls))?;
     let (prefix, names, traffic) = if listeners.iter().any(|bound| bound.listener.protocol == "http") {
         let hosts = virtual_hosts(edge, listeners);
         let groups = hosts.iter().flat_map(|host| &host.groups);
@@ -176,12 +178,17 @@ fn tls(edge: &mut Edge<'_>, about: &str, listeners: &[BoundListener<'_>], mut na
             certificates.push(certificate);
         }
     }
-    let versions = TlsDirection {
-        tls_min_version: first.tls.min_version.clone(),
-        tls_max_version: first.tls.max_version.clone(),
-        cipher_suites: first.tls.cipher_suites.clone(),
+    let of_listener = |bound: &BoundListener<'_>| {
+        let versions = TlsDirection {
+            tls_min_version: bound.listener.tls.min_version.clone(),
+            tls_max_version: bound.listener.tls.max_version.clone(),
+            cipher_suites: bound.listener.tls.cipher_suites.clone(),
+        };
+        edge::tls(versions, Vec::new(), about, &mut edge.plan.notices).rules
     };
-    Some(edge::tls(versions, certificates, about, &mut edge.plan.notices))
+    // The listeners of a port share its handshakes, which have to satisfy all of them.
+    let rules = listeners.iter().map(of_listener).reduce(TlsRules::and)?;
+    Some(EdgeTls { rules, certificates })
 }
 
 /// Adds the secret of a certificate.

@@ -18,8 +18,8 @@ use super::{
 use crate::address::Bind;
 use crate::gateway::hosts;
 use crate::opaque::Opaque;
-use crate::plan::extensions::Extensions;
-use crate::plan::{Listeners, Outbound, Part, Plan, RouteTable, outbound, telemetry};
+use crate::plan::filters::Extensions;
+use crate::plan::{ExtensionKind, Listeners, Outbound, Part, Plan, RouteTable, outbound, telemetry};
 use crate::routing::{Action, Criteria, PathCriterion, Respond, Route};
 use crate::settings::TlsRules;
 use crate::{Mesh, Notice, effective};
@@ -51,7 +51,8 @@ pub(super) struct Upstream {
 impl<'a> Edge<'a> {
     pub(super) fn new(plan: &'a mut Plan, mesh: &'a Mesh, view: &'a StateView<'a>, gateway: &'a Gateway<'a>) -> Self {
         let tracing = telemetry::add_tracing(plan, &Opaque::new(&gateway.about, [&gateway.config]));
-        let listeners = Listeners { form: gateway.form, tracing, extensions: Extensions::default() };
+        let extensions = Extensions { outbound: gateway.filters.clone(), ..Extensions::default() };
+        let listeners = Listeners { form: gateway.form, tracing, extensions };
         Self { plan, mesh, view, gateway, listeners, upstreams: BTreeMap::new(), certified: None }
     }
 
@@ -68,7 +69,8 @@ impl<'a> Edge<'a> {
         let about = format!("upstream {service} of {}", self.gateway.service.id);
         if let Some((known, upstream)) = self.upstreams.get(service) {
             if *known != settings {
-                self.plan.notice(about, "listeners give the service different limits; those of the first one apply");
+                self.plan
+                    .notice(about, "listeners give the service different health checks; those of the first one apply");
             }
             return upstream.clone();
         }
@@ -108,7 +110,10 @@ impl<'a> Edge<'a> {
     }
 
     /// Adds a route table, and returns the traffic of the filter chain that uses it.
-    pub(super) fn http(&mut self, routes: EdgeRoutes, has_tokens: bool) -> EdgeTraffic {
+    pub(super) fn http(&mut self, mut routes: EdgeRoutes, has_tokens: bool) -> EdgeTraffic {
+        let filters = &self.listeners.extensions.outbound;
+        let has_shared_limit = filters.http.iter().any(|filter| filter.kind == ExtensionKind::SharedLimit);
+        routes.hosts.iter_mut().for_each(|host| host.has_shared_limit = has_shared_limit);
         let groups = routes.hosts.iter().flat_map(|host| &host.groups);
         let mut called =
             groups.flat_map(|group| group.clusters.keys()).filter_map(|target| self.upstreams.get(&target.service));
@@ -119,6 +124,10 @@ impl<'a> Edge<'a> {
             form: self.listeners.form,
             has_tokens,
             keeps_header_case,
+            max_request_headers_kb: self.gateway.max_request_headers_kb,
+            extensions: filters.http.clone(),
+            connection_filters: filters.of_connections(Protocol::Http),
+            logs: filters.logs.clone(),
             tracing: self.listeners.tracing.clone(),
         };
         self.plan.add_gateway_part(GatewayPart::Routes(routes));
@@ -148,6 +157,8 @@ impl<'a> Edge<'a> {
     /// of the config entry, a listener there answers `/ready`.
     pub(super) fn finish(mut self, ports: &BTreeSet<u16>) {
         self.plan.leaves.extend(self.certified.take().map(LeafRequest::Hosts));
+        // The health check calls no service.
+        self.listeners.extensions = Extensions::default();
         let of_bootstrap = Opaque::new("", [&self.gateway.config]).text("envoy_ready_bind_addr", &mut Vec::new());
         let of_bootstrap = of_bootstrap.and_then(|text| text.parse::<SocketAddr>().ok()).map(|address| address.port());
         let gateway = self.gateway;

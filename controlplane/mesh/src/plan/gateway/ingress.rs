@@ -59,10 +59,12 @@ impl Listener<'_> {
         if !has_protocol(edge, &service.name.as_str().into(), false) {
             return;
         }
-        let chain = edge.upstream(&service.name.as_str().into(), false, self.limits(service)).and_then(|upstream| {
-            let tls = self.own_tls(edge, service)?.or_else(|| self.tls(edge));
-            Ok(EdgeChain { server_names: Vec::new(), tls, traffic: EdgeTraffic::Tcp(upstream.outbound) })
-        });
+        let chain = edge.upstream(&service.name.as_str().into(), false, self.limits(&service.name, service)).and_then(
+            |upstream| {
+                let tls = self.own_tls(edge, service)?.or_else(|| self.tls(edge));
+                Ok(EdgeChain { server_names: Vec::new(), tls, traffic: EdgeTraffic::Tcp(upstream.outbound) })
+            },
+        );
         match chain {
             Ok(chain) => edge.listen(&service.name, self.spec.port, &[chain]),
             Err(why) => edge.plan.notice(&self.about, format!("{why}; the port is closed")),
@@ -128,8 +130,15 @@ impl Listener<'_> {
         if domains.is_empty() {
             return Err("the service has no valid host that no other service has: set Hosts".to_owned());
         }
-        let groups = vec![edge.upstream(name, true, self.limits(service))?.routes()];
-        Ok(VirtualHost { name: name.to_string(), domains, request_headers, response_headers, groups })
+        let groups = vec![edge.upstream(name, true, self.limits(name.as_str(), service))?.routes()];
+        Ok(VirtualHost {
+            name: name.to_string(),
+            domains,
+            request_headers,
+            response_headers,
+            groups,
+            ..VirtualHost::default()
+        })
     }
 
     /// The route for unknown hosts. It lists what the entry says, and not the services that the wildcard stands for.
@@ -189,18 +198,27 @@ impl Listener<'_> {
         edge::tls(versions, vec![certificate], &self.about, &mut edge.plan.notices)
     }
 
-    /// The limits of a service, or else the entry's `Defaults`, as keys of an upstream's `Config` map.
-    fn limits(&self, service: &IngressService) -> Map<String, Value> {
+    /// The limits of a service, or else the entry's `Defaults`, as keys of an upstream's `Config` map. All listeners call
+    /// a service through one cluster, so the lowest of their limits applies.
+    fn limits(&self, name: &str, service: &IngressService) -> Map<String, Value> {
         let IngressLimits { max_connections, max_pending_requests, max_concurrent_requests, passive_health_check } =
             self.entry.defaults.clone().unwrap_or_default();
+        let alike =
+            self.entry.listeners.iter().filter(|other| (other.protocol == "tcp") == (self.spec.protocol == "tcp"));
+        let items = alike.filter_map(|listener| {
+            let named = |wanted: &str| listener.services.iter().find(|service| service.name == wanted);
+            named(name).or_else(|| named(WILDCARD))
+        });
+        let lowest = |own: fn(&IngressService) -> u32, default: u32| {
+            items.clone().map(|item| if own(item) > 0 { own(item) } else { default }).filter(|max| *max > 0).min()
+        };
         let limits = [
-            ("max_connections", service.max_connections, max_connections),
-            ("max_pending_requests", service.max_pending_requests, max_pending_requests),
-            ("max_concurrent_requests", service.max_concurrent_requests, max_concurrent_requests),
+            ("max_connections", lowest(|item| item.max_connections, max_connections)),
+            ("max_pending_requests", lowest(|item| item.max_pending_requests, max_pending_requests)),
+            ("max_concurrent_requests", lowest(|item| item.max_concurrent_requests, max_concurrent_requests)),
         ];
-        let limits = limits.map(|(key, own, default)| (key, if own > 0 { own } else { default }));
         let limits: Map<_, _> =
-            limits.iter().filter(|it| it.1 > 0).map(|(key, max)| ((*key).to_owned(), json!(max))).collect();
+            limits.into_iter().filter_map(|(key, max)| Some((key.to_owned(), json!(max?)))).collect();
         let check = service.passive_health_check.clone().or(passive_health_check);
         let limits = (!limits.is_empty()).then(|| ("limits".to_owned(), Value::Object(limits)));
         limits.into_iter().chain(check.map(|check| ("passive_health_check".to_owned(), json!(check)))).collect()

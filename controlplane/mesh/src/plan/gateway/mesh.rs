@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use weft_model::catalog::{EXPOSES_SERVERS_META, Service};
-use weft_model::config_entry::{Kind, ServiceResolver, TerminatingGateway};
+use weft_model::config_entry::{Kind, Protocol, ServiceResolver, TerminatingGateway};
 use weft_model::discovery_chain::Target;
 use weft_model::names::SERVERS;
 use weft_model::replication::Origin;
@@ -30,7 +30,7 @@ use crate::address::Bind;
 use crate::endpoints::{Endpoints, Network};
 use crate::mesh_gateways;
 use crate::peers::exported_target;
-use crate::plan::{Part, Plan};
+use crate::plan::{ConnectionFilter, Part, Plan};
 
 /// A listener of a mesh gateway.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -39,6 +39,8 @@ pub struct MeshGatewayListener {
     pub bind: Bind,
     /// The filter chains by server name, in lower case. A name may begin with the wildcard `*.`.
     pub chains: BTreeMap<String, SniChain>,
+    /// The filters that decide about the connections of each chain.
+    pub filters: Vec<ConnectionFilter>,
 }
 
 /// Where a mesh gateway forwards the connections with a server name.
@@ -119,9 +121,11 @@ pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &
     }
     plan.parts.extend(hops.into_iter().map(|(name, to)| Part::Hop(Arc::new(Hop { name, to }))));
     for address in &gateway.addresses {
-        match address.bind() {
+        match gateway.filters.check(Protocol::Tcp).and_then(|()| address.bind()) {
             Ok(bind) => {
-                let listener = MeshGatewayListener { name: address.listener_name(), bind, chains: chains.clone() };
+                let filters = gateway.filters.of_connections(Protocol::Tcp);
+                let listener =
+                    MeshGatewayListener { name: address.listener_name(), bind, chains: chains.clone(), filters };
                 plan.parts.insert(Part::MeshGateway(Arc::new(listener)));
             }
             Err(reason) => plan.notice(&gateway.about, format!("{reason}; the gateway does not listen on it")),

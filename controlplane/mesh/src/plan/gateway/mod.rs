@@ -20,11 +20,13 @@ use std::sync::Arc;
 use serde_json::{Map, Value};
 use weft_model::ServiceName;
 use weft_model::catalog::{Service, ServiceKind};
-use weft_model::config_entry::Document;
+use weft_model::config_entry::{Document, Protocol};
 use weft_state::StateView;
 
-use super::{ListenerForm, Part, Plan};
+use super::filters::{self, Filters};
+use super::{ListenerForm, Part, Plan, inbound};
 use crate::opaque::Opaque;
+use crate::restrictions::limits;
 use crate::{Mesh, effective, no_effect};
 
 pub use addresses::GatewayAddress;
@@ -43,6 +45,9 @@ pub struct Gateway<'a> {
     /// The addresses on which the gateway listens.
     pub addresses: Vec<GatewayAddress>,
     pub form: ListenerForm,
+    pub max_request_headers_kb: Option<u32>,
+    /// The filters for all calls through the gateway.
+    filters: Filters,
 }
 
 /// Adds the parts of a gateway to its plan.
@@ -60,7 +65,14 @@ pub(super) fn add(
     }
     let config = effective::proxy(view, service).config;
     let addresses = addresses::read(service, &Opaque::new(&about, [&config]), &about, &mut plan.notices);
-    let gateway = Gateway { service, about, config, addresses, form };
+    let mut filters = filters::of_gateway(plan, mesh, view, service);
+    // Mesh gateways read no requests.
+    let protocol = if service.kind == ServiceKind::MeshGateway { Protocol::Tcp } else { Protocol::Http };
+    if let Err(reason) = limits::GATEWAY.check(&config, protocol) {
+        filters.refuse(reason);
+    }
+    let max_request_headers_kb = inbound::max_request_headers_kb(&Opaque::new(&about, [&config]), &mut plan.notices);
+    let gateway = Gateway { service, about, config, addresses, form, max_request_headers_kb, filters };
     match service.kind {
         ServiceKind::MeshGateway => mesh::add(plan, mesh, view, &gateway),
         ServiceKind::Typical | ServiceKind::ConnectProxy => {}

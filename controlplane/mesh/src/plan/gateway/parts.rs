@@ -10,7 +10,7 @@ use weft_model::discovery_chain::Target;
 use super::TokenRequirement;
 use crate::address::Bind;
 use crate::authz::Expr;
-use crate::plan::{ClusterId, Inbound, Outbound, Tokens, Tracing};
+use crate::plan::{ClusterId, ConnectionFilter, ExtensionFilterRef, Inbound, OtlpLog, Outbound, Tokens, Tracing};
 use crate::routing::{Balance, HeaderEdits, Route};
 use crate::settings::TlsRules;
 
@@ -77,6 +77,12 @@ pub struct EdgeHttp {
     /// Whether routes may require JWTs.
     pub has_tokens: bool,
     pub keeps_header_case: bool,
+    pub max_request_headers_kb: Option<u32>,
+    /// The HTTP filters of the gateway's own service.
+    pub extensions: Vec<ExtensionFilterRef>,
+    pub connection_filters: Vec<ConnectionFilter>,
+    /// The access logs that the user added.
+    pub logs: Vec<OtlpLog>,
     pub tracing: Option<Tracing>,
 }
 
@@ -111,6 +117,8 @@ pub struct VirtualHost {
     pub domains: Vec<String>,
     pub request_headers: HeaderEdits,
     pub response_headers: HeaderEdits,
+    /// Whether requests count for a limit that all instances of the gateway share.
+    pub has_shared_limit: bool,
     /// The routes in matching order.
     pub groups: Vec<RouteGroup>,
 }

@@ -16,7 +16,7 @@ use crate::address::Bind;
 use crate::gateway::hosts;
 use crate::opaque::Opaque;
 use crate::plan::inbound::{self, CONNECT_TIMEOUT_MS, Linked};
-use crate::plan::{ClusterId, Inbound, Part, Plan, Tokens, Tracing, telemetry};
+use crate::plan::{ClusterId, Inbound, Part, Plan, Tokens, Tracing, filters, telemetry};
 use crate::routing::{Action, Balance, HashPolicy};
 use crate::{Mesh, Notice};
 
@@ -65,13 +65,12 @@ pub(super) fn add(
         tracing,
     };
     for (service, linked) in view.linked_services(&entry) {
-        if let Err(why) = planner.check(&service, linked) {
+        let added = planner.check(&service, linked).and_then(|()| {
+            planner.plan.leaves.insert(LeafRequest::Linked(service.clone()));
+            if withheld.contains(&service) { Ok(()) } else { planner.add_service(&service, linked, first) }
+        });
+        if let Err(why) = added {
             planner.plan.notice(planner.about(&service), format!("{why}; the gateway refuses calls to the service"));
-            continue;
-        }
-        planner.plan.leaves.insert(LeafRequest::Linked(service.clone()));
-        if !withheld.contains(&service) {
-            planner.add_service(&service, linked, first);
         }
     }
     let Planner { chains, mut tokens, .. } = planner;
@@ -90,15 +89,28 @@ impl Planner<'_> {
         format!("service {service} of {}", self.gateway.service.id)
     }
 
-    fn add_service(&mut self, service: &ServiceName, linked: &LinkedService, bind: &Bind) {
+    /// Adds the filter chains of a service, unless the gateway cannot protect the service as its entries demand.
+    fn add_service(&mut self, service: &ServiceName, linked: &LinkedService, bind: &Bind) -> Result<(), String> {
         let about = self.about(service);
         let (inbound, max_connections) =
-            inbound::of_linked(self.view, service, bind.clone(), &about, &mut self.plan.notices);
+            inbound::of_linked(self.view, service, bind.clone(), &about, &mut self.plan.notices)?;
+        let own = (self.gateway.service, &self.gateway.filters);
+        let filters = filters::of_linked(self.plan, self.mesh, self.view, own, service);
+        filters.check(inbound.protocol)?;
         let tokens = Tokens::of(self.view, service, &mut self.plan.of_entries);
         let has_tokens = inbound.protocol.is_http() && !tokens.0.is_empty();
         self.tokens.0.extend(tokens.0);
         let config = Opaque::new(&self.gateway.about, [&self.gateway.config]);
-        let inbound = Inbound { form: self.gateway.form, tracing: self.tracing.clone(), has_tokens, ..inbound };
+        let inbound = Inbound {
+            form: self.gateway.form,
+            tracing: self.tracing.clone(),
+            has_tokens,
+            max_request_headers_kb: self.gateway.max_request_headers_kb,
+            connection_filters: filters.of_connections(inbound.protocol),
+            extensions: filters.http,
+            logs: filters.logs,
+            ..inbound
+        };
         let (of_resolver, balance, hash) = self.balancing(service);
         let own_timeout = config.number("connect_timeout_ms", &mut self.plan.notices).filter(|ms| *ms > 0);
         let tls = self.origination(service, linked);
@@ -125,9 +137,10 @@ impl Planner<'_> {
             })));
             self.chains.push(chain);
         }
+        Ok(())
     }
 
-    /// Checks that the gateway can protect the service as its entries demand.
+    /// Checks the names that TLS handshakes for the service carry.
     fn check(&mut self, service: &ServiceName, linked: &LinkedService) -> Result<(), String> {
         if !hosts::is_name(service.as_str()) {
             return Err("the name is not valid in a TLS server name".to_owned());
@@ -135,18 +148,9 @@ impl Planner<'_> {
         if !linked.ca_file.is_empty() && (linked.sni.len() > 255 || linked.sni.contains(char::is_control)) {
             return Err(format!("SNI {:?} is not a host name", linked.sni));
         }
-        let defaults = self.view.service_defaults(service.as_str()).unwrap_or_default();
-        if defaults.ext_authz.is_some() {
-            return Err("terminating gateways do not support ExtAuthz of service-defaults".to_owned());
-        }
-        let unsupported = [
-            ("RateLimits", defaults.rate_limits.is_some()),
-            ("EnvoyExtensions", !defaults.envoy_extensions.is_empty()),
-        ];
-        for (field, _) in unsupported.into_iter().filter(|(_, is_set)| *is_set) {
-            self.plan
-                .of_entries
-                .push(Notice::no_effect(self.about(service), format!("{field} on a terminating gateway")));
+        if linked.ca_file.is_empty() && !linked.sni.is_empty() {
+            let reason = "SNI has no effect: without CAFile, the gateway calls the service without TLS";
+            self.plan.of_entries.push(Notice::new(self.about(service), reason));
         }
         Ok(())
     }

@@ -2,20 +2,26 @@
 //! asked, an RBAC filter in its place allows all requests.
 
 use weft_mesh::plan::{AuthorizationService, Authorizer};
+use weft_mesh::text::Text;
+use weft_model::config_entry::ExtensionHeader;
 use weft_proto::envoy::core::http_uri::HttpUpstreamType;
-use weft_proto::envoy::core::{ApiVersion, GrpcService, HttpUri, TypedExtensionConfig};
+use weft_proto::envoy::core::{ApiVersion, GrpcService, HeaderValue, HttpUri, TypedExtensionConfig};
 use weft_proto::envoy::filter::http::ext_authz::ext_authz::Services;
-use weft_proto::envoy::filter::http::ext_authz::{AuthorizationResponse, ExtAuthz, HttpService};
+use weft_proto::envoy::filter::http::ext_authz::{
+    AuthorizationRequest, AuthorizationResponse, BufferSettings, ExtAuthz, HttpService,
+};
 use weft_proto::envoy::filter::http::rbac::Rbac;
-use weft_proto::envoy::kind::{HttpStatus, StatusCode};
+use weft_proto::envoy::filter::network;
+use weft_proto::envoy::kind::HttpStatus;
 use weft_proto::envoy::matcher::ListStringMatcher;
-use weft_proto::{Name, any};
+use weft_proto::{Any, Name, any};
 
 use super::{FilterSettings, Listener};
-use crate::resources::common::{exact, grpc_service, matching, millis};
+use crate::resources::common::{grpc_service_at, matching, millis, string_matcher};
 use crate::set::Resource;
 
 pub(in crate::resources) const NAME: &str = "envoy.filters.http.ext_authz";
+pub(super) const NETWORK: &str = "envoy.filters.network.ext_authz";
 
 pub(super) fn config(listener: &Listener<'_>) -> Option<FilterSettings> {
     matches!(listener, Listener::Inbound(spec) if spec.has_authorizer)
@@ -23,36 +29,90 @@ pub(super) fn config(listener: &Listener<'_>) -> Option<FilterSettings> {
 }
 
 /// The settings of the filter.
-pub(in crate::resources) fn settings(authorizer: &Authorizer, trust_domain: &str) -> Resource {
-    let config =
-        authorizer.0.as_ref().map_or_else(|| any(&Rbac::default()), |service| any(&filter(service, trust_domain)));
+pub(in crate::resources) fn settings(authorizer: &Authorizer) -> Resource {
+    let config = authorizer.0.as_ref().map_or_else(|| any(&Rbac::default()), of_requests);
     Resource::of(&TypedExtensionConfig { name: NAME.to_owned(), typed_config: Some(config) })
 }
 
-fn filter(service: &AuthorizationService, trust_domain: &str) -> ExtAuthz {
-    let (cluster, timeout) = (service.cluster.name(trust_domain), Some(millis(service.timeout_ms)));
-    let services = if service.is_grpc {
-        Services::GrpcService(GrpcService { timeout, ..grpc_service(cluster) })
-    } else {
-        let uri = format!("http://{}", service.cluster.target.service);
-        let headers = ListStringMatcher { patterns: service.headers.iter().map(|name| exact(name)).collect() };
-        Services::HttpService(HttpService {
-            server_uri: Some(HttpUri { uri, timeout, http_upstream_type: Some(HttpUpstreamType::Cluster(cluster)) }),
-            authorization_response: (!service.headers.is_empty()).then(|| AuthorizationResponse {
-                allowed_upstream_headers: Some(headers),
-                ..AuthorizationResponse::default()
-            }),
-            ..HttpService::default()
-        })
-    };
-    ExtAuthz {
-        services: Some(services),
+/// The HTTP filter.
+pub(super) fn of_requests(service: &AuthorizationService) -> Any {
+    // By default, an HTTP service gets few headers. One that looks at another header would allow every request.
+    let sent = list(&service.headers.sent).unwrap_or_else(|| ListStringMatcher { patterns: vec![matching(".*")] });
+    any(&ExtAuthz {
+        services: Some(match service.is_grpc {
+            true => Services::GrpcService(grpc(service)),
+            false => Services::HttpService(http(service)),
+        }),
         transport_api_version: ApiVersion::V3.into(),
         failure_mode_allow: service.fails_open,
-        // Without this status, nobody could distinguish a failure from a refusal.
-        status_on_error: Some(HttpStatus { code: StatusCode::ServiceUnavailable.into() }),
-        // By default, an HTTP service gets few headers. One that looks at another header would allow every request.
-        allowed_headers: (!service.is_grpc).then(|| ListStringMatcher { patterns: vec![matching(".*")] }),
+        status_on_error: Some(HttpStatus { code: service.error_status.into() }),
+        allowed_headers: (!service.is_grpc).then_some(sent),
+        with_request_body: service.body.map(|body| BufferSettings {
+            max_request_bytes: body.max_request_bytes,
+            allow_partial_message: body.allow_partial_message,
+            pack_as_bytes: body.pack_as_bytes,
+        }),
+        include_peer_certificate: service.sends_certificate,
+        metadata_context_namespaces: service.metadata_namespaces.clone(),
+        bootstrap_metadata_labels_key: service.labels_key.clone(),
+        stat_prefix: service.stat_prefix.clone(),
         ..ExtAuthz::default()
+    })
+}
+
+/// The network filter, which asks a gRPC service about each connection.
+pub(super) fn of_connections(service: &AuthorizationService) -> Any {
+    any(&network::ext_authz::ExtAuthz {
+        stat_prefix: if service.stat_prefix.is_empty() { "connections" } else { &service.stat_prefix }.to_owned(),
+        grpc_service: Some(grpc(service)),
+        transport_api_version: ApiVersion::V3.into(),
+        failure_mode_allow: service.fails_open,
+        include_peer_certificate: service.sends_certificate,
+        metadata_context_namespaces: service.metadata_namespaces.clone(),
+        bootstrap_metadata_labels_key: service.labels_key.clone(),
+        ..network::ext_authz::ExtAuthz::default()
+    })
+}
+
+fn grpc(service: &AuthorizationService) -> GrpcService {
+    GrpcService {
+        timeout: Some(millis(service.timeout_ms)),
+        initial_metadata: added_headers(service),
+        ..grpc_service_at(service.cluster.clone(), service.host.clone())
     }
+}
+
+fn http(service: &AuthorizationService) -> HttpService {
+    let request = AuthorizationRequest { headers_to_add: added_headers(service), ..AuthorizationRequest::default() };
+    let response = AuthorizationResponse {
+        allowed_upstream_headers: list(&service.headers.replacing),
+        allowed_upstream_headers_to_append: list(&service.headers.appended),
+        allowed_client_headers: list(&service.headers.of_refusal),
+        allowed_client_headers_on_success: list(&service.headers.of_approval),
+        dynamic_metadata_from_headers: list(&service.headers.as_metadata),
+    };
+    HttpService {
+        server_uri: Some(HttpUri {
+            uri: format!("http://{}", service.host),
+            timeout: Some(millis(service.timeout_ms)),
+            http_upstream_type: Some(HttpUpstreamType::Cluster(service.cluster.clone())),
+        }),
+        path_prefix: service.path_prefix.clone(),
+        authorization_request: Some(request).filter(|request| !request.headers_to_add.is_empty()),
+        authorization_response: Some(response).filter(|response| *response != AuthorizationResponse::default()),
+        ..HttpService::default()
+    }
+}
+
+fn added_headers(service: &AuthorizationService) -> Vec<HeaderValue> {
+    let header = |ExtensionHeader { key, value }: &ExtensionHeader| HeaderValue {
+        key: key.to_ascii_lowercase(),
+        value: value.clone(),
+        ..HeaderValue::default()
+    };
+    service.added_headers.iter().map(header).collect()
+}
+
+fn list(names: &[Text]) -> Option<ListStringMatcher> {
+    (!names.is_empty()).then(|| ListStringMatcher { patterns: names.iter().map(string_matcher).collect() })
 }

@@ -2,21 +2,26 @@
 //! script closes no connection.
 
 use weft_mesh::plan::{Extension, ExtensionFilterRef, ExtensionKind, ExtensionSettings, HeaderProcessor};
+use weft_model::Datacenter;
 use weft_model::config_entry::WasmPlugin;
 use weft_proto::envoy::core::data_source::Specifier;
 use weft_proto::envoy::core::{
     AsyncDataSource, DataSource, ExtensionConfigSource, TypedExtensionConfig, async_data_source,
 };
 use weft_proto::envoy::extension::wasm::{FailurePolicy, PluginConfig, VmConfig, plugin_config};
+use weft_proto::envoy::filter::http::ext_authz::ExtAuthz;
 use weft_proto::envoy::filter::http::ext_proc::processing_mode::{BodySendMode, HeaderSendMode};
 use weft_proto::envoy::filter::http::ext_proc::{ExternalProcessor, ProcessingMode};
+use weft_proto::envoy::filter::http::local_ratelimit::LocalRateLimit;
 use weft_proto::envoy::filter::http::lua::Lua;
+use weft_proto::envoy::filter::http::ratelimit::RateLimit;
 use weft_proto::envoy::filter::http::rbac::Rbac;
 use weft_proto::envoy::filter::http::wasm::Wasm;
 use weft_proto::envoy::filter::network::http_connection_manager::{HttpFilter, http_filter};
 use weft_proto::google::protobuf::StringValue;
 use weft_proto::{Any, Name, any};
 
+use super::{ext_authz, local_ratelimit, ratelimit};
 use crate::resources::common::{ads, grpc_service, millis};
 use crate::set::Resource;
 
@@ -26,6 +31,9 @@ pub(super) fn filter(extension: &ExtensionFilterRef) -> HttpFilter {
         ExtensionKind::Lua => Lua::type_url(),
         ExtensionKind::Wasm => Wasm::type_url(),
         ExtensionKind::ExtProc => ExternalProcessor::type_url(),
+        ExtensionKind::Authorizer => ExtAuthz::type_url(),
+        ExtensionKind::RateLimits => LocalRateLimit::type_url(),
+        ExtensionKind::SharedLimit => RateLimit::type_url(),
     };
     // If Envoy refuses the settings of an extension that is not required, this filter takes its place and allows all
     // requests. Without a default, Envoy would answer all requests with an error.
@@ -45,7 +53,7 @@ pub(super) fn filter(extension: &ExtensionFilterRef) -> HttpFilter {
 }
 
 /// The settings of the filter.
-pub(in crate::resources) fn settings(extension: &Extension, trust_domain: &str) -> Resource {
+pub(in crate::resources) fn settings(extension: &Extension, datacenter: &Datacenter, trust_domain: &str) -> Resource {
     let config = match &extension.settings {
         ExtensionSettings::Lua(script) => {
             let code = DataSource { specifier: Some(Specifier::InlineString(script.clone())), ..DataSource::default() };
@@ -53,6 +61,11 @@ pub(in crate::resources) fn settings(extension: &Extension, trust_domain: &str) 
         }
         ExtensionSettings::Wasm(plugin) => any(&Wasm { config: Some(wasm(plugin)) }),
         ExtensionSettings::ExtProc(processor) => any(&ext_proc(processor, trust_domain)),
+        ExtensionSettings::Authorizer(service) => ext_authz::of_requests(service),
+        ExtensionSettings::RateLimits(limits) => {
+            return local_ratelimit::settings(&extension.name, limits, datacenter, trust_domain);
+        }
+        ExtensionSettings::SharedLimit(limit) => return ratelimit::settings(&extension.name, limit),
     };
     Resource::of(&TypedExtensionConfig { name: extension.name.clone(), typed_config: Some(config) })
 }

@@ -98,6 +98,7 @@ pub(super) fn edge(spec: &EdgeHttp, settings: &Settings) -> Any {
         stat_prefix: format!("ingress_upstream_{}", spec.routes),
         // Appends the client's address to `x-forwarded-for`, and sets `x-forwarded-proto`.
         use_remote_address: Some(boolean(true)),
+        max_request_headers_kb: spec.max_request_headers_kb.map(uint),
         request_headers_timeout: Some(millis(HEADERS_TIMEOUT_MS)),
         normalize_path: Some(boolean(rules.normalize_path)),
         merge_slashes: rules.merge_slashes,
@@ -154,10 +155,10 @@ fn http2_protocol_options(protocol: Protocol) -> Option<Http2ProtocolOptions> {
 /// The access logs of `builtin/otel-access-logging`.
 fn access_logs_of_user(listener: &Listener<'_>) -> Vec<AccessLog> {
     match listener {
-        Listener::Inbound(Inbound { logs, .. }) | Listener::Outbound(Outbound { logs, .. }) => {
-            logs.iter().map(otlp_log::log).collect()
-        }
-        Listener::Exposed(_) | Listener::Edge(_) => Vec::new(),
+        Listener::Inbound(Inbound { logs, .. })
+        | Listener::Outbound(Outbound { logs, .. })
+        | Listener::Edge(EdgeHttp { logs, .. }) => logs.iter().map(otlp_log::log).collect(),
+        Listener::Exposed(_) => Vec::new(),
     }
 }
 

@@ -40,8 +40,13 @@ pub(super) fn config(listener: &Listener<'_>) -> Option<FilterSettings> {
         .then(|| FilterSettings::Separate { type_urls: vec![LocalRateLimit::type_url()] })
 }
 
-/// The settings of the filter.
-pub(in crate::resources) fn settings(limits: &RateLimits, datacenter: &Datacenter, trust_domain: &str) -> Resource {
+/// The settings of the filter with this name.
+pub(in crate::resources) fn settings(
+    name: &str,
+    limits: &RateLimits,
+    datacenter: &Datacenter,
+    trust_domain: &str,
+) -> Resource {
     let share = if limits.0.is_empty() { 0 } else { MILLION };
     let share = RuntimeFractionalPercent { default_value: Some(millionths(share)), ..Default::default() };
     let header = HeaderValue { key: "retry-after".to_owned(), value: "1".to_owned(), ..HeaderValue::default() };
@@ -80,7 +85,7 @@ pub(in crate::resources) fn settings(limits: &RateLimits, datacenter: &Datacente
         max_dynamic_descriptors: Some(uint(BUCKETS_MAX)),
         ..LocalRateLimit::default()
     };
-    Resource::of(&TypedExtensionConfig { name: NAME.to_owned(), typed_config: Some(any(&filter)) })
+    Resource::of(&TypedExtensionConfig { name: name.to_owned(), typed_config: Some(any(&filter)) })
 }
 
 fn bucket(per_second: u32, burst: u32) -> TokenBucket {

@@ -1,6 +1,7 @@
 //! The filters of Envoy listeners, one per file. HTTP filters also have a row in [`BEFORE_EXTENSIONS`] or
 //! [`AFTER_EXTENSIONS`], in the order in which they process requests.
 
+pub(super) mod connection;
 pub(super) mod ext_authz;
 pub(super) mod extension;
 pub(super) mod fault;
@@ -53,7 +54,8 @@ impl Listener<'_> {
         match self {
             Self::Inbound(spec) => &spec.extensions,
             Self::Outbound(spec) => &spec.extensions,
-            Self::Exposed(_) | Self::Edge(_) => &[],
+            Self::Edge(spec) => &spec.extensions,
+            Self::Exposed(_) => &[],
         }
     }
 
@@ -93,9 +95,9 @@ const BEFORE_EXTENSIONS: [(&str, Configure); 7] = [
     (ratelimit::NAME, ratelimit::config),
 ];
 
-/// Whether an HTTP filter with this name protects a service.
-pub(super) fn protects(name: &str) -> bool {
-    BEFORE_EXTENSIONS.iter().any(|(known, _)| *known == name)
+/// Whether no request may pass without one of weft's own HTTP filters.
+pub(super) fn protects(filter: &HttpFilter) -> bool {
+    !filter.is_optional && !AFTER_EXTENSIONS.iter().any(|(known, _)| *known == filter.name)
 }
 
 /// The HTTP filters after the extensions of the user, in order. The router must be the last filter.
@@ -109,18 +111,20 @@ const AFTER_EXTENSIONS: [(&str, Configure); 4] = [
 /// The network filters of the public listener `name`. Its route configuration has the same name.
 pub(super) fn inbound(name: &str, spec: &Inbound, authorization: &Authorization, settings: &Settings) -> Vec<Filter> {
     if spec.protocol.is_http() {
-        vec![network(hcm::NAME, hcm::inbound(name, spec, authorization, settings))]
+        connection::before(
+            &spec.connection_filters,
+            network(hcm::NAME, hcm::inbound(name, spec, authorization, settings)),
+        )
     } else {
-        vec![
-            network(rbac::NETWORK, rbac::network(authorization)),
-            network(tcp_proxy::NAME, tcp_proxy::inbound(spec, settings)),
-        ]
+        let proxy = network(tcp_proxy::NAME, tcp_proxy::inbound(spec, &spec.connection_filters, settings));
+        let intentions = network(rbac::NETWORK, rbac::network(authorization));
+        [vec![intentions], connection::before(&spec.connection_filters, proxy)].concat()
     }
 }
 
 /// The network filters of the public listener for connections without TLS.
 pub(super) fn plain_text(spec: &Inbound, settings: &Settings) -> Vec<Filter> {
-    vec![network(tcp_proxy::NAME, tcp_proxy::inbound(spec, settings))]
+    vec![network(tcp_proxy::NAME, tcp_proxy::inbound(spec, &[], settings))]
 }
 
 /// The network filters of an upstream's listener.
@@ -128,7 +132,8 @@ pub(super) fn outbound(spec: &Outbound, trust_domain: &str, settings: &Settings)
     if spec.protocol.is_http() {
         vec![network(hcm::NAME, hcm::outbound(spec, settings))]
     } else {
-        vec![network(tcp_proxy::NAME, tcp_proxy::outbound(spec, trust_domain, settings))]
+        let proxy = network(tcp_proxy::NAME, tcp_proxy::outbound(spec, trust_domain, settings));
+        connection::before(&spec.connection_filters, proxy)
     }
 }
 
@@ -145,7 +150,7 @@ pub(super) fn exposed(name: &str, spec: &ExposedPath, settings: &Settings) -> Ve
 
 /// The network filters of an HTTP listener of an ingress or API gateway.
 pub(super) fn edge(spec: &EdgeHttp, settings: &Settings) -> Vec<Filter> {
-    vec![network(hcm::NAME, hcm::edge(spec, settings))]
+    connection::before(&spec.connection_filters, network(hcm::NAME, hcm::edge(spec, settings)))
 }
 
 /// The HTTP filters of a listener, in the order in which they process requests.

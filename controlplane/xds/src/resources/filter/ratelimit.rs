@@ -25,8 +25,8 @@ pub(super) fn config(listener: &Listener<'_>) -> Option<FilterSettings> {
         .then(|| FilterSettings::Separate { type_urls: vec![RateLimit::type_url(), Rbac::type_url()] })
 }
 
-/// The settings of the filter.
-pub(in crate::resources) fn settings(limit: &SharedLimit) -> Resource {
+/// The settings of the filter with this name.
+pub(in crate::resources) fn settings(name: &str, limit: &SharedLimit) -> Resource {
     let config = limit.0.as_ref().map_or_else(
         || any(&Rbac::default()),
         |domain| {
@@ -42,7 +42,7 @@ pub(in crate::resources) fn settings(limit: &SharedLimit) -> Resource {
             })
         },
     );
-    Resource::of(&TypedExtensionConfig { name: NAME.to_owned(), typed_config: Some(config) })
+    Resource::of(&TypedExtensionConfig { name: name.to_owned(), typed_config: Some(config) })
 }
 
 /// What a route tells the filter about its requests. Without it, Envoy would not ask.

@@ -1,32 +1,45 @@
 //! The TCP proxy filter, which forwards connections to a cluster.
 
-use weft_mesh::plan::{Inbound, Outbound};
+use weft_mesh::plan::{ConnectionFilter, Inbound, Outbound};
 use weft_mesh::settings::Settings;
-use weft_proto::envoy::filter::network::tcp_proxy::TcpProxy;
 use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::ClusterSpecifier;
+use weft_proto::envoy::filter::network::tcp_proxy::{TcpProxy, UpstreamConnectMode};
 use weft_proto::{Any, any};
 
 use super::{inbound_stat_prefix, upstream_stat_prefix};
 use crate::resources::access_log;
-use crate::resources::common::millis;
+use crate::resources::common::{millis, uint};
 
 pub(super) const NAME: &str = "envoy.filters.network.tcp_proxy";
 
+/// How much Envoy reads from a client before it has a connection to the cluster.
+const EARLY_BYTES_MAX: u32 = 64 << 10;
+
 /// The TCP proxy filter of a public listener, which forwards to the local application.
-pub(super) fn inbound(spec: &Inbound, settings: &Settings) -> Any {
+pub(super) fn inbound(spec: &Inbound, filters: &[ConnectionFilter], settings: &Settings) -> Any {
     let idle_timeout = spec.idle_timeout_ms.map(millis);
-    any(&TcpProxy { idle_timeout, ..proxy(inbound_stat_prefix(spec), spec.cluster(), settings) })
+    any(&TcpProxy { idle_timeout, ..after(filters, proxy(inbound_stat_prefix(spec), spec.cluster(), settings)) })
 }
 
 /// The filter of an upstream. Connections are not matched, so that all go to one cluster.
 pub(super) fn outbound(spec: &Outbound, trust_domain: &str, settings: &Settings) -> Any {
     let cluster = spec.cluster.as_ref().map(|cluster| cluster.name(trust_domain)).unwrap_or_default();
-    any(&proxy(upstream_stat_prefix(spec), cluster, settings))
+    any(&after(&spec.connection_filters, proxy(upstream_stat_prefix(spec), cluster, settings)))
 }
 
 /// The filter for connections to an address that the application has called, through this cluster.
 pub(super) fn passthrough(cluster: &str, settings: &Settings) -> Any {
     any(&proxy(format!("upstream.{}", cluster.replace('~', "_")), cluster.to_owned(), settings))
+}
+
+/// Envoy asks an authorization service only when the client's first bytes arrive. A connection to the cluster before that
+/// would pass what the server sends first.
+fn after(filters: &[ConnectionFilter], proxy: TcpProxy) -> TcpProxy {
+    if !filters.iter().any(|filter| matches!(filter, ConnectionFilter::Authorizer(_))) {
+        return proxy;
+    }
+    let upstream_connect_mode = UpstreamConnectMode::OnDownstreamData.into();
+    TcpProxy { upstream_connect_mode, max_early_data_bytes: Some(uint(EARLY_BYTES_MAX)), ..proxy }
 }
 
 fn proxy(stat_prefix: String, cluster: String, settings: &Settings) -> TcpProxy {

@@ -8,7 +8,7 @@ use weft_proto::envoy::listener::{FilterChain, FilterChainMatch, Listener};
 use weft_proto::envoy::route::{Route, RouteConfiguration, VirtualHost};
 
 use crate::resources::common::bind_address;
-use crate::resources::filter::{self, jwt_authn, rbac};
+use crate::resources::filter::{self, jwt_authn, ratelimit, rbac};
 use crate::resources::listener::tls_inspector;
 use crate::resources::route::action::{self, Clusters};
 use crate::resources::{access_log, agent_log, tls};
@@ -46,6 +46,7 @@ pub(super) fn routes(table: &EdgeRoutes, trust_domain: &str) -> Resource {
         request_headers_to_remove: host.request_headers.remove.clone(),
         response_headers_to_add: action::added(&host.response_headers),
         response_headers_to_remove: host.response_headers.remove.clone(),
+        rate_limits: host.has_shared_limit.then(ratelimit::of_route).into_iter().collect(),
         ..VirtualHost::default()
     };
     Resource::of(&RouteConfiguration {

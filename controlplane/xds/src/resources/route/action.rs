@@ -116,7 +116,11 @@ fn forwarding(forward: &Forward, to: &Clusters<'_>) -> RouteAction {
         timeout: forward.timeouts.request_ms.map(millis).or_else(|| default_timeout(to.protocol)),
         idle_timeout: forward.timeouts.idle_ms.map(millis),
         max_stream_duration: deadlines(to.protocol, forward.timeouts.request_ms, to.is_for_own_proxy),
-        retry_policy: forward.retries.as_ref().map(|retries| retry_policy(retries, forward, to.protocol)),
+        retry_policy: forward
+            .retries
+            .as_ref()
+            .map(|retries| retry_policy(retries, forward, to.protocol))
+            .or_else(|| one_try(forward)),
         hedge_policy: forward
             .retries
             .as_ref()
@@ -193,6 +197,12 @@ pub(in crate::resources) fn added(edits: &HeaderEdits) -> Vec<HeaderValueOption>
     };
     let set = edits.set.iter().map(option(HeaderAppendAction::OverwriteIfExistsOrAdd));
     set.chain(edits.add.iter().map(option(HeaderAppendAction::AppendIfExistsOrAdd))).collect()
+}
+
+/// Proxies have the timeout of a try only in a retry policy, so a route with this timeout alone gets one without retries.
+fn one_try(forward: &Forward) -> Option<RetryPolicy> {
+    let per_try_timeout = Some(millis(forward.timeouts.try_ms?));
+    Some(RetryPolicy { num_retries: Some(uint(0)), per_try_timeout, ..RetryPolicy::default() })
 }
 
 fn retry_policy(retries: &Retries, forward: &Forward, protocol: Protocol) -> RetryPolicy {

@@ -4,7 +4,7 @@ pub(super) mod action;
 mod criteria;
 
 use weft_mesh::authz::Authorization;
-use weft_mesh::plan::{ExposedPath, Inbound, ListenerForm, RouteTable};
+use weft_mesh::plan::{ExposedPath, ExtensionKind, Inbound, ListenerForm, RouteTable};
 use weft_mesh::routing::{Criteria, PathCriterion};
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::Target;
@@ -21,6 +21,8 @@ use crate::set::Resource;
 /// The routes of the public listener: all allowed requests go to the local application, or to the linked service.
 pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorization) -> Resource {
     let linked = inbound.linked.as_ref();
+    let has_shared_limit =
+        inbound.has_rate_limits || inbound.extensions.iter().any(|filter| filter.kind == ExtensionKind::SharedLimit);
     let action = RouteAction {
         cluster_specifier: Some(ClusterSpecifier::Cluster(inbound.cluster())),
         host_rewrite_specifier: linked
@@ -36,7 +38,7 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorizati
             inbound.request_timeout_ms,
             inbound.form == ListenerForm::OwnProxy,
         ),
-        rate_limits: if inbound.has_rate_limits { vec![ratelimit::of_route()] } else { Vec::new() },
+        rate_limits: if has_shared_limit { vec![ratelimit::of_route()] } else { Vec::new() },
         ..RouteAction::default()
     };
     let route = Route {

@@ -1,0 +1,308 @@
+//! The filters that config entries and registrations add to listeners: extensions, authorization services and limits.
+//!
+//! A filter that protects a service is never left out. If a listener cannot run it, the proxy does not get the listener.
+
+use std::sync::Arc;
+
+use serde_json::Value;
+use weft_model::ServiceName;
+use weft_model::catalog::{Proxy, Service, ServiceKind};
+use weft_model::config_entry::{self, EnvoyExtension, ExternalProcessor, PropertyPatch, Protocol, ServiceDefaults};
+use weft_state::StateView;
+
+use super::outbound::{self, OwnProtocol};
+use super::{
+    AuthorizationService, Extension, ExtensionFilterRef, ExtensionSettings, HeaderProcessor, ListenerForm, OtlpLog,
+    Part, Plan, RateLimits, SharedLimit, telemetry,
+};
+use crate::opaque::Opaque;
+use crate::routing::millis;
+use crate::{Mesh, Notice, restrictions};
+
+const PROCESSOR_TIMEOUT_MS: u64 = 200;
+
+/// A filter that decides about whole connections.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum ConnectionFilter {
+    /// The most open connections.
+    Limit(u32),
+    /// The most new connections in a second, and at once after a pause.
+    Rate {
+        per_second: u32,
+        burst: u32,
+    },
+    Authorizer(Box<AuthorizationService>),
+}
+
+/// The filters of some listeners of a proxy.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Filters {
+    pub(super) http: Vec<ExtensionFilterRef>,
+    pub(super) logs: Vec<OtlpLog>,
+    connections: Vec<ConnectionFilter>,
+    /// Why an HTTP listener would skip a filter that no call may pass without.
+    http_fault: Option<String>,
+    /// The same for a TCP listener.
+    tcp_fault: Option<String>,
+}
+
+/// The filters of all listeners of a proxy, and the changes of its resources.
+#[derive(Default)]
+pub(super) struct Extensions {
+    pub(super) inbound: Filters,
+    pub(super) outbound: Filters,
+    /// The first authorization service of a sidecar's public listeners. They always have a filter for it, so that it
+    /// applies to open connections at once.
+    pub(super) authorizer: Option<AuthorizationService>,
+    pub(super) patches: Vec<PropertyPatch>,
+}
+
+impl Filters {
+    /// Checks that a listener with this protocol runs all filters that no call may pass without.
+    pub(super) fn check(&self, protocol: Protocol) -> Result<(), String> {
+        let fault = if protocol.is_http() { &self.http_fault } else { &self.tcp_fault };
+        fault.clone().map_or(Ok(()), Err)
+    }
+
+    /// The filters for the connections of a listener with this protocol. HTTP listeners judge each request instead.
+    pub(super) fn of_connections(&self, protocol: Protocol) -> Vec<ConnectionFilter> {
+        let applies = |filter: &&ConnectionFilter| !protocol.is_http() || matches!(filter, ConnectionFilter::Limit(_));
+        self.connections.iter().filter(applies).cloned().collect()
+    }
+
+    /// Whether TCP connections pass without a decision of these filters.
+    pub(super) fn passes_connections(&self) -> bool {
+        self.connections.is_empty() && self.tcp_fault.is_none()
+    }
+
+    pub(super) fn refuse(&mut self, reason: String) {
+        self.http_fault.get_or_insert_with(|| reason.clone());
+        self.refuse_tcp(reason);
+    }
+
+    fn refuse_tcp(&mut self, reason: String) {
+        self.tcp_fault.get_or_insert(reason);
+    }
+}
+
+/// The filters of a sidecar. `proxy` is the effective configuration. The rate limits of its HTTP listeners are parts of
+/// their own.
+pub(super) fn of_sidecar(
+    plan: &mut Plan,
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    (sidecar, proxy): (&Service, &Proxy),
+    form: ListenerForm,
+) -> Extensions {
+    let service = plan.service.clone();
+    let found = Extensions::default();
+    let mut planner = Planner { plan, mesh, view, proxy: sidecar, form, service, suffix: String::new(), found };
+    planner.add_defaults();
+    planner.add_items(&proxy.envoy_extensions);
+    planner.found
+}
+
+/// The filters for all calls through a gateway: those of its registration and of the `service-defaults` with its name.
+/// An API gateway also has the extensions of `proxy-defaults` that name this kind of proxy.
+pub(super) fn of_gateway(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &Service) -> Filters {
+    let (service, form) = (plan.service.clone(), ListenerForm::default());
+    let found = Extensions::default();
+    let mut planner = Planner { plan, mesh, view, proxy: gateway, form, service, suffix: String::new(), found };
+    let (defaults, registered) = (planner.add_defaults(), gateway.proxy.as_deref().cloned().unwrap_or_default());
+    let mut items = view.proxy_defaults().map(|defaults| defaults.envoy_extensions).unwrap_or_default();
+    items.retain(|item| {
+        gateway.kind == ServiceKind::ApiGateway && EnvoyExtension::read(item).is_ok_and(|it| it.is_for_api_gateways)
+    });
+    for item in defaults.envoy_extensions.iter().chain(&registered.envoy_extensions) {
+        if !items.contains(item) {
+            items.push(item.clone());
+        }
+    }
+    planner.add_items(&items);
+    let own = Opaque::new("", [&registered.config]).small("max_inbound_connections", &mut Vec::new());
+    let limit = Some(own.unwrap_or(defaults.max_inbound_connections)).filter(|limit| *limit > 0);
+    let mut filters = planner.found.inbound;
+    filters.connections.splice(..0, limit.map(ConnectionFilter::Limit));
+    filters
+}
+
+/// The filters of a terminating gateway for a linked service: `own`, which are those of the gateway, and those of the
+/// service's `service-defaults`.
+pub(super) fn of_linked(
+    plan: &mut Plan,
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    (gateway, own): (&Service, &Filters),
+    service: &ServiceName,
+) -> Filters {
+    let (service, suffix, form) = (service.clone(), format!("~{service}"), ListenerForm::default());
+    let found = Extensions { inbound: own.clone(), ..Extensions::default() };
+    let mut planner = Planner { plan, mesh, view, proxy: gateway, form, service, suffix, found };
+    let items = planner.add_defaults().envoy_extensions;
+    planner.add_items(&items);
+    planner.found.inbound
+}
+
+/// The filters of one service while they are added to the plan of a proxy.
+struct Planner<'a> {
+    plan: &'a mut Plan,
+    mesh: &'a Mesh,
+    view: &'a StateView<'a>,
+    proxy: &'a Service,
+    form: ListenerForm,
+    /// The service whose settings are read.
+    service: ServiceName,
+    /// The end of the filters' names, which tells the linked services of a terminating gateway apart.
+    suffix: String,
+    found: Extensions,
+}
+
+impl Planner<'_> {
+    fn is_sidecar(&self) -> bool {
+        !self.proxy.kind.is_gateway()
+    }
+
+    /// Adds `RateLimits` and `ExtAuthz` of the service's `service-defaults`, and returns the entry.
+    fn add_defaults(&mut self) -> ServiceDefaults {
+        let defaults = self.view.service_defaults(self.service.as_str()).unwrap_or_default();
+        if let Some(limits) = &defaults.rate_limits {
+            match restrictions::connection_rate(limits) {
+                Ok((per_second, burst)) => {
+                    self.found.inbound.connections.push(ConnectionFilter::Rate { per_second, burst });
+                }
+                Err(reason) => self.found.inbound.refuse_tcp(reason),
+            }
+            if !self.is_sidecar() {
+                let limits = RateLimits::of(self.view, limits, self.form);
+                self.add_http(false, "rate-limits", ExtensionSettings::RateLimits(limits), true);
+            }
+        }
+        if let Some(settings) = &defaults.ext_authz {
+            let about = format!("ExtAuthz of {}", self.service);
+            let service =
+                AuthorizationService::of_defaults(self.plan, self.mesh, self.view, (self.proxy, &about), settings);
+            self.add_authorizer(false, ("ExtAuthz", "ext-authz"), service);
+        }
+        if !self.is_sidecar() && defaults.rate_limits.as_ref().is_some_and(|limits| limits.shared.is_some()) {
+            let limit = SharedLimit::of(self.view, &self.service);
+            self.add_http(false, "shared-limit", ExtensionSettings::SharedLimit(limit), true);
+        }
+        defaults
+    }
+
+    /// Adds the items of `EnvoyExtensions`. `no_effect` reports those that are invalid.
+    fn add_items(&mut self, items: &[Value]) {
+        for (position, item) in items.iter().enumerate() {
+            let is_outbound = EnvoyExtension::names_outbound(item);
+            // A linked service calls nobody through its gateway.
+            if is_outbound && !self.suffix.is_empty() {
+                continue;
+            }
+            let added = match EnvoyExtension::read(item) {
+                Ok(extension) if extension.is_for_api_gateways && self.is_sidecar() => Ok(()),
+                Ok(extension) => self.add_item(position, item, extension),
+                Err(_) => Err("an item of EnvoyExtensions is invalid".to_owned()),
+            };
+            if let Err(reason) = added
+                && EnvoyExtension::must_run(item)
+            {
+                self.filters(is_outbound).refuse(reason);
+            }
+        }
+    }
+
+    /// Adds an extension, or says why this proxy cannot run it.
+    fn add_item(&mut self, position: usize, item: &Value, extension: EnvoyExtension) -> Result<(), String> {
+        let tcp_fault = restrictions::needs_http(&extension);
+        let EnvoyExtension { name, is_required, is_outbound, settings, .. } = extension;
+        let filter = format!("{}-{position}", name.trim_start_matches("builtin/"));
+        let about = format!("{name} of {}", self.service);
+        let settings = match settings.ok_or_else(|| format!("{name} is not supported"))? {
+            config_entry::ExtensionSettings::Override(_) if !self.is_sidecar() => {
+                self.plan.of_entries.push(Notice::no_effect(about, "this extension on a gateway"));
+                return Err(format!("gateways do not support {name}"));
+            }
+            config_entry::ExtensionSettings::Override(mut patches) => {
+                self.found.patches.append(&mut patches);
+                return Ok(());
+            }
+            config_entry::ExtensionSettings::ExtAuthz(config) => {
+                if !is_outbound && config.target().is_some_and(|target| self.service == target.service.name.as_str()) {
+                    // An authorization service of the whole mesh cannot ask itself. Its intentions protect it.
+                    let is_general = self.view.proxy_defaults().is_some_and(|all| all.envoy_extensions.contains(item));
+                    return if is_general { Ok(()) } else { Err(format!("{name} names the service itself")) };
+                }
+                let (place, settings) = ((self.proxy, about.as_str()), (*config, is_required));
+                let service = AuthorizationService::of_extension(self.plan, self.mesh, self.view, place, settings);
+                if let Some(argument) = service.needs_envoy().filter(|_| self.form == ListenerForm::OwnProxy) {
+                    return Err(format!("weft's own proxy does not support {argument} of {name}: use Envoy"));
+                }
+                self.add_authorizer(is_outbound, (&name, &filter), service);
+                return Ok(());
+            }
+            config_entry::ExtensionSettings::AccessLog(log) => {
+                let direction = if is_outbound { "outbound" } else { "inbound" };
+                let log = telemetry::add_log(self.plan, self.mesh, self.view, self.proxy, (*log, direction));
+                let log = log.ok_or_else(|| format!("the collector of {name} cannot be called"))?;
+                self.filters(is_outbound).logs.push(log);
+                None
+            }
+            config_entry::ExtensionSettings::Lua(script) => Some(ExtensionSettings::Lua(script)),
+            config_entry::ExtensionSettings::Wasm(plugin) => Some(ExtensionSettings::Wasm(plugin)),
+            config_entry::ExtensionSettings::ExtProc(processor) => Some(self.processor(&about, &processor)),
+        };
+        if let Some(settings) = settings {
+            self.add_http(is_outbound, &filter, settings, is_required);
+        }
+        if let Some(reason) = tcp_fault {
+            self.filters(is_outbound).refuse_tcp(reason);
+        }
+        if is_required && self.form == ListenerForm::OwnProxy {
+            let reason = format!("weft's own proxy does not support {name}, which is Required: use Envoy");
+            self.filters(is_outbound).http_fault.get_or_insert(reason);
+        }
+        Ok(())
+    }
+
+    fn processor(&mut self, about: &str, processor: &ExternalProcessor) -> ExtensionSettings {
+        let effect = if processor.fails_open { "forwarded without it" } else { "answered with an error" };
+        let service = processor.service.as_str();
+        let called = (self.proxy, service, OwnProtocol::Any);
+        let call = outbound::call_or_failure(self.plan, self.mesh, self.view, (about, effect), called);
+        if call.is_planned && !call.is_grpc {
+            self.plan.notice(about, format!("{service} must have the protocol grpc; all requests are {effect}"));
+        }
+        let timeout_ms = Some(millis(processor.timeout)).filter(|ms| *ms > 0).unwrap_or(PROCESSOR_TIMEOUT_MS);
+        ExtensionSettings::ExtProc(HeaderProcessor {
+            cluster: call.cluster,
+            timeout_ms,
+            fails_open: processor.fails_open,
+        })
+    }
+
+    /// Adds an authorization service. `setting` is its name for users, and `name` that of its filter.
+    fn add_authorizer(&mut self, is_outbound: bool, (setting, name): (&str, &str), service: AuthorizationService) {
+        if service.is_grpc {
+            self.filters(is_outbound).connections.push(ConnectionFilter::Authorizer(service.clone().into()));
+        } else {
+            self.filters(is_outbound).refuse_tcp(restrictions::needs_grpc(setting));
+        }
+        let is_first = self.found.authorizer.is_none() && self.found.inbound.http.is_empty();
+        if self.is_sidecar() && !is_outbound && is_first {
+            self.found.authorizer = Some(service);
+        } else {
+            self.add_http(is_outbound, name, ExtensionSettings::Authorizer(service.into()), true);
+        }
+    }
+
+    fn add_http(&mut self, is_outbound: bool, name: &str, settings: ExtensionSettings, is_required: bool) {
+        let (name, kind) = (format!("{name}{}", self.suffix), settings.kind());
+        self.filters(is_outbound).http.push(ExtensionFilterRef { name: name.clone(), kind, is_required });
+        self.plan.parts.insert(Part::Extension(Arc::new(Extension { name, settings })));
+    }
+
+    /// The filters of one direction. A gateway has one listener for both.
+    fn filters(&mut self, is_outbound: bool) -> &mut Filters {
+        if is_outbound && self.is_sidecar() { &mut self.found.outbound } else { &mut self.found.inbound }
+    }
+}

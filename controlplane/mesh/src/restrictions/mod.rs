@@ -1,0 +1,239 @@
+//! Settings that restrict calls: who may make them, what they may contain, how long they take, how many there are and
+//! which ciphers they use. No proxy ignores such a setting.
+//!
+//! ```text
+//! a new write ─check_entry, check_proxy─> refused if no proxy could enforce one of its settings
+//! stored data ─plan─> proxies enforce the setting, or refuse the calls that it covers
+//! ```
+//!
+//! `fields.table` says for each field whether it restricts. Apply does not run these checks, so that old logs replay.
+
+pub(crate) mod fields;
+pub(crate) mod limits;
+#[cfg(test)]
+mod tests;
+
+use serde_json::Value;
+use weft_model::catalog::Service;
+use weft_model::config_entry::{
+    ApiGatewayTls, ConfigEntry, EnvoyExtension, ExtensionSettings, HttpRoute, Protocol, RateLimits, RemoteKeySet,
+    ServiceDefaults,
+};
+use weft_model::discovery_chain::protocol;
+use weft_model::faults::Faults;
+use weft_state::StateView;
+
+use crate::Notice;
+use crate::routing::http_route;
+use crate::settings::TlsRules;
+
+/// Checks that proxies can enforce each setting of a config entry that restricts calls.
+///
+/// # Errors
+/// The settings that they cannot enforce. If such an entry is stored, proxies refuse the calls that these cover.
+pub fn check_entry(entry: &ConfigEntry) -> Result<(), Faults> {
+    let mut faults = Faults::default();
+    match entry {
+        ConfigEntry::ServiceDefaults(defaults) => service_defaults(defaults, &mut faults),
+        ConfigEntry::ProxyDefaults(defaults) => {
+            faults.extend_from("Config", limits::SIDECAR.faults(&defaults.config, Protocol::Http));
+            extensions(&defaults.envoy_extensions, &mut faults);
+        }
+        ConfigEntry::Mesh(mesh) => {
+            let tls = mesh.tls.clone().unwrap_or_default();
+            ciphers("TLS.Incoming", &tls.incoming.unwrap_or_default().cipher_suites, &mut faults);
+            ciphers("TLS.Outgoing", &tls.outgoing.unwrap_or_default().cipher_suites, &mut faults);
+        }
+        ConfigEntry::IngressGateway(gateway) => {
+            ciphers("TLS", &gateway.tls.cipher_suites, &mut faults);
+            for (position, listener) in gateway.listeners.iter().enumerate() {
+                let suites = listener.tls.as_ref().map_or(&[][..], |tls| &tls.cipher_suites);
+                ciphers(&format!("Listeners[{position}].TLS"), suites, &mut faults);
+            }
+        }
+        ConfigEntry::ApiGateway(gateway) => {
+            for (position, listener) in gateway.listeners.iter().enumerate() {
+                ciphers(&format!("Listeners[{position}].TLS"), &listener.tls.cipher_suites, &mut faults);
+                let mut on_port = gateway.listeners.iter().filter(|other| other.port == listener.port);
+                if on_port.all(|other| other.tls.certificates.is_empty())
+                    && let Err(reason) = check_plain_text(&listener.tls)
+                {
+                    faults.say(format!("Listeners[{position}].{reason}"));
+                }
+            }
+        }
+        ConfigEntry::HttpRoute(route) => matches(route, &mut faults),
+        ConfigEntry::JwtProvider(provider) => {
+            let remote = provider.key_set.as_ref().and_then(|keys| keys.remote.as_ref());
+            if let Some(Err(reason)) = remote.map(check_issuer) {
+                faults.say(reason);
+            }
+        }
+        ConfigEntry::ServiceIntentions(_)
+        | ConfigEntry::ServiceRouter(_)
+        | ConfigEntry::ServiceSplitter(_)
+        | ConfigEntry::ServiceResolver(_)
+        | ConfigEntry::TerminatingGateway(_)
+        | ConfigEntry::TcpRoute(_)
+        | ConfigEntry::InlineCertificate(_)
+        | ConfigEntry::FileSystemCertificate(_)
+        | ConfigEntry::ExportedServices(_)
+        | ConfigEntry::Invariant(_) => {}
+    }
+    faults.into_result()
+}
+
+/// Checks that a sidecar or gateway can enforce each setting of its registration that restricts calls.
+///
+/// # Errors
+/// The settings that it cannot enforce. If such a registration is stored, the proxy refuses the calls that these cover.
+pub fn check_proxy(service: &Service) -> Result<(), Faults> {
+    let mut faults = Faults::default();
+    if let Some(proxy) = service.proxy.as_deref().filter(|_| service.proxy_identity().is_some()) {
+        let known = if service.kind.is_gateway() { &limits::GATEWAY } else { &limits::SIDECAR };
+        faults.extend_from("Proxy.Config", known.faults(&proxy.config, Protocol::Http));
+        for (position, upstream) in proxy.upstreams.iter().enumerate() {
+            let found = limits::UPSTREAM.faults(&upstream.config, Protocol::Http);
+            faults.extend_from(&format!("Proxy.Upstreams[{position}].Config"), found);
+        }
+        let mut found = Faults::default();
+        extensions(&proxy.envoy_extensions, &mut found);
+        faults.extend_from("Proxy", found);
+    }
+    faults.into_result()
+}
+
+fn service_defaults(defaults: &ServiceDefaults, faults: &mut Faults) {
+    if defaults.destination.is_some() {
+        let reason = "is not supported, so no gateway would enforce the intentions for these addresses: register \
+                      them as instances of the service, and link it to a terminating gateway";
+        faults.add("Destination", reason);
+    }
+    extensions(&defaults.envoy_extensions, faults);
+    for (position, item) in defaults.envoy_extensions.iter().enumerate() {
+        if let Ok(EnvoyExtension { is_outbound: false, settings: Some(ExtensionSettings::ExtAuthz(config)), .. }) =
+            EnvoyExtension::read(item)
+            && config.target().is_some_and(|target| target.service.name == defaults.name)
+        {
+            faults.add(format!("EnvoyExtensions[{position}]"), "cannot ask the service itself");
+        }
+    }
+    if let Some(config) = &defaults.upstream_config {
+        let overrides = config.overrides.iter().enumerate().map(|(at, one)| (format!("Overrides[{at}]"), one));
+        for (place, upstream) in overrides.chain(config.defaults.iter().map(|all| ("Defaults".to_owned(), all))) {
+            for (field, json) in [
+                ("EnvoyListenerJSON", &upstream.envoy_listener_json),
+                ("EnvoyClusterJSON", &upstream.envoy_cluster_json),
+            ] {
+                if let Some(reason) = limits::json_fault(json) {
+                    faults.add(format!("UpstreamConfig.{place}.{field}"), reason);
+                }
+            }
+        }
+    }
+    if defaults.protocol == "tcp" || defaults.port_protocols.values().any(|protocol| protocol == "tcp") {
+        tcp_faults(defaults).into_iter().for_each(|reason| faults.say(reason));
+    }
+}
+
+/// Checks the items of `EnvoyExtensions` that no call may pass without.
+fn extensions(items: &[Value], faults: &mut Faults) {
+    for (position, item) in items.iter().enumerate().filter(|(_, item)| EnvoyExtension::must_run(item)) {
+        let place = format!("EnvoyExtensions[{position}]");
+        match EnvoyExtension::read(item) {
+            Ok(EnvoyExtension { settings: Some(_), .. }) => {}
+            Ok(EnvoyExtension { name, .. }) if name.ends_with("ratelimit") => {
+                faults.add(place, format!("{name} is not supported: use RateLimits of service-defaults"));
+            }
+            Ok(EnvoyExtension { name, .. }) => faults.add(place, format!("{name} is Required, but not supported")),
+            Err(found) => faults.extend_from(&place, found),
+        }
+    }
+}
+
+fn ciphers(place: &str, names: &[String], faults: &mut Faults) {
+    if let Err(reason) = TlsRules::check_ciphers(names) {
+        faults.add(format!("{place}.CipherSuites"), reason);
+    }
+}
+
+/// Checks the matches of the rules that require a JWT. Without such a match, a later rule would get its requests.
+fn matches(route: &HttpRoute, faults: &mut Faults) {
+    for (position, rule) in route.rules.iter().enumerate().filter(|(_, rule)| http_route::has_jwt(rule)) {
+        for (at, found) in rule.matches.iter().enumerate() {
+            if let Err(reason) = http_route::criteria(found) {
+                faults.add(format!("Rules[{position}].Matches[{at}]"), format!("is invalid: {reason}"));
+            }
+        }
+    }
+}
+
+/// Checks the settings of an API gateway's listener whose port has no certificate.
+pub(crate) fn check_plain_text(tls: &ApiGatewayTls) -> Result<(), String> {
+    let is_set = |version: &str| !matches!(version, "" | "TLS_AUTO");
+    if is_set(&tls.min_version) || is_set(&tls.max_version) || !tls.cipher_suites.is_empty() {
+        return Err("TLS has versions or cipher suites, but no Certificates".to_owned());
+    }
+    Ok(())
+}
+
+/// Checks that the leader verifies the server of a JSON Web Key Set as the entry demands.
+pub(crate) fn check_issuer(remote: &RemoteKeySet) -> Result<(), String> {
+    const PLACE: &str = "JSONWebKeySet.Remote.JWKSCluster.TLSCertificates";
+    match remote.jwks_cluster.as_ref().and_then(|cluster| cluster.tls_certificates.as_ref()) {
+        Some(tls) if tls.ca_certificate_provider_instance.is_some() => {
+            Err(format!("{PLACE}.CaCertificateProviderInstance is not supported: use TrustedCA"))
+        }
+        Some(_) if !remote.uri.starts_with("https://") => Err(format!("{PLACE} needs a URI that begins with https://")),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// The limit for the new connections of a TCP port: per second, and at once after a pause.
+pub(crate) fn connection_rate(limits: &RateLimits) -> Result<(u32, u32), String> {
+    let has_others = !limits.callers.is_empty() || !limits.headers.is_empty() || limits.shared.is_some();
+    let instance = limits.instance_level.as_ref().filter(|instance| instance.routes.is_empty() && !has_others);
+    let instance = instance.ok_or("RateLimits of a TCP port can only have InstanceLevel, without Routes")?;
+    Ok((instance.requests_per_second, instance.requests_max_burst.max(instance.requests_per_second)))
+}
+
+/// Why a TCP listener cannot run an extension that no call may pass without. An HTTP filter for the application's own
+/// calls is only about its HTTP upstreams.
+pub(crate) fn needs_http(extension: &EnvoyExtension) -> Option<String> {
+    match extension.settings.as_ref()? {
+        ExtensionSettings::ExtAuthz(config) => config.grpc_service.is_none().then(|| needs_grpc(&extension.name)),
+        ExtensionSettings::Override(_) => None,
+        ExtensionSettings::Lua(_)
+        | ExtensionSettings::Wasm(_)
+        | ExtensionSettings::ExtProc(_)
+        | ExtensionSettings::AccessLog(_) => (extension.is_required && !extension.is_outbound)
+            .then(|| format!("{} is Required, but needs an HTTP protocol", extension.name)),
+    }
+}
+
+/// Why a TCP listener cannot ask the authorization service of this setting.
+pub(crate) fn needs_grpc(setting: &str) -> String {
+    format!("{setting} of a TCP port needs an authorization service with gRPC")
+}
+
+/// Why the TCP ports of a service cannot enforce its `service-defaults`, whatever other entries say.
+fn tcp_faults(defaults: &ServiceDefaults) -> Vec<String> {
+    let extensions = defaults.envoy_extensions.iter().filter_map(|item| EnvoyExtension::read(item).ok());
+    let of_extensions = extensions.filter(|it| !it.is_outbound).filter_map(|it| needs_http(&it));
+    defaults.rate_limits.iter().filter_map(|limits| connection_rate(limits).err()).chain(of_extensions).collect()
+}
+
+/// Notices about the settings of a `service-defaults` entry because of which the TCP ports of its service are closed.
+pub(crate) fn on_tcp_ports(view: &StateView<'_>, defaults: &ServiceDefaults) -> Vec<Notice> {
+    let of = |service: &str| Protocol::parse(&protocol(view, service));
+    let has_tcp_port = defaults.port_protocols.values().any(|protocol| protocol == "tcp");
+    if of(&defaults.name).is_http() && !has_tcp_port {
+        return Vec::new();
+    }
+    let mut reasons = tcp_faults(defaults);
+    if defaults.ext_authz.as_ref().is_some_and(|authorizer| of(&authorizer.service) != Protocol::Grpc) {
+        reasons.push(needs_grpc("ExtAuthz"));
+    }
+    let about = format!("service-defaults {}", defaults.name);
+    reasons.iter().map(|reason| Notice::new(&about, format!("{reason}; TCP ports accept no connections"))).collect()
+}
