@@ -10,6 +10,7 @@ use weft_mesh::explain::{Action, Decision, Explanation, Leg, Obstacle, Question,
 use weft_mesh::request::Request;
 use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
+use weft_model::config_entry::Kind;
 use weft_model::names::WILDCARD;
 use weft_state::StateView;
 use weft_state::history::Revision;
@@ -35,6 +36,12 @@ pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> Outcome {
     let explanation = answer(&call.host.mesh, view, question);
     let (reader, decision) = (Reader(call.acl_filter(view.state())?), explanation.decision.clone());
     let mut row = reader.explanation(explanation, question);
+    if hides_routes(&reader, view, &from) {
+        row.routes = None;
+        for text in row.fails.iter_mut().chain(&mut row.unknown) {
+            "the reason is a route of a gateway that the token may not read".clone_into(text);
+        }
+    }
     let decision = decision.filter(|decision| reader.0.allows(&intentions(&decision.service)));
     if let Some(decision) = decision.as_ref().filter(|_| peer.is_empty()) {
         let decided_before = |revision: &Revision| {
@@ -63,6 +70,15 @@ pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> Outcome {
     let service = decision.map_or(to, |decision| decision.service);
     let in_force = provenance::in_force(&call.host, view, &service);
     Ok(Answer::later(async move { Answer::json(ExplanationRow { in_force: Some(in_force.await), ..row }) }))
+}
+
+/// Whether the caller is a gateway whose config entries the token may not read.
+fn hides_routes(reader: &Reader<'_>, view: &StateView<'_>, from: &ServiceName) -> bool {
+    let may_read =
+        |kind: Kind| kind.permission(from.as_str(), AccessLevel::Read).is_none_or(|need| reader.0.shows(&need));
+    let is_of = |kind: Kind| view.config_entry(kind, from.as_str()).is_some();
+    (is_of(Kind::IngressGateway) && !may_read(Kind::IngressGateway))
+        || (is_of(Kind::ApiGateway) && !(may_read(Kind::ApiGateway) && may_read(Kind::HttpRoute)))
 }
 
 fn intentions(service: &ServiceName) -> Permission {

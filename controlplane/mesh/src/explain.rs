@@ -456,7 +456,8 @@ impl<'a> Explainer<'a> {
             return Some(Obstacle { service: self.to.clone(), text, is_certain });
         }
         let rule = self.table.listener.as_ref()?.rules.get(position)?;
-        rule.needs_token.then(|| Obstacle::possible(from, format!("the route {name} of {from} requires a JWT")))
+        (!rule.tokens.is_empty())
+            .then(|| Obstacle::possible(from, format!("the route {name} of {from} requires a JWT")))
     }
 
     /// The first condition of the route that the caller or its request does not meet.

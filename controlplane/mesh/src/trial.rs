@@ -3,8 +3,8 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use weft_model::catalog::{Service, ServiceKind};
-use weft_model::config_entry::{Kind, Protocol};
+use weft_model::catalog::{Meta, Service, ServiceKind};
+use weft_model::config_entry::{JwtProvider, Kind, Protocol};
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_model::names::WILDCARD;
 use weft_model::trial::{Trial, TrialService};
@@ -62,12 +62,24 @@ pub fn unjudged(
     if was != is && is == DefaultPolicy::Deny {
         reasons.push("a trial cannot judge the change of the default policy".to_owned());
     }
+    for provider in views[0].config_entries(Kind::JwtProvider) {
+        let [was, is] = views.each_ref().map(|view| view.jwt_provider(provider.value.name()));
+        let without_meta = |provider: JwtProvider| JwtProvider { meta: Meta::new(), ..provider };
+        if was.map(without_meta) != is.map(without_meta) {
+            reasons.push("a trial cannot judge the change of a jwt-provider".to_owned());
+            break;
+        }
+    }
     let names: BTreeSet<_> = views[0].registered_services().filter_map(|one| one.mesh_destination()).collect();
     for name in names {
         let shown = if shows(name) { name.as_str() } else { "a service that the token may not read" };
         let [was, is] = views.each_ref().map(|view| openings::of(view, name, Basis::Registrations));
         if !was.is_subset(&is) {
             reasons.push(format!("a trial cannot judge the calls without TLS, which {shown} would no longer accept"));
+        }
+        let [was, is] = views.each_ref().map(|view| view.consumers_of(name));
+        if was.iter().any(|peer| !is.contains(peer)) {
+            reasons.push(format!("a trial cannot judge the calls of peers to which {shown} is no longer exported"));
         }
         let [was, is] = views.each_ref().map(|view| {
             let extensions =

@@ -70,6 +70,11 @@ pub(crate) async fn lint_entries(call: Call) -> Outcome {
         }));
         let default = call.host.mesh.scope().default_policy;
         for (name, reason) in invariants::refusals((&before, &after), default, &|need| acl_filter.allows(need)) {
+            if Kind::Invariant.permission(&name, AccessLevel::Read).is_some_and(|need| !acl_filter.allows(&need)) {
+                let reason = "a write would break an invariant that the token may not read".to_owned();
+                found.extend(entries.first().and_then(|entry| Code::BrokenInvariant.in_entry(entry, reason)));
+                continue;
+            }
             let entry = [&after, &*before]
                 .into_iter()
                 .find_map(|state| StateView::new(state).config_entry(Kind::Invariant, &name));

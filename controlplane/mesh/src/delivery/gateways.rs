@@ -4,13 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use weft_model::ServiceName;
-use weft_model::config_entry::{
-    ApiGateway, ApiGatewayListener, HttpRoute, HttpRouteMatch, HttpRouteRule, IngressGateway, Kind,
-};
+use weft_model::config_entry::{ApiGateway, HttpRoute, HttpRouteMatch, HttpRouteRule, IngressGateway, Kind};
 use weft_model::names::WILDCARD;
 
 use super::{GATEWAY_KINDS, GatewayRule, Listener, Router, Table};
 use crate::gateway::{self, BoundListener, hosts};
+use crate::plan::TokenRequirement;
 use crate::routing::{Action, Routing, http_route};
 
 pub(super) fn tables(router: &Router<'_>, name: &ServiceName) -> Vec<Table> {
@@ -34,7 +33,7 @@ fn of_ingress(router: &Router<'_>, gateway: &IngressGateway) -> Vec<Table> {
     let mut tables = Vec::new();
     for listener in &gateway.listeners {
         let is_http = listener.protocol != "tcp";
-        for name in router.view.ingress_services(listener).into_keys() {
+        for (name, ingress) in router.view.ingress_services(listener) {
             let named = |wanted: &str| listener.services.iter().find(|service| service.name == wanted);
             let Some(service) = named(name.as_str()).or_else(|| named(WILDCARD)) else { continue };
             let Some(mut table) = of_service(router, listener.port, &name, is_http) else { continue };
@@ -43,6 +42,7 @@ fn of_ingress(router: &Router<'_>, gateway: &IngressGateway) -> Vec<Table> {
                 let Action::Forward(forward) = &mut route.action else { continue };
                 forward.legs.iter_mut().for_each(|leg| leg.request_headers = leg.request_headers.with(&edits));
             }
+            table.listener = table.listener.map(|own| Listener { named_hosts: ingress.hosts, ..own });
             tables.push(table);
         }
     }
@@ -53,8 +53,13 @@ fn of_ingress(router: &Router<'_>, gateway: &IngressGateway) -> Vec<Table> {
 fn of_service(router: &Router<'_>, port: u16, service: &ServiceName, is_http: bool) -> Option<Table> {
     gateway::check_protocol(router.view, service, is_http).ok()?;
     let routing = router.routing(service, is_http).ok()?;
-    let rule = GatewayRule { services: BTreeSet::from([service.clone()]), needs_token: false };
-    let listener = Listener { port, host: hosts::ANY.to_owned(), rules: vec![rule; routing.routes.len()] };
+    let rule = GatewayRule { services: BTreeSet::from([service.clone()]), tokens: Vec::new() };
+    let listener = Listener {
+        port,
+        host: hosts::ANY.to_owned(),
+        named_hosts: Vec::new(),
+        rules: vec![rule; routing.routes.len()],
+    };
     Some(Table { is_http, routing, listener: Some(listener) })
 }
 
@@ -65,11 +70,11 @@ fn of_http_listeners(router: &Router<'_>, listeners: &[BoundListener<'_>]) -> Ve
         for route in routes.iter().filter_map(|route| route.document::<HttpRoute>()) {
             for (position, rule) in route.rules.iter().enumerate() {
                 let services = rule.services.iter().map(|service| service.name.as_str().into()).collect();
-                let origin = GatewayRule { services, needs_token: needs_token(listener, rule) };
+                let origin = GatewayRule { services, tokens: TokenRequirement::of_rule(listener, rule) };
                 for found in &rule.matches {
                     let routing = of_match(router, (route, position), (rule, found));
                     for host in gateway::domains(listener, route) {
-                        let rank = (http_route::precedence(found), !origin.needs_token);
+                        let rank = (http_route::precedence(found), origin.tokens.is_empty());
                         by_host.entry((listener.port, host)).or_default().push((rank, routing.clone(), origin.clone()));
                     }
                 }
@@ -85,7 +90,11 @@ fn of_http_listeners(router: &Router<'_>, listeners: &[BoundListener<'_>]) -> Ve
             all.routes.extend(routing.routes);
             all.targets.extend(routing.targets);
         }
-        tables.push(Table { is_http: true, routing: Arc::new(all), listener: Some(Listener { port, host, rules }) });
+        tables.push(Table {
+            is_http: true,
+            routing: Arc::new(all),
+            listener: Some(Listener { port, host, named_hosts: Vec::new(), rules }),
+        });
     }
     tables
 }
@@ -117,10 +126,4 @@ fn of_match(
         routes: http_route::routes(&name, (rule, found), &services, false, &mut Vec::new()),
         targets: services.iter().flat_map(|(_, routing)| routing.targets.clone()).collect(),
     }
-}
-
-fn needs_token(listener: &ApiGatewayListener, rule: &HttpRouteRule) -> bool {
-    let of_listener = listener.overrides.iter().chain(&listener.default).map(|policy| &policy.jwt);
-    let of_rule = rule.services.iter().map(|service| &service.filters.jwt).chain([&rule.filters.jwt]);
-    of_listener.chain(of_rule).flatten().any(|required| !required.providers.is_empty())
 }

@@ -10,7 +10,7 @@
 
 mod gateways;
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::once;
 use std::rc::Rc;
@@ -26,6 +26,7 @@ use weft_state::StateView;
 
 use crate::explain::protocol_in;
 use crate::gateway::hosts;
+use crate::plan::TokenRequirement;
 use crate::request::Request;
 use crate::routing::{self, Action, Criteria, Forward, Leg, MILLION, Route, Routing, SHARES};
 use crate::{Mesh, Scope, effective};
@@ -42,6 +43,9 @@ pub(crate) struct Router<'a> {
     /// A cache of its own, because the state may be a candidate or a former one.
     mesh: Mesh,
     gateways: RefCell<BTreeMap<ServiceName, Rc<[Rc<Table>]>>>,
+    gateway_calls: OnceCell<BTreeSet<Declared>>,
+    /// The services whose `service-defaults` choose the protocol of upstreams.
+    choosing_callers: OnceCell<Vec<ServiceName>>,
 }
 
 /// The routes that a caller's proxy tries in their order: those of an upstream, or of one host of a gateway's listener.
@@ -60,6 +64,8 @@ pub(crate) struct Listener {
     pub(crate) port: u16,
     /// The pattern of the hosts.
     pub(crate) host: String,
+    /// The `Hosts` that an ingress gateway names for the service of the table.
+    pub(crate) named_hosts: Vec<String>,
     /// For each route of the table, the rule from which it is compiled.
     pub(crate) rules: Vec<GatewayRule>,
 }
@@ -68,7 +74,8 @@ pub(crate) struct Listener {
 pub(crate) struct GatewayRule {
     /// The services that the rule names. Its requests count as calls for each of them.
     pub(crate) services: BTreeSet<ServiceName>,
-    pub(crate) needs_token: bool,
+    /// The JWTs that the gateway requires.
+    pub(crate) tokens: Vec<TokenRequirement>,
 }
 
 /// One way in which calls end.
@@ -110,7 +117,13 @@ impl<'a> Router<'a> {
 
     pub(crate) fn in_datacenter(view: &'a StateView<'a>, datacenter: Datacenter) -> Self {
         let mesh = Mesh::new(Scope { datacenter, default_policy: DefaultPolicy::Deny, unsealer: None });
-        Self { view, mesh, gateways: RefCell::default() }
+        Self {
+            view,
+            mesh,
+            gateways: RefCell::default(),
+            gateway_calls: OnceCell::new(),
+            choosing_callers: OnceCell::new(),
+        }
     }
 
     /// The tables that take the calls of `from` for a port of `to`: one for a sidecar, any number for a gateway.
@@ -169,6 +182,10 @@ impl<'a> Router<'a> {
 
     /// Each gateway with each service that its routes name.
     pub(crate) fn gateway_calls(&self) -> BTreeSet<Declared> {
+        self.gateway_calls.get_or_init(|| self.find_gateway_calls()).clone()
+    }
+
+    fn find_gateway_calls(&self) -> BTreeSet<Declared> {
         let mut calls = BTreeSet::new();
         for from in self.names_of(&GATEWAY_KINDS) {
             for to in self.of_gateway(&from).iter().flat_map(|table| table.services()) {
@@ -186,15 +203,21 @@ impl<'a> Router<'a> {
     /// One caller for each set of tables that lead to `to`: `*`, the gateways, and the services whose
     /// `service-defaults` choose the protocol of upstreams.
     pub(crate) fn routing_callers(&self, to: &ServiceName) -> BTreeSet<ServiceName> {
-        let gateways = self.gateway_calls().into_iter().filter(|call| call.to == *to).map(|call| call.from);
-        let entries = if self.has_chain(to) { self.view.config_entries(Kind::ServiceDefaults) } else { Vec::new() };
+        let calls = self.gateway_calls.get_or_init(|| self.find_gateway_calls());
+        let gateways = calls.iter().filter(|call| call.to == *to).map(|call| &call.from);
+        let choosing = self.has_chain(to).then(|| self.choosing_callers.get_or_init(|| self.find_choosing_callers()));
+        choosing.into_iter().flatten().chain(gateways).cloned().chain([WILDCARD.into()]).collect()
+    }
+
+    fn find_choosing_callers(&self) -> Vec<ServiceName> {
+        let entries = self.view.config_entries(Kind::ServiceDefaults);
         let chooses = |defaults: &&ServiceDefaults| {
             let mut settings =
                 defaults.upstream_config.iter().flat_map(|all| all.overrides.iter().chain(&all.defaults));
             settings.any(|upstream| !upstream.protocol.is_empty())
         };
         let choosing = entries.iter().filter_map(|entry| entry.value.document::<ServiceDefaults>()).filter(chooses);
-        choosing.map(|defaults| defaults.name.as_str().into()).chain(gateways).chain([WILDCARD.into()]).collect()
+        choosing.map(|defaults| defaults.name.as_str().into()).collect()
     }
 
     /// The upstreams of the registered sidecars in this mesh, and the services of gateways.
@@ -319,12 +342,24 @@ impl<'a> Delivery<'a> {
     pub(crate) fn conditions(&self) -> String {
         let (criteria, any) = (&self.route().criteria, Criteria::any());
         let listener = self.table.listener.iter().map(|listener| match listener.host.as_str() {
-            WILDCARD => format!("port {}", listener.port),
+            WILDCARD if listener.named_hosts.is_empty() => format!("port {}", listener.port),
+            WILDCARD => format!("port {}, host {}", listener.port, listener.named_hosts.join(" or ")),
             host => format!("port {}, host {host}", listener.port),
         });
         let own = criteria.conditions().filter(|condition| any.conditions().all(|trivial| trivial != *condition));
         let share = (criteria.share < MILLION).then(|| format!("{} %", f64::from(criteria.share) / 10_000.0));
-        listener.chain(own.map(|condition| condition.to_string())).chain(share).collect::<Vec<_>>().join(", ")
+        let tokens = self.tokens().iter().map(ToString::to_string);
+        listener
+            .chain(own.map(|condition| condition.to_string()))
+            .chain(share)
+            .chain(tokens)
+            .collect::<Vec<_>>()
+            .join(", ")
+    }
+
+    /// The JWTs without which a gateway refuses the requests of the route.
+    pub(crate) fn tokens(&self) -> &'a [TokenRequirement] {
+        self.table.listener.as_ref().and_then(|own| own.rules.get(self.position)).map_or(&[], |rule| &rule.tokens)
     }
 
     /// How the calls get to their target, as text: `10 % to`, `failover to`.

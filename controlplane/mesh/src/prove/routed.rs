@@ -69,8 +69,12 @@ impl<'a> Routed<'a> {
         let tables = calls.map(|(from, port)| ((from.clone(), port.clone()), self.router.tables(from, to, port)));
         let tables: BTreeMap<_, _> = tables.collect();
         let mut services = BTreeSet::from([to]);
-        for table in tables.values().flatten().flatten() {
-            let callers = table.routing.routes.iter().flat_map(|route| &route.callers).chain(&callers);
+        let own_tables =
+            tables.iter().flat_map(|((caller, _), own)| own.iter().flatten().map(move |one| (caller, one)));
+        for (caller, table) in own_tables {
+            // The table of `*` is also that of the callers that its routes name.
+            let named = table.routing.routes.iter().flat_map(|route| &route.callers).filter(|_| *caller == WILDCARD);
+            let callers = named.chain([caller]);
             let deliveries = callers.collect::<BTreeSet<_>>().into_iter().flat_map(|from| table.deliveries(from, to));
             services.extend(deliveries.filter_map(|delivery| delivery.service()));
         }
@@ -134,6 +138,9 @@ impl<'a> Routed<'a> {
             let routed = (target.service != call.to).then(|| (delivery.way(), target.service.clone()));
             let example = Counterexample { destination: call.to.clone(), port: call.port.clone(), routed, ..example };
             return Ok(Found::Example(Box::new(example)));
+        }
+        if let Some(required) = delivery.tokens().first().filter(|_| action == Action::Deny) {
+            return doubt(format!("need a {required} on the route {}", delivery.route().name));
         }
         Ok(Found::NoExample)
     }

@@ -125,6 +125,42 @@ fn the_routes_of_a_gateway_count() {
 }
 
 #[test]
+fn tokens_and_hosts_of_gateways_and_exports_are_not_passed_in_silence() {
+    let gateway = |role: Option<&str>| {
+        let providers =
+            role.map(|role| json!([{"Name": "users", "VerifyClaims": [{"Path": ["role"], "Value": role}]}]));
+        let listener =
+            json!({"Name": "http", "Port": 80, "Protocol": "http", "Default": {"JWT": {"Providers": providers}}});
+        json!({"Kind": "api-gateway", "Name": "edge", "Listeners": [listener]})
+    };
+    let ingress = |host: &str| {
+        let listener = json!({"Port": 81, "Protocol": "http", "Services": [{"Name": "api", "Hosts": [host]}]});
+        json!({"Kind": "ingress-gateway", "Name": "door", "Listeners": [listener]})
+    };
+    let provider = |issuer: &str| json!({"Kind": "jwt-provider", "Name": "users", "Issuer": issuer, "JSONWebKeySet": {"Local": {"Filename": "/k"}}});
+    let export = |peer: &str| json!({"Kind": "exported-services", "Name": "default", "Services": [{"Name": "api", "Consumers": [{"Peer": peer}]}]});
+    let route = json!({"Kind": "http-route", "Name": "site", "Parents": [{"Name": "edge"}], "Rules": [{"Services": [{"Name": "api"}]}]});
+    let open =
+        with(&shop(), [provider("a"), export("east"), gateway(None), route, ingress("a.test"), allow("api", "*")]);
+    let guarded = with(&open, [gateway(Some("user"))]);
+    assert_eq!(proven(&open, json!({"Always": [{"From": "edge", "To": "api"}]})), "holds");
+    let proof = proven(&guarded, json!({"Always": [{"From": "edge", "To": "api"}]}));
+    assert!(proof.contains("need a JWT of users with role = \"user\""), "{proof}");
+    for (before, change, shown) in [
+        (&open, gateway(Some("user")), Some("role = \"user\"")),
+        (&guarded, gateway(Some("admin")), Some("role = \"admin\"")),
+        (&open, ingress("b.test"), Some("host b.test")),
+        (&guarded, provider("b"), None),
+        (&open, export("west"), None),
+    ] {
+        let after = with(before, [change.clone()]);
+        assert!(!trial::unjudged((before, &after), Deny, &|_| true).is_empty(), "{change}");
+        let lines = lines(before, &after).join("\n");
+        assert!(shown.is_none_or(|text| lines.contains(text)), "{change}: {lines}");
+    }
+}
+
+#[test]
 fn apply_asks_for_the_proof_of_a_route_only_from_its_feature_level_on() {
     for (level, reply) in [(ROUTE_PROOFS - 1, None), (ROUTE_PROOFS, Some(ApplyError::Unproven))] {
         let state = run(&with(&shop(), [invariant(always())]), Command::Level(level));

@@ -121,7 +121,7 @@ fn router_group(edge: &mut Edge<'_>, listener: &ApiGatewayListener, rule: &HttpR
     let mut group = edge.upstream(&service.name.as_str().into(), true, Map::new()).ok()?.routes();
     // The last route matches all requests, which would not reach the next rule.
     group.routes.pop();
-    Some(RouteGroup { tokens: tokens(listener, rule), ..group })
+    Some(RouteGroup { tokens: TokenRequirement::of_rule(listener, rule), ..group })
 }
 
 /// The routes for one match of the rule at `position` in an `http-route`.
@@ -155,16 +155,8 @@ fn group(
         protocol: if is_grpc { Protocol::Grpc } else { Protocol::Http },
         routes,
         clusters: upstreams.iter().flat_map(|(_, upstream)| upstream.routes().clusters).collect(),
-        tokens: tokens(listener, rule),
+        tokens: TokenRequirement::of_rule(listener, rule),
     }
-}
-
-/// The JWTs that a rule requires, with those of its listener.
-fn tokens(listener: &ApiGatewayListener, rule: &HttpRouteRule) -> Vec<TokenRequirement> {
-    let of_policy = |policy: &Option<ApiGatewayPolicy>| TokenRequirement::of(policy.as_ref()?.jwt.as_ref());
-    let filters = std::iter::once(&rule.filters).chain(rule.services.iter().map(|service| &service.filters));
-    let own = filters.filter_map(|filters| TokenRequirement::of(filters.jwt.as_ref())).collect();
-    TokenRequirement::merged(of_policy(&listener.overrides), own, of_policy(&listener.default))
 }
 
 /// The TLS of a port. `names` are the hosts of its routes.

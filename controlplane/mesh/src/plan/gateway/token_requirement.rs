@@ -1,6 +1,9 @@
 //! The JWTs that the routes of an API gateway require, merged from a listener's `Override`, the route's filters and the
 //! listener's `Default`.
 
+use std::fmt;
+
+use weft_model::config_entry::{ApiGatewayListener, ApiGatewayPolicy, HttpRouteRule};
 use weft_model::intention::{JwtRequirement, RequiredClaim};
 
 use crate::authz::Expr;
@@ -22,31 +25,49 @@ impl TokenRequirement {
         Some(Self(providers.collect())).filter(|requirement| !requirement.0.is_empty())
     }
 
-    /// The requirements that a request has to meet, all of them. Claims on different paths all hold. On the same path,
-    /// `overrides` takes precedence over `of_route`, and that over `default`.
-    pub(super) fn merged(overrides: Option<Self>, of_route: Vec<Self>, default: Option<Self>) -> Vec<Self> {
-        let lower = match default {
-            Some(default) if of_route.is_empty() => vec![default],
-            Some(default) => of_route.iter().map(|own| own.with_defaults(&default, &of_route)).collect(),
-            None => of_route,
+    /// The requirements that the requests of a rule have to meet on a listener, all of them.
+    pub(crate) fn of_rule(listener: &ApiGatewayListener, rule: &HttpRouteRule) -> Vec<Self> {
+        let of_policy = |policy: &Option<ApiGatewayPolicy>| Self::of(policy.as_ref()?.jwt.as_ref());
+        let filters = std::iter::once(&rule.filters).chain(rule.services.iter().map(|service| &service.filters));
+        let own = filters.filter_map(|filters| Self::of(filters.jwt.as_ref())).collect();
+        Self::merged(of_policy(&listener.overrides), own, of_policy(&listener.default))
+    }
+
+    /// Claims on different paths all hold. On the same path, `overrides` takes precedence over `of_route`, and that over
+    /// `default`.
+    fn merged(overrides: Option<Self>, of_route: Vec<Self>, default: Option<Self>) -> Vec<Self> {
+        let with_defaults = |all: Vec<Self>| match &default {
+            Some(default) if all.is_empty() => vec![default.clone()],
+            Some(default) => all.iter().map(|own| own.with_defaults(default, &all)).collect(),
+            None => all,
         };
+        let lower = with_defaults(of_route);
         match overrides {
             Some(overrides) if lower.is_empty() => vec![overrides],
-            Some(overrides) => lower.iter().map(|lower| overrides.over(lower)).collect(),
+            // `overrides` can bring providers whose default claims are not in `lower`.
+            Some(overrides) => with_defaults(lower.iter().map(|lower| overrides.over(lower)).collect()),
             None => lower,
         }
     }
 
-    /// Adds the default claims of the same provider, on the paths that no requirement of the route sets.
-    fn with_defaults(&self, default: &Self, of_route: &[Self]) -> Self {
+    /// Adds the default claims of the same provider, on the paths that neither this requirement nor one of `all` sets.
+    fn with_defaults(&self, default: &Self, all: &[Self]) -> Self {
         let mut providers = Vec::new();
         for (name, claims) in &self.0 {
-            let set: Claims = of_route.iter().flat_map(|own| own.claims_of(name)).flatten().cloned().collect();
+            let set: Claims = all.iter().flat_map(|other| other.always_set(name)).chain(claims).cloned().collect();
             let merged = default.claims_of(name).map(|more| (name.clone(), extended(claims, more, &set)));
             let merged: Vec<_> = merged.collect();
             providers.extend(if merged.is_empty() { vec![(name.clone(), claims.clone())] } else { merged });
         }
+        providers.dedup();
         Self(providers)
+    }
+
+    /// The claims of a provider on the paths that each of its alternatives sets.
+    fn always_set(&self, provider: &str) -> impl Iterator<Item = &(Vec<String>, String)> {
+        let has = |claims: &Claims, path: &[String]| claims.iter().any(|(other, _)| other == path);
+        let claims = self.claims_of(provider).flatten();
+        claims.filter(move |(path, _)| self.claims_of(provider).all(|alternative| has(alternative, path)))
     }
 
     /// Keeps the providers that both requirements accept. If they have none in common, these providers replace those of
@@ -75,6 +96,18 @@ impl TokenRequirement {
             Expr::All(claims.chain([None]).map(|claim| Expr::Token { provider: name.clone(), claim }).collect())
         };
         Expr::Any(self.0.iter().map(provider).collect())
+    }
+}
+
+impl fmt::Display for TokenRequirement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (position, (name, claims)) in self.0.iter().enumerate() {
+            write!(f, "{} {name}", if position == 0 { "JWT of" } else { " or of" })?;
+            for (position, (path, value)) in claims.iter().enumerate() {
+                write!(f, " {} {} = {value:?}", if position == 0 { "with" } else { "and" }, path.join("."))?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -113,6 +146,8 @@ mod tests {
             ("", "a role=admin & a team=t", "a role=user", "a role=admin & a team=t"),
             ("a aud=x | b", "a role=admin", "", "a aud=x role=admin"),
             ("a aud=x", "b role=admin", "", "a aud=x role=admin"),
+            ("a aud=x", "b role=admin", "a team=t", "a aud=x role=admin team=t"),
+            ("", "a role=admin | a team=t", "a role=user", "a role=admin | a team=t role=user"),
             ("a aud=x", "a role=admin | a role=ops", "", "a aud=x role=admin | a aud=x role=ops"),
         ] {
             let merged = TokenRequirement::merged(requirement(overrides), all(of_route), requirement(default));
