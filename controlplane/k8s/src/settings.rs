@@ -136,6 +136,13 @@ impl Namespaces {
 }
 
 impl Settings {
+    /// Whether the pods of a namespace may be mesh gateways, or have the identity of one.
+    pub(crate) fn allows_mesh_gateways(&self, namespace: &Object) -> bool {
+        self.bootstrap_token.is_none()
+            || namespace.name() == self.namespace
+            || namespace.annotation(crate::names::MESH_GATEWAYS_ANNOTATION) == Some("true")
+    }
+
     /// Decodes the settings.
     ///
     /// # Errors

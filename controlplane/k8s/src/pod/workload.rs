@@ -189,10 +189,7 @@ impl Workload {
     /// token, which has `mesh:write`.
     fn check_mesh_gateway(&self, settings: &Settings, namespace: &Object) -> Result<(), String> {
         let is_mesh_gateway = self.gateway.as_ref().is_some_and(|gateway| gateway.kind == ServiceKind::MeshGateway);
-        let is_allowed = settings.bootstrap_token.is_none()
-            || namespace.name() == settings.namespace
-            || namespace.annotation(MESH_GATEWAYS_ANNOTATION) == Some("true");
-        if is_mesh_gateway && !is_allowed {
+        if is_mesh_gateway && !settings.allows_mesh_gateways(namespace) {
             return Err(format!(
                 "the namespace {} may not run a mesh gateway, which gets the calls of all services between datacenters: \
                  give it the annotation {MESH_GATEWAYS_ANNOTATION}=true",

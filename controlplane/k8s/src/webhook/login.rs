@@ -130,9 +130,17 @@ async fn identities(context: &Context, key: &Key, uid: &str) -> Result<Result<Ve
     }
     let is_terminating = workload.gateway.is_some_and(|gateway| gateway.kind == ServiceKind::TerminatingGateway);
     let linked = if is_terminating { linked_services(context, &service).await? } else { Vec::new() };
-    Ok(Ok(std::iter::once(service)
-        .chain(linked.into_iter().filter(|name| may_use(&namespace, name).is_ok()))
-        .collect()))
+    let linked = linked.into_iter().filter(|name| may_use(&namespace, name).is_ok());
+    let services: Vec<_> = std::iter::once(service).chain(linked).collect();
+    for name in services.iter().filter(|_| !settings.allows_mesh_gateways(&namespace)) {
+        // The identity of a mesh gateway is enough to register another instance of it.
+        let filter = encode("ServiceKind == \"mesh-gateway\"");
+        let gateways: Value = servers.get(&format!("/v1/catalog/service/{}?filter={filter}", encode(name))).await?;
+        if !items(&gateways).is_empty() {
+            return Ok(Err(format!("{name} is the name of a mesh gateway, which its namespace may not run")));
+        }
+    }
+    Ok(Ok(services))
 }
 
 /// The services whose certificates a terminating gateway needs.
