@@ -122,7 +122,7 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
         let bound = entries.iter().map(|entry| api_gateway::bound(&call.host.mesh, view, entry));
         return Ok(Answer::json(bound.collect::<Vec<_>>()));
     }
-    Ok(Answer::json(entries.into_iter().map(|entry| with_status(call, view, entry)).collect::<Result<Vec<_>, _>>()?))
+    Ok(Answer::json(entries.into_iter().map(|entry| with_status(call, view, entry)).collect::<Vec<_>>()))
 }
 
 /// The kind of the stored entries that a read needs.
@@ -130,14 +130,17 @@ fn read_kind(name: &str) -> Result<Kind, ApiError> {
     if name == BOUND { Ok(Kind::ApiGateway) } else { kind(name).map_err(ApiError::failed) }
 }
 
-fn with_status(call: &Call, view: &StateView<'_>, mut entry: Indexed<ConfigEntry>) -> Result<Entry, ApiError> {
+fn with_status(call: &Call, view: &StateView<'_>, mut entry: Indexed<ConfigEntry>) -> Entry {
     let status = api_gateway::status(&call.host.mesh, view, &entry.value);
-    let reveals_key = call.host.agent.reveals_certificate_keys;
+    let mut reveals_key = call.host.agent.reveals_certificate_keys;
     if let Some(certificate) = entry.value.document::<InlineCertificate>().filter(|_| reveals_key) {
-        let private_key = call.host.mesh.private_key(certificate).map_err(ApiError::failed)?;
-        entry.value = Arc::new(InlineCertificate { private_key, ..certificate.clone() }.into());
+        match call.host.mesh.private_key(certificate) {
+            Ok(private_key) => entry.value = Arc::new(InlineCertificate { private_key, ..certificate.clone() }.into()),
+            // A key that this server cannot open stays hidden, so that the other entries can be read.
+            Err(_) => reveals_key = false,
+        }
     }
-    Ok(Entry { stored: entry, status, reveals_key })
+    Entry { stored: entry, status, reveals_key }
 }
 
 /// Returns one entry.
@@ -152,7 +155,7 @@ pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
     ask(call, view, kind, name, AccessLevel::Read)?;
     match view.config_entry(kind, name) {
         Some(entry) if kind_name == BOUND => Ok(Answer::json(api_gateway::bound(&call.host.mesh, view, &entry))),
-        Some(entry) => Ok(Answer::json(with_status(call, view, entry)?)),
+        Some(entry) => Ok(Answer::json(with_status(call, view, entry))),
         // A missing config entry is an `Ok` response with status 404, so that the response carries the index and a
         // blocking query can wait for the entry.
         None => Ok(ApiError::not_found(format!("Config entry not found for {kind_name:?} / {name:?}")).into()),

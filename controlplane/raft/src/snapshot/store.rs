@@ -162,7 +162,11 @@ impl SnapshotStore {
         for name in self.names()?.iter().skip(KEPT) {
             self.files.remove(name)?;
         }
-        Ok(())
+        // A damaged raft snapshot can contain secrets that were sealed or deleted since, so it expires like the others.
+        let oldest = self.names()?.last().and_then(|name| index(name));
+        let is_expired =
+            |name: &String| name.strip_suffix(".damaged").and_then(index).is_some_and(|at| Some(at) < oldest);
+        self.files.list()?.iter().filter(|name| is_expired(name)).try_for_each(|name| self.files.remove(name))
     }
 
     /// The file names of all raft snapshots, the newest first.
