@@ -29,7 +29,7 @@ impl<'a> Opaque<'a> {
 
     /// The nested map under `key`, from the first `Config` map that has the key.
     pub(crate) fn section(&self, key: &str) -> Opaque<'a> {
-        let layers = self.find(key).and_then(Value::as_object).into_iter().collect();
+        let layers = self.find(key).and_then(block).into_iter().collect();
         Opaque { layers, about: self.about, path: format!("{}{key}.", self.path) }
     }
 
@@ -108,7 +108,7 @@ impl<'a> Opaque<'a> {
     /// Reports the settings named in `blocks` whose values are not maps.
     pub(crate) fn check_blocks(&self, blocks: &[&str], notices: &mut Vec<Notice>) {
         for key in blocks {
-            self.read(key, notices, "a block", Value::as_object);
+            self.read(key, notices, "a block", block);
         }
     }
 
@@ -145,6 +145,11 @@ impl<'a> Opaque<'a> {
     }
 }
 
+/// The settings of a block, which HCL parsers write as a list with one object.
+fn block(value: &Value) -> Option<&Map<String, Value>> {
+    if let Some([only]) = value.as_array().map(Vec::as_slice) { only.as_object() } else { value.as_object() }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -155,7 +160,7 @@ mod tests {
     #[test]
     fn numbers_may_be_strings_and_keys_may_be_in_camel_case() {
         let first = json!({"bind_port": "8443", "LocalConnectTimeoutMs": 250.0, "broken": -1});
-        let second = json!({"bind_port": 1, "other": 7, "limits": {"max_connections": 3}});
+        let second = json!({"bind_port": 1, "other": 7, "limits": [{"max_connections": 3}]});
         let layers = [first.as_object().unwrap(), second.as_object().unwrap()];
         let config = Opaque::new("proxy", layers);
         let mut notices = Vec::new();

@@ -125,6 +125,7 @@ fn entry(mesh: &Mesh, view: &StateView<'_>, kind: Kind, name: &str) -> Vec<Notic
         // not.
         let mut notices = settings::settings(view).notices;
         notices.retain(|notice| notice.about.starts_with(kind.as_str()));
+        notices.extend(entry.value.document().into_iter().flat_map(restrictions::on_all_tcp_ports));
         return notices;
     }
     let mut notices = no_effect::entry(&entry.value);

@@ -152,8 +152,12 @@ fn has_own_headers(view: &StateView<'_>, destination: &ServiceName, enforced: &[
     let defaults = view.service_defaults(destination.as_str()).unwrap_or_default();
     let mut names: Vec<String> = defaults.ext_authz.map(|authorizer| authorizer.headers).unwrap_or_default();
     for item in view.proxy_defaults().unwrap_or_default().envoy_extensions.iter().chain(&defaults.envoy_extensions) {
-        if let Ok(EnvoyExtension { is_outbound: false, settings: Some(ExtensionSettings::ExtAuthz(config)), .. }) =
-            EnvoyExtension::read(item)
+        if let Ok(EnvoyExtension {
+            is_outbound: false,
+            is_for_api_gateways: false,
+            settings: Some(ExtensionSettings::ExtAuthz(config)),
+            ..
+        }) = EnvoyExtension::read(item)
         {
             let replaced = config.http_service.unwrap_or_default().authorization_response.allowed_upstream_headers;
             names.extend(

@@ -70,9 +70,10 @@ impl Filters {
         self.connections.iter().filter(applies).cloned().collect()
     }
 
-    /// Whether TCP connections pass without a decision of these filters.
-    pub(super) fn passes_connections(&self) -> bool {
-        self.connections.is_empty() && self.tcp_fault.is_none()
+    /// Whether the calls to a service with this protocol may bypass these filters.
+    pub(super) fn may_be_bypassed(&self, protocol: Protocol) -> bool {
+        let has_required = protocol.is_http() && self.http.iter().any(|filter| filter.is_required);
+        self.connections.is_empty() && self.tcp_fault.is_none() && !has_required
     }
 
     pub(super) fn refuse(&mut self, reason: String) {
@@ -110,9 +111,7 @@ pub(super) fn of_gateway(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gat
     let mut planner = Planner { plan, mesh, view, proxy: gateway, form, service, suffix: String::new(), found };
     let (defaults, registered) = (planner.add_defaults(), gateway.proxy.as_deref().cloned().unwrap_or_default());
     let mut items = view.proxy_defaults().map(|defaults| defaults.envoy_extensions).unwrap_or_default();
-    items.retain(|item| {
-        gateway.kind == ServiceKind::ApiGateway && EnvoyExtension::read(item).is_ok_and(|it| it.is_for_api_gateways)
-    });
+    items.retain(|item| gateway.kind == ServiceKind::ApiGateway && restrictions::names_api_gateways(item));
     for item in defaults.envoy_extensions.iter().chain(&registered.envoy_extensions) {
         if !items.contains(item) {
             items.push(item.clone());
@@ -167,8 +166,9 @@ impl Planner<'_> {
         let defaults = self.view.service_defaults(self.service.as_str()).unwrap_or_default();
         if let Some(limits) = &defaults.rate_limits {
             match restrictions::connection_rate(limits) {
-                Ok((per_second, burst)) => {
-                    self.found.inbound.connections.push(ConnectionFilter::Rate { per_second, burst });
+                Ok(rate) => {
+                    let filter = rate.map(|(per_second, burst)| ConnectionFilter::Rate { per_second, burst });
+                    self.found.inbound.connections.extend(filter);
                 }
                 Err(reason) => self.found.inbound.refuse_tcp(reason),
             }
@@ -199,7 +199,7 @@ impl Planner<'_> {
                 continue;
             }
             let added = match EnvoyExtension::read(item) {
-                Ok(extension) if extension.is_for_api_gateways && self.is_sidecar() => Ok(()),
+                _ if self.is_sidecar() && restrictions::names_api_gateways(item) => Ok(()),
                 Ok(extension) => self.add_item(position, item, extension),
                 Err(_) => Err("an item of EnvoyExtensions is invalid".to_owned()),
             };
@@ -218,6 +218,11 @@ impl Planner<'_> {
         let filter = format!("{}-{position}", name.trim_start_matches("builtin/"));
         let about = format!("{name} of {}", self.service);
         let settings = match settings.ok_or_else(|| format!("{name} is not supported"))? {
+            config_entry::ExtensionSettings::Override(patches)
+                if !self.suffix.is_empty() && patches.iter().all(|patch| patch.is_outbound) =>
+            {
+                return Ok(());
+            }
             config_entry::ExtensionSettings::Override(_) if !self.is_sidecar() => {
                 self.plan.of_entries.push(Notice::no_effect(about, "this extension on a gateway"));
                 return Err(format!("gateways do not support {name}"));
@@ -243,17 +248,15 @@ impl Planner<'_> {
             config_entry::ExtensionSettings::AccessLog(log) => {
                 let direction = if is_outbound { "outbound" } else { "inbound" };
                 let log = telemetry::add_log(self.plan, self.mesh, self.view, self.proxy, (*log, direction));
-                let log = log.ok_or_else(|| format!("the collector of {name} cannot be called"))?;
-                self.filters(is_outbound).logs.push(log);
-                None
+                // A log decides about no call, so its absence closes no listener.
+                self.filters(is_outbound).logs.extend(log);
+                return Ok(());
             }
-            config_entry::ExtensionSettings::Lua(script) => Some(ExtensionSettings::Lua(script)),
-            config_entry::ExtensionSettings::Wasm(plugin) => Some(ExtensionSettings::Wasm(plugin)),
-            config_entry::ExtensionSettings::ExtProc(processor) => Some(self.processor(&about, &processor)),
+            config_entry::ExtensionSettings::Lua(script) => ExtensionSettings::Lua(script),
+            config_entry::ExtensionSettings::Wasm(plugin) => ExtensionSettings::Wasm(plugin),
+            config_entry::ExtensionSettings::ExtProc(processor) => self.processor(&about, &processor),
         };
-        if let Some(settings) = settings {
-            self.add_http(is_outbound, &filter, settings, is_required);
-        }
+        self.add_http(is_outbound, &filter, settings, is_required);
         if let Some(reason) = tcp_fault {
             self.filters(is_outbound).refuse_tcp(reason);
         }

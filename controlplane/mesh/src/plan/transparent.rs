@@ -9,8 +9,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use weft_model::catalog::{DestinationType, Proxy, Service, Upstream};
-use weft_model::config_entry::{Kind, ServiceDefaults};
-use weft_model::discovery_chain::Target;
+use weft_model::config_entry::{Kind, Protocol, ServiceDefaults};
+use weft_model::discovery_chain::{Target, protocol};
 use weft_model::intention::{Action, DefaultPolicy, Rule};
 use weft_model::{ServiceName, Topic};
 use weft_state::{MeshDestination, StateView};
@@ -114,9 +114,8 @@ pub(super) fn add(
                 listener.add_upstream(plan, mesh, view, listeners, &upstream, (&destination, number));
             }
             // Direct calls would bypass the filters of the upstream.
-            if listeners.extensions.outbound.passes_connections() {
-                listener.add_instances(view, mesh, &destination);
-            }
+            let protocol = Protocol::parse(&protocol(view, destination.name.as_str()));
+            listener.add_instances(view, mesh, &destination, listeners.extensions.outbound.may_be_bypassed(protocol));
         } else {
             listener.refuse(&destination);
         }
@@ -192,8 +191,8 @@ impl TransparentListener {
         self.chains.insert(outbound.name.clone(), TransparentChain::Upstream(Arc::new(outbound)));
     }
 
-    /// Adds the addresses of the instances that can be called directly.
-    fn add_instances(&mut self, view: &StateView<'_>, mesh: &Mesh, destination: &MeshDestination) {
+    /// Adds the addresses of the instances that can be called directly. Unless `is_allowed`, their connections are closed.
+    fn add_instances(&mut self, view: &StateView<'_>, mesh: &Mesh, destination: &MeshDestination, is_allowed: bool) {
         let of =
             |settings: Option<weft_model::catalog::TransparentProxy>| settings.is_some_and(|all| all.dialed_directly);
         let defaults = view.service_defaults(destination.name.as_str()).and_then(|defaults| defaults.transparent_proxy);
@@ -207,7 +206,8 @@ impl TransparentListener {
         for sidecar in sidecars {
             let datacenter = mesh.scope().datacenter.clone();
             let target = Target { service: destination.name.clone(), datacenter, ..Target::default() }.named_in(view);
-            self.forward(sidecar.application, &name, Passthrough::Instance(target));
+            let to = if is_allowed { Passthrough::Instance(target) } else { Passthrough::Nowhere };
+            self.forward(sidecar.application, &name, to);
         }
     }
 

@@ -47,6 +47,8 @@ pub(crate) const SIDECAR: Limits = Limits {
 /// The limits of a service behind a terminating gateway.
 pub(crate) const LINKED: Limits = Limits { sections: OF_PROXIES, keys: &[CONNECTIONS, HEADERS, IDLE, REQUEST] };
 pub(crate) const GATEWAY: Limits = Limits { sections: OF_PROXIES, keys: &[CONNECTIONS, HEADERS] };
+/// The limit that gateways also take from `proxy-defaults`.
+pub(crate) const GATEWAY_HEADERS: Limits = Limits { sections: OF_PROXIES, keys: &[HEADERS] };
 pub(crate) const UPSTREAM: Limits = Limits {
     sections: &[UPSTREAM_CONFIG],
     keys: &[("limits", Shape::Block), ("envoy_listener_json", Shape::Json), ("envoy_cluster_json", Shape::Json)],
@@ -89,9 +91,12 @@ impl Limits {
         let expected = |wanted: &str| Some(format!("must be {wanted}, not {value}"));
         let fault = match (shape, value) {
             (Shape::Number | Shape::HttpNumber, _) => {
-                // A negative number asks for no limit.
+                // A negative number and a duration of 0 ask for no limit.
                 let number = value.as_f64().or_else(|| value.as_str()?.trim().parse().ok());
-                let is_valid = as_whole_number(value).is_some() || number.is_some_and(|number| number < 0.0);
+                let is_valid = as_whole_number(value).is_some()
+                    || number.is_some_and(|number| number < 0.0)
+                    || value == "0s"
+                    || value == "0ms";
                 expected("a whole number").filter(|_| !is_valid)
             }
             (Shape::Json, Value::String(json)) => json_fault(json),
@@ -105,6 +110,11 @@ impl Limits {
                         faults.add(format!("{path}.{key}"), format!("is unknown; the limits are {}", known.join(", ")));
                     }
                 }
+                None
+            }
+            // HCL parsers write a block as a list with one object.
+            (Shape::Block, Value::Array(items)) if items.len() <= 1 && items.iter().all(Value::is_object) => {
+                items.iter().for_each(|block| self.check_value(path, shape, block, faults));
                 None
             }
             (Shape::Block, _) => expected("a block"),

@@ -14,10 +14,10 @@ pub(crate) mod limits;
 mod tests;
 
 use serde_json::Value;
-use weft_model::catalog::Service;
+use weft_model::catalog::{Service, setting};
 use weft_model::config_entry::{
-    ApiGatewayTls, ConfigEntry, EnvoyExtension, ExtensionSettings, HttpRoute, Protocol, RateLimits, RemoteKeySet,
-    ServiceDefaults,
+    ApiGatewayTls, ConfigEntry, EnvoyExtension, ExtensionSettings, HttpRoute, Protocol, ProxyDefaults, RateLimits,
+    RemoteKeySet, ServiceDefaults,
 };
 use weft_model::discovery_chain::protocol;
 use weft_model::faults::Faults;
@@ -134,6 +134,13 @@ fn service_defaults(defaults: &ServiceDefaults, faults: &mut Faults) {
     if defaults.protocol == "tcp" || defaults.port_protocols.values().any(|protocol| protocol == "tcp") {
         tcp_faults(defaults).into_iter().for_each(|reason| faults.say(reason));
     }
+    let has_routes = |limits: &RateLimits| limits.instance_level.as_ref().is_some_and(|all| !all.routes.is_empty());
+    if defaults.protocol == "tcp"
+        && defaults.port_protocols.values().all(|protocol| protocol == "tcp")
+        && defaults.rate_limits.as_deref().is_some_and(|limits| has_routes(limits) || !limits.headers.is_empty())
+    {
+        faults.add("RateLimits", "can have Routes and Headers only with an HTTP protocol");
+    }
 }
 
 /// Checks the items of `EnvoyExtensions` that no call may pass without.
@@ -189,12 +196,20 @@ pub(crate) fn check_issuer(remote: &RemoteKeySet) -> Result<(), String> {
     }
 }
 
-/// The limit for the new connections of a TCP port: per second, and at once after a pause.
-pub(crate) fn connection_rate(limits: &RateLimits) -> Result<(u32, u32), String> {
-    let has_others = !limits.callers.is_empty() || !limits.headers.is_empty() || limits.shared.is_some();
-    let instance = limits.instance_level.as_ref().filter(|instance| instance.routes.is_empty() && !has_others);
-    let instance = instance.ok_or("RateLimits of a TCP port can only have InstanceLevel, without Routes")?;
-    Ok((instance.requests_per_second, instance.requests_max_burst.max(instance.requests_per_second)))
+/// The limit for the new connections of a TCP port: per second, and at once after a pause. Limits for paths and headers
+/// cover no connection.
+pub(crate) fn connection_rate(limits: &RateLimits) -> Result<Option<(u32, u32)>, String> {
+    if !limits.callers.is_empty() || limits.shared.is_some() {
+        return Err("RateLimits of a TCP port cannot have Callers or Shared".to_owned());
+    }
+    let instance = limits.instance_level.as_ref().filter(|instance| instance.requests_per_second > 0);
+    Ok(instance.map(|it| (it.requests_per_second, it.requests_max_burst.max(it.requests_per_second))))
+}
+
+/// Whether an item of `EnvoyExtensions`, which may be invalid, is for API gateways.
+pub(crate) fn names_api_gateways(item: &Value) -> bool {
+    let proxy_type = || setting(setting(item.as_object()?, "Arguments")?.as_object()?, "ProxyType");
+    proxy_type().is_some_and(|kind| kind == "api-gateway")
 }
 
 /// Why a TCP listener cannot run an extension that no call may pass without. An HTTP filter for the application's own
@@ -202,12 +217,11 @@ pub(crate) fn connection_rate(limits: &RateLimits) -> Result<(u32, u32), String>
 pub(crate) fn needs_http(extension: &EnvoyExtension) -> Option<String> {
     match extension.settings.as_ref()? {
         ExtensionSettings::ExtAuthz(config) => config.grpc_service.is_none().then(|| needs_grpc(&extension.name)),
-        ExtensionSettings::Override(_) => None,
-        ExtensionSettings::Lua(_)
-        | ExtensionSettings::Wasm(_)
-        | ExtensionSettings::ExtProc(_)
-        | ExtensionSettings::AccessLog(_) => (extension.is_required && !extension.is_outbound)
-            .then(|| format!("{} is Required, but needs an HTTP protocol", extension.name)),
+        ExtensionSettings::Override(_) | ExtensionSettings::AccessLog(_) => None,
+        ExtensionSettings::Lua(_) | ExtensionSettings::Wasm(_) | ExtensionSettings::ExtProc(_) => {
+            (extension.is_required && !extension.is_outbound)
+                .then(|| format!("{} is Required, but needs an HTTP protocol", extension.name))
+        }
     }
 }
 
@@ -236,4 +250,11 @@ pub(crate) fn on_tcp_ports(view: &StateView<'_>, defaults: &ServiceDefaults) -> 
     }
     let about = format!("service-defaults {}", defaults.name);
     reasons.iter().map(|reason| Notice::new(&about, format!("{reason}; TCP ports accept no connections"))).collect()
+}
+
+/// Notices about the extensions of `proxy-defaults` because of which the TCP ports of all services are closed.
+pub(crate) fn on_all_tcp_ports(defaults: &ProxyDefaults) -> impl Iterator<Item = Notice> {
+    let extensions = defaults.envoy_extensions.iter().filter_map(|item| EnvoyExtension::read(item).ok());
+    let reasons = extensions.filter(|it| !it.is_outbound && !it.is_for_api_gateways).filter_map(|it| needs_http(&it));
+    reasons.map(|reason| Notice::new("proxy-defaults global", format!("{reason}; TCP ports accept no connections")))
 }

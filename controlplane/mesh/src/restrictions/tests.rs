@@ -163,7 +163,7 @@ fn entries_with_settings_that_proxies_cannot_enforce_are_refused() {
         (extended("tcp", asking("GrpcService", "guard")), ""),
         (extended("tcp", lua("inbound")), "builtin/lua is Required, but needs an HTTP protocol"),
         (extended("tcp", lua("outbound")), ""),
-        (api(json!({ "PortProtocols": { "db": "tcp" }, "RateLimits": callers })), "can only have InstanceLevel"),
+        (api(json!({ "PortProtocols": { "db": "tcp" }, "RateLimits": callers })), "cannot have Callers or Shared"),
         (api(json!({ "UpstreamConfig": { "Defaults": { "EnvoyClusterJSON": "{" } } })), "must be a JSON object"),
         (general(json!({ "max_inbound_connections": "ten" })), "Config.max_inbound_connections must be a whole"),
         (general(json!({ "LocalRequestTimeout": 5 })), "did you mean \"local_request_timeout_ms\""),

@@ -260,6 +260,12 @@ fn limit_routes(table: &mut RouteConfiguration, own: &RouteConfiguration) {
         if let Some(Action::Route(action)) = &mut route.action {
             action.timeout = shorter(action.timeout, own.timeout);
             action.idle_timeout = shorter(action.idle_timeout, own.idle_timeout);
+            // The timeout of gRPC services is the duration of the stream.
+            if let Some(own) = own.max_stream_duration.as_ref().filter(|own| own.max_stream_duration.is_some()) {
+                let limits = action.max_stream_duration.get_or_insert_default();
+                limits.max_stream_duration = shorter(limits.max_stream_duration, own.max_stream_duration);
+                limits.grpc_timeout_header_max = shorter(limits.grpc_timeout_header_max, own.grpc_timeout_header_max);
+            }
             action.rate_limits.extend(own.rate_limits.iter().cloned());
         }
     }

@@ -144,7 +144,10 @@ impl Forwarding {
         let resolvers = view.config_entries(Kind::ServiceResolver);
         let resolvers = resolvers.iter().filter_map(|entry| entry.value.document::<ServiceResolver>());
         let resolvers: BTreeMap<&str, _> = resolvers.map(|resolver| (resolver.name.as_str(), resolver)).collect();
-        for (service, ports) in mesh_ports(view) {
+        // A service with the name `_<port>.<service>` must not take the server name of that port.
+        let (late, early): (Vec<_>, Vec<_>) =
+            mesh_ports(view).into_iter().partition(|(name, _)| name.as_str().starts_with('_'));
+        for (service, ports) in early.into_iter().chain(late) {
             let resolver = resolvers.get(service.as_str());
             let default_subset = resolver.map_or("", |resolver| resolver.default_subset.as_str());
             let subsets = resolver.iter().flat_map(|resolver| resolver.subsets.keys());

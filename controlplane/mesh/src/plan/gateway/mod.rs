@@ -68,7 +68,8 @@ pub(super) fn add(
     let mut filters = filters::of_gateway(plan, mesh, view, service);
     // Mesh gateways read no requests.
     let protocol = if service.kind == ServiceKind::MeshGateway { Protocol::Tcp } else { Protocol::Http };
-    if let Err(reason) = limits::GATEWAY.check(&config, protocol) {
+    let own = service.proxy.as_deref().map_or(Ok(()), |own| limits::GATEWAY.check(&own.config, protocol));
+    if let Err(reason) = own.and_then(|()| limits::GATEWAY_HEADERS.check(&config, protocol)) {
         filters.refuse(reason);
     }
     let max_request_headers_kb = inbound::max_request_headers_kb(&Opaque::new(&about, [&config]), &mut plan.notices);

@@ -1,7 +1,7 @@
 //! The HTTP connection manager of public listeners and of upstreams.
 
 use weft_mesh::authz::Authorization;
-use weft_mesh::plan::{EdgeHttp, ExposedPath, Inbound, ListenerForm, Outbound};
+use weft_mesh::plan::{EdgeHttp, ExposedPath, ExtensionKind, Inbound, ListenerForm, Outbound};
 use weft_mesh::settings::{EscapedSlashes, HttpRules, Settings, Underscores};
 use weft_model::config_entry::Protocol;
 use weft_proto::envoy::accesslog::AccessLog;
@@ -57,7 +57,7 @@ pub(super) fn inbound(name: &str, spec: &Inbound, authorization: &Authorization,
         stat_prefix: inbound_stat_prefix(spec),
         max_request_headers_kb: spec.max_request_headers_kb.map(uint),
         common_http_protocol_options: Some(HttpProtocolOptions {
-            headers_with_underscores_action: underscores(rules, authorization).into(),
+            headers_with_underscores_action: underscores(rules, authorization.refuse_underscores).into(),
             max_connection_duration: spec.max_age_ms.map(millis),
             ..HttpProtocolOptions::default()
         }),
@@ -94,8 +94,14 @@ pub(super) fn exposed(name: &str, spec: &ExposedPath, settings: &Settings) -> An
 /// before it routes, and trusts none of their headers.
 pub(super) fn edge(spec: &EdgeHttp, settings: &Settings) -> Any {
     let rules = &settings.http;
+    // A client could set a header of the authorization service by a name with underscores.
+    let has_authorizer = spec.extensions.iter().any(|filter| filter.kind == ExtensionKind::Authorizer);
     any(&HttpConnectionManager {
         stat_prefix: format!("ingress_upstream_{}", spec.routes),
+        common_http_protocol_options: has_authorizer.then(|| HttpProtocolOptions {
+            headers_with_underscores_action: underscores(rules, true).into(),
+            ..HttpProtocolOptions::default()
+        }),
         // Appends the client's address to `x-forwarded-for`, and sets `x-forwarded-proto`.
         use_remote_address: Some(boolean(true)),
         max_request_headers_kb: spec.max_request_headers_kb.map(uint),
@@ -197,9 +203,9 @@ fn client_certificate(rules: &HttpRules, manager: HttpConnectionManager) -> Http
 
 /// Many applications read `x_user` as `x-user`. If permissions match headers, requests with an underscore in a header
 /// name are therefore rejected, unless the configuration or a permission uses such names.
-fn underscores(rules: &HttpRules, authorization: &Authorization) -> HeadersWithUnderscoresAction {
+fn underscores(rules: &HttpRules, guards_headers: bool) -> HeadersWithUnderscoresAction {
     let asked = rules.underscores;
-    let unasked = if authorization.refuse_underscores { Underscores::Reject } else { Underscores::Allow };
+    let unasked = if guards_headers { Underscores::Reject } else { Underscores::Allow };
     match asked.unwrap_or(unasked) {
         Underscores::Allow => HeadersWithUnderscoresAction::Allow,
         Underscores::Reject => HeadersWithUnderscoresAction::RejectRequest,
