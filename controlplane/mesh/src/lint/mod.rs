@@ -9,6 +9,7 @@
 mod access;
 mod instances;
 mod references;
+mod restrictions;
 mod shadows;
 mod upgrade;
 

@@ -5,23 +5,35 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use serde_json::Value;
-use weft_model::acl::{AccessLevel, Authorizer, Fallback, GlobalResource, NamedResource, Permission};
+use weft_model::ServiceName;
+use weft_model::acl::{AccessLevel, Authorizer, BindingRule, Fallback, GlobalResource, NamedResource, Permission};
 use weft_model::catalog::{Meta, ServiceKind};
 use weft_model::config_entry::{
-    ApiGateway, ConfigEntry, HttpRoute, JwtProvider, Kind, Mesh, ProxyDefaults, ServiceDefaults, ServiceResolver,
-    ServiceRouter,
+    ApiGateway, ConfigEntry, HttpRoute, Invariant, JwtProvider, Kind, Mesh, ProxyDefaults, ServiceDefaults,
+    ServiceResolver, ServiceRouter,
 };
 use weft_model::discovery_chain::{is_ambiguous, protocol};
+use weft_model::filter::{CLAIMS, Filter, SERVICE_ACCOUNT};
 use weft_model::replication::Origin;
 
 use super::{Code, Context, Finding};
+use crate::prove::{Proof, prove_with_sidecars};
 use crate::{gateway, mesh_gateways};
 
 /// A check of a config entry: the sentences about what has changed for it.
 type Check = fn(&Context<'_>, &ConfigEntry) -> Vec<String>;
 
-const CHECKS: &[Check] =
-    &[authorizers, listener_claims, caller_limits, grpc_timeouts, tls_parameters, token_locations, certificate_keys];
+const CHECKS: &[Check] = &[
+    authorizers,
+    listener_claims,
+    caller_limits,
+    grpc_timeouts,
+    tls_parameters,
+    token_locations,
+    certificate_keys,
+    assertions,
+    super::restrictions::of_entry,
+];
 
 /// The findings about a config entry.
 pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code, String)> {
@@ -30,7 +42,7 @@ pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code,
 
 /// The findings about names of services, cluster peers, prepared queries, binding rules and tokens.
 pub(super) fn of_cluster(context: &Context<'_>) -> impl Iterator<Item = Finding> {
-    let mut found = names(context);
+    let mut found = [names(context), foreign_gateways(context)].concat();
     if (context.allows)(&Permission::Global(GlobalResource::Peering, AccessLevel::Read)) {
         found.extend(peer_gateways(context));
     }
@@ -132,6 +144,30 @@ fn certificate_keys(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
     )
 }
 
+/// Proofs tell about any service, so only a reader of all services gets these findings.
+fn assertions(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
+    let reads_all = || (context.allows)(&Permission::Prefix(NamedResource::Service, String::new(), AccessLevel::Read));
+    let mut all = entry.document::<Invariant>().filter(|_| reads_all()).into_iter().flat_map(Invariant::assertions);
+    let default = context.mesh.default_policy(context.view);
+    let is_concerned = all.any(|one| !matches!(prove_with_sidecars(context.view, default, one), Proof::Holds { .. }));
+    sentence_if(
+        is_concerned,
+        "with routes, all ports and calls without TLS, an assertion is not proven: see weft prove",
+    )
+}
+
+/// Mesh gateways with the name of another service, whose token has probably registered them.
+fn foreign_gateways(context: &Context<'_>) -> Vec<Found> {
+    let gateways = context.view.instances_of(ServiceKind::MeshGateway);
+    let names: BTreeSet<_> = gateways.iter().map(|gateway| &gateway.service.value.name).collect();
+    let is_shared = |name: &&ServiceName| {
+        let mut instances = context.view.instances(name).into_iter().chain(context.view.connect_instances(name));
+        context.may_see(name) && instances.any(|one| one.service.value.kind != ServiceKind::MeshGateway)
+    };
+    let message = "a mesh gateway has the name of this service, whose tokens can register more: deregister the gateway";
+    names.into_iter().filter(is_shared).map(|name| ("service", name.to_string(), message.to_owned())).collect()
+}
+
 fn names(context: &Context<'_>) -> Vec<Found> {
     let is_renamed = |name: &str| {
         let is_visible = |(_, parent): (&str, &str)| context.may_see(&parent.into());
@@ -161,20 +197,42 @@ fn peer_gateways(context: &Context<'_>) -> Vec<Found> {
     found
 }
 
-/// The rules whose result depends on whether a claim is absent or empty, and the tokens of their auth methods.
+/// Whether the result of a selector depends on whether a claim is absent or empty.
+fn tests_presence(selector: &str) -> bool {
+    const TESTS: [&str; 7] =
+        [" in value ", " in list ", " value contains ", " list contains ", " value is ", " list is ", " matches "];
+    let words = selector.split(|char: char| char.is_whitespace() || "()".contains(char));
+    let words = format!(" {} ", Vec::from_iter(words.filter(|word| !matches!(*word, "" | "not"))).join(" "));
+    TESTS.iter().any(|test| words.contains(test)) || words.contains("\"\"")
+}
+
+/// What has changed for a binding rule of this type of auth method.
+fn of_binding_rule(rule: &BindingRule, kind: &str) -> Option<String> {
+    let (selector, is_jwt) = (&rule.selector, kind == "jwt");
+    let joins_claim = |name: &String| name.contains("${value.") && (name.rfind("${") > Some(0) || !name.ends_with('}'));
+    if !selector.is_empty() && Filter::parse(selector, if is_jwt { &CLAIMS } else { &SERVICE_ACCOUNT }).is_err() {
+        Some(format!("the selector {selector:?} never matches: a {kind} method does not have its variables"))
+    } else if is_jwt && tests_presence(selector) {
+        Some(format!("in the selector {selector:?}, a claim that the JWT lacks is absent, not empty"))
+    } else {
+        let name = rule.bind_vars.iter().chain([&rule.bind_name]).find(|name| joins_claim(name))?;
+        Some(format!("{name:?} grants nothing if the JWT lacks the claim"))
+    }
+}
+
+/// The binding rules and auth methods that grant less or more than before, and the tokens of these methods.
 fn binding_rules(context: &Context<'_>) -> Vec<Found> {
-    const TESTS: [&str; 6] =
-        [" in value ", " in list ", " value contains ", " list contains ", " value is ", " list is "];
     let (mut found, mut methods) = (Vec::new(), BTreeSet::new());
     for rule in context.view.binding_rules().into_iter().map(|rule| rule.value) {
-        let words = rule.selector.split(|char: char| char.is_whitespace() || "()".contains(char));
-        let selector = format!(" {} ", Vec::from_iter(words.filter(|word| !word.is_empty())).join(" "));
-        let selector = selector.replace(" not contains ", " contains ");
-        if TESTS.iter().any(|test| selector.contains(test)) || selector.contains("\"\"") {
-            let message =
-                format!("in the selector {:?}, a claim that the JWT lacks is absent, not empty", rule.selector);
+        let method = context.view.auth_method(&rule.auth_method);
+        if let Some(message) = method.and_then(|method| of_binding_rule(&rule, &method.value.kind)) {
             found.push(("binding-rule", rule.id.to_string(), message));
             methods.insert(rule.auth_method.clone());
+        }
+    }
+    for method in context.view.auth_methods().into_iter().map(|method| method.value) {
+        if method.config.iter().any(|(key, value)| key.eq_ignore_ascii_case("MapNamespaces") && *value == true) {
+            found.push(("auth-method", method.name.clone(), "with MapNamespaces, all logins are refused".to_owned()));
         }
     }
     let tokens = context.view.tokens();
