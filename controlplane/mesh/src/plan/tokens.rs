@@ -138,6 +138,10 @@ fn usable(text: &str) -> Result<VerificationKeys, &'static str> {
         return Err("has no keys");
     }
     keys.extend(serde_json::from_str::<Value>(NO_KEYS).map(|mut set| set["keys"][0].take()));
+    // Without `alg`, Envoy tries such a key for tokens of other algorithms, and refuses them for their signature's length.
+    for key in keys.iter_mut().filter(|key| key["kty"] == "OKP" && key["alg"].as_str().is_none_or(str::is_empty)) {
+        key["alg"] = "EdDSA".into();
+    }
     Ok(VerificationKeys::Set(set.to_string()))
 }
 
