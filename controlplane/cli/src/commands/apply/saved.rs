@@ -109,7 +109,9 @@ fn opens_only_as_written(access: &Value, plan: &Value) -> bool {
     };
     let only_refuses =
         access["NewlyRefused"].is_string() && access["NewlyAllowed"].is_null() && access["Unknown"].is_null();
-    only_refuses || rows(&plan["Changes"]).iter().any(adds_allow)
+    // An intention decides neither about calls without TLS, nor about those that a route sends elsewhere.
+    let is_direct = access["WithoutTLS"] != true && access["RoutedTo"].is_null();
+    only_refuses || (is_direct && rows(&plan["Changes"]).iter().any(adds_allow))
 }
 
 impl Effect {
@@ -159,6 +161,7 @@ mod tests {
         for (row, count) in [
             (access("web", Some("any"), None), 0),
             (access("cron", None, Some("any")), 0),
+            (json!({ "From": "web", "To": "db", "RoutedTo": ["vault"], "NewlyAllowed": "any" }), 1),
             (access("*", Some("any"), None), 1),
             (access("cron", Some("GET /"), Some("PUT /")), 1),
             (access("cron", None, None), 1),
