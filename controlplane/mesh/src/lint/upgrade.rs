@@ -43,11 +43,12 @@ pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code,
 /// The findings about names of services, cluster peers, prepared queries, binding rules and tokens.
 pub(super) fn of_cluster(context: &Context<'_>) -> impl Iterator<Item = Finding> {
     let mut found = [names(context), foreign_gateways(context)].concat();
-    if (context.allows)(&Permission::Global(GlobalResource::Peering, AccessLevel::Read)) {
-        found.extend(peer_gateways(context));
-    }
-    if (context.allows)(&Permission::Global(GlobalResource::Acl, AccessLevel::Read)) {
-        found.extend([binding_rules, gateway_tokens, query_tokens].iter().flat_map(|check| check(context)));
+    let of_acls = [binding_rules(context), gateway_tokens(context), query_tokens(context)].concat();
+    for (resource, more) in [(GlobalResource::Peering, peer_gateways(context)), (GlobalResource::Acl, of_acls)] {
+        // A permission that the reader lacks marks the answer as filtered.
+        if !more.is_empty() && (context.allows)(&Permission::Global(resource, AccessLevel::Read)) {
+            found.extend(more);
+        }
     }
     let finding = |(kind, name, message): Found| Code::ChangedByUpgrade.finding(kind, &name, &Meta::new(), message);
     found.into_iter().filter_map(finding)
