@@ -20,6 +20,11 @@ pub(crate) struct NoteFlag {
 }
 
 impl NoteFlag {
+    /// The flags `--override` as they were given, each after a space.
+    pub(crate) fn override_flags(&self) -> String {
+        self.overrides.iter().map(|name| format!(" --override {name}")).collect()
+    }
+
     pub(crate) fn add_to(&self, client: Client) -> Client {
         client.writing_with("note", self.note.as_slice()).writing_with("override", &self.overrides)
     }

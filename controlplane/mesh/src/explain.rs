@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 use weft_model::catalog::{DestinationType, Service, ServiceKind, Upstream};
-use weft_model::config_entry::Protocol;
+use weft_model::config_entry::{EnvoyExtension, ExtensionSettings, Protocol};
 use weft_model::discovery_chain::Target;
 use weft_model::intention::{self, Intention};
 use weft_model::{Datacenter, ServiceName};
@@ -375,6 +375,9 @@ struct Explainer<'a> {
     far: BTreeMap<Target, Reach>,
     /// The intentions and the other filters of the targets' services.
     guards: BTreeMap<ServiceName, (Guard, Filters)>,
+    unknown_datacenters: BTreeSet<Datacenter>,
+    /// Whether the caller's own proxy has a filter that may refuse its calls.
+    has_outbound_filter: bool,
 }
 
 impl<'a> Explainer<'a> {
@@ -399,9 +402,33 @@ impl<'a> Explainer<'a> {
             (target.clone(), Reach { mode, lacks_gateway: endpoints::lacks_gateway(mesh, view, target, mode) })
         };
         let far = targets.iter().copied().filter(|target| origin(target, local).is_some()).map(reach).collect();
+        let datacenters = targets.iter().map(|target| &target.datacenter);
+        let unknown_datacenters = datacenters.filter(|name| delivery::is_unknown(view, name)).cloned().collect();
+        let sidecars = view.connect_instances(from).into_iter().map(|instance| Service::clone(&instance.service.value));
+        let callers = sidecars.chain([Service { name: from.clone(), ..Service::default() }]);
+        let has_outbound_filter = table.listener.is_none()
+            && callers.flat_map(|caller| effective::proxy(view, &caller).envoy_extensions).any(|item| {
+                let decides = |it: EnvoyExtension| {
+                    !it.is_for_api_gateways && !matches!(it.settings, Some(ExtensionSettings::AccessLog(_)))
+                };
+                EnvoyExtension::names_outbound(&item)
+                    && EnvoyExtension::must_run(&item)
+                    && EnvoyExtension::read(&item).ok().is_none_or(decides)
+            });
         let counts =
             targets.into_iter().map(|target| (target.clone(), endpoints::count(view, local, target))).collect();
-        Self { from, to, table, protocol: call.protocol, request, counts, far, guards }
+        Self {
+            from,
+            to,
+            table,
+            protocol: call.protocol,
+            request,
+            counts,
+            far,
+            guards,
+            unknown_datacenters,
+            has_outbound_filter,
+        }
     }
 
     /// The routes, and the first obstacle that the caller's own proxy has for their requests.
@@ -454,6 +481,17 @@ impl<'a> Explainer<'a> {
             let some = if is_certain { "" } else { " to some requests" };
             let text = format!("the proxy of {from} answers {status}{some}, by the route {name}");
             return Some(Obstacle { service: self.to.clone(), text, is_certain });
+        }
+        if let routing::Action::Forward(forward) = &route.action {
+            let mut datacenters = forward.legs.iter().map(|leg| &leg.target.datacenter);
+            if let Some(unknown) = datacenters.find(|name| self.unknown_datacenters.contains(*name)) {
+                let text = format!("calls are sent to the unknown datacenter {unknown}");
+                let is_certain = self.table.routing.targets.len() == 1;
+                return Some(Obstacle { service: self.to.clone(), text, is_certain });
+            }
+        }
+        if self.has_outbound_filter {
+            return Some(Obstacle::possible(from, format!("an outbound extension of {from} decides about its calls")));
         }
         let rule = self.table.listener.as_ref()?.rules.get(position)?;
         (!rule.tokens.is_empty())

@@ -96,15 +96,8 @@ fn values(config: &Opaque<'_>, notices: &mut Vec<Notice>) {
         let reason = format!("Config weft_stats is {other:?}, so no Envoy starts: expected \"essential\" or \"all\"");
         notices.push(config.notice(reason));
     }
-    for number in [
-        "local_connect_timeout_ms",
-        "local_request_timeout_ms",
-        "local_idle_timeout_ms",
-        "max_request_headers_kb",
-        "max_inbound_connections",
-    ] {
-        config.number(number, notices);
-    }
+    // `restrictions` reports the numbers that limit calls.
+    config.number("local_connect_timeout_ms", notices);
     config.is("balance_inbound_connections", EXACT, notices);
     for address in ["envoy_prometheus_bind_addr", "envoy_stats_bind_addr", "envoy_ready_bind_addr"] {
         config.address(address, notices);

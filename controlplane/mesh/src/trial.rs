@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::catalog::{Meta, Service, ServiceKind};
-use weft_model::config_entry::{JwtProvider, Kind, Protocol};
+use weft_model::config_entry::{JwtProvider, Kind, Protocol, ServiceResolver};
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_model::names::WILDCARD;
 use weft_model::trial::{Trial, TrialService};
@@ -12,7 +12,7 @@ use weft_model::{ServiceName, Topic};
 use weft_state::{ROUTE_TOPICS, State, StateView};
 
 use crate::authz::{self, Terms};
-use crate::delivery::Router;
+use crate::delivery::{self, Router};
 use crate::ports::{Basis, Ports};
 use crate::{effective, openings, prove};
 
@@ -62,6 +62,10 @@ pub fn unjudged(
     if was != is && is == DefaultPolicy::Deny {
         reasons.push("a trial cannot judge the change of the default policy".to_owned());
     }
+    let [was, is] = views.each_ref().map(redirects_to_nowhere);
+    if !is.is_subset(&was) {
+        reasons.push("a trial cannot judge a redirect to an unknown datacenter, whose calls fail".to_owned());
+    }
     for provider in views[0].config_entries(Kind::JwtProvider) {
         let [was, is] = views.each_ref().map(|view| view.jwt_provider(provider.value.name()));
         let without_meta = |provider: JwtProvider| JwtProvider { meta: Meta::new(), ..provider };
@@ -91,6 +95,16 @@ pub fn unjudged(
         }
     }
     reasons
+}
+
+/// The services whose resolvers redirect to an unknown datacenter.
+fn redirects_to_nowhere(view: &StateView<'_>) -> BTreeSet<String> {
+    let entries = view.config_entries(Kind::ServiceResolver);
+    let resolvers = entries.iter().filter_map(|entry| entry.value.document::<ServiceResolver>());
+    let is_lost = |resolver: &&ServiceResolver| {
+        resolver.redirect.as_ref().is_some_and(|to| delivery::is_unknown(view, &to.datacenter.as_str().into()))
+    };
+    resolvers.filter(is_lost).map(|resolver| resolver.name.clone()).collect()
 }
 
 /// A service in a trial, with what tells whether its calls are all judged.

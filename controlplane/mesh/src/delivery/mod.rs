@@ -20,9 +20,9 @@ use weft_model::catalog::{DestinationType, Service, ServiceKind};
 use weft_model::config_entry::{Kind, ServiceDefaults};
 use weft_model::discovery_chain::Target;
 use weft_model::intention::DefaultPolicy;
-use weft_model::names::WILDCARD;
+use weft_model::names::{SERVERS, WILDCARD};
 use weft_model::{Datacenter, ServiceName};
-use weft_state::StateView;
+use weft_state::{Instance, StateView};
 
 use crate::explain::protocol_in;
 use crate::gateway::hosts;
@@ -370,4 +370,13 @@ impl<'a> Delivery<'a> {
             End::Target { .. } | End::Answer(_) => "to".to_owned(),
         }
     }
+}
+
+/// Whether a datacenter is neither this one nor a known one, so that proxies cannot call it. The empty name is the
+/// caller's own.
+pub(crate) fn is_unknown(view: &StateView<'_>, datacenter: &Datacenter) -> bool {
+    let is_other = |server: &Instance| server.node.value.datacenter != *datacenter;
+    !datacenter.is_empty()
+        && !view.datacenters().contains_key(datacenter)
+        && view.instances(&SERVERS.into()).first().is_some_and(is_other)
 }

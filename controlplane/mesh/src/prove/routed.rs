@@ -111,6 +111,14 @@ impl<'a> Routed<'a> {
             End::Target { target, .. } if !target.peer.is_empty() => {
                 return doubt(format!("can end at the peer {}, whose intentions are not known", target.peer));
             }
+            // Proxies skip a failover target in an unknown datacenter.
+            End::Target { target, leg, .. }
+                if action == Action::Deny
+                    && *target == leg.target
+                    && delivery::is_unknown(self.view, &target.datacenter) =>
+            {
+                return doubt(format!("are sent to the unknown datacenter {}", target.datacenter));
+            }
             End::Target { target, .. } => target,
         };
         let (caller, destination) = (Caller::own(&call.from), self.destination(&target.service));

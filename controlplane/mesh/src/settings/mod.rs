@@ -4,7 +4,7 @@ mod access_log;
 mod http;
 mod tls;
 
-use weft_model::config_entry::{Kind, MESH_NAME, PROXY_DEFAULTS_NAME};
+use weft_model::config_entry::{Kind, MESH_NAME, PROXY_DEFAULTS_NAME, TlsDirection};
 use weft_state::StateView;
 
 use crate::{Notice, no_effect};
@@ -35,6 +35,16 @@ pub fn settings(view: &StateView<'_>) -> Settings {
     let tls = mesh.tls.clone().unwrap_or_default();
     let incoming = TlsRules::read(tls.incoming.as_ref(), "mesh TLS.Incoming", &mut notices);
     let outgoing = TlsRules::read(tls.outgoing.as_ref(), "mesh TLS.Outgoing", &mut notices);
+    for (about, direction) in [("mesh TLS.Incoming", &tls.incoming), ("mesh TLS.Outgoing", &tls.outgoing)] {
+        let needs_rsa = |tls: &TlsDirection| {
+            let suites = &tls.cipher_suites;
+            tls.tls_max_version == "TLSv1_2" && !suites.is_empty() && suites.iter().all(|name| name.contains("_RSA_"))
+        };
+        if direction.as_ref().is_some_and(needs_rsa) {
+            let reason = "all CipherSuites need RSA keys, but proxies have ECDSA keys: calls between them fail";
+            notices.push(Notice::new(about, reason));
+        }
+    }
     let access_log = view.proxy_defaults().and_then(|defaults| AccessLog::read(defaults.access_logs.as_ref()?));
     Settings { incoming, outgoing, http: HttpRules::read(&mesh), access_log, notices }
 }

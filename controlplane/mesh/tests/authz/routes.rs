@@ -161,6 +161,22 @@ fn tokens_and_hosts_of_gateways_and_exports_are_not_passed_in_silence() {
 }
 
 #[test]
+fn an_unknown_datacenter_and_an_outbound_authorizer_give_no_yes() {
+    let before = register(&shop(), json!({"Name": "consul"}));
+    let redirect = |to: &str| json!({"Kind": "service-resolver", "Name": "api", "Redirect": {"Datacenter": to}});
+    assert_eq!(proven(&with(&before, [redirect("dc1")]), always()), "holds");
+    let after = with(&before, [redirect("dc9")]);
+    assert!(proven(&after, always()).ends_with("are sent to the unknown datacenter dc9"));
+    assert_eq!(explained(&after, "web", None, &[]), "fails: calls are sent to the unknown datacenter dc9");
+    assert!(!trial::unjudged((&before, &after), Deny, &|_| true).is_empty());
+
+    let arguments = json!({"ListenerType": "outbound", "Config": {"HttpService": {"Target": {"URI": "127.0.0.1:9"}}}});
+    let extensions = json!([{"Name": "builtin/ext-authz", "Arguments": arguments}]);
+    let after = with(&before, [json!({"Kind": "service-defaults", "Name": "web", "EnvoyExtensions": extensions})]);
+    assert_eq!(explained(&after, "web", None, &[]), "not known: an outbound extension of web decides about its calls");
+}
+
+#[test]
 fn apply_asks_for_the_proof_of_a_route_only_from_its_feature_level_on() {
     for (level, reply) in [(ROUTE_PROOFS - 1, None), (ROUTE_PROOFS, Some(ApplyError::Unproven))] {
         let state = run(&with(&shop(), [invariant(always())]), Command::Level(level));

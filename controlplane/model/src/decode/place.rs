@@ -82,10 +82,10 @@ impl Place<'_> {
         self.notes.borrow_mut().keys.push(misfit);
     }
 
-    /// Notes a key that was set before in another spelling. The last one wins, as in Go. Only the action of a rule in a
-    /// config entry is an error: whoever reviews the entry could read `deny` where `allow` applies.
+    /// Notes a key that was set before in another spelling. The last one wins, as in Go. In a config entry it is
+    /// an error: whoever reviews the entry could read `deny` where `allow` applies.
     pub(super) fn note_twice(&self, key: &str) {
-        if self.flavor == Flavor::ConfigEntry && fold(key) == "action" {
+        if self.flavor == Flavor::ConfigEntry {
             let misfit = self.field(key).misfit(What::Refused("is set twice".to_owned()));
             self.notes.borrow_mut().keys.push(misfit);
         }

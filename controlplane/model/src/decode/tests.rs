@@ -37,11 +37,12 @@ fn keys_match_in_any_spelling_and_null_is_not_set() {
 }
 
 #[test]
-fn files_and_entries_take_the_last_spelling_of_a_key_and_trim_names() {
+fn only_entries_refuse_keys_in_two_spellings_and_names_are_trimmed() {
     let twice = || json!({"port": 1, "Port": 2, "inner": [{"name": " a b "}]});
     assert_eq!(read(twice()).unwrap().port, 2, "as in Go");
+    assert_eq!(from_value::<Sample>(twice(), Flavor::File).unwrap().port, 2);
+    assert_eq!(from_value::<Sample>(twice(), Flavor::ConfigEntry).unwrap_err().to_string(), "Port: is set twice");
     for flavor in [Flavor::File, Flavor::ConfigEntry] {
-        assert_eq!(from_value::<Sample>(twice(), flavor).unwrap().port, 2);
         let sample: Sample = from_value(json!({"port": null, "Port": 2, "inner": {"name": " a b "}}), flavor).unwrap();
         assert_eq!((sample.port, sample.inner[0].name.as_str()), (2, "a b"));
     }

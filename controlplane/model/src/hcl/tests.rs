@@ -108,7 +108,7 @@ fn leading_zeros_and_keys_in_two_spellings_give_warnings() {
     assert_eq!(warned("port = 080"), ["line 1, column 8: 080 is read as a decimal number: remove the leading 0"]);
     assert_eq!(
         warned("a = [{\n port = 1\n Port = 2 }]"),
-        ["line 3, column 2: \"port\" is set again as \"Port\": the last value applies"]
+        ["line 3, column 2: \"port\" is set again as \"Port\", which overrides it: remove one"]
     );
     assert_eq!(warned("a = 0 b = 0.5 c = \"080\" meta { env = 1 Env = 2 }"), [""; 0]);
     assert_eq!(read("a = 0 b = 0.5 c = -0"), json!({"a": 0, "b": 0.5, "c": 0}));

@@ -34,7 +34,10 @@ fn repeated_keys(value: &Value, places: &Places, found: &mut Vec<String>) {
                     repeated_keys(value, places, found);
                 }
                 if let Some(earlier) = seen.insert(folded, key) {
-                    found.push(format!("{}: {earlier:?} is set again as {key:?}: the last value applies", places.at));
+                    found.push(format!(
+                        "{}: {earlier:?} is set again as {key:?}, which overrides it: remove one",
+                        places.at
+                    ));
                 }
             }
         }

@@ -23,6 +23,8 @@ struct Found {
     folders: BTreeSet<PathBuf>,
     /// The links whose targets cannot be read. Each may be meant for a folder of entries.
     broken_links: Vec<String>,
+    /// The folders below it that contain nothing, like a submodule that is not checked out.
+    empty: Vec<PathBuf>,
 }
 
 /// Reads and validates all entries. The error lists the faults of all files. With `prunes`, a missing entry is deleted, so
@@ -40,6 +42,14 @@ pub(super) fn load(paths: &[String], mark: Option<&str>, prunes: bool) -> Result
         files.append(&mut found.files);
         for link in found.broken_links {
             if prunes { faults.push(link) } else { eprintln!("Warning: {link}") }
+        }
+        for folder in found.empty.iter().filter(|_| prunes) {
+            let text = format!("the folder {} is empty, so its former entries would be pruned", folder.display());
+            if folder.is_symlink() {
+                faults.push(format!("{text}: remove the link"))
+            } else {
+                eprintln!("Warning: {text}")
+            }
         }
     }
     for file in files {
@@ -67,6 +77,7 @@ fn find(folder: &Path, found: &mut Found) -> Result<(), Failure> {
         let path = one.path();
         if path.is_dir() {
             find(&path, found)?;
+            found.empty.extend(path.read_dir().is_ok_and(|mut inner| inner.next().is_none()).then_some(path));
         } else if path.extension().is_some_and(|end| EXTENSIONS.iter().any(|known| end.eq_ignore_ascii_case(known))) {
             found.files.push(path.to_string_lossy().into_owned());
         } else if let Err(error) = path.metadata() {

@@ -103,7 +103,8 @@ impl Apply {
         }
         if let Some(file) = &self.out {
             reviewed.save(file).context(format!("cannot write {file}"))?;
-            return self.say(&format!("The plan is saved. To write it: weft apply {file}"));
+            return self
+                .say(&format!("The plan is saved. To write it: weft apply {file}{}", self.note.override_flags()));
         }
         if self.dry_run {
             return self.say("Dry run: nothing was written.");
