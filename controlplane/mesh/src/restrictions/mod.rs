@@ -153,7 +153,13 @@ fn extensions(items: &[Value], faults: &mut Faults) {
                 faults.add(place, format!("{name} is not supported: use RateLimits of service-defaults"));
             }
             Ok(EnvoyExtension { name, .. }) => faults.add(place, format!("{name} is Required, but not supported")),
-            Err(found) => faults.extend_from(&place, found),
+            Err(mut found) => {
+                // Without a path, the API would not show the place of a value of the wrong type.
+                for fault in found.0.iter_mut().filter(|fault| fault.path.is_empty()) {
+                    fault.path = std::mem::take(&mut fault.at);
+                }
+                faults.extend_from(&place, found);
+            }
         }
     }
 }
