@@ -16,6 +16,10 @@ pub(super) enum Location {
 }
 
 impl Location {
+    pub(super) const fn is_cookie(&self) -> bool {
+        matches!(self, Self::Cookie(..))
+    }
+
     /// The name of the header, if the place is one.
     pub(super) fn header(&self) -> Option<&str> {
         if let Self::Header { name, .. } = self { Some(name) } else { None }

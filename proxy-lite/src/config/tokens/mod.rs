@@ -104,12 +104,18 @@ impl Tokens {
             }
             let mut result = Err(InvalidToken::UNKNOWN_ISSUER);
             for provider in step.providers.iter().map(|position| &self.providers[*position]) {
+                let taken = valid.tokens.len();
                 let own = valid.take(provider, found.iter().map(|(_, text)| text.as_str()), &settled, now);
                 if own.is_ok() && !found.is_empty() {
                     settled.extend(provider.own_headers());
                 }
                 if result.is_err() && own != Err(InvalidToken::UNKNOWN_ISSUER) {
                     result = own.map(|()| provider);
+                }
+                // Envoy removes a location with its first valid token, so later providers find none of its tokens.
+                let is_removed = !provider.is_forwarded && !step.locations.iter().all(Location::is_cookie);
+                if result.is_err() && is_removed && valid.tokens.len() > taken {
+                    break;
                 }
             }
             if !result?.is_forwarded {
