@@ -96,7 +96,7 @@ async fn a_server_that_cannot_write_exits_and_is_marked_as_failed() {
     // server.json has the addresses of the other servers. A directory with the name of its temporary file makes the
     // next update of server.json fail.
     let setup = &cluster.servers[broken].setup;
-    std::fs::create_dir(setup.data_dir.join("server.tmp")).unwrap();
+    std::fs::create_dir(setup.data_dir.join("server.json.tmp")).unwrap();
     let name = setup.name.clone();
 
     cluster.servers[moved].terminate().await;
@@ -112,7 +112,7 @@ async fn a_server_that_cannot_write_exits_and_is_marked_as_failed() {
         if checks[0]["Status"] == "critical" { Ok(()) } else { Err(checks.to_string()) }
     })
     .await;
-    std::fs::remove_dir(cluster.servers[broken].setup.data_dir.join("server.tmp")).unwrap();
+    std::fs::remove_dir(cluster.servers[broken].setup.data_dir.join("server.json.tmp")).unwrap();
     cluster.servers[broken].restart();
     cluster.wait_formed().await;
 }

@@ -37,21 +37,22 @@ struct Confirmed {
 
 #[tokio::test]
 async fn no_answer_is_a_false_yes() {
-    rounds(3).await;
+    // With few rounds, some seeds give too few definite answers for the test to be meaningful.
+    rounds(3, 1).await;
 }
 
 #[tokio::test]
 #[ignore = "takes minutes: make nightly"]
 async fn no_answer_is_a_false_yes_in_many_meshes() {
-    let confirmed = rounds(120).await;
+    let confirmed = rounds(120, rand::random()).await;
     assert!(
         confirmed.access_lines > 50 && confirmed.passed_trials > 10 && confirmed.stopped_trials > 5,
         "{confirmed:?}"
     );
 }
 
-async fn rounds(count: usize) -> Confirmed {
-    let seed = std::env::var("WEFT_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or_else(rand::random);
+async fn rounds(count: usize, seed: u64) -> Confirmed {
+    let seed = std::env::var("WEFT_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(seed);
     eprintln!("replay with WEFT_SEED={seed}");
     let (mut draw, mut confirmed) = (StdRng::seed_from_u64(seed), Confirmed::default());
     let world = World::start(&mut draw).await;

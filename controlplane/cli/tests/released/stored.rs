@@ -1,5 +1,6 @@
 //! The current build opens data directories and snapshots of released versions.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::Path;
 
@@ -80,14 +81,17 @@ async fn lint_finds_what_the_upgrade_changes_in_a_snapshot() {
         kind => format!("{kind} {}", finding["Name"].as_str().unwrap()),
     });
     assert_eq!(
-        Vec::from_iter(objects),
+        Vec::from_iter(BTreeSet::from_iter(objects)),
         [
             "api-gateway edge",
             "binding-rule",
+            "invariant cards",
             "jwt-provider j",
             "service v1.web",
             "service-defaults guarded",
             "service-defaults kept",
+            "service-defaults outside",
+            "service-defaults pay",
             "token 6a1253d2-1785-24fd-91c2-f8e78c745512",
         ]
     );

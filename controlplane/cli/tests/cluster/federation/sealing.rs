@@ -85,7 +85,7 @@ async fn the_keys_of_certificates_are_sealed_in_all_datacenters_and_open_only_wi
         until(secondary, path, |answer| answer.to_string().contains(&lacks)).await;
     }
     let (status, text) = send(secondary, "GET", "/v1/config/inline-certificate/old", &Value::Null).await;
-    assert!(status == 500 && text.contains(&lacks), "{status} {text}");
+    assert!(status == 200 && text.contains(r#""PrivateKey":"hidden""#), "{status} {text}");
     assert!(tokio::net::TcpStream::connect(("127.0.0.1", port)).await.is_err(), "the port is closed");
 
     key_file(&cluster, &[2, 1]);

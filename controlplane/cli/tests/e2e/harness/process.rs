@@ -47,6 +47,18 @@ impl Process {
     /// Sends a signal to this process, not to its children.
     pub(crate) fn signal(&self, signal: &str) {
         self.kill_with(&format!("-{signal} {}", self.child.id()));
+        // On a busy machine, the other threads run on until the one that gets SIGSTOP is scheduled.
+        let deadline = std::time::Instant::now() + std::time::Duration::from_secs(5);
+        while signal == "STOP" && !self.is_stopped() && std::time::Instant::now() < deadline {
+            std::thread::yield_now();
+        }
+    }
+
+    /// Whether no thread of the process runs.
+    fn is_stopped(&self) -> bool {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.child.id())).into_iter().flatten().flatten();
+        let mut lines = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("stat")).ok());
+        lines.all(|line| line.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with(['T', 'Z'])))
     }
 
     fn kill_with(&self, arguments: &str) {
