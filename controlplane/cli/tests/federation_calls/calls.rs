@@ -113,3 +113,25 @@ async fn calls_follow_the_health_of_a_far_service() {
     }
     print_times("the health of a service in another datacenter", times);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mesh_gateway_enforces_the_limits_of_its_service_defaults() {
+    let federation = Federation::new(234).await;
+    let [mut dc1, mut dc2] = federation.start().await;
+    dc1.define("db", Protocol::Tcp).await;
+    dc2.start_service_with("db", Protocol::Tcp, Sidecar::Own, "dc2").await;
+    dc2.start_gateway("");
+    let upstream = Upstream::new("db", Protocol::Tcp, "dc2", "remote").patient();
+    dc1.start_caller("web", Sidecar::Envoy, std::slice::from_ref(&upstream)).await;
+    upstream.until_answered_by("dc2").await;
+
+    let limits = json!({"InstanceLevel": {"RequestsPerSecond": 1}});
+    dc1.write_config(&json!({"Kind": "service-defaults", "Name": "mesh-gateway", "RateLimits": limits})).await;
+    until_ok("the gateway refuses connections above the limit", 20 * SECOND, async || {
+        let result = upstream.call().await;
+        let refused = dc2.proxy("gateway").sum_of_stats("rate_limited$").await;
+        if result.is_err() && refused > 0 { Ok(()) } else { Err(format!("{result:?}, {refused} refused")) }
+    })
+    .await;
+    upstream.until_answered_by("dc2").await;
+}

@@ -1,7 +1,7 @@
 //! weft's own proxy decides about JSON Web Tokens as Envoy does. Two instances of one service, one behind each proxy, get
 //! the same requests. The statuses must be equal, and so must the requests that reach the application.
 //!
-//! `WEFT_SEED=N` replays a run; each run prints its seed.
+//! The long test prints its seed, and `WEFT_SEED=N` replays it.
 
 mod draw;
 
@@ -12,6 +12,8 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::Response;
 use http_body_util::Full;
+use rand::SeedableRng as _;
+use rand::rngs::StdRng;
 use serde_json::{Value, json};
 use weft_jwt::Signer;
 
@@ -174,8 +176,8 @@ async fn both_proxies_make_the_right_decisions_about_tokens() {
     }
 }
 
-async fn agree(rounds: usize) {
-    let (mut pair, mut draw) = (Pair::start().await, Draw::new(generator()));
+async fn agree(rounds: usize, generator: StdRng) {
+    let (mut pair, mut draw) = (Pair::start().await, Draw::new(generator));
     let mut statuses = BTreeMap::<u16, usize>::new();
     for _ in 0..rounds {
         let providers = PROVIDERS.map(|name| draw.provider(name));
@@ -193,11 +195,11 @@ async fn agree(rounds: usize) {
 
 #[tokio::test]
 async fn the_own_proxy_agrees_with_envoy_about_random_tokens() {
-    agree(15).await;
+    agree(15, StdRng::seed_from_u64(1)).await;
 }
 
 #[tokio::test]
 #[ignore = "takes a minute: make nightly"]
 async fn the_own_proxy_agrees_with_envoy_about_many_random_tokens() {
-    agree(300).await;
+    agree(300, generator()).await;
 }
