@@ -298,8 +298,8 @@ mod tests {
         check("weft connect envoy web", "weft connect envoy web");
     }
 
-    /// Returns the `weft` commands that have no subcommands. Their arguments accept any value, because the tests
-    /// compare raw values.
+    /// Returns the `weft` commands that have no subcommands. Their arguments accept any value and split no list at its
+    /// commas, because the tests compare raw values.
     fn lenient_leaves(command: Command) -> Vec<Command> {
         if command.has_subcommands() {
             return command.get_subcommands().cloned().flat_map(lenient_leaves).collect();
@@ -307,16 +307,20 @@ mod tests {
         let lenient = command.mut_args(|arg| {
             let valued = matches!(kind(&arg), FlagKind::Valued);
             let arg = arg.required(false);
-            if valued { arg.value_parser(value_parser!(OsString)) } else { arg }
+            if valued { arg.value_parser(value_parser!(OsString)).value_delimiter(None) } else { arg }
         });
         // Ignore clap's rules between flags, such as `requires`.
         vec![lenient.ignore_errors(true)]
     }
 
-    /// Normalizes command-line words with [`normalize`], and parses them with clap.
-    fn parsed(command: &Command, words: &[&OsStr]) -> clap::ArgMatches {
-        let line = normalize(command, [OsStr::new("weft")].iter().chain(words).map(OsString::from));
-        command.clone().try_get_matches_from(&line).unwrap_or_else(|error| panic!("{words:?}: {line:?}: {error}"))
+    /// Returns a function that normalizes command-line words with [`normalize`], and parses them with clap. The function
+    /// keeps its parser, because clap checks the whole definition of a command before the first use.
+    fn parser(command: &Command) -> impl FnMut(&[&OsStr]) -> clap::ArgMatches {
+        let mut clap = command.clone();
+        move |words| {
+            let line = normalize(command, [OsStr::new("weft")].iter().chain(words).map(OsString::from));
+            clap.try_get_matches_from_mut(&line).unwrap_or_else(|error| panic!("{words:?}: {line:?}: {error}"))
+        }
     }
 
     fn raw(matches: &clap::ArgMatches, id: &str) -> Vec<OsString> {
@@ -333,7 +337,7 @@ mod tests {
         let flag = (select(vec!["-", "--", "---", ""]), select(flags), select(vec!["", "=", "=false", "=x", " x"]));
         prop_oneof![
             flag.prop_map(|(dashes, name, end)| format!("{dashes}{name}{end}").into_bytes()),
-            select(vec!["", "-", "--", "-h", "--help", "-Xmx512m", "-1", "@x", "="]).prop_map(|text| text.into()),
+            select(vec!["", "-", "--", "-h", "--help", "-Xmx512m", "-1", "@x", "=", "a,b"]).prop_map(|text| text.into()),
             prop::collection::vec(1_u8..=255, 0..9),
         ]
     }
@@ -345,6 +349,7 @@ mod tests {
         fn no_command_changes_a_value(value in values(), next in values()) {
             let (value, next) = (OsStr::from_bytes(&value), OsStr::from_bytes(&next));
             for command in lenient_leaves(Cli::command()) {
+                let mut parsed = parser(&command);
                 let is_valued_flag = |arg: &&Arg| !arg.is_positional() && matches!(kind(arg), FlagKind::Valued);
                 for arg in command.get_arguments().filter(is_valued_flag) {
                     let name = arg.get_long().map_or_else(|| arg.get_short().unwrap().to_string(), str::to_owned);
@@ -354,8 +359,8 @@ mod tests {
                         joined.push("=");
                         joined.push(value);
                         let id = arg.get_id().as_str();
-                        prop_assert_eq!(raw(&parsed(&command, &[&flag, value]), id), [value]);
-                        prop_assert_eq!(raw(&parsed(&command, &[&joined]), id), [value]);
+                        prop_assert_eq!(raw(&parsed(&[&flag, value]), id), [value]);
+                        prop_assert_eq!(raw(&parsed(&[&joined]), id), [value]);
                     }
                 }
                 let places: Vec<_> = command.get_positionals().map(|arg| arg.get_id().to_string()).collect();
@@ -363,12 +368,12 @@ mod tests {
                 let wraps = command.get_positionals().any(Arg::is_trailing_var_arg_set);
                 let mut words = vec![OsStr::new("--")];
                 words.extend(given.iter().take(if wraps { 2 } else { places.len() }));
-                let matches = parsed(&command, &words);
+                let matches = parsed(&words);
                 let found: Vec<_> = places.iter().flat_map(|id| raw(&matches, id)).collect();
                 prop_assert_eq!(&found, &words[1..]);
                 if wraps {
                     let words = [OsStr::new("a"), OsStr::new("b"), value, next];
-                    let matches = parsed(&command, &words);
+                    let matches = parsed(&words);
                     let found: Vec<_> = places.iter().flat_map(|id| raw(&matches, id)).collect();
                     prop_assert_eq!(found, words);
                 }
@@ -380,7 +385,7 @@ mod tests {
             prop_assume!(!matches!(value.as_slice(), b"-h" | b"-help" | b"--help"));
             let value = OsStr::from_bytes(&value);
             let put = Cli::command().find_subcommand("kv").unwrap().find_subcommand("put").unwrap().clone();
-            prop_assert_eq!(raw(&parsed(&put, &[OsStr::new("k"), value]), "data"), [value]);
+            prop_assert_eq!(raw(&parser(&put)(&[OsStr::new("k"), value]), "data"), [value]);
         }
     }
 }
