@@ -337,7 +337,8 @@ mod tests {
         let flag = (select(vec!["-", "--", "---", ""]), select(flags), select(vec!["", "=", "=false", "=x", " x"]));
         prop_oneof![
             flag.prop_map(|(dashes, name, end)| format!("{dashes}{name}{end}").into_bytes()),
-            select(vec!["", "-", "--", "-h", "--help", "-Xmx512m", "-1", "@x", "=", "a,b"]).prop_map(|text| text.into()),
+            select(vec!["", "-", "--", "-h", "--help", "-Xmx512m", "-1", "@x", "=", "a,b"])
+                .prop_map(|text| text.into()),
             prop::collection::vec(1_u8..=255, 0..9),
         ]
     }

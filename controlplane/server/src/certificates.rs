@@ -15,8 +15,9 @@ use x509_parser::prelude::FromDer as _;
 
 use crate::config::{CertificateFiles, Config, TlsSettings};
 use crate::listener_tls::TlsListeners;
-use crate::{peer_tls, pem_files};
+use crate::peer_tls;
 use weft_clock::now;
+use weft_net::pem_files;
 
 const DAY: i64 = 24 * 3600;
 

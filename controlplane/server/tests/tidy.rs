@@ -23,7 +23,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("weft-ca", &["weft-model", "weft-state"]),
     ("weft-xds", &["weft-clock", "weft-model", "weft-state", "weft-mesh", "weft-ca", "weft-proto"]),
     ("weft-dns", &["weft-clock", "weft-model", "weft-state"]),
-    ("weft-federation", &["weft-model", "weft-state", "weft-proto"]),
+    ("weft-net", &["weft-model"]),
     ("weft-k8s", &["weft-model", "weft-mesh"]),
     ("weft-api", &["weft-clock", "weft-model", "weft-state", "weft-mesh", "weft-ca", "weft-metrics"]),
     (
@@ -39,7 +39,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "weft-ca",
             "weft-xds",
             "weft-dns",
-            "weft-federation",
+            "weft-net",
             "weft-api",
             "weft-proto",
             "weft-secret-file",

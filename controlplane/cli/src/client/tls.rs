@@ -7,7 +7,7 @@ use rustls_pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use weft_server::outgoing_tls::{self, Trust};
+use weft_net::tls::{self, Trust};
 
 use super::Address;
 use super::address::split;
@@ -94,8 +94,7 @@ impl Tls {
         };
         let client_certificate =
             settings.client_certificate.as_ref().map(|(cert, key)| (cert.as_path(), key.as_path()));
-        let config =
-            outgoing_tls::config(trust, client_certificate).map_err(|error| Failure::new(format!("TLS: {error:#}")))?;
+        let config = tls::config(trust, client_certificate).map_err(|error| Failure::new(format!("TLS: {error:#}")))?;
         Ok(Self {
             config: Arc::new(config),
             server_name: settings.server_name.clone(),

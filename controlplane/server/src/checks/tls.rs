@@ -7,9 +7,9 @@ use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use weft_net::tls::{self, Trust};
 
 use super::settings::Certificates;
-use crate::outgoing_tls::{self, Trust};
 
 /// The TLS options of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,5 +63,5 @@ impl Tls {
 fn client_config(certificates: &Certificates, skip_verify: bool) -> anyhow::Result<ClientConfig> {
     let own = certificates.own.as_ref().map(|(cert, key)| (cert.as_path(), key.as_path()));
     let trust = if skip_verify { Trust::Anyone } else { Trust::of(certificates.ca.as_deref()) };
-    outgoing_tls::config(trust, own)
+    tls::config(trust, own)
 }

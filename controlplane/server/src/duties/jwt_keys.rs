@@ -13,10 +13,9 @@ use weft_jwt::Key;
 use weft_model::config_entry::{FetchedKeys, JwtProvider, Kind, RemoteKeySet};
 use weft_model::feature::ENTRY_ADDITIONS;
 use weft_model::{Author, Command, Topic};
+use weft_net::http_client;
 use weft_raft::{Raft, Role};
 use weft_state::{StateView, Store};
-
-use crate::http_client;
 
 /// How long keys are used before they are fetched again, unless the entry sets `CacheDuration`.
 const CACHE_DURATION: Duration = Duration::from_secs(300);

@@ -28,9 +28,9 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
+use weft_net::pem_files::{self, Changed};
 
 use crate::config::{ListenerTls, TlsSettings, TlsVersion};
-use crate::pem_files::{self, Changed};
 
 pub(crate) use https::Https;
 pub(crate) use incoming::incoming;

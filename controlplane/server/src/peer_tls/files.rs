@@ -5,11 +5,11 @@ use std::sync::Arc;
 use anyhow::bail;
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
+use weft_net::pem_files::{self, Changed};
 
 use super::credentials::Credentials;
 use super::role::Role;
 use crate::config::CertificateFiles;
-use crate::pem_files::{self, Changed};
 
 pub(super) struct Files {
     paths: CertificateFiles,

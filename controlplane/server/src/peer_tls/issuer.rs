@@ -16,11 +16,11 @@ use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use rustls::sign::CertifiedKey;
 use sha2::{Digest, Sha256};
+use weft_net::pem_files::{self, Changed};
 
 use super::credentials::Credentials;
 use super::join_secret::JoinSecret;
 use super::role::Role;
-use crate::pem_files::{self, Changed};
 
 /// The lifetime of an agent's leaf certificate. It begins a day early, so that the handshake succeeds despite different
 /// clocks. The servers then compare their clocks and report the difference.

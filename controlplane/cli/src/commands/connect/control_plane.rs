@@ -7,7 +7,7 @@ use futures::FutureExt as _;
 use futures::future::select_ok;
 use serde_json::Value;
 use weft_model::decode;
-use weft_server::outgoing_tls;
+use weft_net::tls;
 
 use crate::client::{Address, GRPC, Security, Tls, check_control_plane};
 use crate::failure::{Context, Failure};
@@ -62,7 +62,7 @@ fn grpc_port(agent: &Value, has_ca: bool) -> Result<(u16, Security), Failure> {
 pub(super) fn ca_certificates(ca: Option<&Path>) -> Result<String, Failure> {
     let path = match ca {
         Some(path) => path.to_owned(),
-        None => outgoing_tls::system_roots()
+        None => tls::system_roots()
             .ok_or_else(|| Failure::new("this system has no root certificates: give --grpc-ca-file"))?,
     };
     let read = |file: &Path| {

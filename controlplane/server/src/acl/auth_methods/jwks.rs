@@ -3,8 +3,7 @@
 use serde::Deserialize;
 use weft_api::access::LoginError;
 use weft_jwt::Key;
-
-use crate::http_client;
+use weft_net::http_client;
 
 /// The source of the public keys that verify JWTs.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,10 +8,10 @@ use weft_api::access::{LoginError, Verified};
 use weft_jwt::{Key, Token};
 use weft_model::Timestamp;
 use weft_model::secret::Secret;
+use weft_net::http_client;
 
 use super::jwks::{KeySource, Signers, is_same_issuer};
 use super::method_config::MethodConfig;
-use crate::http_client;
 
 const KNOWN: [&str; 16] = [
     "JWTValidationPubKeys",

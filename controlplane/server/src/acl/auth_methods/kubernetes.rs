@@ -4,9 +4,9 @@ use serde_json::{Map, Value, json};
 use weft_api::access::{LoginError, Verified};
 use weft_ca::seal::secret::is_sealed_text;
 use weft_model::secret::Secret;
+use weft_net::http_client;
 
 use super::method_config::MethodConfig;
-use crate::http_client;
 
 const KNOWN: [&str; 6] =
     ["Host", "CACert", "ServiceAccountJWT", "MapNamespaces", "ConsulNamespacePrefix", "ConsulNamespaceOverrides"];

@@ -29,7 +29,7 @@ const SYSTEM_ROOTS: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 
 /// Validates a URL and the CA certificates for it, without sending a request.
-pub(crate) fn check(url: &str, ca: &str) -> Result<(), String> {
+pub fn check(url: &str, ca: &str) -> Result<(), String> {
     target(url)?;
     if !ca.is_empty() {
         check_ca(ca).map_err(|()| "error parsing CA certificate: no PEM certificate found".to_owned())?;
@@ -38,7 +38,7 @@ pub(crate) fn check(url: &str, ca: &str) -> Result<(), String> {
 }
 
 /// Checks that a PEM text has at least one certificate and only valid ones.
-pub(crate) fn check_ca(ca: &str) -> Result<(), ()> {
+pub fn check_ca(ca: &str) -> Result<(), ()> {
     let mut found = CertificateDer::pem_slice_iter(ca.as_bytes()).peekable();
     if found.peek().is_none() || found.any(|certificate| certificate.is_err()) { Err(()) } else { Ok(()) }
 }
@@ -56,17 +56,17 @@ fn target(url: &str) -> Result<(Uri, String, u16, bool), String> {
 }
 
 /// Sends a GET request and returns the body of the response, whose status must be 2xx.
-pub(crate) async fn get(url: &str, ca: &str) -> Result<Bytes, String> {
+pub async fn get(url: &str, ca: &str) -> Result<Bytes, String> {
     with_timeout(url, exchange(Method::GET, url, ca, None, Bytes::new())).await
 }
 
 /// Sends a GET request with a bearer token, and returns the body of the 2xx response.
-pub(crate) async fn get_as(url: &str, ca: &str, token: &Secret) -> Result<Bytes, String> {
+pub async fn get_as(url: &str, ca: &str, token: &Secret) -> Result<Bytes, String> {
     with_timeout(url, exchange(Method::GET, url, ca, Some(token), Bytes::new())).await
 }
 
 /// Sends a JSON document with a bearer token, and returns the body of the 2xx response.
-pub(crate) async fn post(url: &str, ca: &str, token: &Secret, body: &Value) -> Result<Bytes, String> {
+pub async fn post(url: &str, ca: &str, token: &Secret, body: &Value) -> Result<Bytes, String> {
     with_timeout(url, exchange(Method::POST, url, ca, Some(token), body.to_string().into())).await
 }
 

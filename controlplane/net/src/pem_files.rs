@@ -13,11 +13,11 @@ use rustls::sign::{CertifiedKey, SigningKey};
 use weft_model::decode;
 
 /// The modification times of certificate files; `None` if one is missing.
-pub(crate) type Changed = Option<Vec<(PathBuf, SystemTime)>>;
+pub type Changed = Option<Vec<(PathBuf, SystemTime)>>;
 
 /// The modification times of these files, and of all files in these directories. Callers keep the old times when
 /// reading fails, so that files that are being replaced are read again.
-pub(crate) fn changed<'a>(paths: impl IntoIterator<Item = &'a Path>) -> Changed {
+pub fn changed<'a>(paths: impl IntoIterator<Item = &'a Path>) -> Changed {
     let files = paths.into_iter().map(|path| expand(path).ok()).collect::<Option<Vec<_>>>()?;
     let times = files.into_iter().flatten().map(|file| {
         let time = fs::metadata(&file).and_then(|metadata| metadata.modified()).ok()?;
@@ -27,7 +27,7 @@ pub(crate) fn changed<'a>(paths: impl IntoIterator<Item = &'a Path>) -> Changed 
 }
 
 /// The CA certificates in `ca_file`, or in all files of the directory `ca_path`. Blocks.
-pub(crate) fn authorities(ca: &Path) -> anyhow::Result<RootCertStore> {
+pub fn authorities(ca: &Path) -> anyhow::Result<RootCertStore> {
     let name = if ca.is_dir() { "ca_path" } else { "ca_file" };
     let files = expand(ca).with_context(|| format!("{name} {}", ca.display()))?;
     let mut roots = RootCertStore::empty();
@@ -43,7 +43,7 @@ pub(crate) fn authorities(ca: &Path) -> anyhow::Result<RootCertStore> {
 }
 
 /// A certificate with its chain and its private key. Blocks.
-pub(crate) fn certified(cert: &Path, key: &Path) -> anyhow::Result<CertifiedKey> {
+pub fn certified(cert: &Path, key: &Path) -> anyhow::Result<CertifiedKey> {
     let chain = certificates(cert).with_context(|| format!("cert_file {}", cert.display()))?;
     let private = private_key(key).with_context(|| format!("key_file {}", key.display()))?;
     let certified = CertifiedKey::new(chain, private);
@@ -65,7 +65,7 @@ fn expand(path: &Path) -> std::io::Result<Vec<PathBuf>> {
 }
 
 /// The certificates in a PEM file; at least one. Blocks.
-pub(crate) fn certificates(path: &Path) -> anyhow::Result<Vec<CertificateDer<'static>>> {
+pub fn certificates(path: &Path) -> anyhow::Result<Vec<CertificateDer<'static>>> {
     let bytes = fs::read(path)?;
     let found = CertificateDer::pem_slice_iter(&decode::pem(&bytes)).collect::<Result<Vec<_>, _>>()?;
     if found.is_empty() {
@@ -75,7 +75,7 @@ pub(crate) fn certificates(path: &Path) -> anyhow::Result<Vec<CertificateDer<'st
 }
 
 /// The private key in a PEM file. Blocks.
-pub(crate) fn private_key(path: &Path) -> anyhow::Result<Arc<dyn SigningKey>> {
+pub fn private_key(path: &Path) -> anyhow::Result<Arc<dyn SigningKey>> {
     let bytes = fs::read(path)?;
     // The parser's error is not shown, because it could reveal a part of the key.
     let key = PrivateKeyDer::from_pem_slice(&decode::pem(&bytes))

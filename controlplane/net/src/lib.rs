@@ -1,0 +1,5 @@
+//! Outgoing connections: TLS client configurations with their trusted CAs, and the HTTP client.
+
+pub mod http_client;
+pub mod pem_files;
+pub mod tls;
