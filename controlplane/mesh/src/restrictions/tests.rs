@@ -76,7 +76,7 @@ fn each_field_has_exactly_one_treatment() {
 #[test]
 fn each_enforced_field_names_tests_with_real_proxies() {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let sources = ["cli/tests", "xds/tests/envoy"].map(|folder| source(&crates.join(folder))).concat();
+    let sources = ["cli/tests", "xds/tests/xds/envoy"].map(|folder| source(&crates.join(folder))).concat();
     let mut wrong = BTreeSet::new();
     for (path, treatment) in TABLE.values().flatten() {
         match treatment.split_whitespace().collect::<Vec<_>>().as_slice() {

@@ -3,7 +3,7 @@
 //! A case in `corpus.json` has the datacenter that is asked, the request, and the expected `status` (default: 200), `text`
 //! or `json`. With `at`, only this part of the JSON is compared; `index` says whether `X-Consul-Index` is there.
 
-#[path = "../../../../../api/tests/support/like.rs"]
+#[path = "../../../../../api/tests/api/support/like.rs"]
 #[allow(dead_code, clippy::wildcard_enum_match_arm)]
 mod like;
 

@@ -1,0 +1,24 @@
+//! Tests of the REST API, with a store in memory and without an agent.
+#![allow(clippy::unwrap_used, clippy::wildcard_enum_match_arm)]
+
+mod support;
+
+mod accept;
+mod author;
+mod blocking;
+mod central;
+mod corpus;
+mod filters;
+mod fuzz_api;
+mod go_client;
+mod host;
+mod kv;
+mod names;
+mod notices;
+mod operator;
+mod read_modes;
+mod requests;
+mod serve;
+mod shared;
+mod snapshot;
+mod virtual_address;

@@ -1,0 +1,9 @@
+//! Tests of the certificate authority: roots, signing, rotation, and handshakes with its certificates.
+#![allow(clippy::unwrap_used)]
+
+mod common;
+
+mod csr;
+mod handshake;
+mod root;
+mod rotation;

@@ -1,0 +1,132 @@
+//! The routes of API gateways and the status conditions follow from the config entries alone.
+
+use serde_json::{Value, json};
+use weft_mesh::gateway::{bind, conditions};
+use weft_mesh::{Mesh, Scope};
+use weft_model::config_entry::{ConfigEntry, Kind};
+use weft_model::intention::DefaultPolicy;
+use weft_model::{Command, Envelope, RequestId, Timestamp};
+use weft_state::{State, StateView, apply};
+
+#[test]
+fn a_route_is_bound_to_the_listeners_that_fit() {
+    let state = state([
+        http("any", "", &[]),
+        http("inside", "", &["shop.example.com:443", "shop.other.test"]),
+        http("outside", "", &["shop.other.test"]),
+        http("chosen", "public", &[]),
+    ]);
+    assert_eq!(bound(&state), ["public: any inside chosen", "internal: any inside outside", "db: "]);
+    assert_eq!(status(&state, Kind::HttpRoute, "outside"), ["Accepted True Accepted", "Bound True Bound"]);
+}
+
+#[test]
+fn a_route_that_is_not_bound_says_why() {
+    let with = |mut route: Value, field: &str, value: Value| {
+        route[field] = value;
+        route
+    };
+    let plain = || http("route", "", &[]);
+    for (route, accepted, reason, message) in [
+        (
+            http("route", "public", &["a.test"]),
+            "Accepted",
+            "FailedToBind",
+            "matches \"*.example.com\", the Hostname of the listener public",
+        ),
+        (http("route", "db", &[]), "Accepted", "FailedToBind", "the listener db has the protocol tcp"),
+        (http("route", "nope", &[]), "Accepted", "FailedToBind", "no listener has the name \"nope\""),
+        (with(plain(), "Parents", json!([{"Name": "gone"}])), "Accepted", "GatewayNotFound", "api-gateway gone"),
+        (with(plain(), "Rules", json!([])), "NoUpstreamServicesTargeted", "FailedToBind", "no Services"),
+        (
+            with(plain(), "Rules", json!([{"Services": [{"Name": "db"}]}])),
+            "InvalidDiscoveryChain",
+            "FailedToBind",
+            "db has the protocol tcp",
+        ),
+    ] {
+        let state = state([route]);
+        let view = StateView::new(&state);
+        let found = conditions(&mesh(), &view, &view.config_entry(Kind::HttpRoute, "route").unwrap().value);
+        assert_eq!((found[0].reason, found[1].reason, found[1].holds), (accepted, reason, false), "{found:?}");
+        assert!(found[1].message.contains(message), "{found:?}");
+        assert_eq!(bound(&state), ["public: ", "internal: ", "db: "]);
+    }
+}
+
+#[test]
+fn a_route_with_a_jwt_filter_stays_bound_when_it_is_not_accepted() {
+    let mut route = http("admin", "internal", &[]);
+    route["Rules"] = json!([{"Filters": {"JWT": {"Providers": [{"Name": "okta"}]}}, "Services": [{"Name": "db"}]}]);
+    let state = state([route]);
+    assert_eq!(status(&state, Kind::HttpRoute, "admin"), ["Accepted False InvalidDiscoveryChain", "Bound True Bound"]);
+    assert_eq!(bound(&state)[1], "internal: admin");
+}
+
+#[test]
+fn the_oldest_tcp_route_keeps_its_listener() {
+    let tcp = |name: &str| json!({"Kind": "tcp-route", "Name": name, "Parents": [{"Name": "edge"}], "Services": [{"Name": "db"}]});
+    let state = state([tcp("older"), tcp("newer")]);
+    assert_eq!(bound(&state)[2], "db: older");
+    assert_eq!(status(&state, Kind::TcpRoute, "older")[1], "Bound True Bound");
+    assert_eq!(status(&state, Kind::TcpRoute, "newer")[1], "Bound False FailedToBind");
+    assert_eq!(status(&state, Kind::ApiGateway, "edge")[4], "Conflicted True RouteConflict");
+}
+
+#[test]
+fn a_gateway_is_accepted_once_its_certificates_exist() {
+    let before = status(&state([]), Kind::ApiGateway, "edge");
+    assert_eq!(before[..2], ["Accepted False InvalidCertificates", "ResolvedRefs False InvalidCertificateRef"]);
+    let files = json!({"Kind": "file-system-certificate", "Name": "site", "Certificate": "/c", "PrivateKey": "/k"});
+    let after = status(&state([files]), Kind::ApiGateway, "edge");
+    assert_eq!(after[..3], ["Accepted True Accepted", "ResolvedRefs True ResolvedRefs", "Conflicted False NoConflict"]);
+}
+
+fn http(name: &str, section: &str, hostnames: &[&str]) -> Value {
+    json!({
+        "Kind": "http-route", "Name": name, "Parents": [{"Name": "edge", "SectionName": section}], "Hostnames": hostnames,
+        "Rules": [{"Services": [{"Name": "web"}]}],
+    })
+}
+
+/// The gateway `edge` and the HTTP service `web`, and then these entries.
+fn state(entries: impl IntoIterator<Item = Value>) -> State {
+    let tls = json!({"Certificates": [{"Kind": "file-system-certificate", "Name": "site"}]});
+    let gateway = json!({"Kind": "api-gateway", "Name": "edge", "Listeners": [
+        {"Name": "public", "Port": 443, "Protocol": "http", "Hostname": "*.example.com", "TLS": tls},
+        {"Name": "internal", "Port": 80, "Protocol": "http"},
+        {"Name": "db", "Port": 5432, "Protocol": "tcp"},
+    ]});
+    let web = json!({"Kind": "service-defaults", "Name": "web", "Protocol": "http"});
+    let mut state = State::default();
+    for (index, document) in (1..).zip([gateway, web].into_iter().chain(entries)) {
+        let entry = ConfigEntry::decode(document).unwrap();
+        entry.validate().unwrap();
+        let (id, command) =
+            (RequestId { origin: 1, sequence: index }, Command::ConfigUpsert { entry: entry.into(), cas: None });
+        state = apply(&state, index, &Envelope::new(id, index, Timestamp(0), command)).state;
+    }
+    state
+}
+
+fn mesh() -> Mesh {
+    Mesh::new(Scope { datacenter: "dc1".into(), default_policy: DefaultPolicy::Deny, unsealer: None })
+}
+
+/// Each listener of `edge` with its routes.
+fn bound(state: &State) -> Vec<String> {
+    let view = StateView::new(state);
+    let entry = view.config_entry(Kind::ApiGateway, "edge").unwrap().value;
+    let listeners = bind(&mesh(), &view, entry.document().unwrap()).into_iter().map(|bound| {
+        let routes: Vec<_> = bound.routes.iter().map(|route| route.name()).collect();
+        format!("{}: {}", bound.listener.name, routes.join(" "))
+    });
+    listeners.collect()
+}
+
+/// The type, status and reason of each condition of an entry.
+fn status(state: &State, kind: Kind, name: &str) -> Vec<String> {
+    let view = StateView::new(state);
+    let found = conditions(&mesh(), &view, &view.config_entry(kind, name).unwrap().value);
+    found.iter().map(|it| format!("{} {} {}", it.kind, if it.holds { "True" } else { "False" }, it.reason)).collect()
+}

@@ -1,0 +1,12 @@
+//! Tests of whole agents that run in the test process, and the rules for the source tree.
+#![allow(unreachable_pub, clippy::unwrap_used, clippy::wildcard_enum_match_arm)]
+
+mod support;
+
+mod access;
+mod acl_corpus;
+mod agent;
+mod dns;
+mod signals;
+mod tidy;
+mod xds;

@@ -1,0 +1,20 @@
+//! Tests of the state: commands in, replies and views out.
+#![allow(clippy::unwrap_used)]
+
+mod support;
+
+mod apply;
+mod datacenters;
+mod default_policy;
+mod jwt_keys;
+mod laws;
+mod layout;
+mod levels;
+mod locks;
+mod ports;
+mod queries;
+mod restore;
+mod spelling;
+mod transactions;
+mod virtual_ips;
+mod waiting;

@@ -1,0 +1,10 @@
+//! Tests of the xDS resources that are compiled from a state for each proxy.
+
+pub(crate) mod authority;
+mod datacenters;
+mod golden;
+mod laws;
+mod own_proxy;
+mod render;
+mod scale;
+pub(crate) mod world;

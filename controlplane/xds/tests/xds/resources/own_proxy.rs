@@ -1,0 +1,48 @@
+//! weft's own proxy rejects each field that it neither obeys nor lists as harmless (`only!` in `proxy-lite`). So a new field
+//! in the resources of a sidecar fails this test until somebody has decided what the proxy does with it.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use weft_mesh::plan::ListenerForm;
+use weft_xds::resources::ProxyCompiler;
+use weft_xds::set::ResourceType;
+
+use super::world::{Case, set_leaves};
+use super::{authority, golden};
+
+/// Parts of the reasons for which the proxy rejects resources on purpose: it runs no extensions.
+const REJECTED: [&str; 2] = ["the filter lua-", "the filter ext-proc-"];
+
+#[test]
+fn the_own_proxy_knows_every_field_in_the_resources_of_sidecars() {
+    let (mut checked, mut faults) = (0, Vec::new());
+    for folder in golden::cases() {
+        let case = Case::parse(&fs::read_to_string(folder.join("case.json")).unwrap());
+        let (state, shared) = (case.state(authority::fixed()), case.shared());
+        for proxy in case.proxy_ids().into_iter().filter(|proxy| proxy.id.to_string().ends_with("-sidecar-proxy")) {
+            let mut compiler = ProxyCompiler::new(shared.clone(), proxy).with_listeners(ListenerForm::OwnProxy);
+            let _ = compiler.update(&state, &BTreeSet::new());
+            if let Some(service) = compiler.service().cloned() {
+                set_leaves(&mut compiler, &state, &authority::fixed_leaf(service.as_str()));
+            }
+            let Some(set) = compiler.resources() else { continue };
+            // The certificates of the cases are not real.
+            for of in ResourceType::all().filter(|of| *of != ResourceType::Secret) {
+                // The proxy does not ask for the settings of extensions.
+                let is_extension =
+                    |name: &str| ["lua-", "wasm-", "ext-proc-"].iter().any(|kind| name.starts_with(kind));
+                for resource in set.iter(of).filter(|resource| !is_extension(resource.name())) {
+                    checked += 1;
+                    if let Err(fault) = weft_proxy_lite::check_resource(of.kind().type_url, resource.body())
+                        && !REJECTED.iter().any(|reason| fault.starts_with(reason))
+                    {
+                        faults.push(format!("{}: {}: {fault}", folder.display(), resource.name()));
+                    }
+                }
+            }
+        }
+    }
+    assert!(checked > 200, "{checked}");
+    assert!(faults.is_empty(), "{faults:#?}");
+}
