@@ -23,7 +23,7 @@ cp "$root"/deploy/systemd/*.service debian/
 cat >debian/changelog <<CHANGES
 weft ($version) unstable; urgency=medium
 
-  * Version $version. See the page "Upgrade" of the book for the changes.
+  * Version $version. See the page "Upgrade notes" of the book for the changes.
 
  -- The weft authors <weft@example.org>  $(date -u -R -d "@$SOURCE_DATE_EPOCH")
 CHANGES
