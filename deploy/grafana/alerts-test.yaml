@@ -71,4 +71,4 @@ tests:
         alertname: WeftCertificateEnds
         exp_alerts:
           - exp_labels: { severity: critical, instance: a, consul_source_service: web }
-            exp_annotations: { summary: The certificate of web on a was not renewed and ends soon. }
+            exp_annotations: { summary: The certificate of web on a was not renewed and expires soon. }

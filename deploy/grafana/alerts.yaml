@@ -31,4 +31,4 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "The certificate of {{ $labels.consul_source_service }} on {{ $labels.instance }} was not renewed and ends soon."
+          summary: "The certificate of {{ $labels.consul_source_service }} on {{ $labels.instance }} was not renewed and expires soon."

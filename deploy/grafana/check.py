@@ -209,9 +209,9 @@ def faults(prometheus, of_dashboards):
         ("requests of weft's own proxy", value("edge: Requests by class of status: A", source="guest") / of_web, 1 / 4),
         ("refused calls", value("mesh: Refused calls: A") / of_web, 1 / 4),
         ("refusals that the agent counts", value("mesh: Refused calls by rule: A") / of_web, 1 / 4),
-        ("hours of a certificate", value("service: Certificate ends in: A", service="api") / 3600, 72),
-        ("proxies in step", value("proxies: In step, of all services: A"), 4),
-        ("proxies not in step", value("mesh: Proxies not in step: A"), 1),
+        ("hours of a certificate", value("service: Certificate expires in: A", service="api") / 3600, 72),
+        ("proxies up to date", value("proxies: Up to date, of all services: A"), 4),
+        ("proxies not up to date", value("mesh: Proxies not up to date: A"), 1),
     ]:
         if not math.isclose(found, expected, rel_tol=0.1):
             yield f"{what}: expected {expected}, found {found}"
