@@ -9,6 +9,7 @@
 //! version, `WEFT_RELEASED`. [`markdown`] describes the attributes of code blocks.
 #![allow(clippy::unwrap_used)]
 
+mod links;
 mod markdown;
 
 use std::collections::BTreeSet;
@@ -20,6 +21,9 @@ use markdown::{Block, Kind};
 
 /// The simulated machine for pages of the book that name no machines.
 const DEFAULT_MACHINE: &str = "laptop";
+
+/// The page whose commands have to work on a machine without Envoy.
+const WITHOUT_ENVOY: &str = "docs/book/getting-started.md";
 
 #[test]
 fn commands_for_one_agent_work() {
@@ -114,7 +118,7 @@ fn play(clone: &Path, page: &Path, script: &str) -> Result<(), String> {
     let (work, tools) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_weft"), tools.path().join("weft")).unwrap();
     for (name, variable) in [("envoy", "WEFT_ENVOY"), ("consul", "WEFT_CONSUL"), ("weft-released", "WEFT_RELEASED")] {
-        if let Some(program) = std::env::var_os(variable) {
+        if let Some(program) = std::env::var_os(variable).filter(|_| page != Path::new(WITHOUT_ENVOY)) {
             std::os::unix::fs::symlink(program, tools.path().join(name)).unwrap();
         }
     }
