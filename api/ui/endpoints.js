@@ -54,6 +54,6 @@ export const policy = (id) => get(['acl'], path`/v1/acl/policy/${id}`);
 export const authorize = (questions) =>
   read({ url: url('/v1/internal/acl/authorize'), method: 'POST', body: JSON.stringify(questions) }, ['acl']);
 
-/** @param {any[]} entries the findings that these config entries would bring */
+/** @param {any[]} entries config entries to check without writing them */
 export const lintOf = (entries) =>
   read({ url: url('/v1/weft/lint'), method: 'POST', body: JSON.stringify(entries) }, MESH);

@@ -72,5 +72,5 @@ pub(super) const ROUTES: &[Route] = &[
         .body("Anything")
         .body_max(BodyLimit::Bytes(1 << 20))
         .answers("Anything")
-        .about("List the likely mistakes that a list of config entries would bring, without writing them"),
+        .about("List the likely mistakes in a list of config entries, without writing them"),
 ];

@@ -1,5 +1,5 @@
 // @ts-check
-// The list of proxies: is every proxy in step?
+// The list of proxies: has every proxy acknowledged its configuration?
 import * as endpoints from '../endpoints.js';
 import { html } from '../lit.js';
 import { choice, filterField, fits } from '../parts/controls.js';

@@ -1,4 +1,4 @@
-//! Findings in registrations: upstreams that lead nowhere, protocols that differ, and ports that are used twice.
+//! Findings in registrations: upstreams to unknown services, protocols that differ, and ports that are used twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 

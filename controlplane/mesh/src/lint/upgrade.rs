@@ -1,5 +1,5 @@
-//! The stored objects whose effect the security fixes of version 0.2.0 change. Each check belongs to a row of the
-//! manual's page "Upgrade".
+//! The stored objects whose effect the security fixes of version 0.2.0 change. Each check has a row on the
+//! manual's page "Upgrade notes".
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
