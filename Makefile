@@ -7,6 +7,7 @@ MAKEFLAGS += --no-print-directory
 ENV := source scripts/env.sh
 # With a test among its targets, cargo selects the features of `cargo test`, so that builds and tests share all crates.
 BUILD := cargo build --workspace --locked --test published_descriptors
+DEPLOY_TESTS := controlplane/cli/tests/deploy
 # The released commits are those with recorded files.
 RELEASES := $(notdir $(patsubst %/,%,$(dir $(wildcard controlplane/cli/tests/released/*/state.txt))))
 
@@ -27,11 +28,13 @@ dist: setup ## build the release binary (dist profile) and print its path
 	@$(ENV); scripts/dist.sh weft; echo "built $$CARGO_TARGET_DIR/dist/stripped/weft"
 
 package: build ## build a Debian package of the dev build and test it on a minimal Debian under systemd
-	@$(ENV); deploy/debian/test.sh "$$CARGO_TARGET_DIR/debug/weft"
+	@$(ENV); $(DEPLOY_TESTS)/debian/test.sh "$$CARGO_TARGET_DIR/debug/weft"
 
 image: dist ## build the container image (OCI layout, for Docker and Podman) and test it with runc
 	@scripts/setup.sh python3-yaml runc skopeo umoci
-	@$(ENV); deploy/image/run.sh "$$CARGO_TARGET_DIR/dist/stripped/weft" "$$CARGO_TARGET_DIR/dist/image"
+	@$(ENV); made=("$$CARGO_TARGET_DIR"/dist/{stripped/weft,image}); \
+	    SOURCE_DATE_EPOCH=$${SOURCE_DATE_EPOCH:-$$(git log -1 --format=%ct)} python3 -B deploy/image/image.py "$${made[@]}"; \
+	    $(DEPLOY_TESTS)/image/test.sh "$${made[@]}"
 
 release: setup ## build and test the release: package, archive, image; FULL=1: reproducible build, cargo install
 	@$(ENV); deploy/release/release.sh "$${OUT:-$$WEFT_CACHE/release}" $(if $(FULL),full)
@@ -48,23 +51,21 @@ demo-federation: build ## run two datacenters, call across them, kill one and fa
 clients: build ## test unmodified Consul clients with weft agents, 4 min the first time; QUICK=1 skips traefik, Patroni
 	@scripts/setup.sh $$(command -v npm >/dev/null || echo nodejs npm) $$(command -v go >/dev/null || echo golang-go) \
 	    $(if $(QUICK),,$$(ls -d /usr/lib/postgresql/*/bin >/dev/null 2>&1 || echo postgresql))
-	@QUICK=$(QUICK) deploy/clients/run.sh
+	@QUICK=$(QUICK) $(DEPLOY_TESTS)/clients/test.sh
 
 dashboards: build ## test the alerts, and every query of the Grafana dashboards with Prometheus, an agent and proxies
-	@$(ENV); export PYTHONDONTWRITEBYTECODE=1; tools=$$(scripts/prometheus.sh); WEFT_ENVOY=$$(scripts/envoy.sh); export WEFT_ENVOY; \
-	    cd deploy/grafana; $$tools/promtool check rules alerts.yaml; $$tools/promtool test rules alerts-test.yaml; \
-	    python3 check.py $$CARGO_TARGET_DIR/debug/weft $$tools/prometheus
+	@$(ENV); $(DEPLOY_TESTS)/grafana/test.sh "$$CARGO_TARGET_DIR/debug/weft"
 
 ui: build ## test the web UI in Chromium; PICTURES=1 writes the manual's screenshots instead, 6 min
 	@scripts/setup.sh chromium $$(command -v npm >/dev/null || echo nodejs npm) $(if $(PICTURES),fonts-inter pngquant)
 	@api/tests/ui/run.sh $(if $(PICTURES),pictures.js)
 
 kubernetes: build ## test the chart and the controller with Kubernetes and real pods; FULL=1: 5,000 pods, two datacenters
-	@$(ENV); deploy/kubernetes/test.sh $(if $(FULL),full)
+	@$(ENV); $(DEPLOY_TESTS)/kubernetes/test.sh $(if $(FULL),full)
 
 kubernetes-shell: build ## open a shell in a Kubernetes cluster with one node, and with images of weft and Envoy
 	@$(ENV); WEFT_ENVOY=$$(scripts/envoy.sh) WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft PATH=$$CARGO_TARGET_DIR/debug:$$PATH \
-	    deploy/kubernetes/cluster.sh node bash
+	    $(DEPLOY_TESTS)/kubernetes/cluster.sh node bash
 
 test: setup ## run all tests, including those with real agents and Envoys
 	@$(ENV); WEFT_ENVOY=$$(scripts/envoy.sh); export WEFT_ENVOY; cargo test --workspace --locked

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prints the path of a Go that is new enough for deploy/clients: the one on PATH, else a newer toolchain in $WEFT_CACHE,
+# Prints the path of a Go that is new enough for `make clients`: the one on PATH, else a newer toolchain in $WEFT_CACHE,
 # which the Go on PATH downloads as a module and checks against Go's checksum database.
 set -euo pipefail
 cd "$(dirname "$0")/.."

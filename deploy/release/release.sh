@@ -7,6 +7,7 @@ source scripts/env.sh
 mkdir -p "$1"
 out=$(cd "$1" && pwd)
 full=${2:-}
+tests=controlplane/cli/tests/deploy
 
 scripts/setup.sh mmdebstrap python3-yaml runc skopeo umoci
 scripts/dist.sh weft
@@ -44,7 +45,7 @@ archive_runs_on() {
     tar -xf "$debian" -C "$root"
     tar -xf "$out/$name.tar.gz" -C "$root/opt"
     unshare --net --mount --pid --fork --kill-child bash -euc "ip link set lo up; mount -t proc proc '$root/proc'
-        deploy/release/main-job.sh chroot '$root' /opt/weft"
+        $tests/smoke-test.sh chroot '$root' /opt/weft"
 }
 
 archive
@@ -55,9 +56,10 @@ for suite in bookworm trixie; do
 done
 deploy/debian/build.sh "$binary" "$out" >/dev/null
 step "built the Debian package"
-deploy/debian/test.sh "$binary"
+"$tests/debian/test.sh" "$binary"
 step "the Debian package works under systemd"
-deploy/image/run.sh "$binary" "$work/image"
+python3 -B deploy/image/image.py "$binary" "$work/image"
+"$tests/image/test.sh" "$binary" "$work/image"
 pack "$work/image" "$out/${name}_image.tar.gz"
 step "built the image, and it works"
 mkdir "$work/debug"
@@ -81,7 +83,7 @@ if [ -n "$full" ]; then
     (cd "$work" && env -i HOME="$HOME" PATH="$HOME/.cargo/bin:/usr/bin:/bin" CARGO_TARGET_DIR="$work/target" \
         cargo install --quiet --git "file://$(git -C "$OLDPWD" rev-parse --path-format=absolute --git-common-dir)" \
         --rev "$(git -C "$OLDPWD" rev-parse HEAD)" --locked --root "$work/installed" weft)
-    unshare --net bash -euc "ip link set lo up; deploy/release/main-job.sh '$work/installed/bin/weft'"
+    unshare --net bash -euc "ip link set lo up; $tests/smoke-test.sh '$work/installed/bin/weft'"
     step "the binary from cargo install works"
 fi
 

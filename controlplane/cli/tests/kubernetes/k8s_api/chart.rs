@@ -5,11 +5,11 @@ use crate::harness::{Installation, sh, try_sh, until_prints};
 #[tokio::test]
 #[ignore = "needs a cluster: make kubernetes"]
 async fn the_api_server_accepts_the_objects_of_each_set_of_values() {
-    sh("deploy/helm/test.sh
+    sh("tests=controlplane/cli/tests/deploy/helm; $tests/test.sh
         for namespace in weft machines; do kubectl create namespace $namespace; done
         kubectl label namespace weft pod-security.kubernetes.io/warn=restricted
-        for objects in deploy/helm/tests/*.golden.yaml; do kubectl create --dry-run=server --validate=strict -f $objects; done
-        kubectl create --dry-run=server --warnings-as-errors -f deploy/helm/tests/default.golden.yaml
+        for objects in $tests/values/*.golden.yaml; do kubectl create --dry-run=server --validate=strict -f $objects; done
+        kubectl create --dry-run=server --warnings-as-errors -f $tests/values/default.golden.yaml
         chart=$(mktemp -d); weft k8s install --write-chart $chart; diff -r deploy/helm/weft $chart; rm -r $chart
         weft k8s install --dry-run --set global.image=test/weft:1 | grep 'kind: StatefulSet'")
     .await;

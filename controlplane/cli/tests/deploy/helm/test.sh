@@ -1,15 +1,16 @@
 #!/usr/bin/env bash
-# Renders the chart with each file of values in tests/, and compares the objects with NAME.golden.yaml; UPDATE_GOLDEN=1 writes
+# Renders the chart with each file of values in values/, and compares the objects with NAME.golden.yaml; UPDATE_GOLDEN=1 writes
 # these files. Then checks that the chart refuses values that cannot work. Needs helm on PATH, and no cluster.
 set -euo pipefail
 cd "$(dirname "$0")"
+chart=../../../../../deploy/helm/weft
 
 render() {
-    helm template weft weft --namespace weft --kube-version 1.30.0 --set connectInject.installCRDs=false \
+    helm template weft $chart --namespace weft --kube-version 1.30.0 --set connectInject.installCRDs=false \
         --api-versions gateway.networking.k8s.io/v1 "$@"
 }
 
-for values in tests/*.yaml; do
+for values in values/*.yaml; do
     [[ $values != *.golden.yaml ]] || continue
     golden=${values%.yaml}.golden.yaml
     # The rules of the roles are in generated/rights.yaml, and the tests with a cluster run with them.
@@ -17,10 +18,10 @@ for values in tests/*.yaml; do
     [ -z "${UPDATE_GOLDEN:-}" ] || echo "$objects" >"$golden"
     diff -u "$golden" - <<<"$objects"
 done
-helm lint --quiet --kube-version 1.30.0 --values tests/default.yaml weft
+helm lint --quiet --kube-version 1.30.0 --values values/default.yaml $chart
 
 while IFS='|' read -r values expected; do
-    if error=$(render --values tests/default.yaml --set "$values" 2>&1) || [[ $error != *"$expected"* ]]; then
+    if error=$(render --values values/default.yaml --set "$values" 2>&1) || [[ $error != *"$expected"* ]]; then
         echo "--set $values: expected an error with \"$expected\", found: ${error:0:300}" >&2
         exit 1
     fi

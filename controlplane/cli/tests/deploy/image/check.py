@@ -11,7 +11,7 @@ import yaml
 from containers import Testbed, run, until
 from image import package_of
 
-COMPOSE = pathlib.Path(__file__).parents[1] / "compose/compose.yaml"
+COMPOSE = pathlib.Path(__file__).parents[5] / "deploy/compose/compose.yaml"
 # The service keys of the compose file that this test supports.
 SERVICE_KEYS = {"image", "restart", "read_only", "environment", "healthcheck", "hostname", "command", "volumes", "ports"}
 

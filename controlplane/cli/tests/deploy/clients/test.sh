@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
-# Tests unmodified Consul clients against an agent: run.sh [HOST PORT]. Without an address, the script starts an agent
+# Tests unmodified Consul clients against an agent: test.sh [HOST PORT]. Without an address, the script starts an agent
 # and stops it at the end. It exits at the first error.
 # QUICK=1 skips traefik, which takes long to build, and Patroni, which needs PostgreSQL.
 # Requires python3, node with npm, and go. The clients are installed from their registries in fixed versions; Go's build
 # cache is in $WEFT_CACHE.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
-source "$here/../../scripts/env.sh"
+root=$here/../../../../..
+source "$root/scripts/env.sh"
 export PYTHONDONTWRITEBYTECODE=1
 weft="$CARGO_TARGET_DIR/debug/weft"
 work=$(mktemp -d)
@@ -30,7 +31,7 @@ if [ $# -eq 0 ]; then
     done
 fi
 
-go=$("$here/../../scripts/go.sh")
+go=$("$root/scripts/go.sh")
 export GOPATH="$WEFT_CACHE/go" GOCACHE="$WEFT_CACHE/go-build" GOFLAGS=-modcacherw GOTOOLCHAIN=local
 # Builds a Go program: build FOLDER NAME [PACKAGE]
 build() { (cd "$here/$1" && "$go" build -o "$work/$2" "${3:-.}"); }

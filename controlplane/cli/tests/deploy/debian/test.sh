@@ -4,7 +4,7 @@
 # usage: test.sh BINARY [SUITE]        needs root
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
-root=$here/../..
+root=$here/../../../../..
 binary=$1
 suite=${2:-bookworm}
 source "$root/scripts/env.sh"
@@ -48,8 +48,8 @@ tar -xf "$debian" -C "$work/root"
 strip -o "$work/weft" "$binary"
 binary=$work/weft
 version=$("$binary" version | sed -n 's/^weft v//p')
-COMPRESSION=none "$here/build.sh" "$binary" "$work/root/srv" >/dev/null
-COMPRESSION=none "$here/build.sh" "$binary" "$work/root/srv" "$version+next" >/dev/null
+COMPRESSION=none "$root/deploy/debian/build.sh" "$binary" "$work/root/srv" >/dev/null
+COMPRESSION=none "$root/deploy/debian/build.sh" "$binary" "$work/root/srv" "$version+next" >/dev/null
 
 systemd-nspawn -q --register=no --keep-unit --private-network -D "$work/root" --boot </dev/null >"$work/boot.log" 2>&1 &
 machine=$!

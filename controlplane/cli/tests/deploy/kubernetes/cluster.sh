@@ -9,7 +9,7 @@ kind=${1:?expected api or node}
 shift
 
 if [ $$ != 1 ]; then
-    tools=$("$here/../../scripts/kubernetes.sh")
+    tools=$("$here/../../../../../scripts/kubernetes.sh")
     as_root=()
     [ "$(id -u)" = 0 ] || as_root=(sudo --preserve-env)
     namespaces=(--mount --net --uts --pid)

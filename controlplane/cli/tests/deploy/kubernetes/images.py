@@ -10,7 +10,7 @@ import shutil
 import sys
 import tarfile
 
-sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "image"))
+sys.path.insert(0, str(pathlib.Path(__file__).parents[5] / "deploy/image"))
 import image  # noqa: E402
 
 

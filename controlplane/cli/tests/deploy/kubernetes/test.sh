@@ -2,7 +2,7 @@
 # Runs the tests of controlplane/cli/tests/kubernetes, each group in a new cluster: test.sh [full]
 # WEFT_BIN names another binary than the dev build.
 set -euo pipefail
-cd "$(dirname "$0")/../.."
+cd "$(dirname "$0")/../../../../.."
 source scripts/env.sh
 
 if [ "$(uname -m)" != x86_64 ]; then
@@ -17,7 +17,7 @@ WEFT_ENVOY=$(scripts/envoy.sh)
 export WEFT_ENVOY WEFT_BIN=${WEFT_BIN:-$CARGO_TARGET_DIR/debug/weft}
 
 run() {
-    deploy/kubernetes/cluster.sh "$1" "$tests" --ignored "${@:2}"
+    controlplane/cli/tests/deploy/kubernetes/cluster.sh "$1" "$tests" --ignored "${@:2}"
 }
 
 run api k8s_api --skip scale

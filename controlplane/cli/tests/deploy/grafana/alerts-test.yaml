@@ -1,5 +1,5 @@
 # For `promtool test rules`: each alert fires for the series that is wrong, not for the one beside it, and not early.
-rule_files: [alerts.yaml]
+rule_files: [../../../../../deploy/grafana/alerts.yaml]
 evaluation_interval: 15s
 tests:
   - interval: 1m

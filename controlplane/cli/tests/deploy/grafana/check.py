@@ -1,6 +1,6 @@
 """Asks a real Prometheus every query of the dashboards and alerts, while it reads an agent and its proxies under traffic.
 
-usage: check.py WEFT PROMETHEUS        Envoy is $WEFT_ENVOY
+usage: check.py WEFT PROMETHEUS        test.sh sets PYTHONPATH and WEFT_ENVOY
 """
 import json
 import math
@@ -20,9 +20,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import generate
-
-sys.path.insert(0, str(generate.HERE.parent / "clients"))
-from tools import Program, request, until  # noqa: E402
+from tools import Program, request, until
 
 # The series that Consul's published dashboards of services read, with the labels by which they select and group.
 OF_EDGE = 'local_cluster="web", consul_destination_service="api", consul_destination_datacenter="dc1"'

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Smoke test of an installed weft: an agent, two sidecars, a call, and intentions that deny and allow the call.
-# usage: main-job.sh COMMAND...        COMMAND: runs weft with appended arguments, in a network without other listeners
+# usage: smoke-test.sh COMMAND...        COMMAND: runs weft with appended arguments, in a network without other listeners
 set -euo pipefail
 run=("$@")
 weft() { "${run[@]}" "$@"; }
