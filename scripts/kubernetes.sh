@@ -21,20 +21,12 @@ tools=$WEFT_CACHE/kubernetes-$(echo "${conda_packages[*]} $gateway_api ${debian_
 if [ ! -d "$tools" ]; then
     echo "fetching Kubernetes into $tools" >&2
     [ "$(uname -m)" = x86_64 ] || { echo "the Kubernetes test cluster needs an x86-64 machine" >&2; exit 1; }
-    scripts/setup.sh bzip2 libseccomp2 openssl unzip zstd
+    scripts/setup.sh libseccomp2 openssl unzip
     work=$(mktemp -d "$WEFT_CACHE/kubernetes.XXXXXX")
     trap 'rm -rf "$work"' EXIT
+    scripts/conda.sh "$work/unpacked" "${conda_packages[@]}"
     cd "$work"
-    mkdir -p lists/partial unpacked tools
-    for package in "${conda_packages[@]}"; do
-        file=${package%:*}
-        curl -sSfL --retry 3 -o "$file" "https://conda.anaconda.org/conda-forge/linux-64/$file"
-        echo "${package#*:}  $file" | sha256sum --check --quiet >&2
-        case $file in
-            *.conda) unzip -p "$file" 'pkg-*.tar.zst' | tar -x --zstd -C unpacked ;;
-            *) tar -xjf "$file" -C unpacked ;;
-        esac
-    done
+    mkdir -p lists/partial tools
     options=(-qq -o APT::Sandbox::User=root -o "Dir::State::Lists=$work/lists")
     { apt-get "${options[@]}" update && apt-get "${options[@]}" download "${debian_packages[@]}"; } >&2
     for file in *.deb; do dpkg -x "$file" unpacked; done

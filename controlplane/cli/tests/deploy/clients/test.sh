@@ -2,8 +2,8 @@
 # Tests unmodified Consul clients against an agent: test.sh [HOST PORT]. Without an address, the script starts an agent
 # and stops it at the end. It exits at the first error.
 # QUICK=1 skips traefik, which takes long to build, and Patroni, which needs PostgreSQL.
-# Requires python3, node with npm, and go. The clients are installed from their registries in fixed versions; Go's build
-# cache is in $WEFT_CACHE.
+# Requires python3, node with npm, and go. The clients are installed from their registries in fixed versions, once,
+# into $WEFT_CACHE.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 root=$here/../../../../..
@@ -11,7 +11,7 @@ source "$root/scripts/env.sh"
 export PYTHONDONTWRITEBYTECODE=1
 weft="$CARGO_TARGET_DIR/debug/weft"
 work=$(mktemp -d)
-agent= datacenters=()
+agent='' datacenters=()
 end() {
     kill $agent "${datacenters[@]}" 2>/dev/null || true
     rm -rf "$work"
@@ -33,17 +33,16 @@ fi
 
 go=$("$root/scripts/go.sh")
 export GOPATH="$WEFT_CACHE/go" GOCACHE="$WEFT_CACHE/go-build" GOFLAGS=-modcacherw GOTOOLCHAIN=local
-# Builds a Go program: build FOLDER NAME [PACKAGE]
-build() { (cd "$here/$1" && "$go" build -o "$work/$2" "${3:-.}"); }
+# Lints and builds a Go program: build FOLDER NAME [PACKAGE]
+build() { (cd "$here/$1" && "$go" vet ./... && "$go" build -o "$work/$2" "${3:-.}"); }
 folder() { mkdir "$work/$1.d" && echo "$work/$1.d"; }
 
-python3 -m venv "$work/python"
-"$work/python/bin/pip" install --quiet 'py-consul==1.8.0'
-"$work/python/bin/python" "$here/check.py" "$host" "$port"
+python=$("$root/scripts/venv.sh" py-consul==1.8.0 schemathesis==4.32.5)
+"$python/python" "$here/check.py" "$host" "$port"
 
-mkdir "$work/node"
-cp "$here/check.js" "$work/node/"
-(cd "$work/node" && npm install --silent --no-save 'consul@2.0.1' && node check.js "$host" "$port")
+npm=consul@2.0.1
+[ -e "$WEFT_CACHE/$npm/installed" ] || { npm install --silent --no-save --prefix "$WEFT_CACHE/$npm" $npm; touch "$WEFT_CACHE/$npm/installed"; }
+NODE_PATH=$WEFT_CACHE/$npm/node_modules node "$here/check.js" "$host" "$port"
 
 build go api
 "$work/api" "$host:$port"
@@ -71,8 +70,9 @@ datacenters=()
 build prometheus discovery
 "$work/discovery" "$host:$port"
 
-GOBIN="$work" "$go" install github.com/hashicorp/consul-template@v0.41.1
-python3 "$here/template.py" "$host:$port" "$work/consul-template" "$(folder template)"
+template=consul-template@v0.41.1
+[ -x "$WEFT_CACHE/$template/consul-template" ] || GOBIN=$WEFT_CACHE/$template "$go" install github.com/hashicorp/$template
+python3 "$here/template.py" "$host:$port" "$WEFT_CACHE/$template/consul-template" "$(folder template)"
 
 build go elect ./elect
 python3 "$here/elect.py" "$weft" "$work/elect" "$(folder elect)"
@@ -87,9 +87,8 @@ if [ -z "${QUICK:-}" ]; then
     python3 "$here/patroni.py" "$host:$port" "$work/patroni/bin/patroni" "$(folder postgres)"
 fi
 
-"$work/python/bin/pip" install --quiet 'schemathesis==4.32.5'
 # The excluded endpoints stop the agent, replace its data, wait for proxies, or stream without end.
-(cd "$work" && PYTHONPATH="$here" SCHEMATHESIS_HOOKS=hooks "$work/python/bin/schemathesis" run \
+(cd "$work" && PYTHONPATH="$here" SCHEMATHESIS_HOOKS=hooks "$python/schemathesis" run \
     "http://$host:$port/v1/openapi.json" --checks has_reason,status_code_conformance,response_schema_conformance \
     --max-examples 10 --seed 1 --phases fuzzing --mode all --request-timeout 5 --suppress-health-check all \
     --exclude-path-regex '/agent/(leave|monitor|metrics/stream|force-leave)|/weft/(stream|tap|rotation)|/snapshot|/operator/raft|/event/fire' \
