@@ -7,11 +7,13 @@ MAKEFLAGS += --no-print-directory
 ENV := source scripts/env.sh
 # With a test among its targets, cargo selects the features of `cargo test`, so that builds and tests share all crates.
 BUILD := cargo build --workspace --locked --test published_descriptors
+# cargo locks a target directory, so checks have their own and can run beside builds and tests.
+CHECKED := --workspace --locked --target-dir "$$CARGO_TARGET_DIR/check"
 DEPLOY_TESTS := controlplane/cli/tests/deploy
 # The released commits are those with recorded files.
 RELEASES := $(notdir $(patsubst %/,%,$(dir $(wildcard controlplane/cli/tests/released/*/state.txt))))
 
-.PHONY: help setup build dist package image release install demo demo-federation clients dashboards ui kubernetes kubernetes-shell test check fix bench jepsen soak upgrades selftest sim fuzz-api strangers fuzz nightly
+.PHONY: help setup build build-tests dist package image release install demo demo-federation clients dashboards ui kubernetes kubernetes-shell test check fix bench jepsen soak upgrades selftest sim fuzz-api fuzz nightly
 
 help: ## list the make targets
 	@echo 'weft: a service mesh in one binary'
@@ -23,6 +25,9 @@ setup: ## install missing build tools: Debian packages, Rust, the prebuilt Rocks
 
 build: setup ## build the weft binary (dev profile) and print its path
 	@$(ENV); $(BUILD) --bin weft; echo "built $$CARGO_TARGET_DIR/debug/weft"
+
+build-tests: setup ## build the dev binaries and all tests
+	@$(ENV); $(BUILD) --bins --tests
 
 dist: setup ## build the release binary (dist profile) and print its path
 	@$(ENV); scripts/dist.sh weft; echo "built $$CARGO_TARGET_DIR/dist/stripped/weft"
@@ -58,7 +63,7 @@ dashboards: build ## test the alerts, and every query of the Grafana dashboards 
 
 ui: build ## test the web UI in Chromium; PICTURES=1 writes the manual's screenshots instead, 6 min
 	@scripts/setup.sh chromium $$(command -v npm >/dev/null || echo nodejs npm) $(if $(PICTURES),fonts-inter pngquant)
-	@api/tests/ui/run.sh $(if $(PICTURES),pictures.js)
+	@api/tests/ui/run.sh $(if $(PICTURES),pictures.js,$(SCRIPT))
 
 kubernetes: build ## test the chart and the controller with Kubernetes and real pods; FULL=1: 5,000 pods, two datacenters
 	@$(ENV); $(DEPLOY_TESTS)/kubernetes/test.sh $(if $(FULL),full)
@@ -67,22 +72,23 @@ kubernetes-shell: build ## open a shell in a Kubernetes cluster with one node, a
 	@$(ENV); WEFT_ENVOY=$$(scripts/envoy.sh) WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft PATH=$$CARGO_TARGET_DIR/debug:$$PATH \
 	    $(DEPLOY_TESTS)/kubernetes/cluster.sh node bash
 
-test: setup ## run all tests, including those with real agents and Envoys
-	@$(ENV); WEFT_ENVOY=$$(scripts/envoy.sh); export WEFT_ENVOY; cargo test --workspace --locked
+test: setup ## run all tests, including those with real agents and Envoys; ONLY=mtls: those whose name contains mtls
+	@scripts/test.sh $(ONLY)
 
-check: setup ## check the lock file, licences, format, clippy and docs; writes nothing into the clone
+check: setup ## check the lock file, licences, format, scripts, clippy and docs; writes nothing into the clone
 	@$(ENV); cargo fetch --locked
 	@$(ENV); $$(scripts/cargo-tool.sh cargo-deny) --locked check licenses bans sources
 	@$(ENV); cargo fmt --all --check
 	@deploy/grafana/generate.py --check
-	@$(ENV); cargo clippy --workspace --all-targets --locked -- -D warnings
-	@$(ENV); RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps --locked
+	@scripts/lint.sh
+	@$(ENV); cargo clippy $(CHECKED) --all-targets -- -D warnings
+	@$(ENV); RUSTDOCFLAGS='-D warnings' cargo doc $(CHECKED) --no-deps
 
 jepsen: setup ## test real clusters under crashes, partitions, power failures, disk corruption, 10 min; SEED=2 ONLY=S1,S3
 	@$(ENV); $(BUILD) --bin weft --bin weft-jepsen
 	@$(ENV); WEFT_ENVOY=$$(scripts/envoy.sh); export WEFT_ENVOY; \
 	    debug=$$CARGO_TARGET_DIR/debug; WEFT_BIN=$$debug/weft $$debug/weft-jepsen ci --out $$WEFT_CACHE/jepsen \
-	    $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY))
+	    $(if $(SEED),--seed $(SEED)) $(if $(ONLY),--only $(ONLY)) $${WEFT_NO_SKIP:+--backend root}
 
 soak: setup ## run the jepsen tests with random, overlapping faults for an hour; MINUTES=10 SEED=2
 	@$(ENV); $(BUILD) --bin weft --bin weft-jepsen
@@ -106,32 +112,16 @@ sim: setup ## simulate whole clusters in one process, one run per seed; SEEDS=0.
 	    $$CARGO_TARGET_DIR/debug/weft-sim --installing --seeds $(or $(SEEDS),0..500)
 
 fuzz-api: setup ## send randomly mutated API requests, one run per seed; SEEDS=0..500
-	@$(ENV); WEFT_SEEDS=$(or $(SEEDS),0..500) cargo test -p weft-api --test fuzz_api --locked
-
-strangers: fuzz-api
+	@$(ENV); WEFT_SEEDS=$(or $(SEEDS),0..500) scripts/test.sh --no-capture -E 'package(weft-api) & test(/^fuzz_api::/)'
 
 fuzz: setup ## fuzz the parsers of weft's own proxy with libFuzzer, 1 min each; MINUTES=10 TARGET=frames
 	@MINUTES=$(or $(MINUTES),1) scripts/fuzz.sh $(TARGET)
 
-nightly: clients release ui ## run slow tests: clients, release, h2spec, upgrades, jepsen, a WAN outage, the book on many machines; BOOK=servers
-	@scripts/setup.sh jq
-	@$(ENV); WEFT_RELEASED=$$(scripts/released.sh); WEFT_ENVOY=$$(scripts/envoy.sh); WEFT_CONSUL=$$(scripts/consul.sh); \
-	    WEFT_H2SPEC=$$(scripts/h2spec.sh); export WEFT_RELEASED WEFT_ENVOY WEFT_CONSUL WEFT_H2SPEC; \
-	    cargo test --workspace --locked -- --ignored --skip a_shared_limit_is_kept --skip overloaded_instances \
-	        --skip the_lag_does_not_depend --skip calls_stay_away --skip k8s_ && \
-	    cargo test --workspace --test federation_calls --locked -- --ignored --test-threads 1 calls_stay_away && \
-	    cargo test --workspace --test cluster --locked -- --ignored a_shared_limit_is_kept && \
-	    cargo test --workspace --test cluster --locked -- --ignored --nocapture the_lag_does_not_depend && \
-	    cargo test --workspace --test e2e --locked -- --ignored overloaded_instances
-	@api/tests/ui/run.sh endurance.js
-	@$(MAKE) kubernetes FULL=1
-	@$(ENV); cargo clippy -p weft --no-default-features --locked -- -D warnings
-	@$(MAKE) upgrades
-	@$(MAKE) jepsen
-	@$(MAKE) jepsen ONLY=wan-outage,enforced
+nightly: setup ## run all slow checks, for hours, and print a table; STAGES='sim fuzz', RESUME=jepsen, BOOK=servers
+	@scripts/nightly.sh $(if $(RESUME),--resume $(RESUME),$(STAGES))
 
 fix: setup ## format the code and apply clippy's automatic fixes
-	@$(ENV); cargo clippy --workspace --all-targets --locked --fix --allow-dirty --allow-staged -- -D warnings
+	@$(ENV); cargo clippy $(CHECKED) --all-targets --fix --allow-dirty --allow-staged -- -D warnings
 	@$(ENV); cargo fmt --all
 
 bench: setup ## run short benchmarks of the release build and Envoy; HAProxy, etcd and Consul if on PATH

@@ -59,7 +59,7 @@ flags=(-ffile-prefix-map="$src=/rocksdb" -ffile-prefix-map="$work=/rocksdb"
     -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION -DROCKSDB_SCHED_GETCPU_PRESENT
     -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT)
 [ "$(uname -m)" = x86_64 ] && flags+=(-msse4.2 -mpclmul)
-ls "$work"/unit*.cc | xargs -P "$(nproc)" -I{} g++ "${flags[@]}" -c {} -o {}.o
+printf '%s\n' "$work"/unit*.cc | xargs -P "$(nproc)" -I{} g++ "${flags[@]}" -c {} -o {}.o
 ar crsD "$work/librocksdb.a" "$work"/unit*.cc.o
 mv "$work/librocksdb.a" "$out/librocksdb.a"
 rm -rf "$work"

@@ -29,6 +29,8 @@ install_packages() {
     mapfile -t missing < <(missing_packages)
     [ ${#missing[@]} -gt 0 ] || return 0
     echo "installing ${missing[*]}" >&2
+    # Stages of CI overlap, and apt refuses a second process.
+    flock 9
     as_root apt-get update -qq
     as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >&2
 }
@@ -43,6 +45,6 @@ install_rust() {
     rustc --version >/dev/null 2>&1 || rustup toolchain install
 }
 
-install_packages
+install_packages 9<scripts/setup.sh
 install_rust
 scripts/rocksdb-prebuild.sh "$ROCKSDB_LIB_DIR"

@@ -56,7 +56,8 @@ machine=$!
 if ! until_ok grep -q "Multi-User System" "$work/boot.log"; then
     tail -n 20 "$work/boot.log" >&2
     echo "NOT RUN: systemd-nspawn cannot boot a container on this machine: the package was built, but not tested"
-    exit 0
+    [ -z "${WEFT_NO_SKIP:-}" ]
+    exit
 fi
 is() { [ "$(inside systemctl show -P "$2" "$1")" = "$3" ]; }
 

@@ -7,7 +7,8 @@ source scripts/env.sh
 
 if [ "$(uname -m)" != x86_64 ]; then
     echo "skipped: the programs of the Kubernetes test cluster are for x86-64 only" >&2
-    exit 0
+    [ -z "${WEFT_NO_SKIP:-}" ]
+    exit
 fi
 
 # Cargo runs outside the cluster, which has no network and belongs to root.

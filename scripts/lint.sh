@@ -1,0 +1,17 @@
+#!/usr/bin/env bash
+# Lints the shell scripts with shellcheck and the Python files with ruff, and checks the types of Python files other
+# than tests with mypy. lint-exempt.txt lists the files that are left out. `make clients` runs `go vet`.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+source scripts/env.sh
+
+scripts/setup.sh shellcheck
+python=$(scripts/venv.sh ruff==0.17.8 mypy==2.5.0)
+mapfile -t exempt < <(grep -v '^#' scripts/lint-exempt.txt)
+# The list must not name a file that has moved or gone.
+ls "${exempt[@]}" >/dev/null
+files() { git ls-files --cached --others --exclude-standard -z -- "$@" "${exempt[@]/#/:!}"; }
+
+files '*.sh' .ci/run | xargs -0 shellcheck --external-sources --source-path=SCRIPTDIR --exclude=SC1091
+files '*.py' | xargs -0 -r "$python/ruff" check --no-cache --quiet
+files '*.py' ':!*/tests/*' | xargs -0 -r "$python/mypy" --strict --cache-dir=/dev/null

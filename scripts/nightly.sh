@@ -1,0 +1,55 @@
+#!/usr/bin/env bash
+# Runs the checks that take too long for every change, each stage to its end, and prints a table of results and times.
+# usage: nightly.sh [--resume STAGE | STAGE...]      --resume keeps the results of the stages before STAGE
+set -euo pipefail
+cd "$(dirname "$0")/.."
+source scripts/env.sh
+source scripts/stages.sh
+export WEFT_NO_SKIP=1
+# The variables of the calling make would reach every stage.
+unset MAKEFLAGS
+
+stages=(clients release ui-endurance slow-tests measuring-tests kubernetes without-k8s upgrades jepsen wan-outage enforced
+    sim selftest fuzz fuzz-api)
+
+run() {
+    case $1 in
+        clients | release | upgrades | jepsen | sim | selftest | fuzz | fuzz-api) make "$1" ;;
+        ui-endurance) make ui SCRIPT=endurance.js ;;
+        slow-tests) ignored_tests 'not test(/(^|::)alone::/)' ;;
+        measuring-tests) ignored_tests 'test(/(^|::)alone::/)' --no-capture ;;
+        kubernetes) make kubernetes FULL=1 ;;
+        without-k8s) cargo clippy -p weft --no-default-features --locked --target-dir "$CARGO_TARGET_DIR/check" -- -D warnings ;;
+        wan-outage | enforced) make jepsen ONLY="$1" ;;
+    esac
+}
+
+# Runs the tests marked #[ignore] that need no Kubernetes cluster: ignored_tests FILTER [FLAG...]
+ignored_tests() {
+    scripts/setup.sh jq &&
+        WEFT_RELEASED=$(scripts/released.sh) && WEFT_CONSUL=$(scripts/consul.sh) && WEFT_H2SPEC=$(scripts/h2spec.sh) &&
+        export WEFT_RELEASED WEFT_CONSUL WEFT_H2SPEC &&
+        scripts/test.sh --run-ignored only -E "($1) and not binary(kubernetes)" "${@:2}"
+}
+
+resume=
+if [ "${1:-}" = --resume ]; then
+    resume=${2:?--resume: expected a stage}
+    shift
+fi
+for name in "$@"; do
+    [[ " ${stages[*]} " = *" $name "* ]] || { echo "$name: expected one of ${stages[*]}" >&2; exit 2; }
+done
+if [ -n "$resume" ]; then
+    while [ "${stages[0]}" != "$resume" ]; do stages=("${stages[@]:1}"); done
+elif [ $# -gt 0 ]; then
+    stages=("$@")
+fi
+
+results=$WEFT_CACHE/nightly
+[ -n "$resume" ] || rm -rf "$results"
+mkdir -p "$results"
+touch "$results/table"
+for name in "${stages[@]}"; do sed -i "/^$name /d" "$results/table"; done
+for name in "${stages[@]}"; do stage "$name" run "$name" || true; done
+report
