@@ -11,6 +11,7 @@ use anyhow::Context as _;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tonic::transport::Channel;
+use weft_backoff::Backoff;
 use weft_proto::certificate::OWN_KEY;
 use weft_proto::envoy::core::Node;
 
@@ -148,7 +149,7 @@ impl Proxy {
     /// Connects to the control plane and applies the configuration that it sends, forever. Reconnects with back-off.
     /// Cancel safe.
     pub(crate) async fn follow(&mut self, control_plane: &ControlPlane) {
-        let mut pause = RETRY_MIN;
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX).with_jitter(0.5, 1.0);
         for address in control_plane.addresses.iter().cycle() {
             let begun = Instant::now();
             let ended = self.stream(control_plane, address).await;
@@ -159,8 +160,10 @@ impl Proxy {
             if let Err(error) = ended {
                 tracing::warn!("no connection to the control plane at {address}, retrying: {error:#}");
             }
-            pause = if begun.elapsed() > RETRY_MAX { RETRY_MIN } else { (pause * 2).min(RETRY_MAX) };
-            self.rest(pause.mul_f64(0.5 + 0.5 * rand::random::<f64>())).await;
+            if begun.elapsed() > RETRY_MAX {
+                backoff.reset();
+            }
+            self.rest(backoff.pause()).await;
         }
     }
 

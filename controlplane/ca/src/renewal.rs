@@ -4,14 +4,14 @@
 
 use std::time::Duration;
 
+use weft_backoff::Backoff;
 use weft_model::Timestamp;
 use weft_model::ca::Leaf;
 
 /// Renewal starts at a random point in this part of a leaf's lifetime, so that leaves issued
 /// together are not renewed together.
 const WINDOW: (f64, f64) = (0.5, 0.7);
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(300);
+const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300)).with_jitter(0.5, 1.0);
 
 /// When the leaf should be renewed. `unit`, a random number in `0..1`, selects the point in the renewal window.
 #[must_use]
@@ -71,10 +71,8 @@ impl Schedule {
     /// Records a failed renewal of the leaf and schedules the next one with back-off. `unit` is a random number in
     /// `0..1` for the jitter. The current leaf stays in use.
     pub fn note_failure(&mut self, now: Timestamp, unit: f64) {
-        let doubled = FIRST_PAUSE.saturating_mul(1 << self.failures.min(16));
-        let pause = doubled.min(LONGEST_PAUSE).mul_f64(0.5 + unit.clamp(0.0, 1.0) / 2.0);
+        self.due_at = now.plus(RETRY.pause_after(self.failures, unit));
         self.failures = self.failures.saturating_add(1);
-        self.due_at = now.plus(pause);
     }
 
     /// The number of consecutive failed renewals of the leaf.

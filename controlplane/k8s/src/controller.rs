@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use crate::http::Error;
 use crate::kubernetes::Kubernetes;
 use crate::kubernetes::lease::Lease;
-use crate::report::{Backoff, Reporter};
+use crate::report::{Reporter, Retries};
 use crate::servers::Servers;
 use crate::settings::Settings;
 use crate::{bootstrap, cluster, config, endpoints, report, sync, webhook};
@@ -38,8 +38,8 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    pub(crate) fn backoff(&self, name: &str) -> Backoff {
-        Backoff::new(self.reporter.clone(), name)
+    pub(crate) fn retries(&self, name: &str) -> Retries {
+        Retries::new(self.reporter.clone(), name)
     }
 }
 
@@ -58,7 +58,7 @@ pub async fn run(
     let settings = Arc::new(settings);
     let lease = Lease { kubernetes: kubernetes.clone(), key: settings.own("controller"), holder: replica.name };
     let mut stop = std::pin::pin!(stop);
-    let secrets = Backoff::new(Reporter::default(), "creation of the Secrets");
+    let secrets = Retries::new(Reporter::default(), "creation of the Secrets");
     let context = tokio::select! {
         context = secrets.until_done(|| bootstrap::context(&kubernetes, &settings)) => context,
         () = &mut stop => return Ok(()),
@@ -94,7 +94,7 @@ async fn lead(context: Context, replica: String) {
     let mut tasks = JoinSet::new();
     tasks.spawn(report::publish(context.clone(), replica));
     tasks.spawn(bootstrap::maintain(context.clone()));
-    context.backoff("setup of the servers").until_done(|| bootstrap::set_up_servers(&context)).await;
+    context.retries("setup of the servers").until_done(|| bootstrap::set_up_servers(&context)).await;
     let cluster = cluster::watch(&context.kubernetes, &context.settings, &context.reporter, &mut tasks).await;
     let (groups_sender, groups) = watch::channel(None);
     tasks.spawn(endpoints::run(context.clone(), cluster.clone(), groups_sender));

@@ -134,7 +134,7 @@ pub(crate) async fn run(
     groups: watch::Sender<Option<Arc<Groups>>>,
 ) {
     let mut catalog = Catalog::new(context.servers.clone(), &context.settings.cluster, "pods");
-    let mut backoff = context.backoff("registration of pods");
+    let mut retries = context.retries("registration of pods");
     let (mut pods, mut published) = (Pods::default(), None);
     let (mut next_audit, mut next_sweep) = (Instant::now() + AUDIT_PAUSE, Instant::now());
     loop {
@@ -153,10 +153,10 @@ pub(crate) async fn run(
             delete_tokens(&context, &mut pods, &mut next_sweep).await
         };
         if let Err(error) = round.await {
-            backoff.failed(error).await;
+            retries.failed(error).await;
             continue;
         }
-        backoff.succeeded();
+        retries.succeeded();
         context.reporter.set("pods", catalog.owners(), pods.problems(&catalog));
         if pods.gone.is_empty() {
             tokio::select! {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
+use weft_backoff::Backoff;
 
 use crate::controller::Context;
 use crate::http::Error;
@@ -87,14 +88,16 @@ impl Reporter {
     }
 }
 
-/// The pauses of a loop after its failures, which it also reports.
-pub(crate) struct Backoff {
+const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_millis(3200)).with_jitter(0.5, 1.0);
+
+/// Reports the failures of a loop, and pauses after each.
+pub(crate) struct Retries {
     reporter: Reporter,
     name: String,
     failures: u32,
 }
 
-impl Backoff {
+impl Retries {
     pub(crate) fn new(reporter: Reporter, name: impl Into<String>) -> Self {
         Self { reporter, name: name.into(), failures: 0 }
     }
@@ -108,10 +111,9 @@ impl Backoff {
         if is_new {
             tracing::warn!("{}: {error}", self.name);
         }
-        let pause = Duration::from_millis(100 << self.failures.min(5));
+        let pause = RETRY.pause_after(self.failures, rand::random());
         self.failures += 1;
-        // The random part keeps the loops from returning to an overloaded server at the same moment.
-        sleep(pause.mul_f64(rand::random_range(0.5..1.0))).await;
+        sleep(pause).await;
     }
 
     pub(crate) fn succeeded(&mut self) {

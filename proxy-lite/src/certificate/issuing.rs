@@ -8,6 +8,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
+use weft_backoff::Backoff;
 use weft_proto::certificate::certificate_service_client::CertificateServiceClient;
 use weft_proto::certificate::{IssueRequest, IssueResponse};
 use weft_proto::envoy::core::Node;
@@ -70,14 +71,16 @@ type Asked = (NewKey, Streaming<IssueResponse>);
 
 impl Requester {
     async fn run(&mut self, first: Result<Asked, Status>, issued: mpsc::Sender<Credentials>) {
-        let (mut asked, mut pause) = (first, RETRY_MIN);
+        let (mut asked, mut backoff) = (first, Backoff::new(RETRY_MIN, RETRY_MAX).with_jitter(0.5, 1.0));
         loop {
             let begun = Instant::now();
             let ended = match asked {
                 Ok(asked) => self.hold(asked, &issued).await,
                 Err(status) => Err(describe(&status)),
             };
-            pause = if begun.elapsed() > RETRY_MAX { RETRY_MIN } else { pause };
+            if begun.elapsed() > RETRY_MAX {
+                backoff.reset();
+            }
             match &ended {
                 // The control plane ends the stream when a new certificate is due, so the next request must not offer
                 // the current one.
@@ -85,8 +88,7 @@ impl Requester {
                 Err(why) => tracing::warn!("the request for a new certificate has failed: {why}"),
             }
             if ended.is_err() || begun.elapsed() < RETRY_MIN {
-                sleep(pause.mul_f64(0.5 + 0.5 * rand::random::<f64>())).await;
-                pause = (pause * 2).min(RETRY_MAX);
+                sleep(backoff.pause()).await;
             }
             asked = self.ask().await;
         }

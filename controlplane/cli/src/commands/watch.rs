@@ -9,6 +9,7 @@ use serde_json::Value;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use tokio::time::sleep;
+use weft_backoff::Backoff;
 
 use crate::client::{Client, ClientError, HttpFlags, Request, encode_key, encode_segment};
 use crate::env::Env;
@@ -24,8 +25,8 @@ Examples:
 /// The maximum time that a blocking query waits for a change of the watched data.
 const WAIT: Duration = Duration::from_secs(300);
 
-/// The first and the longest pause between a failed query and the next attempt.
-const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// The pause between a failed query and the next attempt.
+const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 /// Watch keys, services, nodes, checks or events, and run a command with every change
 ///
@@ -172,11 +173,11 @@ impl WatchQuery {
 
     /// Waits until the watched data differs from `former`.
     async fn next_change(&self, client: &Client, mut index: u64, former: &Value) -> (u64, Value) {
-        let mut pause = RETRY.0;
+        let mut backoff = RETRY;
         loop {
             match self.fetch(client, index).await {
                 Ok((seen, found)) => {
-                    pause = RETRY.0;
+                    backoff.reset();
                     // An `X-Consul-Index` that goes back belongs to another state, such as a restored snapshot: the
                     // next query does not wait.
                     index = if seen < index { 0 } else { seen };
@@ -185,9 +186,9 @@ impl WatchQuery {
                     }
                 }
                 Err(error) => {
-                    eprintln!("Error querying agent: {error}; trying again in {} s", pause.as_secs());
+                    let pause = backoff.pause();
+                    eprintln!("Error querying agent: {error}; trying again in {:.0} s", pause.as_secs_f64());
                     sleep(pause).await;
-                    pause = (pause * 2).min(RETRY.1);
                 }
             }
         }

@@ -174,7 +174,7 @@ async fn claim_name(context: &Context) -> Result<(), Error> {
 /// Renews certificates and lost tokens, and keeps the CA in the webhook configurations. Never returns.
 pub(crate) async fn maintain(context: Context) {
     loop {
-        context.backoff("maintenance of certificates and tokens").until_done(|| maintain_once(&context)).await;
+        context.retries("maintenance of certificates and tokens").until_done(|| maintain_once(&context)).await;
         tokio::time::sleep(MAINTENANCE_PAUSE).await;
     }
 }

@@ -114,7 +114,7 @@ pub(crate) async fn run(
     }
     let mut writer = Writer::new(context.servers.clone(), context.settings.owner());
     let mut virtual_ips = VirtualIps::new(context.servers.clone(), &context.settings.cluster);
-    let mut backoff = context.backoff("writing of config entries");
+    let mut retries = context.retries("writing of config entries");
     let inputs = [NAMESPACE, SERVICE, GATEWAY_CLASS, GATEWAY, HTTP_ROUTE, GRPC_ROUTE, REFERENCE_GRANT];
     let inputs: Vec<_> = inputs.into_iter().chain(CUSTOM_KINDS.iter().map(|kind| kind.resource)).collect();
     if groups.wait_for(Option::is_some).await.is_err() {
@@ -129,10 +129,10 @@ pub(crate) async fn run(
         let (seen, current) =
             (cluster.borrow_and_update().clone(), groups.borrow_and_update().clone().unwrap_or_default());
         if let Err(error) = round(&context, (&seen, &current), &mut writer, &mut virtual_ips).await {
-            backoff.failed(error).await;
+            retries.failed(error).await;
             continue;
         }
-        backoff.succeeded();
+        retries.succeeded();
         tokio::select! {
             has_ended = async { cluster.wait_for(|now| now.differs(&seen, &inputs)).await.is_err() } => if has_ended { return },
             Ok(()) = groups.changed() => {}

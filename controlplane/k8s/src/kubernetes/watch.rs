@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Key, Kubernetes, Object, Resource};
 use crate::http::with_causes;
-use crate::report::{Backoff, Reporter};
+use crate::report::{Reporter, Retries};
 
 /// Objects by name. A clone shares its memory with the original, and a comparison of the two skips what they share.
 pub(crate) type Table<T> = OrdMap<Key, Arc<T>>;
@@ -40,7 +40,7 @@ impl<T: PartialEq> Watch<T> {
         let api = Api::<Object>::all_with(kubernetes.0.client, &self.resource);
         let config = watcher::Config::default().labels(self.labels).page_size(PAGE).timeout(WATCH_SECONDS);
         let mut events = watcher::watcher(api.clone(), config.clone()).boxed();
-        let mut backoff = Backoff::new(reporter, format!("watch of {}", self.resource.plural));
+        let mut retries = Retries::new(reporter, format!("watch of {}", self.resource.plural));
         let (mut table, mut listed) = (Table::new(), Table::new());
         let mut failed_at = None;
         loop {
@@ -49,7 +49,7 @@ impl<T: PartialEq> Watch<T> {
                 event = events.next() => event,
                 () = tokio::time::sleep_until(failed_at.unwrap_or_else(Instant::now) + QUIET), if failed_at.is_some() => {
                     failed_at = None;
-                    backoff.succeeded();
+                    retries.succeeded();
                     continue;
                 }
             };
@@ -93,7 +93,7 @@ impl<T: PartialEq> Watch<T> {
                     sleep(Duration::from_millis(100)).await;
                 }
                 Some(Err(error)) => {
-                    backoff.failed(with_causes(&error)).await;
+                    retries.failed(with_causes(&error)).await;
                     failed_at = Some(Instant::now());
                 }
                 None => events = watcher::watcher(api.clone(), config.clone()).boxed(),

@@ -212,7 +212,7 @@ pub(crate) async fn run(
     mut groups: watch::Receiver<Option<Arc<Groups>>>,
 ) {
     let mut catalog = Catalog::new(context.servers.clone(), &context.settings.cluster, "sync");
-    let mut backoff = context.backoff("sync to the catalog");
+    let mut retries = context.retries("sync to the catalog");
     let (mut services, mut next_audit) = (Services::default(), Instant::now() + AUDIT_PAUSE);
     let mut has_new_groups = groups.wait_for(Option::is_some).await.is_ok();
     loop {
@@ -233,10 +233,10 @@ pub(crate) async fn run(
             catalog.write().await
         };
         if let Err(error) = round.await {
-            backoff.failed(error).await;
+            retries.failed(error).await;
             continue;
         }
-        backoff.succeeded();
+        retries.succeeded();
         if !context.settings.sync.to_catalog {
             return std::future::pending().await;
         }

@@ -58,7 +58,7 @@ fn is_current(stored: &Object, wanted: &Value) -> bool {
 pub(crate) async fn run(context: Context, cluster: watch::Receiver<Cluster>) {
     loop {
         let start = Instant::now();
-        context.backoff("sync to Kubernetes").until_done(|| round(&context, &cluster)).await;
+        context.retries("sync to Kubernetes").until_done(|| round(&context, &cluster)).await;
         if !context.settings.sync.to_kubernetes {
             return std::future::pending().await;
         }

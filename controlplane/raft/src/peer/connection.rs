@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use futures::future::{BoxFuture, FutureExt, Shared, ready};
 use parking_lot::Mutex;
 use tokio_util::task::AbortOnDropHandle;
+use weft_backoff::Backoff;
 use weft_model::mutant::{Mutant, active};
 
 use super::Tls;
@@ -17,8 +18,7 @@ use super::connect::connect;
 use super::grpc_client::GrpcClient;
 use crate::transport::TransportError;
 
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const RETRY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
 
 /// How often a continuing outage of a peer is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -34,7 +34,7 @@ pub(super) struct Connection {
 
 struct Inner {
     state: State,
-    pause: Duration,
+    backoff: Backoff,
     used: Instant,
     /// When the peer's current outage was last logged.
     logged_at: Option<Instant>,
@@ -49,7 +49,7 @@ enum State {
 
 impl Connection {
     pub(super) fn new(address: String, tls: Arc<Tls>) -> Arc<Self> {
-        let inner = Inner { state: State::Idle, pause: PAUSE_MIN, used: Instant::now(), logged_at: None };
+        let inner = Inner { state: State::Idle, backoff: RETRY, used: Instant::now(), logged_at: None };
         Arc::new(Self { address, tls, inner: Mutex::new(inner) })
     }
 
@@ -118,14 +118,10 @@ fn store_result(connection: &Weak<Connection>, opened: &ConnectResult) {
     connection.log_outage(&mut inner, opened);
     inner.state = match opened {
         Ok(client) => {
-            inner.pause = PAUSE_MIN;
+            inner.backoff.reset();
             State::Open(Arc::clone(client))
         }
-        Err(error) => {
-            let until = Instant::now() + inner.pause;
-            inner.pause = (inner.pause * 2).min(PAUSE_MAX);
-            State::Failed { error: error.clone(), until }
-        }
+        Err(error) => State::Failed { error: error.clone(), until: Instant::now() + inner.backoff.pause() },
     };
 }
 

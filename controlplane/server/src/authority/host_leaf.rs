@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use weft_api::host::{AuthorityError, IssuedLeaf};
+use weft_backoff::Backoff;
 use weft_ca::csr::{self, CheckedCsr, Grant};
 use weft_ca::renewal::Schedule;
 use weft_ca::{CaError, CaKey, KeySpec};
@@ -21,8 +22,7 @@ use super::leaf_renewal::{LeafState, due};
 use super::leaves::{Shared, WeakShared};
 use super::{LeafWatch, LocalAuthority};
 
-const RETRY_FIRST: Duration = Duration::from_millis(500);
-const RETRY_MAX: Duration = Duration::from_secs(30);
+const RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
 
 /// The renewal of a leaf with host names.
 struct Renewal {
@@ -51,20 +51,19 @@ impl LocalAuthority {
 impl Renewal {
     /// Ends when the last handle on the leaves is dropped.
     async fn run(&self, mut roots: Subscription) -> Option<()> {
-        let mut pause = RETRY_FIRST;
+        let mut backoff = RETRY;
         loop {
             let issued = self.issue(&*self.shared.upgrade()?).await;
             match issued {
                 Ok(issued) => {
                     let mut schedule = Schedule::of(&issued.leaf, rand::random());
                     self.leaf_state.send_replace(LeafState { issued: Some(issued), failure: None });
-                    pause = RETRY_FIRST;
+                    backoff.reset();
                     drop(due(&mut schedule, &self.shared, &mut roots).await?);
                 }
                 Err(error) => {
                     tracing::warn!(service = %self.service, %error, "cannot issue the certificate for a gateway's hosts");
-                    sleep(pause).await;
-                    pause = (pause * 2).min(RETRY_MAX);
+                    sleep(backoff.pause()).await;
                 }
             }
         }

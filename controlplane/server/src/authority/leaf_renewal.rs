@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use weft_api::host::{AuthorityError, IssuedLeaf};
+use weft_backoff::Backoff;
 use weft_ca::renewal::Schedule;
 use weft_model::{ServiceName, Topic};
 use weft_state::{StateView, Store, Subscription};
@@ -20,8 +21,7 @@ use weft_clock::now;
 /// The longest sleep before the renewal schedule is checked again, because the system clock may be changed in the
 /// meantime.
 const SLEEP_MAX: Duration = Duration::from_secs(600);
-const RETRY_FIRST: Duration = Duration::from_millis(500);
-const RETRY_MAX: Duration = Duration::from_secs(60);
+const RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(60));
 
 /// Waits until a leaf is due for renewal: by its schedule, or because the active root has changed. `None`: the last
 /// handle on the leaves was dropped.
@@ -85,7 +85,7 @@ impl LeafRenewal {
             self.publish(issued);
             return Some(schedule);
         }
-        let mut pause = RETRY_FIRST;
+        let mut backoff = RETRY;
         loop {
             if let Some(schedule) = self.renew().await {
                 return Some(schedule);
@@ -93,10 +93,9 @@ impl LeafRenewal {
             // Stop issuing the leaf if the last handle on the leaves was dropped.
             drop(self.shared.upgrade()?);
             tokio::select! {
-                () = sleep(pause) => {}
+                () = sleep(backoff.pause()) => {}
                 _ = roots.changed() => {}
             }
-            pause = (pause * 2).min(RETRY_MAX);
         }
     }
 

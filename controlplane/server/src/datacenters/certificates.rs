@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::timeout;
 use weft_api::host::Change;
+use weft_backoff::Backoff;
 use weft_ca::cross_sign::CrossSignParams;
 use weft_ca::rotation::{self, Activation, PlanInputs};
 use weft_ca::{CaError, CaKey, config, intermediate, seal};
@@ -19,7 +20,7 @@ use weft_model::{Command, Datacenter, Topic};
 use weft_state::StateView;
 
 use super::feeds::check_secondary;
-use super::{Backoff, Datacenters, LEADER_CHECK};
+use super::{Datacenters, LEADER_CHECK, RETRY_MIN};
 
 /// The HTTP path at which the primary signs an intermediate. The body is the public key, the answer the certificate.
 pub(super) const INTERMEDIATE: &str = "/weft/datacenter/intermediate";
@@ -45,7 +46,7 @@ impl Datacenters {
     pub(super) async fn keep_certificates(&self) {
         let (store, raft) = (&self.registry().store, &self.registry().raft);
         let mut changes = store.subscribe(BTreeSet::from([Topic::Ca, Topic::Replication]));
-        let mut backoff = Backoff::up_to(RETRY_MAX);
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         loop {
             let state = store.current();
             let Some(place) = state.place() else {

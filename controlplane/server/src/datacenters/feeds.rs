@@ -9,13 +9,14 @@ use std::time::Duration;
 use axum::body::Body;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
+use weft_backoff::Backoff;
 use weft_model::catalog::ServiceKind;
 use weft_model::datacenter::OtherDatacenter;
 use weft_model::replication::{Feed, ImportedInstance, Listing, Origin};
 use weft_model::{Datacenter, ServiceName};
 use weft_state::{Instance, State, StateView, primary_topics};
 
-use super::{Backoff, Datacenters, LEADER_CHECK};
+use super::{Datacenters, LEADER_CHECK, RETRY_MIN};
 use crate::replication::{self, Export, InstanceExport, Selection, Update};
 
 /// The HTTP path of the stream of the rows that the primary owns.
@@ -96,7 +97,7 @@ impl Datacenters {
 
     /// Copies the rows of a stream, and opens it again whenever it ends. Runs forever.
     async fn follow(self, stream: Stream) {
-        let (subject, mut backoff) = (stream.subject(), Backoff::up_to(RETRY_MAX));
+        let (subject, mut backoff) = (stream.subject(), Backoff::new(RETRY_MIN, RETRY_MAX));
         let mut worked_at = Instant::now();
         loop {
             let has_worked = AtomicBool::new(false);

@@ -8,6 +8,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use http::StatusCode;
 use tokio::time::sleep;
+use weft_backoff::Backoff;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, Topic};
 use weft_state::{OwnData, StateView};
@@ -15,7 +16,7 @@ use weft_state::{OwnData, StateView};
 use super::introduction::{Introduction, IntroductionGreeting};
 use super::join_token::{JOIN, JoinRequest, JoinToken};
 use super::registry::{Registry, follow_configuration, is_independent, is_unjoined};
-use super::{Backoff, Datacenters, LEADER_CHECK};
+use super::{Datacenters, LEADER_CHECK, RETRY_MIN};
 use crate::servers::{Connection, Greeting, RequestError, Servers};
 
 /// The longest pause between two attempts to join, and between two checks whether one is needed.
@@ -52,7 +53,7 @@ impl Datacenters {
             Ok(servers) => servers,
             Err(why) => return self.report(&subject, Err(why)),
         };
-        let (mut met, mut backoff) = (None, Backoff::up_to(RETRY_MAX));
+        let (mut met, mut backoff) = (None, Backoff::new(RETRY_MIN, RETRY_MAX));
         loop {
             let Ok(own) = self.registry().own() else {
                 sleep(LEADER_CHECK).await;
@@ -111,7 +112,7 @@ impl Datacenters {
     async fn keep_primary(&self) {
         let registry = self.registry();
         let Some(primary) = registry.configured_primary() else { return self.keep_own_primary().await };
-        let mut backoff = Backoff::up_to(RETRY_MAX);
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         loop {
             if !registry.raft.leads() || registry.own().is_err() {
                 sleep(LEADER_CHECK).await;

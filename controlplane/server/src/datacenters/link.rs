@@ -12,12 +12,13 @@ use serde::de::DeserializeOwned;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, timeout};
 use weft_api::host::DatacenterLink;
+use weft_backoff::Backoff;
 use weft_model::datacenter::OtherDatacenter;
 use weft_model::replication::Feed;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, Timestamp};
 
-use super::Backoff;
+use super::RETRY_MIN;
 use super::introduction::IntroductionGreeting;
 use super::registry::Registry;
 use crate::acl::Acl;
@@ -87,7 +88,7 @@ impl Link {
 
     /// Stays connected. Runs forever.
     pub(super) async fn keep(self: Arc<Self>) {
-        let mut backoff = Backoff::up_to(INTERVAL);
+        let mut backoff = Backoff::new(RETRY_MIN, INTERVAL);
         loop {
             let pause = match self.introduce().await {
                 Ok(()) => {

@@ -42,6 +42,9 @@ pub(crate) use registry::{Registry, follow_configuration, host_and_port};
 /// How often the tasks of the leader check whether this server leads.
 pub(crate) const LEADER_CHECK: Duration = Duration::from_millis(200);
 
+/// The first pause after a failed call to another cluster.
+pub(crate) const RETRY_MIN: Duration = Duration::from_millis(100);
+
 /// The other datacenters that this server can call. Clones share the connections.
 #[derive(Clone)]
 pub(crate) struct Datacenters(Arc<Inner>);
@@ -143,29 +146,5 @@ impl Datacenters {
             drop(former);
             changes.changed().await;
         }
-    }
-}
-
-/// Pauses between attempts that double up to a limit, with jitter.
-pub(crate) struct Backoff {
-    next: Duration,
-    most: Duration,
-}
-
-impl Backoff {
-    const FIRST: Duration = Duration::from_millis(100);
-
-    pub(crate) fn up_to(most: Duration) -> Self {
-        Self { next: Self::FIRST, most }
-    }
-
-    pub(crate) fn reset(&mut self) {
-        self.next = Self::FIRST;
-    }
-
-    pub(crate) fn pause(&mut self) -> Duration {
-        let pause = self.next.mul_f64(rand::random_range(0.75..=1.0));
-        self.next = (self.next * 2).min(self.most);
-        pause
     }
 }

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use weft_backoff::Backoff;
+
 /// How often an address that answers is contacted: while the cluster forms, and afterwards.
 const FORMING: Duration = Duration::from_millis(300);
 const SETTLED: Duration = Duration::from_secs(3);
@@ -35,8 +37,8 @@ impl Schedule {
                 continue;
             }
             let rest = if settled { SETTLED } else { FORMING };
-            let rest = (rest * 2u32.saturating_pow(entry.silences.min(8))).min(self.silent_max.max(rest));
-            entry.next = now + rest.mul_f64(0.75 + share / 2.0);
+            let backoff = Backoff::new(rest, self.silent_max.max(rest)).with_jitter(0.75, 1.25);
+            entry.next = now + backoff.pause_after(entry.silences, share);
             entry.under_way = true;
             due.push(address);
         }

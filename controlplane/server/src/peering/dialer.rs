@@ -13,6 +13,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 use weft_api::host::PeeringRequest;
+use weft_backoff::Backoff;
 use weft_model::peering::{Dialer, PeerCluster, Peering, PeeringOp, Phase, server_name};
 use weft_model::secret::Secret;
 use weft_model::{Timestamp, Topic};
@@ -23,7 +24,7 @@ use super::streams::Session;
 use super::token::PeeringToken;
 use super::{Peerings, addresses, description};
 use crate::agent_sessions::message::TOKEN;
-use crate::datacenters::{Backoff, LEADER_CHECK};
+use crate::datacenters::{LEADER_CHECK, RETRY_MIN};
 use crate::peer_tls;
 use crate::servers::{Connection, Greeting, RequestError, SendError, Servers, refusal};
 
@@ -141,7 +142,7 @@ impl Peerings {
 
     /// Opens the stream of a peering again whenever it ends, or tells the acceptor that the peering was deleted.
     async fn keep(self, session: Session) {
-        let mut backoff = Backoff::up_to(RETRY_MAX);
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         while let Some(peering) = self.registry.store.current().peering_by_id(session.id).cloned() {
             let outcome = match peering.phase {
                 Phase::Established(_) => self.open_stream(&peering).await,

@@ -18,13 +18,14 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
+use weft_backoff::Backoff;
 
 pub use handler::Handler;
 pub use query::Query;
 pub(crate) use read::read;
 
-/// The first and the longest pause after a watch's failed query.
-const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// The pause after a watch's failed query.
+const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 /// A blocking query, and the handler that runs when its result changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,11 +67,11 @@ impl Watches {
 }
 
 async fn run(router: Router, watch: Watch) {
-    let (mut index, mut known, mut pause) = (0, None, RETRY.0);
+    let (mut index, mut known, mut backoff) = (0, None, RETRY);
     loop {
         match watch.query.run(&router, index).await {
             Ok((seen, found)) => {
-                pause = RETRY.0;
+                backoff.reset();
                 // An `X-Consul-Index` that decreases means that the state was replaced: start the blocking query again
                 // from index 0.
                 let moved = seen != index;
@@ -81,9 +82,9 @@ async fn run(router: Router, watch: Watch) {
                 }
             }
             Err(error) => {
-                tracing::warn!("the query of a watch on {} failed, retrying in {pause:?}: {error}", watch.query.path);
+                let pause = backoff.pause();
+                tracing::warn!("the query of a watch on {} failed, retrying in {pause:.0?}: {error}", watch.query.path);
                 sleep(pause).await;
-                pause = (pause * 2).min(RETRY.1);
                 index = 0;
             }
         }

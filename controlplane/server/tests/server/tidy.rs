@@ -13,20 +13,22 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("weft-metrics", &[]),
     ("weft-jwt", &[]),
     ("weft-secret-file", &[]),
+    ("weft-backoff", &[]),
     ("weft-clock", &["weft-model"]),
     ("weft-model", &[]),
     ("weft-state", &["weft-model"]),
-    ("weft-raft", &["weft-clock", "weft-model", "weft-state", "weft-proto"]),
+    ("weft-raft", &["weft-backoff", "weft-clock", "weft-model", "weft-state", "weft-proto"]),
     ("weft-mesh", &["weft-model", "weft-state"]),
-    ("weft-ca", &["weft-model", "weft-state"]),
+    ("weft-ca", &["weft-backoff", "weft-model", "weft-state"]),
     ("weft-xds", &["weft-clock", "weft-model", "weft-state", "weft-mesh", "weft-ca", "weft-proto"]),
     ("weft-dns", &["weft-clock", "weft-model", "weft-state"]),
     ("weft-net", &["weft-model"]),
-    ("weft-k8s", &["weft-model", "weft-mesh"]),
+    ("weft-k8s", &["weft-backoff", "weft-model", "weft-mesh"]),
     ("weft-api", &["weft-clock", "weft-model", "weft-state", "weft-mesh", "weft-ca", "weft-metrics"]),
     (
         "weft-server",
         &[
+            "weft-backoff",
             "weft-clock",
             "weft-jwt",
             "weft-model",
@@ -43,7 +45,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "weft-secret-file",
         ],
     ),
-    ("weft-proxy-lite", &["weft-jwt", "weft-metrics", "weft-proto", "weft-secret-file"]),
+    ("weft-proxy-lite", &["weft-backoff", "weft-jwt", "weft-metrics", "weft-proto", "weft-secret-file"]),
 ];
 
 /// Crates with only binaries, which may import everything.

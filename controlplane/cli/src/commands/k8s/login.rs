@@ -5,14 +5,14 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use tokio::process::Command;
+use weft_backoff::Backoff;
 use weft_k8s::{BOOTSTRAP_FILE, CA_FILE, TOKEN_FILE, log_in};
 
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::input;
 
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(3);
+const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(3));
 /// The time after which the command prints why it waits.
 const USUAL_WAIT: Duration = Duration::from_secs(2);
 
@@ -43,7 +43,7 @@ impl Login {
         let ca = env
             .plain("WEFT_CONTROLLER_CA")
             .ok_or_else(|| Failure::new("the variable WEFT_CONTROLLER_CA is not set"))?;
-        let (start, mut pause, mut printed) = (Instant::now(), PAUSE_MIN, String::new());
+        let (start, mut backoff, mut printed) = (Instant::now(), RETRY, String::new());
         // The command does not give up, because a failed init container would end the pod of a Job.
         let credentials = loop {
             // The kubelet renews the token in the file.
@@ -56,8 +56,7 @@ impl Login {
                 }
                 Err(_) => {}
             }
-            tokio::time::sleep(pause).await;
-            pause = pause.mul_f64(1.5).min(PAUSE_MAX);
+            tokio::time::sleep(backoff.pause()).await;
         };
         self.save(TOKEN_FILE, credentials.token.reveal())?;
         self.save(CA_FILE, &credentials.ca)?;
