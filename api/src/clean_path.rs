@@ -2,10 +2,9 @@
 //! of a name and stays escaped. Paths with `//`, `.` or `..` have a cleaned form, to which clients are redirected as by
 //! Go's `http.ServeMux`.
 
-use std::fmt::Write as _;
-
 use axum::extract::Request;
 use http::Uri;
+use percent_encoding::percent_encode_byte;
 
 use crate::query::hex;
 
@@ -81,8 +80,7 @@ pub(crate) fn escape(path: &str) -> String {
         if byte.is_ascii_alphanumeric() || b"/-._~!$&'()*+,;=:@%".contains(&byte) {
             escaped.push(char::from(byte));
         } else {
-            // Writing into a String does not fail.
-            let _ = write!(escaped, "%{byte:02X}");
+            escaped.push_str(percent_encode_byte(byte));
         }
     }
     escaped

@@ -1,5 +1,7 @@
 //! The query string: name-value pairs in the order sent. A flag such as `?stale` has an empty value.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
 use crate::error::ApiError;
 
 /// A decoded query string.
@@ -77,12 +79,8 @@ pub(crate) fn go_int(text: &str) -> Result<i64, String> {
 
 /// Go's `url.QueryEscape`.
 fn escape(text: &str) -> String {
-    let one = |byte: u8| match byte {
-        b' ' => "+".to_owned(),
-        byte if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) => char::from(byte).to_string(),
-        byte => format!("%{byte:02X}"),
-    };
-    text.bytes().map(one).collect()
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b' ');
+    utf8_percent_encode(text, ESCAPED).to_string().replace(' ', "+")
 }
 
 /// The meaning of `+`.
@@ -96,24 +94,13 @@ pub(crate) enum Plus {
 
 /// Decodes percent-encoding. The result must be UTF-8 without zero bytes.
 pub(crate) fn unescape(text: &str, plus: Plus) -> Result<String, ApiError> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let [first, tail @ ..] = rest {
-        rest = tail;
-        match first {
-            b'%' => {
-                let byte = tail.get(..2).and_then(hex).ok_or_else(|| {
-                    let end = text.len().min(text.len() - tail.len() + 2);
-                    let escape = String::from_utf8_lossy(&text.as_bytes()[text.len() - tail.len() - 1..end]);
-                    ApiError::bad_request(format!("Bad request: invalid URL escape {escape:?}"))
-                })?;
-                bytes.push(byte);
-                rest = &tail[2..];
-            }
-            b'+' if plus == Plus::IsSpace => bytes.push(b' '),
-            other => bytes.push(*other),
-        }
+    let mut escapes = text.match_indices('%').map(|(at, _)| &text.as_bytes()[at..text.len().min(at + 3)]);
+    if let Some(invalid) = escapes.find(|escape| escape.get(1..3).and_then(hex).is_none()) {
+        let escape = String::from_utf8_lossy(invalid);
+        return Err(ApiError::bad_request(format!("Bad request: invalid URL escape {escape:?}")));
     }
+    let text = if plus == Plus::IsSpace && text.contains('+') { &text.replace('+', " ") } else { text };
+    let bytes = percent_decode_str(text).collect();
     let text = String::from_utf8(bytes).map_err(|_| ApiError::bad_request("Bad request: the URL is not UTF-8"))?;
     if text.contains('\0') {
         return Err(ApiError::bad_request("Bad request: the URL contains a zero byte"));

@@ -1,4 +1,7 @@
 //! The subset of tar that snapshot archives use: regular files with short names and ustar headers.
+//!
+//! The crate `tar` does not fit here. Its builder reads a file's content, whereas the state is written as a stream; it
+//! formats the checksum differently; and its reader loads extension headers of any size from an untrusted archive.
 
 use std::io::{self, Read, Write};
 

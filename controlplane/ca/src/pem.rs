@@ -1,7 +1,6 @@
 //! PEM text to DER and back.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use ::pem::{EncodeConfig, LineEnding, Pem, encode_config};
 use rustls_pki_types::pem::{self, SectionKind};
 
 pub(crate) const CERTIFICATE: &str = "CERTIFICATE";
@@ -9,14 +8,7 @@ pub(crate) const REQUEST: &str = "CERTIFICATE REQUEST";
 
 /// Encodes one PEM block, with 64 characters a line and a newline at the end.
 pub(crate) fn encode(label: &str, der: &[u8]) -> String {
-    let body = STANDARD.encode(der);
-    let mut text = format!("-----BEGIN {label}-----\n");
-    for line in body.as_bytes().chunks(64) {
-        text.extend(line.iter().copied().map(char::from));
-        text.push('\n');
-    }
-    text.push_str(&format!("-----END {label}-----\n"));
-    text
+    encode_config(&Pem::new(label, der), EncodeConfig::new().set_line_ending(LineEnding::LF))
 }
 
 /// All PEM blocks in order; blocks of unknown types are skipped.

@@ -3,6 +3,8 @@
 use std::io::Write as _;
 use std::time::Duration;
 
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+
 use super::head::value;
 use crate::access_log::Flags;
 use crate::data::Conn;
@@ -90,14 +92,8 @@ const fn is_bodiless(status: u16) -> bool {
 
 /// Encodes the message of a gRPC status, as gRPC demands for all but visible ASCII characters.
 fn percent_encoded(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b' '..=b'~' if byte != b'%' => encoded.push(char::from(byte)),
-            _ => encoded.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    encoded
+    const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
+    utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 /// The gRPC status for an HTTP status, as in Envoy.

@@ -1,8 +1,14 @@
 //! Percent-encoding of URLs.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const PATH: &AsciiSet = &SEGMENT.remove(b'/');
+const QUERY: &AsciiSet = &PATH.remove(b'*').remove(b':').remove(b',');
+
 /// Percent-encodes a segment of a URL path: all characters except unreserved ones.
 pub(crate) fn encode_segment(text: &str) -> String {
-    encode(text, "-._~")
+    utf8_percent_encode(text, SEGMENT).to_string()
 }
 
 /// Percent-encodes a key of the key/value store for a URL path. The key's slashes stay, unless a server would normalize
@@ -10,20 +16,12 @@ pub(crate) fn encode_segment(text: &str) -> String {
 pub(crate) fn encode_key(text: &str) -> String {
     let names = text.strip_suffix('/').unwrap_or(text);
     let is_path = !names.split('/').any(|name| matches!(name, "" | "." | ".."));
-    if is_path { encode(text, "-._~/") } else { encode_segment(text) }
+    utf8_percent_encode(text, if is_path { PATH } else { SEGMENT }).to_string()
 }
 
 /// Percent-encodes the value of a URL's query parameter; `*` and `/` need no encoding.
 pub(super) fn encode_query(text: &str) -> String {
-    encode(text, "-._~*/:,")
-}
-
-fn encode(text: &str, plain: &str) -> String {
-    let one = |byte: u8| match char::from(byte) {
-        c if c.is_ascii_alphanumeric() || plain.contains(c) && c.is_ascii() => c.to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(one).collect()
+    utf8_percent_encode(text, QUERY).to_string()
 }
 
 #[cfg(test)]

@@ -1,8 +1,7 @@
 //! The rules that deny, each with a name. Proxies evaluate them only to say which rule has refused a request; the rest of
 //! an [`Authorization`] decides. The default policy is not among them: it has refused what none of them matches.
 
-use std::fmt::Write as _;
-
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use weft_model::ServiceName;
 use weft_model::intention::{Action, Intention, Permission, Rule};
 
@@ -88,15 +87,8 @@ fn name(intention: &Intention, permission: Option<usize>) -> String {
 
 /// Percent-encodes a name, so that it is valid in a header and contains none of the separators of a rule's name.
 fn escaped(name: &str) -> String {
-    name.bytes().fold(String::new(), |mut out, byte| {
-        if byte.is_ascii_alphanumeric() || b"-_.*".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            // Writing to a string cannot fail.
-            let _ = write!(out, "%{byte:02X}");
-        }
-        out
-    })
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'*');
+    utf8_percent_encode(name, ESCAPED).to_string()
 }
 
 impl Authorization {

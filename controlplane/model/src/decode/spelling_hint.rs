@@ -1,5 +1,7 @@
 //! Spelling hints for errors ("did you mean …?").
 
+use strsim::osa_distance;
+
 /// Names with more bytes than this get no spelling hint. This limits the time of the comparison, because clients can
 /// send names of any length.
 const LENGTH_MAX: usize = 64;
@@ -11,31 +13,9 @@ pub fn spelling_hint<'a>(written: &str, known: impl Iterator<Item = &'a str>) ->
         return None;
     }
     let farthest = (written.len() / 3).max(2);
-    let near = known.map(|name| (distance(written, name), name)).min();
+    let near = known.map(|name| (osa_distance(written, name), name)).min();
     // More than half of a name's letters must match for a spelling hint, so that short names do not match everything.
     near.filter(|(far, _)| *far <= farthest && far * 2 < written.chars().count()).map(|(_, name)| name)
-}
-
-/// The edit distance: how many letters must be added, removed, replaced or swapped with the next one.
-fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut above: Vec<usize> = Vec::new();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    let mut before = None;
-    for (i, from) in a.chars().enumerate() {
-        let mut next = vec![i + 1];
-        for (j, to) in b.iter().enumerate() {
-            let replaced = row[j] + usize::from(from != *to);
-            let mut least = replaced.min(row[j + 1] + 1).min(next[j] + 1);
-            if j > 0 && before == Some(*to) && from == b[j - 1] {
-                least = least.min(above[j - 1] + 1);
-            }
-            next.push(least);
-        }
-        above = std::mem::replace(&mut row, next);
-        before = Some(from);
-    }
-    row[b.len()]
 }
 
 #[cfg(test)]
@@ -50,7 +30,7 @@ mod tests {
         assert_eq!(spelling_hint("nmae", known()), Some("name"));
         assert_eq!(spelling_hint("zzzzzzzz", known()), None);
         assert_eq!(["xy", "bad"].map(|word| spelling_hint(word, known())), [None, None]);
-        assert_eq!(["kitten", "ab", "a"].map(|word| distance(word, "sitting")), [3, 7, 7]);
-        assert_eq!(distance("nmae", "name"), 1);
+        assert_eq!(["kitten", "ab", "a"].map(|word| osa_distance(word, "sitting")), [3, 7, 7]);
+        assert_eq!(osa_distance("nmae", "name"), 1);
     }
 }

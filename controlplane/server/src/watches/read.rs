@@ -3,10 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value};
 
 use super::{Handler, Query, Watch};
 use crate::config::read;
+
+/// The characters that are escaped in a segment of a URL, and in a path.
+const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const PATH: &AsciiSet = &SEGMENT.remove(b'/');
 
 const KEYS: &[&str] = &[
     "args",
@@ -46,29 +51,35 @@ fn one(item: &Value) -> Result<Watch, String> {
     let path = match needed("type", "type")?.as_str() {
         "key" => {
             single = true;
-            format!("/v1/kv/{}", encode(&needed("key", "key")?, "/"))
+            format!("/v1/kv/{}", utf8_percent_encode(&needed("key", "key")?, PATH))
         }
         "keyprefix" => {
             params.push(("recurse", String::new()));
-            format!("/v1/kv/{}", encode(&needed("prefix", "prefix")?, "/"))
+            format!("/v1/kv/{}", utf8_percent_encode(&needed("prefix", "prefix")?, PATH))
         }
         "services" => "/v1/catalog/services".to_owned(),
         "nodes" => "/v1/catalog/nodes".to_owned(),
         "service" => {
             let tags = fields.get("tag").map(read::texts).transpose()?.unwrap_or_default();
-            params.extend(tags.iter().filter(|tag| !tag.is_empty()).map(|tag| ("tag", encode(tag, ""))));
+            params.extend(
+                tags.iter()
+                    .filter(|tag| !tag.is_empty())
+                    .map(|tag| ("tag", utf8_percent_encode(tag, SEGMENT).to_string())),
+            );
             if fields.get("passingonly").map(read::boolean).transpose()? == Some(true) {
                 params.push(("passing", "1".to_owned()));
             }
-            format!("/v1/health/service/{}", encode(&needed("service", "service")?, ""))
+            format!("/v1/health/service/{}", utf8_percent_encode(&needed("service", "service")?, SEGMENT))
         }
         "checks" => match (given("service")?, given("state")?) {
             (Some(_), Some(_)) => return Err("Cannot specify service and state".to_owned()),
-            (Some(service), None) => format!("/v1/health/checks/{}", encode(&service, "")),
-            (None, state) => format!("/v1/health/state/{}", encode(state.as_deref().unwrap_or("any"), "")),
+            (Some(service), None) => format!("/v1/health/checks/{}", utf8_percent_encode(&service, SEGMENT)),
+            (None, state) => {
+                format!("/v1/health/state/{}", utf8_percent_encode(state.as_deref().unwrap_or("any"), SEGMENT))
+            }
         },
         "event" => {
-            params.extend(given("name")?.map(|name| ("name", encode(&name, ""))));
+            params.extend(given("name")?.map(|name| ("name", utf8_percent_encode(&name, SEGMENT).to_string())));
             "/v1/event/list".to_owned()
         }
         kind @ ("connect_roots" | "connect_leaf" | "agent_service") => {
@@ -76,7 +87,7 @@ fn one(item: &Value) -> Result<Watch, String> {
         }
         other => return Err(format!("Unsupported watch type: {other}")),
     };
-    params.extend(given("datacenter")?.map(|name| ("dc", encode(&name, ""))));
+    params.extend(given("datacenter")?.map(|name| ("dc", utf8_percent_encode(&name, SEGMENT).to_string())));
     if fields.get("stale").map(read::boolean).transpose()? == Some(true) {
         params.push(("stale", String::new()));
     }
@@ -120,13 +131,4 @@ fn known(fields: &Map<String, Value>, keys: &[&str]) -> Result<(), String> {
         Some(key) => Err(format!("{key} is not a known key")),
         None => Ok(()),
     }
-}
-
-/// Percent-encodes text for a URL, except for the characters in `plain`.
-fn encode(text: &str, plain: &str) -> String {
-    let one = |byte: u8| match char::from(byte) {
-        c if c.is_ascii_alphanumeric() || "-._~".contains(c) || plain.contains(c) => c.to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(one).collect()
 }

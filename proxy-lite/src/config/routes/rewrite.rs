@@ -1,5 +1,6 @@
 //! Changes of a request's path and host.
 
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use regex::bytes::{Captures, Regex, RegexBuilder};
 use weft_proto::envoy::matcher::RegexMatchAndSubstitute;
 
@@ -117,14 +118,8 @@ fn pieces(substitution: &str) -> Result<Vec<Piece>, Fault> {
 /// Percent-encodes the bytes of a path from the configuration that would make requests and responses invalid, such as
 /// spaces.
 pub(super) fn encoded(path: &str) -> String {
-    let mut encoded = String::with_capacity(path.len());
-    for byte in path.bytes() {
-        match byte.is_ascii_graphic() {
-            true => encoded.push(char::from(byte)),
-            false => encoded.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    encoded
+    const ESCAPED: &AsciiSet = &CONTROLS.add(b' ');
+    utf8_percent_encode(path, ESCAPED).to_string()
 }
 
 /// Returns a text of the configuration, such as a host. Spaces and control characters in it would make requests and

@@ -1,5 +1,7 @@
 //! The places of a request at which Envoy looks for tokens.
 
+use percent_encoding::percent_decode_str;
+
 use super::super::RequestAttributes;
 use super::super::routes::cookie;
 
@@ -63,15 +65,7 @@ fn value_of(name: &str, parameter: &str) -> Option<String> {
 
 /// Undoes percent-encoding.
 fn decoded(text: &str) -> String {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let digits = part.get(..2).filter(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()));
-        let byte = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
-        bytes.push(byte.unwrap_or(b'%'));
-        bytes.extend_from_slice(&part.as_bytes()[if byte.is_some() { 2 } else { 0 }..]);
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
 /// A request target without the query parameters among these locations; `None`: there is no such location. The other
