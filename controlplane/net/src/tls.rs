@@ -4,12 +4,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
+use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::SingleCertAndKey;
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::{ClientConfig, RootCertStore};
+use weft_tls_signatures::signature_methods;
 
 use crate::pem_files;
 
@@ -42,11 +43,11 @@ impl<'a> Trust<'a> {
 /// A certificate, key or CA file cannot be used.
 pub fn config(trust: Trust<'_>, own: Option<(&Path, &Path)>) -> anyhow::Result<ClientConfig> {
     let provider = Arc::new(aws_lc_rs::default_provider());
-    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions()?;
+    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     let builder = match trust {
         Trust::Authorities(ca) => builder.with_root_certificates(pem_files::authorities(ca)?),
         Trust::System => builder.with_root_certificates(system()?),
-        Trust::Anyone => builder.dangerous().with_custom_certificate_verifier(Arc::new(SkipVerification(provider))),
+        Trust::Anyone => builder.dangerous().with_custom_certificate_verifier(Arc::new(SkipVerification)),
     };
     let Some((cert, key)) = own else { return Ok(builder.with_no_client_auth()) };
     let certified = pem_files::certified(cert, key)?;
@@ -78,7 +79,7 @@ fn system() -> anyhow::Result<RootCertStore> {
 
 /// Accepts any certificate, but still verifies that the server has its private key.
 #[derive(Debug)]
-struct SkipVerification(Arc<CryptoProvider>);
+struct SkipVerification;
 
 impl ServerCertVerifier for SkipVerification {
     fn verify_server_cert(
@@ -92,25 +93,5 @@ impl ServerCertVerifier for SkipVerification {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, cert, dss, &self.0.signature_verification_algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, cert, dss, &self.0.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
+    signature_methods!(tls12: true);
 }

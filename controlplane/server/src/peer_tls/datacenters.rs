@@ -11,17 +11,18 @@ use std::sync::{Arc, OnceLock, Weak};
 use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::pki_types::{CertificateDer, Der, ServerName, TrustAnchor, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::version::TLS13;
-use rustls::{ClientConfig, DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureScheme};
+use rustls::{ClientConfig, DistinguishedName, RootCertStore};
 use weft_model::Datacenter;
 use weft_raft::peer::{self, Tls};
 use weft_state::{StateView, Store};
+use weft_tls_signatures::signature_methods;
 
-use super::credentials::{CredentialStore, only_tls13, refused};
+use super::credentials::{CredentialStore, refused};
 use super::{DOMAIN, client_config, role};
 
 /// The TLS configurations for connections to other clusters. Cheap to clone.
@@ -174,27 +175,7 @@ impl ServerCertVerifier for DatacenterVerifier {
         self.verify(end_entity, intermediates, now)
     }
 
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(only_tls13())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.credentials.verify_tls13_signature(message, cert, dss)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        ServerCertVerifier::supported_verify_schemes(&*self.credentials)
-    }
+    signature_methods!(tls12: false);
 }
 
 impl ClientCertVerifier for DatacenterVerifier {
@@ -211,25 +192,5 @@ impl ClientCertVerifier for DatacenterVerifier {
         self.verify(end_entity, intermediates, now).map(|_| ClientCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(only_tls13())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.credentials.verify_tls13_signature(message, cert, dss)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.credentials.supported_verify_schemes()
-    }
+    signature_methods!(tls12: false);
 }

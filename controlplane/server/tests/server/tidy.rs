@@ -13,6 +13,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("weft-metrics", &[]),
     ("weft-jwt", &[]),
     ("weft-secret-file", &[]),
+    ("weft-tls-signatures", &[]),
     ("weft-backoff", &[]),
     ("weft-clock", &["weft-model"]),
     ("weft-model", &[]),
@@ -22,12 +23,13 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("weft-ca", &["weft-backoff", "weft-model", "weft-state"]),
     ("weft-xds", &["weft-clock", "weft-model", "weft-state", "weft-mesh", "weft-ca", "weft-proto"]),
     ("weft-dns", &["weft-clock", "weft-model", "weft-state"]),
-    ("weft-net", &["weft-model"]),
+    ("weft-net", &["weft-tls-signatures", "weft-model"]),
     ("weft-k8s", &["weft-backoff", "weft-model", "weft-mesh"]),
     ("weft-api", &["weft-clock", "weft-model", "weft-state", "weft-mesh", "weft-ca", "weft-metrics"]),
     (
         "weft-server",
         &[
+            "weft-tls-signatures",
             "weft-backoff",
             "weft-clock",
             "weft-jwt",
@@ -45,7 +47,10 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "weft-secret-file",
         ],
     ),
-    ("weft-proxy-lite", &["weft-backoff", "weft-jwt", "weft-metrics", "weft-proto", "weft-secret-file"]),
+    (
+        "weft-proxy-lite",
+        &["weft-tls-signatures", "weft-backoff", "weft-jwt", "weft-metrics", "weft-proto", "weft-secret-file"],
+    ),
 ];
 
 /// Crates with only binaries, which may import everything.
