@@ -10,9 +10,9 @@ use hyper::client::conn::http1;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Method, Request, Uri};
 use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -21,12 +21,10 @@ use tokio_rustls::TlsConnector;
 use tokio_util::task::AbortOnDropHandle;
 use weft_model::secret::Secret;
 
+use crate::tls::{self, Trust};
+
 const TIMEOUT: Duration = Duration::from_secs(10);
 const ANSWER_MAX_BYTES: usize = 1 << 20;
-
-/// The usual files with the system's trusted CA certificates.
-const SYSTEM_ROOTS: [&str; 3] =
-    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 
 /// Validates a URL and the CA certificates for it, without sending a request.
 pub fn check(url: &str, ca: &str) -> Result<(), String> {
@@ -117,25 +115,5 @@ async fn send(
 }
 
 fn tls(ca: &str) -> Result<ClientConfig, String> {
-    let mut roots = RootCertStore::empty();
-    let system;
-    let pem = if ca.is_empty() {
-        let found = SYSTEM_ROOTS.iter().find_map(|path| std::fs::read(path).ok());
-        system = found.ok_or("this system has no CA certificates: set the CA certificate of the auth method")?;
-        system.as_slice()
-    } else {
-        ca.as_bytes()
-    };
-    // Skip unsupported certificates: the system's list of trusted CAs may contain some.
-    for certificate in CertificateDer::pem_slice_iter(pem).flatten() {
-        drop(roots.add(certificate));
-    }
-    if roots.is_empty() {
-        return Err("no usable CA certificate found".to_owned());
-    }
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?;
-    Ok(config.with_root_certificates(roots).with_no_client_auth())
+    tls::config(if ca.is_empty() { Trust::System } else { Trust::Pem(ca) }, None).map_err(|error| error.to_string())
 }

@@ -2,4 +2,5 @@
 
 pub mod http_client;
 pub mod pem_files;
+pub mod system_roots;
 pub mod tls;

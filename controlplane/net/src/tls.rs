@@ -1,9 +1,9 @@
-//! TLS client configurations for checks and for the command line: trusted CAs and client certificates.
+//! TLS client configurations and handshakes: trusted CAs and client certificates.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::Context;
+use anyhow::{anyhow, ensure};
 use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;
@@ -12,17 +12,15 @@ use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, RootCertStore};
 use weft_tls_signatures::signature_methods;
 
-use crate::pem_files;
-
-/// The usual files with the system's trusted CA certificates.
-const SYSTEM_ROOTS: [&str; 3] =
-    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
+use crate::{pem_files, system_roots};
 
 /// The server certificates that a client accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trust<'a> {
     /// Certificates from the CAs in this file or directory.
     Authorities(&'a Path),
+    /// Certificates from the CAs in this PEM text.
+    Pem(&'a str),
     /// Certificates from the CAs that the system trusts.
     System,
     /// Any certificate.
@@ -46,7 +44,12 @@ pub fn config(trust: Trust<'_>, own: Option<(&Path, &Path)>) -> anyhow::Result<C
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     let builder = match trust {
         Trust::Authorities(ca) => builder.with_root_certificates(pem_files::authorities(ca)?),
-        Trust::System => builder.with_root_certificates(system()?),
+        Trust::Pem(text) => {
+            builder.with_root_certificates(usable(CertificateDer::pem_slice_iter(text.as_bytes()).flatten())?)
+        }
+        Trust::System => {
+            builder.with_root_certificates(usable(system_roots::load().map_err(|error| anyhow!("{error}: set a CA"))?)?)
+        }
         Trust::Anyone => builder.dangerous().with_custom_certificate_verifier(Arc::new(SkipVerification)),
     };
     let Some((cert, key)) = own else { return Ok(builder.with_no_client_auth()) };
@@ -62,18 +65,11 @@ pub fn check_pair(cert: &Path, key: &Path) -> anyhow::Result<()> {
     pem_files::certified(cert, key).map(drop)
 }
 
-/// The file with the CA certificates that this system trusts.
-#[must_use]
-pub fn system_roots() -> Option<PathBuf> {
-    SYSTEM_ROOTS.into_iter().map(PathBuf::from).find(|path| path.is_file())
-}
-
-fn system() -> anyhow::Result<RootCertStore> {
-    let file = system_roots().context("this system has no CA certificates: set a CA file")?;
-    let found = CertificateDer::pem_file_iter(&file)?.collect::<Result<Vec<_>, _>>();
+/// Skips the CA certificates that rustls does not support: bundles may contain some.
+fn usable<'a>(certificates: impl IntoIterator<Item = CertificateDer<'a>>) -> anyhow::Result<RootCertStore> {
     let mut roots = RootCertStore::empty();
-    // Skip certificates that rustls does not support: system lists may contain some.
-    roots.add_parsable_certificates(found.with_context(|| file.display().to_string())?);
+    roots.add_parsable_certificates(certificates);
+    ensure!(!roots.is_empty(), "no usable CA certificate found");
     Ok(roots)
 }
 

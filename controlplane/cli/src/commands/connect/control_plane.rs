@@ -7,7 +7,7 @@ use futures::FutureExt as _;
 use futures::future::select_ok;
 use serde_json::Value;
 use weft_model::decode;
-use weft_net::tls;
+use weft_net::system_roots;
 
 use crate::client::{Address, GRPC, Security, Tls, check_control_plane};
 use crate::failure::{Context, Failure};
@@ -60,10 +60,8 @@ fn grpc_port(agent: &Value, has_ca: bool) -> Result<(u16, Security), Failure> {
 /// Reads the CA certificates that verify the control plane's certificate, from a file, from a directory, or from the
 /// system's trust store.
 pub(super) fn ca_certificates(ca: Option<&Path>) -> Result<String, Failure> {
-    let path = match ca {
-        Some(path) => path.to_owned(),
-        None => tls::system_roots()
-            .ok_or_else(|| Failure::new("this system has no root certificates: give --grpc-ca-file"))?,
+    let Some(path) = ca else {
+        return system_roots::bundle().map_err(|error| Failure::new(format!("{error}: give --grpc-ca-file")));
     };
     let read = |file: &Path| {
         let bytes = fs::read(file).context(format!("cannot read {}", file.display()))?;
@@ -74,9 +72,9 @@ pub(super) fn ca_certificates(ca: Option<&Path>) -> Result<String, Failure> {
         Err(Failure::new(format!("{}: expected a certificate in PEM, found none", file.display())))
     };
     if !path.is_dir() {
-        return read(&path);
+        return read(path);
     }
-    let entries = fs::read_dir(&path).and_then(|entries| entries.collect::<Result<Vec<_>, _>>());
+    let entries = fs::read_dir(path).and_then(|entries| entries.collect::<Result<Vec<_>, _>>());
     let entries = entries.context(format!("cannot read {}", path.display()))?;
     let mut files: Vec<_> = entries.iter().map(fs::DirEntry::path).filter(|file| file.is_file()).collect();
     files.sort();
