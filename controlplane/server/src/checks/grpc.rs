@@ -8,9 +8,9 @@ use hyper::{HeaderMap, Request, Response, StatusCode};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::task::AbortOnDropHandle;
+use weft_net::dial;
 
 use super::check_result::CheckResult;
-use super::dial;
 use super::tls::{Tls, TlsOptions};
 
 /// `HealthCheckResponse.ServingStatus.SERVING`.

@@ -1,9 +1,9 @@
 //! HTTP/2 ping checks: the server must answer a PING frame (RFC 9113, 6.7).
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use weft_net::dial;
 
 use super::check_result::CheckResult;
-use super::dial;
 use super::tls::{Tls, TlsOptions};
 
 /// The client connection preface with an empty SETTINGS frame, and a PING with eight bytes.

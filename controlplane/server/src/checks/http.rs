@@ -11,9 +11,9 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::task::AbortOnDropHandle;
 use weft_model::health::CheckStatus;
+use weft_net::dial;
 
 use super::check_result::CheckResult;
-use super::dial;
 use super::method::Request;
 use super::tls::Tls;
 

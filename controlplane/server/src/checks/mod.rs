@@ -12,7 +12,6 @@
 mod alias;
 mod check_result;
 mod deregistration;
-mod dial;
 mod grpc;
 mod h2ping;
 mod http;

@@ -1,7 +1,8 @@
 //! TCP checks: the address must accept a connection, and a TLS handshake if the check requires it.
 
+use weft_net::dial;
+
 use super::check_result::CheckResult;
-use super::dial;
 use super::tls::{Tls, TlsOptions};
 
 pub(super) async fn run(address: &str, tls_options: Option<&TlsOptions>, tls: &Tls) -> CheckResult {

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
+use weft_net::dial;
 
 use super::check_result::CheckResult;
-use super::dial;
 
 /// How long to wait for the error of a closed UDP port. An open port need not answer.
 const REFUSAL_MAX: Duration = Duration::from_secs(1);

@@ -13,7 +13,7 @@ use weft_jwt::Key;
 use weft_model::config_entry::{FetchedKeys, JwtProvider, Kind, RemoteKeySet};
 use weft_model::feature::ENTRY_ADDITIONS;
 use weft_model::{Author, Command, Topic};
-use weft_net::http_client;
+use weft_net::fetch;
 use weft_raft::{Raft, Role};
 use weft_state::{StateView, Store};
 
@@ -123,7 +123,7 @@ fn without_secrets(url: &str) -> String {
 
 async fn fetch_keys(remote: &RemoteKeySet) -> Result<FetchedKeys, String> {
     let ca = trusted_ca(remote).await?;
-    let fetched = http_client::get(&remote.uri, &ca);
+    let fetched = fetch::get(&remote.uri, &ca);
     let limit = Some(remote.request_timeout_ms).filter(|ms| *ms > 0).map(Duration::from_millis);
     let bytes = match limit {
         Some(limit) => timeout(limit, fetched).await.map_err(|_| format!("{}: no response in time", remote.uri))??,

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use weft_api::access::LoginError;
 use weft_jwt::Key;
-use weft_net::http_client;
+use weft_net::fetch;
 
 /// The source of the public keys that verify JWTs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,13 +42,12 @@ pub(super) async fn of(source: &KeySource) -> Result<Signers, LoginError> {
             Ok(Signers { keys: pems.iter().filter_map(|pem| Key::from_pem(pem)).collect(), issuer: None })
         }
         KeySource::Jwks { url, ca } => {
-            let text = http_client::get(url, ca).await.map_err(failed)?;
+            let text = fetch::get(url, ca).await.map_err(failed)?;
             Ok(Signers { keys: Key::read_set(&text).map_err(failed)?, issuer: None })
         }
         KeySource::Discovery { url, ca } => {
             let issuer = url.trim_end_matches('/');
-            let text =
-                http_client::get(&format!("{issuer}/.well-known/openid-configuration"), ca).await.map_err(failed)?;
+            let text = fetch::get(&format!("{issuer}/.well-known/openid-configuration"), ca).await.map_err(failed)?;
             let document: Discovery =
                 serde_json::from_slice(&text).map_err(|error| failed(format!("error reading {issuer}: {error}")))?;
             if !is_same_issuer(&document.issuer, issuer) {
@@ -63,7 +62,7 @@ pub(super) async fn of(source: &KeySource) -> Result<Signers, LoginError> {
                     document.jwks_uri
                 )));
             }
-            let text = http_client::get(&document.jwks_uri, ca).await.map_err(failed)?;
+            let text = fetch::get(&document.jwks_uri, ca).await.map_err(failed)?;
             Ok(Signers { keys: Key::read_set(&text).map_err(failed)?, issuer: Some(document.issuer) })
         }
     }

@@ -8,7 +8,7 @@ use weft_api::access::{LoginError, Verified};
 use weft_jwt::{Key, Token};
 use weft_model::Timestamp;
 use weft_model::secret::Secret;
-use weft_net::http_client;
+use weft_net::fetch;
 
 use super::jwks::{KeySource, Signers, is_same_issuer};
 use super::method_config::MethodConfig;
@@ -105,7 +105,7 @@ fn source(config: &MethodConfig<'_>) -> Result<KeySource, String> {
                 ));
             }
         }
-        KeySource::Jwks { url, ca } | KeySource::Discovery { url, ca } => http_client::check(url, ca)?,
+        KeySource::Jwks { url, ca } | KeySource::Discovery { url, ca } => fetch::check(url, ca)?,
     }
     Ok(source)
 }

@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 use weft_api::access::{LoginError, Verified};
 use weft_ca::seal::secret::is_sealed_text;
 use weft_model::secret::Secret;
-use weft_net::http_client;
+use weft_net::fetch;
 
 use super::method_config::MethodConfig;
 
@@ -38,7 +38,7 @@ impl KubernetesConfig {
         if ca.is_empty() {
             return Err("Config.CACert is required".to_owned());
         }
-        http_client::check_ca(&ca).map_err(|()| {
+        fetch::check_ca(&ca).map_err(|()| {
             "error parsing kubernetes ca cert: data does not contain any valid RSA or ECDSA certificates".to_owned()
         })?;
         if own.is_empty() {
@@ -50,7 +50,7 @@ impl KubernetesConfig {
         }
         // As in Kubernetes clients, the API server's `Host` is a host name, `HOST:PORT` or a URL.
         let host = if host.contains("://") { host } else { format!("https://{host}") };
-        http_client::check(&host, &ca)?;
+        fetch::check(&host, &ca)?;
         Ok(Self { host: host.trim_end_matches('/').to_owned(), ca, own: own.as_str().into() })
     }
 }
@@ -72,7 +72,7 @@ pub(super) async fn verify(settings: &KubernetesConfig, bearer: &Secret) -> Resu
         "spec": {"token": bearer.reveal()},
     });
     let url = format!("{}/apis/authentication.k8s.io/v1/tokenreviews", settings.host);
-    let answer = http_client::post(&url, &settings.ca, &settings.own, &review).await.map_err(LoginError::Failed)?;
+    let answer = fetch::post(&url, &settings.ca, &settings.own, &review).await.map_err(LoginError::Failed)?;
     let answer: Value = serde_json::from_slice(&answer)
         .map_err(|error| LoginError::Failed(format!("error reading the token review: {error}")))?;
     let mut verified = read(&answer["status"])?;
@@ -92,7 +92,7 @@ async fn annotated(settings: &KubernetesConfig, account: &Verified) -> Result<Op
         return Err(failed(format!("{namespace}:{name} is not a valid service account name")));
     }
     let url = format!("{}/api/v1/namespaces/{namespace}/serviceaccounts/{name}", settings.host);
-    let answer = http_client::get_as(&url, &settings.ca, &settings.own).await.map_err(failed)?;
+    let answer = fetch::get_as(&url, &settings.ca, &settings.own).await.map_err(failed)?;
     let found: Value = serde_json::from_slice(&answer).map_err(|error| failed(error.to_string()))?;
     let given = found["metadata"]["annotations"][NAME].as_str().filter(|name| !name.is_empty());
     Ok(given.map(str::to_owned))

@@ -14,7 +14,7 @@ const CLOUD_METADATA: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x2
 ///
 /// # Errors
 /// The address cannot be resolved or connected to, or is link-local.
-pub(super) async fn tcp(address: &str) -> Result<TcpStream, String> {
+pub async fn tcp(address: &str) -> Result<TcpStream, String> {
     let mut why = String::new();
     for candidate in resolve("tcp", address).await? {
         match TcpStream::connect(candidate).await {
@@ -31,7 +31,7 @@ pub(super) async fn tcp(address: &str) -> Result<TcpStream, String> {
 
 /// Resolves `HOST:PORT`. Link-local addresses are refused: a check must not give its author access to services that
 /// only this machine may reach, such as cloud metadata.
-pub(super) async fn resolve(network: &str, address: &str) -> Result<Vec<SocketAddr>, String> {
+pub async fn resolve(network: &str, address: &str) -> Result<Vec<SocketAddr>, String> {
     let Some((host, port)) = split(address) else {
         return Err(format!("dial {network}: address {address}: missing port in address"));
     };
@@ -45,7 +45,7 @@ pub(super) async fn resolve(network: &str, address: &str) -> Result<Vec<SocketAd
 }
 
 /// Splits `HOST:PORT`, and removes the brackets of an IPv6 host.
-pub(super) fn split(address: &str) -> Option<(&str, &str)> {
+pub fn split(address: &str) -> Option<(&str, &str)> {
     let (host, port) = address.rsplit_once(':')?;
     Some((host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host), port))
 }
@@ -67,7 +67,7 @@ const FAILURES: [(ErrorKind, &str); 5] = [
 ];
 
 /// A short description of an I/O error.
-pub(super) fn reason(error: &Error) -> String {
+pub fn reason(error: &Error) -> String {
     let known = FAILURES.iter().find(|(kind, _)| *kind == error.kind());
     known.map_or_else(|| error.to_string(), |(_, name)| (*name).to_owned())
 }
