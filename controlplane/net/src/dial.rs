@@ -1,5 +1,5 @@
-//! Opens the connections with which health checks probe their targets, with errors in the format of Go's `net` package,
-//! as in Consul.
+//! Opens the connections of health checks and watches: never to a link-local address, and with errors in the format of
+//! Go's `net` package, as in Consul.
 
 use std::io::{Error, ErrorKind};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};

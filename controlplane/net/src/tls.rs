@@ -10,6 +10,9 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, RootCertStore};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 use weft_tls_signatures::signature_methods;
 
 use crate::{pem_files, system_roots};
@@ -55,6 +58,24 @@ pub fn config(trust: Trust<'_>, own: Option<(&Path, &Path)>) -> anyhow::Result<C
     let Some((cert, key)) = own else { return Ok(builder.with_no_client_auth()) };
     let certified = pem_files::certified(cert, key)?;
     Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(certified))))
+}
+
+/// Performs the TLS handshake with a server whose certificate must have `name`. `protocol` is offered by ALPN unless it
+/// is empty.
+///
+/// # Errors
+/// The name is invalid, or the handshake failed.
+pub async fn connect(
+    stream: TcpStream,
+    mut config: ClientConfig,
+    name: &str,
+    protocol: &str,
+) -> Result<TlsStream<TcpStream>, String> {
+    if !protocol.is_empty() {
+        config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
+    }
+    let name = ServerName::try_from(name.to_owned()).map_err(|error| format!("{name:?}: {error}"))?;
+    TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(|error| format!("tls: {error}"))
 }
 
 /// Checks that a certificate and a key match. Blocks.

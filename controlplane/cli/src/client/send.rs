@@ -7,12 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{StatusCode, header};
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
+use weft_net::http_client::{self, ResponseBody};
 
 use super::body::HyperBody;
 use super::connect_error::ConnectError;
@@ -54,7 +52,10 @@ pub(super) async fn download(
 }
 
 /// Returns the body and the `X-Consul-Index` of an agent's response with status 200; another status is an error.
-async fn check_status(request: &Request<'_>, answer: http::Response<Incoming>) -> Result<(Incoming, u64), ClientError> {
+async fn check_status(
+    request: &Request<'_>,
+    answer: http::Response<ResponseBody>,
+) -> Result<(ResponseBody, u64), ClientError> {
     let token_source = &request.client.token_source;
     request.client.notices.print_new(answer.headers(), token_source);
     let number = |name| answer.headers().get(name).and_then(|number| number.to_str().ok()?.parse::<u64>().ok());
@@ -74,12 +75,12 @@ async fn check_status(request: &Request<'_>, answer: http::Response<Incoming>) -
     Err(ClientError::Status { status, text, index, hint })
 }
 
-async fn read_body(request: &Request<'_>, body: Incoming) -> Result<Bytes, ClientError> {
+async fn read_body(request: &Request<'_>, body: ResponseBody) -> Result<Bytes, ClientError> {
     let collected = body.collect().await.map_err(|error| no_response(request, error.to_string()))?;
     Ok(collected.to_bytes())
 }
 
-async fn connect_and_send(request: &Request<'_>) -> Result<http::Response<Incoming>, ClientError> {
+async fn connect_and_send(request: &Request<'_>) -> Result<http::Response<ResponseBody>, ClientError> {
     let address = &request.client.address;
     match address {
         Address::Tcp { host, port, .. } => {
@@ -125,7 +126,7 @@ async fn with_handshake_timeout<S>(
     shaken.map_err(|error| unreachable(address, error))
 }
 
-async fn send_over<S>(stream: S, request: &Request<'_>) -> Result<http::Response<Incoming>, ClientError>
+async fn send_over<S>(stream: S, request: &Request<'_>) -> Result<http::Response<ResponseBody>, ClientError>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
@@ -135,11 +136,7 @@ where
         address: client.address.to_string(),
         error: ConnectError::request_failed(&client.address, &error, has_client_certificate),
     };
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(failed)?;
-    // The spawned task of the HTTP connection ends when `sender` is dropped. `sender` also returns the connection's
-    // errors.
-    tokio::spawn(connection);
-    sender.send_request(build_request(request)?).await.map_err(failed)
+    http_client::send_over(stream, build_request(request)?).await.map_err(failed)
 }
 
 fn build_request(request: &Request<'_>) -> Result<http::Request<HyperBody>, ClientError> {

@@ -102,6 +102,11 @@ fn commands_run_over_tls_with_flags_or_the_environment() {
     let mut by_directory = secured.with_all(&format!("https://localhost:{port}"));
     by_directory.env_remove("CONSUL_CACERT").env("CONSUL_CAPATH", &authorities);
     assert_eq!(works(by_directory), "dc1\n");
+    for (variable, path) in [("SSL_CERT_FILE", secured.path("ca.pem")), ("SSL_CERT_DIR", authorities)] {
+        let mut by_system = secured.with_all(&format!("https://localhost:{port}"));
+        by_system.env_remove("CONSUL_CACERT").env(variable, path);
+        assert_eq!(works(by_system), "dc1\n");
+    }
 
     let address = format!("https://localhost:{port}");
     let [ca, cert, key] = ["ca.pem", "client.pem", "client-key.pem"].map(|file| secured.path(file));

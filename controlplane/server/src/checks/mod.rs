@@ -15,7 +15,6 @@ mod deregistration;
 mod grpc;
 mod h2ping;
 mod http;
-mod http_request;
 mod method;
 mod probe;
 mod reconcile;
@@ -45,7 +44,6 @@ use weft_state::Store;
 
 pub(crate) use alias::{AliasTarget, alias_health};
 pub(crate) use check_result::CheckResult;
-pub(crate) use http_request::send_request;
 pub(crate) use remote_alias::{RemoteHealth, RemoteHealthError};
 pub(crate) use runner::Runner;
 pub use settings::{Certificates, CheckSettings, Scripts};

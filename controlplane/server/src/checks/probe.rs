@@ -7,6 +7,7 @@ use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 use weft_model::CheckId;
 use weft_model::health::CheckStatus;
+use weft_net::http_client::go_request_name;
 
 use super::check_result::CheckResult;
 use super::method::{Probe, ProbeTarget};
@@ -83,7 +84,9 @@ fn timed_out(probe: &Probe) -> CheckResult {
     CheckResult::critical(match &probe.target {
         ProbeTarget::Tcp(address, _) => format!("dial tcp {address}: i/o timeout"),
         ProbeTarget::Udp(address) => format!("dial udp {address}: i/o timeout"),
-        ProbeTarget::Http(request) => format!("{}: timed out after {after}", http::go_request_name(request)),
+        ProbeTarget::Http(request) => {
+            format!("{}: timed out after {after}", go_request_name(&request.method, &request.url))
+        }
         ProbeTarget::Grpc(target, _) => format!("gRPC check {target}: timed out after {after}"),
         ProbeTarget::H2Ping(address, _) => format!("HTTP2 ping of {address}: timed out after {after}"),
         ProbeTarget::Script(_) => format!("Timed out ({after}) running check"),

@@ -1,11 +1,9 @@
 //! The TLS client of health checks.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
 use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use weft_net::tls::{self, Trust};
 
@@ -42,17 +40,11 @@ impl Tls {
         tls_options: &TlsOptions,
         protocol: &str,
     ) -> Result<TlsStream<TcpStream>, String> {
-        let mut config = self.config(tls_options.skip_verify)?;
-        if !protocol.is_empty() {
-            config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
-        }
         let name = if tls_options.server_name.is_empty() { host } else { &tls_options.server_name };
-        let name = ServerName::try_from(name.to_owned()).map_err(|error| format!("{name:?}: {error}"))?;
-        let connector = TlsConnector::from(Arc::new(config));
-        connector.connect(name, stream).await.map_err(|error| format!("tls: {error}"))
+        tls::connect(stream, self.config(tls_options.skip_verify)?, name, protocol).await
     }
 
-    fn config(&self, skip_verify: bool) -> Result<ClientConfig, String> {
+    pub(super) fn config(&self, skip_verify: bool) -> Result<ClientConfig, String> {
         let place = if skip_verify { &self.trusting } else { &self.verifying };
         let made = place
             .get_or_init(|| client_config(&self.certificates, skip_verify).map_err(|error| format!("tls: {error:#}")));

@@ -3,13 +3,19 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use hyper::StatusCode;
 use serde_json::Value;
 use tokio::time::timeout;
+use weft_net::http_client::{self, Dialer, Failure, Options, go_request_name};
+use weft_net::tls::{self, Trust};
 
-use crate::checks::{script, send_request};
+use crate::checks::script;
 
 /// The maximum output of a watch's command in the log, in bytes.
 const OUTPUT_MAX: usize = 4096;
+
+/// How many bytes of an endpoint's response an error message contains.
+const ANSWER_MAX: usize = 512;
 
 /// The command or HTTP endpoint that runs when a watch sees a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,11 +49,31 @@ impl Handler {
                 header.insert("Content-Type".to_owned(), vec!["application/json".to_owned()]);
                 header.entry("User-Agent".to_owned()).or_insert_with(|| vec!["weft watch".to_owned()]);
                 header.insert("X-Consul-Index".to_owned(), vec![index.to_string()]);
-                let answered = timeout(*limit, send_request(method, url, header, text, *skip_verify)).await;
-                answered.unwrap_or_else(|_| Err(format!("no response from {url} within {limit:?}")))
+                match timeout(*limit, send(method, url, &header, text, *skip_verify)).await {
+                    Ok(Ok((status, _))) if status.is_success() => Ok(()),
+                    Ok(Ok((status, body))) => Err(format!("HTTP {method} {url}: {status} Output: {body}")),
+                    Ok(Err(error)) => Err(format!("{}: {error}", go_request_name(method, url))),
+                    Err(_) => Err(format!("no response from {url} within {limit:?}")),
+                }
             }
         }
     }
+}
+
+/// Returns the status of the response and the start of its body. Redirects are not followed.
+async fn send(
+    method: &str,
+    url: &str,
+    header: &BTreeMap<String, Vec<String>>,
+    body: String,
+    skip_verify: bool,
+) -> Result<(StatusCode, String), Failure> {
+    let request = http_client::request(method, &url.parse()?, header, body)?;
+    let trust = if skip_verify { Trust::Anyone } else { Trust::System };
+    let tls = || tls::config(trust, None).map_err(|error| format!("tls: {error:#}"));
+    let response =
+        http_client::send(request, Options { dialer: Dialer::Restricted, server_name: "", tls: &tls }).await?;
+    Ok((response.status(), response.into_body().start(ANSWER_MAX).await))
 }
 
 async fn execute(command: &[String], index: u64, text: &str) -> Result<(), String> {

@@ -51,35 +51,31 @@ fn one(item: &Value) -> Result<Watch, String> {
     let path = match needed("type", "type")?.as_str() {
         "key" => {
             single = true;
-            format!("/v1/kv/{}", utf8_percent_encode(&needed("key", "key")?, PATH))
+            format!("/v1/kv/{}", encode(&needed("key", "key")?, PATH))
         }
         "keyprefix" => {
             params.push(("recurse", String::new()));
-            format!("/v1/kv/{}", utf8_percent_encode(&needed("prefix", "prefix")?, PATH))
+            format!("/v1/kv/{}", encode(&needed("prefix", "prefix")?, PATH))
         }
         "services" => "/v1/catalog/services".to_owned(),
         "nodes" => "/v1/catalog/nodes".to_owned(),
         "service" => {
             let tags = fields.get("tag").map(read::texts).transpose()?.unwrap_or_default();
-            params.extend(
-                tags.iter()
-                    .filter(|tag| !tag.is_empty())
-                    .map(|tag| ("tag", utf8_percent_encode(tag, SEGMENT).to_string())),
-            );
+            params.extend(tags.iter().filter(|tag| !tag.is_empty()).map(|tag| ("tag", encode(tag, SEGMENT))));
             if fields.get("passingonly").map(read::boolean).transpose()? == Some(true) {
                 params.push(("passing", "1".to_owned()));
             }
-            format!("/v1/health/service/{}", utf8_percent_encode(&needed("service", "service")?, SEGMENT))
+            format!("/v1/health/service/{}", encode(&needed("service", "service")?, SEGMENT))
         }
         "checks" => match (given("service")?, given("state")?) {
             (Some(_), Some(_)) => return Err("Cannot specify service and state".to_owned()),
-            (Some(service), None) => format!("/v1/health/checks/{}", utf8_percent_encode(&service, SEGMENT)),
+            (Some(service), None) => format!("/v1/health/checks/{}", encode(&service, SEGMENT)),
             (None, state) => {
-                format!("/v1/health/state/{}", utf8_percent_encode(state.as_deref().unwrap_or("any"), SEGMENT))
+                format!("/v1/health/state/{}", encode(state.as_deref().unwrap_or("any"), SEGMENT))
             }
         },
         "event" => {
-            params.extend(given("name")?.map(|name| ("name", utf8_percent_encode(&name, SEGMENT).to_string())));
+            params.extend(given("name")?.map(|name| ("name", encode(&name, SEGMENT))));
             "/v1/event/list".to_owned()
         }
         kind @ ("connect_roots" | "connect_leaf" | "agent_service") => {
@@ -87,7 +83,7 @@ fn one(item: &Value) -> Result<Watch, String> {
         }
         other => return Err(format!("Unsupported watch type: {other}")),
     };
-    params.extend(given("datacenter")?.map(|name| ("dc", utf8_percent_encode(&name, SEGMENT).to_string())));
+    params.extend(given("datacenter")?.map(|name| ("dc", encode(&name, SEGMENT))));
     if fields.get("stale").map(read::boolean).transpose()? == Some(true) {
         params.push(("stale", String::new()));
     }
@@ -131,4 +127,8 @@ fn known(fields: &Map<String, Value>, keys: &[&str]) -> Result<(), String> {
         Some(key) => Err(format!("{key} is not a known key")),
         None => Ok(()),
     }
+}
+
+fn encode(text: &str, escaped: &'static AsciiSet) -> String {
+    utf8_percent_encode(text, escaped).to_string()
 }

@@ -38,9 +38,10 @@ impl KubernetesConfig {
         if ca.is_empty() {
             return Err("Config.CACert is required".to_owned());
         }
-        fetch::check_ca(&ca).map_err(|()| {
-            "error parsing kubernetes ca cert: data does not contain any valid RSA or ECDSA certificates".to_owned()
-        })?;
+        if !fetch::is_valid_ca(&ca) {
+            let why = "data does not contain any valid RSA or ECDSA certificates";
+            return Err(format!("error parsing kubernetes ca cert: {why}"));
+        }
         if own.is_empty() {
             return Err("Config.ServiceAccountJWT is required".to_owned());
         }

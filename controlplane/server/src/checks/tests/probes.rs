@@ -20,9 +20,9 @@ use weft_model::health::{CheckDefinition, CheckStatus};
 
 use super::super::check_result::CheckResult;
 use super::super::method::Method;
+use super::super::probe;
 use super::super::settings::{Certificates, CheckSettings, Scripts};
 use super::super::tls::Tls;
-use super::super::{http, probe};
 use super::check;
 
 /// Runs a check with this definition once.
@@ -168,7 +168,7 @@ fn failures_name_the_request_as_consul_does() {
             panic!()
         };
         let super::super::method::ProbeTarget::Http(request) = probe.target else { panic!() };
-        http::go_request_name(&request)
+        weft_net::http_client::go_request_name(&request.method, &request.url)
     };
     assert_eq!([request(""), request("POST")], ["Get \"http://x/\"", "Post \"http://x/\""]);
 }
