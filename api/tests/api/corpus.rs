@@ -12,8 +12,8 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use support::like::{self, differences, text_is_like};
 use support::{Agent, Answered, schema};
+use weft_testkit::like::{self, differences, text_is_like};
 
 #[tokio::test]
 async fn responses_match_the_recorded_ones() {

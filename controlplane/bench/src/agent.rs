@@ -1,11 +1,12 @@
 //! A single weft or Consul server on a loopback address, with its data on disk.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
 use anyhow::Context;
 use tempfile::TempDir;
+use weft_testkit::free_port;
 
 use crate::{http, server_log};
 
@@ -45,7 +46,7 @@ impl Agent {
     /// Starts a server and waits until it is the leader.
     pub(crate) async fn start(binary: &AgentBinary) -> anyhow::Result<Self> {
         let data = TempDir::new()?;
-        let [http, grpc, dns, server, serf] = free_ports()?;
+        let [http, grpc, dns, server, serf] = std::array::from_fn(|_| free_port());
         let dir = data.path().join("data").display().to_string();
         // All clients of a benchmark have the same address, so the limit of connections per address must be high. No
         // other default limit affects them.
@@ -115,12 +116,4 @@ fn spawn(program: &Path, arguments: &[String], log: &Path) -> anyhow::Result<Chi
     command.args(arguments);
     server_log::capture_output(&mut command, log)?;
     command.spawn().with_context(|| format!("starting {}", program.display()))
-}
-
-/// Returns free ports. Another process may take one before it is used.
-pub(crate) fn free_ports<const N: usize>() -> anyhow::Result<[u16; N]> {
-    let listeners = (0..N).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>()?;
-    let ports = listeners.iter().map(|listener| listener.local_addr().map(|address| address.port()));
-    let ports = ports.collect::<Result<Vec<_>, _>>()?;
-    ports.try_into().map_err(|_| anyhow::anyhow!("expected {N} free ports"))
 }

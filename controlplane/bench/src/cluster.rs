@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use tempfile::TempDir;
+use weft_testkit::Subnet;
 
 use crate::client::Client;
 use crate::server_log;
@@ -33,27 +34,18 @@ impl Product {
         }
     }
 
-    /// The third octet of the loopback addresses of this product's servers.
-    const fn net(&self) -> u8 {
-        match self {
-            Self::Weft(_) => 54,
-            Self::Consul(_) => 53,
-            Self::Etcd(_) => 52,
-        }
-    }
-
     /// The address at which clients reach server `number`.
-    fn address(&self, number: u8) -> SocketAddr {
+    fn address(&self, subnet: &Subnet, number: u8) -> SocketAddr {
         let port = match self {
             Self::Weft(_) | Self::Consul(_) => 8500,
             Self::Etcd(_) => 2379,
         };
-        SocketAddr::from(([127, 0, self.net(), number], port))
+        SocketAddr::new(subnet.address(number).parse().expect("a subnet has IP addresses"), port)
     }
 
     /// The command that starts server `number` of `servers`.
-    fn command(&self, number: u8, servers: u8, home: &Path) -> anyhow::Result<Command> {
-        let ip = |number: u8| format!("127.0.{}.{number}", self.net());
+    fn command(&self, subnet: &Subnet, number: u8, servers: u8, home: &Path) -> anyhow::Result<Command> {
+        let ip = |number: u8| subnet.address(number);
         let (me, data) = (ip(number), home.join(format!("n{number}")));
         let (data, others) = (data.display(), 1..=servers);
         let limits = home.join(LIMITS);
@@ -110,6 +102,7 @@ pub(crate) struct Cluster {
     size: u8,
     servers: Vec<Child>,
     home: TempDir,
+    subnet: Subnet,
 }
 
 impl Cluster {
@@ -118,7 +111,8 @@ impl Cluster {
         let home = TempDir::new()?;
         // All clients of a benchmark have the same address, so the limit of connections per address must be high.
         std::fs::write(home.path().join(LIMITS), r#"{"limits": {"http_max_conns_per_client": 15000}}"#)?;
-        let mut cluster = Self { product: product.clone(), size: servers, servers: Vec::new(), home };
+        let mut cluster =
+            Self { product: product.clone(), size: servers, servers: Vec::new(), home, subnet: Subnet::new() };
         for number in 1..=servers {
             cluster.servers.push(cluster.spawn(number)?);
         }
@@ -129,14 +123,14 @@ impl Cluster {
     }
 
     fn spawn(&self, number: u8) -> anyhow::Result<Child> {
-        let mut command = self.product.command(number, self.size, self.home.path())?;
+        let mut command = self.product.command(&self.subnet, number, self.size, self.home.path())?;
         command.spawn().with_context(|| format!("starting {}", self.product.name()))
     }
 
     async fn wait_ready(&self, number: u8, limit: Duration) -> anyhow::Result<()> {
         let start = Instant::now();
         while start.elapsed() < limit {
-            if let Ok(mut client) = Client::open(&self.product, self.product.address(number)).await
+            if let Ok(mut client) = Client::open(&self.product, self.product.address(&self.subnet, number)).await
                 && client.put("ready", b"1").await.is_ok()
             {
                 return Ok(());
@@ -149,7 +143,7 @@ impl Cluster {
 
     /// The addresses at which clients reach the servers, in order of the server numbers.
     pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
-        (1..=self.size).map(|number| self.product.address(number)).collect()
+        (1..=self.size).map(|number| self.product.address(&self.subnet, number)).collect()
     }
 
     /// The index of the leader in `addresses`.

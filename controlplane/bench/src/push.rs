@@ -106,7 +106,7 @@ async fn client(
     rounds: usize,
     barrier: Arc<RoundBarrier>,
 ) -> anyhow::Result<Vec<Instant>> {
-    let mut client = Client::open(address, &id).await?;
+    let mut client = Client::open(address, &id).await;
     client.settle(Duration::from_secs(2)).await?;
     barrier.wait().await?;
     let mut times = Vec::with_capacity(rounds);

@@ -78,7 +78,7 @@ async fn one_change(agent: &Agent, services: usize, rounds: usize) -> anyhow::Re
     let caller = json!({"Name": "caller", "Port": 7000, "Connect": {"SidecarService": {"Port": 19999,
         "Checks": [{"TTL": "1h", "Status": "passing"}], "Proxy": {"Upstreams": upstreams}}}});
     writer.put("/v1/agent/service/register", &caller).await?;
-    let mut client = Client::open(agent.grpc, "caller-sidecar-proxy").await?;
+    let mut client = Client::open(agent.grpc, "caller-sidecar-proxy").await;
     client.settle(Duration::from_secs(3)).await?;
     let (first_resources, first_bytes) = (client.resources, client.bytes);
     let (mut times, busy) = (Vec::new(), cpu(agent.pid()));

@@ -1,6 +1,6 @@
-//! Random intentions and requests over few names and values, so that they often match. The tests that compare the
-//! results with a real proxy include this module too.
-#![allow(dead_code)]
+//! Random intentions and requests over few names and values, so that they often match. The property tests of
+//! `weft-mesh` use them, and so do the tests of `weft-xds` that compare its results with a real proxy.
+#![allow(clippy::unwrap_used)]
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -12,21 +12,21 @@ use weft_model::intention::{
     RequiredProvider,
 };
 
-pub(crate) const DESTINATION: &str = "api";
-pub(crate) const SOURCES: [&str; 5] = ["web", "web.2", "webx2", "b+", "stranger"];
-pub(crate) const DOMAIN: &str = "11111111-2222-3333-4444-555555555555.consul";
+pub const DESTINATION: &str = "api";
+pub const SOURCES: [&str; 5] = ["web", "web.2", "webx2", "b+", "stranger"];
+pub const DOMAIN: &str = "11111111-2222-3333-4444-555555555555.consul";
 
 /// A test case: the intentions of one destination, sorted by precedence, and the other settings that affect its
 /// authorization.
 #[derive(Clone, Debug)]
-pub(crate) struct Case {
-    pub(crate) terms: Terms,
-    pub(crate) intentions: Vec<Intention>,
+pub struct Case {
+    pub terms: Terms,
+    pub intentions: Vec<Intention>,
     /// The config entries from which the intentions come. Entries without sources are not written to the state.
-    pub(crate) entries: [ServiceIntentions; 2],
+    pub entries: [ServiceIntentions; 2],
 }
 
-pub(crate) fn case(protocol: impl Strategy<Value = Protocol>) -> impl Strategy<Value = Case> {
+pub fn case(protocol: impl Strategy<Value = Protocol>) -> impl Strategy<Value = Case> {
     let default = prop_oneof![Just(DefaultPolicy::Allow), Just(DefaultPolicy::Deny)];
     (protocol, default, entry(DESTINATION), entry("*")).prop_map(|(protocol, default, exact, wildcard)| {
         let mut intentions: Vec<_> = exact.intentions(1, 1).chain(wildcard.intentions(1, 1)).collect();
@@ -35,12 +35,12 @@ pub(crate) fn case(protocol: impl Strategy<Value = Protocol>) -> impl Strategy<V
     })
 }
 
-pub(crate) fn any_protocol() -> impl Strategy<Value = Protocol> {
+pub fn any_protocol() -> impl Strategy<Value = Protocol> {
     prop::sample::select(&[Protocol::Tcp, Protocol::Http, Protocol::Http, Protocol::Grpc][..])
 }
 
 /// The only `jwt-provider` that the intentions name.
-pub(crate) const PROVIDER: &str = "okta";
+pub const PROVIDER: &str = "okta";
 
 fn token() -> impl Strategy<Value = Option<JwtRequirement>> {
     let claim = |path: &[&str], value: &str| RequiredClaim {
@@ -80,7 +80,7 @@ fn action() -> impl Strategy<Value = Action> {
     prop_oneof![Just(Action::Allow), Just(Action::Deny)]
 }
 
-pub(crate) fn permission() -> impl Strategy<Value = Permission> {
+pub fn permission() -> impl Strategy<Value = Permission> {
     let methods = prop::sample::subsequence(&["GET", "POST"][..], 0..=1);
     let headers = prop_oneof![3 => Just(0usize), 2 => Just(1), 1 => Just(2)];
     let headers = headers.prop_flat_map(|count| prop::collection::vec(header(), count));
@@ -150,7 +150,7 @@ fn claims() -> impl Strategy<Value = Option<Value>> {
 }
 
 /// A random HTTP request, already normalized. Header values have no blanks at the ends, because proxies trim them.
-pub(crate) fn request() -> impl Strategy<Value = Request> {
+pub fn request() -> impl Strategy<Value = Request> {
     let method = prop::sample::select(&["GET", "POST", "PUT", "post"][..]);
     let path = prop::sample::select(
         &[

@@ -17,8 +17,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 /// A running backend service, stopped when dropped.
-pub(crate) struct Backend {
-    pub(crate) port: u16,
+pub struct Backend {
+    pub port: u16,
     seen: Arc<AtomicUsize>,
     failure: Arc<Mutex<Option<Failure>>>,
     task: JoinHandle<()>,
@@ -26,7 +26,7 @@ pub(crate) struct Backend {
 
 /// How an HTTP backend fails.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Failure {
+pub enum Failure {
     /// It answers with status 503.
     Status,
     /// It closes the connection instead of an answer.
@@ -37,7 +37,7 @@ pub(crate) enum Failure {
 
 impl Backend {
     /// Starts a TCP backend that answers each line with the backend's name and the line.
-    pub(crate) async fn tcp(name: &str) -> Self {
+    pub async fn tcp(name: &str) -> Self {
         let name = name.to_owned();
         Self::serve(move |stream, seen| {
             let name = name.clone();
@@ -49,7 +49,7 @@ impl Backend {
     /// Starts a backend that answers each HTTP/1.1 or HTTP/2 request with the backend's name and the received method
     /// and path. The response to a gRPC request is one message and status OK. After an upgrade, the backend answers
     /// lines.
-    pub(crate) async fn http(name: &str) -> Self {
+    pub async fn http(name: &str) -> Self {
         let name: Arc<str> = name.into();
         let failure = Arc::<Mutex<Option<Failure>>>::default();
         let current = Arc::clone(&failure);
@@ -83,15 +83,15 @@ impl Backend {
 
     /// Starts a backend that answers each HTTP/1.1 request without a body with the request's head. It never answers a request
     /// whose head contains `/hang`.
-    pub(crate) async fn of_heads() -> Self {
+    pub async fn of_heads() -> Self {
         Self::serve(|stream, seen| {
             tokio::spawn(async move {
-                let (mut stream, mut head) = (BufReader::new(stream), String::new());
-                while stream.read_line(&mut head).await? > 0 {
-                    if head.ends_with("\r\n\r\n") && !head.contains("/hang") {
+                let (mut stream, mut head) = (BufReader::new(stream), Vec::new());
+                while stream.read_until(b'\n', &mut head).await? > 0 {
+                    if head.ends_with(b"\r\n\r\n") && !String::from_utf8_lossy(&head).contains("/hang") {
                         seen.fetch_add(1, Ordering::SeqCst);
-                        let response = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{head}", head.len());
-                        stream.write_all(response.as_bytes()).await?;
+                        let start = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n", head.len());
+                        stream.write_all(&[start.as_bytes(), &head].concat()).await?;
                         head.clear();
                     }
                 }
@@ -103,7 +103,7 @@ impl Backend {
 
     /// Starts a backend that answers HTTP/1.1 and HTTP/2 requests with this function. It gets the head, and the body or
     /// the first gRPC message.
-    pub(crate) async fn answering<F, R>(answer: F) -> Self
+    pub async fn answering<F, R>(answer: F) -> Self
     where
         F: Fn(http::request::Parts, Bytes) -> Response<R> + Clone + Send + 'static,
         R: hyper::body::Body<Data = Bytes, Error = Infallible> + Send + 'static,
@@ -144,12 +144,12 @@ impl Backend {
     }
 
     /// Lets the backend fail from now on.
-    pub(crate) fn fail(&self, how: Failure) {
+    pub fn fail(&self, how: Failure) {
         *self.failure.lock().unwrap() = Some(how);
     }
 
     /// The number of lines or requests that the backend has received.
-    pub(crate) fn seen(&self) -> usize {
+    pub fn seen(&self) -> usize {
         self.seen.load(Ordering::SeqCst)
     }
 }
@@ -172,7 +172,7 @@ async fn echo_lines(stream: impl AsyncRead + AsyncWrite, name: String, seen: Arc
     }
 }
 
-pub(crate) type Body = http_body_util::combinators::BoxBody<Bytes, Infallible>;
+pub type Body = http_body_util::combinators::BoxBody<Bytes, Infallible>;
 
 async fn answer(
     name: Arc<str>,
@@ -224,7 +224,7 @@ async fn read(head: &http::request::Parts, mut body: Incoming) -> Bytes {
 }
 
 /// A gRPC response with one length-prefixed message and the trailer `grpc-status: 0`.
-pub(crate) fn grpc_message(content: impl AsRef<[u8]>) -> Body {
+pub fn grpc_message(content: impl AsRef<[u8]>) -> Body {
     let content = content.as_ref();
     let mut message = vec![0];
     message.extend(u32::try_from(content.len()).unwrap().to_be_bytes());

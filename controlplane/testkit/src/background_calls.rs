@@ -15,7 +15,7 @@ const PACE: Duration = Duration::from_millis(5);
 const WORKERS: usize = 4;
 
 /// Running callers.
-pub(crate) struct BackgroundCalls {
+pub struct BackgroundCalls {
     stop: Arc<AtomicBool>,
     /// The number of calls that have ended.
     ended: Arc<AtomicUsize>,
@@ -24,18 +24,18 @@ pub(crate) struct BackgroundCalls {
 
 /// The results of a test's background calls.
 #[derive(Debug, Default)]
-pub(crate) struct CallResults {
+pub struct CallResults {
     /// The number of successful calls by service instance, which is the first word of the response.
-    pub(crate) answered: BTreeMap<String, usize>,
-    pub(crate) failed: Vec<String>,
+    pub answered: BTreeMap<String, usize>,
+    pub failed: Vec<String>,
 }
 
 impl CallResults {
-    pub(crate) fn total(&self) -> usize {
+    pub fn total(&self) -> usize {
         self.answered.values().sum::<usize>() + self.failed.len()
     }
 
-    pub(crate) fn assert_none_failed(&self) {
+    pub fn assert_none_failed(&self) {
         assert!(self.failed.is_empty(), "{} of {} calls failed: {:?}", self.failed.len(), self.total(), self.failed);
     }
 
@@ -52,18 +52,18 @@ impl CallResults {
 
 impl BackgroundCalls {
     /// Starts continuous TCP calls to a sidecar's local port, each on a new connection.
-    pub(crate) fn tcp(port: u16) -> Self {
+    pub fn tcp(port: u16) -> Self {
         Self::start(|_| Caller::Tcp(port))
     }
 
     /// Starts continuous HTTP calls to a sidecar's local port. Half of the worker tasks reuse their connection, the
     /// others open one for each call.
-    pub(crate) fn http(port: u16) -> Self {
+    pub fn http(port: u16) -> Self {
         Self::start(|worker| Caller::Http { client: Http1::to(port), reuses_connection: worker % 2 == 0 })
     }
 
     /// Starts continuous unary gRPC calls to a sidecar's local port, each on a new connection.
-    pub(crate) fn grpc(port: u16) -> Self {
+    pub fn grpc(port: u16) -> Self {
         Self::start(|_| Caller::Grpc(port))
     }
 
@@ -76,13 +76,13 @@ impl BackgroundCalls {
     }
 
     /// Like [`Self::end`], but first waits for this number of calls, of which a busy machine makes fewer in a second.
-    pub(crate) async fn end_after(self, calls: usize) -> CallResults {
+    pub async fn end_after(self, calls: usize) -> CallResults {
         until(&format!("{calls} calls have ended"), SECOND, async || self.ended.load(Ordering::SeqCst) >= calls).await;
         self.end().await
     }
 
     /// Stops the background calls, waits for the calls in flight, and returns all results.
-    pub(crate) async fn end(self) -> CallResults {
+    pub async fn end(self) -> CallResults {
         self.stop.store(true, Ordering::SeqCst);
         let mut sum = CallResults::default();
         for worker in self.workers {

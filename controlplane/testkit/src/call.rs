@@ -22,15 +22,15 @@ async fn with_timeout<T>(call: impl Future<Output = Result<T, String>>) -> Resul
 }
 
 /// An open TCP connection that exchanges lines.
-pub(crate) struct Line(TcpStream);
+pub struct Line(TcpStream);
 
 impl Line {
-    pub(crate) async fn open(port: u16) -> Result<Self, String> {
+    pub async fn open(port: u16) -> Result<Self, String> {
         Ok(Self(connect(port).await?))
     }
 
     /// Sends a line of text, and returns the line that the service answers.
-    pub(crate) async fn exchange(&mut self, word: &str) -> Result<String, String> {
+    pub async fn exchange(&mut self, word: &str) -> Result<String, String> {
         with_timeout(async {
             let line = format!("{word}\n");
             self.0.write_all(line.as_bytes()).await.map_err(|error| format!("writing: {error}"))?;
@@ -41,7 +41,7 @@ impl Line {
 }
 
 /// Sends a line of text on a new TCP connection, and returns the line that the service answers.
-pub(crate) async fn tcp(port: u16) -> Result<String, String> {
+pub async fn tcp(port: u16) -> Result<String, String> {
     Line::open(port).await?.exchange("hello").await
 }
 
@@ -57,7 +57,7 @@ async fn read_line(stream: &mut TcpStream) -> Result<String, String> {
 }
 
 /// Expects that a new TCP connection is accepted and then closed without data, as proxies do with denied callers.
-pub(crate) async fn closing_tcp(port: u16) -> Result<(), String> {
+pub async fn closing_tcp(port: u16) -> Result<(), String> {
     match tcp(port).await {
         Err(reason) if reason.starts_with("closed after \"\"") || reason.contains("reset") => Ok(()),
         other => Err(format!("{other:?}")),
@@ -65,27 +65,27 @@ pub(crate) async fn closing_tcp(port: u16) -> Result<(), String> {
 }
 
 /// An HTTP/1.1 client that reuses its connection, and reconnects if the server has closed it between calls.
-pub(crate) struct Http1 {
+pub struct Http1 {
     port: u16,
     sender: Option<http1::SendRequest<Full<Bytes>>>,
 }
 
 impl Http1 {
-    pub(crate) fn to(port: u16) -> Self {
+    pub fn to(port: u16) -> Self {
         Self { port, sender: None }
     }
 
     /// Closes the HTTP connection, so that the next call opens a new one.
-    pub(crate) fn close(&mut self) {
+    pub fn close(&mut self) {
         self.sender = None;
     }
 
-    pub(crate) async fn get(&mut self, target: &str) -> Result<Reply, String> {
+    pub async fn get(&mut self, target: &str) -> Result<Reply, String> {
         self.send("GET", target, &[]).await
     }
 
     /// Sends an HTTP/1.1 request with an unmodified request target.
-    pub(crate) async fn send(&mut self, method: &str, target: &str, headers: &[(&str, &str)]) -> Result<Reply, String> {
+    pub async fn send(&mut self, method: &str, target: &str, headers: &[(&str, &str)]) -> Result<Reply, String> {
         let mut request = Request::builder().method(method).uri(target).header("host", "api");
         for (name, value) in headers {
             request = request.header(*name, *value);
@@ -113,6 +113,11 @@ impl Http1 {
     }
 }
 
+/// Makes one HTTP call to a sidecar's local port on a new connection.
+pub async fn call_once(port: u16) -> Result<Reply, String> {
+    Http1::to(port).get("/").await
+}
+
 async fn http2_request(port: u16, request: http::request::Builder, body: &'static [u8]) -> Result<Reply, String> {
     with_timeout(async {
         let stream = TokioIo::new(connect(port).await?);
@@ -126,7 +131,7 @@ async fn http2_request(port: u16, request: http::request::Builder, body: &'stati
 }
 
 /// Sends HTTP requests with this body, all at the same time on one HTTP/2 connection.
-pub(crate) async fn http2_at_once(port: u16, calls: usize, body: Vec<u8>) -> Result<Vec<Reply>, String> {
+pub async fn http2_at_once(port: u16, calls: usize, body: Vec<u8>) -> Result<Vec<Reply>, String> {
     let body = Bytes::from(body);
     with_timeout(async {
         let stream = TokioIo::new(connect(port).await?);
@@ -152,12 +157,12 @@ pub(crate) async fn http2(port: u16, target: &str) -> Result<Reply, String> {
 }
 
 /// Makes a unary gRPC call with an empty message, on a new connection.
-pub(crate) async fn grpc(port: u16, method: &str) -> Result<Reply, String> {
+pub async fn grpc(port: u16, method: &str) -> Result<Reply, String> {
     grpc_with(port, method, &[]).await
 }
 
 /// The same with further headers.
-pub(crate) async fn grpc_with(port: u16, method: &str, headers: &[(&str, &str)]) -> Result<Reply, String> {
+pub async fn grpc_with(port: u16, method: &str, headers: &[(&str, &str)]) -> Result<Reply, String> {
     let request = headers
         .iter()
         .fold(Request::builder(), |request, (name, value)| request.header(*name, *value))
@@ -169,12 +174,12 @@ pub(crate) async fn grpc_with(port: u16, method: &str, headers: &[(&str, &str)])
 }
 
 /// Sends the bytes of an HTTP request unmodified on a new connection, and returns the HTTP response.
-pub(crate) async fn raw(port: u16, request: &[u8]) -> Result<String, String> {
+pub async fn raw(port: u16, request: &[u8]) -> Result<String, String> {
     exchange(&mut with_timeout(connect(port)).await?, request).await
 }
 
 /// Sends the bytes of an HTTP request on a connection, and returns the HTTP response.
-pub(crate) async fn exchange(
+pub async fn exchange(
     stream: &mut (impl AsyncReadExt + AsyncWriteExt + Unpin),
     request: &[u8],
 ) -> Result<String, String> {

@@ -4,7 +4,7 @@ use super::http::{Api, Reply};
 
 /// The result of a request to the HTTP API of one server.
 #[derive(Debug)]
-pub(crate) enum Answer {
+pub enum Answer {
     Response(Box<Reply>),
     /// The server refused the connection.
     Refused,
@@ -13,19 +13,19 @@ pub(crate) enum Answer {
 }
 
 /// An HTTP API client of several servers, which keeps using a server as long as it answers.
-pub(crate) struct Client {
+pub struct Client {
     servers: Vec<Api>,
     current: usize,
 }
 
 impl Client {
-    pub(crate) fn new(servers: Vec<Api>, first: usize) -> Self {
+    pub fn new(servers: Vec<Api>, first: usize) -> Self {
         Self { servers, current: first }
     }
 
     /// Sends a request to each server at most once, until one answers with a status below 500. The error has the
     /// results of all servers.
-    pub(crate) async fn ask(&mut self, method: &str, path: &str, body: &str) -> Result<Reply, String> {
+    pub async fn ask(&mut self, method: &str, path: &str, body: &str) -> Result<Reply, String> {
         let mut failures = Vec::new();
         for _ in 0..self.servers.len() {
             match self.try_once(method, path, body).await {
@@ -40,7 +40,7 @@ impl Client {
     }
 
     /// Sends a request only to the server that the client uses now.
-    pub(crate) async fn try_once(&self, method: &str, path: &str, body: &str) -> Answer {
+    pub async fn try_once(&self, method: &str, path: &str, body: &str) -> Answer {
         match self.servers[self.current].send(method, path, body.to_owned()).await {
             Ok(reply) => Answer::Response(Box::new(reply)),
             Err(error) if error.contains("Connect") => Answer::Refused,
@@ -49,7 +49,7 @@ impl Client {
     }
 
     /// Switches the client to the next server.
-    pub(crate) fn next_server(&mut self) {
+    pub fn next_server(&mut self) {
         self.current = (self.current + 1) % self.servers.len();
     }
 }

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::Command;
 
 /// The environment variables for a process whose wall clock is this many seconds ahead.
-pub(crate) fn clock_offset(dir: &Path, seconds: i64) -> Vec<(String, String)> {
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../../jepsen/native/shim.c");
+pub fn clock_offset(dir: &Path, seconds: i64) -> Vec<(String, String)> {
+    let source = super::repository().join("jepsen/native/shim.c");
     let library = dir.join("clock.so");
     let mut compiler = Command::new("cc");
     compiler.args(["-O1", "-fPIC", "-shared", "-pthread", "-o"]).arg(&library).arg(source).arg("-ldl");

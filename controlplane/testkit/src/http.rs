@@ -11,28 +11,30 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use serde_json::Value;
 
+use super::{SECOND, until_ok};
+
 /// The timeout of all HTTP and TCP calls in the tests.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A complete response.
 #[derive(Clone, Debug)]
-pub(crate) struct Reply {
-    pub(crate) status: u16,
-    pub(crate) headers: HeaderMap,
-    pub(crate) trailers: HeaderMap,
-    pub(crate) body: Bytes,
+pub struct Reply {
+    pub status: u16,
+    pub headers: HeaderMap,
+    pub trailers: HeaderMap,
+    pub body: Bytes,
 }
 
 impl Reply {
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    pub(crate) fn json(&self) -> Value {
+    pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {}", self.text()))
     }
 
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+    pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
     }
 }
@@ -47,22 +49,22 @@ pub(crate) async fn whole(response: Response<Incoming>) -> Result<Reply, String>
 
 /// An HTTP client of one server, which reuses its connections.
 #[derive(Clone)]
-pub(crate) struct Api {
+pub struct Api {
     client: Client<HttpConnector, Full<Bytes>>,
     base: String,
 }
 
 impl Api {
-    pub(crate) fn of(port: u16) -> Self {
+    pub fn of(port: u16) -> Self {
         Self::at(&format!("127.0.0.1:{port}"))
     }
 
-    pub(crate) fn port(&self) -> u16 {
+    pub fn port(&self) -> u16 {
         self.base.rsplit(':').next().unwrap().parse().unwrap()
     }
 
     /// An HTTP client of the server at `HOST:PORT`.
-    pub(crate) fn at(address: &str) -> Self {
+    pub fn at(address: &str) -> Self {
         let mut connector = HttpConnector::new();
         connector.set_nodelay(true);
         let client = Client::builder(TokioExecutor::new()).build(connector);
@@ -70,12 +72,24 @@ impl Api {
     }
 
     /// Sends an HTTP request. The result is an error only if no complete response arrives.
-    pub(crate) async fn send(&self, method: &str, path: &str, body: impl Into<Bytes>) -> Result<Reply, String> {
+    pub async fn send(&self, method: &str, path: &str, body: impl Into<Bytes>) -> Result<Reply, String> {
         let request = Request::builder().method(method).uri(format!("{}{path}", self.base));
         let request = request.body(Full::new(body.into())).map_err(|error| error.to_string())?;
         let answer = async { whole(self.client.request(request).await.map_err(|error| format!("{error:?}"))?).await };
         tokio::time::timeout(TIMEOUT, answer)
             .await
             .map_err(|_| format!("{method} {path}: no response within {TIMEOUT:?}"))?
+    }
+
+    /// Sends an HTTP request, and returns the body. A status other than 200 is an error.
+    pub async fn ok(&self, method: &str, path: &str, body: &str) -> Result<String, String> {
+        let reply = self.send(method, path, body.to_owned()).await?;
+        if reply.status == 200 { Ok(reply.text()) } else { Err(format!("{} {}", reply.status, reply.text())) }
+    }
+
+    /// Repeats an HTTP request until it returns 200. Returns the body, and the time that this took.
+    pub async fn until_answered(&self, method: &str, path: &str, body: &str) -> (String, Duration) {
+        let what = format!("{} answers {method} {path}", self.base);
+        until_ok(&what, 40 * SECOND, async || self.ok(method, path, body).await).await
     }
 }

@@ -1,4 +1,5 @@
 //! Compares a response with a recorded one, in which markers replace values that differ between runs.
+#![allow(clippy::wildcard_enum_match_arm)]
 
 use serde_json::Value;
 
@@ -12,7 +13,7 @@ const MARKERS: [(&str, &str); 6] = [
 ];
 
 /// The differences between two JSON values, each with its path; empty if the values match.
-pub(crate) fn differences(expected: &Value, found: &Value) -> Vec<String> {
+pub fn differences(expected: &Value, found: &Value) -> Vec<String> {
     let mut list = Vec::new();
     compare("", expected, found, &mut list);
     list
@@ -47,7 +48,7 @@ fn compare(place: &str, expected: &Value, found: &Value, list: &mut Vec<String>)
 }
 
 /// Whether a text matches the expected one, including its markers.
-pub(crate) fn text_is_like(expected: &str, found: &str) -> bool {
+pub fn text_is_like(expected: &str, found: &str) -> bool {
     if !expected.contains('<') {
         return expected == found;
     }
@@ -59,7 +60,7 @@ pub(crate) fn text_is_like(expected: &str, found: &str) -> bool {
 }
 
 /// Replaces the values of a response that differ between test runs with markers such as `<uuid>`.
-pub(crate) fn masked(value: &Value, known: &std::collections::BTreeMap<String, String>) -> Value {
+pub fn masked(value: &Value, known: &std::collections::BTreeMap<String, String>) -> Value {
     match value {
         Value::Object(fields) => fields
             .iter()
@@ -81,7 +82,7 @@ pub(crate) fn masked(value: &Value, known: &std::collections::BTreeMap<String, S
 }
 
 /// Replaces the parts of a text that differ between test runs with markers such as `<uuid>`.
-pub(crate) fn masked_text(text: &str, known: &std::collections::BTreeMap<String, String>) -> String {
+pub fn masked_text(text: &str, known: &std::collections::BTreeMap<String, String>) -> String {
     let mut text = text.to_owned();
     for (name, secret) in known {
         text = text.replace(secret, &format!("{{{name}}}"));

@@ -6,16 +6,16 @@ use serde_json::{Value, json};
 
 use super::agent::Storage;
 use super::call::{self, Http1};
-use super::{Agent, Backend, Envoy, Parallelism, Scratch, Xds, free_port, until_ok};
+use super::{Agent, Backend, Scratch, Sidecar, Xds, free_port, until_ok};
 
 const FIRST_CALL: Duration = Duration::from_secs(20);
 
 /// The registered port of applications that only call others and accept no calls.
 const UNUSED: u16 = 9;
 
-/// The protocol of the called test service `api`.
+/// The protocol of the called service.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Protocol {
+pub enum Protocol {
     Tcp,
     Http,
     Http2,
@@ -23,7 +23,7 @@ pub(crate) enum Protocol {
 }
 
 impl Protocol {
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Tcp => "tcp",
             Self::Http => "http",
@@ -36,7 +36,7 @@ impl Protocol {
 /// Which sidecars are weft's own proxy instead of Envoy: that of the caller, that of the called service, both or
 /// neither.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum OwnProxy {
+pub enum OwnProxy {
     Neither,
     Caller,
     Callee,
@@ -55,55 +55,53 @@ impl OwnProxy {
     }
 
     /// Starts the sidecar of a service in a test where all sidecars under test are weft's own proxy or all are Envoy.
-    pub(crate) async fn sidecar_for(self, scratch: &Scratch, agent: &Agent, id: &str) -> Envoy {
+    pub async fn sidecar_for(self, scratch: &Scratch, agent: &Agent, id: &str) -> Sidecar {
         match self {
-            Self::Both => Envoy::own_sidecar_for(scratch, agent, id).await,
-            Self::Neither | Self::Caller | Self::Callee => Envoy::sidecar_for(scratch, agent, id, Xds::Delta).await,
+            Self::Both => Sidecar::own_sidecar_for(scratch, agent, id).await,
+            Self::Neither | Self::Caller | Self::Callee => Sidecar::sidecar_for(scratch, agent, id, Xds::Delta).await,
         }
     }
 }
 
 /// The options of a test mesh.
 #[derive(Clone, Copy)]
-pub(crate) struct Plan {
-    pub(crate) protocol: Protocol,
-    pub(crate) parallelism: Parallelism,
-    pub(crate) xds: Xds,
-    pub(crate) own: OwnProxy,
-    pub(crate) agent: Storage,
+pub struct Plan {
+    pub protocol: Protocol,
+    pub xds: Xds,
+    pub own: OwnProxy,
+    pub agent: Storage,
     /// The default intention policy, `allow` or `deny`.
-    pub(crate) default: &'static str,
+    pub default: &'static str,
     /// Whether Envoys keep all their statistics.
     all_stats: bool,
 }
 
 /// An instance of the service `api` with its sidecar. Both are stopped when it is dropped.
 #[must_use]
-pub(crate) struct Instance {
-    pub(crate) backend: Backend,
-    pub(crate) envoy: Envoy,
+pub struct Instance {
+    pub backend: Backend,
+    pub envoy: Sidecar,
     /// The sidecar's public port.
-    pub(crate) public: u16,
+    pub public: u16,
 }
 
 /// A running test mesh: an agent, and the services `web` and `api` with their sidecars.
-pub(crate) struct Mesh {
-    pub(crate) web: Envoy,
+pub struct Mesh {
+    pub web: Sidecar,
     /// The public port of `web`'s sidecar.
-    pub(crate) web_public: u16,
-    pub(crate) api: Instance,
+    pub web_public: u16,
+    pub api: Instance,
     /// The local port on which `web` calls `api`.
-    pub(crate) upstream: u16,
-    pub(crate) agent: Agent,
-    pub(crate) plan: Plan,
-    pub(crate) scratch: Scratch,
+    pub upstream: u16,
+    pub agent: Agent,
+    pub plan: Plan,
+    pub scratch: Scratch,
 }
 
 impl Plan {
-    pub(crate) fn of(protocol: Protocol) -> Self {
+    pub fn of(protocol: Protocol) -> Self {
         Self {
             protocol,
-            parallelism: Parallelism::Shared,
             xds: Xds::Delta,
             own: OwnProxy::from_env(),
             agent: Storage::Memory,
@@ -112,39 +110,30 @@ impl Plan {
         }
     }
 
-    pub(crate) fn exclusive(self) -> Self {
-        Self { parallelism: Parallelism::Exclusive, ..self }
-    }
-
-    /// Lets the test mesh start without a permit to run processes, because the test already has one.
-    pub(crate) fn without_permit(self) -> Self {
-        Self { parallelism: Parallelism::WithoutPermit, ..self }
-    }
-
-    pub(crate) fn durable(self) -> Self {
+    pub fn durable(self) -> Self {
         Self { agent: Storage::Disk, ..self }
     }
 
     /// Sets the default intention policy to `deny`, and adds an intention that allows `web` to call `api`.
-    pub(crate) fn denying(self) -> Self {
+    pub fn denying(self) -> Self {
         Self { default: "deny", ..self }
     }
 
-    pub(crate) fn with_own(self, own: OwnProxy) -> Self {
+    pub fn with_own(self, own: OwnProxy) -> Self {
         Self { own, ..self }
     }
 
-    pub(crate) fn with_all_stats(self) -> Self {
+    pub fn with_all_stats(self) -> Self {
         Self { all_stats: true, ..self }
     }
 
-    pub(crate) fn over(self, xds: Xds) -> Self {
+    pub fn over(self, xds: Xds) -> Self {
         Self { xds, ..self }
     }
 
     /// Starts the processes of the test mesh, and waits until a call from `web` to `api` succeeds.
-    pub(crate) async fn start(self) -> Mesh {
-        let scratch = Scratch::new(self.parallelism).await;
+    pub async fn start(self) -> Mesh {
+        let scratch = Scratch::new();
         let agent = Agent::start(&scratch, self.agent, self.default).await;
         if self.default == "deny" {
             agent.intend("web", "api", "allow").await;
@@ -160,8 +149,8 @@ impl Plan {
         let upstreams = json!([{ "DestinationName": "api", "LocalBindPort": upstream }]);
         agent.register(&caller("web", web_public, &upstreams)).await;
         let web = match self.own {
-            OwnProxy::Caller | OwnProxy::Both => Envoy::own_sidecar_for(&scratch, &agent, "web").await,
-            OwnProxy::Callee | OwnProxy::Neither => Envoy::sidecar_for(&scratch, &agent, "web", self.xds).await,
+            OwnProxy::Caller | OwnProxy::Both => Sidecar::own_sidecar_for(&scratch, &agent, "web").await,
+            OwnProxy::Callee | OwnProxy::Neither => Sidecar::sidecar_for(&scratch, &agent, "web", self.xds).await,
         };
         let mesh = Mesh { web, web_public, api, upstream, agent, plan: self, scratch };
         until_ok("the first call succeeds", FIRST_CALL, async || mesh.call().await).await;
@@ -171,7 +160,7 @@ impl Plan {
 
 impl Instance {
     /// Starts another instance of `api`.
-    pub(crate) async fn start(scratch: &Scratch, agent: &Agent, plan: Plan, id: &str) -> Self {
+    pub async fn start(scratch: &Scratch, agent: &Agent, plan: Plan, id: &str) -> Self {
         let backend = match plan.protocol {
             Protocol::Tcp => Backend::tcp(id).await,
             Protocol::Http | Protocol::Http2 | Protocol::Grpc => Backend::http(id).await,
@@ -179,8 +168,8 @@ impl Instance {
         let public = free_port();
         agent.register(&callee("api", id, backend.port, public)).await;
         let envoy = match plan.own {
-            OwnProxy::Callee | OwnProxy::Both => Envoy::own_sidecar_for(scratch, agent, id).await,
-            OwnProxy::Caller | OwnProxy::Neither => Envoy::sidecar_for(scratch, agent, id, plan.xds).await,
+            OwnProxy::Callee | OwnProxy::Both => Sidecar::own_sidecar_for(scratch, agent, id).await,
+            OwnProxy::Caller | OwnProxy::Neither => Sidecar::sidecar_for(scratch, agent, id, plan.xds).await,
         };
         Self { backend, envoy, public }
     }
@@ -188,7 +177,7 @@ impl Instance {
 
 impl Mesh {
     /// Makes a call from `web` to `api` on a new connection, and returns the text of the response.
-    pub(crate) async fn call(&self) -> Result<String, String> {
+    pub async fn call(&self) -> Result<String, String> {
         let port = self.upstream;
         let reply = match self.plan.protocol {
             Protocol::Tcp => return call::tcp(port).await,
@@ -206,7 +195,7 @@ impl Mesh {
     }
 
     /// Starts another instance of `api` and waits until it receives calls.
-    pub(crate) async fn add_instance(&self, id: &str) -> Instance {
+    pub async fn add_instance(&self, id: &str) -> Instance {
         let instance = Instance::start(&self.scratch, &self.agent, self.plan, id).await;
         until_ok("the new instance answers", FIRST_CALL, async || match self.call().await? {
             text if text.contains(id) => Ok(()),
@@ -218,7 +207,7 @@ impl Mesh {
 }
 
 /// The registration of a service with a passing TTL check and a sidecar.
-pub(crate) fn callee(name: &str, id: &str, port: u16, public: u16) -> Value {
+pub fn callee(name: &str, id: &str, port: u16, public: u16) -> Value {
     json!({
         "Name": name,
         "ID": id,
@@ -229,7 +218,7 @@ pub(crate) fn callee(name: &str, id: &str, port: u16, public: u16) -> Value {
 }
 
 /// The registration of a service that only calls others.
-pub(crate) fn caller(name: &str, public: u16, upstreams: &Value) -> Value {
+pub fn caller(name: &str, public: u16, upstreams: &Value) -> Value {
     json!({
         "Name": name,
         "Port": UNUSED,

@@ -10,7 +10,7 @@ const FIRST_CALL: Duration = Duration::from_secs(20);
 
 /// The registrations of `api`, whose application listens on `port`, and `web`, which calls it on its local port
 /// `upstream`.
-pub(crate) fn pair(port: u16, upstream: u16) -> [String; 2] {
+pub fn pair(port: u16, upstream: u16) -> [String; 2] {
     let upstreams = json!([{"DestinationName": "api", "LocalBindPort": upstream}]);
     let api = json!({"Name": "api", "Port": port, "Address": "127.0.0.1",
         "Connect": {"SidecarService": {"Port": free_port()}}});
@@ -20,7 +20,7 @@ pub(crate) fn pair(port: u16, upstream: u16) -> [String; 2] {
 }
 
 /// Waits until a call to a sidecar's local port returns 200.
-pub(crate) async fn first_call(port: u16) {
+pub async fn first_call(port: u16) {
     until_ok("the first call succeeds", FIRST_CALL, async || {
         let reply = call_once(port).await?;
         if reply.status == 200 { Ok(()) } else { Err(reply.text()) }

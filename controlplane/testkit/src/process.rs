@@ -5,47 +5,68 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 
+use super::{SECOND, until_ok};
+
+/// The `weft` under test: `WEFT_BIN`, or the one in the build directory of the running test.
+pub fn binary() -> PathBuf {
+    let built = || std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("weft");
+    std::env::var_os("WEFT_BIN").map_or_else(built, PathBuf::from)
+}
+
+/// The path of Envoy: `WEFT_ENVOY`, which `make test` sets, or `envoy` on PATH.
+pub fn envoy_binary() -> PathBuf {
+    std::env::var_os("WEFT_ENVOY").map_or_else(|| PathBuf::from("envoy"), PathBuf::from)
+}
+
+/// The root of the source tree.
+pub fn repository() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap()
+}
+
 /// A running process in its own process group, killed when dropped. If the test fails, the last lines of its log are
 /// printed.
-pub(crate) struct Process {
+pub struct Process {
     name: String,
+    command: Command,
     child: Child,
     log: PathBuf,
 }
 
 impl Process {
-    pub(crate) fn start(name: &str, command: &mut Command, dir: &Path) -> Self {
+    /// Takes the command and starts it. Its output is appended to `NAME.log` in `dir`.
+    pub fn start(name: &str, command: &mut Command, dir: &Path) -> Self {
         let log = dir.join(format!("{name}.log"));
         let file = File::options().create(true).append(true).open(&log).unwrap();
-        let child = command
-            .stdin(Stdio::null())
-            .stdout(file.try_clone().unwrap())
-            .stderr(file)
-            .process_group(0)
-            .spawn()
-            .unwrap_or_else(|error| panic!("cannot start {name} ({command:?}): {error}"));
-        Self { name: name.to_owned(), child, log }
+        command.stdin(Stdio::null()).stdout(file.try_clone().unwrap()).stderr(file).process_group(0);
+        let child = command.spawn().unwrap_or_else(|error| panic!("cannot start {name} ({command:?}): {error}"));
+        Self { name: name.to_owned(), command: std::mem::replace(command, Command::new("")), child, log }
     }
 
-    pub(crate) fn id(&self) -> u32 {
+    /// Kills the process if it runs, and starts its command again.
+    pub fn restart(&mut self) {
+        self.kill();
+        self.child = self.command.spawn().unwrap();
+    }
+
+    pub fn id(&self) -> u32 {
         self.child.id()
     }
 
     /// The process's resident memory without mapped files, in KiB.
-    pub(crate) fn memory(&self) -> u64 {
+    pub fn memory(&self) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
         line.trim().trim_end_matches(" kB").parse().unwrap()
     }
 
     /// Kills the process and its children with SIGKILL.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         self.kill_with(&format!("-KILL -{}", self.child.id()));
         self.child.wait().unwrap();
     }
 
     /// Sends a signal to this process, not to its children.
-    pub(crate) fn signal(&self, signal: &str) {
+    pub fn signal(&self, signal: &str) {
         self.kill_with(&format!("-{signal} {}", self.child.id()));
         // On a busy machine, the other threads run on until the one that gets SIGSTOP is scheduled.
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(5);
@@ -68,11 +89,17 @@ impl Process {
     }
 
     /// The exit status, if the process has exited.
-    pub(crate) fn ended(&mut self) -> Option<ExitStatus> {
+    pub fn ended(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().unwrap()
     }
 
-    pub(crate) fn log(&self) -> String {
+    /// Waits until the process has exited.
+    pub async fn exit(&mut self) -> ExitStatus {
+        let what = format!("{} exits", self.name);
+        until_ok(&what, 40 * SECOND, async || self.ended().ok_or_else(|| "it still runs".to_owned())).await.0
+    }
+
+    pub fn log(&self) -> String {
         String::from_utf8_lossy(&std::fs::read(&self.log).unwrap_or_default()).into_owned()
     }
 }
@@ -91,15 +118,15 @@ impl Drop for Process {
 }
 
 /// The exit code and the output of a `weft` command.
-pub(crate) struct Output {
-    pub(crate) code: i32,
-    pub(crate) stdout: String,
-    pub(crate) stderr: String,
+pub struct Output {
+    pub code: i32,
+    pub stdout: String,
+    pub stderr: String,
 }
 
 /// Runs `weft` with these arguments and waits until it exits.
-pub(crate) async fn run(arguments: &[&str]) -> Output {
-    let output = tokio::process::Command::new(env!("CARGO_BIN_EXE_weft")).args(arguments).output().await.unwrap();
+pub async fn run(arguments: &[&str]) -> Output {
+    let output = tokio::process::Command::new(binary()).args(arguments).output().await.unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     Output {
         code: output.status.code().unwrap_or_else(|| -output.status.signal().unwrap()),

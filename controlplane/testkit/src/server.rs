@@ -8,51 +8,80 @@ use serde_json::Value;
 
 use super::http::{Api, Reply};
 use super::process::Process;
-use super::until_ok;
+use super::{binary, until_ok};
 
 /// The time limit for a server to start or stop.
 const START: Duration = Duration::from_secs(40);
+const HTTP_PORT: u16 = 8500;
 
 /// The binary, flags and environment with which a test starts an agent.
 #[derive(Clone, Debug)]
-pub(crate) struct Setup {
-    pub(crate) name: String,
-    pub(crate) address: String,
-    pub(crate) data_dir: PathBuf,
+pub struct Setup {
+    pub name: String,
+    pub address: String,
+    pub http_port: u16,
+    /// If true, the agent keeps its state in memory and ignores `data_dir`.
+    pub is_dev: bool,
+    pub data_dir: PathBuf,
     /// If false, the agent is a client agent.
-    pub(crate) is_server: bool,
+    pub is_server: bool,
     /// The value of `--bootstrap-expect`; 0 omits the flag.
-    pub(crate) expect: u32,
-    pub(crate) retry_join: Vec<String>,
-    pub(crate) more: Vec<String>,
-    pub(crate) environment: Vec<(String, String)>,
+    pub expect: u32,
+    pub retry_join: Vec<String>,
+    pub more: Vec<String>,
+    pub environment: Vec<(String, String)>,
     /// The agent's binary; `None` is the current build.
-    pub(crate) binary: Option<PathBuf>,
+    pub binary: Option<PathBuf>,
     /// A command that runs the agent, such as `setpriv`, with its arguments.
-    pub(crate) wrapper: Vec<String>,
+    pub wrapper: Vec<String>,
+}
+
+impl Setup {
+    /// A server with the default ports that forms a cluster alone.
+    pub(crate) fn new(name: &str, address: &str, data_dir: PathBuf) -> Self {
+        Self {
+            name: name.to_owned(),
+            address: address.to_owned(),
+            http_port: HTTP_PORT,
+            is_dev: false,
+            data_dir,
+            is_server: true,
+            expect: 1,
+            retry_join: Vec::new(),
+            more: Vec::new(),
+            environment: Vec::new(),
+            binary: None,
+            wrapper: Vec::new(),
+        }
+    }
+
+    /// The address of the REST API, for `--http-addr`.
+    pub fn http_address(&self) -> String {
+        format!("{}:{}", self.address, self.http_port)
+    }
 }
 
 /// An agent process of a test, running or stopped.
-pub(crate) struct Server {
-    pub(crate) setup: Setup,
+pub struct Server {
+    pub setup: Setup,
     logs: PathBuf,
-    process: Process,
+    pub(crate) process: Process,
     api: Api,
 }
 
 impl Server {
-    pub(crate) fn start(setup: Setup, logs: &Path) -> Self {
-        let api = Api::at(&format!("{}:8500", setup.address));
+    pub fn start(setup: Setup, logs: &Path) -> Self {
+        let api = Api::at(&setup.http_address());
         Self { process: spawn(&setup, logs), setup, logs: logs.to_owned(), api }
     }
 
     /// An HTTP client of this server.
-    pub(crate) fn api(&self) -> Api {
+    pub fn api(&self) -> Api {
         self.api.clone()
     }
 
     /// Waits until this server reports that the cluster has this many servers, all healthy.
-    pub(crate) async fn wait_healthy(&self, servers: usize) {
+    pub async fn wait_healthy(&self, servers: usize) {
         until_ok("all servers are healthy", START, async || {
             let health = self.ask("/v1/operator/autopilot/health").await?;
             let count = health["Servers"].as_array().map_or(0, Vec::len);
@@ -62,66 +91,67 @@ impl Server {
     }
 
     /// `kill -9`.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         self.process.kill();
     }
 
     /// Starts the agent again with its current setup.
-    pub(crate) fn restart(&mut self) {
-        self.api = Api::at(&format!("{}:8500", self.setup.address));
+    pub fn restart(&mut self) {
+        self.api = Api::at(&self.setup.http_address());
         self.process = spawn(&self.setup, &self.logs);
     }
 
-    pub(crate) fn signal(&self, signal: &str) {
+    pub fn signal(&self, signal: &str) {
         self.process.signal(signal);
     }
 
     /// Waits until the agent has exited, and returns its exit code and log.
-    pub(crate) async fn ended(&mut self) -> (Option<i32>, String) {
-        let process = &mut self.process;
-        let (status, _) =
-            until_ok("the agent exits", START, async || process.ended().ok_or_else(|| process.log())).await;
-        (status.code(), self.process.log())
+    pub async fn ended(&mut self) -> (Option<i32>, String) {
+        (self.process.exit().await.code(), self.process.log())
     }
 
     /// The whole log.
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         self.process.log()
     }
 
     /// Sends SIGTERM and waits until the agent has exited with code 0.
-    pub(crate) async fn terminate(&mut self) {
+    pub async fn terminate(&mut self) {
         self.signal("TERM");
         assert_eq!(self.ended().await.0, Some(0));
     }
 
-    pub(crate) async fn try_send(&self, method: &str, path: &str, body: &str) -> Result<Reply, String> {
+    pub async fn try_send(&self, method: &str, path: &str, body: &str) -> Result<Reply, String> {
         self.api.send(method, path, body.to_owned()).await
     }
 
     /// Sends one GET request to the agent. A status other than 200 is an error.
-    pub(crate) async fn ask(&self, path: &str) -> Result<Value, String> {
+    pub async fn ask(&self, path: &str) -> Result<Value, String> {
         let reply = self.try_send("GET", path, "").await?;
         if reply.status == 200 { Ok(reply.json()) } else { Err(reply.text()) }
     }
 
     /// Repeats a GET request to the agent until it returns 200.
-    pub(crate) async fn get(&self, path: &str) -> Value {
-        let answer = async || self.ask(path).await;
-        until_ok(path, START, answer).await.0
+    pub async fn get(&self, path: &str) -> Value {
+        self.until(path, |_| true).await
+    }
+
+    /// Repeats a GET request to the agent until its answer satisfies `fits`, and returns that answer.
+    pub async fn until(&self, path: &str, fits: impl Fn(&Value) -> bool) -> Value {
+        let fitting = async || {
+            let answer = self.ask(path).await?;
+            if fits(&answer) { Ok(answer) } else { Err(answer.to_string()) }
+        };
+        until_ok(path, START, fitting).await.0
     }
 
     /// Repeats a PUT request to the agent until it returns 200, and returns the time that this took.
-    pub(crate) async fn put(&self, path: &str, body: &str) -> Duration {
-        let written = async || {
-            let reply = self.try_send("PUT", path, body).await?;
-            if reply.status == 200 { Ok(()) } else { Err(reply.text()) }
-        };
-        until_ok(path, START, written).await.1
+    pub async fn put(&self, path: &str, body: &str) -> Duration {
+        self.api.until_answered("PUT", path, body).await.1
     }
 
     /// Waits until this server knows a leader, and returns the leader's address.
-    pub(crate) async fn leader(&self) -> String {
+    pub async fn leader(&self) -> String {
         let known = async || {
             let leader = self.ask("/v1/status/leader").await?.as_str().unwrap_or_default().to_owned();
             if leader.is_empty() { Err("no leader".to_owned()) } else { Ok(leader) }
@@ -130,7 +160,7 @@ impl Server {
     }
 
     /// Waits until the names of the Raft voters satisfy `fits`, and returns them.
-    pub(crate) async fn voters(&self, what: &str, fits: impl Fn(&[String]) -> bool) -> Vec<String> {
+    pub async fn voters(&self, what: &str, fits: impl Fn(&[String]) -> bool) -> Vec<String> {
         let fitting = async || {
             let voters = self.ask("/v1/operator/raft/configuration").await?;
             let voters = voters["Servers"].as_array().map(Vec::as_slice).unwrap_or_default();
@@ -144,18 +174,22 @@ impl Server {
 }
 
 fn spawn(setup: &Setup, logs: &Path) -> Process {
-    let binary = setup.binary.as_deref().unwrap_or(Path::new(env!("CARGO_BIN_EXE_weft")));
+    let binary = setup.binary.clone().unwrap_or_else(binary);
     let words = setup.wrapper.iter().map(String::as_str).chain([binary.to_str().unwrap()]);
     let words: Vec<_> = words.collect();
     let mut command = Command::new(words[0]);
     command.args(&words[1..]).envs(setup.environment.iter().map(|(name, value)| (name, value)));
     command.args(["agent", "--node", &setup.name, "--bind", &setup.address, "--client", &setup.address]);
-    if setup.is_server {
-        command.arg("--server");
+    if setup.http_port != HTTP_PORT {
+        command.args(["--http-port", &setup.http_port.to_string()]);
     }
-    command.arg("--data-dir").arg(&setup.data_dir);
-    if setup.expect > 0 {
-        command.args(["--bootstrap-expect", &setup.expect.to_string()]);
+    if setup.is_dev {
+        command.arg("--dev");
+    } else {
+        command.args(setup.is_server.then_some("--server")).arg("--data-dir").arg(&setup.data_dir);
+        if setup.expect > 0 {
+            command.args(["--bootstrap-expect", &setup.expect.to_string()]);
+        }
     }
     for address in &setup.retry_join {
         command.args(["--retry-join", address]);

@@ -1,153 +1,190 @@
 //! Sidecars: Envoy, started by `weft connect envoy`, or weft's own proxy. Tests read their state from the admin port.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
 
-use super::agent::Agent;
-use super::http::Api;
-use super::process::{self, Process};
-use super::{Scratch, free_port, until_ok};
+use super::{Agent, Api, Process, Scratch, Xds, binary, envoy_binary, free_port, run, until_ok};
 
-const START: Duration = Duration::from_secs(20);
-/// One worker thread and no hot restart, so that many Envoys can run at the same time.
-const SMALL: [&str; 5] = ["--concurrency", "1", "--disable-hot-restart", "--log-level", "warn"];
+const START: Duration = Duration::from_secs(30);
+/// Envoy's flags for one worker thread and no hot restart, so that many Envoys can run at the same time.
+pub const SMALL_ENVOY: [&str; 5] = ["--concurrency", "1", "--disable-hot-restart", "--log-level", "warn"];
 
-/// The variant of the xDS protocol that an Envoy uses.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Xds {
-    Delta,
-    StateOfTheWorld,
+/// The program that a sidecar runs.
+#[derive(Clone, Copy, Debug)]
+pub enum ProxyKind {
+    Envoy,
+    Own,
 }
 
-/// A running sidecar.
-pub(crate) struct Envoy {
-    pub(crate) process: Process,
+/// A running sidecar or gateway, killed when dropped.
+pub struct Sidecar {
+    pub process: Process,
     admin: Api,
 }
 
-impl Envoy {
-    /// Starts the sidecar of a service and waits until it is live with its listeners.
-    pub(crate) async fn sidecar_for(scratch: &Scratch, agent: &Agent, id: &str, xds: Xds) -> Self {
-        let envoy = Self::launch(scratch, agent, id, xds).await;
-        envoy.wait_live().await;
-        envoy
+/// The proxies of a single [`Agent`].
+impl Sidecar {
+    /// Starts Envoy as the sidecar of a service and waits until it is live with its listeners.
+    pub async fn sidecar_for(scratch: &Scratch, agent: &Agent, id: &str, xds: Xds) -> Self {
+        match xds {
+            Xds::Delta => Self::launch_with(scratch, agent, id, &[]).live().await,
+            Xds::StateOfTheWorld => Self::by_bootstrap(scratch, agent, id).await.live().await,
+        }
     }
 
     /// Starts weft's own proxy as the sidecar of a service, and waits until it is live.
-    pub(crate) async fn own_sidecar_for(scratch: &Scratch, agent: &Agent, id: &str) -> Self {
-        let proxy = Self::launch_own(scratch, agent, id);
-        proxy.wait_live().await;
-        proxy
+    pub async fn own_sidecar_for(scratch: &Scratch, agent: &Agent, id: &str) -> Self {
+        Self::launch_own(scratch, agent, id).live().await
     }
 
     /// Starts weft's own proxy without waiting until it is live.
-    pub(crate) fn launch_own(scratch: &Scratch, agent: &Agent, id: &str) -> Self {
+    pub fn launch_own(scratch: &Scratch, agent: &Agent, id: &str) -> Self {
         Self::launch_own_at(free_port(), scratch, agent, id, &[])
     }
 
     /// Starts a new process of weft's own proxy, which replaces `former` by hot restart.
-    pub(crate) fn take_over(scratch: &Scratch, agent: &Agent, id: &str, former: &Self) -> Self {
+    pub fn take_over(scratch: &Scratch, agent: &Agent, id: &str, former: &Self) -> Self {
         Self::launch_own_at(former.admin.port(), scratch, agent, id, &["--hot-restart"])
     }
 
     fn launch_own_at(admin: u16, scratch: &Scratch, agent: &Agent, id: &str, more: &[&str]) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_weft"));
-        command.args([
-            "connect",
-            "proxy",
-            "--sidecar-for",
+        let (address, state) = (agent.address(), state_dir(scratch, id));
+        let flags = ["--sidecar-for", id, "--http-addr", &address, "--state-dir", state.to_str().unwrap()];
+        Self::own(
+            scratch.path(),
             id,
-            "--http-addr",
-            &agent.address(),
-            "--log-level",
-            "debug",
-        ]);
-        command.args(["--admin-bind", &format!("127.0.0.1:{admin}"), "--concurrency", "2", "--state-dir"]);
-        command.arg(state_dir(scratch, id)).args(more);
-        // Without this setting, the allocator keeps freed memory, so that the process would seem to use it.
-        command.env("MIMALLOC_PURGE_DELAY", "0");
-        let process = Process::start(&format!("proxy-{id}"), &mut command, scratch.path());
-        Self { process, admin: Api::of(admin) }
+            admin,
+            &[&flags[..], &["--log-level", "debug", "--concurrency", "2"], more].concat(),
+        )
     }
 
-    pub(crate) fn memory(&self) -> u64 {
+    /// Starts Envoy as a sidecar with more flags for `connect envoy`, without waiting until it is live.
+    pub fn launch_with(scratch: &Scratch, agent: &Agent, id: &str, flags: &[String]) -> Self {
+        let flags: Vec<&str> = ["--sidecar-for", id].into_iter().chain(flags.iter().map(String::as_str)).collect();
+        Self::envoy_of(scratch, agent, id, &flags)
+    }
+
+    /// Registers and starts a gateway with this kind, service name and port, and waits until it is live.
+    pub async fn gateway(scratch: &Scratch, agent: &Agent, kind: &str, name: &str, port: u16, more: &[&str]) -> Self {
+        let address = format!("127.0.0.1:{port}");
+        let flags = [&["--gateway", kind, "--register", "--service", name, "--address", &address], more].concat();
+        Self::envoy_of(scratch, agent, name, &flags).live().await
+    }
+
+    /// Starts the gateway with this kind and ID, which the agent has a registration of, and waits until it is live.
+    pub async fn registered_gateway(scratch: &Scratch, agent: &Agent, kind: &str, id: &str) -> Self {
+        Self::envoy_of(scratch, agent, id, &["--gateway", kind, "--service", id, "--proxy-id", id]).live().await
+    }
+
+    fn envoy_of(scratch: &Scratch, agent: &Agent, id: &str, flags: &[&str]) -> Self {
+        Self::envoy(&binary(), scratch.path(), id, &[&["--http-addr", &agent.address()], flags].concat())
+    }
+
+    /// Starts Envoy with the output of `connect envoy --bootstrap`, changed to the state-of-the-world variant.
+    async fn by_bootstrap(scratch: &Scratch, agent: &Agent, id: &str) -> Self {
+        let admin = free_port();
+        let (address, bind) = (agent.address(), format!("127.0.0.1:{admin}"));
+        let flags = ["--sidecar-for", id, "--http-addr", &address, "--admin-bind", &bind, "--bootstrap"];
+        let printed = run(&[&["connect", "envoy"], &flags[..]].concat()).await;
+        assert_eq!(printed.code, 0, "{}", printed.stderr);
+        let bootstrap = printed.stdout.replace("DELTA_GRPC", "GRPC");
+        assert_ne!(bootstrap, printed.stdout, "expected DELTA_GRPC in the bootstrap: {bootstrap}");
+        let file = scratch.path().join(format!("{id}-bootstrap.json"));
+        std::fs::write(&file, bootstrap).unwrap();
+        let mut command = Command::new(envoy_binary());
+        command.arg("--config-path").arg(file).args(["--drain-time-s", "1"]).args(SMALL_ENVOY);
+        Self { process: Process::start(&format!("envoy-{id}"), &mut command, scratch.path()), admin: Api::of(admin) }
+    }
+}
+
+/// The proxies of agents with the default ports. Each function waits until its proxy is live.
+impl Sidecar {
+    /// Starts Envoy with the addresses of these servers, as the sidecar of a service that is registered at the first.
+    pub async fn start(dir: &Path, id: &str, servers: &[String]) -> Self {
+        Self::start_by(&binary(), dir, id, servers).await
+    }
+
+    /// Starts Envoy as a sidecar with another weft binary than the current build.
+    pub async fn start_by(weft: &Path, dir: &Path, id: &str, servers: &[String]) -> Self {
+        Self::envoy_at(weft, dir, ["--sidecar-for", id], servers).await
+    }
+
+    /// Starts Envoy as the mesh gateway that is registered with this ID.
+    pub async fn start_gateway(dir: &Path, id: &str, server: &str) -> Self {
+        Self::envoy_at(&binary(), dir, ["--proxy-id", id], &[server.to_owned()]).await
+    }
+
+    async fn envoy_at(weft: &Path, dir: &Path, [flag, id]: [&str; 2], servers: &[String]) -> Self {
+        let grpc = Vec::from_iter(servers.iter().map(|address| format!("{address}:8502"))).join(",");
+        let http = format!("{}:8500", servers[0]);
+        Self::envoy(weft, dir, id, &[flag, id, "--http-addr", &http, "--grpc-addr", &grpc]).live().await
+    }
+
+    /// Starts weft's own proxy as the sidecar of a service that is registered with this agent.
+    pub async fn start_own(dir: &Path, id: &str, agent: &str) -> Self {
+        let http = format!("{agent}:8500");
+        let flags = ["--sidecar-for", id, "--http-addr", &http, "--concurrency", "1", "--state-dir", ""];
+        Self::own(dir, id, free_port(), &flags).live().await
+    }
+}
+
+impl Sidecar {
+    /// Starts `weft connect envoy` with these flags.
+    pub(crate) fn envoy(weft: &Path, dir: &Path, name: &str, flags: &[&str]) -> Self {
+        let (admin, mut command) = (free_port(), Command::new(weft));
+        command.args(["connect", "envoy", "--admin-bind", &format!("127.0.0.1:{admin}")]).args(flags);
+        command.arg("--envoy-binary").arg(envoy_binary()).arg("--").args(SMALL_ENVOY);
+        Self { process: Process::start(&format!("envoy-{name}"), &mut command, dir), admin: Api::of(admin) }
+    }
+
+    /// Starts `weft connect proxy` with these flags.
+    pub(crate) fn own(dir: &Path, name: &str, admin: u16, flags: &[&str]) -> Self {
+        let mut command = Command::new(binary());
+        command.args(["connect", "proxy", "--admin-bind", &format!("127.0.0.1:{admin}")]).args(flags);
+        // Without this setting, the allocator keeps freed memory, so that the process would seem to use it.
+        command.env("MIMALLOC_PURGE_DELAY", "0");
+        Self { process: Process::start(&format!("proxy-{name}"), &mut command, dir), admin: Api::of(admin) }
+    }
+
+    async fn live(self) -> Self {
+        self.wait_live().await;
+        self
+    }
+
+    pub fn memory(&self) -> u64 {
         self.process.memory()
     }
 
     /// `kill -9`.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         self.process.kill();
     }
 
     /// The log of this process, and of earlier ones for the same service.
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         self.process.log()
     }
 
-    pub(crate) fn admin_address(&self) -> String {
+    pub fn admin_address(&self) -> String {
         format!("127.0.0.1:{}", self.admin.port())
     }
 
-    /// Starts Envoy as a sidecar without waiting until it is live.
-    pub(crate) async fn launch(scratch: &Scratch, agent: &Agent, id: &str, xds: Xds) -> Self {
-        let admin = free_port();
-        let process = match xds {
-            Xds::Delta => by_command(scratch, agent, id, admin, &[]),
-            Xds::StateOfTheWorld => by_bootstrap(scratch, agent, id, admin).await,
-        };
-        Self { process, admin: Api::of(admin) }
-    }
-
-    /// Starts Envoy as a sidecar with more flags for `connect envoy`, without waiting until it is live.
-    pub(crate) fn launch_with(scratch: &Scratch, agent: &Agent, id: &str, flags: &[String]) -> Self {
-        let admin = free_port();
-        Self { process: by_command(scratch, agent, id, admin, flags), admin: Api::of(admin) }
-    }
-
-    /// Registers and starts a gateway with this kind, service name and port, and waits until it is live.
-    pub(crate) async fn gateway(
-        scratch: &Scratch,
-        agent: &Agent,
-        kind: &str,
-        name: &str,
-        port: u16,
-        more: &[&str],
-    ) -> Self {
-        let (admin, address) = (free_port(), format!("127.0.0.1:{port}"));
-        let flags = [&["--gateway", kind, "--register", "--service", name, "--address", &address], more].concat();
-        let envoy = Self { process: connect_envoy(scratch, agent, name, admin, &flags), admin: Api::of(admin) };
-        envoy.wait_live().await;
-        envoy
-    }
-
-    /// Starts the gateway with this kind and ID, which the agent has a registration of, and waits until it is live.
-    pub(crate) async fn registered_gateway(scratch: &Scratch, agent: &Agent, kind: &str, id: &str) -> Self {
-        let (admin, flags) = (free_port(), ["--gateway", kind, "--service", id, "--proxy-id", id]);
-        let envoy = Self { process: connect_envoy(scratch, agent, id, admin, &flags), admin: Api::of(admin) };
-        envoy.wait_live().await;
-        envoy
-    }
-
     /// The value of an Envoy counter, or `None` if Envoy does not answer yet.
-    pub(crate) async fn try_stat(&self, name: &str) -> Option<u64> {
+    pub async fn try_stat(&self, name: &str) -> Option<u64> {
         let reply = self.admin.send("GET", &format!("/stats?format=json&filter=^{name}$"), "").await.ok()?;
         reply.json()["stats"].get(0)?["value"].as_u64()
     }
 
-    pub(crate) async fn is_live(&self) -> bool {
+    pub async fn is_live(&self) -> bool {
         self.admin.send("GET", "/ready", "").await.is_ok_and(|reply| reply.status == 200)
     }
 
-    pub(crate) async fn wait_live(&self) {
-        until_ok("Envoy is live", START, async || {
-            let reply = self.admin.send("GET", "/ready", "").await?;
-            if reply.status == 200 { Ok(()) } else { Err(reply.text()) }
-        })
-        .await;
+    pub async fn wait_live(&self) {
+        self.admin.until_answered("GET", "/ready", "").await;
     }
 
     async fn ask(&self, path: &str) -> Value {
@@ -157,7 +194,7 @@ impl Envoy {
     }
 
     /// Envoy's counters and gauges whose names match a regular expression.
-    pub(crate) async fn stats(&self, filter: &str) -> BTreeMap<String, u64> {
+    pub async fn stats(&self, filter: &str) -> BTreeMap<String, u64> {
         let stats = self.ask(&format!("/stats?format=json&filter={filter}")).await;
         let stats = stats["stats"].as_array().unwrap();
         let pair = |stat: &Value| Some((stat["name"].as_str()?.to_owned(), stat["value"].as_u64()?));
@@ -165,62 +202,64 @@ impl Envoy {
     }
 
     /// The value of an Envoy counter or gauge, or 0 if it does not exist.
-    pub(crate) async fn stat(&self, name: &str) -> u64 {
+    pub async fn stat(&self, name: &str) -> u64 {
         let filter = format!("^{}$", name.replace('.', "\\."));
         self.stats(&filter).await.get(name).copied().unwrap_or(0)
     }
 
     /// The sidecar's active xDS configuration. Listeners, clusters and routes have the version and time of their last
     /// update.
-    pub(crate) async fn config_dump(&self) -> Value {
+    pub async fn config_dump(&self) -> Value {
         self.ask("/config_dump?include_eds").await
     }
 
     /// Sends a POST to the sidecar's admin interface.
-    pub(crate) async fn post(&self, path: &str) {
+    pub async fn post(&self, path: &str) {
         let answer = self.admin.send("POST", path, "").await.unwrap();
         assert_eq!(answer.status, 200, "{path}: {}", answer.text());
     }
 
     /// The sidecar's own certificates and its trusted CA certificates.
-    pub(crate) async fn certificates(&self) -> Value {
-        self.ask("/certs").await
+    pub async fn certificates(&self) -> Value {
+        serde_json::from_str(&self.admin.until_answered("GET", "/certs", "").await.0).unwrap()
+    }
+
+    /// The lines of the statistics whose names match a regular expression, once the proxy answers.
+    pub async fn stats_text(&self, filter: &str) -> String {
+        self.admin.until_answered("GET", &format!("/stats?filter={filter}"), "").await.0
+    }
+
+    /// The sum of the statistics whose names match a regular expression.
+    pub async fn sum_of_stats(&self, filter: &str) -> u64 {
+        let stats = self.stats_text(filter).await;
+        stats.lines().map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
+    }
+
+    /// Waits until Envoy has closed all connections to listeners that were replaced.
+    pub async fn wait_drained(&self) {
+        until_ok("replaced listeners are drained", START, async || {
+            // Envoy's old listener starts to drain when the new one has finished warming.
+            if self.admin.send("GET", "/config_dump", "").await?.text().contains("warming_state") {
+                return Err("a new listener is warming".to_owned());
+            }
+            let stats = self.admin.send("GET", "/stats?filter=listener_manager.*_draining", "").await?.text();
+            if stats.lines().all(|line| line.ends_with(": 0")) { Ok(()) } else { Err(stats) }
+        })
+        .await;
+    }
+
+    /// Waits until the sidecar's configuration contains a word, and returns the time that this took.
+    pub async fn wait_for(&self, word: &str) -> Duration {
+        until_ok(word, START, async || {
+            let dump = self.admin.send("GET", "/config_dump?include_eds", "").await?.text();
+            if dump.contains(word) { Ok(()) } else { Err("the word is not in the configuration".to_owned()) }
+        })
+        .await
+        .1
     }
 }
 
 /// The state directory of weft's own proxy for a service.
-pub(crate) fn state_dir(scratch: &Scratch, id: &str) -> PathBuf {
+pub fn state_dir(scratch: &Scratch, id: &str) -> PathBuf {
     scratch.path().join(format!("state-{id}"))
-}
-
-fn binary() -> PathBuf {
-    std::env::var_os("WEFT_ENVOY").map_or_else(|| PathBuf::from("envoy"), PathBuf::from)
-}
-
-fn by_command(scratch: &Scratch, agent: &Agent, id: &str, admin: u16, flags: &[String]) -> Process {
-    let flags: Vec<&str> = ["--sidecar-for", id].into_iter().chain(flags.iter().map(String::as_str)).collect();
-    connect_envoy(scratch, agent, id, admin, &flags)
-}
-
-fn connect_envoy(scratch: &Scratch, agent: &Agent, id: &str, admin: u16, flags: &[&str]) -> Process {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_weft"));
-    command.args(["connect", "envoy", "--http-addr", &agent.address()]);
-    command.args(["--admin-bind", &format!("127.0.0.1:{admin}"), "--envoy-binary"]).arg(binary());
-    command.args(flags).arg("--").args(SMALL);
-    Process::start(&format!("envoy-{id}"), &mut command, scratch.path())
-}
-
-/// Starts Envoy with the output of `connect envoy --bootstrap`, changed to the state-of-the-world variant.
-async fn by_bootstrap(scratch: &Scratch, agent: &Agent, id: &str, admin: u16) -> Process {
-    let (address, admin) = (agent.address(), format!("127.0.0.1:{admin}"));
-    let flags = ["--sidecar-for", id, "--http-addr", &address, "--admin-bind", &admin, "--bootstrap"];
-    let printed = process::run(&[&["connect", "envoy"], &flags[..]].concat()).await;
-    assert_eq!(printed.code, 0, "{}", printed.stderr);
-    let bootstrap = printed.stdout.replace("DELTA_GRPC", "GRPC");
-    assert_ne!(bootstrap, printed.stdout, "expected DELTA_GRPC in the bootstrap: {bootstrap}");
-    let file = scratch.path().join(format!("{id}-bootstrap.json"));
-    std::fs::write(&file, bootstrap).unwrap();
-    let mut command = Command::new(binary());
-    command.arg("--config-path").arg(file).args(["--drain-time-s", "1"]).args(SMALL);
-    Process::start(&format!("envoy-{id}"), &mut command, scratch.path())
 }

@@ -20,14 +20,14 @@ use super::Agent;
 use super::http::TIMEOUT;
 
 /// A certificate chain and its private key.
-pub(crate) struct Identity {
-    pub(crate) chain: String,
-    pub(crate) key: String,
+pub struct Identity {
+    pub chain: String,
+    pub key: String,
 }
 
 impl Identity {
     /// The leaf certificate of a service, from the agent.
-    pub(crate) async fn of_service(agent: &Agent, service: &str) -> Self {
+    pub async fn of_service(agent: &Agent, service: &str) -> Self {
         let leaf = agent.get(&format!("/v1/agent/connect/ca/leaf/{service}")).await;
         let text = |field: &str| leaf[field].as_str().unwrap().to_owned();
         Self { chain: text("CertPEM"), key: text("PrivateKeyPEM") }
@@ -35,11 +35,11 @@ impl Identity {
 }
 
 /// A CA that the mesh does not trust.
-pub(crate) struct OtherAuthority;
+pub struct OtherAuthority;
 
 impl OtherAuthority {
     /// A leaf certificate with this SPIFFE id, signed by the untrusted CA.
-    pub(crate) fn identity(uri: &str) -> Identity {
+    pub fn identity(uri: &str) -> Identity {
         let mut root = CertificateParams::default();
         root.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         root.distinguished_name.push(DnType::CommonName, "another authority");
@@ -53,18 +53,18 @@ impl OtherAuthority {
 }
 
 /// A TLS connection to a sidecar, after the client has completed the handshake.
-pub(crate) struct Handshake {
-    pub(crate) version: ProtocolVersion,
+pub struct Handshake {
+    pub version: ProtocolVersion,
     /// The subject alternative names of the server's certificate.
-    pub(crate) uris: Vec<String>,
+    pub uris: Vec<String>,
     /// The authority key identifier of the server's certificate.
-    pub(crate) issuer_key: Vec<u8>,
+    pub issuer_key: Vec<u8>,
     stream: TlsStream<TcpStream>,
 }
 
 impl Handshake {
     /// Connects to a sidecar's public port with these TLS versions and an optional client certificate.
-    pub(crate) async fn dial(
+    pub async fn dial(
         port: u16,
         identity: Option<&Identity>,
         versions: &[&'static SupportedProtocolVersion],
@@ -73,14 +73,14 @@ impl Handshake {
     }
 
     /// Connects to a sidecar's public port with TLS 1.3 and offers only this protocol in ALPN.
-    pub(crate) async fn dial_for(port: u16, identity: &Identity, protocol: &str) -> Result<Self, String> {
+    pub async fn dial_for(port: u16, identity: &Identity, protocol: &str) -> Result<Self, String> {
         let mut config = config(Some(identity), &[&rustls::version::TLS13]);
         config.alpn_protocols = vec![protocol.into()];
         Self::connect(port, config).await
     }
 
     /// Connects to a sidecar's public port, and offers only this cipher suite and its version of TLS.
-    pub(crate) async fn dial_with(port: u16, identity: &Identity, suite: CipherSuite) -> Result<Self, String> {
+    pub async fn dial_with(port: u16, identity: &Identity, suite: CipherSuite) -> Result<Self, String> {
         let mut provider = aws_lc_rs::default_provider();
         provider.cipher_suites.retain(|known| known.suite() == suite);
         let version = provider.cipher_suites[0].version();
@@ -101,13 +101,13 @@ impl Handshake {
     }
 
     /// Connects to a sidecar's public port with TLS 1.3.
-    pub(crate) async fn dial_13(port: u16, identity: Option<&Identity>) -> Result<Self, String> {
+    pub async fn dial_13(port: u16, identity: Option<&Identity>) -> Result<Self, String> {
         Self::dial(port, identity, &[&rustls::version::TLS13]).await
     }
 
     /// Sends bytes over the TLS connection, and returns the first received ones. With TLS 1.3, the rejection of a
     /// client certificate appears only here, after the handshake.
-    pub(crate) async fn exchange(&mut self, bytes: &[u8]) -> Result<String, String> {
+    pub async fn exchange(&mut self, bytes: &[u8]) -> Result<String, String> {
         let exchange = async {
             self.stream.write_all(bytes).await.map_err(|error| error.to_string())?;
             let mut answer = [0; 4096];
@@ -118,7 +118,7 @@ impl Handshake {
     }
 
     /// Sends an HTTP/1.1 request over the TLS connection, and returns the whole response.
-    pub(crate) async fn request(&mut self, bytes: &[u8]) -> Result<String, String> {
+    pub async fn request(&mut self, bytes: &[u8]) -> Result<String, String> {
         let exchange = async {
             self.stream.write_all(bytes).await.map_err(|error| error.to_string())?;
             super::call::read_answer(&mut self.stream).await
@@ -127,9 +127,9 @@ impl Handshake {
     }
 }
 
-/// The configuration of a client that accepts any server.
-pub(crate) fn any_server() -> ClientConfig {
-    config(None, &[&rustls::version::TLS13])
+/// The configuration of a TLS 1.3 client that accepts any server.
+pub fn any_server(identity: Option<&Identity>) -> ClientConfig {
+    config(identity, &[&rustls::version::TLS13])
 }
 
 fn config(identity: Option<&Identity>, versions: &[&'static SupportedProtocolVersion]) -> ClientConfig {

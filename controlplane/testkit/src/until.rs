@@ -3,9 +3,12 @@
 use std::time::{Duration, Instant};
 
 /// The promised time for a change to take effect on traffic.
-pub(crate) const SECOND: Duration = Duration::from_secs(1);
+pub const SECOND: Duration = Duration::from_secs(1);
 
-const PAUSE: Duration = Duration::from_millis(4);
+/// The pause between two probes is a twentieth of the time waited so far, within these bounds. Tests that wait for
+/// seconds would otherwise take the processor from the processes that they wait for.
+const PAUSE_MIN: Duration = Duration::from_millis(4);
+const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 /// A test fails only after this time, or after the promised time if that is longer. Shorter delays can have their cause
 /// in other load of the machine; they are printed.
@@ -13,15 +16,13 @@ const FAIL_AFTER: Duration = Duration::from_secs(60);
 
 /// Repeats `probe` until it returns `Ok`, and returns the value and the time that this took. Prints a message if that
 /// was longer than `within`. After a timeout, panics with the last error.
-pub(crate) async fn until_ok<T>(
+pub async fn until_ok<T>(
     what: &str,
     within: Duration,
     mut probe: impl AsyncFnMut() -> Result<T, String>,
 ) -> (T, Duration) {
     let start = Instant::now();
-    let mut pauses = tokio::time::interval(PAUSE);
     loop {
-        pauses.tick().await;
         match probe().await {
             Ok(value) => {
                 let took = start.elapsed();
@@ -34,18 +35,19 @@ pub(crate) async fn until_ok<T>(
                 assert!(start.elapsed() < within.max(FAIL_AFTER), "not within {within:?}: {what}; last error: {error}")
             }
         }
+        tokio::time::sleep((start.elapsed() / 20).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
 }
 
 /// Repeats `probe` until it returns true, and returns the time that this took.
-pub(crate) async fn until(what: &str, within: Duration, mut probe: impl AsyncFnMut() -> bool) -> Duration {
+pub async fn until(what: &str, within: Duration, mut probe: impl AsyncFnMut() -> bool) -> Duration {
     let probe = async || if probe().await { Ok(()) } else { Err("no".to_owned()) };
     until_ok(what, within, probe).await.1
 }
 
 /// Prints the times from writes until they took effect on traffic. No test asserts them, because they depend on other
 /// load of the machine.
-pub(crate) fn print_times(what: &str, mut times: Vec<Duration>) {
+pub fn print_times(what: &str, mut times: Vec<Duration>) {
     times.sort();
     let (median, longest) = (times[times.len() / 2], times[times.len() - 1]);
     eprintln!("time from a write to its effect, {what}: median {median:?}, max {longest:?}");

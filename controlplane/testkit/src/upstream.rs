@@ -7,7 +7,7 @@ use futures::StreamExt;
 use serde_json::{Value, json};
 
 use super::call::{self, Http1};
-use super::{SECOND, free_port, until_ok};
+use super::{Protocol, SECOND, free_port, until_ok};
 
 /// The time between the beginnings of two calls of [`Upstream::until_steady`].
 const PACE: Duration = Duration::from_millis(100);
@@ -15,35 +15,17 @@ const PACE: Duration = Duration::from_millis(100);
 /// How many calls may go elsewhere or fail before that function gives up.
 const CALLS_MAX: usize = 600;
 
-/// The protocol of a called service.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Protocol {
-    Tcp,
-    Http,
-    Grpc,
-}
-
 /// An upstream of a sidecar.
 #[derive(Clone, Debug)]
-pub(crate) struct Upstream {
-    pub(crate) port: u16,
+pub struct Upstream {
+    pub port: u16,
     protocol: Protocol,
-    pub(crate) registration: Value,
-}
-
-impl Protocol {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Tcp => "tcp",
-            Self::Http => "http",
-            Self::Grpc => "grpc",
-        }
-    }
+    pub registration: Value,
 }
 
 impl Upstream {
     /// An upstream with this mesh gateway mode. An empty `datacenter` is that of the caller.
-    pub(crate) fn new(service: &str, protocol: Protocol, datacenter: &str, mode: &str) -> Self {
+    pub fn new(service: &str, protocol: Protocol, datacenter: &str, mode: &str) -> Self {
         let port = free_port();
         let registration = json!({
             "DestinationName": service, "Datacenter": datacenter, "LocalBindPort": port, "MeshGateway": {"Mode": mode},
@@ -52,16 +34,17 @@ impl Upstream {
     }
 
     /// Gives connections enough time on a machine under load.
-    pub(crate) fn patient(mut self) -> Self {
+    pub fn patient(mut self) -> Self {
         self.registration["Config"] = json!({"connect_timeout_ms": 10_000});
         self
     }
 
     /// Makes a call on a new connection, and returns the datacenter that has answered.
-    pub(crate) async fn call(&self) -> Result<String, String> {
+    pub async fn call(&self) -> Result<String, String> {
         let text = match self.protocol {
             Protocol::Tcp => call::tcp(self.port).await?,
             Protocol::Http => Http1::to(self.port).get("/").await?.text(),
+            Protocol::Http2 => call::http2(self.port, "/").await?.text(),
             Protocol::Grpc => {
                 let reply = call::grpc(self.port, "/test.Echo/Say").await?;
                 let message = reply.body.get(5..).ok_or_else(|| format!("gRPC error {:?}", reply.headers))?;
@@ -72,7 +55,7 @@ impl Upstream {
     }
 
     /// Repeats a call until this datacenter answers it, and returns the time that this took.
-    pub(crate) async fn until_answered_by(&self, datacenter: &str) -> Duration {
+    pub async fn until_answered_by(&self, datacenter: &str) -> Duration {
         let what = format!("{datacenter} answers {}", self.registration);
         let answer = async || self.call().await.and_then(|found| if found == datacenter { Ok(()) } else { Err(found) });
         until_ok(&what, 20 * SECOND, answer).await.1
@@ -80,7 +63,7 @@ impl Upstream {
 
     /// Begins calls at a fixed pace, also while former ones hang, until this datacenter has answered `count` calls in a
     /// row. Returns when the first of these began.
-    pub(crate) async fn until_steady(&self, datacenter: &str, count: usize) -> Instant {
+    pub async fn until_steady(&self, datacenter: &str, count: usize) -> Instant {
         let ticks = futures::stream::unfold(tokio::time::interval(PACE), async |mut pace| {
             pace.tick().await;
             Some(((), pace))

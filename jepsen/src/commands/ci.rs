@@ -85,7 +85,7 @@ impl Ci {
         if namespaces::is_root() && works(Backend::Root)? {
             return Ok(Some(Backend::Root));
         }
-        eprintln!("\n!!! The backend `root` does not work here: run as root, or see the MISSING lines above.");
+        weft_testkit::skip("the backend `root` does not work here: run as root, or see the MISSING lines above");
         eprintln!("!!! Falling back to the backend `plain`. Scenarios that it cannot run are listed as NOT RUN.\n");
         Ok(works(Backend::Plain)?.then_some(Backend::Plain))
     }

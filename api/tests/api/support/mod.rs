@@ -2,7 +2,6 @@
 //! agent.
 // These lints are allowed because no test file uses all helpers, and `serde_json::Value` will get no new variants.
 
-pub(crate) mod like;
 pub(crate) mod schema;
 
 use std::collections::BTreeMap;

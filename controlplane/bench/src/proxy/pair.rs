@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use serde_json::json;
+use weft_testkit::free_port;
 
 use super::cores::Cores;
 use super::load::Caller;
 use super::{Protocol, haproxy, loopback};
-use crate::agent::{Agent, free_ports};
+use crate::agent::Agent;
 use crate::http::Connection;
 use crate::{server_log, stats};
 
@@ -76,7 +77,7 @@ impl Pair {
     ) -> anyhow::Result<Self> {
         let name = format!("{}-{}", protocol.name(), kind.name());
         let caller = format!("{name}-caller");
-        let [entry, public, unused] = free_ports()?;
+        let [entry, public, unused] = std::array::from_fn(|_| free_port());
         let mut api = Connection::open(setup.agent.http).await?;
         let commands = match kind {
             ProxyKind::HaProxy => haproxy::commands(&mut api, protocol, [entry, public, backend.port()], home).await?,
@@ -125,7 +126,7 @@ impl Pair {
 
 /// The command that starts the sidecar of a service.
 fn sidecar(setup: &BenchSetup<'_>, kind: &ProxyKind, service: &str, home: &Path) -> anyhow::Result<Command> {
-    let [admin] = free_ports()?;
+    let admin = free_port();
     let (agent, admin) = (setup.agent.http.to_string(), loopback(admin).to_string());
     let of = ["--sidecar-for", service, "--http-addr", &agent, "--admin-bind", &admin];
     let mut weft = Command::new(setup.weft);

@@ -14,10 +14,11 @@ mod markdown;
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 use markdown::{Block, Kind};
+use weft_testkit::{binary, repository, skip};
 
 /// The simulated machine for pages of the book that name no machines.
 const DEFAULT_MACHINE: &str = "laptop";
@@ -25,25 +26,55 @@ const DEFAULT_MACHINE: &str = "laptop";
 /// The page whose commands have to work on a machine without Envoy.
 const WITHOUT_ENVOY: &str = "docs/book/getting-started.md";
 
-#[test]
-fn commands_for_one_agent_work() {
-    check(|block| block.on.is_empty());
+/// Declares tests that divide the pages among them, so that pages run at the same time and a new page needs no new test.
+macro_rules! shards {
+    ($is_selected:expr, #[$attribute:meta] $($name:ident)*) => {
+        const SHARDS: &[&str] = &[$(stringify!($name)),*];
+        $(
+            #[test]
+            #[$attribute]
+            fn $name() {
+                let shard = SHARDS.iter().position(|name| *name == stringify!($name)).unwrap();
+                crate::check(crate::shard(&crate::scripts($is_selected), shard, SHARDS.len()));
+            }
+        )*
+    };
+}
+
+mod one_agent {
+    shards!(|block| block.on.is_empty(), #[cfg(test)]
+        page_00 page_01 page_02 page_03 page_04 page_05 page_06 page_07 page_08 page_09
+        page_10 page_11 page_12 page_13 page_14 page_15 page_16 page_17 page_18 page_19
+        page_20 page_21 page_22 page_23 page_24 page_25 page_26 page_27 page_28 page_29
+        page_30 page_31 page_32 page_33 page_34 page_35 page_36 page_37 page_38 page_39
+    );
+}
+
+mod several_machines {
+    shards!(|block| !block.on.is_empty(), #[ignore = "takes minutes: make nightly"]
+        page_00 page_01 page_02 page_03 page_04 page_05 page_06 page_07 page_08 page_09
+    );
 }
 
 #[test]
-#[ignore = "takes minutes: make nightly"]
-fn commands_for_several_machines_work() {
-    check(|block| !block.on.is_empty());
-}
-
-/// Runs the selected code blocks of each page of the README and the book, two pages at a time. `BOOK=dns,keys` selects
-/// pages.
-fn check(is_selected: impl Fn(&Block) -> bool) {
-    let clone = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap();
-    if let Err(reason) = in_namespaces(&["true"]).output().map_err(|error| error.to_string()).and_then(succeeded) {
-        eprintln!("skipped, because `unshare` cannot create namespaces on this system: {reason}");
-        return;
+fn each_page_is_in_one_shard() {
+    let pages = Vec::from_iter(0..25);
+    for count in [1, 10, 25, 40] {
+        let mut played = Vec::from_iter((0..count).flat_map(|number| shard(&pages, number, count)).copied());
+        played.sort_unstable();
+        assert_eq!(played, pages);
     }
+    assert!(!scripts(|_| true).is_empty(), "no page has commands; does BOOK name a page?");
+}
+
+fn shard<T>(all: &[T], number: usize, count: usize) -> impl Iterator<Item = &T> {
+    all.iter().skip(number).step_by(count)
+}
+
+/// The pages of the README and the book in which selected code blocks run, each with its script. `BOOK=dns,keys` selects
+/// pages.
+fn scripts(is_selected: fn(&Block) -> bool) -> Vec<(PathBuf, String)> {
+    let clone = repository();
     let mut pages = vec![clone.join("README.md")];
     pages.extend(std::fs::read_dir(clone.join("docs/book")).unwrap().map(|entry| entry.unwrap().path()));
     pages.retain(|page| page.is_file());
@@ -54,19 +85,18 @@ fn check(is_selected: impl Fn(&Block) -> bool) {
     let scripts = pages.iter().filter_map(|page| {
         let blocks = markdown::blocks(&std::fs::read_to_string(page).unwrap());
         let mut blocks = blocks.unwrap_or_else(|fault| panic!("{}: {fault}", page.display()));
-        blocks.retain(&is_selected);
+        blocks.retain(is_selected);
         let runs = blocks.iter().any(|block| !matches!(block.kind, Kind::Shown | Kind::File(_)));
-        runs.then(|| (page.strip_prefix(&clone).unwrap(), script(&blocks)))
+        runs.then(|| (page.strip_prefix(clone).unwrap().to_owned(), script(&blocks)))
     });
-    let scripts: Vec<_> = scripts.collect();
-    let failures: Vec<_> = std::thread::scope(|scope| {
-        let halves = [0, 1].map(|half| {
-            let (scripts, clone) = (scripts.iter().skip(half).step_by(2), &clone);
-            scope
-                .spawn(move || scripts.filter_map(|(page, script)| play(clone, page, script).err()).collect::<Vec<_>>())
-        });
-        halves.into_iter().flat_map(|half| half.join().unwrap()).collect()
-    });
+    scripts.collect()
+}
+
+fn check<'a>(pages: impl Iterator<Item = &'a (PathBuf, String)>) {
+    if let Err(reason) = in_namespaces(&["true"]).output().map_err(|error| error.to_string()).and_then(succeeded) {
+        return skip(&format!("`unshare` cannot create namespaces on this system: {reason}"));
+    }
+    let failures: Vec<_> = pages.filter_map(|(page, script)| play(repository(), page, script).err()).collect();
     assert!(failures.is_empty(), "\n{}", failures.join("\n"));
 }
 
@@ -116,7 +146,7 @@ fn with_exit_codes(text: &str) -> String {
 
 fn play(clone: &Path, page: &Path, script: &str) -> Result<(), String> {
     let (work, tools) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_weft"), tools.path().join("weft")).unwrap();
+    std::os::unix::fs::symlink(binary(), tools.path().join("weft")).unwrap();
     for (name, variable) in [("envoy", "WEFT_ENVOY"), ("consul", "WEFT_CONSUL"), ("weft-released", "WEFT_RELEASED")] {
         if let Some(program) = std::env::var_os(variable).filter(|_| page != Path::new(WITHOUT_ENVOY)) {
             std::os::unix::fs::symlink(program, tools.path().join(name)).unwrap();

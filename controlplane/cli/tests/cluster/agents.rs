@@ -7,8 +7,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-
-use crate::harness::{Backend, BackgroundCalls, Cluster, Server, Setup, Sidecar, call_once, free_port, pair, until_ok};
+use weft_testkit::{
+    Backend, BackgroundCalls, Cluster, Server, Setup, Sidecar, binary, call_once, free_port, pair, until_ok,
+};
 
 /// The time limit for the detection of a failed client agent.
 const DETECTED: Duration = Duration::from_secs(10);
@@ -53,7 +54,7 @@ async fn used(cluster: &Cluster, agent: &Server) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn registrations_of_an_agent_are_in_the_catalog_while_it_is_alive() {
-    let cluster = Cluster::formed(94, 3).await;
+    let cluster = Cluster::formed(3).await;
     let (mut one, mut two) = (cluster.agent(1).await, cluster.agent(2).await);
     let itself = one.get("/v1/agent/self").await;
     assert_eq!((&itself["Config"]["Server"], &itself["Config"]["NodeName"]), (&json!(false), &json!("c1")));
@@ -122,10 +123,11 @@ async fn registrations_of_an_agent_are_in_the_catalog_while_it_is_alive() {
 /// Serf port in `retry_join`, and settings without effect in weft.
 #[tokio::test(flavor = "multi_thread")]
 async fn consul_configuration_files_form_a_cluster() {
-    let mut cluster = Cluster::start(83, 0);
+    let mut cluster = Cluster::start(0);
+    let net = cluster.subnet();
     let folder = cluster.path().to_owned();
     for words in ["tls ca create", "tls cert create -server"] {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_weft"));
+        let mut command = Command::new(binary());
         let made = command.args(words.split(' ')).current_dir(&folder).output().unwrap();
         assert!(made.status.success(), "{words}: {made:?}");
     }
@@ -152,11 +154,11 @@ async fn consul_configuration_files_form_a_cluster() {
     cluster.add(Setup { more: with("server.hcl"), ..cluster.alone(1) });
     let client = Setup {
         name: "c1".to_owned(),
-        address: "127.0.83.101".to_owned(),
+        address: format!("{net}.101"),
         data_dir: folder.join("c1"),
         is_server: false,
         expect: 0,
-        retry_join: vec!["127.0.83.1:8301".to_owned()],
+        retry_join: vec![format!("{net}.1:8301")],
         more: with("client.hcl"),
         ..cluster.alone(1)
     };
@@ -166,7 +168,7 @@ async fn consul_configuration_files_form_a_cluster() {
         other => Err(format!("{other:?}: {}", agent.log())),
     });
     waited.await;
-    for note in ["enable_syslog: has no effect", "127.0.83.1:8300 is tried as well"] {
+    for note in ["enable_syslog: has no effect", &format!("{net}.1:8300 is tried as well")] {
         assert!(agent.log().contains(note), "{note}: {}", agent.log());
     }
     assert!(agent.try_send("GET", "/ui/", "").await.unwrap().text().contains("<title>weft</title>"));
@@ -174,12 +176,13 @@ async fn consul_configuration_files_form_a_cluster() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_fails_over_to_another_server() {
-    let mut cluster = Cluster::formed(95, 3).await;
+    let mut cluster = Cluster::formed(3).await;
     let agent = cluster.agent(1).await;
+    let upstream = free_port();
     let web = |port: u16| {
         json!({
             "Name": "web", "Port": port,
-            "Connect": {"SidecarService": {"Proxy": {"Upstreams": [{"DestinationName": "db", "LocalBindPort": 23456}]}}},
+            "Connect": {"SidecarService": {"Proxy": {"Upstreams": [{"DestinationName": "db", "LocalBindPort": upstream}]}}},
         })
     };
     // No process listens on the sidecar's port. The test only needs the port in the caller's endpoints.
@@ -224,13 +227,13 @@ async fn an_agent_fails_over_to_another_server() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_agent_signs_the_csr_of_wefts_own_proxy() {
-    let cluster = Cluster::formed(91, 1).await;
+    let cluster = Cluster::formed(1).await;
     let agent = cluster.agent(1).await;
     let web =
         json!({"Name": "web", "Port": 9, "Address": "127.0.0.1", "Connect": {"SidecarService": {"Port": free_port()}}});
     agent.put("/v1/agent/service/register", &web.to_string()).await;
     let proxy = Sidecar::start_own(cluster.path(), "web", &agent.setup.address).await;
-    let certificates = proxy.certificates().await;
+    let certificates = proxy.certificates().await.to_string();
     assert!(certificates.contains("/svc/web"), "{certificates}");
     let server_leaves = cluster.servers[0].setup.data_dir.join("leaves");
     assert!(!server_leaves.exists(), "expected no private key made by a server");
@@ -238,7 +241,7 @@ async fn a_client_agent_signs_the_csr_of_wefts_own_proxy() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_call_fails_while_an_agent_restarts() {
-    let cluster = Cluster::formed(70, 1).await;
+    let cluster = Cluster::formed(1).await;
     let (mut far, mut near) = (cluster.agent(1).await, cluster.agent(2).await);
     let (backend, upstream) = (Backend::http("api-1").await, free_port());
     let [api, web] = pair(backend.port, upstream);
@@ -276,10 +279,11 @@ async fn no_call_fails_while_an_agent_restarts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rejected_agent_logs_the_reason() {
-    let mut cluster = Cluster::formed(96, 3).await;
+    let mut cluster = Cluster::formed(3).await;
+    let net = cluster.subnet();
     let agent = cluster.agent(1).await;
     let setup = |number: u8, name: &str| Setup {
-        address: format!("127.0.96.{}", 100 + number),
+        address: format!("{net}.{}", 100 + number),
         name: name.to_owned(),
         data_dir: cluster.path().join(format!("other{number}")),
         is_server: false,
@@ -287,7 +291,7 @@ async fn a_rejected_agent_logs_the_reason() {
     };
     // A new agent with another node id must not use the name of a live node.
     let error = cluster.refusal(setup(2, "c1")).await;
-    assert!(error.contains("node name \"c1\" is in use by the live node at 127.0.96.101"), "{error}");
+    assert!(error.contains(&format!("node name \"c1\" is in use by the live node at {net}.101")), "{error}");
 
     // An agent of another datacenter does not exit: it keeps looking for servers of its datacenter.
     let mut elsewhere = setup(3, "c3");
@@ -312,7 +316,7 @@ async fn a_rejected_agent_logs_the_reason() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_syncs_its_services_after_an_outage_of_all_servers() {
-    let mut cluster = Cluster::formed(97, 3).await;
+    let mut cluster = Cluster::formed(3).await;
     let mut agent = cluster.agent(1).await;
     agent.put("/v1/agent/service/register", r#"{"Name": "before"}"#).await;
     cluster.servers.iter_mut().for_each(Server::kill);
@@ -369,7 +373,8 @@ fn code_and_ttl(answer: &[u8]) -> (u8, Option<u32>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_answers_about_other_nodes_with_the_servers_data() {
-    let cluster = Cluster::formed(69, 1).await;
+    let cluster = Cluster::formed(1).await;
+    let net = cluster.subnet();
     let recursor = UdpSocket::bind("127.0.0.1:0").unwrap();
     let recursors = format!(
         "recursors = [\"{}\"]\n dns_config {{ service_ttl = {{ web = \"42s\" }} }}",
@@ -378,7 +383,7 @@ async fn an_agent_answers_about_other_nodes_with_the_servers_data() {
     let file = cluster.path().join("names.hcl");
     std::fs::write(&file, recursors).unwrap();
     let other = cluster.agent(1).await;
-    let mut setup = Setup { name: "c2".to_owned(), address: "127.0.69.102".to_owned(), ..other.setup.clone() };
+    let mut setup = Setup { name: "c2".to_owned(), address: format!("{net}.102"), ..other.setup.clone() };
     setup.data_dir = cluster.path().join("c2");
     setup.more.extend(["--config-file".to_owned(), file.to_str().unwrap().to_owned()]);
     let agent = Server::start(setup, cluster.path());
@@ -482,7 +487,8 @@ async fn an_agent_enforces_the_same_permissions_as_a_server() {
         format!("acl {{ enabled = true\n default_policy = \"deny\"\n token_ttl = \"1s\"\n tokens {{ {tokens} }} }}")
     };
     let tokens = format!("initial_management = \"{MANAGEMENT}\"\n agent = \"{MANAGEMENT}\"");
-    let cluster = Cluster::configured(84, 1, &acl(&tokens));
+    let cluster = Cluster::configured(1, &acl(&tokens));
+    let net = cluster.subnet();
     let server = &cluster.servers[0];
     let node = token(server, json!({"NodeIdentities": [{"NodeName": "c1", "Datacenter": "dc1"}]})).await.1;
     let (accessor, web) = token(server, json!({"ServiceIdentities": [{"ServiceName": "web"}]})).await;
@@ -491,7 +497,7 @@ async fn an_agent_enforces_the_same_permissions_as_a_server() {
     std::fs::write(&own, acl(&format!("agent = \"{node}\""))).unwrap();
     let more = vec!["--config-file".to_owned(), own.to_str().unwrap().to_owned()];
     let setup =
-        Setup { name: "c1".to_owned(), address: "127.0.84.101".to_owned(), is_server: false, more, ..cluster.setup(1) };
+        Setup { name: "c1".to_owned(), address: format!("{net}.101"), is_server: false, more, ..cluster.setup(1) };
     let setup = Setup { data_dir: cluster.path().join("c1"), ..setup };
     let agent = Server::start(setup, cluster.path());
     until_ok("the agent registers its node with its agent token", DETECTED * 2, async || {

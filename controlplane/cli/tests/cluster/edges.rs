@@ -11,8 +11,7 @@ use weft_proto::otlp::metrics::v1::{
     AggregationTemporality, Metric, NumberDataPoint, ResourceMetrics, ScopeMetrics, Sum, metric, number_data_point,
 };
 use weft_proto::otlp::resource::v1::Resource;
-
-use crate::harness::{Cluster, Server, free_port, until_ok};
+use weft_testkit::{Cluster, Server, free_port, until_ok};
 
 /// Requests without a token may do everything.
 const ACL: &str = r#"acl { enabled = true default_policy = "deny" tokens { initial_management = "root" default = "root" agent = "root" } }"#;
@@ -58,7 +57,7 @@ fn requests(answer: &Value) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn servers_add_up_their_edges_for_those_who_may_read_them() {
-    let mut cluster = Cluster::configured(151, 3, ACL);
+    let mut cluster = Cluster::configured(3, ACL);
     cluster.wait_formed().await;
     let client = cluster.agent(1).await;
     let first = &cluster.servers[0];

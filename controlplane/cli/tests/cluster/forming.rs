@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use crate::harness::{Cluster, until_ok};
+use weft_testkit::{Cluster, until_ok};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_servers_form_a_cluster_and_two_more_join() {
-    let mut cluster = Cluster::formed(10, 3).await;
+    let mut cluster = Cluster::formed(3).await;
     let first = cluster.servers[0].get("/v1/status/leader").await;
     for (number, server) in cluster.servers.iter().enumerate() {
         assert_eq!(server.get("/v1/status/leader").await, first);
@@ -31,25 +31,26 @@ async fn three_servers_form_a_cluster_and_two_more_join() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_without_bootstrap_expect_joins_by_command() {
-    let mut cluster = Cluster::formed(71, 1).await;
+    let mut cluster = Cluster::formed(1).await;
+    let net = cluster.subnet();
     let mut setup = cluster.setup(2);
     setup.retry_join.clear();
     setup.more.extend(["--bootstrap-expect".to_owned(), "0".to_owned()]);
     let waiting = cluster.add(setup);
     let server = &cluster.servers[waiting];
     until_ok("the server answers", Duration::from_secs(20), async || server.ask("/v1/status/leader").await).await;
-    for (address, words) in [("a,b", "neither an IP address nor a host name"), ("127.0.71.99", "refused")] {
+    for (address, words) in [("a,b", "neither an IP address nor a host name"), (&format!("{net}.99"), "refused")] {
         let reply = server.try_send("PUT", &format!("/v1/agent/join/{address}"), "").await.unwrap();
         assert!(reply.status == 500 && reply.text().contains(words), "{}", reply.text());
     }
-    server.put("/v1/agent/join/127.0.71.1", "").await;
+    server.put(&format!("/v1/agent/join/{net}.1"), "").await;
     cluster.servers[0].voters("two voters", |voters| voters == ["n1", "n2"]).await;
     cluster.wait_formed().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_waits_for_bootstrap_answers_no_cluster_leader() {
-    let mut cluster = Cluster::start(11, 2);
+    let mut cluster = Cluster::start(2);
     cluster.servers[1].kill();
     let waiting = &cluster.servers[0];
     let stale = waiting.get("/v1/catalog/services?stale").await;

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use serde_json::json;
-
-use crate::harness::{Cluster, until_ok};
+use weft_testkit::{Cluster, until_ok};
 
 const PAIRS: usize = 12;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn of_two_concurrent_writes_that_are_harmless_alone_one_is_refused() {
-    let cluster = Cluster::formed(196, 3).await;
+    let cluster = Cluster::formed(3).await;
     let client = cluster.agent(1).await;
     let never: Vec<_> = (0..PAIRS).map(|pair| json!({"From": format!("a{pair}"), "To": format!("c{pair}")})).collect();
     let invariant = json!({"Kind": "invariant", "Name": "apart", "Never": never, "Through": true}).to_string();

@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use weft_testkit::{Cluster, Setup, run};
+
 use super::rolling::{client, count_up, sum};
-use crate::harness::{Cluster, Setup, run};
 
 fn write(file: &Path, secrets: &[&str]) {
     fs::write(file, secrets.join("\n")).unwrap();
@@ -30,7 +31,7 @@ fn with_file(cluster: &Cluster, mut setup: Setup, secrets: &[&str]) -> Setup {
 async fn the_join_secret_is_rotated_without_downtime() {
     let (old, new) = (run(&["keygen"]).await.stdout, run(&["keygen"]).await.stdout);
     let (old, new) = (old.trim(), new.trim());
-    let mut cluster = Cluster::start(82, 0);
+    let mut cluster = Cluster::start(0);
     for number in 1..=3 {
         let setup = with_file(&cluster, Setup { expect: 3, ..cluster.setup(number) }, &[old]);
         cluster.add(setup);

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use crate::harness::{Cluster, until_ok};
+use weft_testkit::{Cluster, until_ok};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leaving_leader_is_removed_from_voters_and_catalog_and_can_rejoin() {
-    let mut cluster = Cluster::formed(14, 3).await;
+    let mut cluster = Cluster::formed(3).await;
     let leader = cluster.leader(0).await;
     let other = (leader + 1) % 3;
     let name = cluster.servers[leader].setup.name.clone();
@@ -29,7 +29,7 @@ async fn a_leaving_leader_is_removed_from_voters_and_catalog_and_can_rejoin() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_transfers_its_leadership_before_it_stops() {
-    let mut cluster = Cluster::formed(15, 3).await;
+    let mut cluster = Cluster::formed(3).await;
     let leader = cluster.leader(0).await;
     let other = (leader + 1) % 3;
     cluster.servers[leader].terminate().await;
@@ -45,7 +45,7 @@ async fn a_leader_transfers_its_leadership_before_it_stops() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_server_can_only_rejoin_as_a_new_server() {
-    let mut cluster = Cluster::formed(9, 3).await;
+    let mut cluster = Cluster::formed(3).await;
     let dead = (cluster.leader(0).await + 1) % 3;
     let asked = (dead + 1) % 3;
     let name = cluster.servers[dead].setup.name.clone();

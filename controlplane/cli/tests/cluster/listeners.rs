@@ -1,12 +1,11 @@
 //! Calls succeed while sidecars replace their listeners.
 
 use serde_json::json;
-
-use crate::harness::{Backend, BackgroundCalls, Cluster, Sidecar, first_call, free_port, pair};
+use weft_testkit::{Backend, BackgroundCalls, Cluster, Sidecar, first_call, free_port, pair};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_call_fails_when_listeners_are_replaced() {
-    let cluster = Cluster::formed(92, 1).await;
+    let cluster = Cluster::formed(1).await;
     let (server, address) = (&cluster.servers[0], [cluster.servers[0].setup.address.clone()]);
     let (backend, upstream) = (Backend::http("api-1").await, free_port());
     let http = json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"});

@@ -2,8 +2,6 @@
 //! agents, upgrades, and errors at the start.
 #![allow(clippy::unwrap_used)]
 
-mod harness;
-
 mod agents;
 mod edges;
 mod federation;

@@ -5,16 +5,16 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval};
-use tonic::transport::Endpoint;
 use weft_proto::Name;
-use weft_proto::envoy::core::TypedExtensionConfig;
+use weft_proto::envoy::core::{Node, TypedExtensionConfig};
+use weft_proto::envoy::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
 use weft_proto::envoy::extension::tls::Secret;
 use weft_proto::envoy::listener::Listener;
 use weft_proto::envoy::rate_limits::RateLimitRequest;
 use weft_proto::envoy::rate_limits::rate_limit_response::Code;
 use weft_proto::envoy::rate_limits::rate_limit_service_client::RateLimitServiceClient;
-
-use crate::harness::{Cluster, Server, Sidecar, XdsClient, free_port, run, until_ok};
+use weft_proto::google::protobuf::{self, Struct, value::Kind};
+use weft_testkit::{AdsClient, Cluster, Server, Sidecar, Xds, free_port, grpc_channel, run, until_ok};
 
 /// Repetitions of the test with a suspended server.
 const ROUNDS: u32 = 8;
@@ -24,6 +24,24 @@ async fn register_web(server: &Server) {
     let web =
         json!({"Name": "web", "Port": 9, "Address": "127.0.0.1", "Connect": {"SidecarService": {"Port": free_port()}}});
     server.put("/v1/agent/service/register", &web.to_string()).await;
+}
+
+/// Opens an xDS stream as the sidecar of `web` on `n1`, at the server with this address.
+async fn open(address: &str, first: DeltaDiscoveryRequest) -> AdsClient {
+    let node_name = protobuf::Value { kind: Some(Kind::StringValue("n1".to_owned())) };
+    let metadata = Struct { fields: [("node_name".to_owned(), node_name)].into() };
+    let node = Node { id: "web-sidecar-proxy".to_owned(), metadata: Some(metadata), ..Node::default() };
+    AdsClient::open(grpc_channel(format!("{address}:8502")).await, Xds::Delta, Some(node), None, vec![first]).await
+}
+
+fn listeners() -> DeltaDiscoveryRequest {
+    AdsClient::subscription(&Listener::type_url(), &[])
+}
+
+/// The resources of a response in protobuf encoding, in which strings are readable.
+fn text(response: &DeltaDiscoveryResponse) -> String {
+    let bodies = response.resources.iter().filter_map(|resource| resource.resource.as_ref());
+    bodies.map(|body| String::from_utf8_lossy(&body.value)).collect()
 }
 
 async fn active_root(server: &Server) -> String {
@@ -38,7 +56,7 @@ async fn intend(agent: &Server, action: &str, wait: &str) -> (u16, Value) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_and_a_new_root_wait_for_the_proxy_of_another_server() {
-    let mut cluster = Cluster::formed(66, 3).await;
+    let mut cluster = Cluster::formed(3).await;
     let leader = cluster.leader(0).await;
     let (with_proxy, without) = ((leader + 1) % 3, (leader + 2) % 3);
     register_web(&cluster.servers[with_proxy]).await;
@@ -75,22 +93,25 @@ async fn writes_and_a_new_root_wait_for_the_proxy_of_another_server() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_without_a_quorum_configures_only_a_proxy_that_has_nothing() {
-    let mut cluster = Cluster::formed(142, 3).await;
+    let mut cluster = Cluster::formed(3).await;
     register_web(&cluster.servers[0]).await;
     let address = cluster.servers[0].setup.address.clone();
     // While this stream is open, the server has a leaf certificate for the sidecar.
-    let mut earlier = XdsClient::open(&address, Listener::type_url(), &[]).await;
-    earlier.response().await;
+    let mut earlier = open(&address, listeners()).await;
+    earlier.response().await.unwrap();
     cluster.servers[1..].iter_mut().for_each(Server::kill);
-    let fresh = async { XdsClient::open(&address, Listener::type_url(), &[]).await.response().await };
-    let (fresh, refusal) = tokio::join!(fresh, XdsClient::refusal_of_resuming(&address, Listener::type_url()));
-    assert!(fresh.text.contains("public_listener"));
-    assert!(refusal.contains("may have an older configuration"), "{refusal}");
+    let fresh = async { open(&address, listeners()).await.response().await.unwrap() };
+    let initial_resource_versions = [("held".to_owned(), "1".to_owned())].into();
+    let resuming = DeltaDiscoveryRequest { initial_resource_versions, ..listeners() };
+    let refusal = async { open(&address, resuming).await.response().await.expect_err("the server sends no resources") };
+    let (fresh, refusal) = tokio::join!(fresh, refusal);
+    assert!(text(&fresh).contains("public_listener"));
+    assert!(refusal.message().contains("may have an older configuration"), "{refusal}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_was_suspended_during_a_change_sends_no_older_configuration() {
-    let cluster = Cluster::formed(67, 3).await;
+    let cluster = Cluster::formed(3).await;
     register_web(&cluster.servers[0]).await;
     for round in 0..ROUNDS {
         let leader = cluster.leader(0).await;
@@ -98,24 +119,23 @@ async fn a_server_that_was_suspended_during_a_change_sends_no_older_configuratio
         let address = asleep.setup.address.clone();
         // While this stream is open, the server has a leaf certificate for the sidecar, so the next stream need not
         // wait for one.
-        let mut earlier = XdsClient::open(&address, Listener::type_url(), &[]).await;
-        earlier.response().await;
+        let mut earlier = open(&address, listeners()).await;
+        earlier.response().await.unwrap();
 
         asleep.signal("STOP");
-        let opened =
-            tokio::spawn(async move { XdsClient::open(&address, Listener::type_url(), &[]).await.response().await });
+        let opened = tokio::spawn(async move { open(&address, listeners()).await.response().await.unwrap() });
         let source = format!("late{round}");
         let path = format!("/v1/connect/intentions/exact?source={source}&destination=web");
         awake.put(&path, r#"{"Action": "deny"}"#).await;
         asleep.signal("CONT");
         let first = opened.await.unwrap();
-        assert!(first.text.contains(&source), "round {round}: the listener lacks an intention that was acknowledged");
+        assert!(text(&first).contains(&source), "round {round}: the listener lacks an intention that was acknowledged");
     }
 }
 
 /// Asks a server about 500 requests in each second. Returns when requests were allowed.
 async fn ask_for_tokens(address: String, domain: String, time: Duration) -> Vec<Instant> {
-    let channel = Endpoint::from_shared(format!("http://{address}:8502")).unwrap().connect().await.unwrap();
+    let channel = grpc_channel(format!("{address}:8502")).await;
     let client = RateLimitServiceClient::new(channel);
     let (begun, mut ticks, mut asked) = (Instant::now(), interval(Duration::from_millis(2)), Vec::new());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
@@ -131,15 +151,15 @@ async fn ask_for_tokens(address: String, domain: String, time: Duration) -> Vec<
 }
 
 /// A cluster of three servers in which the instances of `web` share this limit, and the name of the limit.
-async fn with_shared_limit(network: u8, per_second: u32) -> (Cluster, String) {
-    let cluster = Cluster::formed(network, 3).await;
+async fn with_shared_limit(per_second: u32) -> (Cluster, String) {
+    let cluster = Cluster::formed(3).await;
     register_web(&cluster.servers[0]).await;
     let limits = json!({ "Shared": { "RequestsPerSecond": per_second } });
     let defaults = json!({ "Kind": "service-defaults", "Name": "web", "Protocol": "http", "RateLimits": limits });
     cluster.servers[0].put("/v1/config", &defaults.to_string()).await;
-    let filter = TypedExtensionConfig::type_url();
+    let filter = AdsClient::subscription(&TypedExtensionConfig::type_url(), &["envoy.filters.http.ratelimit"]);
     let address = &cluster.servers[0].setup.address;
-    let settings = XdsClient::open(address, filter, &["envoy.filters.http.ratelimit"]).await.response().await.text;
+    let settings = text(&open(address, filter).await.response().await.unwrap());
     // The name of the limit is the service with a key of 32 digits.
     let begin = settings.find("web/").expect("the settings have the name of the limit");
     (cluster, settings[begin..begin + 36].to_owned())
@@ -147,7 +167,7 @@ async fn with_shared_limit(network: u8, per_second: u32) -> (Cluster, String) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_proxies_of_three_servers_share_a_limit() {
-    let (cluster, domain) = with_shared_limit(102, 10).await;
+    let (cluster, domain) = with_shared_limit(10).await;
     let second = Duration::from_secs(1);
     let ask = |server: &Server| ask_for_tokens(server.setup.address.clone(), domain.clone(), second);
     // A server allows requests while the leader is slow, as on a busy machine.
@@ -161,26 +181,13 @@ async fn the_proxies_of_three_servers_share_a_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "measures a rate, alone on the machine: make nightly"]
-async fn a_shared_limit_is_kept_in_each_second() {
-    let (cluster, domain) = with_shared_limit(103, 1000).await;
-    let ask = |server: &Server| ask_for_tokens(server.setup.address.clone(), domain.clone(), Duration::from_secs(4));
-    let second = Duration::from_secs(1);
-    let mut allowed = futures::future::join_all(cluster.servers.iter().map(ask)).await.concat();
-    allowed.sort_unstable();
-    let within = |begin: &Instant| allowed.iter().filter(|time| (*begin..*begin + second).contains(*time)).count();
-    let busiest = allowed.iter().map(within).max().unwrap_or_default();
-    println!("{} of 6000 requests in 4 s, {busiest} in the busiest second", allowed.len());
-    assert!(busiest <= 1100 && allowed.len() > 2000, "{} allowed, {busiest} in one second", allowed.len());
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_client_agent_lists_the_proxies_of_all_servers_and_names_a_dead_one() {
-    let mut cluster = Cluster::formed(141, 3).await;
+    let mut cluster = Cluster::formed(3).await;
     register_web(&cluster.servers[0]).await;
-    let mut sidecar = XdsClient::open(&cluster.servers[1].setup.address, Secret::type_url(), &["roots"]).await;
-    let first = sidecar.response().await;
-    sidecar.acknowledge(first);
+    let mut sidecar =
+        open(&cluster.servers[1].setup.address, AdsClient::subscription(&Secret::type_url(), &["roots"])).await;
+    let first = sidecar.response().await.unwrap();
+    sidecar.ack(&first).await;
     let agent = cluster.agent(9).await;
     // Each server has half a second for its answer.
     until_ok("all servers answer", Duration::from_secs(30), async || {
@@ -200,4 +207,23 @@ async fn a_client_agent_lists_the_proxies_of_all_servers_and_names_a_dead_one() 
         if fits { Ok(()) } else { Err(shown.stdout + &shown.stderr) }
     })
     .await;
+}
+
+mod alone {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "measures a rate: make nightly"]
+    async fn a_shared_limit_is_kept_in_each_second() {
+        let (cluster, domain) = with_shared_limit(1000).await;
+        let ask =
+            |server: &Server| ask_for_tokens(server.setup.address.clone(), domain.clone(), Duration::from_secs(4));
+        let second = Duration::from_secs(1);
+        let mut allowed = futures::future::join_all(cluster.servers.iter().map(ask)).await.concat();
+        allowed.sort_unstable();
+        let within = |begin: &Instant| allowed.iter().filter(|time| (*begin..*begin + second).contains(*time)).count();
+        let busiest = allowed.iter().map(within).max().unwrap_or_default();
+        println!("{} of 6000 requests in 4 s, {busiest} in the busiest second", allowed.len());
+        assert!(busiest <= 1100 && allowed.len() > 2000, "{} allowed, {busiest} in one second", allowed.len());
+    }
 }

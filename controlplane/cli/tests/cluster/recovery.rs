@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::harness::{Cluster, Server, run, until_ok};
+use weft_testkit::{Cluster, Server, run, until_ok};
 
 /// Runs `weft operator raft recover` on a server's data directory.
 async fn recover(server: &Server, peers: &[&str]) -> (i32, String) {
@@ -15,7 +15,7 @@ async fn recover(server: &Server, peers: &[&str]) -> (i32, String) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_of_three_servers_recovers_alone_and_others_join() {
-    let mut cluster = Cluster::formed(74, 3).await;
+    let mut cluster = Cluster::formed(3).await;
     cluster.servers[1].put("/v1/kv/a", "1").await;
     let left = (cluster.leader(0).await + 1) % 3;
     let (dead, lost) = ((left + 1) % 3, (left + 2) % 3);
@@ -71,12 +71,13 @@ async fn the_last_of_three_servers_recovers_alone_and_others_join() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_servers_can_change_their_addresses_at_once() {
-    let mut cluster = Cluster::formed(75, 3).await;
+    let mut cluster = Cluster::formed(3).await;
+    let net = cluster.subnet();
     cluster.servers[0].put("/v1/kv/a", "1").await;
     for server in &mut cluster.servers {
         server.terminate().await;
     }
-    let addresses: Vec<_> = (11..=13).map(|number| format!("127.0.75.{number}")).collect();
+    let addresses: Vec<_> = (11..=13).map(|number| format!("{net}.{number}")).collect();
     for (server, address) in cluster.servers.iter_mut().zip(&addresses) {
         server.setup.address.clone_from(address);
         server.setup.retry_join.clone_from(&addresses);
@@ -97,21 +98,23 @@ async fn all_servers_can_change_their_addresses_at_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_of_five_servers_recover_with_new_addresses() {
-    let mut cluster = Cluster::formed(76, 5).await;
+    let mut cluster = Cluster::formed(5).await;
+    let net = cluster.subnet();
     cluster.servers[0].put("/v1/kv/a", "1").await;
     for server in &mut cluster.servers {
         server.terminate().await;
     }
-    let peers = ["n1=127.0.76.11:8300", "n2=127.0.76.12:8300"];
+    let peers = [format!("n1={net}.11:8300"), format!("n2={net}.12:8300")];
+    let peers = peers.each_ref().map(String::as_str);
     for server in &cluster.servers[..2] {
         let (code, output) = recover(server, &peers).await;
         assert_eq!(code, 0, "{output}");
     }
     for (number, server) in cluster.servers[..2].iter_mut().enumerate() {
-        server.setup.address = format!("127.0.76.{}", 11 + number);
+        server.setup.address = format!("{net}.{}", 11 + number);
         server.setup.retry_join.clear();
         server.setup.expect = 5;
-        server.setup.retry_join.push("127.0.76.11".to_owned());
+        server.setup.retry_join.push(format!("{net}.11"));
         server.restart();
     }
     for server in &cluster.servers[..2] {

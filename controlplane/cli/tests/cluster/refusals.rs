@@ -4,12 +4,11 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-
-use crate::harness::{Backend, Cluster, Sidecar, call_once, first_call, free_port, pair, run, until_ok};
+use weft_testkit::{Backend, Cluster, Sidecar, call_once, first_call, free_port, pair, run, until_ok};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn refusals_and_taps_reach_across_servers_and_client_agents() {
-    let cluster = Cluster::formed(181, 3).await;
+    let cluster = Cluster::formed(3).await;
     let mut client = cluster.agent(1).await;
     let (backend, upstream) = (Backend::http("api").await, free_port());
     let [api, web] = pair(backend.port, upstream);

@@ -1,10 +1,11 @@
 //! Servers that must not join: each logs the reason and a solution, and the cluster is unaffected.
 
-use crate::harness::{Cluster, Setup, clock_offset};
+use weft_testkit::{Cluster, Setup, clock_offset};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rejected_servers_log_the_reason() {
-    let mut cluster = Cluster::formed(18, 3).await;
+    let mut cluster = Cluster::formed(3).await;
+    let net = cluster.subnet();
     let secret = ["--encrypt".to_owned(), "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=".to_owned()];
     let joining = |more: &[String]| {
         let mut setup = cluster.setup(9);
@@ -28,8 +29,8 @@ async fn rejected_servers_log_the_reason() {
         ("server", &["--dns-port", "-1", "--http-port", "8501", "--grpc-port", "8503"]),
     ] {
         let ports: Vec<_> = ports.iter().map(|&word| word.to_owned()).collect();
-        let text = cluster.refusal(fresh(Setup { address: "127.0.18.1".into(), ..joining(&ports) }, 22)).await;
-        let wanted = format!("the {name} port cannot be opened on 127.0.18.1:");
+        let text = cluster.refusal(fresh(Setup { address: format!("{net}.1"), ..joining(&ports) }, 22)).await;
+        let wanted = format!("the {name} port cannot be opened on {net}.1:");
         assert!(text.contains(&wanted) && text.contains("another process listens"), "{text}");
         assert!(!cluster.setup(22).data_dir.exists(), "expected no data directory after a failed start");
     }
@@ -60,11 +61,12 @@ async fn rejected_servers_log_the_reason() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_of_another_cluster_is_rejected() {
-    let mut cluster = Cluster::formed(19, 3).await;
+    let mut cluster = Cluster::formed(3).await;
+    let net = cluster.subnet();
     let alone = cluster.alone(9);
     let other = cluster.add(alone);
     let leader = cluster.servers[other].leader().await;
-    assert_eq!(leader, "127.0.19.9:8300");
+    assert_eq!(leader, format!("{net}.9:8300"));
     cluster.servers[other].terminate().await;
     let mut setup = cluster.servers[other].setup.clone();
     setup.retry_join = cluster.setup(9).retry_join;

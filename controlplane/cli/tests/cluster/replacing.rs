@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::harness::{Cluster, Setup, until_ok};
+use weft_testkit::{Cluster, Setup, until_ok};
 
 fn copy(from: &Path, to: &Path) {
     let copied = std::process::Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap();
@@ -12,7 +12,7 @@ fn copy(from: &Path, to: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_without_its_data_rejoins_under_its_name() {
-    let mut cluster = Cluster::formed(16, 3).await;
+    let mut cluster = Cluster::formed(3).await;
     cluster.servers[0].put("/v1/kv/a", "1").await;
     let lost = (cluster.leader(0).await + 1) % 3;
     let asked = (lost + 1) % 3;
@@ -26,7 +26,7 @@ async fn a_server_without_its_data_rejoins_under_its_name() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_with_outdated_data_can_only_rejoin_as_a_new_server() {
-    let mut cluster = Cluster::formed(17, 3).await;
+    let mut cluster = Cluster::formed(3).await;
     let old = (cluster.leader(0).await + 1) % 3;
     let asked = (old + 1) % 3;
     let dir = cluster.servers[old].setup.data_dir.clone();
@@ -59,7 +59,7 @@ async fn a_server_with_outdated_data_can_only_rejoin_as_a_new_server() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_at_the_address_of_another_replaces_it_only_by_command() {
-    let mut cluster = Cluster::formed(93, 3).await;
+    let mut cluster = Cluster::formed(3).await;
     cluster.servers[2].terminate().await;
     let address = cluster.servers[2].setup.address.clone();
     let mut fresh = Setup { address: address.clone(), retry_join: Vec::new(), ..cluster.setup(4) };

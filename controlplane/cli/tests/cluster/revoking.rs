@@ -1,8 +1,7 @@
 //! After the delete of a token is acknowledged, no server accepts the token (promise I11).
 
 use serde_json::json;
-
-use crate::harness::{Cluster, Server, until_ok};
+use weft_testkit::{Cluster, Server, until_ok};
 
 /// Requests without a token are allowed, because the test harness sends none. Requests with an unknown token are
 /// rejected.
@@ -71,7 +70,7 @@ async fn accepted_with_deleted_token(asleep: &Server, awake: &Server) -> Vec<Str
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_was_suspended_during_the_delete_rejects_the_token() {
-    let cluster = Cluster::configured(80, 3, ACCESS);
+    let cluster = Cluster::configured(3, ACCESS);
     cluster.wait_formed().await;
     for round in 0..ROUNDS {
         let leader = cluster.leader(0).await;

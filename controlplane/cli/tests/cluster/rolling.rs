@@ -6,8 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 use tokio::task::JoinHandle;
-
-use crate::harness::{Answer, Backend, BackgroundCalls, Client, Cluster, Sidecar, first_call, free_port, pair};
+use weft_testkit::{Answer, Backend, BackgroundCalls, Client, Cluster, Sidecar, first_call, free_port, pair};
 
 const WRITERS: usize = 6;
 /// How long clients send requests before each restart of a server.
@@ -89,7 +88,7 @@ pub(crate) async fn sum(tasks: Vec<JoinHandle<Result<u64, String>>>) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolling_restart_causes_no_errors_for_clients_of_several_servers() {
-    let mut cluster = Cluster::formed(72, 3).await;
+    let mut cluster = Cluster::formed(3).await;
     cluster.servers[0].put("/v1/kv/quiet", "x").await;
     let stop = Arc::new(AtomicBool::new(false));
     let writers = (0..WRITERS)
@@ -114,7 +113,7 @@ async fn a_rolling_restart_causes_no_errors_for_clients_of_several_servers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_call_fails_when_servers_restart_or_are_killed() {
-    let mut cluster = Cluster::formed(73, 3).await;
+    let mut cluster = Cluster::formed(3).await;
     let backend = Backend::http("api-1").await;
     let upstream = free_port();
     cluster.servers[0]

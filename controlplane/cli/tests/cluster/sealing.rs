@@ -17,8 +17,7 @@ use weft_ca::cert::CertificateInfo;
 use weft_ca::seal::{Keyring, sealed_with};
 use weft_ca::{CaKey, KeySpec};
 use weft_model::ca::PrivateKeyPem;
-
-use crate::harness::{Cluster, Server, Setup, run, until_ok};
+use weft_testkit::{Cluster, Server, Setup, run, until_ok};
 
 const SOON: Duration = Duration::from_secs(30);
 const BEGIN: &[u8] = b"-----BEGIN EC PRIVATE KEY-----";
@@ -152,7 +151,7 @@ async fn write_until_raft_snapshot(server: &mut Server) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sealed_root_key_is_in_no_file_or_snapshot_and_signs_after_a_restart() {
-    let mut cluster = Cluster::start(85, 0);
+    let mut cluster = Cluster::start(0);
     let setup = sealed_by(setup(&cluster), &key_file(&cluster, &[1]));
     cluster.add(setup);
     cluster.wait_formed().await;
@@ -186,7 +185,7 @@ async fn a_sealed_root_key_is_in_no_file_or_snapshot_and_signs_after_a_restart()
 /// sealing key, the leader seals the private key.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unsealed_root_key_is_sealed_once_there_is_a_sealing_key() {
-    let mut cluster = Cluster::start(86, 0);
+    let mut cluster = Cluster::start(0);
     let setup = setup(&cluster);
     cluster.add(setup.clone());
     cluster.wait_formed().await;
@@ -223,7 +222,7 @@ async fn an_unsealed_root_key_is_sealed_once_there_is_a_sealing_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_the_sealing_key_only_signing_fails_and_the_first_key_of_the_file_seals() {
-    let mut cluster = Cluster::start(87, 0);
+    let mut cluster = Cluster::start(0);
     let open = setup(&cluster);
     let setup = sealed_by(open.clone(), &key_file(&cluster, &[1]));
     cluster.add(setup.clone());
@@ -280,7 +279,7 @@ async fn without_the_sealing_key_only_signing_fails_and_the_first_key_of_the_fil
 /// sealing key logs this and cannot sign.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operators_key_is_sealed_by_the_server_that_receives_it() {
-    let mut cluster = Cluster::start(89, 0);
+    let mut cluster = Cluster::start(0);
     let file = key_file(&cluster, &[1]);
     for number in 1..=3 {
         let setup = Setup { expect: 3, ..cluster.setup(number) };
@@ -315,7 +314,7 @@ async fn an_operators_key_is_sealed_by_the_server_that_receives_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unsafe_sealing_key_file_is_refused() {
-    let cluster = Cluster::start(88, 0);
+    let cluster = Cluster::start(0);
     let file = key_file(&cluster, &[1]);
     let inside = cluster.setup(1).data_dir.join("seal.key");
     fs::create_dir_all(inside.parent().unwrap()).unwrap();
@@ -339,7 +338,7 @@ fn kubernetes(secret: &str) -> String {
 /// sealed. The redacted secret in an API response can be sent back without changing the stored one.
 #[tokio::test(flavor = "multi_thread")]
 async fn secrets_of_auth_methods_are_sealed() {
-    let mut cluster = Cluster::start(90, 0);
+    let mut cluster = Cluster::start(0);
     let mut setup = setup(&cluster);
     let path = cluster.path().join("acl.hcl");
     let tokens = format!("initial_management = \"{MANAGEMENT}\"\n default = \"{MANAGEMENT}\"");

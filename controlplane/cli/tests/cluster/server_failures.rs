@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use crate::harness::{Cluster, until_ok};
+use weft_testkit::{Cluster, until_ok};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_servers_lose_no_acknowledged_write() {
-    let mut cluster = Cluster::formed(12, 3).await;
+    let mut cluster = Cluster::formed(3).await;
     cluster.servers[0].put("/v1/kv/a", "1").await;
     let leader = cluster.leader(0).await;
     let (other, third) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -51,18 +51,19 @@ async fn killed_servers_lose_no_acknowledged_write() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_can_change_its_address() {
-    let mut cluster = Cluster::formed(13, 3).await;
+    let mut cluster = Cluster::formed(3).await;
+    let net = cluster.subnet();
     let moved = (cluster.leader(0).await + 1) % 3;
     let asked = (moved + 1) % 3;
     cluster.servers[moved].terminate().await;
-    cluster.servers[moved].setup.address = "127.0.13.77".to_owned();
+    cluster.servers[moved].setup.address = format!("{net}.77");
     cluster.servers[moved].restart();
     cluster.wait_formed().await;
     let asked = &cluster.servers[asked];
     until_ok("the Raft configuration has the new address", Duration::from_secs(10), async || {
         let peers = asked.get("/v1/status/peers").await;
         let peers = peers.as_array().unwrap().clone();
-        if peers.contains(&"127.0.13.77:8300".into()) { Ok(()) } else { Err(format!("{peers:?}")) }
+        if peers.contains(&format!("{net}.77:8300").into()) { Ok(()) } else { Err(format!("{peers:?}")) }
     })
     .await;
 }
@@ -70,7 +71,7 @@ async fn a_server_can_change_its_address() {
 /// A server that lags behind must not answer that an object is missing before it has caught up.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_suspended_server_finds_a_session_that_was_created_meanwhile() {
-    let cluster = Cluster::formed(101, 3).await;
+    let cluster = Cluster::formed(3).await;
     for round in 0..8 {
         let leader = cluster.leader(0).await;
         let (awake, asleep) = (&cluster.servers[leader], &cluster.servers[(leader + 1) % 3]);
@@ -90,7 +91,8 @@ async fn a_suspended_server_finds_a_session_that_was_created_meanwhile() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_cannot_write_exits_and_is_marked_as_failed() {
-    let mut cluster = Cluster::formed(81, 3).await;
+    let mut cluster = Cluster::formed(3).await;
+    let net = cluster.subnet();
     let leader = cluster.leader(0).await;
     let (moved, broken) = ((leader + 1) % 3, (leader + 2) % 3);
     // server.json has the addresses of the other servers. A directory with the name of its temporary file makes the
@@ -100,7 +102,7 @@ async fn a_server_that_cannot_write_exits_and_is_marked_as_failed() {
     let name = setup.name.clone();
 
     cluster.servers[moved].terminate().await;
-    cluster.servers[moved].setup.address = "127.0.81.77".to_owned();
+    cluster.servers[moved].setup.address = format!("{net}.77");
     cluster.servers[moved].restart();
     let (code, log) = cluster.servers[broken].ended().await;
     assert_eq!(code, Some(1), "{log}");

@@ -6,7 +6,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use crate::harness::{Cluster, Setup, run, until_ok};
+use weft_testkit::{Cluster, Setup, Subnet, run, until_ok};
 
 /// All files and folders below a directory, with the content of the files.
 fn contents(dir: &Path) -> BTreeMap<String, Vec<u8>> {
@@ -30,7 +30,7 @@ async fn expect_error(cluster: &Cluster, setup: Setup, words: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_directories_of_other_programs_are_refused_and_unchanged() {
-    let cluster = Cluster::start(77, 0);
+    let cluster = Cluster::start(0);
     let alone = |dir: &Path| Setup { data_dir: dir.to_owned(), ..cluster.alone(1) };
     let file = cluster.path().join("file");
     fs::write(&file, "not a directory").unwrap();
@@ -56,7 +56,7 @@ async fn data_directories_of_other_programs_are_refused_and_unchanged() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn inaccessible_data_directories_are_refused() {
-    let cluster = Cluster::start(78, 0);
+    let cluster = Cluster::start(0);
     // Root ignores file modes unless these capabilities are dropped.
     let wrapper = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"].map(str::to_owned);
     let wrapper = if rustix::process::geteuid().is_root() { wrapper.to_vec() } else { Vec::new() };
@@ -73,7 +73,7 @@ async fn inaccessible_data_directories_are_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_data_directories_are_refused_and_unchanged() {
-    let mut cluster = Cluster::start(79, 0);
+    let mut cluster = Cluster::start(0);
     let setup = cluster.alone(1);
     let dir = setup.data_dir.clone();
     let server = cluster.add(setup.clone());
@@ -118,7 +118,9 @@ async fn damaged_data_directories_are_refused_and_unchanged() {
 async fn invalid_cluster_settings_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
-    let server = ["agent", "-server", "-bind", "127.0.79.50", "-client", "127.0.79.50", "-data-dir"];
+    let subnet = Subnet::new();
+    let (own, other) = (subnet.address(1), subnet.address(2));
+    let server = ["agent", "-server", "-bind", &own, "-client", &own, "-data-dir"];
     let server = [&server[..], &[data.to_str().unwrap()]].concat();
     for (flags, words) in [
         (&["-bootstrap-expect", "-1"][..], &["bootstrap_expect = -1", "1 to 9"][..]),
@@ -127,12 +129,12 @@ async fn invalid_cluster_settings_are_refused() {
         (&["-bootstrap-expect", "x"], &["--bootstrap-expect", "invalid"]),
         (&[], &["--bootstrap-expect", "--retry-join"]),
         (&["-retry-join", ""], &["--bootstrap-expect", "--retry-join"]),
-        (&["-retry-join", "http://127.0.79.51"], &["is a URL", "HOST:PORT"]),
-        (&["-retry-join", "127.0.79.51:99999"], &["has an invalid port"]),
+        (&["-retry-join", "http://server-1"], &["is a URL", "HOST:PORT"]),
+        (&["-retry-join", "server-1:99999"], &["has an invalid port"]),
         (&["-retry-join", "provider=aws tag_key=a"], &["cloud auto-join is not supported", "list the servers"]),
         (&["-retry-join", "a b", "-retry-join", "c d"], &["\"a b\"", "\"c d\""]),
-        (&["-retry-join", "127.0.79.51", "-datacenter", "a b"], &["datacenter", "letters"]),
-        (&["-retry-join", "127.0.79.51", "-encrypt", "abc"], &["--encrypt", "weft keygen"]),
+        (&["-retry-join", &other, "-datacenter", "a b"], &["datacenter", "letters"]),
+        (&["-retry-join", &other, "-encrypt", "abc"], &["--encrypt", "weft keygen"]),
         (&["-retry-join", "10.1.2.3"], &["join secret", "weft keygen"]),
     ] {
         let output = run(&[&server[..], flags].concat()).await;

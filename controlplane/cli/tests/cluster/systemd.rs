@@ -4,7 +4,7 @@ use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::harness::{Cluster, Server, Setup};
+use weft_testkit::{Cluster, Server, Setup};
 
 /// The time limit for a message to systemd. The first one arrives after the agent's start.
 const TIMEOUT: Duration = Duration::from_secs(40);
@@ -35,15 +35,16 @@ impl NotifySocket {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_notifies_systemd_of_its_state() {
-    let mut cluster = Cluster::start(68, 0);
+    let mut cluster = Cluster::start(0);
+    let net = cluster.subnet();
     let (unit, environment) = NotifySocket::new(&cluster.path().join("client.sock"), &[]);
     let client = Setup {
         name: "c1".to_owned(),
-        address: "127.0.68.101".to_owned(),
+        address: format!("{net}.101"),
         data_dir: cluster.path().join("c1"),
         is_server: false,
         expect: 0,
-        retry_join: vec!["127.0.68.1".to_owned()],
+        retry_join: vec![format!("{net}.1")],
         environment,
         ..cluster.alone(1)
     };

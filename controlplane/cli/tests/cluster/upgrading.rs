@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use weft_model::feature::LEVEL;
+use weft_testkit::{Cluster, Setup, run, until_ok};
 
 use super::rolling::{client, count_up, sum};
-use crate::harness::{Cluster, Setup, run, until_ok};
 
 const WRITERS: usize = 4;
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -84,7 +84,7 @@ pub(crate) async fn wait_level(cluster: &Cluster) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the released binary: make nightly"]
 async fn servers_can_be_downgraded_until_the_last_one_is_upgraded() {
-    let mut cluster = Cluster::configured(99, 0, "raft_snapshot_threshold = 100");
+    let mut cluster = Cluster::configured(0, "raft_snapshot_threshold = 100");
     for number in 1..=3 {
         let setup = Setup { expect: 3, ..cluster.setup(number) };
         cluster.add(old(setup));
@@ -126,7 +126,7 @@ async fn servers_can_be_downgraded_until_the_last_one_is_upgraded() {
 
 /// A cluster with a server of the released version refuses a snapshot that this server cannot read.
 async fn newer_snapshots_are_refused(cluster: &Cluster) {
-    let mut newer = Cluster::start(100, 1);
+    let mut newer = Cluster::start(1);
     newer.wait_formed().await;
     let file = newer.path().join("newer.snap");
     let file = file.to_str().unwrap();

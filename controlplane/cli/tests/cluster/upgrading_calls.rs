@@ -5,11 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::json;
+use weft_testkit::{Backend, BackgroundCalls, Cluster, Server, Setup, Sidecar, first_call, free_port, pair, until_ok};
 
 use super::upgrading::{old, released, replace, wait_level};
-use crate::harness::{
-    Backend, BackgroundCalls, Cluster, Server, Setup, Sidecar, first_call, free_port, pair, until_ok,
-};
 
 /// The time limit for a restarted client agent to be passing in the catalog again.
 const BACK: Duration = Duration::from_secs(20);
@@ -60,7 +58,7 @@ impl Mesh {
 #[ignore = "needs the released binary: make nightly"]
 async fn no_call_fails_during_upgrades_and_downgrades() {
     // Without this setting, client agents of version 0.1.0 leave the cluster on SIGTERM.
-    let mut cluster = Cluster::configured(98, 0, "leave_on_terminate = false");
+    let mut cluster = Cluster::configured(0, "leave_on_terminate = false");
     for number in 1..=3 {
         let setup = Setup { expect: 3, ..cluster.setup(number) };
         cluster.add(old(setup));

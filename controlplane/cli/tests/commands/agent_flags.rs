@@ -1,14 +1,12 @@
 //! `weft agent` accepts the flags of Consul's agent, as start scripts use them.
-#![allow(clippy::disallowed_methods)] // these tests have no async runtime that a sleep could block
 
 use std::fs;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
-use crate::live::LiveAgent;
+use weft_testkit::{Agent, SECOND, binary, until, until_ok};
 
-#[test]
-fn an_agent_accepts_the_flags_of_consuls_agent() {
+#[tokio::test]
+async fn an_agent_accepts_the_flags_of_consuls_agent() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).display().to_string();
     fs::write(dir.path().join("settings"), "node_meta { zone = \"file\" rack = \"r1\" }").unwrap();
@@ -39,15 +37,18 @@ fn an_agent_accepts_the_flags_of_consuls_agent() {
         "-join",
         "127.0.0.1:1",
     ];
-    let agent = LiveAgent::start_with(&arguments);
+    let agent = Agent::standalone(&arguments).await;
     assert_eq!(fs::read_to_string(path("pid")).unwrap(), agent.id().to_string());
     // The agent first tries to join the unreachable server of `-join`, so the node may appear late.
-    let nodes =
-        until(|| weft(&agent, &["catalog", "nodes", "-node-meta", "zone=flag", "-detailed"]), |out| out.contains(id));
+    let nodes = until_seen(
+        || weft(&agent, &["catalog", "nodes", "-node-meta", "zone=flag", "-detailed"]),
+        |out| out.contains(id),
+    )
+    .await;
     for part in ["rack=r1", "url=http://x:1"] {
         assert!(nodes.contains(part), "{nodes}");
     }
-    until(|| weft(&agent, &["catalog", "services"]), |out| out == "consul\nweb\n");
+    until_seen(|| weft(&agent, &["catalog", "services"]), |out| out == "consul\nweb\n").await;
     let names = fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
     let logs: Vec<_> = names.filter(|name| name.starts_with("weft-")).collect();
     assert_eq!(logs.len(), 1, "{logs:?}");
@@ -55,23 +56,19 @@ fn an_agent_accepts_the_flags_of_consuls_agent() {
     assert!(log.contains("INFO") && !log.contains('\u{1b}'), "{log}");
     let told = Command::new("kill").arg(agent.id().to_string()).status().unwrap();
     assert!(told.success());
-    until(|| format!("{}", dir.path().join("pid").exists()), |there| there == "false");
+    until("the PID file is removed", SECOND, async || !dir.path().join("pid").exists()).await;
 }
 
-fn weft(agent: &LiveAgent, args: &[&str]) -> String {
-    let asked = Command::new(env!("CARGO_BIN_EXE_weft")).args(args).env("WEFT_HTTP_ADDR", &agent.address).output();
+fn weft(agent: &Agent, args: &[&str]) -> String {
+    let asked = Command::new(binary()).args(args).env("WEFT_HTTP_ADDR", agent.address()).output();
     String::from_utf8(asked.unwrap().stdout).unwrap()
 }
 
 /// Repeats `look` until its result satisfies `expected`.
-fn until(look: impl Fn() -> String, expected: impl Fn(&str) -> bool) -> String {
-    let begun = Instant::now();
-    loop {
-        let seen = look();
-        if expected(&seen) {
-            return seen;
-        }
-        assert!(begun.elapsed() < Duration::from_secs(60), "{seen}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+async fn until_seen(look: impl Fn() -> String, expected: impl Fn(&String) -> bool) -> String {
+    let seen = async || match look() {
+        seen if expected(&seen) => Ok(seen),
+        seen => Err(seen),
+    };
+    until_ok("the output is as expected", SECOND, seen).await.0
 }

@@ -5,12 +5,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Output};
 
+use weft_testkit::{Agent, binary};
 use x509_parser::pem::parse_x509_pem;
 
-use crate::live::LiveAgent;
-
 fn run(home: &Path, args: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_weft")).env_clear().args(args).current_dir(home).output().unwrap()
+    Command::new(binary()).env_clear().args(args).current_dir(home).output().unwrap()
 }
 
 fn done(home: &Path, args: &[&str]) -> String {
@@ -76,8 +75,8 @@ fn a_server_certificate_has_the_same_names_as_consuls() {
     }
 }
 
-#[test]
-fn an_agent_and_a_command_use_the_certificates_for_mutual_tls() {
+#[tokio::test]
+async fn an_agent_and_a_command_use_the_certificates_for_mutual_tls() {
     let home = tempfile::tempdir().unwrap();
     let home = home.path();
     done(home, &["tls", "ca", "create"]);
@@ -92,8 +91,8 @@ fn an_agent_and_a_command_use_the_certificates_for_mutual_tls() {
     let file = home.join("weft.hcl");
     fs::write(&file, text).unwrap();
     let ports = ["--https-port", "0", "--grpc-tls-port", "0"];
-    let agent = LiveAgent::start_with(&[&ports[..], &["--config-file", file.to_str().unwrap()]].concat());
-    let address = format!("https://127.0.0.1:{}", agent.https_port.unwrap());
+    let agent = Agent::standalone(&[&ports[..], &["--config-file", file.to_str().unwrap()]].concat()).await;
+    let address = format!("https://127.0.0.1:{}", agent.https_port().await);
     let asked = ["catalog", "datacenters", "-http-addr", &address, "-ca-file", "consul-agent-ca.pem"];
     let own = ["-client-cert", "dc1-cli-consul-0.pem", "-client-key", "dc1-cli-consul-0-key.pem"];
     assert_eq!(done(home, &[&asked[..], &own].concat()), "dc1\n");

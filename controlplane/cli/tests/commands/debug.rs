@@ -1,5 +1,4 @@
 //! The files that `weft debug`, `weft completion` and `weft man` write.
-#![allow(clippy::disallowed_methods)] // these tests have no async runtime that a sleep could block
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -7,20 +6,18 @@ use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
 use flate2::read::GzDecoder;
 use serde_json::Value;
+use weft_testkit::{Agent, SECOND, binary, until};
 
-use crate::live::LiveAgent;
-
-fn weft(agent: &LiveAgent, dir: &Path, args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_weft"));
-    command.env("WEFT_HTTP_ADDR", &agent.address).args(args).current_dir(dir).stdin(Stdio::null());
+fn weft(agent: &Agent, dir: &Path, args: &[&str]) -> Command {
+    let mut command = Command::new(binary());
+    command.env("WEFT_HTTP_ADDR", agent.address()).args(args).current_dir(dir).stdin(Stdio::null());
     command
 }
 
-fn run(agent: &LiveAgent, dir: &Path, args: &[&str]) -> Output {
+fn run(agent: &Agent, dir: &Path, args: &[&str]) -> Output {
     weft(agent, dir, args).output().unwrap()
 }
 
@@ -41,9 +38,9 @@ fn files(archive: &Path) -> BTreeMap<String, Vec<String>> {
     files
 }
 
-#[test]
-fn a_debug_archive_has_all_files_and_is_private() {
-    let (agent, dir) = (LiveAgent::start(), tempfile::tempdir().unwrap());
+#[tokio::test]
+async fn a_debug_archive_has_all_files_and_is_private() {
+    let (agent, dir) = (Agent::standalone(&[]).await, tempfile::tempdir().unwrap());
     let done = run(&agent, dir.path(), &["debug", "-interval=1s", "-duration=2s", "-output", "one"]);
     assert!(done.status.success(), "{done:?}");
     assert!(String::from_utf8_lossy(&done.stdout).ends_with("Saved debug archive: one.tar.gz\n"), "{done:?}");
@@ -65,16 +62,12 @@ fn a_debug_archive_has_all_files_and_is_private() {
     assert!((1..=2).contains(&files["one/AT/metrics.json"].len()));
 }
 
-#[test]
-fn an_interrupt_keeps_the_captured_files_and_an_existing_directory_is_refused() {
-    let (agent, dir) = (LiveAgent::start(), tempfile::tempdir().unwrap());
+#[tokio::test]
+async fn an_interrupt_keeps_the_captured_files_and_an_existing_directory_is_refused() {
+    let (agent, dir) = (Agent::standalone(&[]).await, tempfile::tempdir().unwrap());
     let args = ["debug", "-capture", "agent", "-archive=false", "-output", "two"];
     let mut running = weft(&agent, dir.path(), &args).stdout(Stdio::null()).spawn().unwrap();
-    let (begun, kept) = (Instant::now(), dir.path().join("two/agent.json"));
-    while !kept.exists() {
-        assert!(begun.elapsed() < Duration::from_secs(60));
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    until("a file is captured", SECOND, async || dir.path().join("two/agent.json").exists()).await;
     assert!(Command::new("kill").args(["-INT", &running.id().to_string()]).status().unwrap().success());
     assert!(running.wait().unwrap().success());
     assert!(dir.path().join("two/index.json").exists() && !dir.path().join("two/host.json").exists());
@@ -88,7 +81,7 @@ fn an_interrupt_keeps_the_captured_files_and_an_existing_directory_is_refused() 
 
 #[test]
 fn completion_scripts_work() {
-    let script = Command::new(env!("CARGO_BIN_EXE_weft")).args(["completion", "bash"]).output().unwrap().stdout;
+    let script = Command::new(binary()).args(["completion", "bash"]).output().unwrap().stdout;
     let script = String::from_utf8(script).unwrap();
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("weft.bash"), &script).unwrap();
@@ -97,7 +90,7 @@ fn completion_scripts_work() {
     let offered = Command::new("bash").args(["-c", ask]).current_dir(dir.path()).output().unwrap();
     assert_eq!(String::from_utf8_lossy(&offered.stdout), "export\n", "{offered:?}");
     for shell in ["zsh", "fish"] {
-        let made = Command::new(env!("CARGO_BIN_EXE_weft")).args(["completion", shell]).output().unwrap();
+        let made = Command::new(binary()).args(["completion", shell]).output().unwrap();
         assert!(made.status.success() && String::from_utf8_lossy(&made.stdout).contains("keygen"), "{shell}");
     }
 }
@@ -106,12 +99,12 @@ fn completion_scripts_work() {
 fn each_command_has_a_manual_page() {
     let dir = tempfile::tempdir().unwrap();
     let pages = dir.path().join("man1");
-    let made = Command::new(env!("CARGO_BIN_EXE_weft")).arg("man").arg(&pages).output().unwrap();
+    let made = Command::new(binary()).arg("man").arg(&pages).output().unwrap();
     assert!(made.status.success() && made.stdout.is_empty(), "{made:?}");
     for (page, text) in [("weft.1", "First steps"), ("weft-agent.1", "bootstrap"), ("weft-kv-get.1", "recurse")] {
         let found = std::fs::read_to_string(pages.join(page)).unwrap();
         assert!(found.contains(".TH") && found.contains(text), "{page}: {found}");
     }
-    let taken = Command::new(env!("CARGO_BIN_EXE_weft")).arg("man").arg(pages.join("weft.1")).output().unwrap();
+    let taken = Command::new(binary()).arg("man").arg(pages.join("weft.1")).output().unwrap();
     assert!(!taken.status.success() && String::from_utf8_lossy(&taken.stderr).contains("weft.1: "), "{taken:?}");
 }

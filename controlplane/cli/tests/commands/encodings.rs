@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::live::LiveAgent;
+use weft_testkit::{Agent, binary};
 
 const TOKEN: &str = "5f4e1c2d-0b6a-4d4e-9c55-1f0a3b9d7e21";
 
@@ -29,23 +29,24 @@ fn forms(text: &str) -> [(&'static str, Vec<u8>); 5] {
 
 /// The output of a `weft` command, in which `FILE` stands for the path of the input file. Lines with a Raft index are
 /// removed, because they differ after each write.
-fn printed(agent: &LiveAgent, file: &Path, command: &str) -> String {
+fn printed(agent: &Agent, file: &Path, command: &str) -> String {
     let args = command.split(' ').map(|word| word.replace("FILE", file.to_str().unwrap()));
-    let environment = [("WEFT_HTTP_ADDR", agent.address.as_str()), ("WEFT_HTTP_TOKEN", TOKEN)];
-    let mut process = Command::new(env!("CARGO_BIN_EXE_weft"));
+    let address = agent.address();
+    let environment = [("WEFT_HTTP_ADDR", address.as_str()), ("WEFT_HTTP_TOKEN", TOKEN)];
+    let mut process = Command::new(binary());
     let output = process.env_clear().envs(environment).current_dir(file.parent().unwrap()).args(args).output().unwrap();
     assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8(output.stdout).unwrap();
     text.lines().filter(|line| !line.contains("Index")).map(|line| format!("{line}\n")).collect()
 }
 
-#[test]
-fn every_command_reads_files_in_all_encodings() {
+#[tokio::test]
+async fn every_command_reads_files_in_all_encodings() {
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("file");
     let acl =
         format!("acl {{ enabled = true default_policy = \"deny\" tokens {{ initial_management = \"{TOKEN}\" }} }}");
-    let agent = LiveAgent::start_with(&["--hcl", &acl]);
+    let agent = Agent::standalone(&["--hcl", &acl]).await;
     printed(&agent, &file, "tls ca create");
     let authority = fs::read_to_string(home.path().join("consul-agent-ca.pem")).unwrap();
     let kinds: [(&str, &[&str], &str); 6] = [
@@ -65,18 +66,15 @@ fn every_command_reads_files_in_all_encodings() {
     }
 }
 
-#[test]
-fn the_value_of_a_key_is_kept_byte_for_byte() {
+#[tokio::test]
+async fn the_value_of_a_key_is_kept_byte_for_byte() {
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("file");
-    let agent = LiveAgent::start();
+    let agent = Agent::standalone(&[]).await;
     for (form, bytes) in forms("größe\n") {
         fs::write(&file, &bytes).unwrap();
         printed(&agent, &file, "kv put k @FILE");
-        let output = Command::new(env!("CARGO_BIN_EXE_weft"))
-            .args(["kv", "get", "-http-addr", &agent.address, "k"])
-            .output()
-            .unwrap();
+        let output = Command::new(binary()).args(["kv", "get", "-http-addr", &agent.address(), "k"]).output().unwrap();
         assert_eq!(output.stdout.strip_suffix(b"\n"), Some(bytes.as_slice()), "{form}");
     }
 }

@@ -2,6 +2,8 @@
 
 use std::process::{Command, Stdio};
 
+use weft_testkit::binary;
+
 use crate::mock_agent::MockAgent;
 use crate::script::Exchange;
 
@@ -18,7 +20,7 @@ fn start(release: &str) -> (String, Option<i32>) {
     let answer = |body: &str| Exchange { answer: format!("200 {body}"), ..Exchange::default() };
     let proxy = r#"{"Kind": "connect-proxy", "Proxy": {"DestinationServiceName": "web"}}"#;
     let agent = MockAgent::start(vec![answer("{}"), answer(proxy)]);
-    let mut command = Command::new(env!("CARGO_BIN_EXE_weft"));
+    let mut command = Command::new(binary());
     command.args(["connect", "envoy", "-proxy-id", "web", "-no-central-config", "-grpc-addr", "127.0.0.1:1"]);
     command.env_clear().env("WEFT_HTTP_ADDR", agent.address()).env("PATH", home.path()).stdin(Stdio::null());
     let output = command.output().unwrap();

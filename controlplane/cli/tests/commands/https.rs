@@ -6,23 +6,23 @@ use std::process::{Command, Stdio};
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, date_time_ymd};
 use tempfile::TempDir;
-
-use crate::live::LiveAgent;
+use weft_testkit::{Agent, binary};
 
 /// A folder with a CA's certificates and keys, and an agent that uses them.
 struct HttpsAgent {
     dir: TempDir,
-    agent: LiveAgent,
+    agent: Agent,
+    port: u16,
 }
 
 impl HttpsAgent {
     /// Starts an agent whose certificate is for `name`.
-    fn start(name: &str) -> Self {
-        Self::start_with(name, |_| {})
+    async fn start(name: &str) -> Self {
+        Self::start_with(name, |_| {}).await
     }
 
     /// Starts an agent with a certificate for `name`, to which `change` is applied before it is signed.
-    fn start_with(name: &str, change: impl Fn(&mut CertificateParams)) -> Self {
+    async fn start_with(name: &str, change: impl Fn(&mut CertificateParams)) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::default();
@@ -45,20 +45,16 @@ impl HttpsAgent {
         );
         let file = dir.path().join("weft.hcl");
         fs::write(&file, text).unwrap();
-        let agent = LiveAgent::start_with(&["--https-port", "0", "--config-file", file.to_str().unwrap()]);
-        Self { dir, agent }
+        let agent = Agent::standalone(&["--https-port", "0", "--config-file", file.to_str().unwrap()]).await;
+        Self { dir, port: agent.https_port().await, agent }
     }
 
     fn path(&self, file: &str) -> PathBuf {
         self.dir.path().join(file)
     }
 
-    fn port(&self) -> u16 {
-        self.agent.https_port.unwrap()
-    }
-
     fn command(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_weft"));
+        let mut command = Command::new(binary());
         command.env_clear().args(args).stdin(Stdio::null());
         command
     }
@@ -88,10 +84,10 @@ fn fails(mut command: Command, why: &str, solution: &str) {
     assert!(error.contains(why) && error.contains(solution) && !error.contains("--dev"), "{command:?}: {error}");
 }
 
-#[test]
-fn commands_run_over_tls_with_flags_or_the_environment() {
-    let secured = HttpsAgent::start("localhost");
-    let port = secured.port();
+#[tokio::test]
+async fn commands_run_over_tls_with_flags_or_the_environment() {
+    let secured = HttpsAgent::start("localhost").await;
+    let port = secured.port;
     assert_eq!(works(secured.with_all(&format!("https://localhost:{port}"))), "dc1\n");
     let mut by_switch = secured.with_all(&format!("localhost:{port}"));
     by_switch.env("CONSUL_HTTP_SSL", "true");
@@ -115,12 +111,12 @@ fn commands_run_over_tls_with_flags_or_the_environment() {
     assert_eq!(works(by_flags), "dc1\n");
 }
 
-#[test]
-fn errors_of_tls_settings_name_a_solution() {
-    let secured = HttpsAgent::start("localhost");
-    let (port, plain) = (secured.port(), &secured.agent.address);
+#[tokio::test]
+async fn errors_of_tls_settings_name_a_solution() {
+    let secured = HttpsAgent::start("localhost").await;
+    let (port, plain) = (secured.port, &secured.agent.address());
     let address = format!("https://localhost:{port}");
-    let other = HttpsAgent::start("localhost");
+    let other = HttpsAgent::start("localhost").await;
     let mut without_authority = secured.with_all(&address);
     without_authority.env("CONSUL_CACERT", other.path("ca.pem"));
     fails(without_authority, "TLS: invalid peer certificate", "with --ca-file");
@@ -144,17 +140,17 @@ fn errors_of_tls_settings_name_a_solution() {
     );
 }
 
-#[test]
-fn the_error_of_an_expired_certificate_says_to_renew_it() {
-    let expired = HttpsAgent::start_with("localhost", |params| params.not_after = date_time_ymd(2021, 1, 1));
-    let address = format!("https://localhost:{}", expired.port());
+#[tokio::test]
+async fn the_error_of_an_expired_certificate_says_to_renew_it() {
+    let expired = HttpsAgent::start_with("localhost", |params| params.not_after = date_time_ymd(2021, 1, 1)).await;
+    let address = format!("https://localhost:{}", expired.port);
     fails(expired.with_all(&address), "certificate expired", "Renew the agent's certificate");
 }
 
-#[test]
-fn the_certificate_must_match_the_host_or_the_tls_server_name() {
-    let secured = HttpsAgent::start("server.dc1.consul");
-    let address = format!("https://localhost:{}", secured.port());
+#[tokio::test]
+async fn the_certificate_must_match_the_host_or_the_tls_server_name() {
+    let secured = HttpsAgent::start("server.dc1.consul").await;
+    let address = format!("https://localhost:{}", secured.port);
     fails(secured.with_all(&address), "not valid for name", "--tls-server-name server.dc1.consul");
     let mut named = secured.with_all(&address);
     named.env("CONSUL_TLS_SERVER_NAME", "server.dc1.consul");
@@ -164,15 +160,15 @@ fn the_certificate_must_match_the_host_or_the_tls_server_name() {
     assert_eq!(works(trusting), "dc1\n");
 }
 
-#[test]
-fn commands_connect_over_a_unix_socket() {
+#[tokio::test]
+async fn commands_connect_over_a_unix_socket() {
     let dir = tempfile::tempdir().unwrap();
     let socket = format!("unix://{}/weft.sock", dir.path().display());
     let file = dir.path().join("weft.hcl");
     fs::write(&file, format!("addresses {{ http = \"{socket} 127.0.0.1\" }}")).unwrap();
-    let agent = LiveAgent::start_with(&["--config-file", file.to_str().unwrap()]);
+    let agent = Agent::standalone(&["--config-file", file.to_str().unwrap()]).await;
     let ask = |address: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_weft"));
+        let mut command = Command::new(binary());
         command.env_clear().args(["catalog", "datacenters"]).env("CONSUL_HTTP_ADDR", address).stdin(Stdio::null());
         command
     };

@@ -1,22 +1,20 @@
 //! Several `weft lock` commands that compete for the same lock.
-#![allow(clippy::disallowed_methods)] // these tests have no async runtime that a sleep could block
 
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
-use crate::live::LiveAgent;
+use weft_testkit::{Agent, SECOND, binary, until, until_ok};
 
-fn weft(agent: &LiveAgent, args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_weft"));
-    command.env("WEFT_HTTP_ADDR", &agent.address).args(args).stdin(Stdio::null());
+fn weft(agent: &Agent, args: &[&str]) -> Command {
+    let mut command = Command::new(binary());
+    command.env("WEFT_HTTP_ADDR", agent.address()).args(args).stdin(Stdio::null());
     command
 }
 
-fn run(agent: &LiveAgent, args: &[&str]) -> Output {
+fn run(agent: &Agent, args: &[&str]) -> Output {
     weft(agent, args).output().unwrap()
 }
 
-fn start(agent: &LiveAgent, args: &[&str]) -> Child {
+fn start(agent: &Agent, args: &[&str]) -> Child {
     weft(agent, args).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
@@ -25,34 +23,23 @@ fn text(bytes: &[u8]) -> String {
 }
 
 /// Waits until a session holds the lock on a key, and returns the session's id.
-fn holder(agent: &LiveAgent, key: &str) -> String {
-    until(&format!("a session holds {key}"), || {
+async fn holder(agent: &Agent, key: &str) -> String {
+    let session = async || {
         let shown = text(&run(agent, &["kv", "get", "-detailed", key]).stdout);
         let session = shown.lines().find_map(|line| line.strip_prefix("Session")).map(str::trim);
-        session.filter(|session| *session != "-").map(str::to_owned)
-    })
+        session.filter(|session| *session != "-").map(str::to_owned).ok_or(shown)
+    };
+    until_ok(&format!("a session holds {key}"), SECOND, session).await.0
 }
 
-/// Repeats `look` until it returns a value.
-fn until<T>(what: &str, look: impl Fn() -> Option<T>) -> T {
-    let begun = Instant::now();
-    while begun.elapsed() < Duration::from_secs(60) {
-        if let Some(seen) = look() {
-            return seen;
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    panic!("not within 60 s: {what}");
-}
-
-#[test]
-fn a_lock_has_one_holder_at_a_time() {
-    let agent = LiveAgent::start();
+#[tokio::test]
+async fn a_lock_has_one_holder_at_a_time() {
+    let agent = Agent::standalone(&[]).await;
     let scratch = tempfile::tempdir().unwrap();
     let go = scratch.path().join("go");
     let held = format!("while [ ! -e {} ]; do sleep 0.05; done; echo first", go.display());
     let first = start(&agent, &["lock", "one", &held]);
-    holder(&agent, "one/.lock");
+    holder(&agent, "one/.lock").await;
     let impatient = run(&agent, &["lock", "-timeout=300ms", "one", "echo impatient"]);
     assert_eq!((impatient.status.code(), text(&impatient.stdout)), (Some(1), String::new()));
     std::fs::write(go, "").unwrap();
@@ -61,26 +48,27 @@ fn a_lock_has_one_holder_at_a_time() {
     assert_eq!(text(&first.wait_with_output().unwrap().stdout), "first\n");
 }
 
-#[test]
-fn a_lost_lock_kills_the_command_and_its_child_processes() {
-    let agent = LiveAgent::start();
+#[tokio::test]
+async fn a_lost_lock_kills_the_command_and_its_child_processes() {
+    let agent = Agent::standalone(&[]).await;
     let scratch = tempfile::tempdir().unwrap();
     let started = scratch.path().join("started");
     let child = format!("sleep 600 & echo $! > {0}.new; mv {0}.new {0}; wait", started.display());
     let locked = start(&agent, &["lock", "lost", &child]);
-    let session = holder(&agent, "lost/.lock");
-    let pid = until("the command has started a child process", || std::fs::read_to_string(&started).ok());
+    let session = holder(&agent, "lost/.lock").await;
+    until("the command has started a child process", SECOND, async || started.exists()).await;
+    let pid = std::fs::read_to_string(&started).unwrap();
     assert!(run(&agent, &["session", "destroy", &session]).status.success());
     let ended = locked.wait_with_output().unwrap();
     assert_eq!((ended.status.code(), text(&ended.stderr).as_str()), (Some(1), "Lock lost, killing child\n"));
     let stat = format!("/proc/{}/stat", pid.trim());
-    let ended = || std::fs::read_to_string(&stat).map_or(true, |stat| stat.contains(") Z "));
-    until("the child process is killed", || ended().then_some(()));
+    let ended = async || std::fs::read_to_string(&stat).map_or(true, |stat| stat.contains(") Z "));
+    until("the child process is killed", SECOND, ended).await;
 }
 
-#[test]
-fn a_semaphore_has_at_most_n_holders() {
-    let agent = LiveAgent::start();
+#[tokio::test]
+async fn a_semaphore_has_at_most_n_holders() {
+    let agent = Agent::standalone(&[]).await;
     let folder = tempfile::tempdir().unwrap();
     // Each command that holds the semaphore waits for a second holder, then 0.5 s for a third, and prints the highest
     // number of holders seen.

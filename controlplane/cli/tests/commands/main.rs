@@ -11,7 +11,6 @@ mod debug;
 mod encodings;
 mod envoy_version;
 mod https;
-mod live;
 mod locks;
 mod mock_agent;
 mod reload;
@@ -23,9 +22,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use live::LiveAgent;
 use mock_agent::MockAgent;
 use script::{Script, Step};
+use weft_testkit::{Agent, binary};
 
 #[test]
 fn requests_and_output_match_the_scripts() {
@@ -38,12 +37,12 @@ fn requests_and_output_match_the_scripts() {
     });
 }
 
-#[test]
-fn output_matches_the_scripts_with_a_real_agent() {
-    let agent = LiveAgent::start();
+#[tokio::test]
+async fn output_matches_the_scripts_with_a_real_agent() {
+    let agent = Agent::standalone(&[]).await;
     check_all("live", |step, home| {
-        let output = run(step, home, &agent.address);
-        record(step, &output, &agent.address);
+        let output = run(step, home, &agent.address());
+        record(step, &output, &agent.address());
     });
 }
 
@@ -85,7 +84,7 @@ fn difference(written: &str, played: &str) -> String {
 }
 
 fn run(step: &Step, home: &Path, address: &str) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_weft"));
+    let mut command = Command::new(binary());
     command
         .env_clear()
         .env("WEFT_HTTP_ADDR", address)

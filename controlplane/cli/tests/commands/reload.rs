@@ -1,36 +1,30 @@
 //! Reloads of changed configuration files of an agent, by SIGHUP and by `weft reload`.
-#![allow(clippy::disallowed_methods)] // these tests have no async runtime that a sleep could block
 
 use std::fs;
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
 
-use crate::live::LiveAgent;
+use weft_testkit::{Agent, SECOND, binary, until};
 
-fn weft(agent: &LiveAgent, args: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_weft")).env("WEFT_HTTP_ADDR", &agent.address).args(args).output().unwrap()
+fn weft(agent: &Agent, args: &[&str]) -> Output {
+    Command::new(binary()).env("WEFT_HTTP_ADDR", agent.address()).args(args).output().unwrap()
 }
 
-fn services(agent: &LiveAgent) -> String {
+fn services(agent: &Agent) -> String {
     String::from_utf8(weft(agent, &["catalog", "services"]).stdout).unwrap()
 }
 
-#[test]
-fn sighup_and_the_reload_command_apply_changed_files() {
+#[tokio::test]
+async fn sighup_and_the_reload_command_apply_changed_files() {
     let dir = tempfile::tempdir().unwrap();
     let write = |text: &str| fs::write(dir.path().join("weft.hcl"), text).unwrap();
     write("service { name = \"first\" }");
-    let agent = LiveAgent::start_with(&["--config-dir", dir.path().to_str().unwrap()]);
+    let agent = Agent::standalone(&["--config-dir", dir.path().to_str().unwrap()]).await;
     assert_eq!(services(&agent), "consul\nfirst\n");
 
     write("service { name = \"second\" }");
     let sent = Command::new("kill").args(["-HUP", &agent.id().to_string()]).status().unwrap();
     assert!(sent.success());
-    let begun = Instant::now();
-    while services(&agent) != "consul\nsecond\n" {
-        assert!(begun.elapsed() < Duration::from_secs(60), "{}", services(&agent));
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    until("the changed file is applied", SECOND, async || services(&agent) == "consul\nsecond\n").await;
 
     write("service { name = \"third\" }");
     let reloaded = weft(&agent, &["reload"]);

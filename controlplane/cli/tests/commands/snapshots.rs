@@ -4,23 +4,23 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use crate::live::LiveAgent;
+use weft_testkit::{Agent, binary};
 
-fn run(agent: &LiveAgent, folder: &Path, args: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_weft"));
-    command.env("WEFT_HTTP_ADDR", &agent.address).args(args).current_dir(folder).stdin(Stdio::null());
+fn run(agent: &Agent, folder: &Path, args: &[&str]) -> Output {
+    let mut command = Command::new(binary());
+    command.env("WEFT_HTTP_ADDR", agent.address()).args(args).current_dir(folder).stdin(Stdio::null());
     command.output().unwrap()
 }
 
-fn done(agent: &LiveAgent, folder: &Path, args: &[&str]) -> String {
+fn done(agent: &Agent, folder: &Path, args: &[&str]) -> String {
     let output = run(agent, folder, args);
     assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }
 
-#[test]
-fn a_snapshot_is_saved_verified_and_restored() {
-    let agent = LiveAgent::start();
+#[tokio::test]
+async fn a_snapshot_is_saved_verified_and_restored() {
+    let agent = Agent::standalone(&[]).await;
     let home = tempfile::tempdir().unwrap();
     let home = home.path();
     done(&agent, home, &["kv", "put", "k", "saved"]);
@@ -43,9 +43,9 @@ fn a_snapshot_is_saved_verified_and_restored() {
     assert_eq!(files.len(), 2, "expected no temporary files: {files:?}");
 }
 
-#[test]
-fn the_snapshot_agent_keeps_the_newest_snapshots() {
-    let agent = LiveAgent::start();
+#[tokio::test]
+async fn the_snapshot_agent_keeps_the_newest_snapshots() {
+    let agent = Agent::standalone(&[]).await;
     let home = tempfile::tempdir().unwrap();
     let home = home.path();
     fs::write(home.join("weft-other.snap"), "somebody else's").unwrap();

@@ -10,8 +10,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
-use crate::harness::{SECOND, until, until_ok};
 use policy::{GATEWAY, Policy};
+use weft_testkit::{SECOND, until, until_ok};
 use world::{Probe, Seen, World};
 
 /// The number of repetitions of a call that splits can lead to several services.

@@ -11,9 +11,8 @@ use weft_proto::envoy::authorization::{CheckRequest, CheckResponse, DeniedHttpRe
 use weft_proto::envoy::core::{HeaderValue, HeaderValueOption};
 use weft_proto::envoy::kind::HttpStatus;
 use weft_proto::google::rpc::Status;
-
-use crate::harness::{
-    Backend, Body, Envoy, Http1, Mesh, OwnProxy, Plan, Protocol, Reply, SECOND, callee, free_port, grpc_message,
+use weft_testkit::{
+    Backend, Body, Http1, Mesh, OwnProxy, Plan, Protocol, Reply, SECOND, Sidecar, callee, free_port, grpc_message,
     until_ok,
 };
 
@@ -92,9 +91,9 @@ async fn a_service_decides(own: OwnProxy, protocol: &str) {
     mesh.agent.register(&callee("guard", "guard", guard.port, free_port())).await;
     let sidecar = match own {
         OwnProxy::Neither | OwnProxy::Caller => {
-            Envoy::sidecar_for(&mesh.scratch, &mesh.agent, "guard", mesh.plan.xds).await
+            Sidecar::sidecar_for(&mesh.scratch, &mesh.agent, "guard", mesh.plan.xds).await
         }
-        OwnProxy::Callee | OwnProxy::Both => Envoy::own_sidecar_for(&mesh.scratch, &mesh.agent, "guard").await,
+        OwnProxy::Callee | OwnProxy::Both => Sidecar::own_sidecar_for(&mesh.scratch, &mesh.agent, "guard").await,
     };
     write_defaults(&mesh, false).await;
     let refused = until_status(&mesh, 401).await;

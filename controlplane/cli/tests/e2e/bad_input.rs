@@ -1,8 +1,7 @@
 //! Invalid API requests return Consul's status and a clear error, and change nothing.
 
 use serde_json::{Value, json};
-
-use crate::harness::{Agent, Parallelism, Scratch};
+use weft_testkit::{Agent, Scratch};
 
 struct Case {
     request: (&'static str, &'static str, String),
@@ -252,7 +251,7 @@ async fn state(agent: &Agent) -> Vec<Value> {
 
 #[tokio::test]
 async fn invalid_requests_are_rejected_and_change_nothing() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let before = state(&agent).await;
     let mut wrong = Vec::new();
@@ -274,7 +273,7 @@ async fn invalid_requests_are_rejected_and_change_nothing() {
 
 #[tokio::test]
 async fn a_request_body_that_is_too_large_is_rejected() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let huge = json!({ "Name": "x", "Meta": { "k": "v".repeat(64 * 1024 * 1024) } }).to_string();
     // The server may close the connection before it has read the body. Then the client gets no response.

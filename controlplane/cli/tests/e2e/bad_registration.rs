@@ -2,8 +2,7 @@
 //! upstreams of the same proxy.
 
 use serde_json::{Value, json};
-
-use crate::harness::{Mesh, Plan, Protocol, SECOND, caller, free_port, until_ok};
+use weft_testkit::{Mesh, Plan, Protocol, SECOND, caller, free_port, until_ok};
 
 /// Upstreams that the API may accept, but that give no valid listener or cluster.
 fn invalid_upstreams(public: u16) -> Vec<Value> {

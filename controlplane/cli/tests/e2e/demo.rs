@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::harness::{Parallelism, Scratch};
+use weft_testkit::{Scratch, binary, envoy_binary};
 
 #[tokio::test]
 async fn the_demo_succeeds_and_cleans_up() {
@@ -12,13 +12,12 @@ async fn the_demo_succeeds_and_cleans_up() {
 }
 
 async fn run(proxy: &str) {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/demo/demo.sh");
-    let envoy = std::env::var_os("WEFT_ENVOY").unwrap_or_else(|| "envoy".into());
     let run = tokio::process::Command::new(script)
         .arg("--once")
-        .env("WEFT_BIN", env!("CARGO_BIN_EXE_weft"))
-        .env("WEFT_ENVOY", envoy)
+        .env("WEFT_BIN", binary())
+        .env("WEFT_ENVOY", envoy_binary())
         .env("PROXY", proxy)
         .env("TMPDIR", scratch.path())
         .output()

@@ -4,10 +4,9 @@ use bytes::Bytes;
 use http::Response;
 use http_body_util::Full;
 use serde_json::{Value, json};
-
-use crate::harness::{
-    Agent, Backend, Envoy, Http1, Line, OwnProxy, Parallelism, SECOND, Scratch, callee, caller, closing_tcp, free_port,
-    grpc, run, until, until_ok,
+use weft_testkit::{
+    Agent, Backend, Http1, Line, OwnProxy, SECOND, Scratch, Sidecar, callee, caller, closing_tcp, free_port, grpc, run,
+    until, until_ok,
 };
 
 /// A backend that answers with the HTTP status in the path, and a gRPC call with the gRPC status in the method.
@@ -27,7 +26,7 @@ async fn obedient() -> Backend {
 /// `web` calls a subset of `api` with HTTP, `old` whose failover target is `spare`, `echo` with gRPC, `db` with TCP, and
 /// `gone`, which has no instance.
 async fn edges_count_every_call(own: OwnProxy) {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     for (name, protocol) in [("api", "http"), ("old", "http"), ("spare", "http"), ("echo", "grpc")] {
         agent.write_config(&json!({ "Kind": "service-defaults", "Name": name, "Protocol": protocol })).await;
@@ -44,7 +43,7 @@ async fn edges_count_every_call(own: OwnProxy) {
     let mut sidecars = Vec::new();
     for (name, port) in [("api", http.port), ("spare", http.port), ("echo", http.port), ("db", lines.port)] {
         agent.register(&callee(name, name, port, free_port())).await;
-        sidecars.push(Envoy::own_sidecar_for(&scratch, &agent, name).await);
+        sidecars.push(Sidecar::own_sidecar_for(&scratch, &agent, name).await);
     }
     let ports = ["api", "old", "echo", "db", "gone"].map(|name| (name, free_port()));
     let upstreams = ports.map(|(name, port)| json!({ "DestinationName": name, "LocalBindPort": port }));

@@ -6,8 +6,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
+use weft_testkit::{BackgroundCalls, Mesh, OwnProxy, Plan, Protocol, Reply, caller, free_port, run, until, until_ok};
 
-use crate::harness::{BackgroundCalls, Mesh, OwnProxy, Plan, Protocol, Reply, caller, free_port, run, until, until_ok};
 use crate::own_proxy::{echo, upgraded};
 
 const SOON: Duration = Duration::from_secs(30);

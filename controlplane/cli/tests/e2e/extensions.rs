@@ -10,9 +10,8 @@ use weft_proto::envoy::external_processing::{
     CommonResponse, HeaderMutation, HeadersResponse, ProcessingRequest, ProcessingResponse, processing_request,
     processing_response,
 };
-
-use crate::harness::{
-    Backend, Body, Envoy, Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, callee, free_port, grpc_message, until_ok,
+use weft_testkit::{
+    Backend, Body, Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, Sidecar, callee, free_port, grpc_message, until_ok,
 };
 
 /// A module that adds the header `x-user: wasm` to requests.
@@ -95,7 +94,7 @@ async fn envoy_runs_extensions() {
     mesh.agent.write_config(&json!({ "Kind": "service-defaults", "Name": "editor", "Protocol": "grpc" })).await;
     let editor = Backend::answering(process).await;
     mesh.agent.register(&callee("editor", "editor", editor.port, free_port())).await;
-    let sidecar = Envoy::sidecar_for(&mesh.scratch, &mesh.agent, "editor", mesh.plan.xds).await;
+    let sidecar = Sidecar::sidecar_for(&mesh.scratch, &mesh.agent, "editor", mesh.plan.xds).await;
     let processor = json!({ "Service": "editor", "Timeout": "5s", "FailOpen": true });
     extend(&mesh, &json!([{ "Name": "builtin/ext-proc", "Required": true, "Arguments": processor }])).await;
     until_user(&mut client, Some("processor")).await;
@@ -154,7 +153,7 @@ pub(crate) fn listener(name: &str, cluster: &str) -> String {
 #[tokio::test]
 async fn envoy_uses_the_json_of_the_user() {
     let mesh = Plan::of(Protocol::Http).start().await;
-    let names = |reply: &crate::harness::Reply| reply.header("x-listener").map(str::to_owned);
+    let names = |reply: &weft_testkit::Reply| reply.header("x-listener").map(str::to_owned);
     let mut sidecar = callee("api", "api-1", mesh.api.backend.port, mesh.api.public);
     sidecar["Connect"]["SidecarService"]["Proxy"] =
         json!({ "Config": { "envoy_public_listener_json": listener("public", "local_app") } });
@@ -183,7 +182,7 @@ async fn envoy_uses_the_json_of_the_user() {
     let config = json!({ "envoy_listener_json": listener("outbound", &cluster),
         "envoy_cluster_json": json!({ "connect_timeout": "1.234s" }).to_string() });
     let upstreams = json!([{ "DestinationName": "api", "LocalBindPort": mesh.upstream, "Config": config }]);
-    mesh.agent.register(&crate::harness::caller("web", mesh.web_public, &upstreams)).await;
+    mesh.agent.register(&weft_testkit::caller("web", mesh.web_public, &upstreams)).await;
     answered("outbound").await;
     assert!(mesh.web.config_dump().await.to_string().contains("1.234s"));
 }

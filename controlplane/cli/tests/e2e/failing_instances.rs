@@ -3,9 +3,8 @@
 use serde_json::json;
 
 use http::Response;
-
-use crate::harness::{
-    Backend, BackgroundCalls, Envoy, Failure, Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, callee, free_port,
+use weft_testkit::{
+    Backend, BackgroundCalls, Failure, Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, Sidecar, callee, free_port,
     grpc_message, until, until_ok,
 };
 
@@ -193,7 +192,7 @@ async fn limited(per_second: u32) -> Backend {
 /// The number of answered calls of 2,800 in four seconds to five instances, which can answer 2,000. `enforced` is the
 /// probability that an instance is ejected after five failures.
 async fn answered_above_capacity(own: OwnProxy, enforced: u32) -> usize {
-    let mesh = Plan::of(Protocol::Http).with_own(own).exclusive().start().await;
+    let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
     let check = json!({ "EnforcingConsecutive5xx": enforced, "BaseEjectionTime": "1s", "Interval": "1s" });
     let settings = json!({ "Defaults": { "PassiveHealthCheck": check } });
     let defaults = json!({ "Kind": "service-defaults", "Name": "web", "UpstreamConfig": settings });
@@ -204,7 +203,7 @@ async fn answered_above_capacity(own: OwnProxy, enforced: u32) -> usize {
     for number in 0..5 {
         let (backend, id) = (limited(100).await, format!("limited-{number}"));
         mesh.agent.register(&callee("api", &id, backend.port, free_port())).await;
-        running.push((Envoy::own_sidecar_for(&mesh.scratch, &mesh.agent, &id).await, backend));
+        running.push((Sidecar::own_sidecar_for(&mesh.scratch, &mesh.agent, &id).await, backend));
     }
     mesh.agent.write_config(&resolver).await;
     // The instance outside the subset answers with a text.
@@ -228,12 +227,16 @@ async fn answered_above_capacity(own: OwnProxy, enforced: u32) -> usize {
     answered.into_iter().filter(|answered| matches!(answered, Ok(true))).count()
 }
 
-#[tokio::test]
-#[ignore = "measures a rate, alone on the machine: make nightly"]
-async fn overloaded_instances_answer_as_much_as_without_ejection() {
-    for own in [OwnProxy::Neither, OwnProxy::Both] {
-        let (with, without) = (answered_above_capacity(own, 100).await, answered_above_capacity(own, 0).await);
-        println!("{own:?}: {with} of 2800 calls with ejection, {without} without");
-        assert!(with * 10 >= without * 9, "{own:?}: {with} with ejection, {without} without");
+mod alone {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "measures a rate: make nightly"]
+    async fn overloaded_instances_answer_as_much_as_without_ejection() {
+        for own in [OwnProxy::Neither, OwnProxy::Both] {
+            let (with, without) = (answered_above_capacity(own, 100).await, answered_above_capacity(own, 0).await);
+            println!("{own:?}: {with} of 2800 calls with ejection, {without} without");
+            assert!(with * 10 >= without * 9, "{own:?}: {with} with ejection, {without} without");
+        }
     }
 }

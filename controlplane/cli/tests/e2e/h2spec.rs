@@ -4,8 +4,7 @@
 use std::path::PathBuf;
 
 use tokio::process::Command;
-
-use crate::harness::{Mesh, OwnProxy, Plan, Protocol};
+use weft_testkit::{Mesh, OwnProxy, Plan, Protocol};
 
 /// The h2spec case that may fail. The upstream listener also supports HTTP/1.1 and therefore answers 400 to an invalid
 /// preface, like an Envoy that detects the protocol. h2spec expects a server for HTTP/2 only.

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-
-use crate::harness::{BackgroundCalls, Mesh, Plan, Protocol, SECOND, until_ok};
+use weft_testkit::{BackgroundCalls, Mesh, Plan, Protocol, SECOND, until_ok};
 
 /// Makes 12 calls, and returns the service instances that answered.
 async fn answering(mesh: &Mesh) -> Result<BTreeSet<String>, String> {
@@ -30,7 +29,7 @@ async fn set_check(mesh: &Mesh, verb: &str, id: &str) {
 }
 
 async fn removes_and_adds_instances(plan: Plan) {
-    let mesh = plan.exclusive().start().await;
+    let mesh = plan.start().await;
     let second = mesh.add_instance("api-2").await;
     expect_only(&mesh, &["api-1", "api-2"]).await;
     let background = match plan.protocol {

@@ -16,8 +16,8 @@ use weft_mesh::request;
 use weft_model::config_entry::{self, ConfigEntry};
 use weft_model::intention::{Action, DefaultPolicy};
 
-use crate::harness::{Handshake, Identity, Mesh, OwnProxy, Plan, Protocol, SECOND, until_ok};
 use rules::{Request, Rule, Verdict, decide, deciding};
+use weft_testkit::{Handshake, Identity, Mesh, OwnProxy, Plan, Protocol, SECOND, until_ok};
 
 /// Service names that an unescaped regular expression would confuse.
 const CALLERS: [&str; 4] = ["web", "w.b", "web-2", "cron"];
@@ -80,7 +80,7 @@ fn allow_or_deny(draw: &mut StdRng) -> Verdict {
 
 async fn agree_for_tcp(plan: Plan) {
     let mut draw = generator();
-    let mesh = plan.exclusive().start().await;
+    let mesh = plan.start().await;
     let (callers, compiled) = (callers(&mesh).await, Compiler::of(&mesh).await);
     let mut before = initial(&mesh);
     for _ in 0..ROUNDS {
@@ -128,7 +128,7 @@ async fn status(mesh: &Mesh, identity: &Identity, request: &Request) -> Result<u
 
 async fn agree_for_http(plan: Plan) {
     let mut draw = generator();
-    let mesh = plan.exclusive().start().await;
+    let mesh = plan.start().await;
     let (callers, compiled) = (callers(&mesh).await, Compiler::of(&mesh).await);
     let mut before = initial(&mesh);
     for _ in 0..ROUNDS {

@@ -2,8 +2,7 @@
 //! path that the service receives.
 
 use serde_json::{Value, json};
-
-use crate::harness::{Handshake, Http1, Identity, Mesh, OwnProxy, Plan, Protocol, SECOND, print_times, raw, until_ok};
+use weft_testkit::{Handshake, Http1, Identity, Mesh, OwnProxy, Plan, Protocol, SECOND, print_times, raw, until_ok};
 
 /// Makes an HTTP call from `web` to `api` on a new connection, and returns the response's status.
 async fn fresh(mesh: &Mesh, method: &str, target: &str, headers: &[(&str, &str)]) -> Result<u16, String> {
@@ -21,7 +20,7 @@ async fn expect(mesh: &Mesh, status: u16, method: &str, target: &str, headers: &
 
 #[tokio::test]
 async fn deny_and_allow_reach_traffic_within_a_second() {
-    let mesh = Plan::of(Protocol::Http).exclusive().start().await;
+    let mesh = Plan::of(Protocol::Http).start().await;
     let mut kept = Http1::to(mesh.upstream);
     let mut times = Vec::new();
     for round in 0..10 {

@@ -1,12 +1,11 @@
 //! Intentions for TCP services: connections of denied callers are closed within a second after the write.
 
 use serde_json::json;
-
-use crate::harness::{BackgroundCalls, Line, Plan, Protocol, SECOND, closing_tcp, print_times, tcp, until_ok};
+use weft_testkit::{BackgroundCalls, Line, Plan, Protocol, SECOND, closing_tcp, print_times, tcp, until_ok};
 
 #[tokio::test]
 async fn deny_and_allow_reach_traffic_within_a_second() {
-    let mesh = Plan::of(Protocol::Tcp).exclusive().start().await;
+    let mesh = Plan::of(Protocol::Tcp).start().await;
     let mut times = Vec::new();
     for _ in 0..10 {
         mesh.agent.intend("web", "api", "deny").await;
@@ -31,7 +30,7 @@ async fn denied_connections_never_reach_the_backend() {
 
 #[tokio::test]
 async fn exact_names_take_precedence_over_wildcards() {
-    let mesh = Plan::of(Protocol::Tcp).exclusive().start().await;
+    let mesh = Plan::of(Protocol::Tcp).start().await;
     let (agent, port) = (&mesh.agent, mesh.upstream);
     agent.intend("*", "api", "deny").await;
     until_ok("the wildcard source denies", SECOND, async || closing_tcp(port).await).await;
@@ -77,7 +76,7 @@ async fn http_permissions_deny_a_tcp_caller() {
 /// Established connections of a denied caller are closed at the end of the drain time.
 #[tokio::test]
 async fn an_open_connection_is_closed_when_its_caller_is_denied() {
-    let mesh = Plan::of(Protocol::Tcp).exclusive().start().await;
+    let mesh = Plan::of(Protocol::Tcp).start().await;
     let mut open = Line::open(mesh.upstream).await.unwrap();
     assert_eq!(open.exchange("one").await.unwrap(), "api-1 one");
     mesh.agent.intend("web", "api", "deny").await;

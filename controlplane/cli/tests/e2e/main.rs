@@ -4,8 +4,6 @@
 //! `WEFT_ENVOY` is the path of the Envoy binary (`make test` sets it); the default is `envoy` on PATH.
 #![allow(clippy::unwrap_used)]
 
-mod harness;
-
 mod answers_agree;
 mod authorization;
 mod bad_input;

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use rcgen::KeyPair;
 use serde_json::json;
+use weft_testkit::{BackgroundCalls, Line, Mesh, OwnProxy, Plan, Protocol, Sidecar, http2_at_once, until};
 
-use crate::harness::{BackgroundCalls, Envoy, Line, Mesh, OwnProxy, Plan, Protocol, http2_at_once, until};
 use crate::own_proxy::{echo, upgraded};
 
 /// The allowed memory growth of both sidecars in KiB.
@@ -47,7 +47,7 @@ async fn change(mesh: &Mesh, round: usize) {
 }
 
 /// Whether there are Envoy statistics whose names match the filter, and all have this value.
-async fn is_all(proxy: &Envoy, filter: &str, value: u64) -> bool {
+async fn is_all(proxy: &Sidecar, filter: &str, value: u64) -> bool {
     let found = proxy.stats(filter).await;
     !found.is_empty() && found.values().all(|known| *known == value)
 }
@@ -96,21 +96,25 @@ async fn load([http, grpc, tcp]: [&Mesh; 3], rounds: usize, time: Duration) {
     }
 }
 
-#[tokio::test]
-#[ignore = "takes minutes: make nightly"]
-async fn mixed_load_causes_no_failed_call_and_no_memory_growth() {
-    let minutes = std::env::var("MIXED_MINUTES").map_or(3, |minutes| minutes.parse().unwrap());
-    let plan = |protocol| Plan::of(protocol).with_own(OwnProxy::Both);
-    let http = plan(Protocol::Http).exclusive().start().await;
-    let grpc = plan(Protocol::Grpc).without_permit().start().await;
-    let tcp = plan(Protocol::Tcp).without_permit().start().await;
-    let all = [&http, &grpc, &tcp];
-    // After two rounds, all code paths have run once.
-    load(all, 2, Duration::ZERO).await;
-    let before = memory_at_rest(all).await;
-    load(all, 0, Duration::from_secs(minutes * 60)).await;
-    let after = memory_at_rest(all).await;
-    println!("memory of both sidecars in KiB, for HTTP, gRPC and TCP: {before:?} before, {after:?} after");
-    let grows = before.iter().zip(after).any(|(before, after)| after > before + GROWTH_MAX);
-    assert!(!grows, "expected a memory growth of at most {GROWTH_MAX} KiB");
+mod alone {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "takes minutes: make nightly"]
+    async fn mixed_load_causes_no_failed_call_and_no_memory_growth() {
+        let minutes = std::env::var("MIXED_MINUTES").map_or(3, |minutes| minutes.parse().unwrap());
+        let plan = |protocol| Plan::of(protocol).with_own(OwnProxy::Both);
+        let http = plan(Protocol::Http).start().await;
+        let grpc = plan(Protocol::Grpc).start().await;
+        let tcp = plan(Protocol::Tcp).start().await;
+        let all = [&http, &grpc, &tcp];
+        // After two rounds, all code paths have run once.
+        load(all, 2, Duration::ZERO).await;
+        let before = memory_at_rest(all).await;
+        load(all, 0, Duration::from_secs(minutes * 60)).await;
+        let after = memory_at_rest(all).await;
+        println!("memory of both sidecars in KiB, for HTTP, gRPC and TCP: {before:?} before, {after:?} after");
+        let grows = before.iter().zip(after).any(|(before, after)| after > before + GROWTH_MAX);
+        assert!(!grows, "expected a memory growth of at most {GROWTH_MAX} KiB");
+    }
 }

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use rustls::{CipherSuite, ProtocolVersion};
 use serde_json::json;
-
-use crate::harness::{
-    Envoy, Handshake, Identity, Mesh, OtherAuthority, OwnProxy, Plan, Protocol, SECOND, Xds, callee, caller,
+use weft_testkit::{
+    Handshake, Identity, Mesh, OtherAuthority, OwnProxy, Plan, Protocol, SECOND, Sidecar, Xds, callee, caller,
     closing_tcp, free_port, raw, tcp, until, until_ok,
 };
 
@@ -114,7 +113,7 @@ async fn a_caller_refuses_a_server_with_another_services_identity() {
     agent.register(&callee("victim", "victim", mesh.api.backend.port, mesh.api.public)).await;
     let upstreams = json!([{ "DestinationName": "victim", "LocalBindPort": port }]);
     agent.register(&caller("probe", free_port(), &upstreams)).await;
-    let probe = Envoy::sidecar_for(&mesh.scratch, agent, "probe", Xds::Delta).await;
+    let probe = Sidecar::sidecar_for(&mesh.scratch, agent, "probe", Xds::Delta).await;
     let failures = "ssl.fail_verify_san";
     until_ok("the caller has rejected the certificate's SPIFFE id", Duration::from_secs(10), async || {
         closing_tcp(port).await?;

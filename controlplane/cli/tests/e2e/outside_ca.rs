@@ -4,8 +4,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use weft_testkit::{BackgroundCalls, Handshake, Identity, OwnProxy, Plan, Protocol, until};
+
 use crate::enforced::weft;
-use crate::harness::{BackgroundCalls, Handshake, Identity, OwnProxy, Plan, Protocol, until};
 
 /// The time limit for new leaf certificates, whose renewal is spread over time.
 const RENEWED: Duration = Duration::from_secs(60);

@@ -3,8 +3,7 @@
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-
-use crate::harness::{Http1, Line, Mesh, OwnProxy, Plan, Protocol, SECOND, grpc, http2_at_once, raw, until_ok};
+use weft_testkit::{Http1, Line, Mesh, OwnProxy, Plan, Protocol, SECOND, grpc, http2_at_once, raw, until_ok};
 
 const SIDES: [OwnProxy; 3] = [OwnProxy::Caller, OwnProxy::Callee, OwnProxy::Both];
 

@@ -6,32 +6,32 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use weft_proxy_lite::Predecessor;
-
-use crate::harness::{
-    Agent, Backend, BackgroundCalls, Envoy, Http1, Line, Mesh, OwnProxy, Parallelism, Plan, Process, Protocol, Scratch,
+use weft_testkit::{
+    Agent, Backend, BackgroundCalls, Http1, Line, Mesh, OwnProxy, Plan, Process, Protocol, Scratch, Sidecar, binary,
     callee, caller, free_port, state_dir, until, until_ok,
 };
+
 use crate::own_proxy::upgraded;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Replaces a process of weft's own proxy with a new one by hot restart, and returns the new one.
-async fn replace(mesh: &Mesh, id: &str, former: &Envoy) -> Envoy {
-    let next = Envoy::take_over(&mesh.scratch, &mesh.agent, id, former);
+async fn replace(mesh: &Mesh, id: &str, former: &Sidecar) -> Sidecar {
+    let next = Sidecar::take_over(&mesh.scratch, &mesh.agent, id, former);
     until("another process has taken over", TIMEOUT, async || former.log().contains("another process has taken over"))
         .await;
     until("the new process is live", TIMEOUT, async || next.is_live().await).await;
     next
 }
 
-async fn wait_exited(proxy: &mut Envoy) {
+async fn wait_exited(proxy: &mut Sidecar) {
     until("the replaced process has exited", TIMEOUT, async || proxy.process.ended().is_some()).await;
 }
 
 #[tokio::test]
 async fn a_new_process_takes_over_without_a_failed_call() {
     let mut http = Plan::of(Protocol::Http).with_own(OwnProxy::Both).start().await;
-    let mut tcp = Plan::of(Protocol::Tcp).with_own(OwnProxy::Both).without_permit().start().await;
+    let mut tcp = Plan::of(Protocol::Tcp).with_own(OwnProxy::Both).start().await;
     let background = [BackgroundCalls::http(http.upstream), BackgroundCalls::tcp(tcp.upstream)];
     let mut websocket = upgraded(http.upstream).await.unwrap();
     let mut line = Line::open(tcp.upstream).await.unwrap();
@@ -75,7 +75,7 @@ async fn a_new_process_takes_over_without_a_failed_call() {
 
 /// Starts `weft connect proxy --all` with its state in the test's folder.
 fn all(scratch: &Scratch, agent: &Agent) -> Process {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_weft"));
+    let mut command = Command::new(binary());
     command.args(["connect", "proxy", "--all", "--concurrency", "1", "--http-addr", &agent.address()]);
     command.env("XDG_STATE_HOME", scratch.path());
     Process::start("proxies", &mut command, scratch.path())
@@ -83,7 +83,7 @@ fn all(scratch: &Scratch, agent: &Agent) -> Process {
 
 #[tokio::test]
 async fn connect_proxy_all_runs_the_registered_sidecars_of_an_agent() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     agent.write_config(&json!({ "Kind": "service-defaults", "Name": "api", "Protocol": "http" })).await;
     let proxies = all(&scratch, &agent);

@@ -4,8 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use weft_jwt::Signer;
-
-use crate::harness::{Mesh, OwnProxy, Plan, Protocol, SECOND, until, until_ok};
+use weft_testkit::{Mesh, OwnProxy, Plan, Protocol, SECOND, until, until_ok};
 
 /// Writes an entry that the proxy cannot obey, and takes the change back.
 async fn refuses_until_undone(mesh: &Mesh, entry: &Value, reason: &str, former: &Value) {

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use crate::harness::{Envoy, Handshake, Identity, Mesh, OwnProxy, Plan, Protocol, SECOND, state_dir, until, until_ok};
+use weft_testkit::{Handshake, Identity, Mesh, OwnProxy, Plan, Protocol, SECOND, Sidecar, state_dir, until, until_ok};
 
 /// After this time, a proxy has certainly written a change to its state directory, which it does within a second.
 const WRITTEN: Duration = Duration::from_millis(1500);
@@ -34,8 +34,8 @@ async fn restart(mesh: &mut Mesh) {
     mesh.agent.kill();
     mesh.web.kill();
     mesh.api.envoy.kill();
-    mesh.api.envoy = Envoy::own_sidecar_for(&mesh.scratch, &mesh.agent, "api-1").await;
-    mesh.web = Envoy::own_sidecar_for(&mesh.scratch, &mesh.agent, "web").await;
+    mesh.api.envoy = Sidecar::own_sidecar_for(&mesh.scratch, &mesh.agent, "api-1").await;
+    mesh.web = Sidecar::own_sidecar_for(&mesh.scratch, &mesh.agent, "web").await;
 }
 
 #[tokio::test]
@@ -87,7 +87,7 @@ async fn a_proxy_with_a_damaged_certificate_is_not_live_until_its_agent_is_back(
     let last = bytes.len() - 10;
     bytes[last] ^= 1;
     fs::write(&file, bytes).unwrap();
-    mesh.api.envoy = Envoy::launch_own(&mesh.scratch, &mesh.agent, "api-1");
+    mesh.api.envoy = Sidecar::launch_own(&mesh.scratch, &mesh.agent, "api-1");
     until_ok("the log has the reason", RECONNECT, async || match mesh.api.envoy.log() {
         log if log.contains("certificate: the file is damaged") && log.contains("the control plane at") => Ok(()),
         log => Err(log),

@@ -1,10 +1,9 @@
 //! Calls over all protocols, with sidecars that use either variant of xDS.
 
 use serde_json::json;
-
-use crate::harness::{
-    Agent, Backend, Envoy, Handshake, Http1, Identity, Mesh, Parallelism, Plan, Protocol, SECOND, Scratch, Xds, callee,
-    caller, closing_tcp, free_port, grpc, tcp, until_ok,
+use weft_testkit::{
+    Agent, Backend, Handshake, Http1, Identity, Mesh, Plan, Protocol, SECOND, Scratch, Sidecar, Xds, callee, caller,
+    closing_tcp, free_port, grpc, tcp, until_ok,
 };
 
 /// Expects that a call is denied: with a closed connection for TCP, PERMISSION_DENIED for gRPC, and 403 for HTTP.
@@ -117,16 +116,16 @@ async fn a_change_of_protocol_reaches_both_sidecars() {
 
 #[tokio::test]
 async fn a_sidecar_may_start_before_the_service_that_it_calls() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let upstream = free_port();
     let upstreams = json!([{ "DestinationName": "late", "LocalBindPort": upstream }]);
     agent.register(&caller("web", free_port(), &upstreams)).await;
-    let _web = Envoy::sidecar_for(&scratch, &agent, "web", Xds::Delta).await;
+    let _web = Sidecar::sidecar_for(&scratch, &agent, "web", Xds::Delta).await;
     assert!(tcp(upstream).await.is_err());
     let backend = Backend::tcp("late").await;
     agent.register(&callee("late", "late", backend.port, free_port())).await;
-    let _late = Envoy::sidecar_for(&scratch, &agent, "late", Xds::Delta).await;
+    let _late = Sidecar::sidecar_for(&scratch, &agent, "late", Xds::Delta).await;
     until_ok("the call succeeds", 5 * SECOND, async || tcp(upstream).await).await;
 }
 
@@ -153,7 +152,7 @@ async fn an_instance_can_be_registered_with_a_host_name() {
     let mut named = callee("api", "api-2", backend.port, free_port());
     named["Address"] = json!("localhost");
     mesh.agent.register(&named).await;
-    let _second = Envoy::sidecar_for(&mesh.scratch, &mesh.agent, "api-2", Xds::Delta).await;
+    let _second = Sidecar::sidecar_for(&mesh.scratch, &mesh.agent, "api-2", Xds::Delta).await;
     mesh.agent.deregister("api-1").await;
     until_ok("the instance with the host name answers", 10 * SECOND, async || match mesh.call().await? {
         text if text.contains("api-2") => Ok(()),

@@ -4,8 +4,7 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-
-use crate::harness::{Agent, Mesh, OwnProxy, Plan, Protocol, Xds, caller, free_port, run, until_ok};
+use weft_testkit::{Agent, Mesh, OwnProxy, Plan, Protocol, Xds, caller, free_port, run, until_ok};
 
 const SOON: Duration = Duration::from_secs(10);
 

@@ -3,8 +3,7 @@
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-
-use crate::harness::{Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, until_ok};
+use weft_testkit::{Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, until_ok};
 
 async fn write_limits(mesh: &Mesh, limits: &Value) {
     let entry = json!({ "Kind": "service-defaults", "Name": "api", "Protocol": "http", "RateLimits": limits });

@@ -9,10 +9,9 @@ use weft_proto::envoy::access_log_service::StreamAccessLogsMessage;
 use weft_proto::envoy::access_log_service::access_log_service_client::AccessLogServiceClient;
 use weft_proto::envoy::access_log_service::stream_access_logs_message::Identifier;
 use weft_proto::envoy::core::Node;
-
-use crate::harness::{
-    Agent, Backend, Envoy, Handshake, Http1, Identity, Mesh, OtherAuthority, OwnProxy, Parallelism, Plan, Process,
-    Protocol, SECOND, Scratch, callee, free_port, run, until, until_ok,
+use weft_testkit::{
+    Agent, Backend, Handshake, Http1, Identity, Mesh, OtherAuthority, OwnProxy, Plan, Process, Protocol, SECOND,
+    Scratch, Sidecar, binary, callee, free_port, run, until, until_ok,
 };
 
 /// Waits until the agent has exactly these callers, rules and counts, and returns its answer.
@@ -82,7 +81,7 @@ async fn envoy_names_the_rule_of_each_refused_request_and_reports_no_other() {
     assert_eq!(mesh.api.envoy.stat("access_logs.grpc_access_log.logs_written").await, 303);
     assert_eq!(mesh.web.stat("access_logs.grpc_access_log.logs_written").await, 0);
 
-    let log = std::fs::read_to_string(mesh.scratch.path().join("agent.log")).unwrap();
+    let log = mesh.agent.log();
     assert_eq!(log.matches("call refused").count(), 2, "{log}");
     let listed = run(&["edges", "--refused", "--http-addr", &mesh.agent.address()]).await;
     let row: Vec<_> = listed.stdout.lines().nth(1).unwrap().split_whitespace().collect();
@@ -122,7 +121,7 @@ async fn a_caller_that_is_refused_in_the_handshake_is_named_only_if_its_certific
 
 /// Starts `weft tap`, and waits until its only proxy is tapped.
 async fn tap(scratch: &Scratch, agent: &Agent, arguments: &[&str]) -> Process {
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_weft"));
+    let mut command = std::process::Command::new(binary());
     command.arg("tap").args(arguments).args(["--http-addr", &agent.address()]);
     let tap = Process::start(&format!("tap-{}", arguments[0]), &mut command, scratch.path());
     until_ok("the proxy is tapped", 10 * SECOND, async || match tap.log() {
@@ -184,7 +183,7 @@ async fn the_own_proxy_can_be_tapped() {
 #[tokio::test]
 async fn reports_and_taps_need_the_permissions_of_their_service() {
     const ROOT: &str = "e95b599e-166e-7d80-08ad-aee76e7ddf19";
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let tokens = format!("tokens {{ initial_management = \"{ROOT}\" default = \"{ROOT}\" }}");
     let acl = format!("acl {{ enabled = true default_policy = \"deny\" {tokens} }}");
     let agent =
@@ -204,7 +203,7 @@ async fn reports_and_taps_need_the_permissions_of_their_service() {
     agent.put("/v1/weft/operator/default-policy", &json!({ "DefaultPolicy": "deny" })).await;
     let grpc = agent.get("/v1/agent/self").await["xDS"]["Port"].clone();
     agent.put("/v1/agent/token/default", &json!({ "Token": of_nothing })).await;
-    let sidecar = Envoy::launch_with(&scratch, &agent, "api", &[format!("--token={of_api}")]);
+    let sidecar = Sidecar::launch_with(&scratch, &agent, "api", &[format!("--token={of_api}")]);
     sidecar.wait_live().await;
     let mut caller = Handshake::dial_13(public, Some(&web)).await.unwrap();
     assert!(caller.request(b"GET /private HTTP/1.1\r\nhost: api\r\n\r\n").await.unwrap().contains("403"));

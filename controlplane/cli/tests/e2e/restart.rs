@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-
-use crate::harness::{
-    BackgroundCalls, Envoy, Mesh, OwnProxy, Plan, Protocol, SECOND, caller, free_port, until, until_ok,
+use weft_testkit::{
+    BackgroundCalls, Mesh, OwnProxy, Plan, Protocol, SECOND, Sidecar, caller, free_port, until, until_ok,
 };
 
 const RECONNECT: Duration = Duration::from_secs(30);
@@ -20,7 +19,7 @@ const CHANGES: &str = "^(cluster_manager\\.cluster_(added|modified|removed)|\
 const ENDPOINT_CHANGES: &str = "^cluster\\.api\\..*\\.(update_success|membership_change)$";
 
 /// The xDS version and the time of the last update of each listener, cluster, endpoint set and route.
-async fn versions(envoy: &Envoy) -> BTreeMap<String, String> {
+async fn versions(envoy: &Sidecar) -> BTreeMap<String, String> {
     let dump = envoy.config_dump().await;
     let mut versions = BTreeMap::new();
     collect(&dump, &mut versions);
@@ -45,7 +44,7 @@ fn collect(value: &Value, versions: &mut BTreeMap<String, String>) {
     }
 }
 
-async fn reconnected(envoy: &Envoy) {
+async fn reconnected(envoy: &Sidecar) {
     until("the proxy has reconnected", RECONNECT, async || envoy.stat("control_plane.connected_state").await == 1)
         .await;
 }
@@ -111,7 +110,7 @@ async fn survives_agent_kill(plan: Plan) {
 #[tokio::test]
 async fn unchanged_resources_are_not_sent_again_after_a_restart() {
     let mut mesh = Plan::of(Protocol::Http).with_all_stats().durable().start().await;
-    let state = async |envoy: &Envoy, stats: &str| (versions(envoy).await, envoy.stats(stats).await);
+    let state = async |envoy: &Sidecar, stats: &str| (versions(envoy).await, envoy.stats(stats).await);
     let web = state(&mesh.web, ENDPOINT_CHANGES).await;
     let api = state(&mesh.api.envoy, CHANGES).await;
     // web has two listeners, two clusters, and at least one update of endpoints.

@@ -4,8 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-
-use crate::harness::{Agent, Http1, Mesh, OwnProxy, Parallelism, Plan, Protocol, Scratch, run, until_ok};
+use weft_testkit::{Agent, Http1, Mesh, OwnProxy, Plan, Protocol, Scratch, run, until_ok};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -79,7 +78,7 @@ async fn a_change_is_planned_applied_explained_and_rolled_back() {
 
 #[tokio::test]
 async fn a_folder_is_applied_as_a_whole_or_not_at_all() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let agent = &Agent::dev(&scratch).await;
     let (folder, saved) = (scratch.path().join("policies"), scratch.path().join("plan.json"));
     std::fs::create_dir(&folder).unwrap();
@@ -146,7 +145,7 @@ fn intention(source: &str, destination: &str, action: &str) -> Value {
 
 #[tokio::test]
 async fn no_write_deletes_a_rule_together_with_its_invariant() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let (agent, root) = (&Agent::dev(&scratch).await, scratch.path());
     let path = |name: &str| root.join(name).display().to_string();
     let apply = |folders: &str| format!("apply --mark shop --prune -f {}", folders.replace('@', &path("")));
@@ -183,7 +182,7 @@ async fn no_write_deletes_a_rule_together_with_its_invariant() {
 
 #[tokio::test]
 async fn a_saved_plan_does_no_more_than_it_has_shown() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let (agent, root) = (&Agent::dev(&scratch).await, scratch.path());
     let [rule, saved, old] = ["rule.json", "plan.json", "old.json"].map(|name| root.join(name).display().to_string());
     expect(agent, "operator policy set-default deny", 0, &[]).await;
@@ -214,7 +213,7 @@ async fn a_saved_plan_does_no_more_than_it_has_shown() {
 
 #[tokio::test]
 async fn a_mark_has_the_entries_of_one_folder() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let (agent, root) = (&Agent::dev(&scratch).await, scratch.path());
     let file = |name: &str| {
         let file = root.join(format!("{name}.json"));

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use rcgen::KeyPair;
 use serde_json::{Value, json};
-
-use crate::harness::{BackgroundCalls, Handshake, Identity, Line, Mesh, OwnProxy, Plan, Protocol, until_ok};
+use weft_testkit::{BackgroundCalls, Handshake, Identity, Line, Mesh, OwnProxy, Plan, Protocol, until_ok};
 
 /// The time limit for new leaf certificates, whose renewal is spread over time.
 const RENEWED: Duration = Duration::from_secs(60);

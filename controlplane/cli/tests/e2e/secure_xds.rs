@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use serde_json::json;
-
-use crate::harness::{Agent, Envoy, Parallelism, Scratch, caller, free_port, until_ok};
+use weft_testkit::{Agent, Scratch, Sidecar, caller, free_port, until_ok};
 
 /// Envoy's counter of failed connections to its control plane.
 const FAILED: &str = "cluster.local_agent.upstream_cx_connect_fail";
@@ -62,7 +61,7 @@ fn flags(scratch: &Scratch, port: u16, ca: &str, own: Option<&str>, name: &str) 
 
 #[tokio::test]
 async fn a_sidecar_gets_its_configuration_only_with_valid_certificates() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let (agent, port) = agent(&scratch).await;
     agent.register(&caller("web", free_port(), &json!([]))).await;
     let refused = [
@@ -72,7 +71,7 @@ async fn a_sidecar_gets_its_configuration_only_with_valid_certificates() {
         ("Envoy's client certificate is from another CA", flags(&scratch, port, "ca", Some("stranger"), "localhost")),
     ];
     for (why, flags) in refused {
-        let stranger = Envoy::launch_with(&scratch, &agent, "web", &flags);
+        let stranger = Sidecar::launch_with(&scratch, &agent, "web", &flags);
         until_ok(why, Duration::from_secs(20), async || match stranger.try_stat(FAILED).await {
             Some(failed) if failed > 0 => Ok(()),
             found => Err(format!("{found:?}")),
@@ -81,7 +80,8 @@ async fn a_sidecar_gets_its_configuration_only_with_valid_certificates() {
         assert!(!stranger.is_live().await, "{why}");
         assert_eq!(stranger.stat("listener_manager.lds.update_success").await, 0, "{why}");
     }
-    let sidecar = Envoy::launch_with(&scratch, &agent, "web", &flags(&scratch, port, "ca", Some("envoy"), "localhost"));
+    let sidecar =
+        Sidecar::launch_with(&scratch, &agent, "web", &flags(&scratch, port, "ca", Some("envoy"), "localhost"));
     sidecar.wait_live().await;
     assert!(sidecar.stat("cluster.local_agent.ssl.handshake").await > 0);
 }

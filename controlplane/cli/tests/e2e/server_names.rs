@@ -9,10 +9,8 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
-
-use crate::harness::{
-    Agent, Envoy, OtherAuthority, OwnProxy, Parallelism, SECOND, Scratch, any_server, callee, caller, free_port,
-    until_ok,
+use weft_testkit::{
+    Agent, OtherAuthority, OwnProxy, SECOND, Scratch, Sidecar, any_server, callee, caller, free_port, until_ok,
 };
 
 /// A server that speaks TLS and sends its name.
@@ -48,12 +46,12 @@ async fn ask(config: &Arc<ClientConfig>, port: u16, name: &'static str) -> Resul
 }
 
 async fn server_names_select_the_upstream(own: OwnProxy) {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let mut sidecars = Vec::new();
     for name in ["shop", "bank"] {
         agent.register(&callee(name, name, tls_server(name).await, free_port())).await;
-        sidecars.push(Envoy::own_sidecar_for(&scratch, &agent, name).await);
+        sidecars.push(Sidecar::own_sidecar_for(&scratch, &agent, name).await);
     }
     let port = free_port();
     let upstreams = json!([
@@ -62,7 +60,7 @@ async fn server_names_select_the_upstream(own: OwnProxy) {
     ]);
     agent.register(&caller("web", free_port(), &upstreams)).await;
     let _web = own.sidecar_for(&scratch, &agent, "web").await;
-    let config = Arc::new(any_server());
+    let config = Arc::new(any_server(None));
     for (name, wanted) in [("shop.test", "shop"), ("a.shop.test", "shop"), ("bank.test", "bank")] {
         until_ok(name, SECOND, async || {
             let answer = ask(&config, port, name).await?;

@@ -1,13 +1,12 @@
 //! A service with several ports behind one sidecar. Each port has its own protocol.
 
 use serde_json::json;
-
-use crate::harness::{
-    Agent, Backend, Http1, OwnProxy, Parallelism, SECOND, Scratch, caller, closing_tcp, free_port, grpc, tcp, until_ok,
+use weft_testkit::{
+    Agent, Backend, Http1, OwnProxy, SECOND, Scratch, caller, closing_tcp, free_port, grpc, tcp, until_ok,
 };
 
 async fn each_port_is_called(own: OwnProxy) {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let (http, calls, raw) = (Backend::http("http").await, Backend::http("grpc").await, Backend::tcp("raw").await);
     agent

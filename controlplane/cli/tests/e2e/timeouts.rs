@@ -1,8 +1,7 @@
 //! The time limits of gRPC calls. The called application never responds, so only a proxy can end a call.
 
 use serde_json::{Value, json};
-
-use crate::harness::{Envoy, Failure, Mesh, OwnProxy, Plan, Protocol, SECOND, free_port, grpc_with, until_ok};
+use weft_testkit::{Failure, Mesh, OwnProxy, Plan, Protocol, SECOND, Sidecar, free_port, grpc_with, until_ok};
 
 /// Headers with which a caller asks for more time.
 const MORE_TIME: [(&str, &str); 3] = [
@@ -31,7 +30,7 @@ async fn is_limited(port: u16, what: &str) {
 
 /// Starts a gateway whose listener is on `port`, and expects that it limits calls.
 async fn gateway_limits(mesh: &Mesh, kind: &str, name: &str, port: u16) {
-    let _gateway = Envoy::gateway(&mesh.scratch, &mesh.agent, kind, name, free_port(), &[]).await;
+    let _gateway = Sidecar::gateway(&mesh.scratch, &mesh.agent, kind, name, free_port(), &[]).await;
     until_ok(&format!("the {kind} gateway ends a call"), 5 * SECOND, async || exceeds(port, &[]).await).await;
     is_limited(port, kind).await;
 }

@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use weft_jwt::Signer;
+use weft_testkit::{Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, until_ok};
 
-use crate::harness::{Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, until_ok};
 use crate::own_proxy::upgraded;
 
 /// An issuer of tokens with an endpoint for its public keys.

@@ -3,11 +3,11 @@
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-
-use crate::harness::{
-    Backend, BackgroundCalls, Envoy, Http1, Instance, Mesh, OwnProxy, Plan, Protocol, SECOND, callee, caller,
+use weft_testkit::{
+    Backend, BackgroundCalls, Http1, Instance, Mesh, OwnProxy, Plan, Protocol, SECOND, Sidecar, callee, caller,
     free_port, until, until_ok,
 };
+
 use crate::own_proxy::upgraded;
 use crate::proxies::proxy;
 
@@ -134,9 +134,9 @@ async fn protocols_and_a_redirect_fail_no_call(own: OwnProxy) {
     mesh.agent.write_config(&json!({ "Kind": "service-defaults", "Name": "next", "Protocol": "http2" })).await;
     mesh.agent.register(&callee("next", "next-1", next.port, public)).await;
     let _next = if own == OwnProxy::Both {
-        Envoy::own_sidecar_for(&mesh.scratch, &mesh.agent, "next-1").await
+        Sidecar::own_sidecar_for(&mesh.scratch, &mesh.agent, "next-1").await
     } else {
-        Envoy::sidecar_for(&mesh.scratch, &mesh.agent, "next-1", mesh.plan.xds).await
+        Sidecar::sidecar_for(&mesh.scratch, &mesh.agent, "next-1", mesh.plan.xds).await
     };
     until_ok("the other service is healthy", 3 * SECOND, async || {
         let healthy = mesh.agent.get("/v1/health/connect/next?passing").await;

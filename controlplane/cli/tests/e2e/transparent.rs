@@ -11,8 +11,9 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
-
-use crate::harness::{Agent, Backend, OwnProxy, Parallelism, Process, SECOND, Scratch, free_port, run, until_ok};
+use weft_testkit::{
+    Agent, Backend, OwnProxy, Process, SECOND, Scratch, binary, free_port, in_own_network, run, test_name, until_ok,
+};
 
 const HERE: &str = "10.77.0.1";
 const THERE: &str = "10.77.0.2";
@@ -20,9 +21,8 @@ const THERE: &str = "10.77.0.2";
 /// The user that calls others. The sidecar runs as the user of the test.
 const APPLICATION: u32 = 65_534;
 
-/// What a process of this test program does for a test: `caller` or `application`. Without it, the test starts these
-/// processes.
-const ROLE: &str = "WEFT_TEST_ROLE";
+/// Set for the process of this test program that is the application in the other namespace.
+const IS_APPLICATION: &str = "WEFT_TEST_APPLICATION";
 
 fn command(line: &str) -> Command {
     let mut words = line.split_whitespace();
@@ -36,46 +36,32 @@ fn sh(line: &str) {
     assert!(ended.status.success(), "{line}: {}", String::from_utf8_lossy(&ended.stderr));
 }
 
-/// Runs the test `name` again in a network namespace of its own. Without the permission for that, the test has nothing to
-/// check.
-async fn in_a_namespace(name: &str, own: OwnProxy, uses_tproxy: bool) {
-    match std::env::var(ROLE).as_deref() {
-        Ok("caller") => return virtual_addresses_lead_to_services(name, own, uses_tproxy).await,
-        Ok("application") => return application().await,
-        _ => {}
+async fn in_a_namespace(own: OwnProxy, uses_tproxy: bool) {
+    if std::env::var_os(IS_APPLICATION).is_some() {
+        application().await;
+    } else if in_own_network() {
+        virtual_addresses_lead_to_services(own, uses_tproxy).await;
     }
-    let _permit = Scratch::new(Parallelism::Shared).await;
-    let has_nft = Command::new("nft").arg("--version").output().is_ok();
-    let may_unshare = command("unshare --net nft list ruleset").output().is_ok_and(|ended| ended.status.success());
-    if !has_nft || !may_unshare {
-        eprintln!("skipped: this test needs root and nftables");
-        return;
-    }
-    let mut inner = command("unshare --net");
-    inner.arg(std::env::current_exe().unwrap()).args(["--exact", "--nocapture", name]).env(ROLE, "caller");
-    let ended = tokio::task::spawn_blocking(move || inner.output().unwrap()).await.unwrap();
-    let (stdout, stderr) = (String::from_utf8_lossy(&ended.stdout), String::from_utf8_lossy(&ended.stderr));
-    assert!(ended.status.success() && stdout.contains("1 passed"), "{stdout}\n{stderr}");
 }
 
 #[tokio::test]
 async fn envoy_is_a_transparent_proxy() {
-    in_a_namespace("transparent::envoy_is_a_transparent_proxy", OwnProxy::Neither, false).await;
+    in_a_namespace(OwnProxy::Neither, false).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_is_a_transparent_proxy() {
-    in_a_namespace("transparent::wefts_proxy_is_a_transparent_proxy", OwnProxy::Both, false).await;
+    in_a_namespace(OwnProxy::Both, false).await;
 }
 
 #[tokio::test]
 async fn envoy_takes_connections_by_tproxy() {
-    in_a_namespace("transparent::envoy_takes_connections_by_tproxy", OwnProxy::Neither, true).await;
+    in_a_namespace(OwnProxy::Neither, true).await;
 }
 
 #[tokio::test]
 async fn wefts_proxy_takes_connections_by_tproxy() {
-    in_a_namespace("transparent::wefts_proxy_takes_connections_by_tproxy", OwnProxy::Both, true).await;
+    in_a_namespace(OwnProxy::Both, true).await;
 }
 
 /// The application in the other namespace: writes its ports to a file, and then answers until it is killed.
@@ -125,8 +111,8 @@ async fn until_answered(url: &str, wanted: &str) {
 }
 
 /// Redirects the connections of its network namespace.
-async fn virtual_addresses_lead_to_services(name: &str, own: OwnProxy, uses_tproxy: bool) {
-    let scratch = Scratch::new(Parallelism::WithoutPermit).await;
+async fn virtual_addresses_lead_to_services(own: OwnProxy, uses_tproxy: bool) {
+    let scratch = Scratch::new();
     let other = Process::start("namespace", &mut command("unshare --net sleep 600"), scratch.path());
     let namespace = format!("/proc/{}/ns/net", other.id());
     until_ok("the other namespace exists", SECOND, async || {
@@ -136,7 +122,6 @@ async fn virtual_addresses_lead_to_services(name: &str, own: OwnProxy, uses_tpro
     .await;
     let there = format!("nsenter --net={namespace}");
     for line in [
-        "ip link set lo up".to_owned(),
         "ip link add here type veth peer name there".to_owned(),
         format!("ip link set there netns {}", other.id()),
         format!("ip addr add {HERE}/24 dev here"),
@@ -156,8 +141,8 @@ async fn virtual_addresses_lead_to_services(name: &str, own: OwnProxy, uses_tpro
     // The service, which can be called by its own address too.
     let ports = scratch.path().join("ports");
     let mut application = command(&there);
-    application.arg(std::env::current_exe().unwrap()).args(["--exact", name]);
-    application.env(ROLE, "application").env("WEFT_PORTS", &ports);
+    application.arg(std::env::current_exe().unwrap()).args(["--exact", &test_name()]);
+    application.env(IS_APPLICATION, "1").env("WEFT_PORTS", &ports);
     let _application = Process::start("application", &mut application, scratch.path());
     let (ports, _) = until_ok("the application listens", SECOND, async || {
         let text = std::fs::read(&ports).map_err(|error| error.to_string())?;
@@ -178,7 +163,7 @@ async fn virtual_addresses_lead_to_services(name: &str, own: OwnProxy, uses_tpro
         .await;
     let addresses = [format!("{HERE}:{}", agent.http_port), format!("{HERE}:{xds}")];
     let mut sidecar = command(&there);
-    sidecar.arg(env!("CARGO_BIN_EXE_weft")).args(["connect", "proxy", "--sidecar-for", "api", "--state-dir", ""]);
+    sidecar.arg(binary()).args(["connect", "proxy", "--sidecar-for", "api", "--state-dir", ""]);
     sidecar.args(["--http-addr", &addresses[0], "--grpc-addr", &addresses[1]]);
     let _sidecar = Process::start("sidecar-api", &mut sidecar, scratch.path());
 

@@ -1,9 +1,9 @@
 //! A trial refuses nothing, and counts exactly the requests that the committed intentions then refuse or allow.
 
 use serde_json::{Value, json};
-
-use crate::harness::{
-    Agent, Backend, Envoy, Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, caller, free_port, run, tcp, until, until_ok,
+use weft_testkit::{
+    Agent, Backend, Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, Sidecar, caller, free_port, run, tcp, until,
+    until_ok,
 };
 
 /// The method, the path, the tenant and the number of the requests.
@@ -145,7 +145,7 @@ async fn tcp_ports_silent_services_and_routes_are_not_passed() {
     agent.register(&caller("cron", free_port(), &upstreams)).await;
     agent.intend("cron", "store", "allow").await;
     let _sidecars =
-        futures::future::join_all(["store", "cron"].map(|id| Envoy::own_sidecar_for(&mesh.scratch, agent, id))).await;
+        futures::future::join_all(["store", "cron"].map(|id| Sidecar::own_sidecar_for(&mesh.scratch, agent, id))).await;
 
     let set = |entry: Value| json!({"Config": {"Verb": "set", "Entry": entry}});
     let closed = json!({"Kind": "service-intentions", "Name": "store", "Sources": [{"Name": "*", "Action": "deny"}]});

@@ -4,8 +4,7 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use serde_json::json;
-
-use crate::harness::{Mesh, OwnProxy, Plan, Protocol, caller, run, until_ok};
+use weft_testkit::{Mesh, OwnProxy, Plan, Protocol, caller, run, until_ok};
 
 /// Runs a command until it ends with this code and prints all these texts.
 async fn expect(mesh: &Mesh, command: &str, code: i32, texts: &[&str]) {

@@ -1,8 +1,7 @@
 //! Calls to sidecars without TLS: to exposed paths, and during the migration to the mesh.
 
 use serde_json::json;
-
-use crate::harness::{Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, free_port, until_ok};
+use weft_testkit::{Http1, Mesh, OwnProxy, Plan, Protocol, SECOND, free_port, until_ok};
 
 /// Waits until a request without TLS has this result: the status, or `None` if the connection fails.
 async fn until_answered(port: u16, path: &str, wanted: Option<u16>) {

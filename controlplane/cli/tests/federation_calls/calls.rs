@@ -1,8 +1,7 @@
 //! `web` in dc1 calls services in dc2.
 
 use serde_json::{Value, json};
-
-use crate::harness::{Datacenter, Federation, Protocol, SECOND, Sidecar, Upstream, print_times, until_ok};
+use weft_testkit::{Datacenter, Federation, Protocol, ProxyKind, SECOND, Upstream, print_times, until_ok};
 
 /// The number of connections that a mesh gateway has forwarded to the clusters whose names begin like this.
 async fn forwarded(datacenter: &Datacenter, cluster: &str) -> u64 {
@@ -11,15 +10,15 @@ async fn forwarded(datacenter: &Datacenter, cluster: &str) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_mode_takes_its_gateways_and_intentions_apply() {
-    let federation = Federation::new(180).await;
+    let federation = Federation::new().await;
     let [mut dc1, mut dc2] = federation.start().await;
     dc1.define("db", Protocol::Tcp).await;
     dc2.start_service("db", Protocol::Tcp).await;
     dc1.start_gateway("");
     dc2.start_gateway("");
     let upstreams = [(); 2].map(|()| Upstream::new("db", Protocol::Tcp, "dc2", "").patient());
-    dc1.start_caller("web", Sidecar::Envoy, &upstreams[..1]).await;
-    dc1.start_caller("shop", Sidecar::Own, &upstreams[1..]).await;
+    dc1.start_caller("web", ProxyKind::Envoy, &upstreams[..1]).await;
+    dc1.start_caller("shop", ProxyKind::Own, &upstreams[1..]).await;
 
     for (mode, passes) in [("none", [false, false]), ("remote", [false, true]), ("local", [true, true])] {
         dc1.write_config(&json!({"Kind": "proxy-defaults", "Name": "global", "MeshGateway": {"Mode": mode}})).await;
@@ -52,7 +51,7 @@ async fn each_mode_takes_its_gateways_and_intentions_apply() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn servers_and_sidecars_reach_the_primary_through_its_gateway() {
-    let federation = Federation::new(189).await;
+    let federation = Federation::new().await;
     let through_gateways = "connect { enable_mesh_gateway_wan_federation = true }";
     let mut dc1 = federation.datacenter(1, through_gateways);
     dc1.wait_federated(1).await;
@@ -65,18 +64,18 @@ async fn servers_and_sidecars_reach_the_primary_through_its_gateway() {
     dc2.wait_federated(2).await;
     dc2.start_gateway("--expose-servers");
     let upstream = Upstream::new("db", Protocol::Tcp, "dc1", "local");
-    dc2.start_caller("web", Sidecar::Envoy, std::slice::from_ref(&upstream)).await;
+    dc2.start_caller("web", ProxyKind::Envoy, std::slice::from_ref(&upstream)).await;
     upstream.until_answered_by("dc1").await;
     assert!(forwarded(&dc1, "server.dc1").await > 0);
     // dc1 has connected to the server of dc2 before that datacenter had a gateway.
     until_ok("dc1 knows the gateway of dc2", 20 * SECOND, async || {
-        let known = dc1.server.send("GET", "/v1/weft/datacenters", "").await?;
+        let known = dc1.server.api().ok("GET", "/v1/weft/datacenters", "").await?;
         if known.contains(&dc2.wan_address) { Ok(()) } else { Err(known) }
     })
     .await;
     dc2.restart_server().await;
     until_ok("dc1 calls the server of dc2 through its gateway", 20 * SECOND, async || {
-        dc1.server.send("GET", "/v1/catalog/nodes?dc=dc2", "").await?;
+        dc1.server.api().ok("GET", "/v1/catalog/nodes?dc=dc2", "").await?;
         if forwarded(&dc2, "server.dc2").await > 0 { Ok(()) } else { Err("no connection".to_owned()) }
     })
     .await;
@@ -84,7 +83,7 @@ async fn servers_and_sidecars_reach_the_primary_through_its_gateway() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_follow_the_health_of_a_far_service() {
-    let federation = Federation::new(181).await;
+    let federation = Federation::new().await;
     let [mut dc1, mut dc2, mut dc3] = federation.start().await;
     dc1.define("api", Protocol::Http).await;
     let failover = json!({"v1": {"Datacenters": ["dc2", "dc3"]}});
@@ -98,7 +97,7 @@ async fn calls_follow_the_health_of_a_far_service() {
         datacenter.start_gateway("");
     }
     let upstream = Upstream::new("api", Protocol::Http, "", "remote").patient();
-    dc1.start_caller("web", Sidecar::Envoy, std::slice::from_ref(&upstream)).await;
+    dc1.start_caller("web", ProxyKind::Envoy, std::slice::from_ref(&upstream)).await;
     upstream.until_answered_by("dc2").await;
     dc2.set_health("api", "fail").await;
     upstream.until_answered_by("dc3").await;
@@ -116,13 +115,13 @@ async fn calls_follow_the_health_of_a_far_service() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mesh_gateway_enforces_the_limits_of_its_service_defaults() {
-    let federation = Federation::new(234).await;
+    let federation = Federation::new().await;
     let [mut dc1, mut dc2] = federation.start().await;
     dc1.define("db", Protocol::Tcp).await;
-    dc2.start_service_with("db", Protocol::Tcp, Sidecar::Own, "dc2").await;
+    dc2.start_service_with("db", Protocol::Tcp, ProxyKind::Own, "dc2").await;
     dc2.start_gateway("");
     let upstream = Upstream::new("db", Protocol::Tcp, "dc2", "remote").patient();
-    dc1.start_caller("web", Sidecar::Envoy, std::slice::from_ref(&upstream)).await;
+    dc1.start_caller("web", ProxyKind::Envoy, std::slice::from_ref(&upstream)).await;
     upstream.until_answered_by("dc2").await;
 
     let limits = json!({"InstanceLevel": {"RequestsPerSecond": 1}});

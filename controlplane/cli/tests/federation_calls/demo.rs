@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
-use crate::harness::{Parallelism, Scratch};
+use weft_testkit::{Scratch, binary};
 
 #[tokio::test]
 async fn the_demo_succeeds_and_cleans_up() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/demo/federation.sh");
     let mut demo = tokio::process::Command::new(script);
-    demo.arg("--once").env("WEFT_BIN", env!("CARGO_BIN_EXE_weft")).env("TMPDIR", scratch.path());
+    demo.arg("--once").env("WEFT_BIN", binary()).env("TMPDIR", scratch.path());
     let run = demo.output().await.unwrap();
     let [stdout, stderr] = [run.stdout, run.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     assert!(run.status.success(), "{}\n{stdout}\n{stderr}", run.status);

@@ -1,8 +1,7 @@
 //! Writes that wait, and cuts of connections, reach the proxies of all datacenters.
 
 use serde_json::json;
-
-use crate::harness::{Datacenter, Federation, Line, Protocol, SECOND, Sidecar, Upstream, until_ok};
+use weft_testkit::{Datacenter, Federation, Line, Protocol, ProxyKind, SECOND, Upstream, until_ok};
 
 async fn expect(datacenter: &Datacenter, command: &str, code: i32, text: &str) {
     let (found, printed) = datacenter.weft(command).await;
@@ -23,12 +22,12 @@ async fn until_closed(mut line: Line) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wait_and_a_cut_include_the_proxies_of_other_datacenters() {
-    let federation = Federation::new(190).await;
+    let federation = Federation::new().await;
     let [dc1, mut dc2, dc3] = federation.start().await;
     dc1.define("db", Protocol::Tcp).await;
     let upstream = Upstream::new("db", Protocol::Tcp, "", "none").patient();
     dc2.start_service("db", Protocol::Tcp).await;
-    dc2.start_caller("web", Sidecar::Own, std::slice::from_ref(&upstream)).await;
+    dc2.start_caller("web", ProxyKind::Own, std::slice::from_ref(&upstream)).await;
     upstream.until_answered_by("dc2").await;
 
     for through in [&dc1, &dc3] {
@@ -56,12 +55,12 @@ async fn a_wait_and_a_cut_include_the_proxies_of_other_datacenters() {
     }
     let allow = r#"{"Action": "allow"}"#;
     let path = "/v1/connect/intentions/exact?source=web&destination=db&cut&enforced=200ms";
-    let report = dc1.server.send("PUT", path, allow).await.unwrap_err();
+    let report = dc1.server.api().ok("PUT", path, allow).await.unwrap_err();
     assert!(report.starts_with("202") && report.contains(r#""Name":"dc2","Complete":false,"Unreported""#), "{report}");
     let report: serde_json::Value = serde_json::from_str(&report[4..]).unwrap();
     dc2.restart_server().await;
     let confirmed =
-        dc1.server.send("GET", &format!("/v1/weft/changes/{}?wait=60s", report["Change"]), "").await.unwrap();
+        dc1.server.api().ok("GET", &format!("/v1/weft/changes/{}?wait=60s", report["Change"]), "").await.unwrap();
     assert!(confirmed.contains(r#""Complete":true,"Enforced":1"#), "{confirmed}");
     until_closed(line).await;
 }

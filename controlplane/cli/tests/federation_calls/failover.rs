@@ -6,8 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use serde_json::json;
-
-use crate::harness::{Datacenter, Federation, Parallelism, Protocol, SECOND, Scratch, Sidecar, Upstream, until_ok};
+use weft_testkit::{Datacenter, Federation, Protocol, ProxyKind, SECOND, Upstream, in_own_network, until_ok};
 
 /// The number of calls in a row, ten in a second, that the failover target has to answer.
 const BRIEFLY: usize = 15;
@@ -16,9 +15,6 @@ const FOR_A_MINUTE: usize = 600;
 
 /// The time after a fault from which on no call may go to the faulty datacenter.
 const DETECTION_MAX: Duration = Duration::from_secs(20);
-
-/// Set for the process of a test that runs in a network namespace of its own.
-const IN_NAMESPACE: &str = "WEFT_TEST_IN_NAMESPACE";
 
 /// Callers in dc1 of an HTTP and a TCP service that run in dc2 and dc3: each kind of sidecar in each mesh gateway mode.
 struct Callers {
@@ -30,8 +26,8 @@ struct Callers {
 }
 
 impl Callers {
-    async fn start(net: u8) -> Self {
-        let federation = Federation::new(net).await;
+    async fn start() -> Self {
+        let federation = Federation::new().await;
         let [mut dc1, mut dc2, mut dc3] = federation.start().await;
         let services = [("api", Protocol::Http), ("db", Protocol::Tcp)];
         // A sidecar has one upstream for each name, so each mode gets a name that redirects to the service.
@@ -52,7 +48,7 @@ impl Callers {
         }
         [&mut dc1, &mut dc2, &mut dc3].into_iter().for_each(|datacenter| datacenter.start_gateway(""));
         let mut upstreams = Vec::new();
-        for (caller, sidecar) in [("web", Sidecar::Envoy), ("shop", Sidecar::Own)] {
+        for (caller, sidecar) in [("web", ProxyKind::Envoy), ("shop", ProxyKind::Own)] {
             let own: Vec<_> =
                 names.iter().map(|(name, protocol, mode)| Upstream::new(name, *protocol, "", mode)).collect();
             dc1.start_caller(caller, sidecar, &own).await;
@@ -123,53 +119,26 @@ impl Callers {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_leave_a_frozen_or_killed_datacenter_and_return() {
-    Callers::start(182).await.survive_freeze_and_kill(BRIEFLY).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes minutes, alone on the machine: make nightly"]
-async fn calls_stay_away_from_a_datacenter_while_it_is_frozen_or_dead() {
-    Callers::start(183).await.survive_freeze_and_kill(FOR_A_MINUTE).await;
+    Callers::start().await.survive_freeze_and_kill(BRIEFLY).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_leave_a_datacenter_that_is_cut_off_and_return() {
-    survive_cut("failover::calls_leave_a_datacenter_that_is_cut_off_and_return", BRIEFLY).await;
+    survive_cut(BRIEFLY).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes minutes, alone on the machine: make nightly"]
-async fn calls_stay_away_from_a_datacenter_while_it_is_cut_off() {
-    survive_cut("failover::calls_stay_away_from_a_datacenter_while_it_is_cut_off", FOR_A_MINUTE).await;
-}
-
-/// Drops all packets to and from dc2 for a while. The test `name` runs again in a network namespace of its own for that.
-async fn survive_cut(name: &str, count: usize) {
-    if std::env::var_os(IN_NAMESPACE).is_none() {
-        return run_in_namespace(name).await;
+/// Drops all packets to and from dc2 for a while.
+async fn survive_cut(count: usize) {
+    if !in_own_network() {
+        return;
     }
-    run("ip", &["link", "set", "lo", "up"]);
-    let callers = Callers::start(184).await;
+    let callers = Callers::start().await;
     let dc2 = format!("{{ {}, {} }}", callers.dc2.address, callers.dc2.wan_address);
     let rules = format!("type filter hook input priority 0; ip saddr {dc2} drop; ip daddr {dc2} drop;");
     run("nft", &[&format!("table ip cut {{ chain input {{ {rules} }}; }}")]);
     callers.until_failed_over("dc2 is cut off", count).await;
     run("nft", &["delete table ip cut"]);
     callers.until_steady("dc2 is connected again", "dc2", BRIEFLY).await;
-}
-
-async fn run_in_namespace(name: &str) {
-    let _permit = Scratch::new(Parallelism::Shared).await;
-    let may_unshare = Command::new("unshare").args(["--net", "nft", "list", "ruleset"]).output();
-    if !may_unshare.is_ok_and(|ended| ended.status.success()) {
-        return eprintln!("skipped: this test needs root and nftables");
-    }
-    let mut inner = tokio::process::Command::new("unshare");
-    inner.arg("--net").arg(std::env::current_exe().unwrap()).env(IN_NAMESPACE, "1");
-    let ended = inner.args(["--exact", "--nocapture", "--include-ignored", name]).output().await.unwrap();
-    let stdout = String::from_utf8_lossy(&ended.stdout);
-    eprint!("{}", String::from_utf8_lossy(&ended.stderr));
-    assert!(ended.status.success() && stdout.contains("1 passed"), "{stdout}");
 }
 
 fn run(program: &str, arguments: &[&str]) {
@@ -180,7 +149,7 @@ fn run(program: &str, arguments: &[&str]) {
 /// With Envoy's default outlier detection, the last instance of a cluster is never ejected.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_local_instance_is_ejected_and_pings_end_calls_to_a_frozen_datacenter() {
-    let federation = Federation::new(185).await;
+    let federation = Federation::new().await;
     let [mut dc1, mut dc2] = federation.start().await;
     dc1.define("api", Protocol::Grpc).await;
     let failover = json!({"*": {"Datacenters": ["dc2"]}});
@@ -189,8 +158,8 @@ async fn the_last_local_instance_is_ejected_and_pings_end_calls_to_a_frozen_data
     dc2.start_service("api", Protocol::Grpc).await;
     dc2.start_gateway("");
     let upstreams = [(); 2].map(|()| Upstream::new("api", Protocol::Grpc, "", "remote"));
-    dc1.start_caller("web", Sidecar::Envoy, &upstreams[..1]).await;
-    dc1.start_caller("shop", Sidecar::Own, &upstreams[1..]).await;
+    dc1.start_caller("web", ProxyKind::Envoy, &upstreams[..1]).await;
+    dc1.start_caller("shop", ProxyKind::Own, &upstreams[1..]).await;
     for (health, datacenter) in [("fail", "dc2"), ("pass", "dc1")] {
         dc1.set_health("api", health).await;
         join_all(upstreams.iter().map(|upstream| upstream.until_answered_by(datacenter))).await;
@@ -210,4 +179,20 @@ async fn the_last_local_instance_is_ejected_and_pings_end_calls_to_a_frozen_data
     });
     let times: Vec<_> = join_all(ends).await.into_iter().map(|((), time)| time).collect();
     eprintln!("Envoy and weft's own proxy end a call to a frozen datacenter after {times:.1?}");
+}
+
+mod alone {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "takes minutes: make nightly"]
+    async fn calls_stay_away_from_a_datacenter_while_it_is_frozen_or_dead() {
+        Callers::start().await.survive_freeze_and_kill(FOR_A_MINUTE).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "takes minutes: make nightly"]
+    async fn calls_stay_away_from_a_datacenter_while_it_is_cut_off() {
+        survive_cut(FOR_A_MINUTE).await;
+    }
 }

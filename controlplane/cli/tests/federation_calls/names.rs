@@ -3,23 +3,22 @@
 use std::time::Instant;
 
 use serde_json::json;
-
-use crate::harness::{Federation, Protocol, SECOND, Sidecar, Upstream, until_ok};
+use weft_testkit::{Federation, Protocol, ProxyKind, SECOND, Upstream, until_ok};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn limits_of_callers_cover_other_datacenters() {
     const BURST: u64 = 20;
-    let federation = Federation::new(231).await;
+    let federation = Federation::new().await;
     let [mut dc1, mut dc2] = federation.start().await;
-    let services = [("api", Sidecar::Envoy), ("pay", Sidecar::Own)];
+    let services = [("api", ProxyKind::Envoy), ("pay", ProxyKind::Own)];
     for (service, sidecar) in services {
         dc1.define(service, Protocol::Http).await;
         dc2.start_service_with(service, Protocol::Http, sidecar, "dc2").await;
     }
     let upstreams = || services.map(|(service, _)| Upstream::new(service, Protocol::Http, "dc2", "none").patient());
     let (far, near) = (upstreams(), upstreams());
-    dc1.start_caller("web", Sidecar::Own, &far).await;
-    dc2.start_caller("web", Sidecar::Own, &near).await;
+    dc1.start_caller("web", ProxyKind::Own, &far).await;
+    dc2.start_caller("web", ProxyKind::Own, &near).await;
 
     for (((service, _), far), near) in services.iter().zip(&far).zip(&near) {
         far.until_answered_by("dc2").await;
@@ -60,18 +59,18 @@ async fn limits_of_callers_cover_other_datacenters() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_subset_and_a_service_with_its_name_get_their_own_calls() {
-    let federation = Federation::new(232).await;
+    let federation = Federation::new().await;
     let [mut dc1, mut dc2] = federation.start().await;
     let services = [("api", "dc2-subset"), ("v1.api", "dc2-service")];
     for (service, answer) in services {
         dc1.define(service, Protocol::Tcp).await;
-        dc2.start_service_with(service, Protocol::Tcp, Sidecar::Own, answer).await;
+        dc2.start_service_with(service, Protocol::Tcp, ProxyKind::Own, answer).await;
     }
     let resolver = json!({"Kind": "service-resolver", "Name": "api", "DefaultSubset": "v1", "Subsets": {"v1": {}}});
     dc1.write_config(&resolver).await;
     dc2.start_gateway("");
     let mut calls = Vec::new();
-    for (datacenter, caller, sidecar) in [(&mut dc1, "web", Sidecar::Own), (&mut dc2, "shop", Sidecar::Envoy)] {
+    for (datacenter, caller, sidecar) in [(&mut dc1, "web", ProxyKind::Own), (&mut dc2, "shop", ProxyKind::Envoy)] {
         let upstreams = services.map(|(service, _)| Upstream::new(service, Protocol::Tcp, "dc2", "remote").patient());
         datacenter.start_caller(caller, sidecar, &upstreams).await;
         calls.extend(upstreams.into_iter().zip(services));

@@ -2,19 +2,17 @@
 
 use rcgen::KeyPair;
 use serde_json::{Value, json};
-
-use crate::harness::{BackgroundCalls, Datacenter, Federation, Protocol, SECOND, Sidecar, Upstream, until_ok};
+use weft_testkit::{BackgroundCalls, Datacenter, Federation, Protocol, ProxyKind, SECOND, Upstream, until_ok};
 
 /// The certificate of a sidecar, by its serial number.
 async fn leaf(datacenter: &Datacenter, service: &str) -> Value {
-    let certificates = datacenter.proxy(service).until_answered("GET", "/certs", "").await;
-    let certificates: Value = serde_json::from_str(&certificates).unwrap();
+    let certificates = datacenter.proxy(service).certificates().await;
     certificates["certificates"][0]["cert_chain"][0]["serial_number"].clone()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_call_fails_while_the_primary_rotates_its_root() {
-    let federation = Federation::new(186).await;
+    let federation = Federation::new().await;
     let [mut dc1, mut dc2] = federation.start().await;
     dc1.define("db", Protocol::Tcp).await;
     // Each TCP call through Envoy has a TLS handshake of its own. The calls go in both directions.
@@ -22,7 +20,7 @@ async fn no_call_fails_while_the_primary_rotates_its_root() {
     for (datacenter, upstream) in [&mut dc1, &mut dc2].into_iter().zip(upstreams.chunks(1)) {
         datacenter.start_service("db", Protocol::Tcp).await;
         datacenter.start_gateway("");
-        datacenter.start_caller("web", Sidecar::Envoy, upstream).await;
+        datacenter.start_caller("web", ProxyKind::Envoy, upstream).await;
     }
     upstreams[0].until_answered_by("dc2").await;
     upstreams[1].until_answered_by("dc1").await;
@@ -50,7 +48,7 @@ async fn no_call_fails_while_the_primary_rotates_its_root() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_secondary_serves_calls_after_a_restart_without_the_primary() {
-    let federation = Federation::new(187).await;
+    let federation = Federation::new().await;
     let [mut dc1, mut dc2, mut dc3] = federation.start().await;
     dc1.define("api", Protocol::Http).await;
     for datacenter in [&mut dc2, &mut dc3] {
@@ -58,7 +56,7 @@ async fn a_secondary_serves_calls_after_a_restart_without_the_primary() {
         datacenter.start_gateway("");
     }
     let upstreams = ["dc2", "dc3"].map(|to| (to, Upstream::new("api", Protocol::Http, to, "local")));
-    dc2.start_caller("web", Sidecar::Envoy, &upstreams.clone().map(|(_, upstream)| upstream)).await;
+    dc2.start_caller("web", ProxyKind::Envoy, &upstreams.clone().map(|(_, upstream)| upstream)).await;
     for (to, upstream) in &upstreams {
         upstream.until_answered_by(to).await;
     }
@@ -68,7 +66,7 @@ async fn a_secondary_serves_calls_after_a_restart_without_the_primary() {
     dc2.restart().await;
     // A new service needs a new certificate.
     let new = Upstream::new("api", Protocol::Http, "dc3", "remote");
-    dc2.start_caller("shop", Sidecar::Own, std::slice::from_ref(&new)).await;
+    dc2.start_caller("shop", ProxyKind::Own, std::slice::from_ref(&new)).await;
     new.until_answered_by("dc3").await;
     for (to, upstream) in &upstreams {
         upstream.until_answered_by(to).await;
@@ -77,18 +75,18 @@ async fn a_secondary_serves_calls_after_a_restart_without_the_primary() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn proxies_get_no_update_when_the_servers_reconnect() {
-    let federation = Federation::new(188).await;
+    let federation = Federation::new().await;
     let [mut dc1, mut dc2] = federation.start().await;
     dc1.write_config(&json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"weft_stats": "all"}})).await;
     let upstreams = ["api", "probe"].map(|service| Upstream::new(service, Protocol::Http, "dc2", "none").patient());
     for (service, caller, upstream) in [("api", "web", &upstreams[..1]), ("probe", "prober", &upstreams[1..])] {
         dc1.define(service, Protocol::Http).await;
         dc2.start_service(service, Protocol::Http).await;
-        dc1.start_caller(caller, Sidecar::Envoy, upstream).await;
+        dc1.start_caller(caller, ProxyKind::Envoy, upstream).await;
         upstream[0].until_answered_by("dc2").await;
     }
     let [api, probe] = &upstreams;
-    let updates = async || dc1.proxy("web").until_answered("GET", "/stats?filter=update_(attempt|success)$", "").await;
+    let updates = async || dc1.proxy("web").stats_text("update_(attempt|success)$").await;
     let before = updates().await;
     assert!(before.contains("cluster.api.default.dc2"), "{before}");
 

@@ -7,7 +7,5 @@
 #![cfg(feature = "k8s")]
 #![allow(clippy::unwrap_used)]
 
-mod harness;
-
 mod k8s_api;
 mod k8s_node;

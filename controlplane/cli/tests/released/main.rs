@@ -14,10 +14,6 @@
 //! state.
 #![allow(clippy::unwrap_used)]
 
-#[path = "../cluster/harness/mod.rs"]
-#[allow(dead_code, unused_imports)]
-mod harness;
-
 mod commands;
 mod record;
 mod recorded;

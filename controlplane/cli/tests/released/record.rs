@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::Value;
+use weft_testkit::{Cluster, Server, reserve};
 
 use crate::commands::tree;
-use crate::harness::{Cluster, Server};
-use crate::recorded::{home, json, server};
+use crate::recorded::{ADDRESS, home, json, server};
 use crate::surface::routes;
 
 /// Sends the writes of `fill.json`. `{ID}` in a path stands for the last `ID` in a response.
@@ -39,10 +39,10 @@ async fn keep_a_released_version() {
     fs::create_dir_all(&folder).unwrap();
     fs::write(folder.join("commands.txt"), Vec::from_iter(tree(&binary).await).join("\n") + "\n").unwrap();
 
-    let mut cluster = Cluster::start(98, 0);
+    let _address = reserve(ADDRESS).await;
+    let mut cluster = Cluster::start(0);
     let mut setup = server(&cluster, 1);
-    // The data directory contains the server's address, so it must be the address that the tests in `stored` use.
-    setup.address = "127.0.95.1".to_owned();
+    setup.address = ADDRESS.to_owned();
     setup.binary = Some(binary.clone());
     cluster.add(setup);
     cluster.wait_formed().await;
@@ -53,7 +53,7 @@ async fn keep_a_released_version() {
     let plan = json(&home().join("fill.json"));
     fill(server, &plan["writes"]).await;
     let saved = std::process::Command::new(&binary)
-        .args(["snapshot", "save", "--http-addr", "127.0.95.1:8500"])
+        .args(["snapshot", "save", "--http-addr", &server.setup.http_address()])
         .arg(folder.join("backup.snap"))
         .status();
     assert!(saved.unwrap().success());

@@ -4,8 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
+use weft_testkit::{Cluster, Setup};
 
-use crate::harness::{Cluster, Setup};
+/// The address of the recorded server, which its data directory contains.
+pub(crate) const ADDRESS: &str = "127.0.95.1";
 
 /// The folder with the recorded files of all released versions.
 pub(crate) fn home() -> PathBuf {

@@ -6,9 +6,9 @@ use std::path::Path;
 
 use flate2::read::GzDecoder;
 use serde_json::Value;
+use weft_testkit::{Cluster, Server, Setup, reserve, run};
 
-use crate::harness::{Cluster, Server, run};
-use crate::recorded::{differences, home, json, releases, server};
+use crate::recorded::{ADDRESS, differences, home, json, releases, server};
 
 /// The fields of API responses that differ after a snapshot was restored.
 const INDEXES: &[&str] = &["CreateIndex", "ModifyIndex"];
@@ -32,9 +32,10 @@ async fn compare(server: &Server, release: &Path, passed_over: &[&str], asked: i
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_directories_of_released_versions_keep_all_data() {
+    let _address = reserve(ADDRESS).await;
     for release in releases() {
-        let mut cluster = Cluster::start(95, 0);
-        let setup = server(&cluster, 1);
+        let mut cluster = Cluster::start(0);
+        let setup = Setup { address: ADDRESS.to_owned(), ..server(&cluster, 1) };
         let archive = GzDecoder::new(File::open(release.join("data.tar.gz")).unwrap());
         tar::Archive::new(archive).unpack(&setup.data_dir).unwrap();
         cluster.add(setup);
@@ -46,7 +47,7 @@ async fn data_directories_of_released_versions_keep_all_data() {
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshots_of_released_versions_restore_all_data() {
     for release in releases() {
-        let mut cluster = Cluster::start(96, 0);
+        let mut cluster = Cluster::start(0);
         let setup = server(&cluster, 2);
         cluster.add(setup);
         cluster.wait_formed().await;
@@ -100,12 +101,15 @@ async fn lint_finds_what_the_upgrade_changes_in_a_snapshot() {
 #[tokio::test(flavor = "multi_thread")]
 async fn lint_opens_an_encrypted_snapshot_with_the_join_secret() {
     let secret = run(&["keygen"]).await.stdout;
-    let cluster = Cluster::configured(233, 1, &format!("encrypt = {:?}", secret.trim()));
+    let cluster = Cluster::configured(1, &format!("encrypt = {:?}", secret.trim()));
     cluster.wait_formed().await;
     let entry = r#"{"Kind": "service-defaults", "Name": "gone"}"#;
     assert_eq!(cluster.servers[0].try_send("PUT", "/v1/config", entry).await.unwrap().status, 200);
     let [snapshot, file] = ["backup.snap", "join.secret"].map(|name| cluster.path().join(name).display().to_string());
-    assert_eq!(run(&["snapshot", "save", "--http-addr=127.0.233.1:8500", &snapshot]).await.code, 0);
+    assert_eq!(
+        run(&["snapshot", "save", "--http-addr", &cluster.servers[0].setup.http_address(), &snapshot]).await.code,
+        0
+    );
 
     let refused = run(&["lint", "--snapshot", &snapshot]).await;
     assert!(refused.code == 1 && refused.stderr.contains("--encrypt-file"), "{}", refused.stderr);

@@ -2,13 +2,12 @@
 //! versions.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use serde_json::{Map, Value, json};
 use weft_server::config::{self, Flags};
+use weft_testkit::Cluster;
 
 use crate::commands::{takes, tree};
-use crate::harness::Cluster;
 use crate::recorded::{lines, releases};
 
 /// All routes of an OpenAPI description, and all parameters with their routes.
@@ -30,7 +29,7 @@ pub(crate) fn routes(description: &Value) -> BTreeSet<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_route_and_no_parameter_is_missing() {
-    let cluster = Cluster::formed(97, 1).await;
+    let cluster = Cluster::formed(1).await;
     let today = routes(&cluster.servers[0].get("/v1/weft/openapi.json").await);
     let kept = releases().into_iter().flat_map(|release| lines(&release.join("routes.txt")));
     let missing: Vec<_> = kept.filter(|route| !today.contains(route)).collect();
@@ -39,7 +38,7 @@ async fn no_route_and_no_parameter_is_missing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_command_and_no_flag_is_missing() {
-    let binary = Path::new(env!("CARGO_BIN_EXE_weft"));
+    let binary = &weft_testkit::binary();
     let today = tree(binary).await;
     let mut missing = Vec::new();
     for release in releases() {

@@ -4,8 +4,6 @@
 //! A step with `weft` has another expected answer, with the reason in `why`. One difference needs no `weft`: refusals
 //! name the missing permission, where Consul 1.8.7 answers only `Permission denied`.
 
-#[path = "../../../../api/tests/api/support/like.rs"]
-mod like;
 use crate::support;
 
 use std::collections::BTreeMap;
@@ -15,6 +13,7 @@ use serde_json::{Value, json};
 use support::Client;
 use weft_server::Agent;
 use weft_server::config::{self, Flags};
+use weft_testkit::like;
 
 const ROOT: &str = "11111111-1111-1111-1111-111111111111";
 

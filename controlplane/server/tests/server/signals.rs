@@ -1,4 +1,4 @@
-//! SIGTERM shuts the agent down in order. The test has its own file, because the signal affects the whole process.
+//! SIGTERM shuts the agent down in order. The test has a process of its own, because the signal affects the whole process.
 
 use crate::support;
 
@@ -6,19 +6,19 @@ use std::process::Command;
 use std::time::Duration;
 
 use tempfile::TempDir;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use weft_server::{Agent, agent};
+use weft_testkit::{SECOND, in_own_process, until};
 
 #[tokio::test]
 async fn sigterm_ends_an_agent_in_order_and_sighup_does_not() {
+    if !in_own_process() {
+        return;
+    }
     let dir = TempDir::new().unwrap();
     let config = support::kept(dir.path());
     let running = tokio::task::spawn_blocking(move || agent::run(config));
-    let deadline = Instant::now() + Duration::from_secs(10);
-    while !dir.path().join("node-id").exists() {
-        assert!(Instant::now() < deadline);
-        sleep(Duration::from_millis(10)).await;
-    }
+    until("the agent has started", SECOND, async || dir.path().join("node-id").exists()).await;
     sleep(Duration::from_millis(300)).await;
     signal("-HUP");
     sleep(Duration::from_millis(300)).await;

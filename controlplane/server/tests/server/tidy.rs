@@ -9,6 +9,8 @@ use toml::{Table, Value};
 /// The crates of this workspace that each crate may import.
 const IMPORTS: &[(&str, &[&str])] = &[
     ("weft-proto", &[]),
+    ("weft-testkit", &["weft-proto"]),
+    ("weft-generators", &["weft-model", "weft-mesh"]),
     ("base2histogram", &[]),
     ("weft-metrics", &[]),
     ("weft-jwt", &[]),
@@ -156,6 +158,15 @@ fn no_unfinished_code_is_left() {
         }
     }
     assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+/// A file that two crates need belongs in a crate, such as `weft-testkit`.
+#[test]
+fn no_module_is_included_by_its_path() {
+    let includes =
+        |file: &PathBuf| fs::read_to_string(file).unwrap().lines().any(|line| line.trim().starts_with("#[path"));
+    let found: Vec<_> = members().iter().flat_map(|(directory, _)| sources(directory)).filter(includes).collect();
+    assert!(found.is_empty(), "{found:#?}");
 }
 
 #[test]

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 /// What the API server seems to do. Each change also closes all connections, and with them the watches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub enum Fault {
     None,
     /// Connections are closed at once.
     Away,

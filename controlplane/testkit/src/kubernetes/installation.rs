@@ -3,45 +3,44 @@
 use serde_json::{Value, json};
 use tokio::sync::{OnceCell, watch};
 
-use super::http::Api;
-use super::ports::free_port;
-use super::{Fault, Parallelism, Process, SECOND, Scratch, apply, bash, faults, sh, until_ok};
+use super::{Fault, apply, bash, faults, sh};
+use crate::{Agent, Api, Process, SECOND, Scratch, free_port, until_ok};
 
 const MANAGEMENT: &str = "6f1c2d3e-4a5b-4c6d-8e7f-9a0b1c2d3e4f";
 
 static DEFINITIONS: OnceCell<String> = OnceCell::const_new();
 
-pub(crate) struct Installation {
+pub struct Installation {
     /// The name of the release and of its namespace.
-    pub(crate) name: String,
+    pub name: String,
     /// The namespace of the test's objects, which is in the mesh.
-    pub(crate) namespace: String,
+    pub namespace: String,
     /// The API server, for an administrator.
-    pub(crate) kubernetes: Api,
-    pub(crate) controller: Option<Process>,
+    pub kubernetes: Api,
+    pub controller: Option<Process>,
     /// What the API server seems to do for the controller.
-    pub(crate) fault: watch::Sender<Fault>,
+    pub fault: watch::Sender<Fault>,
     /// The cluster IP of the controller's Service, which this machine has.
-    pub(crate) address: String,
-    weft: Api,
+    pub address: String,
+    weft: Agent,
     _processes: Vec<Process>,
-    pub(crate) scratch: Scratch,
+    pub scratch: Scratch,
 }
 
 impl Installation {
     /// `values` are flags of Helm.
-    pub(crate) async fn start(name: &str, values: &str) -> Self {
-        let scratch = Scratch::new(Parallelism::Shared).await;
+    pub async fn start(name: &str, values: &str) -> Self {
+        let scratch = Scratch::new();
         let (dir, namespace) = (scratch.path().display().to_string(), format!("{name}-apps"));
-        let [http, grpc, server, as_administrator, as_controller] = [(); 5].map(|()| free_port());
+        let [as_administrator, as_controller] = [(); 2].map(|()| free_port());
         let start =
             |name: &str, script: String| Process::start(name, &mut bash(&format!("exec {script}")), scratch.path());
         let acl = format!(
             r#"acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{MANAGEMENT}" }} }}"#
         );
-        let ports = format!("--http-port {http} --grpc-port {grpc} --server-port {server} --dns-port -1");
-        let mut processes = vec![start("agent", format!("weft agent --dev --log-level info {ports} --hcl '{acl}'"))];
-        processes.push(start("administrator", format!("kubectl proxy --port {as_administrator}")));
+        let weft = Agent::standalone(&["--log-level", "info", "--hcl", &acl]).await;
+        let (http, grpc) = (weft.http_port, weft.grpc_port);
+        let mut processes = vec![start("administrator", format!("kubectl proxy --port {as_administrator}"))];
         let definitions =
             "kubectl apply -f deploy/helm/weft/generated/crds.yaml; kubectl wait --for condition=Established crd --all";
         DEFINITIONS.get_or_init(|| sh(definitions)).await;
@@ -69,7 +68,7 @@ impl Installation {
             "clusters": [{"name": "test", "cluster": {"server": format!("http://127.0.0.1:{port}")}}],
         });
         std::fs::write(format!("{dir}/kubeconfig"), config.to_string()).unwrap();
-        let (kubernetes, weft) = (Api::of(as_administrator), Api::of(http));
+        let kubernetes = Api::of(as_administrator);
         let mut this = Self {
             name: name.to_owned(),
             namespace,
@@ -86,7 +85,7 @@ impl Installation {
     }
 
     /// Stops the controller if it runs, starts it with the current settings, and waits until the API server reaches it.
-    pub(crate) async fn restart(&mut self) {
+    pub async fn restart(&mut self) {
         self.stop().await;
         let name = &self.name;
         let read = format!("kubectl -n {name} get configmap {name}-controller -o 'jsonpath={{.data.settings\\.json}}'");
@@ -102,38 +101,37 @@ impl Installation {
         .await;
     }
 
-    pub(crate) fn start_replica(&self, name: &str, listen: &str) -> Process {
+    pub fn start_replica(&self, name: &str, listen: &str) -> Process {
         let dir = self.scratch.path();
         let mut command =
             bash(&format!("exec weft k8s controller --settings {}/settings.json --listen {listen}", dir.display()));
         Process::start(name, command.env("KUBECONFIG", dir.join("kubeconfig")).env("POD_NAME", name), dir)
     }
 
-    pub(crate) async fn stop(&mut self) {
+    pub async fn stop(&mut self) {
         let Some(mut controller) = self.controller.take() else { return };
         controller.signal("TERM");
-        let (status, _) =
-            until_ok("the controller ends", 5 * SECOND, async || controller.ended().ok_or_else(String::new)).await;
+        let status = controller.exit().await;
         assert!(status.success(), "{}", controller.log());
     }
 
     /// Sends a request to the agent, with the management token unless the path has another one.
-    pub(crate) async fn weft(&self, method: &str, path: &str, body: &Value) -> Result<Value, String> {
+    pub async fn weft(&self, method: &str, path: &str, body: &Value) -> Result<Value, String> {
         let separator = if path.contains('?') { '&' } else { '?' };
         let path =
             if path.contains("token=") { path.to_owned() } else { format!("{path}{separator}token={MANAGEMENT}") };
         let reply =
-            self.weft.send(method, &path, if body.is_null() { String::new() } else { body.to_string() }).await?;
+            self.weft.try_send(method, &path, if body.is_null() { String::new() } else { body.to_string() }).await?;
         if reply.status == 200 { Ok(reply.json()) } else { Err(format!("{} {}", reply.status, reply.text())) }
     }
 
     /// A command of weft with the address of the agent.
-    pub(crate) fn command(&self, arguments: &str) -> String {
-        format!("WEFT_HTTP_ADDR=127.0.0.1:{} WEFT_HTTP_TOKEN={MANAGEMENT} weft {arguments}", self.weft.port())
+    pub fn command(&self, arguments: &str) -> String {
+        format!("WEFT_HTTP_ADDR=127.0.0.1:{} WEFT_HTTP_TOKEN={MANAGEMENT} weft {arguments}", self.weft.http_port)
     }
 
     /// Waits until the instances of a service are these, each as `ADDRESS:PORT STATUS`. Returns how long that took.
-    pub(crate) async fn until_instances(&self, service: &str, wanted: &[&str]) -> std::time::Duration {
+    pub async fn until_instances(&self, service: &str, wanted: &[&str]) -> std::time::Duration {
         let what = format!("{service} has the instances {wanted:?}");
         let probe = async || {
             let rows = self.weft("GET", &format!("/v1/health/service/{service}"), &Value::Null).await?;
@@ -154,7 +152,7 @@ impl Installation {
     }
 
     /// Sends a request to the API server, for a path below the test's namespace such as `pods/a`.
-    pub(crate) async fn core(&self, method: &str, path: &str, body: &Value) -> Result<Value, String> {
+    pub async fn core(&self, method: &str, path: &str, body: &Value) -> Result<Value, String> {
         let path = format!("/api/v1/namespaces/{}/{path}", self.namespace);
         let reply =
             self.kubernetes.send(method, &path, if body.is_null() { String::new() } else { body.to_string() }).await?;
@@ -162,14 +160,14 @@ impl Installation {
     }
 
     /// Creates a service account and a Service for the pods of an application.
-    pub(crate) async fn add_service(&self, name: &str) {
+    pub async fn add_service(&self, name: &str) {
         self.core("POST", "serviceaccounts", &json!({"metadata": {"name": name}})).await.unwrap();
         let spec = json!({"selector": {"app": name}, "ports": [{"port": 80, "targetPort": 8080}]});
         self.core("POST", "services", &json!({"metadata": {"name": name}, "spec": spec})).await.unwrap();
     }
 
     /// A pod of an application, as a Deployment would create it and the scheduler bind it.
-    pub(crate) fn pod(application: &str, name: &str) -> Value {
+    pub fn pod(application: &str, name: &str) -> Value {
         let probe = json!({"httpGet": {"path": "/health", "port": 8080}});
         let container =
             json!({"name": "app", "image": "test/app:1", "ports": [{"containerPort": 8080}], "readinessProbe": probe});
@@ -178,12 +176,12 @@ impl Installation {
     }
 
     /// Creates a pod, and reports it as ready at this address. Returns the pod.
-    pub(crate) async fn run_pod(&self, pod: &Value, address: &str) -> Value {
+    pub async fn run_pod(&self, pod: &Value, address: &str) -> Value {
         self.set_status(self.core("POST", "pods", pod).await.unwrap(), address, true).await
     }
 
     /// Writes the status of a pod as its kubelet would.
-    pub(crate) async fn set_status(&self, mut pod: Value, address: &str, is_ready: bool) -> Value {
+    pub async fn set_status(&self, mut pod: Value, address: &str, is_ready: bool) -> Value {
         let ready = if is_ready { "True" } else { "False" };
         let conditions = ["Initialized", "ContainersReady", "Ready"].map(|kind| json!({"type": kind, "status": ready}));
         let container = |container: &Value| {
@@ -201,16 +199,16 @@ impl Installation {
     }
 
     /// Removes a pod as its kubelet would after the containers have ended.
-    pub(crate) async fn remove_pod(&self, name: &str) {
+    pub async fn remove_pod(&self, name: &str) {
         self.core("DELETE", &format!("pods/{name}?gracePeriodSeconds=0"), &Value::Null).await.unwrap();
     }
 
-    pub(crate) async fn apply(&self, yaml: &str) -> String {
+    pub async fn apply(&self, yaml: &str) -> String {
         apply(&self.namespace, yaml).await
     }
 
     /// A command that prints fields of an object of the test.
-    pub(crate) fn get(&self, object: &str, template: &str) -> String {
+    pub fn get(&self, object: &str, template: &str) -> String {
         format!("kubectl -n {} get {object} -o 'jsonpath={template}'", self.namespace)
     }
 }

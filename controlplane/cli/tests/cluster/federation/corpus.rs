@@ -2,21 +2,21 @@
 //!
 //! A case in `corpus.json` has the datacenter that is asked, the request, and the expected `status` (default: 200), `text`
 //! or `json`. With `at`, only this part of the JSON is compared; `index` says whether `X-Consul-Index` is there.
-
-#[path = "../../../../../api/tests/api/support/like.rs"]
-#[allow(dead_code, clippy::wildcard_enum_match_arm)]
-mod like;
+//! `SUBNET` stands for the first three bytes of the servers' addresses.
 
 use serde_json::Value;
+use weft_testkit::like;
 
 use super::{ACLS, federation, until, with_root};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_datacenters_answer_as_consuls_do() {
-    let cluster = federation(129, 2, ACLS).await;
+    let cluster = federation(2, ACLS).await;
     until(&cluster.servers[1], "/v1/acl/replication", |status| status["Running"] == true).await;
     let mut faults = Vec::new();
-    for case in serde_json::from_str::<Vec<Value>>(include_str!("corpus.json")).unwrap() {
+    for case in
+        serde_json::from_str::<Vec<Value>>(&include_str!("corpus.json").replace("SUBNET", &cluster.subnet())).unwrap()
+    {
         let (method, path) = case["ask"].as_str().unwrap().split_once(' ').unwrap();
         let body = case.get("body").map(Value::to_string).unwrap_or_default();
         let server = &cluster.servers[usize::from(case["in"] == "dc2")];

@@ -3,14 +3,14 @@
 use std::time::Instant;
 
 use serde_json::json;
+use weft_testkit::{Cluster, Server, Setup, run, until_ok};
 
 use super::{SECOND, ok, weft};
-use crate::harness::{Cluster, Server, Setup, run, until_ok};
 
-/// The setup of the only server of a datacenter, which meets the server at `127.0.104.1`.
+/// The setup of the only server of a datacenter, which meets the first server of the test.
 fn other(cluster: &Cluster, number: u8, datacenter: &str, secret: &str) -> Setup {
     let mut setup = cluster.alone(number);
-    let more = ["--datacenter", datacenter, "--encrypt", secret, "--retry-join-wan", "127.0.104.1"];
+    let more = ["--datacenter", datacenter, "--encrypt", secret, "--retry-join-wan", &cluster.address(1)];
     setup.more.extend(more.map(str::to_owned));
     setup
 }
@@ -27,7 +27,8 @@ async fn until_known(server: &Server, datacenters: [&str; 2]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_datacenter_answers_requests_from_another_one() {
     let secret = run(&["keygen"]).await.stdout.trim().to_owned();
-    let mut cluster = Cluster::start(104, 0);
+    let mut cluster = Cluster::start(0);
+    let net = cluster.subnet();
     let mut first = cluster.alone(1);
     first.more.extend(["--encrypt".to_owned(), secret.clone()]);
     cluster.add(first);
@@ -39,7 +40,7 @@ async fn a_datacenter_answers_requests_from_another_one() {
     dc1.put("/v1/kv/place?dc=dc2", "there").await;
     assert_eq!(dc2.get("/v1/kv/place").await[0]["Value"], "dGhlcmU=");
     assert_eq!(dc1.try_send("GET", "/v1/kv/place", "").await.unwrap().status, 404);
-    let read = run(&["kv", "get", "--http-addr", "127.0.104.1:8500", "--datacenter", "dc2", "place"]).await;
+    let read = run(&["kv", "get", "--http-addr", &format!("{net}.1:8500"), "--datacenter", "dc2", "place"]).await;
     assert_eq!(read.stdout.trim(), "there", "{}", read.stderr);
     // A registration with the agent is about the agent, wherever `dc` points.
     dc1.put("/v1/agent/service/register?dc=dc2", r#"{"Name": "here"}"#).await;
@@ -54,10 +55,12 @@ async fn a_datacenter_answers_requests_from_another_one() {
     assert_eq!(dc2.get("/v1/catalog/node/far").await, json!(null));
 
     let members = weft(dc1, "members --wan").await.unwrap();
-    assert!(members.contains("n1.dc1") && members.contains("n2.dc2  127.0.104.2:8300  alive"), "{members}");
-    let joined = weft(dc1, "join --wan 127.0.104.2").await.unwrap();
+    assert!(members.contains("n1.dc1") && members.contains(&format!("n2.dc2  {net}.2:8300  alive")), "{members}");
+    let joined = weft(dc1, &format!("join --wan {net}.2")).await.unwrap();
     assert!(joined.contains("Successfully joined"), "{joined}");
-    assert!(weft(dc1, "join --wan 127.0.104.99").await.unwrap_err().contains("Failed to join 127.0.104.99"));
+    assert!(
+        weft(dc1, &format!("join --wan {net}.99")).await.unwrap_err().contains(&format!("Failed to join {net}.99"))
+    );
     assert!(weft(dc1, "force-leave --wan n2.dc2").await.unwrap_err().contains("lists its servers itself"));
 
     // A blocking query waits there.

@@ -3,11 +3,11 @@
 use std::os::unix::fs::OpenOptionsExt as _;
 
 use serde_json::{Value, json};
+use weft_testkit::{Cluster, Setup, clock_offset, run, until_ok};
 
 use super::{
     ACLS, DEFAULTS, SECOND, datacenter, defaults, federation, names, ok, reachable, until, until_problem, weft,
 };
-use crate::harness::{Cluster, Setup, clock_offset, run, until_ok};
 
 /// The setup of a datacenter with a join secret of its own, and with a join token unless that is empty.
 async fn with_token(cluster: &Cluster, number: u8, name: &str, token: &str) -> Setup {
@@ -26,7 +26,8 @@ async fn with_token(cluster: &Cluster, number: u8, name: &str, token: &str) -> S
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_token_lets_one_datacenter_join_once() {
-    let mut cluster = Cluster::start(125, 0);
+    let mut cluster = Cluster::start(0);
+    let net = cluster.subnet();
     cluster.add(with_token(&cluster, 1, "dc1", "").await);
     cluster.servers[0].put("/v1/config", &defaults("web", "http").to_string()).await;
     let token = async |cluster: &Cluster, more: &str| {
@@ -55,11 +56,11 @@ async fn a_token_lets_one_datacenter_join_once() {
     // The join secret of dc2 does not make a server of dc3.
     let secret = cluster.servers[1].setup.more.iter().skip_while(|word| *word != "--encrypt").nth(1).unwrap();
     let other_ca = cluster.add(datacenter(&cluster, 7, "dc3", &format!("encrypt = {secret:?}")));
-    until_problem(&cluster.servers[other_ca], "retry_join_wan 127.0.125.1").await;
+    until_problem(&cluster.servers[other_ca], &format!("retry_join_wan {net}.1")).await;
     let known = cluster.servers[0].get("/v1/weft/datacenters").await;
     let addresses: Vec<_> =
         known["Others"].as_array().unwrap().iter().map(|other| &other["Servers"][0]["Address"]).collect();
-    assert_eq!(addresses, ["127.0.125.2:8300", "127.0.125.3:8300"]);
+    assert_eq!(addresses, [&format!("{net}.2:8300"), &format!("{net}.3:8300")]);
 
     assert!(weft(&cluster.servers[1], "datacenter forget dc1").await.unwrap_err().contains("Add --force"));
 
@@ -71,7 +72,8 @@ async fn a_token_lets_one_datacenter_join_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn datacenters_that_do_not_fit_are_refused() {
-    let mut cluster = federation(126, 2, "").await;
+    let mut cluster = federation(2, "").await;
+    let net = cluster.subnet();
     let two_primaries = cluster.add(datacenter(&cluster, 3, "dc3", "primary_datacenter = \"dc3\""));
     until_problem(&cluster.servers[two_primaries], "a federation has one primary").await;
     let environment = clock_offset(cluster.path(), 3600);
@@ -79,14 +81,14 @@ async fn datacenters_that_do_not_fit_are_refused() {
     until_problem(&cluster.servers[late], "synchronize the clocks").await;
     let same_name = cluster.add(datacenter(&cluster, 5, "dc1", ""));
     cluster.servers[same_name].leader().await;
-    let refusal = weft(&cluster.servers[same_name], "join --wan 127.0.126.1").await.unwrap_err();
+    let refusal = weft(&cluster.servers[same_name], &format!("join --wan {net}.1")).await.unwrap_err();
     assert!(refusal.contains("each datacenter needs a name of its own"), "{refusal}");
     assert_eq!(cluster.servers[0].get("/v1/catalog/datacenters").await, json!(["dc1", "dc2"]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn joining_destroys_no_entry_of_a_datacenter() {
-    let mut cluster = Cluster::start(127, 0);
+    let mut cluster = Cluster::start(0);
     cluster.add(datacenter(&cluster, 1, "dc1", ""));
     cluster.add(datacenter(&cluster, 2, "dc2", ""));
     let [dc1, dc2] = &mut cluster.servers[..] else { panic!("two servers") };
@@ -129,7 +131,7 @@ async fn joining_destroys_no_entry_of_a_datacenter() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_is_planned_and_opens_nothing_unless_it_joins() {
-    let mut cluster = Cluster::start(131, 0);
+    let mut cluster = Cluster::start(0);
     cluster.add(datacenter(&cluster, 1, "dc1", ""));
     cluster.add(datacenter(&cluster, 2, "dc2", ACLS));
     let [dc1, dc2] = &mut cluster.servers[..] else { panic!("two servers") };
@@ -177,7 +179,7 @@ async fn an_import_is_planned_and_opens_nothing_unless_it_joins() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_primary_can_be_corrected() {
-    let mut cluster = Cluster::start(130, 0);
+    let mut cluster = Cluster::start(0);
     cluster.add(cluster.alone(1));
     let (server, more) = (&mut cluster.servers[0], |hcl: &str| ["--hcl".to_owned(), hcl.to_owned()]);
     server.put("/v1/kv/a", "b").await;

@@ -1,9 +1,9 @@
 //! DNS names and prepared queries that lead to other datacenters.
 
 use serde_json::{Value, json};
+use weft_testkit::{Server, until_ok};
 
 use super::{SECOND, federation, ok, until, weft};
-use crate::harness::{Server, until_ok};
 
 /// The status of a DNS lookup, followed by the data of its answer records.
 async fn dig(server: &Server, name: &str, kind: &str) -> String {
@@ -19,8 +19,9 @@ async fn dig(server: &Server, name: &str, kind: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn names_and_queries_lead_to_other_datacenters() {
-    let mut cluster = federation(120, 2, "").await;
-    let hcl = "primary_datacenter = \"dc1\"\ntranslate_wan_addrs = true\nadvertise_addr_wan = \"127.0.120.3\"";
+    let mut cluster = federation(2, "").await;
+    let net = cluster.subnet();
+    let hcl = &format!("primary_datacenter = \"dc1\"\ntranslate_wan_addrs = true\nadvertise_addr_wan = \"{net}.3\"");
     cluster.add(super::datacenter(&cluster, 3, "dc3", hcl));
     let [dc1, dc2, dc3] = &cluster.servers[..] else { panic!("three servers") };
     // The primary tells its secondaries of each other.
@@ -34,7 +35,7 @@ async fn names_and_queries_lead_to_other_datacenters() {
         ("web.service.dc2.consul", "A", "NOERROR 10.2.0.5"),
         ("web.service.dc2.dc.consul", "A", "NOERROR 10.2.0.5"),
         ("_web._tcp.service.DC2.consul", "SRV", "NOERROR 1 1 80 0a020005.addr.dc2.consul."),
-        ("n2.node.dc2.consul", "A", "NOERROR 127.0.120.2"),
+        ("n2.node.dc2.consul", "A", &format!("NOERROR {net}.2")),
         ("web.service.consul", "A", "NXDOMAIN"),
         ("nobody.service.dc2.consul", "A", "NXDOMAIN"),
         ("web.service.dc9.consul", "A", "NXDOMAIN"),

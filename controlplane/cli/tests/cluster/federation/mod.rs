@@ -12,8 +12,7 @@ mod sealing;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-
-use crate::harness::{Cluster, Server, Setup, run, until_ok};
+use weft_testkit::{Cluster, Server, Setup, run};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -32,8 +31,8 @@ fn datacenter(cluster: &Cluster, number: u8, name: &str, hcl: &str) -> Setup {
 
 /// Starts the datacenters `dc1`, `dc2` and so on, with one server each and `dc1` as their primary, and waits until all
 /// have its roots.
-async fn federation(net: u8, count: u8, hcl: &str) -> Cluster {
-    let mut cluster = Cluster::start(net, 0);
+async fn federation(count: u8, hcl: &str) -> Cluster {
+    let mut cluster = Cluster::start(0);
     for number in 1..=count {
         let hcl = format!("primary_datacenter = \"dc1\"\n{hcl}");
         cluster.add(datacenter(&cluster, number, &format!("dc{number}"), &hcl));
@@ -81,11 +80,7 @@ fn with_root(path: &str) -> String {
 
 /// Repeats a GET request until its answer fits, and returns that.
 async fn until(server: &Server, path: &str, fits: impl Fn(&Value) -> bool) -> Value {
-    let fitting = async || {
-        let answer = server.ask(&with_root(path)).await?;
-        if fits(&answer) { Ok(answer) } else { Err(answer.to_string()) }
-    };
-    until_ok(path, 10 * SECOND, fitting).await.0
+    server.until(&with_root(path), fits).await
 }
 
 /// Waits until `weft datacenter list` shows a problem with this text.

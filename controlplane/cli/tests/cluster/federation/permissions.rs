@@ -1,9 +1,9 @@
 //! Every path by which a write reaches the catalog checks the same permissions.
 
 use serde_json::{Value, json};
+use weft_testkit::{Cluster, Server, Setup, until_ok};
 
 use super::{ACLS, ROOT, SECOND, federation, ok, send, until};
-use crate::harness::{Cluster, Server, Setup, until_ok};
 
 const OTHER_ID: &str = "7a3c9f10-2b4d-4e6f-8a1b-3c5d7e9f0a2b";
 
@@ -112,7 +112,7 @@ impl World {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_way_into_the_catalog_checks_the_same_permissions() {
-    let cluster = federation(211, 2, ACLS).await;
+    let cluster = federation(2, ACLS).await;
     let mut world = World { agent: client_agent(&cluster, 1, ROOT, &[]), cluster };
     let server = world.server();
     let of_db = token(server, "db", &writes("service", "db")).await;
@@ -203,7 +203,7 @@ async fn no_way_replaces_another_node(world: &World) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_management_token_reads_the_token_of_a_prepared_query() {
-    let cluster = federation(212, 1, ACLS).await;
+    let cluster = federation(1, ACLS).await;
     let server = &cluster.servers[0];
     let query = json!({"Name": "q", "Token": OTHER_ID, "Service": {"Service": "web"}});
     let id = ok(server, "POST", "/v1/query", &query).await["ID"].as_str().unwrap().to_owned();

@@ -1,9 +1,9 @@
 //! A secondary becomes the primary: planned, and after the loss of the primary.
 
 use serde_json::Value;
+use weft_testkit::{Server, until_ok};
 
 use super::{ACLS, DEFAULTS, SECOND, defaults, federation, names, ok, send, until, weft};
-use crate::harness::{Server, until_ok};
 
 async fn active_root(server: &Server) -> Value {
     ok(server, "GET", "/v1/connect/ca/roots", &Value::Null).await["ActiveRootID"].clone()
@@ -22,7 +22,7 @@ async fn until_following(servers: &[&Server], primary: &str, former: &Value) -> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_promotes_a_secondary() {
-    let mut cluster = federation(128, 3, ACLS).await;
+    let mut cluster = federation(3, ACLS).await;
     let [dc1, dc2, dc3] = &mut cluster.servers[..] else { panic!("three servers") };
     let first = active_root(dc1).await;
     ok(dc1, "PUT", "/v1/config", &defaults("before", "http")).await;

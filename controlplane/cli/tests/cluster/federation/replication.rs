@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
+use weft_testkit::{Cluster, Server, Setup, until_ok};
 
 use super::{ACLS, DEFAULTS, ROOT, SECOND, defaults, federation, names, ok, send, status, until, weft, with_root};
-use crate::harness::{Cluster, Server, Setup, until_ok};
 
 const NOTHING: &Value = &Value::Null;
 
@@ -17,7 +17,7 @@ async fn new_token(server: &Server, is_local: bool) -> (String, String) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_proxies_of_a_secondary_delay_writes_and_the_primarys_new_root() {
-    let cluster = federation(143, 2, "").await;
+    let cluster = federation(2, "").await;
     let [dc1, dc2] = &cluster.servers[..] else { panic!("two servers") };
     let web = json!({ "Name": "web", "Port": 9, "Connect": { "SidecarService": {} } });
     ok(dc2, "PUT", "/v1/agent/service/register", &web).await;
@@ -51,7 +51,7 @@ async fn the_proxies_of_a_secondary_delay_writes_and_the_primarys_new_root() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_through_a_secondary_can_be_read_there_at_once() {
-    let cluster = federation(121, 2, ACLS).await;
+    let cluster = federation(2, ACLS).await;
     let [dc1, dc2] = &cluster.servers[..] else { panic!("two servers") };
     for number in 0..100 {
         let entry = defaults(&format!("s{number}"), "http");
@@ -91,7 +91,7 @@ async fn a_write_through_a_secondary_can_be_read_there_at_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_secondary_works_alone_and_nothing_deleted_comes_back() {
-    let mut cluster = federation(122, 2, ACLS).await;
+    let mut cluster = federation(2, ACLS).await;
     let [dc1, dc2] = &mut cluster.servers[..] else { panic!("two servers") };
     ok(dc2, "PUT", "/v1/acl/policy", &json!({ "Name": "keys", "Rules": "key_prefix \"\" { policy = \"read\" }" }))
         .await;
@@ -142,7 +142,7 @@ async fn a_secondary_works_alone_and_nothing_deleted_comes_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replication_goes_on_when_the_leaders_of_both_datacenters_change() {
-    let mut cluster = Cluster::configured(123, 3, "primary_datacenter = \"dc1\"");
+    let mut cluster = Cluster::configured(3, "primary_datacenter = \"dc1\"");
     let second: Vec<_> = (4..=6).map(|number| cluster.setup(number).address).collect();
     for number in 4..=6 {
         let setup = super::datacenter(&cluster, number, "dc2", "");
@@ -200,52 +200,56 @@ async fn lags(dc1: &Server, dc2: &Server, count: u32, interval: Duration) -> Vec
     lags
 }
 
-/// Prints the figures of the manual's page "Several datacenters".
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "measures for a minute, alone on the machine: make nightly"]
-async fn the_lag_does_not_depend_on_the_number_of_entries() {
-    let cluster = federation(124, 3, "").await;
-    let [dc1, dc2, dc3] = &cluster.servers[..] else { panic!("three servers") };
-    let mut entries = 0;
-    for wanted in [100, 10_000] {
-        let writes = (0..20).map(async |writer| {
-            for number in (entries..wanted).skip(writer).step_by(20) {
-                ok(dc1, "PUT", "/v1/config", &defaults(&format!("s{number}"), "tcp")).await;
-            }
-        });
-        futures::future::join_all(writes).await;
-        entries = wanted;
-        ok(dc2, "PUT", "/v1/config", &defaults("last", "tcp")).await;
-        for (rate, count, limit) in [(10, 50, 50), (100, 500, 250)] {
-            let lags = lags(dc1, dc2, count, SECOND / rate).await;
-            let (median, longest) = (lags[lags.len() / 2], lags[lags.len() - 1]);
-            eprintln!("{entries} entries, {rate} changes a second: median lag {median:?}, longest {longest:?}");
-            assert!(median < Duration::from_millis(10 * limit));
-        }
-    }
+mod alone {
+    use super::*;
 
-    // Requests for a frozen datacenter do not slow down those for a healthy one.
-    let median_read = async || {
-        let mut times = Vec::new();
-        for _ in 0..1000 {
-            let begun = Instant::now();
-            assert_eq!(status(dc1, &format!("{DEFAULTS}/lag?dc=dc2")).await, 200);
-            times.push(begun.elapsed());
+    /// Prints the figures of the manual's page "Several datacenters".
+    #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "measures for a minute: make nightly"]
+    async fn the_lag_does_not_depend_on_the_number_of_entries() {
+        let cluster = federation(3, "").await;
+        let [dc1, dc2, dc3] = &cluster.servers[..] else { panic!("three servers") };
+        let mut entries = 0;
+        for wanted in [100, 10_000] {
+            let writes = (0..20).map(async |writer| {
+                for number in (entries..wanted).skip(writer).step_by(20) {
+                    ok(dc1, "PUT", "/v1/config", &defaults(&format!("s{number}"), "tcp")).await;
+                }
+            });
+            futures::future::join_all(writes).await;
+            entries = wanted;
+            ok(dc2, "PUT", "/v1/config", &defaults("last", "tcp")).await;
+            for (rate, count, limit) in [(10, 50, 50), (100, 500, 250)] {
+                let lags = lags(dc1, dc2, count, SECOND / rate).await;
+                let (median, longest) = (lags[lags.len() / 2], lags[lags.len() - 1]);
+                eprintln!("{entries} entries, {rate} changes a second: median lag {median:?}, longest {longest:?}");
+                assert!(median < Duration::from_millis(10 * limit));
+            }
         }
-        times.sort();
-        times[times.len() / 2]
-    };
-    let before = median_read().await;
-    dc3.signal("STOP");
-    let begun = Instant::now();
-    let waiting = futures::future::join_all((0..400).map(|_| status(dc1, "/v1/kv/a?dc=dc3")));
-    let (during, (statuses, first)) = tokio::join!(median_read(), async { (waiting.await, begun.elapsed()) });
-    assert!(statuses.iter().all(|status| *status == 500));
-    let ((), later) = until_ok("the frozen datacenter is refused", SECOND, async || {
-        (status(dc1, &format!("/v1/kv/a?dc=dc3&token={ROOT}")).await == 500).then_some(()).ok_or_else(String::new)
-    })
-    .await;
-    eprintln!(
-        "frozen datacenter: refused after {first:?}, then after {later:?}; a healthy one: {before:?} before, {during:?} meanwhile"
-    );
+
+        // Requests for a frozen datacenter do not slow down those for a healthy one.
+        let median_read = async || {
+            let mut times = Vec::new();
+            for _ in 0..1000 {
+                let begun = Instant::now();
+                assert_eq!(status(dc1, &format!("{DEFAULTS}/lag?dc=dc2")).await, 200);
+                times.push(begun.elapsed());
+            }
+            times.sort();
+            times[times.len() / 2]
+        };
+        let before = median_read().await;
+        dc3.signal("STOP");
+        let begun = Instant::now();
+        let waiting = futures::future::join_all((0..400).map(|_| status(dc1, "/v1/kv/a?dc=dc3")));
+        let (during, (statuses, first)) = tokio::join!(median_read(), async { (waiting.await, begun.elapsed()) });
+        assert!(statuses.iter().all(|status| *status == 500));
+        let ((), later) = until_ok("the frozen datacenter is refused", SECOND, async || {
+            (status(dc1, &format!("/v1/kv/a?dc=dc3&token={ROOT}")).await == 500).then_some(()).ok_or_else(String::new)
+        })
+        .await;
+        eprintln!(
+            "frozen datacenter: refused after {first:?}, then after {later:?}; a healthy one: {before:?} before, {during:?} meanwhile"
+        );
+    }
 }

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
+use weft_testkit::{Cluster, Server, Sidecar, free_port, until_ok};
 
 use super::{SECOND, datacenter, ok, send, until};
-use crate::harness::{Cluster, Server, Sidecar, free_port, until_ok};
 use crate::sealing::{files, key_file, ring, sealed_by};
 
 fn certificate(name: &str) -> Value {
@@ -30,7 +30,7 @@ async fn restart(server: &mut Server) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_keys_of_certificates_are_sealed_in_all_datacenters_and_open_only_with_the_key_of_the_primary() {
-    let mut cluster = Cluster::start(213, 0);
+    let mut cluster = Cluster::start(0);
     let hcl = "primary_datacenter = \"dc1\"\nhttp_config { reveal_certificate_keys = true }";
     for (number, name) in [(1, "dc1"), (2, "dc2")] {
         cluster.add(datacenter(&cluster, number, name, hcl));
@@ -91,7 +91,9 @@ async fn the_keys_of_certificates_are_sealed_in_all_datacenters_and_open_only_wi
     key_file(&cluster, &[2, 1]);
     restart(&mut cluster.servers[1]).await;
     for name in ["old.test", "new.test"] {
-        let serves = async || Some(envoy.certificates().await).filter(|all| all.contains(name)).ok_or_else(String::new);
+        let serves = async || {
+            Some(envoy.certificates().await.to_string()).filter(|all| all.contains(name)).ok_or_else(String::new)
+        };
         until_ok("Envoy has accepted the certificate with its key", 20 * SECOND, serves).await;
     }
     for entry in [&old, &new] {

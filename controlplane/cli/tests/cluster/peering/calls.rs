@@ -4,9 +4,9 @@ use std::path::Path;
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType};
 use serde_json::{Value, json};
+use weft_testkit::{Backend, Server, Sidecar, call_once, free_port, until_ok};
 
 use super::{WAIT, export, get, peer, put, two_clusters, until, weft};
-use crate::harness::{Backend, Server, Sidecar, call_once, free_port, until_ok};
 
 /// Registers a service with a sidecar, and returns the sidecar's public port.
 async fn register(server: &Server, name: &str, port: u16, upstreams: Value) -> u16 {
@@ -78,7 +78,7 @@ async fn gets_in(dir: &Path, port: u16, issuer: &Issuer<'_, KeyPair>, names: &[S
 
 #[tokio::test]
 async fn services_call_a_peer_through_gateways_as_its_intentions_allow() {
-    let clusters = two_clusters(173, "default_intention_policy = \"deny\"").await;
+    let clusters = two_clusters("default_intention_policy = \"deny\"").await;
     let ([east, west], dir) = (&clusters.servers[..], clusters.path()) else { unreachable!() };
     let backend = Backend::http("east").await;
     let [remote, local, redirected, standby, of_own_proxy] = [(); 5].map(|()| free_port());
@@ -151,24 +151,24 @@ async fn services_call_a_peer_through_gateways_as_its_intentions_allow() {
 }
 
 async fn leaf_serial(sidecar: &Sidecar) -> Value {
-    let all: Value = serde_json::from_str(&sidecar.certificates().await).unwrap();
+    let all = sidecar.certificates().await;
     all["certificates"][0]["cert_chain"][0]["serial_number"].clone()
 }
 
 #[tokio::test]
 async fn the_ca_of_a_peer_cannot_sign_our_identities_with_default_deny() {
-    forged_identities_are_refused(174, "deny").await;
+    forged_identities_are_refused("deny").await;
 }
 
 #[tokio::test]
 async fn the_ca_of_a_peer_cannot_sign_our_identities_with_default_allow() {
-    forged_identities_are_refused(175, "allow").await;
+    forged_identities_are_refused("allow").await;
 }
 
-async fn forged_identities_are_refused(net: u8, policy: &str) {
+async fn forged_identities_are_refused(policy: &str) {
     // The roots are replaced before the registered sidecars run.
     let hcl = format!("default_intention_policy = \"{policy}\"\nconnect {{ ca_rotation_wait_max = \"0s\" }}");
-    let clusters = two_clusters(net, &hcl).await;
+    let clusters = two_clusters(&hcl).await;
     let ([east, west], dir) = (&clusters.servers[..], clusters.path()) else { unreachable!() };
     let backend = Backend::http("east").await;
     let mut ports = Vec::new();

@@ -3,11 +3,11 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
+use weft_testkit::{Cluster, Server, Setup, until_ok};
 
 use super::{
     ROOT, WAIT, export, get, independent, peer, put, send, two_clusters, until, until_ready, until_state, weft,
 };
-use crate::harness::{Cluster, Server, Setup, until_ok};
 
 async fn register(server: &Server, name: &str, status: &str) {
     let service = json!({"Service": name, "Port": 80, "Tags": ["v1"]});
@@ -35,7 +35,7 @@ async fn dig(server: &Server, name: &str, kind: &str) -> String {
 async fn a_peer_reads_what_is_exported_to_it_and_nothing_else() {
     let acls =
         format!("acl {{ enabled = true default_policy = \"deny\" tokens {{ initial_management = \"{ROOT}\" }} }}");
-    let clusters = two_clusters(170, &acls).await;
+    let clusters = two_clusters(&acls).await;
     let [east, west] = &clusters.servers[..] else { unreachable!() };
     for (server, name) in [(east, "api"), (east, "db"), (west, "web")] {
         register(server, name, "passing").await;
@@ -102,7 +102,7 @@ async fn a_peer_reads_what_is_exported_to_it_and_nothing_else() {
 
 #[tokio::test]
 async fn a_token_works_once_and_either_side_can_end_the_peering() {
-    let clusters = two_clusters(171, "").await;
+    let clusters = two_clusters("").await;
     let [east, west] = &clusters.servers[..] else { unreachable!() };
     let establish = async |server, name: &str, token: &str| {
         weft(server, &format!("peering establish --name {name} --peering-token {token}")).await.unwrap_err()
@@ -153,7 +153,7 @@ async fn a_token_works_once_and_either_side_can_end_the_peering() {
 
 #[tokio::test]
 async fn every_server_knows_the_state_and_the_stream_survives_their_failures() {
-    let mut clusters = Cluster::start(172, 0);
+    let mut clusters = Cluster::start(0);
     let shared = independent(Setup { expect: 3, ..clusters.setup(1) }, "").await;
     for number in 1..=3 {
         clusters.add(Setup { expect: 3, more: shared.more.clone(), ..clusters.setup(number) });
@@ -192,7 +192,8 @@ async fn every_server_knows_the_state_and_the_stream_survives_their_failures() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn both_sides_refuse_gateways_outside_the_allowed_networks() {
-    let cluster = two_clusters(214, r#"peering { allowed_networks = ["127.0.214.0/24"] }"#).await;
+    let cluster = two_clusters(r#"peering { allowed_networks = ["SUBNET.0/24"] }"#).await;
+    let allowed = cluster.address(9);
     let (acceptor, dialer) = (&cluster.servers[0], &cluster.servers[1]);
     peer(acceptor, dialer).await;
     for (exporter, importer, consumer, name) in
@@ -200,7 +201,7 @@ async fn both_sides_refuse_gateways_outside_the_allowed_networks() {
     {
         let api =
             json!({"Kind": "connect-proxy", "Service": "proxy", "Port": 1, "Proxy": {"DestinationServiceName": "api"}});
-        let gateways = ["127.0.214.9", "127.0.0.1", "::ffff:127.0.0.1", "localhost"].iter().enumerate();
+        let gateways = [allowed.as_str(), "127.0.0.1", "::ffff:127.0.0.1", "localhost"].into_iter().enumerate();
         let gateways = gateways.map(|(id, address)| {
             json!({"Kind": "mesh-gateway", "Service": "gateway", "ID": id.to_string(), "Address": address, "Port": 1})
         });
@@ -213,7 +214,7 @@ async fn both_sides_refuse_gateways_outside_the_allowed_networks() {
         until(importer, &path, |all| all.as_array().unwrap().len() == 4).await;
         let passing = get(importer, &format!("{path}&passing")).await;
         let addresses: Vec<_> = passing.as_array().unwrap().iter().map(|found| &found["Service"]["Address"]).collect();
-        assert_eq!(addresses, ["127.0.214.9"]);
+        assert_eq!(addresses, [allowed.as_str()]);
         let explained = get(importer, &path).await.to_string();
         assert!(explained.contains("127.0.0.1 is not in peering.allowed_networks"), "{explained}");
     }

@@ -6,8 +6,7 @@ mod catalog;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-
-use crate::harness::{Cluster, Server, Setup, run, until_ok};
+use weft_testkit::{Cluster, Server, Setup, run, until_ok};
 
 const WAIT: Duration = Duration::from_secs(15);
 
@@ -21,11 +20,12 @@ async fn independent(mut setup: Setup, hcl: &str) -> Setup {
     setup
 }
 
-/// Starts two clusters of one server each. Both have the datacenter `dc1`.
-async fn two_clusters(net: u8, hcl: &str) -> Cluster {
-    let mut cluster = Cluster::start(net, 0);
+/// Starts two clusters of one server each. Both have the datacenter `dc1`. `SUBNET` in `hcl` stands for the first three
+/// bytes of their addresses.
+async fn two_clusters(hcl: &str) -> Cluster {
+    let mut cluster = Cluster::start(0);
     for number in [1, 2] {
-        let setup = independent(cluster.alone(number), hcl).await;
+        let setup = independent(cluster.alone(number), &hcl.replace("SUBNET", &cluster.subnet())).await;
         cluster.add(setup);
     }
     for server in &cluster.servers {
@@ -80,11 +80,7 @@ fn with_root(path: &str) -> String {
 
 /// Repeats a GET request until its answer fits, and returns that.
 async fn until(server: &Server, path: &str, fits: impl Fn(&Value) -> bool) -> Value {
-    let fitting = async || {
-        let answer = server.ask(&with_root(path)).await?;
-        if fits(&answer) { Ok(answer) } else { Err(answer.to_string()) }
-    };
-    until_ok(path, WAIT, fitting).await.0
+    server.until(&with_root(path), fits).await
 }
 
 /// Runs a command with the management token. Returns its output, or what it has printed as an error.

@@ -3,11 +3,11 @@
 use rand::RngExt;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
+use weft_testkit::{
+    Agent, Backend, Http1, OwnProxy, SECOND, Scratch, Sidecar, caller, closing_tcp, free_port, tcp, until,
+};
 
 use super::policy::{CALLERS, GATEWAY, HTTP, Policy, TCP, VIRTUAL};
-use crate::harness::{
-    Agent, Backend, Envoy, Http1, OwnProxy, Parallelism, SECOND, Scratch, caller, closing_tcp, free_port, tcp, until,
-};
 
 const REQUESTS: [(&str, &str); 3] = [("GET", "/x"), ("GET", "/y"), ("POST", "/")];
 
@@ -32,7 +32,7 @@ pub(super) struct Seen {
 
 pub(super) struct World {
     pub(super) probes: Vec<Probe>,
-    _proxies: Vec<Envoy>,
+    _proxies: Vec<Sidecar>,
     _backends: Vec<Backend>,
     pub(super) agent: Agent,
     _scratch: Scratch,
@@ -41,7 +41,7 @@ pub(super) struct World {
 impl World {
     /// Starts the services. One caller and one service of each protocol have an Envoy, and another one weft's own proxy.
     pub(super) async fn start(draw: &mut StdRng) -> Self {
-        let scratch = Scratch::new(Parallelism::Exclusive).await;
+        let scratch = Scratch::new();
         let agent = Agent::dev(&scratch).await;
         let (mut backends, mut probes) = (Vec::new(), Vec::new());
         for name in HTTP.into_iter().chain(TCP).chain([VIRTUAL]) {
@@ -81,7 +81,7 @@ impl World {
         let sidecars = names.map(|(at, name)| {
             [OwnProxy::Both, OwnProxy::Neither][(first + at) % 2].sidecar_for(&scratch, &agent, name)
         });
-        let gateway = Envoy::gateway(&scratch, &agent, "api", GATEWAY, free_port(), &[]);
+        let gateway = Sidecar::gateway(&scratch, &agent, "api", GATEWAY, free_port(), &[]);
         let (mut proxies, gateway) = tokio::join!(futures::future::join_all(sidecars), gateway);
         proxies.push(gateway);
         Self { probes, _proxies: proxies, _backends: backends, agent, _scratch: scratch }

@@ -6,9 +6,9 @@ use std::time::SystemTime;
 use base64::Engine as _;
 use serde_json::{Value, json};
 use weft_jwt::Signer;
+use weft_testkit::{Agent, Http1, Identity, SECOND, Scratch, Sidecar, free_port, tcp, until, until_ok};
 
 use super::{Authority, Client, Service, containing, mesh_root, until_healthy};
-use crate::harness::{Agent, Envoy, Http1, Identity, Parallelism, SECOND, Scratch, free_port, tcp, until, until_ok};
 use crate::revisions::{expect, newest};
 
 fn route(name: &str, hostnames: &[&str], rules: &Value) -> Value {
@@ -25,13 +25,13 @@ fn inline(name: &str, identity: &Identity) -> Value {
 
 #[tokio::test]
 async fn the_rollback_of_deleted_routes_brings_their_traffic_back() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let _services =
         (Service::start(&scratch, &agent, "web", "http").await, Service::start(&scratch, &agent, "db", "tcp").await);
     agent.write_config(&json!({ "Kind": "service-defaults", "Name": "absent", "Protocol": "http" })).await;
     let [http, stream] = std::array::from_fn(|_| free_port());
-    let _gateway = Envoy::gateway(&scratch, &agent, "api", "edge", free_port(), &[]).await;
+    let _gateway = Sidecar::gateway(&scratch, &agent, "api", "edge", free_port(), &[]).await;
     let listeners = json!([
         { "Name": "http", "Port": http, "Protocol": "http" }, { "Name": "db", "Port": stream, "Protocol": "tcp" },
     ]);
@@ -73,14 +73,14 @@ async fn the_rollback_of_deleted_routes_brings_their_traffic_back() {
 
 #[tokio::test]
 async fn an_api_gateway_routes_by_host_path_weight_and_token() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let _web = Service::start(&scratch, &agent, "web", "http").await;
     let _shop = Service::start(&scratch, &agent, "shop", "http2").await;
     let _db = Service::start(&scratch, &agent, "db", "tcp").await;
     let [http, stream] = std::array::from_fn(|_| free_port());
     // The registered port is first that of `/ready`, and then that of a listener.
-    let _gateway = Envoy::gateway(&scratch, &agent, "api", "edge", http, &[]).await;
+    let _gateway = Sidecar::gateway(&scratch, &agent, "api", "edge", http, &[]).await;
     until_healthy(&agent, "edge").await;
     let listeners = json!([
         { "Name": "http", "Port": http, "Protocol": "http" }, { "Name": "db", "Port": stream, "Protocol": "tcp" },
@@ -147,7 +147,7 @@ async fn an_api_gateway_routes_by_host_path_weight_and_token() {
 
 #[tokio::test]
 async fn an_api_gateway_chooses_and_renews_certificates() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let _web = Service::start(&scratch, &agent, "web", "http").await;
     let (first, second) = (Authority::new(), Authority::new());
@@ -177,7 +177,7 @@ async fn an_api_gateway_chooses_and_renews_certificates() {
     ];
     agent.write_config(&json!({ "Kind": "api-gateway", "Name": "edge", "Listeners": listeners })).await;
     agent.write_config(&route("all", &["a.test", "b.test", "c.test"], &json!([rule("prefix", "/", "web")]))).await;
-    let gateway = Envoy::gateway(&scratch, &agent, "api", "edge", free_port(), &[]).await;
+    let gateway = Sidecar::gateway(&scratch, &agent, "api", "edge", free_port(), &[]).await;
 
     let root = mesh_root(&agent).await;
     let client = |port, host, ca| Client { port, host, ca: Some(ca) };
@@ -201,7 +201,7 @@ async fn an_api_gateway_chooses_and_renews_certificates() {
 
 #[tokio::test]
 async fn claims_of_override_default_and_route_all_hold() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let _web = Service::start(&scratch, &agent, "web", "http").await;
     let (port, signer) = (free_port(), Signer::new("one"));
@@ -217,7 +217,7 @@ async fn claims_of_override_default_and_route_all_hold() {
     let mut admin = rule("prefix", "/admin", "web");
     admin["Filters"] = policy(&["perms", "role"], "admin");
     agent.write_config(&route("site", &[], &json!([rule("prefix", "/", "web"), admin]))).await;
-    let _gateway = Envoy::gateway(&scratch, &agent, "api", "edge", port, &[]).await;
+    let _gateway = Sidecar::gateway(&scratch, &agent, "api", "edge", port, &[]).await;
 
     let expires = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs() + 600;
     let bearer = |audience: &str, role: Option<&str>| {

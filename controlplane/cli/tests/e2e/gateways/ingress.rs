@@ -2,14 +2,14 @@
 
 use rcgen::KeyPair;
 use serde_json::json;
+use weft_testkit::{Agent, SECOND, Scratch, Sidecar, closing_tcp, free_port, tcp, until, until_ok};
 
 use super::{Client, Service, containing, mesh_root, until_healthy};
-use crate::harness::{Agent, Envoy, Parallelism, SECOND, Scratch, closing_tcp, free_port, tcp, until, until_ok};
 use crate::refusals::until_counted;
 
 #[tokio::test]
 async fn an_ingress_gateway_exposes_services_by_port_and_host() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let _web = Service::start(&scratch, &agent, "web", "http").await;
     let _shop = Service::start(&scratch, &agent, "shop", "http2").await;
@@ -25,7 +25,7 @@ async fn an_ingress_gateway_exposes_services_by_port_and_host() {
         ] })
     };
     agent.write_config(&entry("shop.test")).await;
-    let _gateway = Envoy::gateway(&scratch, &agent, "ingress", "edge", ready, &[]).await;
+    let _gateway = Sidecar::gateway(&scratch, &agent, "ingress", "edge", ready, &[]).await;
     until_healthy(&agent, "edge").await;
     let plain = |port, host| Client { port, host, ca: None };
     plain(ready, "localhost").expect("/ready", "", "200 OK").await;

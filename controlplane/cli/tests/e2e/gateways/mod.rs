@@ -13,13 +13,12 @@ use rustls_pki_types::{CertificateDer, ServerName};
 use serde_json::json;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-
-use crate::harness::{Agent, Backend, Envoy, Identity, SECOND, Scratch, callee, exchange, free_port, until_ok};
+use weft_testkit::{Agent, Backend, Identity, SECOND, Scratch, Sidecar, callee, exchange, free_port, until_ok};
 
 /// A service in the mesh, behind weft's own proxy.
 struct Service {
     _backend: Backend,
-    _sidecar: Envoy,
+    _sidecar: Sidecar,
 }
 
 impl Service {
@@ -27,7 +26,7 @@ impl Service {
         agent.write_config(&json!({ "Kind": "service-defaults", "Name": name, "Protocol": protocol })).await;
         let backend = if protocol == "tcp" { Backend::tcp(name).await } else { Backend::http(name).await };
         agent.register(&callee(name, name, backend.port, free_port())).await;
-        Self { _backend: backend, _sidecar: Envoy::own_sidecar_for(scratch, agent, name).await }
+        Self { _backend: backend, _sidecar: Sidecar::own_sidecar_for(scratch, agent, name).await }
     }
 }
 

@@ -13,11 +13,9 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
+use weft_testkit::{Agent, Backend, SECOND, Scratch, Sidecar, Xds, caller, closing_tcp, free_port, tcp, until_ok};
 
 use super::{Authority, Client, containing, until_healthy};
-use crate::harness::{
-    Agent, Backend, Envoy, Parallelism, SECOND, Scratch, Xds, caller, closing_tcp, free_port, tcp, until_ok,
-};
 
 const MANAGEMENT: &str = "e95b599e-166e-7d80-08ad-aee76e7ddf19";
 const GATEWAY: &str = "3f1c6e0a-52b7-4d59-9c1e-7a0d8b64f2c3";
@@ -73,7 +71,7 @@ async fn tls_in_front_of(backend: u16, authority: &Authority, host: &str) -> u16
 
 #[tokio::test]
 async fn a_terminating_gateway_enforces_intentions_for_the_services_of_its_token() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let acl = format!(
         "acl {{ enabled = true default_policy = \"deny\" tokens {{ initial_management = \"{MANAGEMENT}\" default = \"{MANAGEMENT}\" }} }}"
     );
@@ -101,8 +99,8 @@ async fn a_terminating_gateway_enforces_intentions_for_the_services_of_its_token
     agent.write_config(&json!({ "Kind": "service-defaults", "Name": "billing", "Protocol": "http" })).await;
     agent.write_config(&json!({ "Kind": "terminating-gateway", "Name": "out", "Services": [{ "Name": "*" }] })).await;
     let [db, secret, http] = register_caller(&agent, "web", ["db", "vault", "billing"]).await;
-    let _web = Envoy::own_sidecar_for(&scratch, &agent, "web").await;
-    let _gateway = Envoy::gateway(&scratch, &agent, "terminating", "out", free_port(), &["--token", GATEWAY]).await;
+    let _web = Sidecar::own_sidecar_for(&scratch, &agent, "web").await;
+    let _gateway = Sidecar::gateway(&scratch, &agent, "terminating", "out", free_port(), &["--token", GATEWAY]).await;
     until_healthy(&agent, "out").await;
     for (service, wanted) in [("db", "out"), ("web", "web-sidecar-proxy")] {
         let found = agent.get(&format!("/v1/health/connect/{service}")).await;
@@ -151,7 +149,7 @@ async fn a_terminating_gateway_enforces_intentions_for_the_services_of_its_token
 
 #[tokio::test]
 async fn a_terminating_gateway_originates_tls_and_demands_the_name() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let (authority, backend) = (Authority::new(), Backend::tcp("bank").await);
     let server = tls_in_front_of(backend.port, &authority, "localhost").await;
@@ -175,10 +173,10 @@ async fn a_terminating_gateway_originates_tls_and_demands_the_name() {
         linked.push(json!({ "Name": name, "SNI": sni, "CAFile": ca, "CertFile": certificate, "KeyFile": key }));
     }
     agent.write_config(&json!({ "Kind": "terminating-gateway", "Name": "out", "Services": linked })).await;
-    let gateway = Envoy::gateway(&scratch, &agent, "terminating", "out", free_port(), &[]).await;
+    let gateway = Sidecar::gateway(&scratch, &agent, "terminating", "out", free_port(), &[]).await;
     until_healthy(&agent, "out").await;
     let [by_sni, by_address, refused @ ..] = register_caller(&agent, "web", services.each_ref().map(|it| it.0)).await;
-    let _web = Envoy::sidecar_for(&scratch, &agent, "web", Xds::Delta).await;
+    let _web = Sidecar::sidecar_for(&scratch, &agent, "web", Xds::Delta).await;
 
     until_answer(by_sni, "bank hello").await;
     until_answer(by_address, "bank hello").await;

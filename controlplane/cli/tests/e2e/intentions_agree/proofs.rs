@@ -2,8 +2,7 @@
 
 use serde_json::Value;
 use weft_mesh::authz::split_revision;
-
-use crate::harness::{Handshake, Identity, Mesh, SECOND, until_ok};
+use weft_testkit::{Handshake, Identity, Mesh, SECOND, until_ok};
 
 /// The result for the assertion that a call of `caller` with this decision would refute. `conditions` are more query
 /// parameters.

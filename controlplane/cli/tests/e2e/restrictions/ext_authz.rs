@@ -8,10 +8,10 @@ use http_body_util::{BodyExt, Full};
 use weft_proto::Message as _;
 use weft_proto::envoy::authorization::CheckRequest;
 use weft_proto::envoy::authorization::check_response::HttpResponse;
+use weft_testkit::{Backend, Body, OwnProxy, Scratch, caller, grpc_message, raw, tcp};
 
 use super::*;
 use crate::authorization::verdict;
-use crate::harness::{Backend, Body, OwnProxy, Parallelism, Scratch, caller, grpc_message, raw, tcp};
 
 /// Allows requests with the header `x-key`, and the connections of the row `open`. A refusal describes the check.
 pub(super) fn decide(head: Parts, body: Bytes) -> Response<Body> {
@@ -63,7 +63,7 @@ fn with(mut extension: Value, path: &str, value: Value) -> Value {
 }
 
 async fn the_extension_decides(own: OwnProxy) {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let (app, database, guard) =
         (Backend::of_heads().await, Backend::tcp("db").await, Backend::answering(decide).await);

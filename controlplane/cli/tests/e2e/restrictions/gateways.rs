@@ -2,10 +2,10 @@
 
 use futures::future::join_all;
 use rustls::version::{TLS12, TLS13};
+use weft_testkit::{Backend, Handshake, Scratch, Sidecar, caller, raw, tcp};
 
 use super::ext_authz::{by_grpc, decide};
 use super::*;
-use crate::harness::{Backend, Envoy, Handshake, Parallelism, Scratch, caller, raw, tcp};
 
 const RSA: &str = "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256";
 
@@ -24,7 +24,7 @@ async fn expect_only(what: &str, port: u16, is_13: bool) {
 
 #[tokio::test]
 async fn gateways_enforce_the_settings_of_their_services() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let (app, database, guard) =
         (Backend::of_heads().await, Backend::tcp("db").await, Backend::answering(decide).await);
@@ -61,8 +61,8 @@ async fn gateways_enforce_the_settings_of_their_services() {
     let gateway = json!({ "Kind": "terminating-gateway", "Name": "out", "Address": "127.0.0.1", "Port": free_port() });
     agent.register(&gateway).await;
     let _proxies = tokio::join!(
-        Envoy::registered_gateway(&scratch, &agent, "terminating", "out"),
-        Envoy::own_sidecar_for(&scratch, &agent, "web")
+        Sidecar::registered_gateway(&scratch, &agent, "terminating", "out"),
+        Sidecar::own_sidecar_for(&scratch, &agent, "web")
     );
 
     expect(open, "/", &[], 200).await;
@@ -93,7 +93,7 @@ async fn gateways_enforce_the_settings_of_their_services() {
 
 #[tokio::test]
 async fn gateways_enforce_their_own_settings() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let (app, database, guard) =
         (Backend::of_heads().await, Backend::tcp("db").await, Backend::answering(decide).await);
@@ -184,9 +184,9 @@ async fn gateways_enforce_their_own_settings() {
     let _proxies = tokio::join!(
         join_all(
             [("ingress", "front"), ("api", "edge")]
-                .map(|(kind, id)| Envoy::registered_gateway(&scratch, &agent, kind, id))
+                .map(|(kind, id)| Sidecar::registered_gateway(&scratch, &agent, kind, id))
         ),
-        join_all(["api", "db"].map(|id| Envoy::own_sidecar_for(&scratch, &agent, id)))
+        join_all(["api", "db"].map(|id| Sidecar::own_sidecar_for(&scratch, &agent, id)))
     );
 
     // The limit of a later listener holds too.

@@ -5,12 +5,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use futures::future::join_all;
 use serde_json::json;
 use tokio::net::{TcpSocket, TcpStream};
+use weft_testkit::{Backend, OwnProxy, Scratch, caller, tcp};
 
 use super::*;
-use crate::harness::{Backend, OwnProxy, Parallelism, Scratch, caller, tcp};
 
 async fn limits_hold(own: OwnProxy) {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let (app, database, (_void, void)) = (Backend::of_heads().await, Backend::tcp("db").await, silent_port());
     let route = |path: &str, to: Value| json!({ "Match": { "HTTP": { "PathPrefix": path } }, "Destination": to });
@@ -122,7 +122,7 @@ async fn limits_hold(own: OwnProxy) {
     register_db(json!({ "local_idle_timeout_ms": 100, "max_inbound_connections": 100 })).await;
     until_ok("an idle connection is closed", 5 * SECOND, async || {
         let mut idle = TcpStream::connect(("127.0.0.1", db)).await.map_err(|error| error.to_string())?;
-        let answer = timeout(PATIENCE, crate::harness::exchange(&mut idle, b"hello\n")).await.map_err(|_| "open")??;
+        let answer = timeout(PATIENCE, weft_testkit::exchange(&mut idle, b"hello\n")).await.map_err(|_| "open")??;
         if answer == "db hello\n" { Ok(()) } else { Err(answer) }
     })
     .await;

@@ -13,9 +13,9 @@ use rustls_pki_types::PrivateKeyDer;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use weft_jwt::Signer;
+use weft_testkit::{Backend, OwnProxy, Plan, Protocol};
 
 use super::*;
-use crate::harness::{Backend, OwnProxy, Plan, Protocol};
 
 /// Starts a server that ends TLS for `localhost` in front of a port, and returns its port and its certificate.
 async fn tls_in_front_of(backend: u16) -> (u16, String) {

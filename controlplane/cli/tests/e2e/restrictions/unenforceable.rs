@@ -1,7 +1,8 @@
 //! Settings that a write accepts, and that a proxy then cannot enforce.
 
+use weft_testkit::{Plan, Protocol};
+
 use super::*;
-use crate::harness::{Plan, Protocol};
 
 #[tokio::test]
 async fn settings_that_a_proxy_cannot_enforce_close_its_listener() {
@@ -9,7 +10,7 @@ async fn settings_that_a_proxy_cannot_enforce_close_its_listener() {
     let api = |proxy: Value| with_proxy("api", "api-1", (mesh.api.backend.port, mesh.api.public), proxy);
     let web = |config: Value| {
         let upstreams = json!([{ "DestinationName": "api", "LocalBindPort": mesh.upstream, "Config": config }]);
-        crate::harness::caller("web", mesh.web_public, &upstreams)
+        weft_testkit::caller("web", mesh.web_public, &upstreams)
     };
     let unknown = json!({ "no_such_field": 1 }).to_string();
     let filter = json!({ "ResourceType": "route", "TrafficDirection": "inbound" });

@@ -17,11 +17,9 @@ use rand::rngs::StdRng;
 use serde_json::{Value, json};
 use weft_jwt::Signer;
 
-use crate::harness::{
-    Agent, Backend, Envoy, Handshake, Identity, Parallelism, SECOND, Scratch, Xds, callee, free_port, until_ok,
-};
 use crate::intentions_agree::generator;
 use draw::{Draw, PROVIDERS, claims};
+use weft_testkit::{Agent, Backend, Handshake, Identity, SECOND, Scratch, Sidecar, Xds, callee, free_port, until_ok};
 
 /// The headers that the proxies may add or remove.
 const HEADERS: [&str; 7] = ["authorization", "x-token", "cookie", "x-role", "x-claim", "x-deep", "x-payload"];
@@ -32,7 +30,7 @@ type Outcome = (u16, Value);
 /// The service `api` behind both proxies.
 struct Pair {
     /// Envoy and weft's own proxy, each with its public port and a connection to it.
-    proxies: [(Envoy, u16, Option<Handshake>); 2],
+    proxies: [(Sidecar, u16, Option<Handshake>); 2],
     caller: Identity,
     /// The key of the provider `marker`, whose issuer shows that a proxy has the newest providers.
     marker: Signer,
@@ -64,7 +62,7 @@ fn provider(name: &str, keys: &[Value], mut more: Value) -> Value {
 
 impl Pair {
     async fn start() -> Self {
-        let scratch = Scratch::new(Parallelism::Shared).await;
+        let scratch = Scratch::new();
         let (agent, backend) = (Agent::dev(&scratch).await, Backend::answering(echo).await);
         agent.write_config(&json!({ "Kind": "service-defaults", "Name": "api", "Protocol": "http" })).await;
         let allow = |path: String, jwt: Value| json!({ "Action": "allow", "HTTP": { "PathExact": path }, "JWT": { "Providers": [jwt] } });
@@ -82,8 +80,8 @@ impl Pair {
         agent.register(&callee("api", "api-1", backend.port, first)).await;
         agent.register(&callee("api", "api-2", backend.port, second)).await;
         let proxies = [
-            (Envoy::sidecar_for(&scratch, &agent, "api-1", Xds::Delta).await, first, None),
-            (Envoy::own_sidecar_for(&scratch, &agent, "api-2").await, second, None),
+            (Sidecar::sidecar_for(&scratch, &agent, "api-1", Xds::Delta).await, first, None),
+            (Sidecar::own_sidecar_for(&scratch, &agent, "api-2").await, second, None),
         ];
         let caller = Identity::of_service(&agent, "web").await;
         Self { proxies, caller, marker: Signer::new("marker"), writes: 0, _backend: backend, agent, _scratch: scratch }

@@ -1,10 +1,10 @@
 //! The extension `builtin/otel-access-logging`.
 
 use serde_json::{Value, json};
+use weft_testkit::{Agent, OwnProxy, SECOND, Scratch, Sidecar, callee, free_port, until};
 
 use super::collector::Collector;
 use super::{CALLER, Pair, TRACE, assert_all_accepted, call, traceparent, write_defaults};
-use crate::harness::{Agent, Envoy, OwnProxy, Parallelism, SECOND, Scratch, callee, free_port, until};
 
 async fn log_to(agent: &Agent, service: &str, arguments: Value) {
     let extensions = json!([{ "Name": "builtin/otel-access-logging", "Arguments": arguments }]);
@@ -13,13 +13,13 @@ async fn log_to(agent: &Agent, service: &str, arguments: Value) {
 
 #[tokio::test]
 async fn access_logs_reach_a_collector_by_its_address_and_as_a_service() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let (by_address, in_mesh) = (Collector::start().await, Collector::start().await);
     write_defaults(&agent, "tracing", json!({ "endpoint": by_address.address(), "sampling": 0 })).await;
     agent.write_config(&json!({ "Kind": "service-defaults", "Name": "otel", "Protocol": "grpc" })).await;
     agent.register(&callee("otel", "otel", in_mesh.backend.port, free_port())).await;
-    let _sidecar = Envoy::own_sidecar_for(&scratch, &agent, "otel").await;
+    let _sidecar = Sidecar::own_sidecar_for(&scratch, &agent, "otel").await;
     log_to(&agent, "api", json!({ "Config": { "GrpcService": { "Target": { "URI": by_address.address() } } } })).await;
     let config = json!({
         "LogName": "calls",

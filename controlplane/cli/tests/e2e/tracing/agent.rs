@@ -1,8 +1,9 @@
 //! The agent's own spans.
 
+use weft_testkit::{Agent, Http1, SECOND, Scratch, free_port, until};
+
 use super::collector::Collector;
 use super::{CALLER, TRACE, traceparent};
-use crate::harness::{Agent, Http1, Parallelism, SECOND, Scratch, free_port, until};
 
 async fn agent(scratch: &Scratch, endpoint: &str, sampling: u32) -> (Agent, Http1) {
     let settings =
@@ -14,7 +15,7 @@ async fn agent(scratch: &Scratch, endpoint: &str, sampling: u32) -> (Agent, Http
 
 #[tokio::test]
 async fn a_request_and_its_command_continue_the_callers_trace_without_names_of_users() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let collector = Collector::start().await;
     let (agent, mut client) = agent(&scratch, &collector.address(), 0).await;
     client.send("PUT", "/v1/kv/a", &[("traceparent", &format!("00-{TRACE}-{CALLER}-00"))]).await.unwrap();
@@ -34,7 +35,7 @@ async fn a_request_and_its_command_continue_the_callers_trace_without_names_of_u
 
 #[tokio::test]
 async fn without_its_collector_an_agent_answers_and_counts_the_lost_spans() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let (_agent, mut client) = agent(&scratch, &format!("127.0.0.1:{}", free_port()), 100).await;
     until("spans count as dropped", 10 * SECOND, async || {
         client.get("/v1/agent/metrics?format=prometheus").await.unwrap().text().contains("\nconsul_spans_dropped ")

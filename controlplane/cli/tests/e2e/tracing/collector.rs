@@ -9,8 +9,7 @@ use weft_proto::Message as _;
 use weft_proto::otlp::collector::logs::v1::ExportLogsServiceRequest;
 use weft_proto::otlp::collector::trace::v1::ExportTraceServiceRequest;
 use weft_proto::otlp::common::v1::{AnyValue, KeyValue, any_value};
-
-use crate::harness::{Backend, SECOND, grpc_message, until_ok};
+use weft_testkit::{Backend, SECOND, grpc_message, until_ok};
 
 /// A span or a log record.
 #[derive(Clone, Debug, Default)]

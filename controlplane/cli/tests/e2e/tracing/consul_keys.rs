@@ -1,13 +1,12 @@
 //! Consul's settings `envoy_tracing_json` and `envoy_listener_tracing_json`.
 
 use serde_json::{Value, json};
+use weft_testkit::{
+    Agent, Backend, Handshake, Identity, OwnProxy, SECOND, Scratch, Sidecar, Xds, callee, free_port, until_ok,
+};
 
 use super::collector::Collector;
 use super::{Pair, SPANS, call};
-use crate::harness::{
-    Agent, Backend, Envoy, Handshake, Identity, OwnProxy, Parallelism, SECOND, Scratch, Xds, callee, free_port,
-    until_ok,
-};
 
 /// `envoy_extra_static_clusters_json` for a collector on this port.
 fn cluster(port: u16) -> String {
@@ -31,7 +30,7 @@ fn zipkin() -> Value {
 
 #[tokio::test]
 async fn the_collector_receives_only_spans_of_traced_requests() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let (collector, backend, public) = (Backend::http("collector").await, Backend::http("api").await, free_port());
     let config = json!({
@@ -41,7 +40,7 @@ async fn the_collector_receives_only_spans_of_traced_requests() {
     });
     agent.write_config(&json!({ "Kind": "proxy-defaults", "Name": "global", "Config": config })).await;
     agent.register(&callee("api", "api", backend.port, public)).await;
-    let envoy = Envoy::sidecar_for(&scratch, &agent, "api", Xds::Delta).await;
+    let envoy = Sidecar::sidecar_for(&scratch, &agent, "api", Xds::Delta).await;
     let web = Identity::of_service(&agent, "web").await;
     let mut caller = Handshake::dial_13(public, Some(&web)).await.unwrap();
     let traced = "x-b3-traceid: 463ac35c9f6413ad\r\nx-b3-spanid: 463ac35c9f6413ad\r\nx-b3-sampled: 1\r\n";
@@ -61,7 +60,7 @@ async fn the_collector_receives_only_spans_of_traced_requests() {
 
 #[tokio::test]
 async fn the_json_of_listeners_sets_the_tracer_and_invalid_json_gives_a_notice() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let (agent, collector) = (Agent::dev(&scratch).await, Collector::start().await);
     let write = async |tracing: Value| {
         let config = json!({

@@ -10,8 +10,7 @@ use bytes::Bytes;
 use http::Response;
 use http_body_util::Full;
 use serde_json::{Map, Value, json};
-
-use crate::harness::{Agent, Backend, Envoy, Http1, OwnProxy, SECOND, Scratch, callee, caller, free_port, until_ok};
+use weft_testkit::{Agent, Backend, Http1, OwnProxy, SECOND, Scratch, Sidecar, callee, caller, free_port, until_ok};
 
 /// The number of spans after which Envoy sends them. Fewer spans wait for a timer.
 const SPANS: u64 = 5;
@@ -27,7 +26,7 @@ fn traceparent(span: &str) -> String {
 /// `web` and `api` behind their sidecars.
 struct Pair {
     web: Http1,
-    _parts: (Backend, Envoy, Envoy),
+    _parts: (Backend, Sidecar, Sidecar),
 }
 
 impl Pair {

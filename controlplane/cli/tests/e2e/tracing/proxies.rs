@@ -1,10 +1,10 @@
 //! The setting `tracing` of proxies.
 
 use serde_json::{Value, json};
+use weft_testkit::{Agent, OwnProxy, SECOND, Scratch, Sidecar, free_port, until, until_ok};
 
 use super::collector::Collector;
 use super::{CALLER, Pair, TRACE, assert_all_accepted, call, echo_headers, traceparent, when_ready, write_defaults};
-use crate::harness::{Agent, Envoy, OwnProxy, Parallelism, SECOND, Scratch, free_port, until, until_ok};
 
 /// The span that the `traceparent` among these headers names, which must belong to the caller's trace.
 fn parent(headers: &Value) -> &str {
@@ -25,7 +25,7 @@ async fn with_b3_sidecars_continue_traces_of_both_kinds_of_headers() {
 }
 
 async fn w3c(own: OwnProxy) {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let (agent, collector) = (Agent::dev(&scratch).await, Collector::start().await);
     write_defaults(&agent, "tracing", json!({ "endpoint": collector.address(), "sampling": 0 })).await;
     let mut pair = Pair::start(&scratch, &agent, own).await;
@@ -54,7 +54,7 @@ async fn w3c(own: OwnProxy) {
 }
 
 async fn b3(own: OwnProxy) {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let (agent, collector) = (Agent::dev(&scratch).await, Collector::start().await);
     let tracing = json!({ "endpoint": collector.address(), "sampling": 0, "propagation": "b3" });
     write_defaults(&agent, "tracing", tracing).await;
@@ -70,7 +70,7 @@ async fn b3(own: OwnProxy) {
 
 #[tokio::test]
 async fn gateways_make_two_spans_and_a_terminating_gateway_writes_no_headers() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let (agent, collector) = (Agent::dev(&scratch).await, Collector::start().await);
     let (backend, port) = (echo_headers().await, free_port());
     write_defaults(&agent, "tracing", json!({ "endpoint": collector.address(), "sampling": 0 })).await;
@@ -81,8 +81,8 @@ async fn gateways_make_two_spans_and_a_terminating_gateway_writes_no_headers() {
     let listeners = json!([{ "Port": port, "Protocol": "http", "Services": services }]);
     agent.write_config(&json!({ "Kind": "ingress-gateway", "Name": "in", "Listeners": listeners })).await;
     let _gateways = tokio::join!(
-        Envoy::gateway(&scratch, &agent, "terminating", "out", free_port(), &[]),
-        Envoy::gateway(&scratch, &agent, "ingress", "in", free_port(), &[]),
+        Sidecar::gateway(&scratch, &agent, "terminating", "out", free_port(), &[]),
+        Sidecar::gateway(&scratch, &agent, "ingress", "in", free_port(), &[]),
     );
     let mut client = when_ready(port).await;
     let seen = call(&mut client, &[("traceparent", &traceparent(CALLER))]).await;
@@ -95,7 +95,7 @@ async fn gateways_make_two_spans_and_a_terminating_gateway_writes_no_headers() {
 
 #[tokio::test]
 async fn wefts_own_proxy_serves_without_its_collector_and_passes_the_headers_of_other_tracers() {
-    let scratch = Scratch::new(Parallelism::Shared).await;
+    let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     write_defaults(&agent, "envoy_tracing_json", json!("{}")).await;
     let mut pair = Pair::start(&scratch, &agent, OwnProxy::Both).await;

@@ -1,6 +1,6 @@
 //! The chart: its objects for each set of values, and its upgrade and rollback.
 
-use crate::harness::{Installation, sh, try_sh, until_prints};
+use weft_testkit::kubernetes::{Installation, sh, try_sh, until_prints};
 
 #[tokio::test]
 #[ignore = "needs a cluster: make kubernetes"]

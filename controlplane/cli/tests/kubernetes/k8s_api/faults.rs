@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use serde_json::Value;
-
-use crate::harness::{Fault, Installation, SECOND};
+use weft_testkit::SECOND;
+use weft_testkit::kubernetes::{Fault, Installation};
 
 #[tokio::test]
 #[ignore = "needs a cluster: make kubernetes"]
@@ -23,7 +23,7 @@ async fn nothing_is_lost_while_the_api_server_fails() {
     pod["metadata"]["labels"]["weft.internal/inject"] = "disabled".into();
     weft.run_pod(&pod, "10.1.0.2").await;
     weft.until_instances("api", &["10.1.0.1:8080 passing", "10.1.0.2:8080 passing"]).await;
-    crate::harness::until_prints(&weft.command("config list --kind service-defaults"), "steady").await;
+    weft_testkit::kubernetes::until_prints(&weft.command("config list --kind service-defaults"), "steady").await;
     let steady = async || {
         let instance = weft
             .weft("GET", "/v1/catalog/service/api?filter=ServiceAddress==%2210.1.0.1%22", &Value::Null)
@@ -51,7 +51,7 @@ async fn nothing_is_lost_while_the_api_server_fails() {
         assert_eq!(steady().await, before, "{fault:?}");
         weft.fault.send_replace(Fault::None);
         weft.until_instances("api", &["10.1.0.1:8080 passing", &format!("10.1.0.{number}:8080 passing")]).await;
-        crate::harness::until_prints(
+        weft_testkit::kubernetes::until_prints(
             &weft.get(&format!("servicedefaults entry-{number}"), "{..conditions[0].status}"),
             "True",
         )

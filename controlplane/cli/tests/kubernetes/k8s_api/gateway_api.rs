@@ -1,6 +1,6 @@
 //! The status of Gateways and routes, and the objects of a Gateway.
 
-use crate::harness::{Installation, apply, sh, until_prints};
+use weft_testkit::kubernetes::{Installation, apply, sh, until_prints};
 
 const OBJECTS: &str = "
 apiVersion: gateway.networking.k8s.io/v1

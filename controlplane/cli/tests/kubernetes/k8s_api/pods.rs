@@ -1,8 +1,8 @@
 //! Injection, the registration of pods, and their login.
 
 use serde_json::{Value, json};
-
-use crate::harness::{Installation, SECOND, bash, print_times, sh, try_sh, until_ok, until_prints};
+use weft_testkit::kubernetes::{Installation, bash, sh, try_sh, until_prints};
+use weft_testkit::{SECOND, print_times, until_ok};
 
 #[tokio::test]
 #[ignore = "needs a cluster: make kubernetes"]

@@ -1,8 +1,7 @@
 //! Config entries as resources.
 
 use serde_json::{Value, json};
-
-use crate::harness::{Installation, sh, try_apply, until_prints};
+use weft_testkit::kubernetes::{Installation, sh, try_apply, until_prints};
 
 fn resource(kind: &str, name: &str, spec: &str) -> String {
     format!("---\n{{apiVersion: weft.internal/v1alpha1, kind: {kind}, metadata: {{name: {name}}}, spec: {spec}}}\n")

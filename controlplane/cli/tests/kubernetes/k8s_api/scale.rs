@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
 use serde_json::{Value, json};
-
-use crate::harness::{Installation, SECOND, print_times, until_ok};
+use weft_testkit::kubernetes::Installation;
+use weft_testkit::{SECOND, print_times, until_ok};
 
 const PODS: usize = 5000;
 const SERVICES: usize = 500;

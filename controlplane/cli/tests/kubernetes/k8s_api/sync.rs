@@ -1,8 +1,7 @@
 //! Catalog sync in both directions.
 
 use serde_json::{Value, json};
-
-use crate::harness::{Fault, Installation, sh, until_prints};
+use weft_testkit::kubernetes::{Fault, Installation, sh, until_prints};
 
 fn slice(addresses: &str) -> String {
     format!(

@@ -1,15 +1,17 @@
 //! From the installation of the chart to calls between pods, from and to a machine, and through a Gateway.
 
+use weft_testkit::kubernetes::{apply, bash, sh, try_sh, until_prints};
+use weft_testkit::{Process, Scratch};
+
 use super::{
     Diagnosis, VALUES, add_to_mesh, application, curl, intentions, secret, service, until_answers, until_available,
     until_fails, weft,
 };
-use crate::harness::{Parallelism, Process, Scratch, apply, bash, sh, try_sh, until_prints};
 
 #[tokio::test]
 #[ignore = "needs a cluster: make kubernetes"]
 async fn pods_and_a_machine_form_one_mesh() {
-    let (scratch, _diagnosis) = (Scratch::new(Parallelism::Exclusive).await, Diagnosis);
+    let (scratch, _diagnosis) = (Scratch::new(), Diagnosis);
     sh(&format!("weft k8s install {VALUES} --set syncCatalog.enabled=true,client.enabled=true")).await;
     add_to_mesh("shop").await;
     let objects = [

@@ -1,10 +1,11 @@
 //! Two installations as two datacenters, and the replacement of pods and servers under calls.
 
+use weft_testkit::kubernetes::{apply, sh};
+
 use super::{
     Diagnosis, VALUES, add_to_mesh, application, curl, intentions, secret, service, until_answers, until_available,
     weft,
 };
-use crate::harness::{apply, sh};
 
 #[tokio::test]
 #[ignore = "needs a cluster, and takes minutes: make nightly"]

@@ -3,7 +3,7 @@
 mod calls;
 mod federation;
 
-use crate::harness::{sh, until_prints};
+use weft_testkit::kubernetes::{sh, until_prints};
 
 /// The values of every installation in the test cluster, which has one node and no load balancer.
 const VALUES: &str = "--set global.image=test/weft:1,global.imageEnvoy=test/envoy:1,server.affinity=null \
@@ -19,7 +19,7 @@ impl Drop for Diagnosis {
                           kubectl -n $namespace logs $pod --all-containers --prefix --ignore-errors --tail 6 || true
                       done";
         if std::thread::panicking() {
-            crate::harness::bash(script).status().unwrap();
+            weft_testkit::kubernetes::bash(script).status().unwrap();
         }
     }
 }

@@ -1,13 +1,13 @@
 //! Compiled intentions allow and deny the same requests as the intentions themselves.
 
-mod draw;
 mod prove;
 mod routes;
 mod space;
 
-use draw::{DESTINATION, DOMAIN, SOURCES};
 use proptest::prelude::*;
 use regex::Regex;
+use weft_generators as draw;
+use weft_generators::{DESTINATION, DOMAIN, SOURCES};
 use weft_mesh::authz::{
     DEFAULT_RULE, Terms, check, compile, decide, evaluate, evaluate_denials, split_revision, verdict,
 };

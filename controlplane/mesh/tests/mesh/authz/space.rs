@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use proptest::test_runner::TestRunner;
+use weft_generators::{self as draw, DESTINATION, DOMAIN, SOURCES};
 use weft_mesh::authz::space::{Budget, Example, Policy, Unknown, difference, find};
 use weft_mesh::authz::{Terms, compile, evaluate, evaluate_denials, split_revision, verdict};
 use weft_mesh::names::spiffe_id;
@@ -10,8 +11,6 @@ use weft_mesh::request::Request;
 use weft_model::config_entry::{Calls, Protocol, ServiceIntentions, Source};
 use weft_model::intention::{Action, DefaultPolicy, HeaderPermission, HttpPermission, Intention, Permission};
 use weft_model::re2;
-
-use super::draw::{self, DESTINATION, DOMAIN, SOURCES};
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]

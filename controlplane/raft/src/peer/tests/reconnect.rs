@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::stream::StreamExt;
+use weft_testkit::until;
 
-use super::support::{Echo, Relay, SOON, Server, ask, tls, transport, until};
+use super::support::{Echo, Relay, SOON, Server, ask, tls, transport};
 use crate::transport::{Method, Transport};
 
 #[tokio::test]
@@ -54,7 +55,7 @@ async fn reconnecting_leaves_no_task_behind() {
         assert!(answers.next().await.is_none_or(|answer| answer.is_err()));
         drop((answers, frames));
         if let Some(before) = before {
-            until(&format!("round {round}: the end of all tasks"), || alive() <= before).await;
+            until(&format!("round {round}: the end of all tasks"), SOON, async || alive() <= before).await;
         } else {
             tokio::time::sleep(Duration::from_millis(300)).await;
             before = Some(alive());

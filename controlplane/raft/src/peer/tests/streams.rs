@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{StreamExt, iter};
+use weft_testkit::until;
 
-use super::support::{Echo, SOON, Server, ask, tls, transport, until};
+use super::support::{Echo, SOON, Server, ask, tls, transport};
 use crate::transport::{Method, Transport, TransportError};
 
 #[tokio::test]
@@ -43,7 +44,7 @@ async fn dropping_the_answers_ends_the_stream_at_both_ends() {
     assert_eq!(echo.streams.load(Ordering::SeqCst), 1);
     drop(answers);
     tokio::time::timeout(SOON, sender.closed()).await.unwrap();
-    until("the end at the other end", || echo.streams.load(Ordering::SeqCst) == 0).await;
+    until("the end at the other end", SOON, async || echo.streams.load(Ordering::SeqCst) == 0).await;
     // The connection can still be used after its stream has ended.
     assert_eq!(ask(&transport, server.peer(), b"a", SOON).await.unwrap(), "a");
 }
@@ -66,7 +67,7 @@ async fn a_large_raft_snapshot_does_not_hold_up_small_calls() {
             }
         }
     });
-    until("the first pieces", || taken.load(Ordering::SeqCst) > 10).await;
+    until("the first pieces", SOON, async || taken.load(Ordering::SeqCst) > 10).await;
     let mut overtaken = Vec::new();
     for _ in 0..100 {
         let before = taken.load(Ordering::SeqCst);

@@ -189,16 +189,6 @@ pub(super) async fn ask(
     transport.call(to, Method::Vote, Bytes::from_static(body), deadline).await
 }
 
-/// Waits until `holds` returns true.
-pub(super) async fn until(what: &str, holds: impl Fn() -> bool) {
-    let waited = tokio::time::timeout(SOON, async {
-        while !holds() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    });
-    waited.await.unwrap_or_else(|_| panic!("{what} did not happen in time"));
-}
-
 /// Relays bytes between clients and one server until it is frozen.
 pub(super) struct Relay {
     pub(super) address: SocketAddr,

@@ -2,11 +2,10 @@
 
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::time::sleep;
+use weft_testkit::{SECOND, until};
 
 use super::corpus::ADDRESS;
 use crate::support::Client;
@@ -43,14 +42,11 @@ impl Consul {
     /// Waits until the Consul server is in its own catalog. The leader registers the node, and the agent adds its
     /// metadata later.
     async fn until_ready(&self) {
-        for _ in 0..1200 {
+        until("Consul is ready", 120 * SECOND, async || {
             let answer = Client(self.http).try_call("GET", "/v1/health/service/consul?passing", "").await;
-            if answer.is_ok_and(|answer| answer.status == 200 && answer.body.contains("consul-network-segment")) {
-                return;
-            }
-            sleep(Duration::from_millis(100)).await;
-        }
-        panic!("Consul is not ready");
+            answer.is_ok_and(|answer| answer.status == 200 && answer.body.contains("consul-network-segment"))
+        })
+        .await;
     }
 }
 

@@ -1,22 +1,19 @@
-//! A delta ADS client that stores and acknowledges all resources.
+//! An ADS stream that stores and acknowledges all resources.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use prost::{Message, Name};
-use tokio::sync::mpsc;
 use tokio::time::timeout;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Endpoint;
-use tonic::{Status, Streaming};
+use tonic::Status;
 use weft_proto::envoy::cluster::Cluster;
 use weft_proto::envoy::core::Node;
-use weft_proto::envoy::discovery::aggregated_discovery_service_client::AggregatedDiscoveryServiceClient;
-use weft_proto::envoy::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
+use weft_proto::envoy::discovery::DeltaDiscoveryRequest;
 use weft_proto::envoy::endpoint::ClusterLoadAssignment;
 use weft_proto::envoy::extension::tls::Secret;
 use weft_proto::envoy::listener::Listener;
+use weft_testkit::{AdsClient, Xds, grpc_channel};
 
 /// xDS resources of one type by name.
 pub type Held<M> = BTreeMap<String, M>;
@@ -26,8 +23,7 @@ pub type Versions = BTreeMap<String, BTreeMap<String, String>>;
 
 /// One ADS stream of one proxy.
 pub struct Stream {
-    requests: mpsc::Sender<DeltaDiscoveryRequest>,
-    responses: Streaming<DeltaDiscoveryResponse>,
+    client: AdsClient,
     held: BTreeMap<String, BTreeMap<String, (String, Vec<u8>)>>,
     /// The number of xDS resources received, repetitions included.
     pub received: usize,
@@ -44,37 +40,33 @@ impl Stream {
 
     /// Like [`Stream::open`], with the resource versions of an earlier stream.
     pub async fn reopen(address: SocketAddr, id: &str, held: &Versions) -> Self {
-        let channel = Endpoint::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap();
-        let (requests, receiver) = mpsc::channel(64);
-        let mut client = AggregatedDiscoveryServiceClient::new(channel);
         let node = Node { id: id.into(), cluster: id.into(), ..Node::default() };
         let names = |url: &str| held.get(url).map(|names| names.keys().cloned().collect()).unwrap_or_default();
         let first = |url: String, resource_names_subscribe: Vec<String>| DeltaDiscoveryRequest {
-            node: Some(node.clone()),
             initial_resource_versions: held.get(&url).cloned().unwrap_or_default().into_iter().collect(),
             type_url: url,
             resource_names_subscribe,
             ..DeltaDiscoveryRequest::default()
         };
-        requests.send(first(Cluster::type_url(), vec![])).await.unwrap();
-        requests.send(first(Listener::type_url(), vec![])).await.unwrap();
-        requests.send(first(Secret::type_url(), vec!["roots".into(), "leaf".into()])).await.unwrap();
+        let mut requests = vec![
+            first(Cluster::type_url(), vec![]),
+            first(Listener::type_url(), vec![]),
+            first(Secret::type_url(), vec!["roots".into(), "leaf".into()]),
+        ];
         let endpoints: Vec<String> = names(&ClusterLoadAssignment::type_url());
         if !endpoints.is_empty() {
-            requests.send(first(ClusterLoadAssignment::type_url(), endpoints)).await.unwrap();
+            requests.push(first(ClusterLoadAssignment::type_url(), endpoints));
         }
-        let responses = client.delta_aggregated_resources(ReceiverStream::new(receiver)).await;
-        let responses = responses.unwrap().into_inner();
-        Self { requests, responses, held: BTreeMap::new(), received: 0, log: Vec::new() }
+        let client = AdsClient::open(grpc_channel(address).await, Xds::Delta, Some(node), None, requests).await;
+        Self { client, held: BTreeMap::new(), received: 0, log: Vec::new() }
     }
 
     /// Receives an xDS response and acknowledges it.
     pub async fn take(&mut self) -> Result<(), Status> {
-        let response =
-            self.responses.message().await?.ok_or_else(|| Status::cancelled("the stream ended without a status"))?;
+        let response = self.client.follow().await?;
         self.received += response.resources.len();
         let names: Vec<_> = response.resources.iter().map(|resource| resource.name.clone()).collect();
-        self.log.push((response.type_url.clone(), names.clone()));
+        self.log.push((response.type_url.clone(), names));
         let held = self.held.entry(response.type_url.clone()).or_default();
         for resource in response.resources {
             held.insert(resource.name, (resource.version, resource.resource.unwrap_or_default().value));
@@ -82,30 +74,7 @@ impl Stream {
         for name in &response.removed_resources {
             held.remove(name);
         }
-        let acknowledgement = DeltaDiscoveryRequest {
-            type_url: response.type_url.clone(),
-            response_nonce: response.nonce,
-            ..DeltaDiscoveryRequest::default()
-        };
-        // Sending the xDS acknowledgement fails if the stream is ending. The next read returns the reason.
-        drop(self.requests.send(acknowledgement).await);
-        if response.type_url == Cluster::type_url() {
-            self.subscribe_endpoints(names).await;
-        }
         Ok(())
-    }
-
-    async fn subscribe_endpoints(&mut self, clusters: Vec<String>) {
-        let names: Vec<_> = clusters.into_iter().filter(|name| name != "local_app").collect();
-        if names.is_empty() {
-            return;
-        }
-        let request = DeltaDiscoveryRequest {
-            type_url: ClusterLoadAssignment::type_url(),
-            resource_names_subscribe: names,
-            ..DeltaDiscoveryRequest::default()
-        };
-        drop(self.requests.send(request).await);
     }
 
     /// Receives xDS responses until the stored resources of a type are as wanted.

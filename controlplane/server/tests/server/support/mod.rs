@@ -4,14 +4,13 @@ pub mod ads;
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::Duration;
 
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep};
 use weft_server::Agent;
 use weft_server::config::{self, Config, Flags};
+use weft_testkit::{SECOND, until_ok};
 
 /// The configuration of an agent on free ports without a data directory.
 pub fn dev() -> Config {
@@ -113,16 +112,13 @@ impl Client {
 
     /// Waits until all checks of a service have this status, and returns them.
     pub async fn until_status(&self, service: &str, wanted: &str) -> Value {
-        let deadline = Instant::now() + Duration::from_secs(5);
-        loop {
+        let checks = async || {
             let answer = self.get(&format!("/v1/health/checks/{service}")).await.json();
             let checks = answer.as_array().unwrap();
-            if !checks.is_empty() && checks.iter().all(|check| check["Status"] == wanted) {
-                return answer;
-            }
-            assert!(Instant::now() < deadline, "{answer:#}");
-            sleep(Duration::from_millis(5)).await;
-        }
+            let fits = !checks.is_empty() && checks.iter().all(|check| check["Status"] == wanted);
+            if fits { Ok(answer) } else { Err(format!("{answer:#}")) }
+        };
+        until_ok(wanted, 5 * SECOND, checks).await.0
     }
 }
 

@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{Config, TestRng, TestRunner};
+use weft_generators::{self as draw, Case, DESTINATION, DOMAIN, PROVIDER, SOURCES};
 use weft_jwt::Signer;
 use weft_mesh::authz::{check, compile, decide, evaluate};
 use weft_mesh::names::spiffe_id;
@@ -12,12 +13,11 @@ use weft_mesh::request::Request;
 use weft_model::config_entry::{ConfigEntry, Protocol};
 use weft_model::intention::{Action, Intention, Rule};
 use weft_state::StateView;
+use weft_testkit::{Backend, free_port};
 use weft_xds::set::ResourceSet;
 
-use super::backend;
 use super::caller::{Answer, Caller};
-use super::draw::{self, Case, DESTINATION, DOMAIN, PROVIDER, SOURCES};
-use super::proxy::{Envoy, free_port};
+use super::proxy::Envoy;
 use crate::resources::authority;
 use crate::resources::world::{Single, merge};
 
@@ -36,7 +36,8 @@ async fn envoy_decides_as_the_intentions_do() {
     let ca = authority::real();
     let signer = Signer::new("a");
     let envoy = Envoy::start();
-    let app = backend::start().await;
+    let backend = Backend::of_heads().await;
+    let app = backend.port;
     let callers: Vec<_> = SOURCES.iter().map(|name| (*name, Caller::new(&authority::real_leaf(&ca, name)))).collect();
     let mut asked = 0;
     for _ in 0..rounds {

@@ -3,18 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use tokio_rustls::rustls::crypto::{CryptoProvider, aws_lc_rs};
-use tokio_rustls::rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use weft_mesh::request::Request;
 use weft_model::ca::Leaf;
-
-use super::until::until_some;
+use weft_testkit::{Identity, SECOND, any_server, until_ok};
 
 /// A test client for mutual TLS with its own certificate.
 #[derive(Clone)]
@@ -37,13 +32,8 @@ pub(crate) enum Answer {
 impl Caller {
     /// Creates a test client with this certificate.
     pub(crate) fn new(leaf: &Leaf) -> Self {
-        let chain = CertificateDer::pem_slice_iter(leaf.cert_pem.as_bytes()).map(Result::unwrap).collect();
-        let key = PrivateKeyDer::from_pem_slice(leaf.private_key_pem.0.as_bytes()).unwrap();
-        let provider = Arc::new(aws_lc_rs::default_provider());
-        let config =
-            ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions().unwrap();
-        let config = config.dangerous().with_custom_certificate_verifier(Arc::new(AnyServer(provider)));
-        Self(TlsConnector::from(Arc::new(config.with_client_auth_cert(chain, key).unwrap())))
+        let identity = Identity { chain: leaf.cert_pem.clone(), key: leaf.private_key_pem.0.clone() };
+        Self(TlsConnector::from(Arc::new(any_server(Some(&identity)))))
     }
 
     /// Connects to the port of a sidecar, after waiting until it is open.
@@ -60,8 +50,8 @@ pub(crate) async fn connect_plain(port: u16) -> Connection {
 }
 
 async fn open(port: u16) -> TcpStream {
-    let tcp = until_some(async || TcpStream::connect(("127.0.0.1", port)).await.ok()).await;
-    let tcp = tcp.unwrap_or_else(|| panic!("port {port} does not open"));
+    let connect = async || TcpStream::connect(("127.0.0.1", port)).await.map_err(|error| error.to_string());
+    let (tcp, _) = until_ok(&format!("port {port} opens"), SECOND, connect).await;
     tcp.set_nodelay(true).unwrap();
     tcp
 }
@@ -144,45 +134,5 @@ impl Answer {
             Self::Http { status: 200, body } => body.split(' ').nth(1),
             Self::Http { .. } | Self::Closed => None,
         }
-    }
-}
-
-/// Accepts every server certificate, because these tests only check the client's identity.
-#[derive(Debug)]
-struct AnyServer(Arc<CryptoProvider>);
-
-impl ServerCertVerifier for AnyServer {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Err(Error::General("TLS 1.2 was not offered".into()))
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        tokio_rustls::rustls::crypto::verify_tls13_signature(message, certificate, signature, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
     }
 }

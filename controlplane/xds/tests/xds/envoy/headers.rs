@@ -6,18 +6,19 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 use weft_model::config_entry::{ConfigEntry, Protocol, ServiceIntentions, Source};
 use weft_model::intention::{Action, DefaultPolicy, HeaderPermission, HttpPermission};
+use weft_testkit::{Backend, free_port};
 
-use super::backend;
 use super::caller::{Answer, Caller, Connection};
 use super::paths::intentions;
-use super::proxy::{Envoy, free_port};
+use super::proxy::Envoy;
 use crate::resources::authority;
 use crate::resources::world::Single;
 
 #[tokio::test]
 async fn the_application_receives_only_the_verified_identity_of_the_client() {
     let ca = authority::real();
-    let (envoy, app, port) = (Envoy::start(), backend::start().await, free_port());
+    let backend = Backend::of_heads().await;
+    let (envoy, app, port) = (Envoy::start(), backend.port, free_port());
     let single = Single { default: DefaultPolicy::Allow, protocol: Protocol::Http, entries: vec![], port, app };
     envoy.take(single.resources(&ca)).await.unwrap();
     let mut connection = Caller::new(&authority::real_leaf(&ca, "web")).connect(port).await;
@@ -43,7 +44,8 @@ async fn the_application_receives_only_the_verified_identity_of_the_client() {
 #[tokio::test]
 async fn a_header_with_an_underscore_cannot_replace_one_with_a_hyphen() {
     let ca = authority::real();
-    let (envoy, app) = (Envoy::start(), backend::start().await);
+    let backend = Backend::of_heads().await;
+    let (envoy, app) = (Envoy::start(), backend.port);
     let header = |name: &str| HttpPermission {
         header: vec![HeaderPermission { name: name.into(), present: true, ..HeaderPermission::default() }],
         ..HttpPermission::default()

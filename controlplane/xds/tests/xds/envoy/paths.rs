@@ -3,11 +3,11 @@
 
 use weft_model::config_entry::{ConfigEntry, Mesh, Protocol, RequestNormalization, ServiceIntentions, Source};
 use weft_model::intention::{Action, DefaultPolicy, HttpPermission, Permission};
+use weft_testkit::{Backend, free_port};
 use weft_xds::set::ResourceSet;
 
-use super::backend;
 use super::caller::Caller;
-use super::proxy::{Envoy, free_port};
+use super::proxy::Envoy;
 use crate::resources::authority;
 use crate::resources::world::{Single, merge};
 
@@ -87,7 +87,8 @@ const SPELLINGS: &[&str] = &[
 #[tokio::test]
 async fn no_spelling_of_a_path_bypasses_a_permission() {
     let ca = authority::real();
-    let (envoy, app) = (Envoy::start(), backend::start().await);
+    let backend = Backend::of_heads().await;
+    let (envoy, app) = (Envoy::start(), backend.port);
     let caller = Caller::new(&authority::real_leaf(&ca, "web"));
     let mut set = ResourceSet::default();
     let mut listeners = Vec::new();

@@ -10,14 +10,13 @@ use serde_json::{Value, json};
 use weft_mesh::request::Request;
 use weft_mesh::routing::{Action, Decision, Leg, Outcome, decide};
 use weft_state::StateView;
+use weft_testkit::{Backend, SECOND, free_port, until_ok};
 use weft_xds::resources::ProxyCompiler;
 use weft_xds::set::ResourceSet;
 
 use super::agrees::{draw_one, rng};
-use super::backend;
 use super::caller::{Answer, connect_plain};
-use super::proxy::{Envoy, free_port};
-use super::until::until_some;
+use super::proxy::Envoy;
 use crate::resources::authority;
 use crate::resources::world::Case;
 
@@ -31,7 +30,8 @@ async fn envoy_routes_requests_as_decided() {
     let seed: u64 = std::env::var("WEFT_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random);
     println!("set WEFT_SEED={seed} to repeat this run");
     let mut runner = TestRunner::new_with_rng(Config::default(), rng(seed));
-    let (ca, app) = (authority::real(), backend::start().await);
+    let backend = Backend::of_heads().await;
+    let (ca, app) = (authority::real(), backend.port);
     let ports: Vec<u16> = (0..ROUTERS).map(|_| free_port()).collect();
     let routers: Vec<Value> =
         (0..ROUTERS).map(|_| draw_one(&mut runner, prop::collection::vec(route(), 1..5)).into()).collect();
@@ -68,11 +68,11 @@ async fn envoy_routes_requests_as_decided() {
 
 async fn send(port: u16, request: &Request) -> Answer {
     // A cluster that was just acknowledged may still connect.
-    let answer = until_some(async || {
+    let answer = until_ok("the status is not 503", SECOND, async || {
         let answer = connect_plain(port).await.send(request).await;
-        (answer.status() != 503).then_some(answer)
+        if answer.status() == 503 { Err(format!("{answer:?}")) } else { Ok(answer) }
     });
-    answer.await.expect("the status of the response stays 503")
+    answer.await.0
 }
 
 fn check(decision: &Decision<'_>, answer: &Answer, context: &dyn Fn() -> String) {

@@ -3,11 +3,12 @@
 use std::time::{Duration, Instant};
 
 use tonic::Code;
+use weft_testkit::{SECOND, until};
 use weft_xds::ads::Config;
 use weft_xds::source::StreamRefused;
 
 use super::client::{BOTH, Client};
-use super::server::{Server, eventually};
+use super::server::Server;
 use crate::support::set;
 
 #[tokio::test]
@@ -63,5 +64,5 @@ async fn closing_the_service_ends_all_streams() {
     let mut late = Client::connect(server.address, BOTH[0], "web").await;
     late.subscribe_all("cds").await;
     late.expect_end(Code::Unavailable).await;
-    eventually("no subscription is open", || server.source.subscribers() == 0).await;
+    until("no subscription is open", SECOND, async || server.source.subscribers() == 0).await;
 }

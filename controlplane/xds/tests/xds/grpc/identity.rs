@@ -5,12 +5,13 @@ use std::sync::{Arc, Mutex};
 
 use tonic::Code;
 use weft_model::secret::Secret;
+use weft_testkit::grpc_channel;
 use weft_xds::StaticSource;
 use weft_xds::ads::Config;
 use weft_xds::session::Protocol;
 use weft_xds::source::{Opening, ResourceSource, StreamRefused};
 
-use super::client::{BOTH, Client, channel, node};
+use super::client::{BOTH, Client, node};
 use super::server::Server;
 use crate::support::set;
 
@@ -45,7 +46,7 @@ async fn refusals_have_a_status_code_and_a_reason() {
     ];
     for protocol in BOTH {
         for (id, token, code, text) in cases {
-            let channel = channel(server.address).await;
+            let channel = grpc_channel(server.address).await;
             let mut client = Client::open(channel, protocol, Some(node(id)), token).await;
             client.subscribe_all("cds").await;
             let told = client.expect_end(code).await;
@@ -59,7 +60,7 @@ async fn the_source_receives_the_identity_of_the_client() {
     let server = Server::with(Guarded::default(), Config::default());
     server.source.inner.set(set("cds/a=1"));
     for protocol in BOTH {
-        let channel = channel(server.address).await;
+        let channel = grpc_channel(server.address).await;
         let token = Some("web-token");
         let mut client = Client::open(channel, protocol, Some(node("web")), token).await;
         client.subscribe_all("cds").await;

@@ -6,11 +6,12 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request};
 use tonic_prost::ProstCodec;
 use weft_proto::envoy::discovery::DeltaDiscoveryResponse;
+use weft_testkit::{AdsClient, SECOND, grpc_channel, until};
 use weft_xds::ads::Config;
 use weft_xds::session::{Limits, Protocol};
 
-use super::client::{BOTH, Client, channel};
-use super::server::{Server, eventually};
+use super::client::{BOTH, Client};
+use super::server::Server;
 use crate::support::{resource, set};
 
 #[tokio::test]
@@ -26,7 +27,7 @@ async fn requests_for_unknown_types_are_ignored() {
     for protocol in BOTH {
         let mut client = Client::connect(server.address, protocol, "web").await;
         for type_url in unknown {
-            client.send(type_url, vec!["a".into()], &["a"], &[], None).await;
+            client.ads.send(AdsClient::subscription(type_url, &["a"])).await;
         }
         client.subscribe_all("cds").await;
         client.expect("cds a=1").await;
@@ -69,7 +70,7 @@ struct Garbage {
 #[tokio::test]
 async fn a_request_that_cannot_be_decoded_ends_the_stream() {
     let server = Server::start();
-    let mut grpc = tonic::client::Grpc::new(channel(server.address).await);
+    let mut grpc = tonic::client::Grpc::new(grpc_channel(server.address).await);
     grpc.ready().await.unwrap();
     let (sender, receiver) = tokio::sync::mpsc::channel(1);
     let path = "/envoy.service.discovery.v3.AggregatedDiscoveryService/DeltaAggregatedResources";
@@ -83,7 +84,7 @@ async fn a_request_that_cannot_be_decoded_ends_the_stream() {
         Err(status) => status,
     };
     assert_eq!(status.code(), Code::Internal, "{status}");
-    eventually("the stream has ended", || server.ads.streams() == 0).await;
+    until("the stream has ended", SECOND, async || server.ads.streams() == 0).await;
 }
 
 #[tokio::test]
@@ -102,7 +103,7 @@ async fn a_closed_connection_is_detected_without_sending_a_response() {
     client.subscribe_all("cds").await;
     client.expect("cds").await;
     drop(client);
-    eventually("the stream has ended", || server.source.subscribers() == 0).await;
+    until("the stream has ended", SECOND, async || server.source.subscribers() == 0).await;
     server.source.put(resource("cds/a=1"));
     assert_eq!(server.ads.streams(), 0);
 }

@@ -1,18 +1,22 @@
 //! Ended ADS streams, including refused ones, leave no memory behind. This test has its own process, because it
 //! measures the memory of the process.
 
-use super::client::{BOTH, Client, channel, node};
-use super::server::{Server, eventually};
+use super::client::{BOTH, Client, node};
+use super::server::Server;
 use crate::support::set;
+use weft_testkit::{SECOND, grpc_channel, in_own_process, until};
 use weft_xds::source::StreamRefused;
 
 #[tokio::test]
 async fn ended_streams_release_their_memory() {
+    if !in_own_process() {
+        return;
+    }
     let server = Server::start();
     server.source.set(set("cds/a=1>eds/a eds/a=1 lds/l=1"));
     server.source.refuse("denied", StreamRefused::Denied("no".into()));
     for protocol in BOTH {
-        let channel = channel(server.address).await;
+        let channel = grpc_channel(server.address).await;
         let streams = async |count: usize| {
             for n in 0..count {
                 let node = match n % 4 {
@@ -26,7 +30,7 @@ async fn ended_streams_release_their_memory() {
                     client.expect("cds a=1").await;
                 }
             }
-            eventually("all streams have ended", || server.ads.streams() == 0).await;
+            until("all streams have ended", SECOND, async || server.ads.streams() == 0).await;
         };
         streams(1000).await;
         let before = resident_kib();

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use tokio::time::timeout;
+use weft_testkit::{SECOND, until};
 use weft_xds::ledger::{ChangeStatus, Ledger, PendingProxy};
 
 use super::client::{BOTH, Client};
-use super::server::{Server, eventually};
+use super::server::Server;
 use crate::support::{resource, set};
 
 /// Waits until each proxy has acknowledged or rejected the change at this Raft index, and returns the status of the
@@ -45,7 +46,7 @@ async fn wait_decided_returns_when_all_proxies_have_acknowledged_a_change() {
     let quick = clients[0].expect("lds l=2").await;
     let slow = clients[1].take().await.unwrap();
     assert_eq!(quick.shown, slow.shown);
-    eventually("one proxy enforces the change", || server.ledger.change_status(second).enforcing == 1).await;
+    until("one proxy enforces the change", SECOND, async || server.ledger.change_status(second).enforcing == 1).await;
     assert_eq!(server.ledger.change_status(second).pending.len(), 1);
     assert_eq!(server.ledger.change_status(first), enforced_by(2));
 
@@ -117,7 +118,7 @@ async fn nacks_are_recorded() {
         client.subscribe_all("cds").await;
         let got = client.take().await.unwrap();
         client.nack(&got, "Error adding/updating cluster(s) bad: no").await;
-        eventually("the NACK is counted", || server.ledger.totals().nacks == before.nacks + 1).await;
+        until("the NACK is counted", SECOND, async || server.ledger.totals().nacks == before.nacks + 1).await;
         assert_eq!(decided(&server.ledger, index).await, refused("Error adding/updating cluster(s) bad: no"));
 
         let record = server.ledger.list().pop().unwrap();
@@ -139,7 +140,7 @@ async fn nacks_are_recorded() {
         assert_eq!(record.types["cds"].acked_index, index);
         assert!(record.types["cds"].last_nack.is_some(), "the last NACK remains in the record");
         drop(client);
-        eventually("the client is disconnected", || server.ledger.totals().connected == 0).await;
+        until("the client is disconnected", SECOND, async || server.ledger.totals().connected == 0).await;
     }
 }
 
@@ -150,7 +151,7 @@ async fn records_are_serialized_as_json() {
     let mut client = Client::connect(server.address, BOTH[0], "web").await;
     client.subscribe_all("cds").await;
     client.expect("cds a=1").await;
-    eventually("the response is acknowledged", || server.ledger.totals().acks == 1).await;
+    until("the response is acknowledged", SECOND, async || server.ledger.totals().acks == 1).await;
     let shown = serde_json::to_value(server.ledger.list()).unwrap();
     assert_eq!(shown[0]["node"], "web");
     assert_eq!(shown[0]["protocol"], "delta");

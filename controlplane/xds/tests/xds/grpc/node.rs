@@ -2,8 +2,9 @@
 
 use tonic::Code;
 use weft_proto::envoy::core::node::UserAgentVersionType;
+use weft_testkit::grpc_channel;
 
-use super::client::{BOTH, Client, channel, node};
+use super::client::{BOTH, Client, node};
 use super::server::Server;
 use crate::support::set;
 
@@ -12,7 +13,7 @@ async fn the_first_request_must_have_a_node_id() {
     let server = Server::start();
     for protocol in BOTH {
         for missing in [None, Some(node(""))] {
-            let channel = channel(server.address).await;
+            let channel = grpc_channel(server.address).await;
             let mut client = Client::open(channel, protocol, missing, None).await;
             client.subscribe_all("cds").await;
             let text = client.expect_end(Code::InvalidArgument).await;
@@ -29,10 +30,10 @@ async fn later_requests_can_omit_the_node_but_not_change_it() {
         let mut client = Client::connect(server.address, protocol, "web").await;
         client.subscribe_all("cds").await;
         client.expect("cds a=1").await;
-        client.node = Some(node("web"));
+        client.ads.node = Some(node("web"));
         client.subscribe_all("lds").await;
         client.expect("lds l=1").await;
-        client.node = Some(node("api"));
+        client.ads.node = Some(node("api"));
         client.subscribe("eds", &["a"]).await;
         client.expect_end(Code::InvalidArgument).await;
     }
@@ -47,7 +48,7 @@ async fn an_unsupported_envoy_version_is_refused() {
             user_agent_version_type: Some(UserAgentVersionType::UserAgentVersion("1.30.0".into())),
             ..node("web")
         };
-        let channel = channel(server.address).await;
+        let channel = grpc_channel(server.address).await;
         let mut client = Client::open(channel, protocol, Some(old), None).await;
         client.subscribe_all("cds").await;
         let text = client.expect_end(Code::FailedPrecondition).await;

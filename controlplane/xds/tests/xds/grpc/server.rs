@@ -1,7 +1,6 @@
 //! An ADS server for tests, on a free port.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use tokio::task::JoinHandle;
 use tonic::transport::server::TcpIncoming;
@@ -47,15 +46,4 @@ impl<S> Drop for Server<S> {
     fn drop(&mut self) {
         self.task.abort();
     }
-}
-
-/// Waits until the condition `holds` is true. Panics after five seconds.
-pub async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    for _ in 0..500 {
-        if holds() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("timeout while waiting until {what}");
 }

@@ -4,10 +4,11 @@
 use std::time::Duration;
 
 use tonic::Code;
+use weft_testkit::{SECOND, until};
 use weft_xds::ads::Config;
 
 use super::client::{BOTH, Client};
-use super::server::{Server, eventually};
+use super::server::Server;
 use crate::support::{resource, set};
 
 fn short_timeouts() -> Config {
@@ -24,7 +25,7 @@ async fn a_client_that_does_not_read_is_disconnected_and_delays_no_other() {
         stuck.subscribe_all("cds").await;
         stuck.subscribe_all("lds").await;
         stuck.subscribe("eds", &["e"]).await;
-        eventually("the client is connected", || server.ledger.totals().connected == 1).await;
+        until("the client is connected", SECOND, async || server.ledger.totals().connected == 1).await;
 
         let mut quick = Client::connect(server.address, protocol, "quick").await;
         quick.subscribe("sds", &["leaf"]).await;
@@ -35,13 +36,14 @@ async fn a_client_that_does_not_read_is_disconnected_and_delays_no_other() {
             server.source.put(resource(&format!("sds/leaf={protocol:?}{n}")));
             quick.expect(&format!("sds leaf={protocol:?}{n}")).await;
         }
-        eventually("the client that does not read is disconnected", || server.ledger.totals().connected == 1).await;
+        until("the client that does not read is disconnected", SECOND, async || server.ledger.totals().connected == 1)
+            .await;
         assert_eq!(server.ledger.list()[0].identity.node, "quick");
         drop((stuck, quick));
         server.source.change(|set| {
             set.remove(crate::support::kind("sds"), "leaf");
         });
-        eventually("all clients are disconnected", || server.ledger.totals().connected == 0).await;
+        until("all clients are disconnected", SECOND, async || server.ledger.totals().connected == 0).await;
     }
 }
 

@@ -1,0 +1,65 @@
+//! What tests with real processes and sockets share. Everything that a test starts here ends when it is dropped, and a
+//! failed test prints the end of each log.
+//!
+//! | to start | use |
+//! |---|---|
+//! | one agent on free ports | [`Agent`] |
+//! | an agent, and two services with sidecars | [`Plan`] |
+//! | servers and client agents on a subnet of their own | [`Cluster`] |
+//! | datacenters with mesh gateways | [`Federation`] |
+//! | Envoy or weft's own proxy | [`Sidecar`] |
+//! | an application | [`Backend`] |
+//! | an xDS stream | [`AdsClient`] |
+//! | the Helm chart with its controller | [`kubernetes::Installation`] |
+//!
+//! Tests run in many processes at once, so they get ports from [`free_port`] and addresses from a [`Subnet`]. They wait
+//! with [`until`] or [`until_ok`].
+//!
+//! This crate runs the [`binary`] and imports none of the agent's crates, so it compiles at the same time as they do.
+#![allow(clippy::unwrap_used, clippy::new_without_default)]
+
+mod addresses;
+mod ads;
+mod agent;
+mod backend;
+mod background_calls;
+mod call;
+mod client;
+mod clock;
+mod cluster;
+mod datacenter;
+mod http;
+mod isolation;
+pub mod kubernetes;
+pub mod like;
+mod mesh;
+mod pair;
+mod process;
+mod scratch;
+mod server;
+mod sidecar;
+mod tls;
+mod until;
+mod upstream;
+
+pub use self::http::{Api, Reply};
+pub use addresses::{Reservation, Subnet, free_port, reserve};
+pub use ads::{AdsClient, Xds, grpc_channel};
+pub use agent::{Agent, Storage};
+pub use backend::{Backend, Body, Failure, grpc_message};
+pub use background_calls::{BackgroundCalls, CallResults};
+pub use call::{Http1, Line, call_once, closing_tcp, exchange, grpc, grpc_with, http2_at_once, raw, tcp};
+pub use client::{Answer, Client};
+pub use clock::clock_offset;
+pub use cluster::Cluster;
+pub use datacenter::{Datacenter, Federation};
+pub use isolation::{in_own_network, in_own_process, skip, test_name};
+pub use mesh::{Instance, Mesh, OwnProxy, Plan, Protocol, callee, caller};
+pub use pair::{first_call, pair};
+pub use process::{Output, Process, binary, envoy_binary, repository, run};
+pub use scratch::Scratch;
+pub use server::{Server, Setup};
+pub use sidecar::{ProxyKind, SMALL_ENVOY, Sidecar, state_dir};
+pub use tls::{Handshake, Identity, OtherAuthority, any_server};
+pub use until::{SECOND, print_times, until, until_ok};
+pub use upstream::Upstream;
