@@ -254,5 +254,4 @@ fn quote(text: &str, line: &mut Vec<u8>) {
 }
 
 #[cfg(test)]
-#[path = "format_tests.rs"]
 mod tests;

@@ -147,5 +147,4 @@ fn register(node: &Node, services: Vec<ServiceRegistration>, checks: Vec<Check>)
 }
 
 #[cfg(test)]
-#[path = "anti_entropy_tests.rs"]
 mod tests;
