@@ -69,3 +69,17 @@ export function ruleName(id) {
 
 /** @type {(a: string, b: string) => number} */
 export const byText = new Intl.Collator('en', { numeric: true }).compare;
+
+/**
+ * The SPIFFE ID of the service of a discovery chain, with the escapes of `controlplane/names/src/spiffe.rs`.
+ * @param {string} trustDomain
+ * @param {{ Namespace: string, Datacenter: string, ServiceName: string }} chain
+ */
+export function spiffeId(trustDomain, { Namespace, Datacenter, ServiceName }) {
+  const path = ['ns', Namespace, 'dc', Datacenter, 'svc', ServiceName].map((name) =>
+    name.replace(/[^\w.~$&+,:;=@-]/gu, (other) =>
+      "!'()*".includes(other) ? `%${other.charCodeAt(0).toString(16).toUpperCase()}` : encodeURIComponent(other),
+    ),
+  );
+  return `spiffe://${trustDomain}/${path.join('/')}`;
+}

@@ -7,8 +7,9 @@ use serde::{Serialize, Serializer};
 use serde_json::Value;
 use uuid::Uuid;
 use weft_model::catalog::{Indexed, Meta};
-use weft_model::peering::{Peering, Phase, server_name};
+use weft_model::peering::{Peering, Phase};
 use weft_model::{Datacenter, ServiceName, Timestamp};
+use weft_names::server_name;
 use weft_state::StateView;
 
 use super::rfc3339;
@@ -91,7 +92,9 @@ impl StoredPeering {
             state,
             peer_id: dialer.map(|dialer| dialer.peer_id),
             peer_ca_pems: peer.map(|peer| peer.roots.clone()).unwrap_or_default(),
-            peer_server_name: dialer.and(peer).map(|peer| server_name(&peer.datacenter, &peer.trust_domain)),
+            peer_server_name: dialer
+                .and(peer)
+                .map(|peer| server_name::peering(peer.datacenter.as_str(), &peer.trust_domain)),
             peer_server_addresses: addresses,
             stream_status: StreamRow {
                 imported_services: peering.peer().iter().flat_map(|peer| peer.services.keys().cloned()).collect(),

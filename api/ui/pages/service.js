@@ -1,7 +1,7 @@
 // @ts-check
 // One service: why is it bad? The tabs have the addresses of Consul's.
 import * as endpoints from '../endpoints.js';
-import { clock, json, ruleName } from '../format.js';
+import { clock, json, ruleName, spiffeId } from '../format.js';
 import { html, nothing } from '../lit.js';
 import { around } from '../mesh.js';
 import { signals } from '../parts/charts.js';
@@ -247,7 +247,7 @@ function configuration(name) {
       ],
       [
         'Identity',
-        root && html`<code>spiffe://${roots.TrustDomain}/ns/default/dc/${Chain.Datacenter}/svc/${name}</code>`,
+        root && html`<code>${spiffeId(roots.TrustDomain, Chain)}</code>`,
       ],
       ['Root certificate', root && `${root.Name}, valid until ${clock(root.NotAfter)}`],
     ]);

@@ -2,6 +2,7 @@
 
 use rustls_pki_types::pem::SectionKind;
 use weft_model::Timestamp;
+use weft_names::SpiffeId;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::parse_x509_certificate;
 use x509_parser::prelude::X509Certificate;
@@ -10,7 +11,6 @@ use crate::id::{colon_hex, key_id, root_id};
 use crate::key::KeySpec;
 use crate::pem;
 use crate::signature;
-use crate::spiffe::SpiffeId;
 
 /// The parsed fields of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use weft_model::Timestamp;
 use weft_model::ca::CaRoot;
+use weft_names::{SpiffeId, TrustDomain};
 
 use crate::cert::CertificateInfo;
 use crate::error::CaError;
@@ -14,7 +15,6 @@ use crate::issue::{self, Authority, BACK_DATE, Template, Usage};
 use crate::key::CaKey;
 use crate::pem;
 use crate::seal;
-use crate::spiffe::{SpiffeId, TrustDomain};
 
 /// Serial number, time and lifetime of a cross-signed certificate.
 #[derive(Clone, Copy, Debug)]

@@ -9,6 +9,7 @@ use std::net::IpAddr;
 
 use rcgen::{CertificateParams, DistinguishedName, DnType, SanType};
 use rustls_pki_types::pem::SectionKind;
+use weft_names::SpiffeId;
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::cri_attributes::ParsedCriAttribute;
 use x509_parser::extensions::{ExtendedKeyUsage, GeneralName, ParsedExtension, X509Extension};
@@ -19,7 +20,6 @@ use crate::issue::ia5;
 use crate::key::{CaKey, KeySpec};
 use crate::pem;
 use crate::signature;
-use crate::spiffe::SpiffeId;
 
 pub use fault::CsrFault;
 use fault::MAX_LENGTH;

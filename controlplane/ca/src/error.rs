@@ -1,9 +1,10 @@
 //! Errors of the CA. Their texts reach the user.
 
+use weft_names::SpiffeError;
+
 use crate::config::faults::ConfigFaults;
 use crate::csr::fault::CsrFault;
 use crate::seal::SealError;
-use crate::spiffe::SpiffeError;
 
 /// Why the CA refused a request or failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

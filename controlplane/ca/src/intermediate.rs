@@ -9,6 +9,7 @@
 
 use weft_model::ca::{CaConfig, CaRoot, CaState, PrivateKeyPem};
 use weft_model::{Datacenter, Timestamp};
+use weft_names::{SpiffeId, TrustDomain};
 
 use crate::cert::CertificateInfo;
 use crate::config;
@@ -18,7 +19,6 @@ use crate::id::key_id;
 use crate::issue::{self, Authority, BACK_DATE, Template, Usage};
 use crate::key::{CaKey, KeySpec};
 use crate::pem;
-use crate::spiffe::{SpiffeId, TrustDomain};
 
 /// The intermediate certificate that signs leaves in the place of a root; `None` if the root's own key does.
 #[must_use]

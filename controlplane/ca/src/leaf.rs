@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use weft_model::ca::{CaRoot, Leaf, PrivateKeyPem};
 use weft_model::{ServiceName, Timestamp};
+use weft_names::{Identity, NAMESPACE, SpiffeId};
 
 use crate::cert::CertificateInfo;
 use crate::csr::CheckedCsr;
@@ -12,7 +13,6 @@ use crate::id::key_id;
 use crate::issue::{self, Authority, BACK_DATE, Template, Usage};
 use crate::key::CaKey;
 use crate::pem;
-use crate::spiffe::{Identity, SpiffeId};
 
 /// The longest common name that X.509 allows.
 const COMMON_NAME_MAX: usize = 64;
@@ -153,10 +153,10 @@ fn common_name(id: &SpiffeId) -> String {
     let short = id.trust_domain().short();
     let (label, rest) = match id.identity() {
         Identity::Signing => (String::new(), format!("ca.{short}.consul")),
-        Identity::Service { service, .. } => (dns_label(service.as_str()), format!(".svc.default.{short}.consul")),
-        Identity::Agent { node, .. } => (dns_label(node.as_str()), format!(".agnt.{short}.consul")),
-        Identity::Server { datacenter } => (dns_label(datacenter.as_str()), format!(".srv.{short}.consul")),
-        Identity::MeshGateway { datacenter } => (dns_label(datacenter.as_str()), format!(".mgw.{short}.consul")),
+        Identity::Service { service, .. } => (dns_label(service), format!(".svc.{NAMESPACE}.{short}.consul")),
+        Identity::Agent { node, .. } => (dns_label(node), format!(".agnt.{short}.consul")),
+        Identity::Server { datacenter } => (dns_label(datacenter), format!(".srv.{short}.consul")),
+        Identity::MeshGateway { datacenter } => (dns_label(datacenter), format!(".mgw.{short}.consul")),
     };
     let room = COMMON_NAME_MAX.saturating_sub(rest.len());
     format!("{}{rest}", &label[..label.len().min(room)])
@@ -181,7 +181,7 @@ mod tests {
     /// The expected common names of leaves were recorded from Consul 1.8.7.
     #[test]
     fn common_names_keep_letters_and_digits() {
-        let domain = crate::TrustDomain::of_cluster("30976b10-1e07-f80a-d0c2-d985611970e8").unwrap();
+        let domain = weft_names::TrustDomain::of_cluster("30976b10-1e07-f80a-d0c2-d985611970e8").unwrap();
         for (service, expected) in [
             ("web", "web.svc.default.30976b10.consul"),
             ("Web", "web.svc.default.30976b10.consul"),
@@ -191,7 +191,7 @@ mod tests {
             let id = SpiffeId::service(domain.clone(), "dc1".into(), service.into()).unwrap();
             assert_eq!(common_name(&id), expected);
         }
-        let long = SpiffeId::service(domain, "dc1".into(), "x".repeat(200).into()).unwrap();
+        let long = SpiffeId::service(domain, "dc1".into(), "x".repeat(200)).unwrap();
         assert_eq!(common_name(&long).len(), COMMON_NAME_MAX);
     }
 

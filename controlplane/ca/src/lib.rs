@@ -29,8 +29,6 @@ pub mod root;
 pub mod rotation;
 pub mod seal;
 mod signature;
-pub mod spiffe;
 
 pub use error::CaError;
 pub use key::{CaKey, KeySpec};
-pub use spiffe::{SpiffeId, TrustDomain};

@@ -12,6 +12,7 @@ use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa
 use rustls_pki_types::pem::SectionKind;
 use weft_model::ca::{CaRoot, CaState};
 use weft_model::{GoDuration, Timestamp};
+use weft_names::{SpiffeId, TrustDomain};
 
 use crate::cert::CertificateInfo;
 use crate::error::CaError;
@@ -21,7 +22,6 @@ use crate::key::CaKey;
 use crate::pem;
 use crate::root::{self, RootParams};
 use crate::rotation::{self, Activation, PlanInputs};
-use crate::spiffe::{SpiffeId, TrustDomain};
 
 /// The name of the roots that an outside CA has signed.
 const ROOT_NAME: &str = "Intermediate of an outside CA";

@@ -5,6 +5,7 @@ use std::time::Duration;
 use rustls_pki_types::pem::SectionKind;
 use weft_model::Timestamp;
 use weft_model::ca::{CaRoot, PrivateKeyPem};
+use weft_names::{SpiffeId, TrustDomain};
 use x509_parser::extensions::ParsedExtension;
 
 use crate::cert::{self, CertificateInfo};
@@ -13,7 +14,6 @@ use crate::id::key_id;
 use crate::issue::{self, Authority, BACK_DATE, Template, Usage};
 use crate::key::CaKey;
 use crate::pem;
-use crate::spiffe::{SpiffeId, TrustDomain};
 
 /// The name that Consul shows for every root of the built-in CA provider.
 pub const ROOT_NAME: &str = "Consul CA Root Cert";

@@ -18,6 +18,7 @@ use std::time::Duration;
 use weft_model::Timestamp;
 use weft_model::ca::{CaConfig, CaRoot, CaSettings, CaState, PrivateKeyPem};
 use weft_model::mutant::{self, Mutant};
+use weft_names::TrustDomain;
 
 use crate::cert::CertificateInfo;
 use crate::config::{self, CheckedConfig, HIDDEN};
@@ -25,7 +26,6 @@ use crate::cross_sign::{CrossSignParams, cross_sign};
 use crate::error::CaError;
 use crate::key::{CaKey, KeySpec};
 use crate::root::{self, RootParams};
-use crate::spiffe::TrustDomain;
 
 pub use plan_inputs::PlanInputs;
 

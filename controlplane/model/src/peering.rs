@@ -160,17 +160,3 @@ pub fn check_name(name: &str) -> Result<(), String> {
          letter or digit"
     ))
 }
-
-/// The TLS server name with which a dialer calls the servers of an acceptor.
-#[must_use]
-pub fn server_name(datacenter: &Datacenter, trust_domain: &str) -> String {
-    format!("server.{datacenter}.peering.{trust_domain}")
-}
-
-/// The TLS server name of an exported service: `[_<port>.]<service>.default.default.<importer>.external.<trust domain>`,
-/// with the exporter's trust domain and its name for the importer.
-#[must_use]
-pub fn service_name(service: &ServiceName, port: &str, importer: &str, trust_domain: &str) -> String {
-    let port = if port.is_empty() { String::new() } else { format!("_{port}.") };
-    format!("{port}{service}.default.default.{importer}.external.{trust_domain}")
-}

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use weft_names::spiffe::without_datacenter;
 use weft_proto::envoy::extension::rate_limit::LocalRateLimitDescriptor;
 use weft_proto::envoy::extension::rate_limit_expression::{Descriptor, descriptor::ExprSpecifier};
 use weft_proto::envoy::filter::http::local_ratelimit::LocalRateLimit;
@@ -179,7 +180,7 @@ impl Limit {
                 "" => {
                     each = Some(Each { rate: bucket.rate, max, buckets: Mutex::default(), hasher: RandomState::new() })
                 }
-                value if matches!(part, Part::Caller) => named.push((without_datacenter(value), bucket)),
+                value if matches!(part, Part::Caller) => named.push((without_datacenter(value).into_bytes(), bucket)),
                 value => named.push((value.into(), bucket)),
             }
         }
@@ -242,15 +243,9 @@ impl Part {
                 });
                 first.map(Cow::Owned)
             }
-            Self::Caller => caller.map(|caller| without_datacenter(caller).into()),
+            Self::Caller => caller.map(|caller| without_datacenter(caller).into_bytes().into()),
         }
     }
-}
-
-/// A SPIFFE ID `…/dc/<datacenter>/svc/<service>` without the datacenter, so that a service has one bucket.
-fn without_datacenter(id: &str) -> Vec<u8> {
-    let parts = id.split_once("/dc/").and_then(|(domain, rest)| Some([domain, "/", rest.split_once('/')?.1]));
-    parts.map_or_else(|| id.into(), |parts| parts.concat().into_bytes())
 }
 
 impl Each {

@@ -104,7 +104,7 @@ impl Roots {
         if !self.has_domains() {
             return Some(&self.store);
         }
-        self.by_domain.get(id.strip_prefix("spiffe://")?.split_once('/')?.0)
+        self.by_domain.get(weft_names::spiffe::trust_domain_of(id)?)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Prometheus labels from the names of the mesh, like the tags of an Envoy that Consul has configured.
 
+use weft_names::stats;
 use weft_proto::envoy::core::Node;
 use weft_proto::google::protobuf::value::Kind;
 
@@ -27,58 +28,15 @@ pub(crate) fn of_proxy(node: &Node) -> Labels {
 /// The Prometheus labels of statistics whose names begin with `scope.of`, such as `cluster.api`.
 pub(super) fn of_scope(scope: &str, of: &str) -> Labels {
     let (own, parts) = match scope {
-        "cluster" => ("envoy_cluster_name", destination(of)),
-        "http" => ("envoy_http_conn_manager_prefix", upstream(of)),
-        "tcp" => ("envoy_tcp_prefix", upstream(of)),
+        "cluster" => ("envoy_cluster_name", of.parse().ok().map(|name| stats::of_cluster(&name))),
+        "http" => ("envoy_http_conn_manager_prefix", stats::of_upstream(of)),
+        "tcp" => ("envoy_tcp_prefix", stats::of_upstream(of)),
         "listener" => ("envoy_listener_address", None),
         _ => return Vec::new(),
     };
     let mut labels = vec![(own, of.to_owned())];
     labels.extend(parts.into_iter().flatten());
     labels
-}
-
-/// The Prometheus labels for a cluster whose name has the parts
-/// `[hash~][subset.]service.namespace.datacenter.routing.trust-domain.consul`; `None`: the name has another form.
-fn destination(cluster: &str) -> Option<Labels> {
-    let target = cluster.strip_suffix(".consul")?;
-    let (hash, rest) = target.split_once('~').map_or((None, target), |(hash, rest)| (Some(hash), rest));
-    let (subset, rest) = match rest.split('.').count() {
-        5 => (None, rest),
-        6 => rest.split_once('.').map(|(subset, rest)| (Some(subset), rest))?,
-        _ => return None,
-    };
-    let [service, namespace, datacenter, routing, trust_domain] = parts(rest)?;
-    let short = target.strip_suffix(&format!(".{routing}.{trust_domain}"))?;
-    let named = [
-        ("consul_destination_custom_hash", hash),
-        ("consul_destination_service_subset", subset),
-        ("consul_destination_service", Some(service)),
-        ("consul_destination_namespace", Some(namespace)),
-        ("consul_destination_datacenter", Some(datacenter)),
-        ("consul_destination_routing_type", Some(routing)),
-        ("consul_destination_trust_domain", Some(trust_domain)),
-        ("consul_destination_target", Some(short)),
-        ("consul_destination_full_target", Some(target)),
-    ];
-    Some(named.into_iter().filter_map(|(name, value)| Some((name, value?.to_owned()))).collect())
-}
-
-/// The Prometheus labels for a `stat_prefix` with the parts `upstream.service.namespace.partition.datacenter`; `None`:
-/// it has another form.
-fn upstream(prefix: &str) -> Option<Labels> {
-    let [service, namespace, partition, datacenter] = parts(prefix.strip_prefix("upstream.")?)?;
-    let named = [
-        ("consul_upstream_service", service),
-        ("consul_upstream_namespace", namespace),
-        ("consul_upstream_partition", partition),
-        ("consul_upstream_datacenter", datacenter),
-    ];
-    Some(named.into_iter().map(|(name, value)| (name, value.to_owned())).collect())
-}
-
-fn parts<const N: usize>(name: &str) -> Option<[&str; N]> {
-    name.split('.').collect::<Vec<_>>().try_into().ok()
 }
 
 #[cfg(test)]
@@ -102,12 +60,31 @@ mod tests {
              destination_datacenter=dc1 destination_routing_type=internal destination_trust_domain=1-2 \
              destination_target=v1.api.default.dc1 destination_full_target=v1.api.default.dc1.internal.1-2"
         );
-        assert!(labels("cluster", "f0~api.default.dc1.internal.1-2.consul").starts_with("destination_custom_hash=f0 "));
+        assert!(
+            labels("cluster", "f0e1d2c3~api.default.dc1.internal.1-2.consul")
+                .starts_with("destination_custom_hash=f0e1d2c3 ")
+        );
         assert_eq!(labels("cluster", "local_app"), "");
         assert_eq!(
             labels("http", "upstream.api.default.default.dc1"),
             "upstream_service=api upstream_namespace=default upstream_partition=default upstream_datacenter=dc1"
         );
         assert_eq!(labels("tcp", "public_listener"), "");
+    }
+
+    #[test]
+    fn ports_and_escapes_are_neither_subset_nor_service() {
+        for (target, wanted) in [
+            ("_admin~api", "custom_hash=_admin service=api"),
+            ("failover-target~_admin~v1.api", "custom_hash=failover-target~_admin service_subset=v1 service=api"),
+            ("passthrough~_admin.api", "custom_hash=passthrough service=api"),
+            ("_admin.v1.api", "service_subset=v1 service=api"),
+            ("_.v1.api", "service=v1.api"),
+            ("_admin~_.v1.api", "custom_hash=_admin service=v1.api"),
+        ] {
+            let found = labels("cluster", &format!("{target}.default.dc1.internal.1-2.consul"));
+            assert_eq!(found.replace("destination_", "").split_once(" namespace=").unwrap().0, wanted);
+        }
+        assert!(labels("http", "upstream.v1.api.default.default.dc1").starts_with("upstream_service=v1.api "));
     }
 }

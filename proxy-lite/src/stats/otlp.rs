@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use weft_names::cluster_name;
 use weft_proto::otlp::metrics::v1::metric::Data;
 use weft_proto::otlp::metrics::v1::{
     AggregationTemporality, Gauge, Histogram, HistogramDataPoint, Metric, NumberDataPoint, Sum, number_data_point,
@@ -11,9 +12,6 @@ use weft_proto::otlp::metrics::v1::{
 
 use super::histogram::{BOUNDS_US, millis};
 use super::{ClusterStats, Stats};
-
-/// The end of the names of the mesh's clusters.
-const DOMAIN_END: &str = ".consul";
 
 /// The totals of a cluster that the control plane needs.
 #[derive(Debug, Default)]
@@ -42,7 +40,7 @@ impl Deltas {
         let mut metrics = vec![metric("server.live".to_owned(), gauge(1, interval))];
         let mut before = std::mem::take(&mut self.clusters);
         let clusters = stats.clusters.lock().clone();
-        for (name, cluster) in clusters.into_iter().filter(|(name, _)| name.ends_with(DOMAIN_END)) {
+        for (name, cluster) in clusters.into_iter().filter(|(name, _)| cluster_name::is_of_service(name)) {
             // The counters of a cluster that was removed and added again begin at 0.
             let last = before.remove(&name).filter(|(known, _)| Arc::ptr_eq(known, &cluster));
             let totals = cluster.totals();

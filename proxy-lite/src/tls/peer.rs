@@ -56,7 +56,7 @@ impl Peer {
         let names = names.map_or(&[][..], |names| names.value.general_names.as_slice());
         let uris: Vec<&str> = names.iter().filter_map(uri).collect();
         let [id] = uris.as_slice() else { return Err("the certificate needs exactly one URI".to_owned()) };
-        if !id.starts_with("spiffe://") || !id.bytes().all(|byte| byte.is_ascii_graphic()) {
+        if !id.starts_with(weft_names::spiffe::SCHEME) || !id.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(format!("the URI {id:?} of the certificate is not a SPIFFE id"));
         }
         let mut description = String::from("Hash=");

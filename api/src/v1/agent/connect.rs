@@ -4,12 +4,11 @@
 use http::header::HeaderName;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout_at;
-use weft_ca::SpiffeId;
-use weft_ca::spiffe::Identity;
 use weft_mesh::authz::deciding;
 use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
+use weft_names::{Identity, SpiffeId};
 use weft_state::StateView;
 
 use crate::access;
@@ -81,7 +80,7 @@ pub(crate) async fn authorize(call: Call) -> Outcome {
     let id: SpiffeId =
         request.client_cert_uri.parse().map_err(|_| bad("ClientCertURI not a valid Connect identifier"))?;
     let source = match id.identity() {
-        Identity::Service { service, .. } => service.clone(),
+        Identity::Service { service, .. } => ServiceName::from(service),
         Identity::Signing => return Err(bad("ClientCertURI not a valid Connect identifier")),
         Identity::Agent { .. } | Identity::Server { .. } | Identity::MeshGateway { .. } => {
             return Err(bad("ClientCertURI not a valid Service identifier"));

@@ -6,18 +6,19 @@ use super::{Proxy, agent_service};
 
 const SINK: &str = "type.googleapis.com/envoy.extensions.stat_sinks.open_telemetry.v3.SinkConfig";
 
-/// The statistics that the control plane needs. `server.live` is sent even without traffic. The end of the cluster's
-/// name is matched exactly, because Envoy counts the same requests again below `.external.`, `.retry.` and others.
+/// The statistics of clusters that the control plane needs. They follow the cluster's name directly, because Envoy
+/// counts the same requests again below `.external.`, `.retry.` and others.
 const REPORTED: &str = concat!(
-    r"server\.live|cluster\..+\.default\.[^.]+\.(?:internal|external)\.[^.]+\.consul\.(?:",
     r"upstream_rq_(?:[1-5]xx|total|time|retry|timeout|per_try_timeout)|",
     r"upstream_cx_(?:total|active|connect_fail|none_healthy|[rt]x_bytes_total)|",
-    r"grpc\..+\.failure)",
+    r"grpc\..+\.failure",
 );
 
 /// An OpenTelemetry sink that sends the changes of these statistics under their full names, so that it does not depend
 /// on the tags of statistics, which users can replace.
 pub(super) fn sink(proxy: &Proxy, token: &str) -> Value {
+    // `server.live` is sent even without traffic.
+    let regex = format!(r"server\.live|{}(?:{REPORTED})", weft_names::stats::service_cluster());
     let is_reported = json!({
         "input": {
             "name": "name",
@@ -25,7 +26,7 @@ pub(super) fn sink(proxy: &Proxy, token: &str) -> Value {
                 "@type": "type.googleapis.com/envoy.extensions.matching.common_inputs.stats.v3.StatFullNameMatchInput",
             },
         },
-        "value_match": { "safe_regex": { "google_re2": {}, "regex": REPORTED } },
+        "value_match": { "safe_regex": { "google_re2": {}, "regex": regex } },
     });
     let drop_others = json!({
         "predicate": { "not_matcher": { "single_predicate": is_reported } },

@@ -2,6 +2,7 @@
 //! on each of them.
 
 use serde_json::{Value, json};
+use weft_names::stats::IN_TRUST_DOMAIN;
 
 /// The groups of statistics that do not grow with the number of upstreams.
 const PREFIXES: &[&str] = &[
@@ -48,10 +49,11 @@ const SUFFIXES: &[&str] = &[
     ".downstream_global_cx_overflow",
 ];
 
-/// Statistics with a variable part.
+/// The statistics of the mesh's clusters, without the copies below `.external.`, `.internal.` and `.canary.`.
+const OF_MESH: &str = r"(?:upstream_rq_(?:[1-5]xx|time)|grpc\..*\.(?:success|failure|total))";
+
+/// Other statistics with a variable part.
 const EXPRESSIONS: &[&str] = &[
-    // Without the copies below `.external.`, `.internal.` and `.canary.`.
-    r"cluster\..*\.consul\.(?:upstream_rq_(?:[1-5]xx|time)|grpc\..*\.(?:success|failure|total))",
     r"cluster\.[^.]+\.upstream_rq_(?:[1-5]xx|time)",
     r"http\.(?:ingress_upstream_|terminating_gateway\.).*\.downstream_rq_(?:[1-5]xx|time)",
     r"tcp\..*\.downstream_cx_(?:total|[rt]x_bytes_(?:total|buffered))",
@@ -68,7 +70,8 @@ const BUCKETS: [u32; 12] = [1, 2, 5, 10, 25, 50, 100, 250, 500, 1000, 5000, 30_0
 pub(super) fn matcher() -> Value {
     let patterns = |kind: &'static str, texts: &'static [&str]| texts.iter().map(move |text| json!({ kind: text }));
     let plain = patterns("prefix", PREFIXES).chain(patterns("suffix", SUFFIXES)).chain(patterns("contains", FILTERS));
-    let expressions = json!({ "safe_regex": { "regex": EXPRESSIONS.join("|") } });
+    let expressions =
+        json!({ "safe_regex": { "regex": format!("{IN_TRUST_DOMAIN}{OF_MESH}|{}", EXPRESSIONS.join("|")) } });
     json!({ "inclusion_list": { "patterns": plain.chain([expressions]).collect::<Vec<_>>() } })
 }
 

@@ -116,8 +116,8 @@ fn node(proxy: &Proxy) -> Value {
         "id": proxy.id,
         "cluster": proxy.service,
         "metadata": {
-            "namespace": "default",
-            "partition": "default",
+            "namespace": weft_names::NAMESPACE,
+            "partition": weft_names::PARTITION,
             "node_name": proxy.node,
             LISTENER_FORM: 2,
         },

@@ -11,10 +11,10 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
 use weft_mesh::authz::{self, Authorization, Terms};
-use weft_mesh::names;
 use weft_mesh::request;
 use weft_model::config_entry::{self, ConfigEntry};
 use weft_model::intention::{Action, DefaultPolicy};
+use weft_names::spiffe::service_id;
 
 use rules::{Request, Rule, Verdict, decide, deciding};
 use weft_testkit::{Handshake, Identity, Mesh, OwnProxy, Plan, Protocol, SECOND, until_ok};
@@ -210,7 +210,7 @@ impl Compiler {
     }
 
     fn judge(&self, authorization: &Authorization, caller: &str, request: Option<&request::Request>) -> bool {
-        let id = names::spiffe_id(&caller.into(), &"dc1".into(), &self.trust_domain);
+        let id = service_id(caller, "dc1", &self.trust_domain);
         authz::evaluate(authorization, &id, request) == Action::Allow
     }
 }

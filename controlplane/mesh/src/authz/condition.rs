@@ -5,10 +5,10 @@
 
 use weft_model::intention::{Action, HeaderPermission, HttpPermission, JwtRequirement, Permission, RequiredProvider};
 use weft_model::re2;
+use weft_names::patterns;
 
 use super::expr::Expr;
 use super::path;
-use crate::names;
 use crate::request::header_name;
 use crate::text::{Form, Text};
 
@@ -153,11 +153,11 @@ fn literal(text: &Text) -> Option<String> {
         return None;
     }
     if !text.ignore_case {
-        return Some(names::literal(&text.value));
+        return Some(patterns::literal(&text.value));
     }
     let letter = |char: char| match char {
         'a'..='z' | 'A'..='Z' => format!("[{}{}]", char.to_ascii_lowercase(), char.to_ascii_uppercase()),
-        other => names::literal(other.encode_utf8(&mut [0; 4])),
+        other => patterns::literal(other.encode_utf8(&mut [0; 4])),
     };
     Some(text.value.chars().map(letter).collect())
 }

@@ -30,9 +30,10 @@ use weft_model::ServiceName;
 use weft_model::config_entry::{EnvoyExtension, ExtensionSettings, Protocol};
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_model::names::WILDCARD;
+use weft_names::patterns;
 use weft_state::StateView;
 
-use crate::{Notice, names, trust};
+use crate::{Notice, trust};
 
 pub use compile::compile;
 pub(crate) use condition::plain_path;
@@ -234,10 +235,10 @@ impl Principal {
     #[must_use]
     pub fn patterns(&self, trust_domain: &str) -> (String, Vec<String>) {
         match self {
-            Self::Service(name) => (names::spiffe_pattern(name, trust_domain), Vec::new()),
+            Self::Service(name) => (patterns::service(name.as_str(), trust_domain), Vec::new()),
             Self::AnyBut(others) => {
-                let others = others.iter().map(|name| names::spiffe_pattern(name, trust_domain));
-                (names::any_spiffe_pattern(trust_domain), others.collect())
+                let others = others.iter().map(|name| patterns::service(name.as_str(), trust_domain));
+                (patterns::any_service(trust_domain), others.collect())
             }
             Self::OfPeer(domain, callers) => callers.patterns(domain),
         }
@@ -247,8 +248,8 @@ impl Principal {
     #[must_use]
     pub fn single_pattern(&self, trust_domain: &str) -> String {
         match self {
-            Self::Service(name) => names::spiffe_pattern(name, trust_domain),
-            Self::AnyBut(others) => names::spiffe_pattern_but(others, trust_domain),
+            Self::Service(name) => patterns::service(name.as_str(), trust_domain),
+            Self::AnyBut(others) => patterns::any_service_but(others, trust_domain),
             Self::OfPeer(domain, callers) => callers.single_pattern(domain),
         }
     }
@@ -265,11 +266,11 @@ impl Authorization {
     #[must_use]
     pub fn callers(&self, protocol: Protocol) -> Vec<String> {
         if protocol.is_http() {
-            return self.trust_domains().map(names::any_spiffe_pattern).collect();
+            return self.trust_domains().map(patterns::any_service).collect();
         }
         if self.admitted.is_empty() {
             // Envoy accepts every caller if the list of patterns is empty, so return a pattern that matches none.
-            return vec![names::nobody_pattern()];
+            return vec![patterns::nothing()];
         }
         self.admitted.iter().map(|principal| principal.single_pattern(&self.trust_domain)).collect()
     }

@@ -5,13 +5,14 @@ use std::net::SocketAddr;
 use weft_model::catalog::Service;
 use weft_model::config_entry::{ExtAuthzConfig, ExtensionHeader, ExternalAuthorization, NameMatch, RequestBody};
 use weft_model::{GoDuration, re2};
+use weft_names::patterns;
 use weft_state::StateView;
 
 use super::outbound::{self, OwnProtocol};
 use super::{Part, Plan};
+use crate::Mesh;
 use crate::routing::millis;
 use crate::text::{Form, Text};
-use crate::{Mesh, names};
 
 const TIMEOUT_MS: u64 = 200;
 const ERROR_STATUS: u16 = 503;
@@ -194,7 +195,7 @@ fn names(matches: &[NameMatch]) -> Vec<Text> {
         ];
         match forms.into_iter().find(|(_, text)| !text.is_empty()) {
             Some((form, text)) => Text::of(form, &text.to_ascii_lowercase()),
-            None => Text::regex(re2::translate(&one.safe_regex).unwrap_or_else(names::nobody_pattern)),
+            None => Text::regex(re2::translate(&one.safe_regex).unwrap_or_else(patterns::nothing)),
         }
     };
     matches.iter().map(text).collect()

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use weft_model::catalog::Locality;
 use weft_model::config_entry::{KEEPALIVE_PROBES_MAX, KEEPALIVE_SECONDS_MAX, Protocol};
-use weft_model::discovery_chain::{ESCAPE, Target, digest};
+use weft_model::discovery_chain::{Target, digest};
+use weft_names::cluster_name::Prefix;
 use weft_state::StateView;
 
 use super::far::{self, FarTarget};
@@ -145,25 +146,15 @@ impl ClusterId {
         Self { near: None, gateway: GatewayMode::None, ..self.clone() }
     }
 
-    /// The name of the cluster in proxies, as in Consul: the SNI of the target, with the prefix `<digest>~` if it is
-    /// customized, and `failover-target~` for a member of an aggregate cluster. A named port is the prefix `_<port>~`.
+    /// The name of the cluster in proxies.
     #[must_use]
     pub fn name(&self, trust_domain: &str) -> String {
-        let member = if self.is_member { "failover-target~" } else { "" };
-        let sni = match self.target.peer.as_str() {
-            "" => Target { port: String::new(), ..self.target.clone() }.sni(trust_domain),
-            peer => {
-                let escape = if self.target.is_escaped { ESCAPE } else { "" };
-                format!("{escape}{}.default.{peer}.external.{trust_domain}", self.target.service)
-            }
-        };
-        let port = &self.target.port;
-        let sni = if port.is_empty() { sni } else { format!("_{port}~{sni}") };
-        if self.customization.is_empty() {
-            format!("{member}{sni}")
-        } else {
-            format!("{member}{}~{sni}", self.customization)
-        }
+        let mut name = self.target.cluster_name(trust_domain);
+        let customization = Some(self.customization.clone()).filter(|digest| !digest.is_empty());
+        let port = Some(std::mem::take(&mut name.labels.port)).filter(|port| !port.is_empty());
+        name.prefixes.extend(self.is_member.then_some(Prefix::FailoverTarget));
+        name.prefixes.extend(customization.map(Prefix::Customized).into_iter().chain(port.map(Prefix::Port)));
+        name.to_string()
     }
 }
 

@@ -32,6 +32,7 @@ use std::sync::Arc;
 use weft_model::catalog::Service;
 use weft_model::config_entry::Kind;
 use weft_model::{NodeName, ServiceId, ServiceName};
+use weft_names::spiffe;
 use weft_state::StateView;
 
 use crate::address::Bind;
@@ -229,7 +230,7 @@ fn keeps_header_case(view: &StateView<'_>, service: &ServiceName) -> bool {
 /// mesh, because weft controls both ends of each connection.
 pub(crate) fn identity(service: &ServiceName, mesh: &Mesh) -> Option<Notice> {
     let names = [("service", service.as_str()), ("datacenter", mesh.scope().datacenter.as_str())];
-    let (what, name) = names.into_iter().find(|(_, name)| !names::is_spiffe_segment(name))?;
+    let (what, name) = names.into_iter().find(|(_, name)| !spiffe::is_standard_segment(name))?;
     let reason = format!(
         "the {what} name {name:?} is not valid in a SPIFFE ID, so SPIFFE implementations other than weft may refuse \
          the certificates; use only letters, digits, '.', '-' and '_'"

@@ -7,6 +7,7 @@ use weft_model::catalog::{DestinationType, Service, ServiceKind, Upstream};
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::Target;
 use weft_model::{Datacenter, ServiceName};
+use weft_names::stats;
 use weft_state::StateView;
 
 use super::cluster::UpstreamPolicy;
@@ -29,8 +30,8 @@ pub struct Outbound {
     pub protocol: Protocol,
     pub form: ListenerForm,
     pub bind: Bind,
-    /// `<service>.<namespace>.<partition>.<datacenter>` of the upstream, for the names of its metrics.
-    pub stat_name: String,
+    /// The prefix of the listener's statistics, from which proxies extract the tags of the upstream.
+    pub stat_prefix: String,
     /// The cluster of all connections; `None`: the route table selects a cluster for each request.
     pub cluster: Option<ClusterId>,
     pub keeps_header_case: bool,
@@ -167,9 +168,9 @@ pub(super) fn prepare(
         protocol: policy.protocol,
         form: listeners.form,
         bind,
-        stat_name: match upstream.destination_peer.as_str() {
-            "" => format!("{}.default.default.{datacenter}", upstream.destination_name),
-            peer => format!("{}.default.default.{peer}", upstream.destination_name),
+        stat_prefix: match upstream.destination_peer.as_str() {
+            "" => stats::upstream_prefix(upstream.destination_name.as_str(), datacenter.as_str()),
+            peer => stats::upstream_prefix(upstream.destination_name.as_str(), peer),
         },
         cluster: cluster.map(|target| table.cluster(target)),
         keeps_header_case: policy.keeps_header_case,

@@ -1,12 +1,13 @@
 //! What a proxy needs for calls to and from cluster peers: whom it expects, and with which roots it verifies them.
 
+use weft_model::ServiceName;
 use weft_model::discovery_chain::Target;
-use weft_model::{ServiceName, peering};
+use weft_names::{ServerName, spiffe};
 use weft_state::StateView;
 
 use super::{Part, Plan};
 use crate::routing::Routing;
-use crate::{Mesh, Notice, names, trust};
+use crate::{Mesh, Notice, trust};
 
 /// Root certificates that a proxy gets in addition to those of its mesh. The roots of two trust domains are never in one
 /// list, because each CA could then sign the identities of the other one.
@@ -30,9 +31,10 @@ impl PeerService {
     /// `None` if the target is not at a known peer.
     pub(super) fn of(view: &StateView<'_>, target: &Target) -> Option<Self> {
         let peer = Some(&target.peer).filter(|name| !name.is_empty()).and_then(|name| view.peer(name))?;
+        let service = target.service.as_str();
         Some(Self {
-            server_name: peering::service_name(&target.service, &target.port, &peer.name_for_us, &peer.trust_domain),
-            spiffe_id: names::spiffe_id(&target.service, &peer.datacenter, &peer.trust_domain),
+            server_name: ServerName::exported(service, &target.port, &peer.name_for_us, &peer.trust_domain).to_string(),
+            spiffe_id: spiffe::service_id(service, peer.datacenter.as_str(), &peer.trust_domain),
         })
     }
 }

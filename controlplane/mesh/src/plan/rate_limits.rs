@@ -4,6 +4,7 @@ use weft_model::ServiceName;
 use weft_model::config_entry::{self, RouteRateLimit};
 use weft_model::names::WILDCARD;
 use weft_model::re2;
+use weft_names::patterns;
 use weft_state::StateView;
 
 use super::ListenerForm;
@@ -107,9 +108,9 @@ fn path(route: &RouteRateLimit) -> Text {
         return Text::of(Form::Prefix, &route.path_prefix);
     }
     let pattern = if route.path_exact.is_empty() {
-        re2::translate(&route.path_regex).unwrap_or_else(crate::names::nobody_pattern)
+        re2::translate(&route.path_regex).unwrap_or_else(patterns::nothing)
     } else {
-        crate::names::literal(&route.path_exact)
+        patterns::literal(&route.path_exact)
     };
     Text::regex(format!("(?:{pattern})(?:\\?.*)?"))
 }

@@ -2,9 +2,9 @@
 
 use weft_model::config_entry::{RouteCookie, RouteHeader, RouteHttpMatch, RouteQueryParam};
 use weft_model::re2;
+use weft_names::patterns;
 
 use super::{Condition, MILLION, millionths};
-use crate::names;
 use crate::request::{Request, header_name};
 use crate::text::{Form, Text};
 
@@ -215,8 +215,8 @@ fn path(http: &RouteHttpMatch) -> Result<PathCriterion, String> {
 /// The condition that the host is one of these, with any port.
 fn host(hosts: &[String]) -> Option<HeaderCriterion> {
     let one = |host: &String| match host.strip_prefix("*.") {
-        Some(domain) => format!("[^:]+\\.{}", names::literal(domain)),
-        None => names::literal(host),
+        Some(domain) => format!("[^:]+\\.{}", patterns::literal(domain)),
+        None => patterns::literal(host),
     };
     let any = hosts.iter().map(one).collect::<Vec<_>>().join("|");
     let text = Text::regex(format!("(?i:{any})(?::[0-9]+)?"));

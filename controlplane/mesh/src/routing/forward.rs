@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use weft_model::GoDuration;
 use weft_model::config_entry::{HeaderModifiers, RouteDestination, RouteFault, header_fault};
 use weft_model::discovery_chain::Target;
+use weft_names::patterns;
 
 use super::{HashPolicy, PathCriterion, millionths};
-use crate::names;
 
 /// The sum of the shares of a route's legs: hundredths of a percent.
 pub const SHARES: u32 = 10_000;
@@ -190,7 +190,7 @@ impl Rewrite {
             (false, true) => {
                 let case = if ignore_case { "(?i)" } else { "" };
                 Some(Self::Regex {
-                    pattern: format!("{case}^{}/?", names::literal(prefix)),
+                    pattern: format!("{case}^{}/?", patterns::literal(prefix)),
                     substitution: to.replace('\\', "\\\\"),
                 })
             }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use weft_mesh::authz::{Terms, authz, evaluate};
-use weft_mesh::names::spiffe_id;
 use weft_model::acl::SecretHash;
 use weft_model::ca::{CaRoot, CaState};
 use weft_model::catalog::Meta;
@@ -14,6 +13,7 @@ use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::peering::{PeerCluster, PeeringOp};
 use weft_model::replication::{Change, Feed, Origin, Replication, Row};
 use weft_model::{ApplyError, Command, Envelope, RequestId, Timestamp, feature};
+use weft_names::spiffe::service_id;
 use weft_state::{State, StateView, apply};
 
 fn run(state: &mut State, command: impl Into<Command>) -> Result<(), ApplyError> {
@@ -77,7 +77,7 @@ fn an_allow_without_a_peer_does_not_lift_a_denial_for_peers() {
     }
     let terms = Terms { default: DefaultPolicy::Allow, protocol: Protocol::Tcp, guard_paths: true };
     let compiled = authz(&StateView::new(&state), &"api".into(), terms, "own.consul");
-    let decide = |domain| evaluate(&compiled, &spiffe_id(&"web".into(), &"dc1".into(), domain), None);
+    let decide = |domain| evaluate(&compiled, &service_id("web", "dc1", domain), None);
     assert_eq!([decide("own.consul"), decide("east.consul")], [Action::Allow, Action::Deny]);
 }
 
@@ -107,7 +107,7 @@ fn each_peer_has_intentions_of_its_own() {
         let (view, terms) = (StateView::new(&state), Terms { default, protocol: Protocol::Tcp, guard_paths: true });
         let compiled = authz(&view, &"api".into(), terms, "own.consul");
         let is_allowed = |mesh: &&str| {
-            let id = spiffe_id(&"web".into(), &"dc1".into(), &format!("{mesh}.consul"));
+            let id = service_id("web", "dc1", &format!("{mesh}.consul"));
             evaluate(&compiled, &id, None) == Action::Allow
         };
         let allowed: Vec<_> = ["own", "east", "west"].into_iter().filter(is_allowed).collect();

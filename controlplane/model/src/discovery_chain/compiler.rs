@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use weft_names::{NAMESPACE, PARTITION, qualified};
+
 use super::{
     CompiledChain, CompiledRoute, CompiledSplit, CompiledTarget, Entries, Node, NodeKind, Request, STEPS_MAX, Target,
     graph, protocol,
@@ -69,8 +71,8 @@ impl<'a> Compiler<'a> {
         Ok(CompiledChain {
             default: target.is_some_and(|target| target.service.as_str() == service),
             service_name: service,
-            namespace: "default",
-            partition: "default",
+            namespace: NAMESPACE,
+            partition: PARTITION,
             datacenter: self.request.datacenter.clone(),
             customization_hash: hash(&mut self.customized),
             protocol,
@@ -123,7 +125,7 @@ impl<'a> Compiler<'a> {
         let router = self.document::<ServiceRouter>(service).filter(|_| self.routes_requests());
         let Some(router) = router else { return Ok(None) };
         self.is_advanced = true;
-        let mut node = Node::new(NodeKind::Router, format!("{service}.default.default"));
+        let mut node = Node::new(NodeKind::Router, qualified(service));
         for definition in router.routes.into_iter().chain([default_route(service)]) {
             let (named, subset) = match &definition.destination {
                 Some(to) => (non_empty_or(&to.service, service), to.service_subset.as_str()),
@@ -151,7 +153,7 @@ impl<'a> Compiler<'a> {
     /// Compiles the splitter of the service, and returns the key of the splitter's node in the discovery chain. `None`
     /// if the service has no splitter.
     fn splitter(&mut self, service: &str) -> Result<Option<String>, String> {
-        let mut node = Node::new(NodeKind::Splitter, format!("{service}.default.default"));
+        let mut node = Node::new(NodeKind::Splitter, qualified(service));
         let key = node.key();
         if self.nodes.contains_key(&key) {
             return Ok(Some(key));
@@ -210,8 +212,8 @@ fn default_route(service: &str) -> Route {
         criteria: Some(RouteMatch { http: Some(http) }),
         destination: Some(RouteDestination {
             service: service.to_owned(),
-            namespace: "default".to_owned(),
-            partition: "default".to_owned(),
+            namespace: NAMESPACE.to_owned(),
+            partition: PARTITION.to_owned(),
             ..RouteDestination::default()
         }),
         ..Route::default()

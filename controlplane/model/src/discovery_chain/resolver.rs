@@ -1,5 +1,7 @@
 //! Compiles resolvers into nodes of a discovery chain: redirects, subsets, failover, and services outside the mesh.
 
+use weft_names::{NAMESPACE, PARTITION};
+
 use super::compiler::Compiler;
 use super::target::Change;
 use super::{CONNECT_TIMEOUT, CompiledResolver, CompiledTarget, Failover, Node, NodeKind, STEPS_MAX, Target};
@@ -120,8 +122,8 @@ impl Compiler<'_> {
             id: target.id(),
             service: target.service.clone(),
             service_subset: target.subset.clone(),
-            namespace: "default",
-            partition: "default",
+            namespace: NAMESPACE,
+            partition: PARTITION,
             datacenter: if target.peer.is_empty() { target.datacenter.clone() } else { "".into() },
             peer: target.peer.clone(),
             mesh_gateway: self.mesh_gateway(target),

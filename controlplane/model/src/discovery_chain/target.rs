@@ -1,16 +1,15 @@
 //! Targets of discovery chains: sets of service instances that requests are sent to.
 
 use serde::Serialize;
+use weft_names::cluster_name::has_prefix;
+use weft_names::server_name::ESCAPE;
+use weft_names::{ClusterName, Labels, Place, ServerName, qualified};
 
 use super::Entries;
 use crate::catalog::MeshGateway;
 use crate::config_entry::{Kind, ServiceResolver, Subset};
 use crate::time::GoDuration;
 use crate::{Datacenter, ServiceName};
-
-/// The label that precedes the name of a service in ids and server names, if the name alone would stand for another
-/// target. No port and no subset has this label.
-pub const ESCAPE: &str = "_.";
 
 /// A target in a compiled discovery chain, with the settings from its service's config entries.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -97,40 +96,43 @@ impl Target {
         let service = self.service.as_str();
         // The services of cluster peers have no subsets.
         let is_escaped = self.subset.is_empty()
-            && if self.peer.is_empty() { is_ambiguous(entries, service) } else { has_cluster_prefix(service) };
+            && if self.peer.is_empty() { is_ambiguous(entries, service) } else { has_prefix(service) };
         Self { is_escaped, ..self }
     }
 
-    /// The label before the name of the service, with its dot.
-    fn first_label(&self) -> String {
-        match self.subset.as_str() {
-            "" if self.is_escaped => ESCAPE.to_owned(),
-            "" => String::new(),
-            subset => format!("{subset}."),
-        }
+    fn labels(&self) -> Labels {
+        let (port, subset) = (self.port.clone(), self.subset.clone());
+        Labels { port, subset, is_escaped: self.is_escaped, service: self.service.to_string() }
     }
 
     /// The target's id in Consul: `[<subset>.]<service>.<namespace>.<partition>.<datacenter>`.
     #[must_use]
     pub fn id(&self) -> String {
-        let subset = self.first_label();
-        if !self.peer.is_empty() {
-            return format!("{subset}{}.default.default.external.{}", self.service, self.peer);
+        let service = qualified(Labels { port: String::new(), ..self.labels() });
+        match self.peer.as_str() {
+            "" => format!("{service}.{}", self.datacenter),
+            peer => format!("{service}.external.{peer}"),
         }
-        format!("{subset}{}.default.default.{}", self.service, self.datacenter)
     }
 
-    /// The SNI with which proxies call the target, which is also the name of its Envoy cluster:
-    /// `[_<port>.][<subset>.]<service>.<namespace>.<datacenter>.internal.<trust domain>`. Empty for a target of a
-    /// cluster peer.
+    /// The server name with which proxies call the target. Empty for a target of a cluster peer.
     #[must_use]
     pub fn sni(&self, trust_domain: &str) -> String {
         if !self.peer.is_empty() {
             return String::new();
         }
-        let subset = self.first_label();
-        let port = if self.port.is_empty() { String::new() } else { format!("_{}.", self.port) };
-        format!("{port}{subset}{}.default.{}.internal.{trust_domain}", self.service, self.datacenter)
+        let ClusterName { labels, place, trust_domain, .. } = self.cluster_name(trust_domain);
+        ServerName { labels, place, trust_domain }.to_string()
+    }
+
+    /// The name of the target's cluster without prefixes.
+    #[must_use]
+    pub fn cluster_name(&self, trust_domain: &str) -> ClusterName {
+        let (labels, place) = match self.peer.as_str() {
+            "" => (self.labels(), Place::Datacenter(self.datacenter.to_string())),
+            peer => (Labels { subset: String::new(), ..self.labels() }, Place::Peer(peer.into())),
+        };
+        ClusterName { prefixes: Vec::new(), labels, place, trust_domain: trust_domain.into() }
     }
 
     /// The target after a redirect or failover. Another service clears the subset, because subsets belong to a service.
@@ -164,13 +166,5 @@ pub fn is_ambiguous(entries: &dyn Entries, service: &str) -> bool {
         let resolver = entry.as_ref().and_then(|entry| entry.document::<ServiceResolver>());
         resolver.is_some_and(|resolver| resolver.subsets.keys().any(|name| name.eq_ignore_ascii_case(subset)))
     };
-    has_cluster_prefix(service) || service.trim_start_matches(ESCAPE).split_once('.').is_some_and(is_subset)
-}
-
-/// Whether a name begins like the cluster of a port, a failover target, a customized upstream or a single instance.
-fn has_cluster_prefix(service: &str) -> bool {
-    service.trim_start_matches(ESCAPE).split_once('~').is_some_and(|(prefix, _)| {
-        let is_digest = prefix.len() == 8 && prefix.bytes().all(|byte| byte.is_ascii_hexdigit());
-        is_digest || prefix.starts_with('_') || matches!(prefix, "failover-target" | "passthrough")
-    })
+    has_prefix(service) || service.trim_start_matches(ESCAPE).split_once('.').is_some_and(is_subset)
 }

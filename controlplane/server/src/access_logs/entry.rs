@@ -4,13 +4,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use weft_api::host::{Refusal, RefusedPair, ReportingProxy, RequestLine, TappedRequest};
-use weft_ca::spiffe::{Identity, SpiffeId};
 use weft_mesh::Mesh;
 use weft_mesh::authz::split_revision;
 use weft_model::catalog::ServiceKind;
 use weft_model::config_entry::{Document as _, Protocol, TerminatingGateway};
 use weft_model::discovery_chain::is_ambiguous;
 use weft_model::{ServiceName, Timestamp};
+use weft_names::{Identity, ServerName, SpiffeId};
 use weft_proto::envoy::access_log_entry::tls_properties::certificate_properties::subject_alt_name::San;
 use weft_proto::envoy::access_log_entry::{AccessLogCommon, HttpAccessLogEntry, TcpAccessLogEntry};
 use weft_proto::envoy::core::socket_address::PortSpecifier;
@@ -138,16 +138,16 @@ impl<'a> Reader<'a> {
             true => None,
             false => Some(self.view.peers().into_iter().find(|(_, peer)| peer.trust_domain == trust_domain)?.0),
         };
-        Some(Caller { service: short(service.as_str()).as_str().into(), peer, trust_domain })
+        Some(Caller { service: short(service).as_str().into(), peer, trust_domain })
     }
 
     /// The service that the client of a public listener has called.
     fn called(&self, common: &AccessLogCommon) -> Option<ServiceName> {
         let Some(linked) = &self.linked else { return Some(self.service.clone()) };
-        let mut names = names_in(&common.tls_properties.as_ref()?.tls_sni_hostname).peekable();
+        let name: ServerName = common.tls_properties.as_ref()?.tls_sni_hostname.parse().ok()?;
+        let find = |name: &str| linked.iter().find(|service| service.as_str().eq_ignore_ascii_case(name));
         // A service with an ambiguous name is called with a label before its name.
-        names.next_if(|name| is_ambiguous(self.view, name));
-        names.find_map(|name| linked.iter().find(|service| service.as_str().eq_ignore_ascii_case(name))).cloned()
+        find(&name.labels.resolve(|name| !is_ambiguous(self.view, name) && find(name).is_some())).cloned()
     }
 
     fn service_of_cluster(&self, cluster: &str) -> Option<ServiceName> {
@@ -166,12 +166,6 @@ impl<'a> Reader<'a> {
 fn is_verified(failure: &str) -> bool {
     let text = failure.replace('_', " ");
     text.is_empty() || text.split_once("verify cert failed: ").is_some_and(|(_, why)| why.starts_with("SAN match"))
-}
-
-/// The services that the server name `[<subset>.]<service>.default.…` can stand for, the longer name first.
-fn names_in(server_name: &str) -> impl Iterator<Item = &str> {
-    let target = server_name.split_once(".default.").map(|(target, _)| target);
-    target.into_iter().chain(target.and_then(|target| Some(target.split_once('.')?.1)))
 }
 
 fn spiffe_id(common: &AccessLogCommon) -> Option<&str> {

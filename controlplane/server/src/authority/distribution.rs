@@ -213,8 +213,9 @@ fn names(distribution: &RootDistribution) -> Vec<String> {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use weft_api::host::{Enforcement, OpenProxy};
+    use weft_ca::CaKey;
     use weft_ca::rotation::PlanInputs;
-    use weft_ca::{CaKey, TrustDomain};
+    use weft_names::TrustDomain;
 
     use super::*;
 

@@ -5,9 +5,10 @@ use weft_ca::csr::{self, CheckedCsr, Grant};
 use weft_ca::leaf::{LeafParams, Signer};
 use weft_ca::seal::state::Decrypted;
 use weft_ca::seal::{self, Keyring};
-use weft_ca::{CaError, CaKey, SpiffeId, config};
+use weft_ca::{CaError, CaKey, config};
 use weft_model::ca::{CaRoot, CaState, Leaf, PrivateKeyPem};
 use weft_model::{Command, Datacenter, Reply, ServiceName};
+use weft_names::SpiffeId;
 use weft_state::{StateView, Store};
 
 use super::unavailable;
@@ -15,7 +16,7 @@ use weft_clock::now;
 
 /// The SPIFFE ID of a service in this datacenter. An error if the service name is not valid in a SPIFFE ID.
 pub(super) fn identity(ca: &CaState, datacenter: &Datacenter, service: &ServiceName) -> Result<SpiffeId, CaError> {
-    Ok(SpiffeId::service(ca.trust_domain.parse()?, datacenter.clone(), service.clone())?)
+    Ok(SpiffeId::service(ca.trust_domain.parse()?, datacenter.to_string(), service.to_string())?)
 }
 
 /// The holder of a leaf's private key.

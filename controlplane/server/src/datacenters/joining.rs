@@ -147,7 +147,7 @@ fn refusal(primary: &Datacenter, own: OwnData) -> String {
 }
 
 async fn present(registry: &Registry, token: &JoinToken) -> Result<(), String> {
-    let sni = format!("server.{}.consul", token.primary);
+    let sni = weft_names::server_name::servers(token.primary.as_str());
     let tls = registry.tls.with_token(&token.primary, &token.roots, &sni).map_err(|error| format!("{error:#}"))?;
     let addresses = token.addresses.iter().chain(&registry.config.primary_gateways).cloned().collect();
     let greeting = Arc::new(TokenGreeting { registry: registry.clone(), token: token.clone() });

@@ -18,7 +18,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 /// A state whose CA was created at `at`.
 fn with_ca(at: Timestamp) -> State {
-    let domain = weft_ca::TrustDomain::of_cluster("30976b10-1e07-f80a-d0c2-d985611970e8").unwrap();
+    let domain = weft_names::TrustDomain::of_cluster("30976b10-1e07-f80a-d0c2-d985611970e8").unwrap();
     let config = weft_ca::config::default_config();
     let ca = rotation::bootstrap(&domain, &config, &PlanInputs::new(at), &mut CaKey::generate).unwrap();
     after(&State::default(), Command::CaUpdate { expected_modify_index: 0, ca: Box::new(ca) })

@@ -9,8 +9,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use weft_mesh::Mesh;
 use weft_model::config_entry::Kind;
-use weft_model::discovery_chain::{ESCAPE, is_ambiguous};
+use weft_model::discovery_chain::is_ambiguous;
 use weft_model::{Datacenter, ServiceName};
+use weft_names::cluster_name::split_statistic;
+use weft_names::{ClusterName, Place};
 use weft_proto::otlp::metrics::v1::metric::Data;
 use weft_proto::otlp::metrics::v1::number_data_point::Value;
 use weft_proto::otlp::metrics::v1::{AggregationTemporality, HistogramDataPoint, Metric, NumberDataPoint};
@@ -21,12 +23,6 @@ use super::counts::{Count, Counts};
 /// The interval of a report that does not tell a plausible one, such as Envoy's first: Envoy's default.
 const USUAL_INTERVAL: Duration = Duration::from_secs(5);
 const INTERVAL_MAX: Duration = Duration::from_secs(600);
-
-/// The length limit of a cluster's name in bytes.
-const NAME_MAX: usize = 512;
-
-/// The end of the names of the mesh's clusters, which is that of the trust domain.
-const DOMAIN_END: &str = ".consul";
 
 /// The gauge that a proxy sends in each report, also without traffic.
 const HEARTBEAT: &str = "server.live";
@@ -85,16 +81,16 @@ impl Report {
             Data::Gauge(gauge) if metric.name == HEARTBEAT => self.number(gauge.data_points.first()?).map(drop),
             Data::Gauge(gauge) => {
                 let open = self.number(gauge.data_points.first()?)?;
-                let (cluster, _) = split(&metric.name).filter(|(_, stat)| *stat == "upstream_cx_active")?;
+                let (cluster, _) = split_statistic(&metric.name).filter(|(_, stat)| *stat == "upstream_cx_active")?;
                 self.cluster(cluster).open = open;
                 Some(())
             }
             Data::Sum(sum) if sum.aggregation_temporality == delta => {
-                let (more, (cluster, stat)) = (self.number(sum.data_points.first()?)?, split(&metric.name)?);
+                let (more, (cluster, stat)) = (self.number(sum.data_points.first()?)?, split_statistic(&metric.name)?);
                 self.cluster(cluster).count(stat, more)
             }
             Data::Histogram(histogram) if histogram.aggregation_temporality == delta => {
-                let (cluster, _) = split(&metric.name).filter(|(_, stat)| *stat == "upstream_rq_time")?;
+                let (cluster, _) = split_statistic(&metric.name).filter(|(_, stat)| *stat == "upstream_rq_time")?;
                 self.cluster(cluster).time(histogram.data_points.first()?);
                 Some(())
             }
@@ -115,23 +111,6 @@ impl Report {
             Value::AsDouble(_) => None,
         }
     }
-}
-
-/// Splits `cluster.<cluster of the mesh>.<statistic>`.
-fn split(name: &str) -> Option<(&str, &str)> {
-    let name = name.strip_prefix("cluster.")?;
-    let mut ends = name.match_indices(DOMAIN_END).map(|(start, _)| start + DOMAIN_END.len());
-    let end = ends.find(|end| *end <= NAME_MAX && parts(&name[..*end]).is_some())?;
-    Some((&name[..end], name[end..].strip_prefix('.')?))
-}
-
-/// Splits `<target>.default.<place>.<internal or external>.<cluster ID>.consul` into the target, the datacenter or peer,
-/// and whether that is a peer.
-fn parts(cluster: &str) -> Option<(&str, &str, bool)> {
-    let (rest, _cluster_id) = cluster.strip_suffix(DOMAIN_END)?.rsplit_once('.')?;
-    let (rest, routing) = rest.rsplit_once('.').filter(|(_, routing)| ["internal", "external"].contains(routing))?;
-    let (rest, place) = rest.rsplit_once('.')?;
-    Some((rest.strip_suffix(".default")?, place, routing == "external"))
 }
 
 impl ClusterReport {
@@ -203,23 +182,17 @@ impl Callee {
         })
     }
 
-    /// The service behind the cluster `[<prefix>~…][<subset>.]<service>.default.…` of a proxy in the datacenter `local`.
+    /// The service behind a cluster of a proxy in the datacenter `local`.
     /// `is_service` tells whether a name with a dot is that of a service.
     pub(super) fn of(cluster: &str, local: &Datacenter, is_service: impl Fn(&ServiceName) -> bool) -> Option<Self> {
-        let (target, place, is_peer) = parts(cluster)?;
-        let mut name = target.rsplit('~').next()?;
-        if !is_peer {
-            // A port and a subset can precede the name.
-            for _ in 0..2 {
-                if let Some(service) = name.strip_prefix(ESCAPE) {
-                    name = service;
-                    break;
-                }
-                name = name.split_once('.').filter(|_| !is_service(&name.into())).map_or(name, |(_, rest)| rest);
-            }
-        }
-        let (datacenter, peer) = if is_peer { ("", place) } else { (if *local == place { "" } else { place }, "") };
-        Some(Self { service: name.into(), datacenter: datacenter.into(), peer: peer.to_owned() })
+        let ClusterName { labels, place, .. } = cluster.parse().ok()?;
+        let service = labels.resolve(|name| is_service(&name.into())).into();
+        let (datacenter, peer) = match place {
+            Place::Datacenter(name) if *local == name.as_str() => Default::default(),
+            Place::Datacenter(name) => (name.into(), String::new()),
+            Place::Peer(name) => (Default::default(), name),
+        };
+        Some(Self { service, datacenter, peer })
     }
 
     pub(super) fn is_local(&self) -> bool {

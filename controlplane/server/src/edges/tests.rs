@@ -62,6 +62,8 @@ fn the_name_of_a_cluster_tells_the_called_service() {
         ("_.v1.api.default.dc1.internal", ("v1.api", "", "")),
         ("_admin._.v1.api.default.dc1.internal", ("v1.api", "", "")),
         ("v1.consul.default.dc1.internal", ("consul", "", "")),
+        ("a~b.default.dc1.internal", ("a~b", "", "")),
+        ("_admin~_.passthrough~api.default.east.external", ("passthrough~api", "", "east")),
         ("api.default.dc1.external", ("api", "", "dc1")),
     ] {
         let Callee { service, datacenter, peer } = callee(cluster);

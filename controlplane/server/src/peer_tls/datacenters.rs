@@ -23,7 +23,7 @@ use weft_state::{StateView, Store};
 use weft_tls_signatures::signature_methods;
 
 use super::credentials::{CredentialStore, refused};
-use super::{DOMAIN, client_config, role};
+use super::{client_config, role};
 
 /// The TLS configurations for connections to other clusters. Cheap to clone.
 #[derive(Clone)]
@@ -137,7 +137,7 @@ impl DatacenterVerifier {
 }
 
 fn server_name(datacenter: &Datacenter) -> anyhow::Result<ServerName<'static>> {
-    ServerName::try_from(format!("server.{datacenter}.{DOMAIN}")).context("the name of the datacenter")
+    ServerName::try_from(weft_names::server_name::servers(datacenter.as_str())).context("the name of the datacenter")
 }
 
 /// A CA as text: its subject, its public key and its name constraints, each in base64, separated by dots.

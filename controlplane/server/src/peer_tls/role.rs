@@ -92,7 +92,7 @@ impl Role {
     /// The certificate lacks a name, or contains one that is not allowed.
     pub(super) fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), String> {
         let Names { dns, uris } = Names::read(certificate).ok_or("it cannot be parsed")?;
-        if let Some(spiffe) = uris.iter().find(|uri| uri.starts_with("spiffe://")) {
+        if let Some(spiffe) = uris.iter().find(|uri| uri.starts_with(weft_names::spiffe::SCHEME)) {
             return Err(format!("it belongs to the mesh ({spiffe}), not to a {}", self.kind.as_str()));
         }
         if !dns.iter().any(|name| name.eq_ignore_ascii_case(&self.name)) {
@@ -132,7 +132,7 @@ pub(super) fn other_datacenter(certificate: &CertificateDer<'_>, own: &Datacente
     let Names { dns, uris } = Names::read(certificate).ok_or("it cannot be parsed")?;
     let names = dns.iter().filter_map(|name| name.strip_suffix(DOMAIN)?.strip_suffix('.')?.strip_prefix("server."));
     let mut names = names.filter_map(|name| Datacenter::parse(name).ok()).peekable();
-    if names.peek().is_none() || uris.iter().any(|uri| uri.starts_with("spiffe://")) {
+    if names.peek().is_none() || uris.iter().any(|uri| uri.starts_with(weft_names::spiffe::SCHEME)) {
         return Err("it does not belong to a server".to_owned());
     }
     let same = || format!("it belongs to a server of {own}, like this one: each datacenter needs a name of its own");

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use rustls::RootCertStore;
-use weft_ca::TrustDomain;
 use weft_ca::cert::CertificateInfo;
 use weft_model::discovery_chain::protocol;
 use weft_model::peering::{self, PeerCluster, ServiceProtocols};
 use weft_model::{Datacenter, ServiceName};
+use weft_names::TrustDomain;
 use weft_state::StateView;
 
 use super::Peerings;

@@ -14,9 +14,10 @@ use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 use weft_api::host::PeeringRequest;
 use weft_backoff::Backoff;
-use weft_model::peering::{Dialer, PeerCluster, Peering, PeeringOp, Phase, server_name};
+use weft_model::peering::{Dialer, PeerCluster, Peering, PeeringOp, Phase};
 use weft_model::secret::Secret;
 use weft_model::{Timestamp, Topic};
+use weft_names::server_name;
 use weft_state::{StateView, secret_hash};
 
 use super::acceptor::{EXCHANGE, Exchange, STREAM, TERMINATE, credential};
@@ -92,7 +93,7 @@ impl Peerings {
     }
 
     async fn dial(&self, dialer: &Dialer, peer: &PeerCluster) -> Result<Dialed, String> {
-        let sni = server_name(&peer.datacenter, &peer.trust_domain);
+        let sni = server_name::peering(peer.datacenter.as_str(), &peer.trust_domain);
         let tls = self.registry.tls.with_token(&peer.datacenter, &peer.server_roots, &sni);
         let tls = tls.map_err(|error| format!("peering token CA value or server name is invalid: {error:#}"))?;
         let (node, seeds) = (Arc::clone(&self.registry.node), dialer.addresses.clone());

@@ -46,7 +46,7 @@ struct Remote {
 
 impl PeeringToken {
     pub(super) fn server_name(&self) -> String {
-        weft_model::peering::server_name(&self.datacenter, &self.trust_domain)
+        weft_names::server_name::peering(self.datacenter.as_str(), &self.trust_domain)
     }
 
     pub(super) fn encode(&self) -> String {

@@ -18,16 +18,17 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("weft-tls-signatures", &[]),
     ("weft-backoff", &[]),
     ("weft-clock", &["weft-model"]),
-    ("weft-model", &[]),
+    ("weft-names", &[]),
+    ("weft-model", &["weft-names"]),
     ("weft-state", &["weft-model"]),
     ("weft-raft", &["weft-backoff", "weft-clock", "weft-model", "weft-state", "weft-proto"]),
-    ("weft-mesh", &["weft-model", "weft-state"]),
-    ("weft-ca", &["weft-backoff", "weft-model", "weft-state"]),
-    ("weft-xds", &["weft-clock", "weft-model", "weft-state", "weft-mesh", "weft-ca", "weft-proto"]),
+    ("weft-mesh", &["weft-model", "weft-names", "weft-state"]),
+    ("weft-ca", &["weft-backoff", "weft-model", "weft-names", "weft-state"]),
+    ("weft-xds", &["weft-clock", "weft-model", "weft-names", "weft-state", "weft-mesh", "weft-ca", "weft-proto"]),
     ("weft-dns", &["weft-clock", "weft-model", "weft-state"]),
     ("weft-net", &["weft-tls-signatures", "weft-model"]),
     ("weft-k8s", &["weft-backoff", "weft-model", "weft-mesh"]),
-    ("weft-api", &["weft-clock", "weft-model", "weft-state", "weft-mesh", "weft-ca", "weft-metrics"]),
+    ("weft-api", &["weft-clock", "weft-model", "weft-names", "weft-state", "weft-mesh", "weft-ca", "weft-metrics"]),
     (
         "weft-server",
         &[
@@ -36,6 +37,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "weft-clock",
             "weft-jwt",
             "weft-model",
+            "weft-names",
             "weft-state",
             "weft-raft",
             "weft-mesh",
@@ -51,7 +53,15 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ),
     (
         "weft-proxy-lite",
-        &["weft-tls-signatures", "weft-backoff", "weft-jwt", "weft-metrics", "weft-proto", "weft-secret-file"],
+        &[
+            "weft-tls-signatures",
+            "weft-backoff",
+            "weft-jwt",
+            "weft-metrics",
+            "weft-names",
+            "weft-proto",
+            "weft-secret-file",
+        ],
     ),
 ];
 
@@ -81,7 +91,7 @@ fn crates_import_only_what_the_table_allows() {
 #[test]
 fn pure_crates_have_no_impure_dependencies() {
     let manifests = manifests();
-    for name in ["weft-model", "weft-state", "weft-mesh"] {
+    for name in ["weft-names", "weft-model", "weft-state", "weft-mesh"] {
         let found = dependencies(&manifests[name], "dependencies");
         let mut impure: Vec<_> = found.iter().filter(|dependency| IMPURE.contains(&dependency.as_str())).collect();
         if name == "weft-state" {

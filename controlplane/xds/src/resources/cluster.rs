@@ -12,6 +12,7 @@ use weft_mesh::plan::{
 use weft_mesh::routing::{Balance, SlowStart};
 use weft_mesh::settings::TlsRules;
 use weft_model::config_entry::Protocol;
+use weft_names::spiffe;
 use weft_proto::envoy::cluster::circuit_breakers::Thresholds;
 use weft_proto::envoy::cluster::circuit_breakers::thresholds;
 use weft_proto::envoy::cluster::cluster::{
@@ -229,7 +230,7 @@ pub(super) fn passthrough(to: &Passthrough, rules: &TlsRules, trust_domain: &str
         cluster_discovery_type: Some(ClusterDiscoveryType::Type(DiscoveryType::OriginalDst.into())),
         lb_policy: LbPolicy::ClusterProvided.into(),
         transport_socket: target.map(|target| {
-            let identity = names::spiffe_id(&target.service, &target.datacenter, trust_domain);
+            let identity = spiffe::service_id(target.service.as_str(), target.datacenter.as_str(), trust_domain);
             tls::upstream(rules, Protocol::Tcp, &target.sni(trust_domain), &identity)
         }),
         ..cluster
@@ -278,7 +279,7 @@ pub(super) fn aggregate(spec: &AggregateCluster, trust_domain: &str) -> Resource
 
 fn verified(spec: &Spec, rules: &TlsRules, trust_domain: &str) -> Cluster {
     let (name, target) = (spec.id.name(trust_domain), &spec.id.target);
-    let identity = names::spiffe_id(&target.service, &target.datacenter, trust_domain);
+    let identity = spiffe::service_id(target.service.as_str(), target.datacenter.as_str(), trust_domain);
     let (lb_policy, lb_config) = balancer(spec.balance);
     let only_connects = spec.health_check.as_ref().is_some_and(|check| check.request == HealthRequest::Connect);
     Cluster {

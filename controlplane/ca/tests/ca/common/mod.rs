@@ -18,9 +18,10 @@ use weft_ca::csr::{self, Grant};
 use weft_ca::leaf::{LeafParams, Signer};
 use weft_ca::root::{self, RootParams};
 use weft_ca::rotation::PlanInputs;
-use weft_ca::{CaKey, KeySpec, SpiffeId, TrustDomain};
+use weft_ca::{CaKey, KeySpec};
 use weft_model::Timestamp;
 use weft_model::ca::{CaRoot, Leaf};
+use weft_names::{SpiffeId, TrustDomain};
 
 pub(crate) const CLUSTER: &str = "30976b10-1e07-f80a-d0c2-d985611970e8";
 pub(crate) const HOUR: Duration = Duration::from_secs(3600);

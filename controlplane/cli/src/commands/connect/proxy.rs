@@ -193,8 +193,8 @@ fn open_state(path: &Path) -> Option<StateDir> {
 fn node(proxy: &envoy_bootstrap::Proxy) -> Node {
     let text = |value: &str| Value { kind: Some(Kind::StringValue(value.to_owned())) };
     let metadata = [
-        ("namespace", "default"),
-        ("partition", "default"),
+        ("namespace", weft_names::NAMESPACE),
+        ("partition", weft_names::PARTITION),
         ("node_name", &proxy.node),
         // The proxy uses its datacenter as a label of its statistics.
         ("datacenter", &proxy.datacenter),

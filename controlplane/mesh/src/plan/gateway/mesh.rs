@@ -21,7 +21,8 @@ use weft_model::config_entry::{Kind, Protocol, ServiceResolver, TerminatingGatew
 use weft_model::discovery_chain::Target;
 use weft_model::names::SERVERS;
 use weft_model::replication::Origin;
-use weft_model::{Datacenter, NodeName, ServiceName, peering};
+use weft_model::{Datacenter, NodeName, ServiceName};
+use weft_names::{Place, ServerName, server_name};
 use weft_state::{Instance, StateView};
 
 use super::Gateway;
@@ -140,7 +141,8 @@ fn exposes_servers(gateway: &Service) -> bool {
 impl Forwarding {
     /// Adds a cluster for each port of each mesh service and of its subsets.
     fn add_services(&mut self, view: &StateView<'_>, local: &Datacenter, trust_domain: &str) {
-        self.add_chain(&format!("*.{local}.internal.{trust_domain}"), SniChain::ByServerName);
+        let domain = Place::Datacenter(local.to_string()).domain(trust_domain);
+        self.add_chain(&format!("*.{domain}"), SniChain::ByServerName);
         let resolvers = view.config_entries(Kind::ServiceResolver);
         let resolvers = resolvers.iter().filter_map(|entry| entry.value.document::<ServiceResolver>());
         let resolvers: BTreeMap<&str, _> = resolvers.map(|resolver| (resolver.name.as_str(), resolver)).collect();
@@ -171,7 +173,7 @@ impl Forwarding {
 
     fn add_datacenters(&mut self, view: &StateView<'_>, trust_domain: &str) {
         for datacenter in view.datacenters().keys() {
-            let name = format!("{datacenter}.internal.{trust_domain}");
+            let name = Place::Datacenter(datacenter.to_string()).domain(trust_domain);
             let chain = self.add_hop(&name, NextHop::Gateways(Origin::Datacenter(datacenter.clone())));
             self.add_chain(&format!("*.{name}"), chain);
         }
@@ -180,7 +182,7 @@ impl Forwarding {
     /// Adds the services that are exported to cluster peers, and the gateways of the peers.
     fn add_peers(&mut self, view: &StateView<'_>, local: &Datacenter, trust_domain: &str) {
         if view.peers_through_gateways() {
-            let name = peering::server_name(local, trust_domain);
+            let name = server_name::peering(local.as_str(), trust_domain);
             let chain = self.add_hop(&name, NextHop::Servers(None));
             self.add_chain(&name, chain);
         }
@@ -188,23 +190,23 @@ impl Forwarding {
         if peers.is_empty() {
             return;
         }
-        self.add_chain(&format!("*.external.{trust_domain}"), SniChain::ByServerName);
+        self.add_chain(&format!("*.{}", server_name::exports(trust_domain)), SniChain::ByServerName);
         let ports = mesh_ports(view);
         for (name, peer) in peers {
             for service in view.exported_to(&name) {
                 for port in ports.get(&service).into_iter().flatten() {
                     let to = NextHop::Target(exported_target(view, local, &service, port));
-                    self.add_hop(&peering::service_name(&service, port, &name, trust_domain), to);
+                    self.add_hop(&ServerName::exported(service.as_str(), port, &name, trust_domain).to_string(), to);
                 }
             }
-            let gateways = format!("external.{}", peer.trust_domain);
+            let gateways = server_name::exports(&peer.trust_domain);
             let chain = self.add_hop(&gateways, NextHop::Gateways(Origin::Peer(name)));
             self.add_chain(&format!("*.{gateways}"), chain);
         }
     }
 
     fn add_servers(&mut self, view: &StateView<'_>, local: &Datacenter) {
-        let own = format!("server.{local}.consul");
+        let own = server_name::servers(local.as_str());
         let chain = self.add_hop(&own, NextHop::Servers(None));
         self.add_chain(&own, chain);
         self.add_chain(&format!("*.{own}"), SniChain::ByServerName);
@@ -213,7 +215,7 @@ impl Forwarding {
             self.add_hop(&format!("{node}.{own}"), NextHop::Servers(Some(node.clone())));
         }
         for datacenter in view.datacenters().keys() {
-            let name = format!("server.{datacenter}.consul");
+            let name = server_name::servers(datacenter.as_str());
             let chain = self.add_hop(&name, NextHop::ServerGateways(Origin::Datacenter(datacenter.clone())));
             self.add_chain(&format!("*.{name}"), chain.clone());
             self.add_chain(&name, chain);

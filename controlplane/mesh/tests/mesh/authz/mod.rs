@@ -11,12 +11,12 @@ use weft_generators::{DESTINATION, DOMAIN, SOURCES};
 use weft_mesh::authz::{
     DEFAULT_RULE, Terms, check, compile, decide, evaluate, evaluate_denials, split_revision, verdict,
 };
-use weft_mesh::names::spiffe_id;
 use weft_mesh::request::Request;
 use weft_model::command::{IntentionForm, IntentionWrite};
 use weft_model::config_entry::{Protocol, ServiceIntentions, Source};
 use weft_model::intention::{Action, DefaultPolicy, HttpPermission, Intention, Permission, Rule};
 use weft_model::{Command, Envelope, RequestId, Timestamp};
+use weft_names::spiffe::service_id;
 use weft_state::{State, StateView, apply};
 
 proptest! {
@@ -30,7 +30,7 @@ proptest! {
         let http = case.terms.protocol.is_http();
         let callers: Vec<_> = compiled.callers(case.terms.protocol).iter().map(|p| Regex::new(p).unwrap()).collect();
         for source in SOURCES {
-            let id = spiffe_id(&source.into(), &"dc 7".into(), DOMAIN);
+            let id = service_id(source, "dc 7", DOMAIN);
             for request in requests.iter().map(|request| Some(request).filter(|_| http)) {
                 let expected = decide(&case.intentions, case.terms, &source.into(), request);
                 // Proxies authorize connections before requests. On TCP this is the only decision.
@@ -48,7 +48,7 @@ proptest! {
     ) {
         let compiled = compile(&case.intentions, case.terms, DOMAIN);
         for source in SOURCES {
-            let id = spiffe_id(&source.into(), &"dc1".into(), DOMAIN);
+            let id = service_id(source, "dc1", DOMAIN);
             for request in &requests {
                 let expected = verdict(&case.intentions, case.terms, &source.into(), Some(request));
                 let named = evaluate_denials(&compiled, &id, request);
@@ -102,7 +102,7 @@ fn a_single_permission_that_denies_allows_no_other_request() {
             let decide = |path: &str| {
                 let request = Request { method: "GET".into(), path: path.into(), ..Request::default() };
                 let request = Some(&request).filter(|_| protocol.is_http());
-                evaluate(&compiled, &spiffe_id(&"web".into(), &"dc1".into(), DOMAIN), request)
+                evaluate(&compiled, &service_id("web", "dc1", DOMAIN), request)
             };
             assert_eq!(decide("/admin"), Action::Deny);
             let elsewhere = if protocol.is_http() { other } else { Action::Deny };
@@ -116,7 +116,7 @@ fn the_first_of_many_permissions_that_deny_is_named() {
     let paths: Vec<String> = (0..24).map(|length| format!("/{}", "a".repeat(24 - length))).collect();
     let intentions = permissions(&paths.iter().map(|path| (Action::Deny, path.as_str())).collect::<Vec<_>>());
     let terms = Terms { default: DefaultPolicy::Allow, protocol: Protocol::Http, guard_paths: true };
-    let (compiled, web) = (compile(&intentions, terms, DOMAIN), spiffe_id(&"web".into(), &"dc1".into(), DOMAIN));
+    let (compiled, web) = (compile(&intentions, terms, DOMAIN), service_id("web", "dc1", DOMAIN));
     for (position, path) in paths.iter().enumerate() {
         let request = Request { method: "GET".into(), path: path.clone(), ..Request::default() };
         let expected = format!("web~{DESTINATION}#{position}@1");
@@ -133,7 +133,7 @@ fn the_denials_of_a_long_list_do_not_repeat_its_permissions_that_allow() {
     let compiled = compile(&permissions(&all), terms, DOMAIN);
     assert!(!format!("{:?}", compiled.denials).contains("/7/"));
     let request = Request { method: "GET".into(), path: "/150/x".into(), ..Request::default() };
-    let named = evaluate_denials(&compiled, &spiffe_id(&"web".into(), &"dc1".into(), DOMAIN), &request);
+    let named = evaluate_denials(&compiled, &service_id("web", "dc1", DOMAIN), &request);
     assert_eq!(named, Some(format!("web~{DESTINATION}#150@1").as_str()));
 }
 

@@ -6,11 +6,11 @@ use proptest::test_runner::TestRunner;
 use weft_generators::{self as draw, DESTINATION, DOMAIN, SOURCES};
 use weft_mesh::authz::space::{Budget, Example, Policy, Unknown, difference, find};
 use weft_mesh::authz::{Terms, compile, evaluate, evaluate_denials, split_revision, verdict};
-use weft_mesh::names::spiffe_id;
 use weft_mesh::request::Request;
 use weft_model::config_entry::{Calls, Protocol, ServiceIntentions, Source};
 use weft_model::intention::{Action, DefaultPolicy, HeaderPermission, HttpPermission, Intention, Permission};
 use weft_model::re2;
+use weft_names::spiffe::service_id;
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
@@ -25,7 +25,7 @@ proptest! {
         let (terms, calls) = (Terms { guard_paths, ..case.terms }, within.as_ref().map(calls).unwrap_or_default());
         let policy = Policy { intentions: &case.intentions, terms, source: &source.into() };
         let compiled = compile(&case.intentions, terms, DOMAIN);
-        let id = spiffe_id(policy.source, &"dc1".into(), DOMAIN);
+        let id = service_id(policy.source.as_str(), "dc1", DOMAIN);
         for action in [Action::Allow, Action::Deny] {
             let Some(Example { request, rule }) = checked(policy, action, &calls, &requests)? else { continue };
             prop_assert_eq!(evaluate(&compiled, &id, request.as_ref()), action, "{:?}", request);

@@ -16,7 +16,7 @@ use weft_proto::envoy::filter::network::http_connection_manager::{HttpConnection
 use weft_proto::envoy::mutation_rules::{HeaderMutation, header_mutation};
 use weft_proto::{Any, any};
 
-use super::{Listener, http_filters, inbound_stat_prefix, rule, upstream_stat_prefix};
+use super::{Listener, http_filters, inbound_stat_prefix, rule};
 use crate::resources::common::{ads, boolean, http1_protocol_options, millis, uint};
 use crate::resources::spans::{self, Place};
 use crate::resources::{access_log, agent_log, otlp_log};
@@ -75,7 +75,7 @@ pub(super) fn inbound(name: &str, spec: &Inbound, authorization: &Authorization,
 /// The HTTP connection manager of an upstream's listener.
 pub(super) fn outbound(spec: &Outbound, settings: &Settings) -> Any {
     any(&HttpConnectionManager {
-        stat_prefix: upstream_stat_prefix(spec),
+        stat_prefix: spec.stat_prefix.clone(),
         ..common(Listener::Outbound(spec), &spec.name, settings)
     })
 }

@@ -1,10 +1,10 @@
 //! The filter that limits the number of requests to a service. Its settings are a resource of their own: with a change
 //! of the listener or of the routes, Envoy would fill all buckets again.
 
-use weft_mesh::names;
 use weft_mesh::plan::{CallerKey, Limited, RateLimits};
 use weft_mesh::text::Text;
 use weft_model::Datacenter;
+use weft_names::{patterns, spiffe};
 use weft_proto::envoy::core::{
     HeaderValue, HeaderValueOption, RuntimeFractionalPercent, TypedExtensionConfig, header_value_option,
 };
@@ -126,8 +126,8 @@ fn descriptor(
             (key, value, action)
         }
         Limited::Caller(service, key) => {
-            let datacenter = if *key == CallerKey::SpiffeId { datacenter } else { &Datacenter::default() };
-            (CALLER.to_owned(), names::spiffe_id(service, datacenter, trust_domain), caller(*key))
+            let datacenter = if *key == CallerKey::SpiffeId { datacenter.as_str() } else { "" };
+            (CALLER.to_owned(), spiffe::service_id(service.as_str(), datacenter, trust_domain), caller(*key))
         }
         Limited::EachCaller(key) => (CALLER.to_owned(), String::new(), caller(*key)),
         Limited::EachValue { header } => {
@@ -146,14 +146,14 @@ fn descriptor(
 /// The SPIFFE ID of the caller. No other action of Envoy gives it.
 fn caller(key: CallerKey) -> ActionSpecifier {
     let text = match key {
-        CallerKey::SpiffeId => "connection.uri_san_peer_certificate",
+        CallerKey::SpiffeId => "connection.uri_san_peer_certificate".to_owned(),
         CallerKey::WithoutDatacenter => {
-            r"re.extract(connection.uri_san_peer_certificate, r'^(.*?/dc/)[^/]*(/svc/.*)$', r'\1\2')"
+            format!(r"re.extract(connection.uri_san_peer_certificate, r'{}', r'\1\2')", patterns::AROUND_DATACENTER)
         }
     };
     let expression = Descriptor {
         descriptor_key: CALLER.to_owned(),
-        expr_specifier: Some(descriptor::ExprSpecifier::Text(text.to_owned())),
+        expr_specifier: Some(descriptor::ExprSpecifier::Text(text)),
         ..Descriptor::default()
     };
     ActionSpecifier::Extension(TypedExtensionConfig {

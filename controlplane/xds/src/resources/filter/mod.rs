@@ -178,12 +178,6 @@ fn inbound_stat_prefix(spec: &Inbound) -> String {
     if spec.linked.is_some() { format!("terminating_gateway.{}", spec.service) } else { "public_listener".to_owned() }
 }
 
-/// The statistics prefix of an upstream, `upstream.<service>.default.default.<dc>`, from which metric tags are
-/// extracted.
-fn upstream_stat_prefix(spec: &Outbound) -> String {
-    format!("upstream.{}", spec.stat_name)
-}
-
 fn network(name: &str, config: Any) -> Filter {
     Filter { name: name.to_owned(), config_type: Some(filter::ConfigType::TypedConfig(config)) }
 }

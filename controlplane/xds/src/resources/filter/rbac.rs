@@ -7,6 +7,7 @@ use std::collections::HashMap;
 
 use weft_mesh::authz::{Authorization, Expr, Principal as Caller};
 use weft_model::intention::{self, RequiredClaim};
+use weft_names::spiffe;
 use weft_proto::envoy::filter::{http, network};
 use weft_proto::envoy::matcher::metadata_matcher::path_segment;
 use weft_proto::envoy::matcher::string_matcher::MatchPattern as TextPattern;
@@ -112,7 +113,7 @@ fn of_several_domains(domains: &[&str]) -> Option<Principal> {
         return None;
     }
     let of = |domain: &&str| {
-        let principal_name = Some(common::pattern(TextPattern::Prefix(format!("spiffe://{domain}/"))));
+        let principal_name = Some(common::pattern(TextPattern::Prefix(spiffe::prefix(domain))));
         identified(principal::Identifier::Authenticated(principal::Authenticated { principal_name }))
     };
     let both = all_of([left, right].map(|half| any_of(half.iter().map(of).collect())).into());

@@ -6,7 +6,7 @@ use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::ClusterSpecifier;
 use weft_proto::envoy::filter::network::tcp_proxy::{TcpProxy, UpstreamConnectMode};
 use weft_proto::{Any, any};
 
-use super::{inbound_stat_prefix, upstream_stat_prefix};
+use super::inbound_stat_prefix;
 use crate::resources::access_log;
 use crate::resources::common::{millis, uint};
 
@@ -24,7 +24,7 @@ pub(super) fn inbound(spec: &Inbound, filters: &[ConnectionFilter], settings: &S
 /// The filter of an upstream. Connections are not matched, so that all go to one cluster.
 pub(super) fn outbound(spec: &Outbound, trust_domain: &str, settings: &Settings) -> Any {
     let cluster = spec.cluster.as_ref().map(|cluster| cluster.name(trust_domain)).unwrap_or_default();
-    any(&after(&spec.connection_filters, proxy(upstream_stat_prefix(spec), cluster, settings)))
+    any(&after(&spec.connection_filters, proxy(spec.stat_prefix.clone(), cluster, settings)))
 }
 
 /// The filter for connections to an address that the application has called, through this cluster.

@@ -8,10 +8,10 @@ use proptest::test_runner::{Config, TestRng, TestRunner};
 use weft_generators::{self as draw, Case, DESTINATION, DOMAIN, PROVIDER, SOURCES};
 use weft_jwt::Signer;
 use weft_mesh::authz::{check, compile, decide, evaluate};
-use weft_mesh::names::spiffe_id;
 use weft_mesh::request::Request;
 use weft_model::config_entry::{ConfigEntry, Protocol};
 use weft_model::intention::{Action, Intention, Rule};
+use weft_names::spiffe::service_id;
 use weft_state::StateView;
 use weft_testkit::{Backend, free_port};
 use weft_xds::set::ResourceSet;
@@ -79,7 +79,7 @@ async fn put(
     seed: u64,
 ) -> usize {
     let compiled = compile(&case.intentions, case.terms, DOMAIN);
-    let id = spiffe_id(&name.into(), &"dc1".into(), DOMAIN);
+    let id = service_id(name, "dc1", DOMAIN);
     let state = single(case, port, 1, signer).state(&authority::fixed());
     let may = check(&StateView::new(&state), &name.into(), &DESTINATION.into(), case.terms.default);
     let mut connection = caller.connect(port).await;

@@ -3,9 +3,10 @@
 use weft_ca::csr::{self, Grant};
 use weft_ca::leaf::{LeafParams, Signer};
 use weft_ca::rotation::{self, PlanInputs};
-use weft_ca::{CaKey, KeySpec, SpiffeId, TrustDomain, config};
+use weft_ca::{CaKey, KeySpec, config};
 use weft_model::Timestamp;
 use weft_model::ca::{CaRoot, CaState, Leaf, PrivateKeyPem};
+use weft_names::{SpiffeId, TrustDomain};
 
 pub(crate) const CLUSTER: &str = "11111111-2222-3333-4444-555555555555";
 
@@ -54,14 +55,4 @@ pub(crate) fn real_leaf(ca: &CaState, service: &str) -> Leaf {
 fn now() -> Timestamp {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     Timestamp(i64::try_from(now.as_nanos()).unwrap())
-}
-
-/// `weft-mesh` and `weft-ca` escape the names in SPIFFE IDs with separate code, which must give the same result.
-#[test]
-fn mesh_and_ca_create_the_same_spiffe_ids() {
-    let domain = TrustDomain::of_cluster(CLUSTER).unwrap();
-    for name in ["web", "Web", "a b", "a+b", "é", "a%b", "a:b@c", "a_b~c!$&()*,;='", "a.b", "\"<>[]{}|^`\\?#"] {
-        let id = SpiffeId::service(domain.clone(), "dc 1".into(), name.into()).unwrap();
-        assert_eq!(weft_mesh::names::spiffe_id(&name.into(), &"dc 1".into(), domain.as_str()), id.to_string());
-    }
 }

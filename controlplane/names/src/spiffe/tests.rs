@@ -33,8 +33,16 @@ fn segments_are_escaped_as_consul_does() {
 }
 
 #[test]
+fn proxies_expect_the_ids_that_the_ca_signs() {
+    for name in ["web", "Web", "a b", "a+b", "é", "a%b", "a:b@c", "a_b~c!$&()*,;='", "a.b", "\"<>[]{}|^`\\?#"] {
+        let id = SpiffeId::service(domain(), "dc 1".into(), name.into()).unwrap();
+        assert_eq!(service_id(name, "dc 1", domain().as_str()), id.to_string());
+    }
+}
+
+#[test]
 fn every_form_parses_back() {
-    let dc: Datacenter = "dc1".into();
+    let dc = "dc1".to_owned();
     for (identity, path) in [
         (Identity::Signing, ""),
         (Identity::Service { datacenter: dc.clone(), service: "web".into() }, "/ns/default/dc/dc1/svc/web"),
@@ -99,7 +107,7 @@ fn the_short_form_of_a_trust_domain_is_its_first_eight_characters() {
 proptest! {
     #[test]
     fn every_acceptable_name_round_trips(dc in "\\PC{1,20}", name in "\\PC{1,40}") {
-        if let Ok(id) = SpiffeId::service(domain(), dc.into(), name.into()) {
+        if let Ok(id) = SpiffeId::service(domain(), dc, name) {
             prop_assert_eq!(id.to_string().parse::<SpiffeId>(), Ok(id));
         }
     }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use super::SpiffeError;
+use crate::DOMAIN_END;
 
 /// A trust domain: `<cluster id>.consul`, in lower case.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -15,7 +16,7 @@ impl TrustDomain {
     /// # Errors
     /// The id has characters that a host name cannot have.
     pub fn of_cluster(cluster_id: &str) -> Result<Self, SpiffeError> {
-        format!("{cluster_id}.consul").parse()
+        format!("{cluster_id}{DOMAIN_END}").parse()
     }
 
     #[must_use]

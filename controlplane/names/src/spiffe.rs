@@ -3,20 +3,30 @@
 //! Parsing accepts the one canonical spelling of an id and nothing else, so two texts are the same
 //! identity exactly when their bytes are equal. Segments are escaped as Consul escapes them.
 
-mod escape;
 mod trust_domain;
 
 use std::fmt;
 use std::str::FromStr;
 
-use weft_model::{Datacenter, NodeName, ServiceName};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, percent_decode_str, utf8_percent_encode};
 
-use escape::{Escaped, unescape};
+use crate::NAMESPACE;
 pub use trust_domain::TrustDomain;
 
 /// The longest SPIFFE id that the standard asks implementations to take.
 const MAX_LENGTH: usize = 2048;
-const SCHEME: &str = "spiffe://";
+
+/// The beginning of every SPIFFE ID.
+pub const SCHEME: &str = "spiffe://";
+
+/// The bytes that Go escapes in the path of a URL.
+const ESCAPED: AsciiSet = {
+    let (mut set, mut kept) = (NON_ALPHANUMERIC.union(AsciiSet::EMPTY), b"-_.~$&+,:;=@".as_slice());
+    while let [byte, rest @ ..] = kept {
+        (set, kept) = (set.remove(*byte), rest);
+    }
+    set
+};
 
 /// Why a text is not a SPIFFE id, or a name cannot be part of one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -39,20 +49,20 @@ pub enum Identity {
     Signing,
     /// A service in a datacenter.
     Service {
-        datacenter: Datacenter,
+        datacenter: String,
         /// The service, not one of its instances.
-        service: ServiceName,
+        service: String,
     },
     /// A client agent.
     Agent {
-        datacenter: Datacenter,
+        datacenter: String,
         /// The agent's node.
-        node: NodeName,
+        node: String,
     },
     /// The servers of a datacenter.
-    Server { datacenter: Datacenter },
+    Server { datacenter: String },
     /// The mesh gateways of a datacenter.
-    MeshGateway { datacenter: Datacenter },
+    MeshGateway { datacenter: String },
 }
 
 /// A well-formed SPIFFE id.
@@ -83,11 +93,7 @@ impl SpiffeId {
     ///
     /// # Errors
     /// As [`SpiffeId::new`].
-    pub fn service(
-        trust_domain: TrustDomain,
-        datacenter: Datacenter,
-        service: ServiceName,
-    ) -> Result<Self, SpiffeError> {
+    pub fn service(trust_domain: TrustDomain, datacenter: String, service: String) -> Result<Self, SpiffeError> {
         Self::new(trust_domain, Identity::Service { datacenter, service })
     }
 
@@ -125,13 +131,13 @@ impl fmt::Display for SpiffeId {
         match &self.identity {
             Identity::Signing => Ok(()),
             Identity::Service { datacenter, service } => {
-                write!(f, "/ns/default/dc/{}/svc/{}", Escaped(datacenter.as_str()), Escaped(service.as_str()))
+                f.write_str(&service_path(escape(datacenter), escape(service)))
             }
             Identity::Agent { datacenter, node } => {
-                write!(f, "/agent/client/dc/{}/id/{}", Escaped(datacenter.as_str()), Escaped(node.as_str()))
+                write!(f, "/agent/client/dc/{}/id/{}", escape(datacenter), escape(node))
             }
-            Identity::Server { datacenter } => write!(f, "/agent/server/dc/{}", Escaped(datacenter.as_str())),
-            Identity::MeshGateway { datacenter } => write!(f, "/gateway/mesh/dc/{}", Escaped(datacenter.as_str())),
+            Identity::Server { datacenter } => write!(f, "/agent/server/dc/{}", escape(datacenter)),
+            Identity::MeshGateway { datacenter } => write!(f, "/gateway/mesh/dc/{}", escape(datacenter)),
         }
     }
 }
@@ -159,18 +165,61 @@ impl FromStr for SpiffeId {
 fn parse_path(path: &str) -> Option<Identity> {
     let segments: Vec<&str> = path.split('/').collect();
     match segments.as_slice() {
-        ["ns", "default", "dc", datacenter, "svc", service] => {
-            Some(Identity::Service { datacenter: unescape(datacenter)?.into(), service: unescape(service)?.into() })
+        ["ns", NAMESPACE, "dc", datacenter, "svc", service] => {
+            Some(Identity::Service { datacenter: unescape(datacenter)?, service: unescape(service)? })
         }
         ["agent", "client", "dc", datacenter, "id", node] => {
-            Some(Identity::Agent { datacenter: unescape(datacenter)?.into(), node: unescape(node)?.into() })
+            Some(Identity::Agent { datacenter: unescape(datacenter)?, node: unescape(node)? })
         }
-        ["agent", "server", "dc", datacenter] => Some(Identity::Server { datacenter: unescape(datacenter)?.into() }),
-        ["gateway", "mesh", "dc", datacenter] => {
-            Some(Identity::MeshGateway { datacenter: unescape(datacenter)?.into() })
-        }
+        ["agent", "server", "dc", datacenter] => Some(Identity::Server { datacenter: unescape(datacenter)? }),
+        ["gateway", "mesh", "dc", datacenter] => Some(Identity::MeshGateway { datacenter: unescape(datacenter)? }),
         _ => None,
     }
+}
+
+pub(crate) fn service_path(datacenter: impl fmt::Display, service: impl fmt::Display) -> String {
+    format!("/ns/{NAMESPACE}/dc/{datacenter}/svc/{service}")
+}
+
+pub(crate) fn escape(name: &str) -> PercentEncode<'_> {
+    utf8_percent_encode(name, &ESCAPED)
+}
+
+fn unescape(segment: &str) -> Option<String> {
+    percent_decode_str(segment).decode_utf8().ok().map(Into::into)
+}
+
+/// The text of [`SpiffeId::service`] for the configuration of proxies. It checks no name: no certificate has an invalid
+/// ID, so such an ID matches no peer.
+#[must_use]
+pub fn service_id(service: &str, datacenter: &str, trust_domain: &str) -> String {
+    format!("{SCHEME}{trust_domain}{}", service_path(escape(datacenter), escape(service)))
+}
+
+/// The beginning of all IDs with a path in a trust domain.
+#[must_use]
+pub fn prefix(trust_domain: &str) -> String {
+    format!("{SCHEME}{trust_domain}/")
+}
+
+/// The trust domain of an ID with any path, also of an ID that weft would not issue.
+#[must_use]
+pub fn trust_domain_of(id: &str) -> Option<&str> {
+    Some(id.strip_prefix(SCHEME)?.split_once('/')?.0)
+}
+
+/// The ID of a service with an empty datacenter, which is equal for its instances in all datacenters.
+#[must_use]
+pub fn without_datacenter(id: &str) -> String {
+    let parts = id.split_once("/dc/").and_then(|(before, rest)| Some([before, "/dc//", rest.split_once('/')?.1]));
+    parts.map_or_else(|| id.to_owned(), |parts| parts.concat())
+}
+
+/// Whether a service name has only the characters that the SPIFFE standard allows in a path.
+#[must_use]
+pub fn is_standard_segment(name: &str) -> bool {
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
+    !matches!(name, "" | "." | "..") && name.bytes().all(is_valid)
 }
 
 fn check_segment(name: &str) -> Result<(), SpiffeError> {

@@ -1,0 +1,42 @@
+//! The names on which the CA, the servers and the proxies must agree. No other crate writes or parses them.
+//!
+//! ```text
+//! SpiffeId      spiffe://<trust domain>/ns/default/dc/dc1/svc/api
+//! ServerName    _admin.v1.api.default.dc1.internal.<trust domain>
+//! ClusterName   failover-target~_admin~v1.api.default.dc1.internal.<trust domain>
+//! ```
+//!
+//! [`patterns`] and [`stats`] have the regular expressions with which Envoy reads these names.
+
+pub mod cluster_name;
+pub mod patterns;
+pub mod server_name;
+pub mod spiffe;
+pub mod stats;
+
+pub use cluster_name::ClusterName;
+pub use server_name::{Labels, Place, ServerName};
+pub use spiffe::{Identity, SpiffeError, SpiffeId, TrustDomain};
+
+/// The namespace of all services.
+pub const NAMESPACE: &str = "default";
+
+/// The admin partition of all services.
+pub const PARTITION: &str = "default";
+
+/// The end of every trust domain, after the ID of the cluster.
+const DOMAIN_END: &str = ".consul";
+
+/// A text is not the server name or the cluster name of a service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("not the name of a service of the mesh")]
+pub struct NameError;
+
+/// `<service>.<namespace>.<partition>`, with which the names in discovery chains and of upstreams' statistics begin.
+#[must_use]
+pub fn qualified(service: impl std::fmt::Display) -> String {
+    format!("{service}.{NAMESPACE}.{PARTITION}")
+}
+
+#[cfg(test)]
+mod tests;

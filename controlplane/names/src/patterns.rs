@@ -1,0 +1,122 @@
+//! Regular expressions in RE2's syntax for SPIFFE IDs, with which proxies recognize their callers.
+
+use std::collections::BTreeMap;
+
+use crate::spiffe::{SCHEME, escape, service_path};
+
+/// Two groups that together are [`without_datacenter`](crate::spiffe::without_datacenter) of an ID.
+pub const AROUND_DATACENTER: &str = "^(.*?/dc/)[^/]*(/svc/.*)$";
+
+/// The IDs of a service in any datacenter.
+#[must_use]
+pub fn service(name: &str, trust_domain: &str) -> String {
+    services(&literal(&escape(name).to_string()), trust_domain)
+}
+
+/// The IDs of all services.
+#[must_use]
+pub fn any_service(trust_domain: &str) -> String {
+    services("[^/]+", trust_domain)
+}
+
+/// The IDs of all services except `others`. If the names in `others` are too long, it matches all services.
+#[must_use]
+pub fn any_service_but(others: &[impl AsRef<str>], trust_domain: &str) -> String {
+    let names: Vec<String> = others.iter().map(|name| escape(name.as_ref()).to_string()).collect();
+    if names.iter().any(|name| name.len() > 256) || names.iter().map(String::len).sum::<usize>() > 16_384 {
+        return any_service(trust_domain);
+    }
+    // No service name is empty, so the regular expression must exclude the empty path segment too.
+    let words = names.iter().map(String::as_bytes).chain([&[][..]]).collect();
+    services(&segment_but(words), trust_domain)
+}
+
+fn services(segment: &str, trust_domain: &str) -> String {
+    format!("^{SCHEME}{}{}$", literal(trust_domain), service_path("[^/]+", segment))
+}
+
+/// A regular expression for every path segment except `words`. The expression branches on each byte, because RE2 has no
+/// negative lookahead.
+fn segment_but(words: Vec<&[u8]>) -> String {
+    if words.is_empty() {
+        return "[^/]*".to_owned();
+    }
+    let mut by_first = BTreeMap::<u8, Vec<&[u8]>>::new();
+    for (first, rest) in words.iter().filter_map(|word| word.split_first()) {
+        by_first.entry(*first).or_default().push(rest);
+    }
+    let letters: String = by_first.keys().map(|byte| format!("\\x{byte:02x}")).collect();
+    let mut ways = vec![format!("[^/{letters}][^/]*")];
+    ways.extend(by_first.into_iter().map(|(first, rest)| format!("\\x{first:02x}{}", segment_but(rest))));
+    let end = if words.iter().any(|word| word.is_empty()) { "" } else { "|" };
+    format!("(?:{}{end})", ways.join("|"))
+}
+
+/// A regular expression that matches no SPIFFE ID and no path.
+#[must_use]
+pub fn nothing() -> String {
+    "^$".to_owned()
+}
+
+/// Escapes a text for use in a regular expression.
+#[must_use]
+pub fn literal(text: &str) -> String {
+    let mut out = String::with_capacity(text.len() + 8);
+    for char in text.chars() {
+        if char.is_ascii() && !char.is_ascii_alphanumeric() && !matches!(char, '/' | ':' | '-' | '_' | '%' | ' ' | ',')
+        {
+            out.push('\\');
+        }
+        out.push(char);
+    }
+    out
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use proptest::prelude::*;
+    use regex::Regex;
+
+    use super::*;
+    use crate::spiffe::{service_id, without_datacenter};
+
+    const DOMAIN: &str = "30976b10-1e07-f80a-d0c2-d985611970e8.consul";
+
+    #[test]
+    fn a_name_in_a_pattern_matches_itself_only() {
+        let id = |name: &str| service_id(name, "dc1", DOMAIN);
+        for (name, others) in [
+            ("a.b", ["axb", "a-b", "a.b.c"]),
+            ("a+", ["aa", "a", "aaa"]),
+            ("a*", ["a", "aa", ""]),
+            ("web", ["web2", "xweb", "we"]),
+        ] {
+            let pattern = Regex::new(&service(name, DOMAIN)).unwrap();
+            assert!(pattern.is_match(&id(name)), "{name}");
+            for other in others {
+                assert!(!pattern.is_match(&id(other)), "{name} {other}");
+            }
+        }
+        let any = Regex::new(&any_service(DOMAIN)).unwrap();
+        assert!(any.is_match(&id("web")));
+        assert!(!any.is_match(&id("web").replace(".consul", "xconsul")));
+        assert!(!any.is_match(&format!("spiffe://{DOMAIN}/agent/client/dc/dc1/id/n1")));
+        assert!(!any.is_match(&format!("{}/x", id("web"))));
+    }
+
+    proptest! {
+        #[test]
+        fn a_pattern_matches_its_own_id_and_no_other(one in "[a-c.+*()\\[\\]$^|?{}é %-]{1,4}", two in "[a-c.+*()$^|?é -]{1,3}") {
+            let pattern = Regex::new(&service(&one, DOMAIN)).unwrap();
+            prop_assert!(pattern.is_match(&service_id(&one, "dc 1", DOMAIN)));
+            let other = service_id(&two, "dc1", DOMAIN);
+            prop_assert_eq!(pattern.is_match(&other), one == two);
+            let but = Regex::new(&any_service_but(&[one.as_str(), "ab"], DOMAIN)).unwrap();
+            prop_assert_eq!(but.is_match(&other), one != two && two != "ab");
+            let in_any = service_id(&two, "", DOMAIN);
+            prop_assert_eq!(Regex::new(AROUND_DATACENTER).unwrap().replace(&other, "$1$2"), in_any.as_str());
+            prop_assert_eq!(without_datacenter(&other), in_any);
+        }
+    }
+}

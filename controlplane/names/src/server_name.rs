@@ -1,0 +1,160 @@
+//! TLS server names (SNI), by which gateways forward connections.
+
+use std::fmt;
+use std::str::FromStr;
+
+use crate::{DOMAIN_END, NAMESPACE, NameError, PARTITION};
+
+/// The label that precedes the name of a service, if the name alone would stand for another target. No port and no
+/// subset has this label.
+pub const ESCAPE: &str = "_.";
+
+/// The labels with which the name of a target begins: `[_<port>.][<subset>.|_.]<service>`. A missing part is empty.
+///
+/// The name of a service may contain dots. Parsing takes each label that can be a port or a subset for one, and
+/// [`Labels::resolve`] corrects that for callers that know the services.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Labels {
+    pub port: String,
+    pub subset: String,
+    /// Whether [`ESCAPE`] precedes the service. Only a target without a subset needs it.
+    pub is_escaped: bool,
+    pub service: String,
+}
+
+/// Where the instances of a target run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Place {
+    Datacenter(String),
+    /// Across a peering. A cluster name has the importer's name for the exporter, and a server name the reverse.
+    Peer(String),
+}
+
+/// The server name with which a proxy calls a service, in the trust domain of that service:
+///
+/// ```text
+/// <labels>.<namespace>.<datacenter>.internal.<trust domain>
+/// <labels>.<namespace>.<partition>.<peer>.external.<trust domain>
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServerName {
+    pub labels: Labels,
+    pub place: Place,
+    pub trust_domain: String,
+}
+
+impl Labels {
+    pub(crate) fn parse(text: &str, place: &Place) -> Self {
+        let (port, rest) = split_label(text, |label| label.len() > 1 && label.starts_with('_'));
+        let (escape, rest) = split_label(rest, |label| label == "_");
+        // The services of peers have no subsets.
+        let has_subsets = escape.is_empty() && matches!(place, Place::Datacenter(_));
+        let (subset, service) = split_label(rest, |label| has_subsets && !label.starts_with('_'));
+        let port = port.strip_prefix('_').unwrap_or_default();
+        Self { port: port.into(), subset: subset.into(), is_escaped: !escape.is_empty(), service: service.into() }
+    }
+
+    /// The service that parsed labels stand for: the longest name with the labels of the port or the subset that
+    /// `is_service` accepts, else the name without them.
+    #[must_use]
+    pub fn resolve(self, is_service: impl Fn(&str) -> bool) -> String {
+        let with_port = (!self.port.is_empty()).then(|| self.to_string());
+        let with_subset = (!self.subset.is_empty()).then(|| format!("{}.{}", self.subset, self.service));
+        with_port.into_iter().chain(with_subset).find(|name| is_service(name)).unwrap_or(self.service)
+    }
+}
+
+/// Splits off the first label if it is wanted and a name remains. No port and no subset contains `~`.
+fn split_label(text: &str, is_wanted: impl Fn(&str) -> bool) -> (&str, &str) {
+    let fits = |(label, rest): &(&str, &str)| !label.is_empty() && !rest.is_empty() && !label.contains('~');
+    text.split_once('.').filter(fits).filter(|(label, _)| is_wanted(label)).unwrap_or(("", text))
+}
+
+impl fmt::Display for Labels {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.port.is_empty() {
+            write!(f, "_{}.", self.port)?;
+        }
+        match self.subset.as_str() {
+            "" if self.is_escaped => write!(f, "{ESCAPE}{}", self.service),
+            "" => f.write_str(&self.service),
+            subset => write!(f, "{subset}.{}", self.service),
+        }
+    }
+}
+
+impl Place {
+    /// The end of the names of all targets in this place. Mesh gateways forward connections by it.
+    #[must_use]
+    pub fn domain(&self, trust_domain: &str) -> String {
+        match self {
+            Self::Datacenter(name) => format!("{name}.internal.{trust_domain}"),
+            Self::Peer(name) => format!("{name}.{}", exports(trust_domain)),
+        }
+    }
+
+    /// Splits a name into the text before [`Place::domain`] without its dot, the place, and the trust domain.
+    pub(crate) fn split(name: &str) -> Option<(&str, Self, &str)> {
+        let (rest, _cluster_id) = name.strip_suffix(DOMAIN_END)?.rsplit_once('.')?;
+        let (before, routing) = rest.rsplit_once('.')?;
+        let (before, place) = before.rsplit_once('.')?;
+        let place = match routing {
+            "internal" => Self::Datacenter(place.into()),
+            "external" => Self::Peer(place.into()),
+            _ => return None,
+        };
+        Some((before, place, &name[rest.len() + 1..]))
+    }
+}
+
+pub(crate) fn without_last_label<'a>(text: &'a str, label: &str) -> Result<&'a str, NameError> {
+    text.strip_suffix(label).and_then(|rest| rest.strip_suffix('.')).ok_or(NameError)
+}
+
+impl fmt::Display for ServerName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (labels, domain) = (&self.labels, self.place.domain(&self.trust_domain));
+        match self.place {
+            Place::Datacenter(_) => write!(f, "{labels}.{NAMESPACE}.{domain}"),
+            Place::Peer(_) => write!(f, "{labels}.{NAMESPACE}.{PARTITION}.{domain}"),
+        }
+    }
+}
+
+impl FromStr for ServerName {
+    type Err = NameError;
+
+    fn from_str(text: &str) -> Result<Self, NameError> {
+        let (rest, place, trust_domain) = Place::split(text).ok_or(NameError)?;
+        let rest = if matches!(place, Place::Peer(_)) { without_last_label(rest, PARTITION)? } else { rest };
+        let labels = Labels::parse(without_last_label(rest, NAMESPACE)?, &place);
+        Ok(Self { labels, place, trust_domain: trust_domain.into() })
+    }
+}
+
+impl ServerName {
+    /// The server name of a port of an exported service, with the exporter's name for the importer.
+    #[must_use]
+    pub fn exported(service: &str, port: &str, importer: &str, trust_domain: &str) -> Self {
+        let labels = Labels { port: port.into(), service: service.into(), ..Labels::default() };
+        Self { labels, place: Place::Peer(importer.into()), trust_domain: trust_domain.into() }
+    }
+}
+
+/// The end of the server names of all services that a cluster exports.
+#[must_use]
+pub fn exports(trust_domain: &str) -> String {
+    format!("external.{trust_domain}")
+}
+
+/// The server name with which other datacenters call the servers of a datacenter.
+#[must_use]
+pub fn servers(datacenter: &str) -> String {
+    format!("server.{datacenter}{DOMAIN_END}")
+}
+
+/// The server name with which the dialer of a peering calls the servers of the acceptor.
+#[must_use]
+pub fn peering(datacenter: &str, trust_domain: &str) -> String {
+    format!("server.{datacenter}.peering.{trust_domain}")
+}
