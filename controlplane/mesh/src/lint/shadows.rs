@@ -6,7 +6,7 @@ use weft_model::intention::{HttpPermission, Permission, Rule};
 
 use super::{Code, Context};
 use crate::chain;
-use crate::routing::{MILLION, PathCriterion, Route};
+use crate::routing::{Criteria, MILLION, PathCriterion, Route};
 
 /// The number of rules of a list that are compared, each with all earlier ones.
 const RULES_MAX: usize = 1000;
@@ -45,25 +45,30 @@ fn shadowed<T>(rules: &[T], covers: fn(&T, &T) -> bool) -> impl Iterator<Item = 
 fn permission_covers(earlier: &Permission, later: &Permission) -> bool {
     let any = HttpPermission::default();
     let [wide, narrow] = [earlier, later].map(|permission| permission.http.as_ref().unwrap_or(&any));
-    !earlier.audit
-        && (earlier.jwt.is_none() || earlier.jwt == later.jwt)
+    let Permission { action: _, http: _, jwt, audit } = earlier;
+    let HttpPermission { path_exact: _, path_prefix: _, path_regex: _, header, methods } = wide;
+    !audit
+        && (jwt.is_none() || *jwt == later.jwt)
         && path_covers(&path_of(wide), &path_of(narrow))
-        && alternatives_cover(&wide.methods, &narrow.methods)
-        && conditions_cover(&wide.header, &narrow.header)
+        && alternatives_cover(methods, &narrow.methods)
+        && conditions_cover(header, &narrow.header)
 }
 
 fn route_covers(earlier: &Route, later: &Route) -> bool {
-    let (wide, narrow) = (&earlier.criteria, &later.criteria);
-    earlier.name != later.name
-        && wide.share == MILLION
-        && (wide.ignore_case || !narrow.ignore_case || wide.path == any_path())
-        && (narrow.is_grpc || !wide.is_grpc)
-        && path_covers(&wide.path, &narrow.path)
-        && alternatives_cover(&earlier.callers, &later.callers)
-        && alternatives_cover(&wide.methods, &narrow.methods)
-        && conditions_cover(&wide.headers, &narrow.headers)
-        && conditions_cover(&wide.query, &narrow.query)
-        && conditions_cover(&wide.cookies, &narrow.cookies)
+    // The patterns name every field, so that a new condition cannot be left out.
+    let Route { name, criteria, callers, action: _ } = earlier;
+    let Criteria { path, ignore_case, methods, headers, query, cookies, is_grpc, share } = criteria;
+    let narrow = &later.criteria;
+    *name != later.name
+        && *share == MILLION
+        && (*ignore_case || !narrow.ignore_case || *path == any_path())
+        && (narrow.is_grpc || !is_grpc)
+        && path_covers(path, &narrow.path)
+        && alternatives_cover(callers, &later.callers)
+        && alternatives_cover(methods, &narrow.methods)
+        && conditions_cover(headers, &narrow.headers)
+        && conditions_cover(query, &narrow.query)
+        && conditions_cover(cookies, &narrow.cookies)
 }
 
 fn any_path() -> PathCriterion {

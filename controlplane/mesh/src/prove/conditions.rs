@@ -9,7 +9,7 @@ use weft_model::intention::{Intention, Rule};
 use crate::authz::Expr;
 use crate::delivery::{Delivery, End};
 use crate::request::{Request, header_name};
-use crate::routing::{Condition, Matcher, PathCriterion, Rewrite};
+use crate::routing::{Condition, Criteria, Matcher, PathCriterion, Rewrite};
 use crate::text::{Form, Text};
 
 /// The number of earlier routes whose requests the condition of a route excludes.
@@ -75,14 +75,14 @@ pub(super) fn completed(delivery: &Delivery<'_>, mut request: Request) -> Reques
         Matcher::Text(text) => text.value.clone(),
         Matcher::Range { start, .. } => start.to_string(),
     };
-    let criteria = &delivery.route().criteria;
-    for (position, parameter) in criteria.query.iter().enumerate() {
+    let Criteria { query, cookies, headers, path: _, ignore_case: _, methods: _, is_grpc: _, share: _ } =
+        &delivery.route().criteria;
+    for (position, parameter) in query.iter().enumerate() {
         let separator = if position == 0 { '?' } else { '&' };
         request.path += &format!("{separator}{}={}", parameter.name, value(&parameter.matcher));
     }
-    let cookies =
-        criteria.cookies.iter().map(|one| ("cookie".to_owned(), format!("{}={}", one.name, value(&one.matcher))));
-    let ranges = criteria.headers.iter().filter(|header| matches!(header.matcher, Matcher::Range { .. }));
+    let cookies = cookies.iter().map(|one| ("cookie".to_owned(), format!("{}={}", one.name, value(&one.matcher))));
+    let ranges = headers.iter().filter(|header| matches!(header.matcher, Matcher::Range { .. }));
     let numbers = ranges.map(|header| (header.name.clone(), value(&header.matcher)));
     request.headers.extend(cookies.chain(numbers).map(|(name, value)| (name, value.into_bytes())));
     request

@@ -9,6 +9,8 @@
 //! `fields.table` says for each field whether it restricts. Apply does not run these checks, so that old logs replay.
 
 pub(crate) mod fields;
+#[cfg(test)]
+mod level_tests;
 pub(crate) mod limits;
 #[cfg(test)]
 mod tests;

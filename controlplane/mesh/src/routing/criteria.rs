@@ -86,21 +86,32 @@ impl Criteria {
     /// # Errors
     /// Proxies do not support a regular expression, which the error names.
     pub(super) fn of(http: &RouteHttpMatch) -> Result<Self, String> {
+        // `path` reads the fields for the path, and the callers belong to the route.
+        let RouteHttpMatch {
+            path_exact: _,
+            path_prefix: _,
+            path_regex: _,
+            path_segments: _,
+            callers: _,
+            case_insensitive,
+            header,
+            query_param,
+            methods,
+            hosts,
+            cookie,
+            grpc,
+            percent,
+        } = http;
         let path = path(http)?;
         Ok(Self {
-            ignore_case: http.case_insensitive && !matches!(path, PathCriterion::Regex(_)),
+            ignore_case: *case_insensitive && !matches!(path, PathCriterion::Regex(_)),
             path,
-            methods: http.methods.clone(),
-            headers: http
-                .header
-                .iter()
-                .map(HeaderCriterion::of)
-                .chain(host(&http.hosts).map(Ok))
-                .collect::<Result<_, _>>()?,
-            query: http.query_param.iter().map(ValueCriterion::of_parameter).collect::<Result<_, _>>()?,
-            cookies: http.cookie.iter().map(ValueCriterion::of_cookie).collect::<Result<_, _>>()?,
-            is_grpc: http.grpc.is_some(),
-            share: millionths(http.percent),
+            methods: methods.clone(),
+            headers: header.iter().map(HeaderCriterion::of).chain(host(hosts).map(Ok)).collect::<Result<_, _>>()?,
+            query: query_param.iter().map(ValueCriterion::of_parameter).collect::<Result<_, _>>()?,
+            cookies: cookie.iter().map(ValueCriterion::of_cookie).collect::<Result<_, _>>()?,
+            is_grpc: grpc.is_some(),
+            share: millionths(*percent),
         })
     }
 
@@ -118,15 +129,16 @@ impl Criteria {
 
     /// All conditions except the share.
     pub fn conditions(&self) -> impl Iterator<Item = Condition<'_>> {
-        let methods = (!self.methods.is_empty()).then_some(Condition::Methods(&self.methods));
-        let path = Condition::Path { path: &self.path, ignore_case: self.ignore_case };
-        let grpc = self.is_grpc.then_some(Condition::Grpc);
+        let Self { path, ignore_case, methods, headers, query, cookies, is_grpc, share: _ } = self;
+        let methods = (!methods.is_empty()).then_some(Condition::Methods(methods));
+        let path = Condition::Path { path, ignore_case: *ignore_case };
+        let grpc = is_grpc.then_some(Condition::Grpc);
         methods
             .into_iter()
             .chain([path])
-            .chain(self.headers.iter().map(Condition::Header))
-            .chain(self.query.iter().map(Condition::QueryParameter))
-            .chain(self.cookies.iter().map(Condition::Cookie))
+            .chain(headers.iter().map(Condition::Header))
+            .chain(query.iter().map(Condition::QueryParameter))
+            .chain(cookies.iter().map(Condition::Cookie))
             .chain(grpc)
     }
 }

@@ -180,8 +180,9 @@ pub(crate) fn header_edits(modifiers: &[HeaderModifiers], ignored: &mut Vec<Stri
 }
 
 pub(crate) fn criteria(found: &HttpRouteMatch) -> Result<Criteria, String> {
-    let value = found.path.value.clone();
-    let path = match found.path.kind.as_str() {
+    let HttpRouteMatch { headers, method, path, query } = found;
+    let value = path.value.clone();
+    let path = match path.kind.as_str() {
         "exact" => PathCriterion::Exact(value),
         "regex" => PathCriterion::Regex(regex(&value)?),
         _ => PathCriterion::Prefix(value),
@@ -195,9 +196,9 @@ pub(crate) fn criteria(found: &HttpRouteMatch) -> Result<Criteria, String> {
     let parameter = |named: &NamedMatch| Ok(ValueCriterion { name: named.name.clone(), matcher: matcher(named)? });
     Ok(Criteria {
         path,
-        methods: Some(found.method.clone()).filter(|method| !method.is_empty()).into_iter().collect(),
-        headers: found.headers.iter().map(header).collect::<Result<_, String>>()?,
-        query: found.query.iter().map(parameter).collect::<Result<_, String>>()?,
+        methods: Some(method.clone()).filter(|method| !method.is_empty()).into_iter().collect(),
+        headers: headers.iter().map(header).collect::<Result<_, String>>()?,
+        query: query.iter().map(parameter).collect::<Result<_, String>>()?,
         ..Criteria::any()
     })
 }

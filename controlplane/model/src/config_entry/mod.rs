@@ -99,11 +99,12 @@ trait Entry {
     fn destinations(&self) -> Vec<&str> {
         Vec::new()
     }
-    /// Whether this config entry has fields that version 0.1.0 does not know.
+    /// Whether this config entry has fields of the level [`ENTRY_ADDITIONS`]. Released servers have that level, so a new
+    /// field does not belong here.
     fn has_additions(&self) -> bool {
         false
     }
-    /// The [feature level](crate::feature) that this config entry needs.
+    /// The [feature level](crate::feature) that this config entry needs. A new field needs a new level.
     fn level(&self) -> u32 {
         if self.has_additions() { ENTRY_ADDITIONS } else { 0 }
     }

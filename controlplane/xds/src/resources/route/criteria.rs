@@ -12,21 +12,22 @@ use weft_proto::envoy::route::{CookieMatcher, HeaderMatcher, QueryParameterMatch
 use crate::resources::common::{boolean, exact, matching as regex_matcher, millionths, regex, string_matcher};
 
 pub(super) fn matching(criteria: &Criteria) -> RouteMatch {
-    let methods = (!criteria.methods.is_empty()).then(|| method(&criteria.methods));
+    let Criteria { path, ignore_case, methods, headers, query: parameters, cookies, is_grpc, share } = criteria;
+    let methods = (!methods.is_empty()).then(|| method(methods));
     RouteMatch {
-        path_specifier: Some(match &criteria.path {
+        path_specifier: Some(match path {
             PathCriterion::Prefix(prefix) => PathSpecifier::Prefix(prefix.clone()),
             PathCriterion::Segments(prefix) => PathSpecifier::PathSeparatedPrefix(prefix.clone()),
             PathCriterion::Exact(path) => PathSpecifier::Path(path.clone()),
             PathCriterion::Regex(pattern) => PathSpecifier::SafeRegex(regex(pattern)),
         }),
-        case_sensitive: criteria.ignore_case.then(|| boolean(false)),
-        headers: criteria.headers.iter().map(header).chain(methods).collect(),
-        query_parameters: criteria.query.iter().map(query).collect(),
-        cookies: criteria.cookies.iter().map(cookie).collect(),
-        grpc: criteria.is_grpc.then_some(GrpcRouteMatchOptions {}),
-        runtime_fraction: (criteria.share < MILLION).then(|| RuntimeFractionalPercent {
-            default_value: Some(millionths(criteria.share)),
+        case_sensitive: ignore_case.then(|| boolean(false)),
+        headers: headers.iter().map(header).chain(methods).collect(),
+        query_parameters: parameters.iter().map(query).collect(),
+        cookies: cookies.iter().map(cookie).collect(),
+        grpc: is_grpc.then_some(GrpcRouteMatchOptions {}),
+        runtime_fraction: (*share < MILLION).then(|| RuntimeFractionalPercent {
+            default_value: Some(millionths(*share)),
             ..RuntimeFractionalPercent::default()
         }),
         ..RouteMatch::default()

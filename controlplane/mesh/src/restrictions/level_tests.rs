@@ -1,0 +1,55 @@
+//! Compares the stored fields of config entries with their feature levels. An older server drops a field that it does
+//! not know, so a new field must not be written before all servers have a new level.
+#![allow(clippy::unwrap_used)]
+
+use weft_model::config_entry::{ConfigEntry, KINDS};
+use weft_model::discovery_chain::digest;
+use weft_model::txn::{ConfigOp, TxnOp};
+use weft_model::{Command, feature};
+
+use super::fields::TABLE;
+
+const KNOWN_LEVEL: u32 = 7;
+
+/// For each kind, a digest of the fields that servers of [`KNOWN_LEVEL`] can read. These digests never change.
+const KNOWN: &str = "service-defaults:41f65f8c proxy-defaults:2009f481 service-intentions:90741db2 mesh:c48c525f \
+    service-router:4e2bb616 service-splitter:6379c263 service-resolver:259d8c4c \
+    ingress-gateway:642c09fe terminating-gateway:c8733aa0 api-gateway:4d8b048a http-route:b5edb355 \
+    tcp-route:b4a17dca inline-certificate:98510046 file-system-certificate:98510046 \
+    exported-services:1e14b91c jwt-provider:dcc0e03e invariant:009cf8b3";
+
+/// Fields with their kind, their path in `fields.table`, their level, and an entry that needs the level only for the
+/// field. Each field above [`KNOWN_LEVEL`] has a row.
+const LEVELS: &[(&str, &str, u32, &str)] = &[
+    ("service-router", "Routes.Match.HTTP.Percent", 3, r#"{"Routes": [{"Match": {"HTTP": {"Percent": 5}}}]}"#),
+    ("service-defaults", "TransparentProxy.TPROXY", 4, r#"{"TransparentProxy": {"TPROXY": true}}"#),
+];
+
+#[test]
+fn every_field_is_known_to_all_servers_or_has_a_new_level() {
+    for kind in KINDS.iter().map(|row| row.name) {
+        let is_new = |path: &str| LEVELS.iter().any(|row| (row.0, row.1) == (kind, path) && row.2 > KNOWN_LEVEL);
+        let mut paths: Vec<_> =
+            TABLE[kind].iter().map(|(path, _)| path.as_str()).filter(|path| !is_new(path)).collect();
+        paths.sort_unstable();
+        assert!(
+            paths.is_empty() || KNOWN.contains(&format!("{kind}:{}", digest(&paths.join(" ")))),
+            "a new field of {kind} needs a level above {KNOWN_LEVEL}: in FEATURES, in the kind's `level`, and in LEVELS"
+        );
+    }
+}
+
+#[test]
+fn a_field_waits_for_its_level() {
+    for (kind, path, level, text) in LEVELS {
+        let mut document: serde_json::Value = serde_json::from_str(text).unwrap();
+        (document["Kind"], document["Name"]) = ((*kind).into(), "api".into());
+        let entry = Box::new(ConfigEntry::decode(document).unwrap());
+        let in_txn = Command::Txn(vec![TxnOp::Config(ConfigOp::Set { entry: entry.clone(), cas: None })]);
+        let alone = Command::ConfigUpsert { entry, cas: None };
+        assert!(feature::missing(&alone, *level).is_none(), "{kind} {path} needs more than level {level}");
+        for command in [alone, in_txn] {
+            assert!(feature::missing(&command, level - 1).is_some(), "{kind} {path} is written below level {level}");
+        }
+    }
+}
