@@ -65,5 +65,5 @@ pub use serve::{
 };
 pub use ui::{Origin, Ui};
 pub use v1::changes::ChangeWaits;
-pub use v1::views::EventStreams;
+pub use v1::stream::EventStreams;
 pub use wire::rfc3339;

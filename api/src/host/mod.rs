@@ -38,7 +38,7 @@ use crate::invariants::Provers;
 use crate::limits::RequestLimits;
 use crate::metrics::ApiMetrics;
 use crate::v1::changes::ChangeWaits;
-use crate::v1::views::EventStreams;
+use crate::v1::stream::EventStreams;
 pub use access_logs::{
     AccessLogs, Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, ReportingProxy, RequestLine, TapEvent,
     TapQuery, TapStatus, TappedRequest, TooManyTaps,

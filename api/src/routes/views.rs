@@ -4,10 +4,10 @@ use super::{param, task};
 use crate::limits::BodyLimit;
 use crate::route::Verb::{Get, Post};
 use crate::route::{Access, Form, Route};
-use crate::v1::{changes, views};
+use crate::v1::{changes, lint, nodes, proxies, stream, topology};
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::act(Get, "/v1/weft/stream", task!(views::stream))
+    Route::act(Get, "/v1/weft/stream", task!(stream::stream))
         .of_datacenter()
         .access(Access::ServiceRead)
         .params(&[
@@ -21,17 +21,17 @@ pub(super) const ROUTES: &[Route] = &[
         .answers_bytes("text/event-stream")
         .statuses(&[429])
         .about("Stream server-sent events that name the topics that have changed"),
-    Route::read("/v1/weft/nodes", views::nodes)
+    Route::read("/v1/weft/nodes", nodes::nodes)
         .access(Access::NodeRead)
         .shared()
         .answers("Anything")
         .about("List all nodes with the numbers of their instances, proxies and checks"),
-    Route::read("/v1/weft/topology", views::topology)
+    Route::read("/v1/weft/topology", topology::topology)
         .access(Access::ServiceRead)
         .shared()
         .answers("Anything")
         .about("List all services, and the calls that upstreams and intentions declare, each with its decision"),
-    Route::act(Get, "/v1/weft/proxies", task!(views::proxies))
+    Route::act(Get, "/v1/weft/proxies", task!(proxies::proxies))
         .of_datacenter()
         .access(Access::ServiceRead)
         .params(&[
@@ -44,7 +44,7 @@ pub(super) const ROUTES: &[Route] = &[
         .about(
             "Show the xDS versions that the proxies of this server accepted or rejected, or the state of all proxies",
         ),
-    Route::act(Get, "/v1/weft/proxies/{node}/{id}/resources", task!(views::resources))
+    Route::act(Get, "/v1/weft/proxies/{node}/{id}/resources", task!(proxies::resources))
         .of_datacenter()
         .access(Access::ServiceWrite)
         .params(&[param("full", Form::Flag, "Add the bodies of the resources, without secrets.")])
@@ -61,12 +61,12 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("ChangeReport")
         .statuses(&[404])
         .about("Show which of the proxies that a change of policy concerns enforce it"),
-    Route::act(Get, "/v1/weft/lint", task!(views::lint))
+    Route::act(Get, "/v1/weft/lint", task!(lint::lint))
         .of_datacenter()
         .access(Access::ServiceRead)
         .answers("Anything")
         .about("List likely mistakes in config entries and registrations"),
-    Route::act(Post, "/v1/weft/lint", task!(views::lint_entries))
+    Route::act(Post, "/v1/weft/lint", task!(lint::lint_entries))
         .of_datacenter()
         .access(Access::ConfigRead)
         .body("Anything")

@@ -257,7 +257,7 @@ impl Reader<'_> {
             if !self.may_read(&target.service) {
                 return TargetRow::default();
             }
-            let reach = leg.far.get(&target);
+            let reach = leg.remote.get(&target);
             TargetRow {
                 datacenter: Some(target.datacenter).filter(|name| reach.is_some() && !name.is_empty()),
                 mesh_gateway_mode: reach.map(|reach| reach.mode.as_str()),

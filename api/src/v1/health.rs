@@ -16,6 +16,11 @@ use crate::filter::{CHECK, HEALTH_ROW, retain};
 use crate::wire::check::{CheckRows, check_value};
 use crate::wire::health::{HealthRows, health_value};
 
+/// The worst status of these checks; passing if there are none.
+pub(super) fn worst(checks: &[Indexed<Check>]) -> CheckStatus {
+    checks.iter().map(|check| check.value.status).max().unwrap_or(CheckStatus::Passing)
+}
+
 /// Lists all checks of a node.
 pub(crate) fn node(call: &Call, view: &StateView<'_>) -> Outcome {
     let name = call.path_name("Missing node name")?;

@@ -125,7 +125,7 @@ pub struct Leg {
     /// The target, then its failover targets. The first one with a healthy instance gets the requests.
     pub targets: Vec<(Target, InstanceCount)>,
     /// How the caller reaches those of the targets that are in other datacenters or at peers.
-    pub far: BTreeMap<Target, Reach>,
+    pub remote: BTreeMap<Target, Reach>,
     /// The path that the target receives; `None` without a request.
     pub path: Option<String>,
     /// The decision of the service that gets the requests. `None` if it depends on the request, or on the intentions of
@@ -372,7 +372,7 @@ struct Explainer<'a> {
     request: Option<&'a Request>,
     /// The number of instances of all targets.
     counts: BTreeMap<Target, InstanceCount>,
-    far: BTreeMap<Target, Reach>,
+    remote: BTreeMap<Target, Reach>,
     /// The intentions and the other filters of the targets' services.
     guards: BTreeMap<ServiceName, (Guard, Filters)>,
     unknown_datacenters: BTreeSet<Datacenter>,
@@ -401,7 +401,7 @@ impl<'a> Explainer<'a> {
             let mode = GatewayMode::of(view, local, target, call.gateway);
             (target.clone(), Reach { mode, lacks_gateway: endpoints::lacks_gateway(mesh, view, target, mode) })
         };
-        let far = targets.iter().copied().filter(|target| origin(target, local).is_some()).map(reach).collect();
+        let remote = targets.iter().copied().filter(|target| origin(target, local).is_some()).map(reach).collect();
         let datacenters = targets.iter().map(|target| &target.datacenter);
         let unknown_datacenters = datacenters.filter(|name| delivery::is_unknown(view, name)).cloned().collect();
         let sidecars = view.connect_instances(from).into_iter().map(|instance| Service::clone(&instance.service.value));
@@ -424,7 +424,7 @@ impl<'a> Explainer<'a> {
             protocol: call.protocol,
             request,
             counts,
-            far,
+            remote,
             guards,
             unknown_datacenters,
             has_outbound_filter,
@@ -528,9 +528,9 @@ impl<'a> Explainer<'a> {
         let failover = destination.into_iter().flat_map(|destination| &destination.failover).map(|(target, _)| target);
         let counted = |target: &Target| (target.clone(), self.counts.get(target).copied().unwrap_or_default());
         let targets: Vec<_> = std::iter::once(&leg.target).chain(failover).map(counted).collect();
-        let far: BTreeMap<Target, Reach> =
-            targets.iter().filter_map(|(target, _)| Some((target.clone(), self.far.get(target)?.clone()))).collect();
-        let is_reached = |target| far.get(target).is_none_or(|reach: &Reach| reach.lacks_gateway.is_none());
+        let remote: BTreeMap<Target, Reach> =
+            targets.iter().filter_map(|(target, _)| Some((target.clone(), self.remote.get(target)?.clone()))).collect();
+        let is_reached = |target| remote.get(target).is_none_or(|reach: &Reach| reach.lacks_gateway.is_none());
         let healthy = targets.iter().find(|(target, count)| count.healthy > 0 && is_reached(target));
         let receiver = healthy.map_or(&leg.target, |(target, _)| target);
         let guard = self.guards.get(&receiver.service).filter(|_| receiver.peer.is_empty());
@@ -546,7 +546,7 @@ impl<'a> Explainer<'a> {
                 (None, (!peer.is_empty()).then(|| Obstacle::possible(service, text)))
             }
         };
-        Leg { share: leg.share, targets, far, path, decision, obstacle }
+        Leg { share: leg.share, targets, remote, path, decision, obstacle }
     }
 }
 

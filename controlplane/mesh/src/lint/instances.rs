@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::catalog::{DestinationType, Node, Service, ServiceKind, Upstream};
 
-use super::{Code, Context, Finding, references, upgrade};
+use super::{Code, Context, Finding, unknown_services, upgrade};
 use crate::explain::protocol_in;
-use crate::review::neighbours;
+use crate::write_notices::neighbours;
 use crate::{Written, effective};
 
 /// The findings about the instances on a node that the reader may see.
@@ -54,7 +54,7 @@ fn of_proxy(context: &Context<'_>, node: &Node, proxy: &Service) -> Vec<(Code, S
             && upstream.destination_type == DestinationType::Service
             && context.may_see(&upstream.destination_name)
         {
-            found.extend(references::of_upstream(context, &upstream.destination_name));
+            found.extend(unknown_services::of_upstream(context, &upstream.destination_name));
             found.extend(protocols(context, &upstream));
         }
     }

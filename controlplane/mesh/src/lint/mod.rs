@@ -8,9 +8,9 @@
 
 mod access;
 mod instances;
-mod references;
 mod restrictions;
 mod shadows;
+mod unknown_services;
 mod upgrade;
 
 use std::collections::BTreeSet;
@@ -175,7 +175,7 @@ pub fn lint(mesh: &Mesh, view: &StateView<'_>, allows: &dyn Fn(&Permission) -> b
         let subject = format!("{} {}", entry.kind().as_str(), entry.name());
         let message = |notice: Notice| if notice.about == subject { notice.reason } else { notice.to_string() };
         let mut found: Vec<_> = notices.into_iter().map(|notice| (Code::IgnoredSetting, message(notice))).collect();
-        found.extend(references::of_entry(&context, &entry));
+        found.extend(unknown_services::of_entry(&context, &entry));
         found.extend(shadows::of_entry(&context, &entry));
         found.extend(upgrade::of_entry(&context, &entry));
         findings.extend(found.into_iter().filter_map(|(code, message)| code.in_entry(&entry, message)));

@@ -9,7 +9,7 @@ use weft_model::discovery_chain::{Target, digest};
 use weft_names::cluster_name::Prefix;
 use weft_state::StateView;
 
-use super::far::{self, FarTarget};
+use super::remote_targets::{self, RemoteTarget};
 use super::{HealthCheck, Part, PeerService, Pings, Plan, ProxyId, TrustBundle, extensions};
 use crate::Notice;
 use crate::mesh_gateways::GatewayMode;
@@ -80,7 +80,7 @@ pub(super) struct UpstreamPolicy {
     /// Whether the plain names of clusters are taken: terminating and mesh gateways use them for their own clusters.
     pub(super) is_customized: bool,
     /// The targets in other datacenters and at peers.
-    pub(super) far: BTreeMap<Target, FarTarget>,
+    pub(super) remote: BTreeMap<Target, RemoteTarget>,
 }
 
 /// The percentage of healthy endpoints below which requests go to all endpoints.
@@ -197,15 +197,15 @@ impl UpstreamPolicy {
             customization: customization.to_owned(),
             is_member,
             near: locality.filter(|_| policy.is_local_first).cloned(),
-            gateway: self.far.get(target).map(|far| far.gateway).unwrap_or_default(),
+            gateway: self.remote.get(target).map(|remote| remote.gateway).unwrap_or_default(),
         };
         let is_upgraded = self.uses_http2 && self.protocol == Protocol::Http;
         let protocol = if is_upgraded { Protocol::Http2 } else { self.protocol };
         let mut clusters = BTreeMap::new();
         let mut add = |id: ClusterId, policy: &TargetPolicy, has_failover: bool| {
-            let far = self.far.get(&id.target);
+            let remote = self.remote.get(&id.target);
             let of_target =
-                far.map_or(policy.connect_timeout_ms, |far| far.connect_timeout_ms(policy.connect_timeout_ms));
+                remote.map_or(policy.connect_timeout_ms, |remote| remote.connect_timeout_ms(policy.connect_timeout_ms));
             let panic_percent =
                 if has_failover { PANIC_PERCENT_WITH_FAILOVER } else { policy.panic_percent.unwrap_or(PANIC_PERCENT) };
             let key = id.without_place();
@@ -221,7 +221,7 @@ impl UpstreamPolicy {
                 health_check: self.health_check.clone(),
                 pool: self.pool,
                 pings: None,
-                peer: far.and_then(|far| far.peer.clone()),
+                peer: remote.and_then(|remote| remote.peer.clone()),
                 keeps_header_case: self.keeps_header_case,
             };
             let (cluster, has_any_failover) = clusters.entry(key).or_insert_with(|| (new(), false));
@@ -249,8 +249,8 @@ impl UpstreamPolicy {
             parts.push(Part::Aggregate(Arc::new(aggregate)));
         }
         for (mut cluster, has_failover) in clusters.into_values() {
-            if self.far.contains_key(&cluster.id.target) {
-                far::detect_failures(&mut cluster, has_failover);
+            if self.remote.contains_key(&cluster.id.target) {
+                remote_targets::detect_failures(&mut cluster, has_failover);
             }
             parts.push(Part::Endpoints(cluster.id.clone()));
             if cluster.peer.is_some() {

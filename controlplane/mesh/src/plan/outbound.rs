@@ -13,7 +13,8 @@ use weft_state::StateView;
 use super::cluster::UpstreamPolicy;
 use super::{
     ClusterId, ConnectionFilter, ConnectionPool, ExtensionFilterRef, HealthCheck, HealthRequest, Limits, ListenerForm,
-    Listeners, OtlpLog, OutlierDetection, Part, Plan, RetryBudget, Tracing, extensions, far, keeps_header_case, peers,
+    Listeners, OtlpLog, OutlierDetection, Part, Plan, RetryBudget, Tracing, extensions, keeps_header_case, peers,
+    remote_targets,
 };
 use crate::address::Bind;
 use crate::no_effect::EXACT;
@@ -158,7 +159,7 @@ pub(super) fn prepare(
     let (routing, name, filters) = (routing?, names::upstream(upstream), &listeners.extensions.outbound);
     limits::UPSTREAM.check(&upstream.config, policy.protocol)?;
     filters.check(policy.protocol)?;
-    policy.far = far::targets(mesh, view, &plan.proxy, upstream, &routing);
+    policy.remote = remote_targets::targets(mesh, view, &plan.proxy, upstream, &routing);
     let (customization, mut parts) = policy.clusters(&name, &routing, plan, view);
     let is_for_own_proxy = listeners.form == ListenerForm::OwnProxy;
     let table = RouteTable { name: name.clone(), protocol: policy.protocol, is_for_own_proxy, routing, customization };
@@ -256,13 +257,13 @@ fn own_call(
     let routing = chain.connections.clone().and_then(|routing| known(routing, mesh, view, about, &mut notices));
     plan.notices.append(&mut notices);
     let routing = routing?;
-    policy.far = far::targets(mesh, view, &plan.proxy, upstream, &routing);
+    policy.remote = remote_targets::targets(mesh, view, &plan.proxy, upstream, &routing);
     let (customization, parts) = policy.clusters(about, &routing, plan, view);
     plan.parts.extend(parts);
     let (target, destination) = routing.targets.first_key_value().ok_or("the service has no target")?;
     let failover = destination.failover.iter().map(|(target, _)| target);
     let has_endpoints = std::iter::once(target).chain(failover).any(|target| {
-        let mode = policy.far.get(target).map(|far| far.gateway).unwrap_or_default();
+        let mode = policy.remote.get(target).map(|remote| remote.gateway).unwrap_or_default();
         !mesh.endpoints_through(view, target, mode).value.is_empty()
     });
     let cluster = ClusterId { customization, ..ClusterId::plain(target.clone()) };
@@ -358,6 +359,6 @@ fn policy(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> UpstreamPolicy {
         keeps_header_case: false,
         uses_http2: false,
         is_customized: false,
-        far: BTreeMap::new(),
+        remote: BTreeMap::new(),
     }
 }

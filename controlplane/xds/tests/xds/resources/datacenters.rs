@@ -185,6 +185,6 @@ fn an_explanation_follows_the_upstream_to_its_datacenter() {
     let Ok(Action::Forward { legs, .. }) = &found.routes.as_ref().unwrap()[0].action else { panic!("{found:?}") };
     let (target, count) = &legs[0].targets[0];
     assert_eq!((target.datacenter.as_str(), count.healthy), ("dc2", 1));
-    let reach = &legs[0].far[target];
+    let reach = &legs[0].remote[target];
     assert_eq!((reach.mode.as_str(), &reach.lacks_gateway), ("local", &Some("dc1".into())));
 }

@@ -42,7 +42,7 @@ pub struct Pings {
 
 /// How a proxy calls a target in another datacenter or at a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct FarTarget {
+pub(super) struct RemoteTarget {
     pub(super) gateway: GatewayMode,
     pub(super) peer: Option<PeerService>,
     /// Whether the resolver of the target's service sets a connect timeout.
@@ -56,23 +56,24 @@ pub(super) fn targets(
     proxy: &ProxyId,
     upstream: &Upstream,
     routing: &Routing,
-) -> BTreeMap<Target, FarTarget> {
+) -> BTreeMap<Target, RemoteTarget> {
     let local = &mesh.scope().datacenter;
-    let far = routing.all_targets().filter(|target| origin(target, local).is_some());
-    far.map(|target| {
-        let caller = view.own_service(&proxy.node, &proxy.id);
-        let chosen = caller.and_then(|caller| effective::chosen_gateway_mode(view, &caller.value, upstream));
-        let entry = view.config_entry(Kind::ServiceResolver, target.service.as_str());
-        let resolver = entry.as_ref().and_then(|entry| entry.value.document::<ServiceResolver>());
-        let has_connect_timeout =
-            target.peer.is_empty() && resolver.is_some_and(|resolver| !resolver.connect_timeout.is_zero());
-        let (gateway, peer) = (GatewayMode::of(view, local, target, chosen), PeerService::of(view, target));
-        (target.clone(), FarTarget { gateway, peer, has_connect_timeout })
-    })
-    .collect()
+    let remote = routing.all_targets().filter(|target| origin(target, local).is_some());
+    remote
+        .map(|target| {
+            let caller = view.own_service(&proxy.node, &proxy.id);
+            let chosen = caller.and_then(|caller| effective::chosen_gateway_mode(view, &caller.value, upstream));
+            let entry = view.config_entry(Kind::ServiceResolver, target.service.as_str());
+            let resolver = entry.as_ref().and_then(|entry| entry.value.document::<ServiceResolver>());
+            let has_connect_timeout =
+                target.peer.is_empty() && resolver.is_some_and(|resolver| !resolver.connect_timeout.is_zero());
+            let (gateway, peer) = (GatewayMode::of(view, local, target, chosen), PeerService::of(view, target));
+            (target.clone(), RemoteTarget { gateway, peer, has_connect_timeout })
+        })
+        .collect()
 }
 
-impl FarTarget {
+impl RemoteTarget {
     /// The connect timeout, given that of the discovery chain.
     pub(super) const fn connect_timeout_ms(&self, of_chain: u64) -> u64 {
         if self.has_connect_timeout { of_chain } else { CONNECT_TIMEOUT_MS }

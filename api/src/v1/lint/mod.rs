@@ -1,5 +1,7 @@
 //! `/v1/weft/lint`: likely mistakes in the stored configuration, or in config entries that are not written yet.
 
+mod unused;
+
 use std::collections::BTreeSet;
 
 use serde_json::Value;
@@ -11,7 +13,6 @@ use weft_model::config_entry::{ConfigEntry, Kind};
 use weft_model::{ApplyError, Command, ConfigOp, Envelope, RequestId, TxnOp};
 use weft_state::{State, StateView, apply};
 
-use super::unused;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;

@@ -18,7 +18,8 @@ use weft_model::health::CheckStatus;
 use weft_model::{Datacenter, NodeName, ServiceId, ServiceName};
 use weft_state::StateView;
 
-use super::{stream, worst};
+use super::health::worst;
+use super::stream;
 use crate::access;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;

@@ -11,7 +11,7 @@ use weft_model::names::SERVERS;
 use weft_model::{Datacenter, ServiceName};
 use weft_state::{Instance, StateView};
 
-use super::worst;
+use super::health::worst;
 use crate::access::{self, AclFilter};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;

@@ -1,4 +1,4 @@
-//! Names in config entries and upstreams that lead to no instance.
+//! Services that config entries and upstreams name, but that have no instance.
 
 use weft_model::ServiceName;
 use weft_model::config_entry::{

@@ -49,7 +49,7 @@ fn row(acl_filter: &AclFilter<'_>, view: &StateView<'_>, node: &Node) -> NodeRow
         id: node.id.clone(),
         address: node.address.clone(),
         version: node.meta.get(WEFT_VERSION_META).cloned(),
-        status: super::worst(&checks),
+        status: super::health::worst(&checks),
         instances: services.len() - proxies,
         proxies,
         checks_passing: count(CheckStatus::Passing),
