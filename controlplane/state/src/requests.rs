@@ -70,7 +70,8 @@ impl Requests {
     }
 
     pub(crate) fn remember(&mut self, envelope: &Envelope, index: u64, answer: Answer) {
-        // After `Unproven`, the proposer sends the client's command again, with a proof.
+        // The answer `Unproven` is not kept: the proposer sends the command again under the same ID, with a proof of the
+        // invariants, and must not get the old refusal for it.
         if let Command::Once { id, .. } = &envelope.command
             && answer != Err(ApplyError::Unproven)
         {

@@ -236,6 +236,7 @@ mod alone {
         for own in [OwnProxy::Neither, OwnProxy::Both] {
             let (with, without) = (answered_above_capacity(own, 100).await, answered_above_capacity(own, 0).await);
             println!("{own:?}: {with} of 2800 calls with ejection, {without} without");
+            assert!(without >= 1000, "{own:?}: {without} answers, although the instances can answer 2000");
             assert!(with * 10 >= without * 9, "{own:?}: {with} with ejection, {without} without");
         }
     }

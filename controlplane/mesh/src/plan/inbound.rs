@@ -32,8 +32,7 @@ pub struct Inbound {
     pub protocol: Protocol,
     pub form: ListenerForm,
     pub bind: Bind,
-    /// The time limit of a request to the local application. `None`: the default of the service's protocol; 0: no
-    /// limit.
+    /// The time limit of a request to the local application. `None` or 0: no limit.
     pub request_timeout_ms: Option<u64>,
     pub idle_timeout_ms: Option<u64>,
     pub max_request_headers_kb: Option<u32>,
@@ -160,7 +159,7 @@ fn add_listener(
                     ..inbound
                 },
             );
-            // The listeners of other ports have the form of weft.
+            // The user's JSON replaces only the listener and the cluster of the default port, not those of named ports.
             let mut custom = |key| if port.is_empty() { config.text(key, &mut plan.notices) } else { None };
             let (listener, cluster) = (custom("envoy_public_listener_json"), custom("envoy_local_cluster_json"));
             plan.parts.insert(extensions::replaced(Part::Inbound(Arc::new(inbound)), listener));

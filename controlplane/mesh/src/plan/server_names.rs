@@ -15,7 +15,7 @@ use crate::address::Bind;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServerNameListener {
     pub bind: Bind,
-    /// The upstreams by their names, each with the server names of its connections.
+    /// For the name of each upstream: the server names (SNI) that select it, and the upstream's filters and cluster.
     pub upstreams: BTreeMap<String, (BTreeSet<String>, Arc<Outbound>)>,
 }
 

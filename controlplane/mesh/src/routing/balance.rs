@@ -54,7 +54,7 @@ pub enum Hashed {
 }
 
 impl Balance {
-    /// Envoy draws among at least two instances.
+    /// How many random instances `least_request` compares by default. Envoy rejects a lower `ChoiceCount`.
     const CHOICES: u32 = 2;
     const DEFAULT: Self = Self::LeastRequest { choices: Self::CHOICES, slow_start: None };
 

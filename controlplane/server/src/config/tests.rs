@@ -38,6 +38,12 @@ fn dev() -> Flags {
 }
 
 #[test]
+fn by_default_no_log_file_is_deleted() {
+    let config = load_files(&[("a.hcl", "log_file = \"weft.log\"")], dev()).unwrap();
+    assert!(matches!(config.log.file.unwrap().kept, KeptFiles::All));
+}
+
+#[test]
 fn dev_needs_no_other_flag() {
     let config = load(&dev()).unwrap();
     assert!(config.dev && config.data_dir.is_none());

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn by_default_no_file_is_deleted() {
+    fn no_file_is_deleted_if_all_are_kept() {
         let dir = TempDir::new().unwrap();
         let files = Files::open(&settings(dir.path().to_owned(), Some(1), KeptFiles::All)).unwrap();
         for line in ["one\n", "two\n", "three\n"] {
