@@ -201,6 +201,7 @@ impl Call {
 
     /// The error for a write that older servers cannot read. It names these servers.
     pub(crate) fn too_early(&self, what: &str, level: u32) -> ApiError {
-        ApiError::too_early(what, level, &self.host.cluster.below(level))
+        let older = self.host.server.as_ref().map(|server| server.cluster.below(level));
+        ApiError::too_early(what, level, &older.unwrap_or_default())
     }
 }

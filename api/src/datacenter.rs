@@ -76,16 +76,23 @@ pub(crate) fn is_never_forwarded(command: &Command) -> bool {
 /// Lets another datacenter answer a request.
 pub(crate) async fn forward(host: &Host, datacenter: &str, mut request: Request, layout: Layout) -> Response {
     if !host.agent.translates_addresses || !translate::applies(request.uri().path()) {
-        return host.datacenters.pass_on(datacenter, request).await;
+        return pass_on(host, datacenter, request).await;
     }
     request.headers_mut().remove(ACCEPT_ENCODING);
-    translate::response(host.datacenters.pass_on(datacenter, request).await, layout).await
+    translate::response(pass_on(host, datacenter, request).await, layout).await
 }
 
 /// Lets another datacenter answer a request whose body has been read. The parameter `dc` is removed.
 pub(crate) async fn forward_again(host: &Host, datacenter: &str, mut head: Parts, body: Bytes) -> Answer {
     remove_parameter(&mut head, "dc");
-    Answer::forwarded(host.datacenters.pass_on(datacenter, Request::from_parts(head, Body::from(body))).await)
+    Answer::forwarded(pass_on(host, datacenter, Request::from_parts(head, Body::from(body))).await)
+}
+
+async fn pass_on(host: &Host, datacenter: &str, request: Request) -> Response {
+    match host.server() {
+        Ok(server) => server.datacenters.pass_on(datacenter, request).await,
+        Err(refusal) => refusal.into(),
+    }
 }
 
 /// Removes a query parameter from a request.

@@ -221,7 +221,8 @@ impl PolicyWrite {
                 let report = ChangeReport::without_cut(change.index);
                 return if self.reports { incomplete(answer, report).await } else { answer };
             };
-            for datacenter in self.host.datacenters.cut(change, index, services).await {
+            let Some(server) = &self.host.server else { return answer };
+            for datacenter in server.datacenters.cut(change, index, services).await {
                 answer = answer.notice(&format!("the datacenter {datacenter} has not cut its connections yet"));
             }
             change = Change { index, since: if has_rules { index } else { change.since } };

@@ -16,15 +16,15 @@ pub async fn gauges(host: &Host) -> Vec<Gauge> {
     let mut gauges = vec![Gauge::new("version", versions, 1)];
     gauges.extend(process::gauges().await);
     gauges.extend(members(host));
-    let Some(stats) = host.cluster.raft_stats() else { return gauges };
-    gauges.extend(raft(&stats));
-    if let Ok(health) = host.cluster.autopilot_health().await {
+    let Some(server) = &host.server else { return gauges };
+    gauges.extend(raft(&server.cluster.raft_stats()));
+    if let Ok(health) = server.cluster.autopilot_health().await {
         gauges.push(Gauge::new("autopilot.healthy", vec![], u64::from(health.healthy)));
         gauges.push(Gauge::new("autopilot.failure_tolerance", vec![], health.failure_tolerance.into()));
     }
-    let streams = host.proxies.proxies().as_array().map_or(0, Vec::len);
+    let streams = server.proxies.proxies().as_array().map_or(0, Vec::len);
     gauges.push(Gauge::count("xds.server.streams", vec![("version", "v3".to_owned())], streams));
-    gauges.extend(host.proxies.gauges());
+    gauges.extend(server.proxies.gauges());
     // Counting a hundred thousand service instances takes long, so a blocking thread does it.
     let (state, datacenter) = (host.store.current(), host.agent.node.datacenter.as_str().to_owned());
     let counted = tokio::task::spawn_blocking(move || of_state(&state, &datacenter)).await;

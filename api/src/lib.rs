@@ -46,8 +46,7 @@ mod serve;
 pub mod spans;
 mod translate;
 mod ui;
-
-mod v1;
+pub mod v1;
 mod wire;
 
 pub use datacenter::{FOR_PRIMARY, REPLICATED};

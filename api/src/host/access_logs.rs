@@ -1,34 +1,23 @@
 //! What proxies report about single calls: those that they refuse, and all requests while they are tapped.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, ready};
-use futures::stream::{self, BoxStream};
+use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 use weft_model::{NodeName, ServiceName, Timestamp};
 
-use super::{ServersAsked, TrialCounts};
+use super::ServersAsked;
 
-/// The access logs that the proxies of all servers send. An agent that receives none has the default methods.
-pub trait AccessLogs: Send + Sync {
-    fn refusals(&self, _query: RefusalQuery) -> BoxFuture<'_, (Refusals, ServersAsked)> {
-        Box::pin(ready(Default::default()))
-    }
-
-    /// The counts of each server for the trial with this ID.
-    fn trial(&self, _id: u64) -> BoxFuture<'_, (Vec<TrialCounts>, ServersAsked)> {
-        Box::pin(ready(Default::default()))
-    }
-
+/// The taps of this server's clients.
+pub trait Taps: Send + Sync {
     /// Taps the proxies of a service until the stream is dropped or has reached its time limit.
     ///
     /// # Errors
     /// The limit of concurrent taps is reached.
-    fn tap(&self, _query: TapQuery) -> Result<BoxStream<'static, TapEvent>, TooManyTaps> {
-        Ok(Box::pin(stream::empty()))
-    }
+    fn tap(&self, query: TapQuery) -> Result<BoxStream<'static, TapEvent>, TooManyTaps>;
 }
 
 /// Selects refusals.
@@ -51,6 +40,31 @@ pub struct Refusals {
     pub recent: Vec<Refusal>,
     /// The number of refusals that are in no pair, because the limit of pairs was reached.
     pub omitted: u64,
+}
+
+impl Refusals {
+    /// The largest number of recent refusals of one service, and in an answer.
+    pub const RECENT_MAX: usize = 1000;
+
+    /// Adds up the refusals of several servers. The pair that was refused last is first.
+    #[must_use]
+    pub fn merge(all: Vec<Self>) -> Self {
+        let (mut merged, mut pairs) = (Self::default(), BTreeMap::<RefusedPair, RefusalCount>::new());
+        for refusals in all {
+            merged.omitted += refusals.omitted;
+            merged.recent.extend(refusals.recent);
+            for one in refusals.pairs {
+                let sum = pairs.entry(one.pair.clone()).or_insert_with(|| RefusalCount { count: 0, ..one.clone() });
+                sum.count += one.count;
+                (sum.last, sum.revision) = (sum.last, sum.revision).max((one.last, one.revision));
+            }
+        }
+        merged.pairs = pairs.into_values().collect();
+        merged.pairs.sort_by_key(|pair| Reverse(pair.last));
+        merged.recent.sort_by_key(|refusal| Reverse(refusal.time));
+        merged.recent.truncate(Self::RECENT_MAX);
+        merged
+    }
 }
 
 /// Who was refused by which rule.

@@ -1,7 +1,6 @@
 //! The part of the agent that calls other datacenters.
 
 use std::collections::BTreeMap;
-use std::future::ready;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -14,72 +13,47 @@ use weft_state::FailoverResult;
 
 use super::{Change, VisibleEnforcement};
 
-/// The servers of other datacenters. The default methods are those of an agent that cannot call any. Errors are texts for
-/// users.
+/// The servers of other datacenters. Errors are texts for users.
 pub trait Datacenters: Send + Sync {
     /// Lets a known datacenter answer a request.
     fn pass_on(&self, datacenter: &str, request: Request<Body>) -> BoxFuture<'static, Response<Body>>;
 
     /// This server's connections to the known datacenters.
-    fn links(&self) -> BTreeMap<Datacenter, DatacenterLink> {
-        BTreeMap::new()
-    }
+    fn links(&self) -> BTreeMap<Datacenter, DatacenterLink>;
 
     /// What fails at the moment on this server: joining, replication, or the intermediate CA.
-    fn problems(&self) -> Vec<String> {
-        Vec::new()
-    }
+    fn problems(&self) -> Vec<String>;
 
     /// Runs a prepared query in its failover datacenters until one has instances that the token may read.
-    fn fail_over(&self, _query: ServiceQuery, _token: Secret) -> BoxFuture<'_, FailoverResult> {
-        Box::pin(ready(FailoverResult::default()))
-    }
+    fn fail_over(&self, query: ServiceQuery, token: Secret) -> BoxFuture<'_, FailoverResult>;
 
     /// Asks the other datacenters of the federation which of their proxies enforce a change of this one, and lets them wait
     /// for at most `max_wait`. An error says why nothing is known about a datacenter.
     fn enforcement(
         &self,
-        _change: Change,
-        _token: Secret,
-        _max_wait: Duration,
-    ) -> BoxFuture<'_, BTreeMap<Datacenter, Result<VisibleEnforcement, String>>> {
-        Box::pin(ready(BTreeMap::new()))
-    }
+        change: Change,
+        token: Secret,
+        max_wait: Duration,
+    ) -> BoxFuture<'_, BTreeMap<Datacenter, Result<VisibleEnforcement, String>>>;
 
     /// Repeats the cut of connections at the log index `cut` in the other datacenters of the federation, once they have
     /// the change `rules`. Returns the datacenters that have not confirmed it yet.
-    fn cut(&self, _rules: Change, _cut: u64, _services: Vec<ServiceName>) -> BoxFuture<'_, Vec<Datacenter>> {
-        Box::pin(ready(Vec::new()))
-    }
+    fn cut(&self, rules: Change, cut: u64, services: Vec<ServiceName>) -> BoxFuture<'_, Vec<Datacenter>>;
 
     /// Meets the datacenter of the server at this address.
-    fn join(&self, _address: String) -> BoxFuture<'_, Result<(), String>> {
-        only_servers()
-    }
+    fn join(&self, address: String) -> BoxFuture<'_, Result<(), String>>;
 
     /// Creates a token with which a datacenter can join this one as a secondary, once and for a limited time.
-    fn join_token(&self, _secondary: Datacenter, _ttl: Duration) -> BoxFuture<'_, Result<String, String>> {
-        only_servers()
-    }
+    fn join_token(&self, secondary: Datacenter, ttl: Duration) -> BoxFuture<'_, Result<String, String>>;
 
     /// Makes this datacenter a secondary of its configured primary, although it has data of its own.
-    fn become_secondary(&self) -> BoxFuture<'_, Result<(), String>> {
-        only_servers()
-    }
+    fn become_secondary(&self) -> BoxFuture<'_, Result<(), String>>;
 
     /// Checks that [`Datacenters::become_secondary`] would succeed now.
-    fn check_join(&self) -> BoxFuture<'_, Result<(), String>> {
-        only_servers()
-    }
+    fn check_join(&self) -> BoxFuture<'_, Result<(), String>>;
 
     /// Makes this datacenter the primary; with `is_forced`, also if the primary does not answer.
-    fn promote(&self, _is_forced: bool) -> BoxFuture<'_, Result<(), String>> {
-        only_servers()
-    }
-}
-
-fn only_servers<T: Send + 'static>() -> BoxFuture<'static, Result<T, String>> {
-    Box::pin(ready(Err("Must be a server to join WAN cluster".to_owned())))
+    fn promote(&self, is_forced: bool) -> BoxFuture<'_, Result<(), String>>;
 }
 
 /// A server's connection to another datacenter.

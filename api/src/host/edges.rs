@@ -1,7 +1,6 @@
 //! The calls between services that proxies have reported in the last hour.
 
 use std::collections::BTreeSet;
-use std::future::ready;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -10,17 +9,13 @@ use weft_model::{Datacenter, ServiceName, Timestamp};
 
 use super::ServersAsked;
 
-/// The edges of all servers. The default methods are those of an agent that gets no reports.
+/// The edges of all servers.
 pub trait Edges: Send + Sync {
     /// The sums in a window.
-    fn summary(&self, _query: EdgeQuery) -> BoxFuture<'_, EdgeSummary> {
-        Box::pin(ready(EdgeSummary::default()))
-    }
+    fn summary(&self, query: EdgeQuery) -> BoxFuture<'_, EdgeSummary>;
 
     /// The sum of the selected edges for each step of a window.
-    fn history(&self, _query: EdgeQuery) -> BoxFuture<'_, EdgeHistory> {
-        Box::pin(ready(EdgeHistory::default()))
-    }
+    fn history(&self, query: EdgeQuery) -> BoxFuture<'_, EdgeHistory>;
 }
 
 /// Selects edges and a window that ends now.

@@ -21,6 +21,7 @@ use serde_json::Value;
 use tracing::Level;
 use uuid::Uuid;
 use weft_ca::seal::Keyring;
+use weft_calls::AllServers;
 use weft_mesh::Mesh;
 use weft_metrics::Telemetry;
 use weft_model::ca::{CaConfig, Leaf};
@@ -34,14 +35,15 @@ use weft_state::Store;
 
 use crate::access::AccessControl;
 use crate::archive::SealKey;
+use crate::error::ApiError;
 use crate::invariants::Provers;
 use crate::limits::RequestLimits;
 use crate::metrics::ApiMetrics;
 use crate::v1::changes::ChangeWaits;
 use crate::v1::stream::EventStreams;
 pub use access_logs::{
-    AccessLogs, Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, ReportingProxy, RequestLine, TapEvent,
-    TapQuery, TapStatus, TappedRequest, TooManyTaps,
+    Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, ReportingProxy, RequestLine, TapEvent, TapQuery,
+    TapStatus, TappedRequest, Taps, TooManyTaps,
 };
 pub use datacenters::{DatacenterLink, Datacenters, nearest_first};
 pub use edges::{EdgeHistory, EdgePoint, EdgeQuery, EdgeSummary, Edges, Figures, ObservedEdge, ObservedService};
@@ -51,6 +53,7 @@ pub use proxies::{
     StreamsQuery, SyncState, VisibleEnforcement,
 };
 pub use trial::{JudgedRequests, TrialCounts, TrialPair};
+pub use weft_calls::ServersAsked;
 
 /// The parts of the agent that API handlers use. Cheap to clone.
 #[derive(Clone)]
@@ -60,13 +63,9 @@ pub struct Host {
     pub mesh: Arc<Mesh>,
     pub agent: Arc<AgentInfo>,
     pub checks: Arc<dyn LocalChecks>,
-    pub authority: Arc<dyn Authority>,
     pub cluster: Arc<dyn Cluster>,
-    pub datacenters: Arc<dyn Datacenters>,
-    pub edges: Arc<dyn Edges>,
-    pub access_logs: Arc<dyn AccessLogs>,
-    pub peerings: Arc<dyn Peerings>,
-    pub proxies: Arc<dyn ProxyLedger>,
+    /// `None` on a client agent, which forwards the requests that need these parts.
+    pub server: Option<Arc<ServerParts>>,
     pub access: Arc<dyn AccessControl>,
     pub reload: Arc<dyn Reload>,
     pub logs: Arc<dyn Logs>,
@@ -74,6 +73,27 @@ pub struct Host {
     pub change_waits: ChangeWaits,
     pub provers: Provers,
     pub metrics: Arc<ApiMetrics>,
+}
+
+/// The parts that only a server has.
+pub struct ServerParts {
+    /// Asks all servers with a call that the handler's module declares, and that a feature of each server answers.
+    pub all: AllServers,
+    pub authority: Arc<dyn Authority>,
+    pub cluster: Arc<dyn ServerCluster>,
+    pub datacenters: Arc<dyn Datacenters>,
+    pub edges: Arc<dyn Edges>,
+    pub taps: Arc<dyn Taps>,
+    pub peerings: Arc<dyn Peerings>,
+    pub proxies: Arc<dyn ProxyLedger>,
+}
+
+impl Host {
+    pub(crate) fn server(&self) -> Result<&Arc<ServerParts>, ApiError> {
+        self.server
+            .as_ref()
+            .ok_or_else(|| ApiError::failed("this is a client agent: only servers support this request"))
+    }
 }
 
 /// The agent's identity and settings.
@@ -159,7 +179,7 @@ pub trait LocalChecks: Send + Sync {
 
     /// Called before a service or check is registered with this ACL token. A client agent keeps the token, because it
     /// needs the token again to sync the registration to the servers; a server ignores the call.
-    fn registering(&self, _registration: &Registration, _token: &Secret) {}
+    fn registering(&self, registration: &Registration, token: &Secret);
 }
 
 /// Why the heartbeat of a TTL check was refused.
@@ -205,26 +225,18 @@ pub trait Authority: Send + Sync {
     fn configure(&self, config: CaConfig, by: Authorship) -> BoxFuture<'_, Result<(), AuthorityError>>;
 
     /// Stages or activates a root, and waits a few seconds for its activation. Returns who has trusted the root by then.
-    fn change_root(&self, _change: RootChange) -> BoxFuture<'_, Result<Option<RootDistribution>, AuthorityError>> {
-        Box::pin(async { Err(AuthorityError::Unavailable("this agent cannot rotate the root".to_owned())) })
-    }
+    fn change_root(&self, change: RootChange) -> BoxFuture<'_, Result<Option<RootDistribution>, AuthorityError>>;
 
     /// Asks who trusts the staged root; `None` if no root is staged.
-    fn staged_root(&self) -> BoxFuture<'_, Result<Option<RootDistribution>, AuthorityError>> {
-        Box::pin(async { Ok(None) })
-    }
+    fn staged_root(&self) -> BoxFuture<'_, Result<Option<RootDistribution>, AuthorityError>>;
 
     /// Returns the request for a CA certificate from an outside CA, in PEM. All requests have the same key until one is
     /// answered, or `new_key` is set.
-    fn certificate_request(&self, _new_key: bool) -> BoxFuture<'_, Result<String, AuthorityError>> {
-        Box::pin(async { Err(AuthorityError::Unavailable("this agent cannot request a certificate".to_owned())) })
-    }
+    fn certificate_request(&self, new_key: bool) -> BoxFuture<'_, Result<String, AuthorityError>>;
 
     /// The functions that fail because this agent lacks a key that encrypts the cluster's secrets, for example issuing
     /// certificates. Each text gives the reason.
-    fn faults(&self) -> Vec<String> {
-        Vec::new()
-    }
+    fn faults(&self) -> Vec<String>;
 }
 
 /// A step of a root rotation that an operator asks for.
@@ -265,21 +277,11 @@ pub enum AuthorityError {
 
 /// The server cluster, as known to this agent.
 pub trait Cluster: Send + Sync {
-    /// Whether this agent is one of the servers.
-    fn is_server(&self) -> bool {
-        true
-    }
-
     /// The leader's server address, `host:port`.
     fn leader(&self) -> Option<String>;
 
     /// The server addresses of all voters.
     fn peers(&self) -> Vec<String>;
-
-    /// The Raft term and log indexes of this server; `None` on client agents.
-    fn raft_stats(&self) -> Option<RaftStats> {
-        None
-    }
 
     /// `Stats` of `/v1/agent/self`: named groups of key-value pairs.
     fn stats(&self) -> BTreeMap<String, BTreeMap<String, String>>;
@@ -293,6 +295,25 @@ pub trait Cluster: Send + Sync {
     /// The agents of this datacenter.
     fn members(&self) -> Vec<Member>;
 
+    /// Joins the cluster of the server at this address.
+    fn join(&self, address: String) -> BoxFuture<'_, Result<(), ClusterError>>;
+
+    /// Leaves the cluster and then stops the agent.
+    fn leave(&self) -> BoxFuture<'_, Result<(), ClusterError>>;
+
+    /// Whether the servers know a mesh gateway with this name that the local state lacks. Only a client agent has a state
+    /// that is not the whole catalog.
+    fn knows_mesh_gateway(&self, name: ServiceName) -> BoxFuture<'_, Result<bool, ClusterError>>;
+
+    /// Internal Raft state for cluster tests. The format may change at any time.
+    fn debug(&self) -> Value;
+}
+
+/// The operations on the cluster that only a server has.
+pub trait ServerCluster: Send + Sync {
+    /// The Raft term and log indexes of this server.
+    fn raft_stats(&self) -> RaftStats;
+
     /// The Raft configuration: voters and learners.
     fn raft_configuration(&self, from: ReadFrom) -> BoxFuture<'_, Result<RaftConfiguration, ClusterError>>;
 
@@ -301,12 +322,6 @@ pub trait Cluster: Send + Sync {
 
     /// Transfers leadership to the voter with this node ID, or to any voter.
     fn transfer_leader(&self, to: Option<String>) -> BoxFuture<'_, Result<(), ClusterError>>;
-
-    /// Joins the cluster of the server at this address.
-    fn join(&self, address: String) -> BoxFuture<'_, Result<(), ClusterError>>;
-
-    /// Leaves the cluster and then stops the agent.
-    fn leave(&self) -> BoxFuture<'_, Result<(), ClusterError>>;
 
     /// Marks a failed member as left; `prune` also removes it from the member list.
     fn force_leave(&self, node: NodeName, prune: bool) -> BoxFuture<'_, Result<(), ClusterError>>;
@@ -317,25 +332,12 @@ pub trait Cluster: Send + Sync {
     /// Restarts a session's TTL on the leader. Returns false if the session does not exist.
     fn renew_session(&self, session: Uuid) -> BoxFuture<'_, Result<bool, ClusterError>>;
 
-    /// Whether the servers know a mesh gateway with this name that the local state lacks. Only a client agent has a state
-    /// that is not the whole catalog.
-    fn knows_mesh_gateway(&self, _name: ServiceName) -> BoxFuture<'_, Result<bool, ClusterError>> {
-        Box::pin(std::future::ready(Ok(false)))
-    }
-
     /// The servers not known to support this feature level, each with its name, address and version.
-    fn below(&self, _level: u32) -> Vec<String> {
-        Vec::new()
-    }
+    fn below(&self, level: u32) -> Vec<String>;
 
     /// The snapshot encryption keys, derived from the join secrets. New snapshots are encrypted with the first key; all
     /// keys are tried for decryption.
-    fn seal_keys(&self) -> Vec<SealKey> {
-        Vec::new()
-    }
-
-    /// Internal Raft state for cluster tests. The format may change at any time.
-    fn debug(&self) -> Value;
+    fn seal_keys(&self) -> Vec<SealKey>;
 }
 
 /// The Raft term and log indexes of a server, and whether it leads.
@@ -484,14 +486,4 @@ pub enum ClusterError {
     /// A temporary failure of the cluster operation, which may have taken effect.
     #[error("{0}")]
     Unavailable(String),
-}
-
-/// The servers whose answers a response combines.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct ServersAsked {
-    /// The number of servers that have answered.
-    pub answered: usize,
-    /// The names of the servers that have not answered in time.
-    pub unreported: Vec<String>,
 }

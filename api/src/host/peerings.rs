@@ -1,8 +1,5 @@
 //! The part of the agent that talks to cluster peers.
 
-use std::collections::BTreeMap;
-use std::future::ready;
-
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -11,32 +8,19 @@ use weft_model::catalog::Meta;
 use weft_model::peering::PeeringOp;
 use weft_model::secret::Secret;
 
-const ONLY_SERVERS: &str = "only servers talk to cluster peers";
-
-/// The connections to cluster peers. The default methods are those of an agent that has none. Errors are texts for users.
+/// The connections to cluster peers. Errors are texts for users.
 pub trait Peerings: Send + Sync {
     /// `peering.enabled`.
-    fn is_enabled(&self) -> bool {
-        false
-    }
+    fn is_enabled(&self) -> bool;
 
     /// The text of a token for the peering with this ID. `addresses` replace those of the servers, unless they are empty.
     ///
     /// # Errors
     /// An address is invalid, or a peer could not reach or verify this cluster.
-    fn token(&self, _id: Uuid, _secret: &Secret, _addresses: &[String]) -> Result<String, String> {
-        Err(ONLY_SERVERS.to_owned())
-    }
+    fn token(&self, id: Uuid, secret: &Secret, addresses: &[String]) -> Result<String, String>;
 
     /// Presents a token to the cluster that has generated it, and returns the write that stores the peering.
-    fn exchange(&self, _request: PeeringRequest) -> BoxFuture<'_, Result<PeeringOp, String>> {
-        Box::pin(ready(Err(ONLY_SERVERS.to_owned())))
-    }
-
-    /// What all servers know about the streams, by the ID of the peering.
-    fn streams(&self) -> BoxFuture<'_, BTreeMap<Uuid, StreamStatus>> {
-        Box::pin(ready(BTreeMap::new()))
-    }
+    fn exchange(&self, request: PeeringRequest) -> BoxFuture<'_, Result<PeeringOp, String>>;
 }
 
 /// A peering that this cluster is asked to establish.

@@ -4,11 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt as _;
-use futures::future::{BoxFuture, ready};
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use weft_mesh::ProxyId;
 use weft_metrics::Gauge;
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::{NodeName, ServiceId, ServiceName, Timestamp};
@@ -24,30 +22,17 @@ pub trait ProxyLedger: Send + Sync {
     fn proxies(&self) -> Value;
 
     /// The effect of the change from a state to a candidate state on the registered proxies, by service.
-    fn impact(&self, _before: Arc<State>, _after: State) -> BoxFuture<'_, Result<Vec<ServiceImpact>, PlanRefused>> {
-        ready(Ok(Vec::new())).boxed()
-    }
+    fn impact(&self, before: Arc<State>, after: State) -> BoxFuture<'_, Result<Vec<ServiceImpact>, PlanRefused>>;
 
     /// The metrics of this server's proxies.
-    fn gauges(&self) -> Vec<Gauge> {
-        Vec::new()
-    }
+    fn gauges(&self) -> Vec<Gauge>;
 
     /// Asks all servers for their xDS streams. A proxy can have several.
-    fn streams(&self, _query: StreamsQuery) -> BoxFuture<'_, (ServersAsked, Vec<ProxyStream>)> {
-        ready(Default::default()).boxed()
-    }
+    fn streams(&self, query: StreamsQuery) -> BoxFuture<'_, (ServersAsked, Vec<ProxyStream>)>;
 
     /// Waits until every proxy that a change concerns enforces it or has refused it, for at most
     /// `max_wait`.
-    fn enforcement(&self, _change: Change, _max_wait: Duration) -> BoxFuture<'_, Enforcement> {
-        ready(Enforcement::default()).boxed()
-    }
-
-    /// Asks all servers for the resources on the newest xDS stream of a proxy; `None` if no server reports a stream.
-    fn resources(&self, _proxy: ProxyId, _bodies: bool) -> BoxFuture<'_, (ServersAsked, Option<Vec<Value>>)> {
-        ready(Default::default()).boxed()
-    }
+    fn enforcement(&self, change: Change, max_wait: Duration) -> BoxFuture<'_, Enforcement>;
 }
 
 /// The effect of a change on the proxies of one service.

@@ -17,8 +17,14 @@ use crate::access::{self, AclFilter};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::{EdgeQuery, Refusal, RefusalCount, RefusalQuery, RefusedPair, TapEvent, TapQuery, TappedRequest};
+use crate::host::{
+    EdgeQuery, Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, TapEvent, TapQuery, TappedRequest,
+};
 use crate::wire::rfc3339;
+
+/// Asks a server for the refusals that its proxies have reported.
+pub const REFUSALS: weft_calls::Call<RefusalQuery, Refusals> = weft_calls::Call::new("refusals");
+const ANSWER_MAX: Duration = Duration::from_millis(500);
 
 const WINDOW_USUAL: Duration = Duration::from_secs(3600);
 
@@ -30,7 +36,8 @@ const RATE_MAX: u16 = 1000;
 pub(crate) async fn refusals(call: Call) -> Outcome {
     let EdgeQuery { window, service, from, to, readable } = edges::query(&call, WINDOW_USUAL)?;
     let query = RefusalQuery { window, service, from, to, readable };
-    let (refusals, servers) = call.host.access_logs.refusals(query).await;
+    let (refusals, servers) = call.host.server()?.all.ask(REFUSALS, &query, ANSWER_MAX).await.split();
+    let refusals = Refusals::merge(refusals);
     let filter = call.acl_filter(&call.host.store.current())?;
     let is_shown = |pair: &RefusedPair| {
         may(&filter, pair, AccessLevel::Read) || filter.shows(&access::service(&pair.to, AccessLevel::Read))
@@ -70,7 +77,7 @@ pub(crate) async fn tap(call: Call) -> Outcome {
     let query = tap_query(&call)?;
     let need = access::service(&query.service, AccessLevel::Write);
     call.require_now(&need)?;
-    let events = call.host.access_logs.tap(query);
+    let events = call.host.server()?.taps.tap(query);
     let events = events.map_err(|many| ApiError::new(StatusCode::TOO_MANY_REQUESTS, many.to_string()))?;
     let store = Arc::clone(&call.host.store);
     let events = events.take_while(move |_| ready(call.require_now(&need).is_ok()));

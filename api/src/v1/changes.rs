@@ -103,8 +103,9 @@ struct DatacenterRow {
 impl ChangeReport {
     /// Waits for the proxies that a change concerns, in all datacenters of the federation.
     pub(crate) async fn of(call: &Call, change: Change, max_wait: Duration) -> Self {
-        let elsewhere = call.host.datacenters.enforcement(change, call.token.clone(), max_wait);
-        let (here, elsewhere) = tokio::join!(call.host.proxies.enforcement(change, max_wait), elsewhere);
+        let Some(server) = &call.host.server else { return Self::default() };
+        let elsewhere = server.datacenters.enforcement(change, call.token.clone(), max_wait);
+        let (here, elsewhere) = tokio::join!(server.proxies.enforcement(change, max_wait), elsewhere);
         let mut report = Self::new(call, change.index, here);
         for (name, answer) in elsewhere {
             let complete = answer.as_ref().is_ok_and(VisibleEnforcement::is_complete);

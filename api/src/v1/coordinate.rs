@@ -21,7 +21,7 @@ pub(crate) fn datacenters(call: &Call, view: &StateView<'_>) -> Outcome {
         area_id: "wan",
         coordinates: NodeCoordinateRows(places),
     };
-    let (own, links) = (&call.host.agent.node, call.host.datacenters.links());
+    let (own, links) = (&call.host.agent.node, call.host.server()?.datacenters.links());
     let servers = view.instances(&SERVERS.into());
     let mut rows = vec![row(
         &own.datacenter,

@@ -19,7 +19,7 @@ const TOKEN_TTL: GoDuration = GoDuration(Duration::from_secs(24 * 3600));
 
 /// Describes this datacenter and all others that it knows.
 pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
-    Ok(Answer::json(Overview::new(&call.host, view)))
+    Ok(Answer::json(Overview::new(&call.host, &*call.host.server()?.datacenters, view)))
 }
 
 /// Removes another datacenter from the registry.
@@ -51,28 +51,28 @@ pub(crate) async fn token(call: Call) -> Outcome {
     let Some(valid) = parsed.filter(|valid| !valid.is_zero() && *valid <= TOKEN_TTL) else {
         return Err(ApiError::bad_request(format!("TTL: expected a duration of at most 24h, found {ttl:?}")));
     };
-    let token = call.host.datacenters.join_token(secondary, valid.0).await.map_err(ApiError::failed)?;
+    let token = call.host.server()?.datacenters.join_token(secondary, valid.0).await.map_err(ApiError::failed)?;
     Ok(Answer::json(json!({ "Token": token })))
 }
 
 /// Makes this datacenter a secondary. The primary's ACLs replace its own, so this needs `acl:write` too.
 pub(crate) async fn join(call: Call) -> Outcome {
     require_acl_write(&call)?;
-    call.host.datacenters.become_secondary().await.map_err(ApiError::failed)?;
+    call.host.server()?.datacenters.become_secondary().await.map_err(ApiError::failed)?;
     Ok(Answer::json(true))
 }
 
 /// Answers as [`join`] would, and changes nothing.
 pub(crate) async fn check_join(call: Call) -> Outcome {
     require_acl_write(&call)?;
-    call.host.datacenters.check_join().await.map_err(ApiError::failed)?;
+    call.host.server()?.datacenters.check_join().await.map_err(ApiError::failed)?;
     Ok(Answer::json(true))
 }
 
 /// Makes this datacenter the primary. It then owns the ACLs of all datacenters, so this needs `acl:write` too.
 pub(crate) async fn promote(call: Call) -> Outcome {
     require_acl_write(&call)?;
-    call.host.datacenters.promote(call.flag("force")?).await.map_err(ApiError::failed)?;
+    call.host.server()?.datacenters.promote(call.flag("force")?).await.map_err(ApiError::failed)?;
     Ok(Answer::json(true))
 }
 

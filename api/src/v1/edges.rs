@@ -64,7 +64,8 @@ struct PointRow {
 pub(crate) async fn summary(call: Call) -> Outcome {
     let query = query(&call, WINDOW_USUAL)?;
     let window = query.window.as_millis();
-    let EdgeSummary { since, servers, omitted, edges, services, total } = call.host.edges.summary(query).await;
+    let EdgeSummary { since, servers, omitted, edges, services, total } =
+        call.host.server()?.edges.summary(query).await;
     let state = call.host.store.current();
     let view = StateView::new(&state);
     let mesh_gateways = view.instances_of(ServiceKind::MeshGateway);
@@ -80,7 +81,7 @@ pub(crate) async fn summary(call: Call) -> Outcome {
 /// Returns the sum of the selected edges for each step of a window.
 pub(crate) async fn history(call: Call) -> Outcome {
     let query = query(&call, WINDOW_MAX)?;
-    let history = call.host.edges.history(query).await;
+    let history = call.host.server()?.edges.history(query).await;
     let row = |EdgePoint { time, figures }| PointRow { time: rfc3339(time), gap: figures.is_none(), figures };
     let points: Vec<_> = history.points.into_iter().map(row).collect();
     Ok(Answer::json(json!({ "Step": history.step.as_secs() * 1000, "Servers": history.servers, "Points": points })))

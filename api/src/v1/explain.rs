@@ -68,7 +68,7 @@ pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> Outcome {
         return Ok(Answer::json(row));
     }
     let service = decision.map_or(to, |decision| decision.service);
-    let in_force = provenance::in_force(&call.host, view, &service);
+    let in_force = provenance::in_force(call.host.server()?, view, &service);
     Ok(Answer::later(async move { Answer::json(ExplanationRow { in_force: Some(in_force.await), ..row }) }))
 }
 

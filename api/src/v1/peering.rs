@@ -1,11 +1,13 @@
 //! `/v1/peering` and `/v1/peerings`: cluster peering.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use uuid::Uuid;
+use weft_calls::AllServers;
 use weft_model::catalog::Meta;
 use weft_model::feature::DATACENTERS;
 use weft_model::peering::{self, PeeringOp};
@@ -16,8 +18,13 @@ use weft_state::{StateView, secret_hash};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::PeeringRequest;
+use crate::host::{PeeringRequest, StreamStatus};
 use crate::wire::peering::StoredPeering;
+
+/// Asks a server what it knows about the streams, by the ID of the peering.
+pub const PEERING_STREAMS: weft_calls::Call<(), BTreeMap<Uuid, StreamStatus>> =
+    weft_calls::Call::new("peering-streams");
+const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 const NO_NAME: &str = "Must specify a name to fetch.";
 
@@ -47,7 +54,7 @@ pub(crate) async fn token(call: Call) -> Outcome {
     }
     validate(&name, &partition, &meta)?;
     let (id, secret) = (Uuid::new_v4(), Secret::from(Uuid::new_v4().to_string().as_str()));
-    let text = |id| call.host.peerings.token(id, &secret, &addresses).map_err(ApiError::bad_request);
+    let text = |id| call.host.server()?.peerings.token(id, &secret, &addresses).map_err(ApiError::bad_request);
     call.caught_up().await?;
     // A request that cannot get a token must change nothing.
     text(id)?;
@@ -72,7 +79,8 @@ pub(crate) async fn establish(call: Call) -> Outcome {
     if call.caught_up().await?.level() < DATACENTERS {
         return Err(call.too_early("cluster peering", DATACENTERS));
     }
-    let op = call.host.peerings.exchange(PeeringRequest { name, meta, token }).await.map_err(ApiError::failed)?;
+    let op =
+        call.host.server()?.peerings.exchange(PeeringRequest { name, meta, token }).await.map_err(ApiError::failed)?;
     call.propose(op.into()).await?;
     Ok(Answer::json(json!({})))
 }
@@ -84,8 +92,8 @@ pub(crate) fn read(call: &Call, view: &StateView<'_>) -> Outcome {
     let Some(peering) = view.peering(&name.to_ascii_lowercase()) else {
         return Ok(ApiError::not_found(format!("Peering not found for {name:?}")).into());
     };
-    let (stored, peerings) = (StoredPeering::new(view, peering), Arc::clone(&call.host.peerings));
-    Ok(Answer::later(async move { Answer::json(stored.row(&peerings.streams().await, weft_clock::now())) }))
+    let (stored, all) = (StoredPeering::new(view, peering), call.host.server()?.all.clone());
+    Ok(Answer::later(async move { Answer::json(stored.row(&streams(&all).await, weft_clock::now())) }))
 }
 
 /// Lists all peerings.
@@ -95,11 +103,20 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
     if stored.is_empty() {
         return Ok(Answer::json(json!([])));
     }
-    let peerings = Arc::clone(&call.host.peerings);
+    let all = call.host.server()?.all.clone();
     Ok(Answer::later(async move {
-        let (streams, now) = (peerings.streams().await, weft_clock::now());
+        let (streams, now) = (streams(&all).await, weft_clock::now());
         Answer::json(stored.into_iter().map(|stored| stored.row(&streams, now)).collect::<Vec<_>>())
     }))
+}
+
+/// What all servers know about the streams. A server that does not answer counts as one without streams.
+async fn streams(all: &AllServers) -> BTreeMap<Uuid, StreamStatus> {
+    let mut merged = BTreeMap::<Uuid, StreamStatus>::new();
+    for (id, status) in all.ask(PEERING_STREAMS, &(), ANSWER_MAX).await.split().0.into_iter().flatten() {
+        merged.entry(id).or_default().merge(status);
+    }
+    merged
 }
 
 /// Deletes a peering. Succeeds if it does not exist.
@@ -111,7 +128,7 @@ pub(crate) async fn delete(call: Call) -> Outcome {
 }
 
 fn require_enabled(call: &Call) -> Result<(), ApiError> {
-    match call.host.peerings.is_enabled() {
+    match call.host.server()?.peerings.is_enabled() {
         true => Ok(()),
         false => Err(ApiError::bad_request("peering must be enabled to use this endpoint")),
     }

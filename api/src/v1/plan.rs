@@ -72,7 +72,7 @@ pub(super) async fn answer(call: &Call, before: Arc<State>, after: State) -> Out
     let mut access = changes_of_access(call, Arc::clone(&before), candidate).await?;
     let has_more_access = access.len() > ACCESS_MAX;
     access.truncate(ACCESS_MAX);
-    let impact = call.host.proxies.impact(Arc::clone(&before), after).await;
+    let impact = call.host.server()?.proxies.impact(Arc::clone(&before), after).await;
     let mut services = impact.map_err(|why| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, why.to_string()))?;
     let changed = services.iter().map(|service| service.changed).sum();
     let reconnecting = services.iter().map(|service| service.reconnecting).sum();

@@ -14,7 +14,7 @@ use weft_model::{Datacenter, ServiceName, Topic};
 use weft_state::history::{Revision, Setting, Subject};
 use weft_state::{Instance, State, StateView};
 
-use crate::host::{Host, StreamsQuery};
+use crate::host::{ServerParts, StreamsQuery};
 use crate::wire::explain::InForce;
 
 /// The number of revisions of routes that are tried. Each needs an explanation in a former state.
@@ -62,7 +62,7 @@ pub(super) fn route_changes<'a>(
 /// Asks all servers which proxies of a service enforce the last change of the rules that can apply to it. As in the
 /// report about a change, the numbers count all proxies.
 pub(super) fn in_force(
-    host: &Arc<Host>,
+    server: &Arc<ServerParts>,
     view: &StateView<'_>,
     service: &ServiceName,
 ) -> impl Future<Output = InForce> + Send + use<> {
@@ -73,9 +73,9 @@ pub(super) fn in_force(
     let id = |instance: &Instance| (instance.node.value.name.clone(), instance.service.value.id.clone());
     // `None` until a server reports a stream. Of two streams, the worse one counts.
     let mut proxies: BTreeMap<_, Option<bool>> = instances.iter().map(|instance| (id(instance), None)).collect();
-    let (host, service) = (Arc::clone(host), service.clone());
+    let (server, service) = (Arc::clone(server), service.clone());
     async move {
-        let (servers, streams) = host.proxies.streams(StreamsQuery { index, records: false }).await;
+        let (servers, streams) = server.proxies.streams(StreamsQuery { index, records: false }).await;
         for stream in streams {
             if let Some(known) = proxies.get_mut(&(stream.node, stream.id)) {
                 *known = Some(known.unwrap_or(true) && stream.in_force);

@@ -7,8 +7,9 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use weft_mesh::ProxyId;
 use weft_mesh::plan::{self, ListenerForm, PlannedUpstream};
@@ -72,7 +73,7 @@ struct ProxyRow {
 pub(crate) async fn proxies(call: Call) -> Outcome {
     if !call.query.has("all") {
         call.require_now(&OPERATOR)?;
-        return Ok(Answer::json(call.host.proxies.proxies()));
+        return Ok(Answer::json(call.host.server()?.proxies.proxies()));
     }
     let (state, records) = (call.host.store.current(), call.query.has("detailed"));
     if records {
@@ -85,7 +86,7 @@ pub(crate) async fn proxies(call: Call) -> Outcome {
     let mut proxies = registered(&call, &StateView::new(&state))?;
     let other_datacenters = state.other_members();
     drop(state);
-    let (servers, streams) = call.host.proxies.streams(StreamsQuery { index: revision, records }).await;
+    let (servers, streams) = call.host.server()?.proxies.streams(StreamsQuery { index: revision, records }).await;
     let mut by_proxy = BTreeMap::<_, Vec<_>>::new();
     for stream in streams {
         by_proxy.entry((stream.node.clone(), stream.id.clone())).or_default().push(stream);
@@ -147,6 +148,22 @@ impl ProxyRow {
     }
 }
 
+/// Asks a server for the resources of a proxy, and when the proxy's stream was opened, in milliseconds since 1970. `None`:
+/// the server has no stream of the proxy.
+pub const PROXY_RESOURCES: weft_calls::Call<ResourcesQuery, Option<(u64, Vec<Value>)>> =
+    weft_calls::Call::new("proxy-resources");
+
+/// How long a server may take to decode the resources of a proxy.
+const RESOURCES_WAIT: Duration = Duration::from_secs(3);
+
+/// Selects the resources of a proxy.
+#[derive(Serialize, Deserialize)]
+pub struct ResourcesQuery {
+    pub node: String,
+    pub id: String,
+    pub bodies: bool,
+}
+
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct ProxyResources {
@@ -175,8 +192,10 @@ pub(crate) async fn resources(call: Call) -> Outcome {
     let (node, id) = call.path_pair();
     let (proxy, full) = (ProxyId { node: node.into(), id: id.into() }, call.query.has("full"));
     let upstreams = upstreams(&call, &proxy, full)?;
-    let (servers, resources) = call.host.proxies.resources(proxy, full).await;
-    let (connected, resources) = (resources.is_some(), resources.unwrap_or_default());
+    let query = ResourcesQuery { node: node.to_owned(), id: id.to_owned(), bodies: full };
+    let (streams, servers) = call.host.server()?.all.ask(PROXY_RESOURCES, &query, RESOURCES_WAIT).await.split();
+    let newest = streams.into_iter().flatten().max_by_key(|(opened_ms, _)| *opened_ms);
+    let (connected, (_, resources)) = (newest.is_some(), newest.unwrap_or_default());
     Ok(Answer::json(ProxyResources { servers, connected, upstreams, resources }))
 }
 

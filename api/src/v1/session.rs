@@ -117,7 +117,7 @@ pub(crate) async fn renew(call: Call) -> Outcome {
     let id = id(&call)?;
     authorize_write(&call, id)?;
     let missing = || ApiError::not_found(format!("Session id '{id}' not found"));
-    if !call.host.cluster.renew_session(id.0).await? {
+    if !call.host.server()?.cluster.renew_session(id.0).await? {
         return Err(missing());
     }
     let mut session = StateView::new(&call.host.store.current()).session(id);

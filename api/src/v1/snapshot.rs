@@ -54,9 +54,9 @@ pub(crate) async fn save(call: Call) -> Outcome {
     let fresh = Freshness::reach(&*call.host.cluster, &options).await?;
     let contact = fresh.contact(&*call.host.cluster, false);
     let state = call.host.store.current();
-    let configuration = call.host.cluster.raft_configuration(options.consistency.read_from()).await;
+    let configuration = call.host.server()?.cluster.raft_configuration(options.consistency.read_from()).await;
     let meta = meta(&call, &state, configuration.unwrap_or_default());
-    let (index, keys) = (state.index(), call.host.cluster.seal_keys());
+    let (index, keys) = (state.index(), call.host.server()?.cluster.seal_keys());
     let (pieces, receiver) = mpsc::channel(QUEUE);
     // Encoding and compression are slow, so they run on a blocking thread, which ends when the client disconnects.
     tokio::task::spawn_blocking(move || {
@@ -122,7 +122,7 @@ impl io::Write for Pieces {
 /// Replaces the cluster's state with that of a snapshot archive.
 pub(crate) async fn restore(call: Call, upload: Body) -> Outcome {
     let spool = spool(upload).await?;
-    let keys = call.host.cluster.seal_keys();
+    let keys = call.host.server()?.cluster.seal_keys();
     let checked = tokio::task::spawn_blocking(move || check(spool, &keys)).await;
     let checked =
         checked.map_err(|failure| ApiError::failed(format!("checking the snapshot was interrupted: {failure}")))?;
@@ -137,7 +137,7 @@ pub(crate) async fn restore(call: Call, upload: Body) -> Outcome {
     put_in_place(&call, state).await?;
     warn!(id = meta.id, index = meta.index, "restored a snapshot");
     // Add a notice if secrets in the snapshot are encrypted with a key that this cluster lacks.
-    for fault in call.host.authority.faults() {
+    for fault in call.host.server()?.authority.faults() {
         call.notices.note(Notice::new("the snapshot", format!("it was restored, but {fault}")));
     }
     Ok(Answer::empty())

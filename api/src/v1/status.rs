@@ -19,7 +19,7 @@ pub(crate) async fn peers(call: Call) -> Outcome {
 /// Lists the known datacenters, this one first and the others by distance.
 pub(crate) fn datacenters(call: &Call, _: &StateView<'_>) -> Outcome {
     let own = call.host.agent.node.datacenter.clone();
-    let names: Vec<_> = std::iter::once(own).chain(nearest_first(&call.host.datacenters.links())).collect();
+    let names: Vec<_> = std::iter::once(own).chain(nearest_first(&call.host.server()?.datacenters.links())).collect();
     let answer = Answer::json(names);
     Ok(if call.query.has("cached") { answer.cache_hit() } else { answer })
 }

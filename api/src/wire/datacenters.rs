@@ -10,7 +10,7 @@ use weft_state::StateView;
 
 use super::config_entry::Entry;
 use super::rfc3339;
-use crate::host::{DatacenterLink, Host};
+use crate::host::{DatacenterLink, Datacenters, Host};
 
 /// This datacenter and all others that it knows.
 #[derive(Serialize)]
@@ -72,9 +72,9 @@ fn role(name: &Datacenter, primary: &Datacenter) -> &'static str {
 }
 
 impl Overview {
-    pub(crate) fn new(host: &Host, view: &StateView<'_>) -> Self {
+    pub(crate) fn new(host: &Host, datacenters: &dyn Datacenters, view: &StateView<'_>) -> Self {
         let (datacenter, place) = (host.agent.node.datacenter.clone(), view.federation().unwrap_or_default());
-        let links = host.datacenters.links();
+        let links = datacenters.links();
         let own_data = place.primary.is_empty().then(|| view.own_data()).map(|own| OwnData {
             config_entries: own.config_entries,
             policies: own.policies,
@@ -96,7 +96,7 @@ impl Overview {
             in_step_at: links.get(&place.primary).and_then(|link| link.in_step_at).map(rfc3339),
             own_data,
             set_aside: view.set_aside().len(),
-            problems: host.datacenters.problems(),
+            problems: datacenters.problems(),
             others: view.datacenters().values().map(other).collect(),
             successor: place.successor,
             primary: place.primary,

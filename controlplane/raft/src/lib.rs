@@ -50,6 +50,7 @@ mod storage;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod transport;
+mod typed_calls;
 mod types;
 mod verify;
 mod wire;

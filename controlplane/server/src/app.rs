@@ -14,8 +14,9 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use weft_api::archive::SealKey;
-use weft_api::host::{AgentInfo, Cluster};
+use weft_api::host::{AgentInfo, Cluster, ServerParts};
 use weft_api::{ApiMetrics, Host, Limits};
+use weft_calls::{AllServers, Handlers};
 use weft_mesh::{Mesh, Scope};
 use weft_metrics::Metrics;
 use weft_model::CONSUL_VERSION;
@@ -26,7 +27,7 @@ use weft_state::{State, Store};
 use weft_xds::ads::{self, Ads};
 use weft_xds::ledger::Ledger;
 
-use crate::access_logs::{self, ClusterAccessLogs, LocalAccessLogs};
+use crate::access_logs::{self, LocalAccessLogs, TapSessions};
 use crate::acl::Acl;
 use crate::agent_sessions::{self, AgentHandler, AgentListener, LastSeen, Services};
 use crate::authority::LocalAuthority;
@@ -45,11 +46,10 @@ use crate::peer_tls::DatacenterTls;
 use crate::peering::Peerings;
 use crate::proxies::rollout::Rollouts;
 use crate::proxies::{CatchUp, LedgerView, Proxies};
-use crate::rate_limits::{self, Grants};
 use crate::reload::{self, Reloader, Reloads};
 use crate::self_registration::{Departure, SelfRegistration};
 use crate::watches::Watches;
-use crate::{REVISION, VERSION, authority, bootstrap_entries, dns, duties, grpc, node, peer_tls};
+use crate::{REVISION, VERSION, authority, bootstrap_entries, dns, duties, grpc, node, peer_tls, rate_limits};
 
 /// How long running requests may take at shutdown. Longer than `ANSWER_MAX`, so that every pending write gets a
 /// response and no client is left with an unknown outcome. Blocking queries are answered at once.
@@ -112,7 +112,8 @@ impl Agent {
         let (checks, runner) = Checks::new(node.name.clone(), Arc::clone(&store), config.checks.clone());
         let acl = Acl::new(&config)?;
         let mesh = mesh(&config, &node);
-        let rollouts = Rollouts::new(Arc::downgrade(&raft), Arc::clone(&store), Arc::clone(&mesh));
+        let all = AllServers::new(&raft);
+        let rollouts = Rollouts::new(all.clone(), Arc::clone(&store), Arc::clone(&mesh));
         let datacenters = datacenters(&config, &cluster, to_datacenters, &acl, &mesh, rollouts.clone());
         let peerings = Peerings::new(&config, datacenters.registry().clone(), Arc::clone(&mesh));
         let edges = LocalEdges::new();
@@ -132,15 +133,12 @@ impl Agent {
             catch_up(&raft),
         )
         .with_taps(access_logs.switches());
-        cluster::serve_members(
-            &raft,
-            Arc::clone(&store),
-            ledger.clone(),
-            proxies.deregistered(),
-            peerings.streams(),
-            edges.clone(),
-            access_logs.clone(),
-        );
+        let mut member = Handlers::default();
+        proxies.serve(&mut member, &ledger, &raft);
+        peerings.serve(&mut member);
+        edges.serve(&mut member);
+        access_logs.serve(&mut member);
+        raft.serve_as_member(member);
         let planner = proxies.planner();
         let services = grpc::Services {
             metrics: edges::service(edges, proxies.authenticator(), Arc::clone(&store), Arc::clone(&mesh)),
@@ -182,19 +180,17 @@ impl Agent {
             mesh,
             agent: Arc::new(describe(&config, &node, &addresses)),
             checks: Arc::new(checks),
-            authority: Arc::new(authority),
             cluster: Arc::new(cluster.clone()),
-            datacenters: Arc::new(datacenters.clone()),
-            edges: Arc::new(ClusterEdges(Arc::clone(&raft))),
-            access_logs: Arc::new(ClusterAccessLogs::new(Arc::clone(&raft), Arc::clone(&store))),
-            peerings: Arc::new(peerings.clone()),
-            proxies: Arc::new(LedgerView {
-                ledger,
-                store: Arc::clone(&store),
-                raft: Arc::downgrade(&raft),
-                rollouts,
-                planner,
-            }),
+            server: Some(Arc::new(ServerParts {
+                all: all.clone(),
+                authority: Arc::new(authority),
+                cluster: Arc::new(cluster.clone()),
+                datacenters: Arc::new(datacenters.clone()),
+                edges: Arc::new(ClusterEdges(all.clone())),
+                taps: Arc::new(TapSessions::new(all.clone(), Arc::clone(&store))),
+                peerings: Arc::new(peerings.clone()),
+                proxies: Arc::new(LedgerView { ledger, store: Arc::clone(&store), all, rollouts, planner }),
+            })),
             access: Arc::new(acl.clone()),
             reload: Arc::new(reloads.clone()),
             logs: Arc::new(monitors),
@@ -480,8 +476,12 @@ impl ClusterMember {
         let health = Health::default();
         let timers = Timers::new(Arc::clone(&store), leads(&raft));
         let last_seen = LastSeen::default();
-        let grants = Grants::new(Arc::clone(&store));
-        cluster::serve(&raft, formation.clone(), health.clone(), Arc::clone(&timers), last_seen.clone(), grants);
+        let mut leader = Handlers::default();
+        formation.serve(&mut leader, &raft);
+        cluster::serve(&mut leader, &raft, &health, Arc::clone(&timers));
+        last_seen.serve(&mut leader);
+        rate_limits::grant_tokens(&mut leader, Arc::clone(&store));
+        raft.serve_as_leader(leader);
         let cluster = LocalCluster {
             raft: Arc::clone(&raft),
             raft_id,

@@ -17,11 +17,10 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use rand::seq::SliceRandom;
 use rustls::pki_types::CertificateDer;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
+use weft_calls::{Call, Message};
 use weft_model::catalog::Node;
 use weft_model::secret::Secret;
 use weft_raft::TransportError;
@@ -326,15 +325,15 @@ impl Servers {
     }
 
     /// Sends a message to the connected server.
-    pub(crate) async fn ask<T: DeserializeOwned>(
+    pub(crate) async fn ask<Q: Message, A: Message>(
         &self,
-        path: &'static str,
-        question: &impl Serialize,
+        call: Call<Q, A>,
+        question: &Q,
         token: &Secret,
         within: Duration,
-    ) -> Result<T, RequestError> {
+    ) -> Result<A, RequestError> {
         let connection = self.connection().await?;
-        let answer = connection.ask(path, question, token, within).await;
+        let answer = connection.ask(call, question, token, within).await;
         if let Err(RequestError::ConnectionLost(_)) = &answer {
             self.retire(&connection);
         }
@@ -346,7 +345,7 @@ impl TokenSource for Servers {
     fn resolve(&self, token: Secret) -> BoxFuture<'static, Result<Option<Known>, String>> {
         let this = self.clone();
         async move {
-            let said = this.ask::<Option<Known>>(RESOLVE_TOKEN, &(), &token, RESOLVE_MAX).await;
+            let said = this.ask(RESOLVE_TOKEN, &(), &token, RESOLVE_MAX).await;
             said.map_err(|error| error.to_string())
         }
         .boxed()
@@ -391,16 +390,16 @@ impl Connection {
     }
 
     /// Sends a message to the server at the other end of this connection, and reads the answer.
-    pub(crate) async fn ask<T: DeserializeOwned>(
+    pub(crate) async fn ask<Q: Message, A: Message>(
         &self,
-        path: &'static str,
-        question: &impl Serialize,
+        call: Call<Q, A>,
+        question: &Q,
         token: &Secret,
         within: Duration,
-    ) -> Result<T, RequestError> {
+    ) -> Result<A, RequestError> {
         let connection_lost = |why: String| RequestError::ConnectionLost(format!("{}: {why}", self.address));
-        let body = serde_json::to_vec(question).map_err(|error| connection_lost(error.to_string()))?;
-        let request = Request::post(format!("https://server{path}"))
+        let body = question.encode().map_err(connection_lost)?;
+        let request = Request::post(format!("https://server{}", call.name))
             .header(TOKEN, token.reveal())
             .body(Body::from(body))
             .map_err(|error| connection_lost(error.to_string()))?;
@@ -419,6 +418,6 @@ impl Connection {
         if status != StatusCode::OK {
             return Err(RequestError::Refused(status, String::from_utf8_lossy(&bytes).into_owned()));
         }
-        serde_json::from_slice(&bytes).map_err(|error| connection_lost(format!("cannot parse the answer: {error}")))
+        A::decode(&bytes).map_err(|error| connection_lost(format!("cannot parse the answer: {error}")))
     }
 }

@@ -33,7 +33,7 @@ pub(crate) async fn leaf(call: Call) -> Outcome {
         return Err(ApiError::failed("URI must be either service or agent"));
     }
     let service = ServiceName::from(&call.rest);
-    let authority = &call.host.authority;
+    let authority = &call.host.server()?.authority;
     let mut issued = authority.leaf(service.clone()).await?;
     let asked = call.options.index;
     if asked > 0 && issued.index <= asked {

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use weft_model::NodeName;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::Node;
 use weft_model::datacenter::FederationOp;
+use weft_model::{Datacenter, NodeName};
 use weft_state::StateView;
 
 use super::local::SERVERS;
@@ -14,7 +14,7 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::filter::{MEMBER, retain};
-use crate::host::{self, MemberStatus};
+use crate::host::{self, DatacenterLink, MemberStatus};
 use crate::wire::agent::Member;
 
 /// Lists all members of the cluster. `wan` lists the servers of all datacenters, as `node.datacenter`.
@@ -30,7 +30,7 @@ pub(crate) fn members(call: &Call, view: &StateView<'_>) -> Outcome {
     let is_wan = !call.query.text("wan").is_empty();
     if is_wan {
         members.retain(|member| member.tags.get("role").is_some_and(|role| role == SERVERS));
-        members.extend(servers_elsewhere(call, view));
+        members.extend(servers_elsewhere(call, &call.host.server()?.datacenters.links(), view));
     }
     let acl_filter = call.acl_filter(view.state())?;
     acl_filter.retain(&mut members, |member| access::node(&member.name, AccessLevel::Read));
@@ -42,8 +42,8 @@ pub(crate) fn members(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// The servers of the other datacenters. They count as failed if none of their datacenter answers.
-fn servers_elsewhere(call: &Call, view: &StateView<'_>) -> Vec<Member> {
-    let (links, mut members) = (call.host.datacenters.links(), Vec::new());
+fn servers_elsewhere(call: &Call, links: &BTreeMap<Datacenter, DatacenterLink>, view: &StateView<'_>) -> Vec<Member> {
+    let mut members = Vec::new();
     for other in view.datacenters().values() {
         let is_reachable = links.get(&other.name).is_some_and(|link| link.is_reachable);
         for server in &other.servers {
@@ -97,7 +97,7 @@ fn describe(call: &Call) -> Member {
         ("dc", node.datacenter.as_str().to_owned()),
         ("id", node.id.clone()),
         ("port", port.to_string()),
-        ("role", if call.host.cluster.is_server() { SERVERS } else { "node" }.to_owned()),
+        ("role", if call.host.server.is_some() { SERVERS } else { "node" }.to_owned()),
         ("segment", String::new()),
         ("vsn", "2".to_owned()),
         ("weft_version", agent.weft_version.clone()),
@@ -116,7 +116,8 @@ pub(crate) async fn join(call: Call) -> Outcome {
     let address = call.path_name("Missing address")?.to_owned();
     if call.flag("wan")? {
         let failed = |why| ApiError::failed(format!("1 error occurred:\n\t* Failed to join {address}: {why}\n\n"));
-        call.host.datacenters.join(address.clone()).await.map_err(failed)?;
+        let server = call.host.server().map_err(|_| failed("Must be a server to join WAN cluster".to_owned()))?;
+        server.datacenters.join(address.clone()).await.map_err(failed)?;
     } else {
         call.host.cluster.join(address).await?;
     }
@@ -135,7 +136,7 @@ pub(crate) async fn force_leave(call: Call) -> Outcome {
         return force_leave_wan(&call).await;
     }
     let node = NodeName::from(call.rest.as_str());
-    call.host.cluster.force_leave(node, call.query.has("prune")).await?;
+    call.host.server()?.cluster.force_leave(node, call.query.has("prune")).await?;
     Ok(Answer::empty())
 }
 
@@ -150,7 +151,7 @@ async fn force_leave_wan(call: &Call) -> Outcome {
     if other.servers.len() == count {
         return Err(unknown());
     }
-    if call.host.datacenters.links().get(datacenter).is_some_and(|link| link.is_reachable) {
+    if call.host.server()?.datacenters.links().get(datacenter).is_some_and(|link| link.is_reachable) {
         return Err(ApiError::failed(format!("Datacenter {datacenter} lists its servers itself: remove {node} there")));
     }
     if other.servers.is_empty()

@@ -58,7 +58,7 @@ pub(crate) async fn configure(call: Call) -> Outcome {
     let ConfigureRequest { provider, config, force_without_cross_signing, .. } =
         call.decode_as("Bad request: Request decode failed")?;
     let by = Authorship { author: Some(call.author()), note: call.note.clone() };
-    call.host.authority.configure(CaConfig { provider, config, force_without_cross_signing }, by).await?;
+    call.host.server()?.authority.configure(CaConfig { provider, config, force_without_cross_signing }, by).await?;
     // The state of a follower that lags would name an earlier change.
     if let Some(policy) = &call.policy
         && call.caught_up().await.is_ok()

@@ -51,7 +51,7 @@ struct Distribution {
 pub(crate) async fn get(call: Call) -> Outcome {
     call.require_primary()?;
     crate::consistency::Freshness::reach(&*call.host.cluster, &call.options).await?;
-    describe(&call, call.host.authority.staged_root().await?)
+    describe(&call, call.host.server()?.authority.staged_root().await?)
 }
 
 /// Begins a rotation to a generated root, or with `force` activates the staged root.
@@ -65,7 +65,7 @@ pub(crate) async fn request(call: Call) -> Outcome {
     if call.caught_up().await?.level() < REVISIONS {
         return Err(call.too_early("a certificate from an outside CA", REVISIONS));
     }
-    let request = call.host.authority.certificate_request(call.flag("new-key")?).await.map_err(refused)?;
+    let request = call.host.server()?.authority.certificate_request(call.flag("new-key")?).await.map_err(refused)?;
     Ok(Answer::bytes("application/pkcs10", request))
 }
 
@@ -78,7 +78,7 @@ pub(crate) async fn install(call: Call) -> Outcome {
 async fn change(call: &Call, change: RootChange) -> Outcome {
     call.require_primary()?;
     call.caught_up().await?;
-    describe(call, call.host.authority.change_root(change).await.map_err(refused)?)
+    describe(call, call.host.server()?.authority.change_root(change).await.map_err(refused)?)
 }
 
 fn refused(error: AuthorityError) -> ApiError {

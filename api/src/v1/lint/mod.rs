@@ -29,7 +29,7 @@ const ROUNDS_MAX: usize = 8;
 /// Lists the findings in the current state.
 pub(crate) async fn lint(call: Call) -> Outcome {
     call.require_now(&ANY_SERVICE)?;
-    let edges = call.host.edges.summary(EdgeQuery { window: unused::WINDOW, ..EdgeQuery::default() }).await;
+    let edges = call.host.server()?.edges.summary(EdgeQuery { window: unused::WINDOW, ..EdgeQuery::default() }).await;
     on_own_thread(move || {
         let state = call.host.store.current();
         let (mut found, acl_filter) = (findings(&call, &call.host.mesh, &state)?, call.acl_filter(&state)?);

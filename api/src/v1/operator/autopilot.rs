@@ -44,12 +44,12 @@ pub(crate) async fn configure(call: Call) -> Outcome {
 /// Returns the health of each server. The status is 429 if one is unhealthy, for load balancers; the body has the same
 /// format.
 pub(crate) async fn health(call: Call) -> Outcome {
-    let health = call.host.cluster.autopilot_health().await?;
+    let health = call.host.server()?.cluster.autopilot_health().await?;
     let status = if health.healthy { StatusCode::OK } else { StatusCode::TOO_MANY_REQUESTS };
     Ok(Answer::json(HealthAnswer::from(health)).status(status))
 }
 
 /// Returns the health of each server by node ID.
 pub(crate) async fn state(call: Call) -> Outcome {
-    Ok(Answer::json(StateAnswer::from(call.host.cluster.autopilot_health().await?)))
+    Ok(Answer::json(StateAnswer::from(call.host.server()?.cluster.autopilot_health().await?)))
 }

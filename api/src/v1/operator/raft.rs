@@ -12,7 +12,7 @@ use crate::wire::operator::RaftAnswer;
 /// Lists the Raft peers. With `stale`, as known to this server, which works without a leader.
 pub(crate) async fn raft_configuration(call: Call) -> Outcome {
     let from = options::without_blocking(&call.query)?.consistency.read_from();
-    Ok(Answer::json(RaftAnswer::from(call.host.cluster.raft_configuration(from).await?)))
+    Ok(Answer::json(RaftAnswer::from(call.host.server()?.cluster.raft_configuration(from).await?)))
 }
 
 /// Removes a server from the Raft configuration, even if it is unreachable.
@@ -27,13 +27,13 @@ pub(crate) async fn remove_peer(call: Call) -> Outcome {
         ("", address) => PeerRef::Address(address.to_owned()),
         _ => return Err(ApiError::bad_request("Bad request: Must specify only one of ?id or ?address")),
     };
-    call.host.cluster.remove_peer(peer).await?;
+    call.host.server()?.cluster.remove_peer(peer).await?;
     Ok(Answer::empty())
 }
 
 /// Transfers leadership to another server.
 pub(crate) async fn transfer_leader(call: Call) -> Outcome {
     let to = Some(call.query.text("id").to_owned()).filter(|id| !id.is_empty());
-    call.host.cluster.transfer_leader(to).await?;
+    call.host.server()?.cluster.transfer_leader(to).await?;
     Ok(Answer::json(json!({"Success": true})))
 }

@@ -29,7 +29,7 @@ pub(crate) fn execute(call: &Call, view: &StateView<'_>) -> Outcome {
     let peer = Some(query.value.service.peer.clone()).filter(|peer| !peer.is_empty());
     acl_filter.for_imported(peer.is_some()).instances(&mut instances);
     if instances.is_empty() && query.value.service.failover.is_set() {
-        return Ok(fail_over(call, query, connect, limit));
+        return fail_over(call, query, connect, limit);
     }
     instances.shuffle(&mut rand::rng());
     // The `near` parameter of the request takes precedence over that of the prepared query.
@@ -54,17 +54,18 @@ fn answer(execution: Execution) -> Answer {
 }
 
 /// The result of a prepared query in the first of its failover datacenters that has instances.
-fn fail_over(call: &Call, query: Indexed<PreparedQuery>, connect: bool, limit: Option<usize>) -> Answer {
+fn fail_over(call: &Call, query: Indexed<PreparedQuery>, connect: bool, limit: Option<usize>) -> Outcome {
+    let server = Arc::clone(call.host.server()?);
     let (host, token, meta) = (Arc::clone(&call.host), call.token.clone(), meta(call));
     let service = ServiceQuery { connect: connect || query.value.service.connect, ..query.value.service.clone() };
-    Answer::later(async move {
+    Ok(Answer::later(async move {
         let FailoverResult { datacenter, peer, mut instances, attempts } =
-            host.datacenters.fail_over(service, token).await;
+            server.datacenters.fail_over(service, token).await;
         instances.shuffle(&mut rand::rng());
         instances.truncate(limit.unwrap_or(usize::MAX));
         let datacenter = datacenter.unwrap_or_else(|| host.agent.node.datacenter.clone());
         answer(Execution { query, instances, datacenter, peer, failovers: attempts, meta })
-    })
+    }))
 }
 
 /// Returns a prepared query as it would be executed, with its template rendered.

@@ -20,8 +20,12 @@ use weft_state::{State, StateView};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::host::TrialCounts;
 use crate::query::go_uint;
 use budget::Budget;
+
+/// Asks a server for its counts of the trial with this ID.
+pub const TRIAL_COUNTS: weft_calls::Call<u64, TrialCounts> = weft_calls::Call::new("trial");
 
 const DURATION_MAX: Duration = Duration::from_secs(24 * 3600);
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use weft_calls::AllServers;
 use weft_mesh::trial::Coverage;
 use weft_mesh::{authz, trial};
 use weft_model::ServiceName;
@@ -12,12 +13,16 @@ use weft_model::intention::DefaultPolicy;
 use weft_model::trial::Trial;
 use weft_state::{State, StateView};
 
+use super::TRIAL_COUNTS;
 use super::budget::Budget;
 use crate::access::{self, AclFilter};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::host::{EdgeQuery, EdgeSummary, JudgedRequests, TrialPair};
 use crate::wire::rfc3339;
+
+/// The wait for the counts of a server is long, because a trial fails without them.
+const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// How far back the connections to TCP ports count.
 const PAST: Duration = Duration::from_secs(3600);
@@ -56,13 +61,13 @@ pub(super) async fn report(
     budget: &Budget,
 ) -> Result<Value, ApiError> {
     let mut observed = Observed::default();
-    observed.add_requests(call, id).await;
+    observed.add_requests(&call.host.server()?.all, id).await;
     let coverage = {
         let view = StateView::new(state);
         trial::coverage(&view, trial, call.host.mesh.default_policy(&view))
     };
     if coverage.values().any(|service| service.has_tcp) {
-        let summary = call.host.edges.summary(EdgeQuery { window: PAST, ..EdgeQuery::default() }).await;
+        let summary = call.host.server()?.edges.summary(EdgeQuery { window: PAST, ..EdgeQuery::default() }).await;
         if summary.omitted > 0 || !summary.servers.unreported.is_empty() {
             observed.gaps.push("the reports about connections are incomplete".to_owned());
         }
@@ -123,8 +128,8 @@ fn row(pair: &TrialPair, judged: &JudgedRequests, protocol: &str, acl_filter: &A
 
 impl Observed {
     /// Adds the requests that the sidecars of HTTP services have judged.
-    async fn add_requests(&mut self, call: &Call, id: u64) {
-        let (answers, servers) = call.host.access_logs.trial(id).await;
+    async fn add_requests(&mut self, all: &AllServers, id: u64) {
+        let (answers, servers) = all.ask(TRIAL_COUNTS, &id, ANSWER_MAX).await.split();
         self.gaps.extend(servers.unreported.iter().map(|server| format!("the server {server} has not answered")));
         if answers.iter().any(|counts| counts.has_lost) {
             self.gaps.push("a server has restarted, or has had no room for all pairs".to_owned());

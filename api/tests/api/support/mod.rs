@@ -2,6 +2,7 @@
 //! agent.
 // These lints are allowed because no test file uses all helpers, and `serde_json::Value` will get no new variants.
 
+mod alone;
 pub(crate) mod schema;
 
 use std::collections::BTreeMap;
@@ -11,7 +12,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use axum::Router;
 use axum::body::Body;
-use axum::http::{HeaderMap, Request, Response};
+use axum::http::{HeaderMap, Request};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -25,9 +26,9 @@ use uuid::Uuid;
 use weft_api::access::{AccessControl, AccessOff};
 use weft_api::archive::SealKey;
 use weft_api::host::{
-    AgentInfo, Authority, AuthorityError, Authorship, AutopilotHealth, Cluster, ClusterError, Contact, Datacenters,
-    HeartbeatError, IssuedLeaf, LocalChecks, Logs, Member, MemberStatus, NoLeader, PeerRef, ProxyLedger,
-    RaftConfiguration, RaftServer, RaftStats, ReadFrom, Reload, ServerHealth, TooManyLogStreams,
+    AgentInfo, Authority, AuthorityError, Authorship, AutopilotHealth, Cluster, ClusterError, Contact, HeartbeatError,
+    IssuedLeaf, LocalChecks, Logs, Member, MemberStatus, NoLeader, PeerRef, RaftConfiguration, RaftServer, RaftStats,
+    ReadFrom, Reload, RootChange, RootDistribution, ServerCluster, ServerHealth, ServerParts, TooManyLogStreams,
 };
 use weft_api::{ApiMetrics, Host};
 use weft_mesh::{Mesh, Scope};
@@ -37,8 +38,11 @@ use weft_model::catalog::{Node, Service};
 use weft_model::health::{Check, CheckStatus, Definition};
 use weft_model::intention::DefaultPolicy;
 use weft_model::registration::{Registration, ServiceRegistration};
+use weft_model::secret::Secret;
 use weft_model::{CheckId, Command, Envelope, NodeName, RequestId, ServiceName, SessionId, Timestamp};
 use weft_state::{Committed, Proposal, State, StateView, Store, apply};
+
+use alone::Alone;
 
 pub(crate) const TRUST_DOMAIN: &str = "11111111-2222-3333-4444-555555555555.consul";
 
@@ -97,14 +101,14 @@ impl Agent {
         let (leads, leaf_index) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicU64::new(7)));
         let (last_contact, read_indexes) = (Arc::<AtomicU64>::default(), Arc::<AtomicU64>::default());
         let (healthy, seal_keys) = (Arc::new(AtomicBool::new(true)), Arc::default());
-        let members = Members {
+        let members = Arc::new(Members {
             store: Arc::clone(&store),
             healthy: Arc::clone(&healthy),
             seal_keys: Arc::clone(&seal_keys),
             leads: Arc::clone(&leads),
             last_contact: Arc::clone(&last_contact),
             read_indexes: Arc::clone(&read_indexes),
-        };
+        });
         let agent = info(default_policy);
         let scope = Scope { datacenter: agent.node.datacenter.clone(), default_policy, unsealer: None };
         let host = Host {
@@ -112,13 +116,17 @@ impl Agent {
             mesh: Arc::new(Mesh::new(scope)),
             agent: Arc::new(agent),
             checks: Arc::new(Checks(Arc::clone(&store))),
-            authority: Arc::new(Ca { store: Arc::clone(&store), leaf_index: Arc::clone(&leaf_index) }),
-            cluster: Arc::new(members),
-            datacenters: Arc::new(Elsewhere),
-            edges: Arc::new(Elsewhere),
-            access_logs: Arc::new(Elsewhere),
-            peerings: Arc::new(Elsewhere),
-            proxies: Arc::new(Ledger),
+            cluster: members.clone(),
+            server: Some(Arc::new(ServerParts {
+                all: weft_calls::AllServers::default(),
+                authority: Arc::new(Ca { store: Arc::clone(&store), leaf_index: Arc::clone(&leaf_index) }),
+                cluster: members,
+                datacenters: Arc::new(Alone),
+                edges: Arc::new(Alone),
+                taps: Arc::new(Alone),
+                peerings: Arc::new(Alone),
+                proxies: Arc::new(Alone),
+            })),
             access,
             reload: Arc::new(NoFiles),
             logs: Arc::new(TwoLines),
@@ -348,6 +356,8 @@ impl LocalChecks for Checks {
         }
         .boxed()
     }
+
+    fn registering(&self, _: &Registration, _: &Secret) {}
 }
 
 struct Ca {
@@ -400,6 +410,22 @@ impl Authority for Ca {
         }
         .boxed()
     }
+
+    fn change_root(&self, _: RootChange) -> BoxFuture<'_, Result<Option<RootDistribution>, AuthorityError>> {
+        async { Err(AuthorityError::Unavailable("this agent cannot rotate the root".to_owned())) }.boxed()
+    }
+
+    fn staged_root(&self) -> BoxFuture<'_, Result<Option<RootDistribution>, AuthorityError>> {
+        async { Ok(None) }.boxed()
+    }
+
+    fn certificate_request(&self, _: bool) -> BoxFuture<'_, Result<String, AuthorityError>> {
+        async { Err(AuthorityError::Unavailable("this agent cannot request a certificate".to_owned())) }.boxed()
+    }
+
+    fn faults(&self) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 struct Members {
@@ -418,10 +444,6 @@ impl Cluster for Members {
 
     fn peers(&self) -> Vec<String> {
         vec!["127.0.0.1:28501".into()]
-    }
-
-    fn raft_stats(&self) -> Option<RaftStats> {
-        Some(RaftStats::default())
     }
 
     fn stats(&self) -> BTreeMap<String, BTreeMap<String, String>> {
@@ -455,6 +477,28 @@ impl Cluster for Members {
         vec![Member { name, address, port: 28501, tags, status: MemberStatus::Alive }]
     }
 
+    fn join(&self, _: String) -> BoxFuture<'_, Result<(), ClusterError>> {
+        async { Ok(()) }.boxed()
+    }
+
+    fn leave(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
+        async { Ok(()) }.boxed()
+    }
+
+    fn knows_mesh_gateway(&self, _: ServiceName) -> BoxFuture<'_, Result<bool, ClusterError>> {
+        async { Ok(false) }.boxed()
+    }
+
+    fn debug(&self) -> Value {
+        json!({})
+    }
+}
+
+impl ServerCluster for Members {
+    fn raft_stats(&self) -> RaftStats {
+        RaftStats::default()
+    }
+
     fn raft_configuration(&self, from: ReadFrom) -> BoxFuture<'_, Result<RaftConfiguration, ClusterError>> {
         if from == ReadFrom::Leader && !self.leads.load(Ordering::SeqCst) {
             return async { Err(ClusterError::NoLeader) }.boxed();
@@ -481,14 +525,6 @@ impl Cluster for Members {
 
     fn transfer_leader(&self, _: Option<String>) -> BoxFuture<'_, Result<(), ClusterError>> {
         async { Err(ClusterError::Refused("there is no other voter".to_owned())) }.boxed()
-    }
-
-    fn join(&self, _: String) -> BoxFuture<'_, Result<(), ClusterError>> {
-        async { Ok(()) }.boxed()
-    }
-
-    fn leave(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
-        async { Ok(()) }.boxed()
     }
 
     fn force_leave(&self, node: NodeName, _: bool) -> BoxFuture<'_, Result<(), ClusterError>> {
@@ -527,40 +563,5 @@ impl Cluster for Members {
 
     fn seal_keys(&self) -> Vec<SealKey> {
         self.seal_keys.lock().unwrap().clone()
-    }
-
-    fn debug(&self) -> Value {
-        json!({})
-    }
-}
-
-/// No other datacenter exists in these tests, so none is asked.
-struct Elsewhere;
-
-impl weft_api::host::Peerings for Elsewhere {
-    fn is_enabled(&self) -> bool {
-        true
-    }
-
-    fn token(&self, _: uuid::Uuid, _: &weft_model::secret::Secret, _: &[String]) -> Result<String, String> {
-        Ok("e30=".to_owned())
-    }
-}
-
-impl Datacenters for Elsewhere {
-    fn pass_on(&self, _: &str, _: Request<Body>) -> BoxFuture<'static, Response<Body>> {
-        panic!("no other datacenter exists")
-    }
-}
-
-impl weft_api::host::Edges for Elsewhere {}
-
-impl weft_api::host::AccessLogs for Elsewhere {}
-
-struct Ledger;
-
-impl ProxyLedger for Ledger {
-    fn proxies(&self) -> Value {
-        json!([{"ID": "web-sidecar-proxy"}])
     }
 }

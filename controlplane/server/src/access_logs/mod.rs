@@ -1,7 +1,7 @@
 //! The access logs that proxies send: refused calls, and all requests of the services that are tapped.
 //!
 //! ```text
-//! proxy ─gRPC─> service ─> entry ─┬─> refusals of this server ─┬─ ClusterAccessLogs asks all servers ─> REST
+//! proxy ─gRPC─> service ─> entry ─┬─> refusals of this server ─┬─ calls to all servers ─> REST
 //!   ^                             ├─> counts of the trial ─────┤
 //!   │                             └─> taps of this server ─────┘
 //!   └── runtime layer over xDS ──────────┘
@@ -19,39 +19,22 @@ mod tests;
 mod trial;
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures::FutureExt as _;
-use futures::future::BoxFuture;
-use futures::stream::BoxStream;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
-use weft_api::host::{AccessLogs, RefusalQuery, Refusals, ServersAsked, TapEvent, TapQuery, TooManyTaps, TrialCounts};
+use weft_api::host::TrialCounts;
+use weft_api::v1::access_logs::REFUSALS;
+use weft_api::v1::trial::TRIAL_COUNTS;
+use weft_calls::Handlers;
 use weft_metrics::Metrics;
-use weft_raft::Raft;
 use weft_state::{StateView, Store};
 use weft_xds::ledger::Ledger;
 
-use crate::cluster::ask_all;
 use refusals::RefusalTable;
 pub(crate) use service::{ProxyAccessLogs, service};
+pub(crate) use tap_session::TapSessions;
 pub(crate) use taps::TapSwitches;
-use taps::Taps;
+use taps::{POLL_TAP, Taps};
 use trial::TrialTable;
-
-/// The names of the requests that servers send to each other.
-pub(crate) const REFUSALS: &str = "refusals";
-pub(crate) const TAP: &str = "tap";
-pub(crate) const TRIAL: &str = "trial";
-
-/// How long a server waits for the answers of the others.
-const ANSWER_MAX: Duration = Duration::from_millis(500);
-
-/// A trial waits longer, because it fails without the answer of one server.
-const TRIAL_ANSWER_MAX: Duration = Duration::from_secs(5);
-
-/// The maximum number of concurrent taps of one server's clients.
-const SESSIONS_MAX: usize = 8;
 
 /// What this server has received from proxies. Cheap to clone.
 #[derive(Clone)]
@@ -79,17 +62,11 @@ impl LocalAccessLogs {
         self.taps.switches()
     }
 
-    /// Answers the request [`REFUSALS`], [`TAP`] or [`TRIAL`] of a server.
-    pub(crate) fn answer(&self, name: &str, question: &[u8]) -> Result<Vec<u8>, String> {
-        let answer = || match name {
-            TAP => serde_json::to_vec(&self.taps.poll(serde_json::from_slice(question)?)),
-            TRIAL => serde_json::to_vec(&self.trial_counts(serde_json::from_slice(question)?)),
-            _ => {
-                let found = self.refusals.lock().select(&serde_json::from_slice(question)?, weft_clock::now());
-                serde_json::to_vec(&found)
-            }
-        };
-        answer().map_err(|error: serde_json::Error| error.to_string())
+    /// Tells other servers what this one has received.
+    pub(crate) fn serve(&self, member: &mut Handlers) {
+        member.add(REFUSALS, self, async |logs, query| Ok(logs.refusals.lock().select(&query, weft_clock::now())));
+        member.add(POLL_TAP, self, async |logs, poll| Ok(logs.taps.poll(poll)));
+        member.add(TRIAL_COUNTS, self, async |logs, id| Ok(logs.trial_counts(id)));
     }
 
     /// A server that does not know the trial yet has no counts, and none of its proxies reports.
@@ -99,43 +76,5 @@ impl LocalAccessLogs {
             let reporting = self.taps.tapping(|name| trial.value.services.get(name).is_some_and(|one| one.is_http));
             TrialCounts { reporting, ..self.trial.lock().counts(id, trial.value.since) }
         })
-    }
-}
-
-/// The access logs of all servers.
-pub(crate) struct ClusterAccessLogs {
-    raft: Arc<Raft>,
-    store: Arc<Store>,
-    sessions: Arc<Semaphore>,
-}
-
-impl ClusterAccessLogs {
-    pub(crate) fn new(raft: Arc<Raft>, store: Arc<Store>) -> Self {
-        Self { raft, store, sessions: Arc::new(Semaphore::new(SESSIONS_MAX)) }
-    }
-}
-
-impl AccessLogs for ClusterAccessLogs {
-    fn refusals(&self, query: RefusalQuery) -> BoxFuture<'_, (Refusals, ServersAsked)> {
-        async move {
-            let all = ask_all::<Refusals>(&self.raft, REFUSALS, &query, ANSWER_MAX).await;
-            let servers = ServersAsked { answered: all.answered.len(), unreported: all.unreported };
-            (refusals::merge(all.answered.into_iter().map(|(_, answer)| answer)), servers)
-        }
-        .boxed()
-    }
-
-    fn trial(&self, id: u64) -> BoxFuture<'_, (Vec<TrialCounts>, ServersAsked)> {
-        async move {
-            let all = ask_all::<TrialCounts>(&self.raft, TRIAL, &id, TRIAL_ANSWER_MAX).await;
-            let servers = ServersAsked { answered: all.answered.len(), unreported: all.unreported };
-            (all.answered.into_iter().map(|(_, answer)| answer).collect(), servers)
-        }
-        .boxed()
-    }
-
-    fn tap(&self, query: TapQuery) -> Result<BoxStream<'static, TapEvent>, TooManyTaps> {
-        let permit = Arc::clone(&self.sessions).try_acquire_owned().map_err(|_| TooManyTaps)?;
-        Ok(tap_session::run(Arc::clone(&self.raft), Arc::clone(&self.store), query, permit))
     }
 }

@@ -19,7 +19,7 @@ const STEP: i64 = 10;
 const LOG_PAUSE: Duration = Duration::from_secs(60);
 
 /// The limits for one called service and for all together.
-pub(super) const RECENT_MAX: usize = 1000;
+pub(super) const RECENT_MAX: usize = Refusals::RECENT_MAX;
 pub(super) const ALL_RECENT_MAX: usize = 20_000;
 pub(super) const PAIRS_MAX: usize = 500;
 const ALL_PAIRS_MAX: usize = 5000;
@@ -193,23 +193,4 @@ fn selects(query: &RefusalQuery, pair: &RefusedPair) -> bool {
     query.from.as_ref().is_none_or(is_caller)
         && query.to.as_ref().is_none_or(|to| *to == pair.to)
         && query.service.as_ref().is_none_or(|service| is_caller(service) || *service == pair.to)
-}
-
-/// Adds up the refusals of several servers. The pair that was refused last is first.
-pub(super) fn merge(all: impl Iterator<Item = Refusals>) -> Refusals {
-    let (mut merged, mut pairs) = (Refusals::default(), BTreeMap::<RefusedPair, RefusalCount>::new());
-    for refusals in all {
-        merged.omitted += refusals.omitted;
-        merged.recent.extend(refusals.recent);
-        for one in refusals.pairs {
-            let sum = pairs.entry(one.pair.clone()).or_insert_with(|| RefusalCount { count: 0, ..one.clone() });
-            sum.count += one.count;
-            (sum.last, sum.revision) = (sum.last, sum.revision).max((one.last, one.revision));
-        }
-    }
-    merged.pairs = pairs.into_values().collect();
-    merged.pairs.sort_by_key(|pair| Reverse(pair.last));
-    merged.recent.sort_by_key(|refusal| Reverse(refusal.time));
-    merged.recent.truncate(RECENT_MAX);
-    merged
 }

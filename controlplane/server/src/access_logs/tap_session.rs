@@ -7,18 +7,21 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
-use weft_api::host::{ServersAsked, TapEvent, TapQuery, TapStatus};
+use weft_api::host::{ServersAsked, TapEvent, TapQuery, TapStatus, Taps, TooManyTaps};
+use weft_calls::AllServers;
 use weft_model::ServiceName;
-use weft_raft::Raft;
 use weft_state::{StateView, Store};
 
-use super::taps::{Poll, Polled};
-use super::{ANSWER_MAX, TAP};
-use crate::cluster::ask_all;
+use super::taps::{POLL_TAP, Poll, Polled};
 
+/// The maximum number of concurrent taps of one server's clients.
+const SESSIONS_MAX: usize = 8;
+
+/// How long a poll waits for the answers of the servers, and the pause between two polls.
+const ANSWER_MAX: Duration = Duration::from_millis(500);
 const POLL_PAUSE: Duration = Duration::from_millis(200);
 
 /// The time after which a tap ends.
@@ -32,32 +35,41 @@ const FIRST_STATUS_MAX: Duration = Duration::from_secs(1);
 const RECEIVED_RATE: u64 = 1000;
 const SAMPLING_PERIOD: Duration = Duration::from_secs(3);
 
-/// The events of a tap. `permit` is released when the stream is dropped, and after [`DURATION_MAX`] also if the client
-/// has stopped reading.
-pub(super) fn run(
-    raft: Arc<Raft>,
+/// The taps of this server's clients.
+pub(crate) struct TapSessions {
+    all: AllServers,
     store: Arc<Store>,
-    query: TapQuery,
-    permit: OwnedSemaphorePermit,
-) -> BoxStream<'static, TapEvent> {
-    let (client, mut events) = mpsc::channel(1);
-    tokio::spawn(async move {
-        tokio::select! {
-            _ = poll(&raft, &store, Session::new(query, Instant::now()), &client) => {}
-            () = client.closed() => {}
-            () = sleep(DURATION_MAX) => {}
-        }
-        drop(permit);
-    });
-    stream::poll_fn(move |context| events.poll_recv(context)).boxed()
+    permits: Arc<Semaphore>,
+}
+
+impl TapSessions {
+    pub(crate) fn new(all: AllServers, store: Arc<Store>) -> Self {
+        Self { all, store, permits: Arc::new(Semaphore::new(SESSIONS_MAX)) }
+    }
+}
+
+impl Taps for TapSessions {
+    fn tap(&self, query: TapQuery) -> Result<BoxStream<'static, TapEvent>, TooManyTaps> {
+        // The permit is released when the stream is dropped, and after `DURATION_MAX` also if the client does not read.
+        let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| TooManyTaps)?;
+        let (all, store) = (self.all.clone(), Arc::clone(&self.store));
+        let (client, mut events) = mpsc::channel(1);
+        tokio::spawn(async move {
+            tokio::select! {
+                _ = poll(&all, &store, Session::new(query, Instant::now()), &client) => {}
+                () = client.closed() => {}
+                () = sleep(DURATION_MAX) => {}
+            }
+            drop(permit);
+        });
+        Ok(stream::poll_fn(move |context| events.poll_recv(context)).boxed())
+    }
 }
 
 /// Polls all servers until the session has ended or the client has left.
-async fn poll(raft: &Arc<Raft>, store: &Store, mut session: Session, client: &mpsc::Sender<TapEvent>) -> Option<()> {
+async fn poll(all: &AllServers, store: &Store, mut session: Session, client: &mpsc::Sender<TapEvent>) -> Option<()> {
     loop {
-        let all = ask_all::<Polled>(raft, TAP, &session.poll, ANSWER_MAX).await;
-        let servers = ServersAsked { answered: all.answered.len(), unreported: all.unreported };
-        let answers = all.answered.into_iter().map(|(_, answer)| answer).collect();
+        let (answers, servers) = all.ask(POLL_TAP, &session.poll, ANSWER_MAX).await.split();
         let proxies = registered_proxies(store, &session.poll.query.service);
         for event in session.receive(answers, servers, proxies, Instant::now())? {
             client.send(event).await.ok()?;

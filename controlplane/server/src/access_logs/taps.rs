@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 use weft_api::host::{TapQuery, TappedRequest};
+use weft_calls::Call;
 use weft_model::{ServiceName, Topic};
 use weft_state::{StateView, Store};
 use weft_xds::ledger::{Identity, Ledger, ProxyRecord};
@@ -24,6 +25,9 @@ const LEASE: Duration = Duration::from_secs(2);
 pub(crate) type TapSwitches = watch::Receiver<BTreeMap<ServiceName, u8>>;
 
 /// Begins or renews a tap, and asks for its requests.
+pub(super) const POLL_TAP: Call<Poll, Polled> = Call::new("tap");
+
+/// A tap, and the percentage of their requests that its proxies send.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Poll {
     pub(super) id: Uuid,

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use weft_api::host::{
-    Refusal, RefusalQuery, RefusedPair, ReportingProxy, RequestLine, ServersAsked, TapEvent, TapQuery, TappedRequest,
+    Refusal, RefusalQuery, Refusals, RefusedPair, ReportingProxy, RequestLine, ServersAsked, TapEvent, TapQuery,
+    TappedRequest,
 };
 use weft_model::Timestamp;
 use weft_state::{State, Store};
 use weft_xds::ledger::Ledger;
 
-use super::refusals::{ALL_RECENT_MAX, PAIRS_MAX, RECENT_MAX, RefusalTable, merge};
+use super::refusals::{ALL_RECENT_MAX, PAIRS_MAX, RECENT_MAX, RefusalTable};
 use super::tap_session::Session;
 use super::taps::{Polled, Taps};
 
@@ -51,7 +52,7 @@ fn refusals_are_counted_by_window_and_logged_once_a_minute() {
 
     let mut other = RefusalTable::new(Arc::default());
     refuse(&mut other, "web", "api", 140);
-    let all = merge([&other, &table].into_iter().map(|table| table.select(&last(3600, None), at(150))));
+    let all = Refusals::merge([&other, &table].map(|table| table.select(&last(3600, None), at(150))).into());
     assert_eq!(all.pairs.iter().map(|pair| (pair.count, pair.revision)).collect::<Vec<_>>(), [(131, Some(140))]);
     assert_eq!((all.recent.len(), all.recent[0].time), (131, at(140)));
 }
@@ -137,4 +138,11 @@ fn a_tap_limits_its_rate_samples_a_busy_service_and_ends_after_ten_minutes() {
     assert_eq!([4, 5, 6].map(|second| poll(second, 20_000).unwrap().2), [5, 5, 5]);
     assert_eq!([7, 8, 9].map(|second| poll(second, 500).unwrap().2), [5, 5, 100]);
     assert_eq!(poll(600, 0), None);
+}
+
+#[test]
+fn calls_keep_their_wire_format() {
+    super::REFUSALS.assert_wire_format();
+    super::POLL_TAP.assert_wire_format();
+    super::TRIAL_COUNTS.assert_wire_format();
 }

@@ -44,6 +44,13 @@ pub(crate) struct AgentHandler {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct AgentError(pub(super) StatusCode, pub(super) String);
 
+/// A message that cannot be read.
+impl From<String> for AgentError {
+    fn from(why: String) -> Self {
+        Self(StatusCode::BAD_REQUEST, why)
+    }
+}
+
 impl AgentHandler {
     /// Accepts an agent unless its node name or node ID is in use.
     pub(super) fn hello(&self, hello: &Hello) -> Result<Welcome, AgentError> {

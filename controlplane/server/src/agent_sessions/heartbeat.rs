@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+use weft_calls::{Call, Empty, Handlers};
 use weft_model::{Command, NodeName};
 use weft_raft::Raft;
 use weft_state::{StateView, Store};
@@ -13,8 +13,8 @@ use weft_state::{StateView, Store};
 use super::failure_detector::{FAILED_AFTER, FailureDetector};
 use super::last_seen::LastSeen;
 
-/// The name of the RPC with which a server reports the heartbeats of its client agents to the leader.
-pub(crate) const REPORT_HEARTBEATS: &str = "clients/heard";
+/// A server reports the heartbeats of its client agents to the leader.
+const REPORT_HEARTBEATS: Call<HeartbeatAges, Empty> = Call::new("clients/heard");
 
 const EVERY: Duration = Duration::from_millis(700);
 
@@ -64,19 +64,29 @@ async fn report(raft: &Raft, last_seen: &LastSeen) {
     if heard.is_empty() {
         return;
     }
-    let body = serde_json::to_vec(&heard).map(Bytes::from).unwrap_or_default();
-    match timeout(REPORT_MAX, raft.ask_leader(REPORT_HEARTBEATS, body)).await {
-        Ok(Ok(_)) => last_seen.record_leader_contact(),
+    match timeout(REPORT_MAX, raft.call_leader(REPORT_HEARTBEATS, &heard)).await {
+        Ok(Ok(Empty)) => last_seen.record_leader_contact(),
         Ok(Err(error)) => tracing::debug!(%error, "cannot report heartbeats of client agents to the leader"),
         Err(_) => tracing::debug!("reporting heartbeats of client agents to the leader timed out"),
     }
 }
 
-/// Runs on the leader: records the heartbeats that another server reports.
-pub(crate) fn receive_report(last_seen: &LastSeen, body: &[u8]) -> Result<Vec<u8>, String> {
-    let heard: HeartbeatAges = serde_json::from_slice(body).map_err(|error| error.to_string())?;
-    for (node, ago) in heard {
-        last_seen.record(node, Duration::from_millis(ago));
+impl LastSeen {
+    /// Records the heartbeats that other servers report while this server leads.
+    pub(crate) fn serve(&self, leader: &mut Handlers) {
+        leader.add(REPORT_HEARTBEATS, self, async |last_seen, heard| {
+            heard.into_iter().for_each(|(node, ago)| last_seen.record(node, Duration::from_millis(ago)));
+            Ok(Empty)
+        });
     }
-    Ok(Vec::new())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn calls_keep_their_wire_format() {
+        REPORT_HEARTBEATS.assert_wire_format();
+    }
 }

@@ -17,14 +17,13 @@ use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tower::{Service as _, ServiceExt as _};
 use weft_api::OnBehalf;
+use weft_calls::Message;
 use weft_dns::{Handler, Transport};
 use weft_model::NodeName;
 use weft_model::secret::Secret;
@@ -248,7 +247,7 @@ impl Services {
         let from = header(headers, DNS_CLIENT).and_then(|from| from.parse().ok());
         let mut names = self.names.with_access(self.handler.acl.for_dns(token));
         if let Some(settings) = headers.get(DNS_SETTINGS) {
-            names = names.with_settings(read(settings.as_bytes())?);
+            names = names.with_settings(Message::decode(settings.as_bytes())?);
         }
         let response = names.respond(request, way, from).await;
         response
@@ -259,41 +258,40 @@ impl Services {
     async fn message(&self, request: Request<Incoming>) -> Result<Response<Body>, AgentError> {
         let (head, body) = request.into_parts();
         let token = Secret::from(header(&head.headers, TOKEN).unwrap_or_default());
-        let bad = |why: String| AgentError(StatusCode::BAD_REQUEST, why);
-        let body = Limited::new(body, MESSAGE_MAX).collect().await.map_err(|error| bad(error.to_string()))?.to_bytes();
-        match head.uri.path() {
-            HELLO => json(&self.handler.hello(&read(&body)?)?),
-            HEARTBEAT => json(&self.handler.heartbeat(&read(&body)?)),
-            NODE_ENTRIES => json(&self.handler.node(&read(&body)?, &token).await?),
-            APPLY => json(&self.handler.apply(read(&body)?, &token).await?),
-            LEAVE => json(&self.handler.leave(&read(&body)?, &token).await?),
-            COORDINATES => json(&self.handler.coordinates(&read(&body)?, &token)?),
-            ALIAS_HEALTH => json(&self.handler.alias_health(&read(&body)?, &token).await?),
-            MESH_GATEWAY => json(&self.handler.is_mesh_gateway(&read(&body)?).await?),
-            RESOLVE_TOKEN => json(&self.handler.resolve_token(&token)),
-            DNS => self.answer_dns(&body, &head.headers, token).await,
-            other => Err(AgentError(
+        let body = Limited::new(body, MESSAGE_MAX).collect().await.map_err(|error| error.to_string())?.to_bytes();
+        let (path, handler) = (head.uri.path(), &self.handler);
+        let answer = match path {
+            _ if path == HELLO.name => HELLO.answer(&body, async |hello| handler.hello(&hello)).await,
+            _ if path == HEARTBEAT.name => HEARTBEAT.answer(&body, async |beat| Ok(handler.heartbeat(&beat))).await,
+            _ if path == NODE_ENTRIES.name => {
+                NODE_ENTRIES.answer(&body, async |ask| handler.node(&ask, &token).await).await
+            }
+            _ if path == APPLY.name => APPLY.answer(&body, |apply| handler.apply(apply, &token)).await,
+            _ if path == LEAVE.name => LEAVE.answer(&body, async |beat| handler.leave(&beat, &token).await).await,
+            _ if path == COORDINATES.name => {
+                COORDINATES.answer(&body, async |beat| handler.coordinates(&beat, &token)).await
+            }
+            _ if path == ALIAS_HEALTH.name => {
+                ALIAS_HEALTH.answer(&body, async |ask| handler.alias_health(&ask, &token).await).await
+            }
+            _ if path == MESH_GATEWAY.name => {
+                MESH_GATEWAY.answer(&body, async |name| handler.is_mesh_gateway(&name).await).await
+            }
+            _ if path == RESOLVE_TOKEN.name => {
+                RESOLVE_TOKEN.answer(&body, async |()| Ok(handler.resolve_token(&token))).await
+            }
+            DNS => return self.answer_dns(&body, &head.headers, token).await,
+            _ => Err(AgentError(
                 StatusCode::NOT_FOUND,
-                format!("this server does not support {other}: upgrade the server"),
+                format!("this server does not support {path}: upgrade the server"),
             )),
-        }
+        };
+        Ok(Response::new(Body::from(answer?)))
     }
 }
 
 fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
-}
-
-fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, AgentError> {
-    serde_json::from_slice(body)
-        .map_err(|error| AgentError(StatusCode::BAD_REQUEST, format!("cannot parse the message: {error}")))
-}
-
-fn json(value: &impl Serialize) -> Result<Response<Body>, AgentError> {
-    match serde_json::to_vec(value) {
-        Ok(bytes) => Ok(Response::new(Body::from(bytes))),
-        Err(error) => Err(AgentError(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())),
-    }
 }
 
 fn text(status: StatusCode, text: String) -> Response<Body> {

@@ -4,10 +4,13 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+use weft_calls::Call;
 use weft_model::acl::Rules;
 use weft_model::catalog::{Node, Service};
 use weft_model::health::{Check, CheckStatus};
-use weft_model::{Command, NodeName, ServiceId};
+use weft_model::{Command, NodeName, ServiceId, ServiceName};
+
+use crate::coordinates::Coordinates;
 
 /// The version of the protocol between client agents and servers.
 pub(crate) const PROTOCOL: u32 = 1;
@@ -31,21 +34,20 @@ pub(crate) const DNS_SETTINGS: &str = "x-weft-dns";
 /// services.
 pub(crate) const HEADERS_MAX: u32 = 256 << 10;
 
-/// The HTTP paths of the messages that client agents send to servers.
-pub(crate) const HELLO: &str = "/weft/client/hello";
-pub(crate) const HEARTBEAT: &str = "/weft/client/beat";
-pub(crate) const NODE_ENTRIES: &str = "/weft/client/node";
-pub(crate) const APPLY: &str = "/weft/client/apply";
+/// The calls that client agents send to servers.
+pub(crate) const HELLO: Call<Hello, Welcome> = Call::new("/weft/client/hello");
+pub(crate) const HEARTBEAT: Call<Heartbeat, Welcome> = Call::new("/weft/client/beat");
+pub(crate) const NODE_ENTRIES: Call<Ask, Rows> = Call::new("/weft/client/node");
+pub(crate) const APPLY: Call<Apply, Written> = Call::new("/weft/client/apply");
 /// The path for DNS requests. Request and response bodies are DNS messages in wire format.
 pub(crate) const DNS: &str = "/weft/client/dns";
 /// Resolves the ACL token in the [`TOKEN`] header; without that header, the anonymous token.
-pub(crate) const RESOLVE_TOKEN: &str = "/weft/client/who";
-pub(crate) const LEAVE: &str = "/weft/client/leave";
-/// Takes a [`Heartbeat`] and returns network coordinates: [`Coordinates`](crate::coordinates::Coordinates).
-pub(crate) const COORDINATES: &str = "/weft/client/places";
-/// Takes the name of a service, and returns whether a mesh gateway has it.
-pub(crate) const MESH_GATEWAY: &str = "/weft/client/mesh-gateway";
-pub(crate) const ALIAS_HEALTH: &str = "/weft/client/aliased";
+pub(crate) const RESOLVE_TOKEN: Call<(), Option<Known>> = Call::new("/weft/client/who");
+pub(crate) const LEAVE: Call<Heartbeat, ()> = Call::new("/weft/client/leave");
+pub(crate) const COORDINATES: Call<Heartbeat, Coordinates> = Call::new("/weft/client/places");
+/// Asks whether a mesh gateway has this name.
+pub(crate) const MESH_GATEWAY: Call<ServiceName, bool> = Call::new("/weft/client/mesh-gateway");
+pub(crate) const ALIAS_HEALTH: Call<AskAliased, Aliased> = Call::new("/weft/client/aliased");
 
 /// The first message of a client agent on each connection to a server.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -133,4 +135,22 @@ pub(crate) struct Aliased {
     pub(crate) index: u64,
     pub(crate) status: CheckStatus,
     pub(crate) output: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn calls_keep_their_wire_format() {
+        HELLO.assert_wire_format();
+        HEARTBEAT.assert_wire_format();
+        NODE_ENTRIES.assert_wire_format();
+        APPLY.assert_wire_format();
+        RESOLVE_TOKEN.assert_wire_format();
+        LEAVE.assert_wire_format();
+        COORDINATES.assert_wire_format();
+        MESH_GATEWAY.assert_wire_format();
+        ALIAS_HEALTH.assert_wire_format();
+    }
 }

@@ -14,6 +14,6 @@ mod listener;
 pub(crate) mod message;
 
 pub(crate) use handler::AgentHandler;
-pub(crate) use heartbeat::{REPORT_HEARTBEATS, receive_report, run};
+pub(crate) use heartbeat::run;
 pub(crate) use last_seen::LastSeen;
 pub(crate) use listener::{AgentListener, Services};

@@ -32,7 +32,7 @@ impl Rig {
         create_first_root(&store, &config::default_config(), &keys).await.unwrap();
         let data_dir = data_dir.map(|dir| dir.path().to_owned());
         let scope = weft_mesh::Scope { datacenter: "dc1".into(), default_policy: Default::default(), unsealer: None };
-        let rollouts = Rollouts::new(std::sync::Weak::new(), Arc::clone(&store), Arc::new(weft_mesh::Mesh::new(scope)));
+        let rollouts = Rollouts::new(Default::default(), Arc::clone(&store), Arc::new(weft_mesh::Mesh::new(scope)));
         let authority = LocalAuthority::new(Arc::clone(&store), rollouts, "dc1".into(), data_dir, keys);
         Self { store, authority, _log: log }
     }

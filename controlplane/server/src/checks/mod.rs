@@ -39,6 +39,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use weft_api::host::{HeartbeatError, LocalChecks};
 use weft_model::health::CheckStatus;
+use weft_model::registration::Registration;
+use weft_model::secret::Secret;
 use weft_model::{CheckId, NodeName};
 use weft_state::Store;
 
@@ -140,6 +142,8 @@ impl LocalChecks for Checks {
             answer.await.map_err(|_| gone())?
         })
     }
+
+    fn registering(&self, _: &Registration, _: &Secret) {}
 }
 
 #[cfg(test)]

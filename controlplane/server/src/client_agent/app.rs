@@ -18,7 +18,7 @@ use weft_model::catalog::Node;
 use weft_state::Store;
 
 use super::checks::{ClientChecks, RemoteNodeHealth};
-use super::cluster::{ClientCluster, ServerOnly};
+use super::cluster::ClientCluster;
 use super::coordinates::RemoteCoordinates;
 use super::dns::RemoteDns;
 use super::greeting::ClientGreeting;
@@ -119,13 +119,8 @@ impl ClientAgent {
             mesh: app::mesh(&config, &node),
             agent: Arc::new(app::describe(&config, &node, &addresses)),
             checks: Arc::new(ClientChecks { checks: checks.clone(), tokens: tokens.clone() }),
-            authority: Arc::new(ServerOnly),
             cluster: Arc::new(cluster.clone()),
-            datacenters: Arc::new(ServerOnly),
-            edges: Arc::new(ServerOnly),
-            access_logs: Arc::new(ServerOnly),
-            peerings: Arc::new(ServerOnly),
-            proxies: Arc::new(ServerOnly),
+            server: None,
             access: Arc::new(acl.clone()),
             reload: Arc::new(reloads.clone()),
             logs: Arc::new(monitors),

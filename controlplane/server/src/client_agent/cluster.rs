@@ -4,23 +4,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use axum::body::Body;
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
-use http::{Request, Response, StatusCode};
+use http::StatusCode;
 use serde_json::{Value, json};
 use tokio::time::timeout;
-use uuid::Uuid;
-use weft_api::host::{
-    Authority, AuthorityError, Authorship, AutopilotHealth, Cluster, ClusterError, Contact, Datacenters, IssuedLeaf,
-    Member, NoLeader, PeerRef, ProxyLedger, RaftConfiguration, ReadFrom,
-};
-use weft_model::ca::CaConfig;
+use weft_api::host::{Cluster, ClusterError, Contact, Member, NoLeader};
+use weft_model::ServiceName;
 use weft_model::secret::Secret;
-use weft_model::{NodeName, ServiceName};
 
 use crate::acl::Acl;
-use crate::agent_sessions::message::{APPLY, Apply, Heartbeat, LEAVE, MESH_GATEWAY, Written};
+use crate::agent_sessions::message::{APPLY, Apply, Heartbeat, LEAVE, MESH_GATEWAY};
 use crate::cluster::{ANNOUNCE_MAX, join_error, stats};
 use crate::node;
 use crate::self_registration::Departure;
@@ -32,9 +26,6 @@ const LEAVE_MAX: Duration = Duration::from_secs(5);
 /// The time limit for the servers' answer to a question.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
-/// The error of REST API requests that only servers support.
-const SERVER_ONLY: &str = "this is a client agent: only servers support this request";
-
 /// A client agent's cluster operations for the REST API, such as join and leave. Clones share their state.
 #[derive(Clone)]
 pub(super) struct ClientCluster {
@@ -43,15 +34,7 @@ pub(super) struct ClientCluster {
     pub(super) departure: Departure,
 }
 
-fn refused<T: Send + 'static>() -> BoxFuture<'static, Result<T, ClusterError>> {
-    ready(Err(ClusterError::Refused(SERVER_ONLY.to_owned()))).boxed()
-}
-
 impl Cluster for ClientCluster {
-    fn is_server(&self) -> bool {
-        false
-    }
-
     fn leader(&self) -> Option<String> {
         None
     }
@@ -91,18 +74,6 @@ impl Cluster for ClientCluster {
         Vec::new()
     }
 
-    fn raft_configuration(&self, _: ReadFrom) -> BoxFuture<'_, Result<RaftConfiguration, ClusterError>> {
-        refused()
-    }
-
-    fn remove_peer(&self, _: PeerRef) -> BoxFuture<'_, Result<(), ClusterError>> {
-        refused()
-    }
-
-    fn transfer_leader(&self, _: Option<String>) -> BoxFuture<'_, Result<(), ClusterError>> {
-        refused()
-    }
-
     /// Adds the address of a server to which this client agent may connect.
     fn join(&self, address: String) -> BoxFuture<'_, Result<(), ClusterError>> {
         async move {
@@ -120,18 +91,6 @@ impl Cluster for ClientCluster {
         // Leave the cluster in a separate task, so that a cancelled request does not stop it halfway.
         let leaving = tokio::spawn(async move { this.depart().await });
         async { leaving.await.map_err(|error| ClusterError::Unavailable(error.to_string())) }.boxed()
-    }
-
-    fn force_leave(&self, _: NodeName, _: bool) -> BoxFuture<'_, Result<(), ClusterError>> {
-        refused()
-    }
-
-    fn autopilot_health(&self) -> BoxFuture<'_, Result<AutopilotHealth, ClusterError>> {
-        refused()
-    }
-
-    fn renew_session(&self, _: Uuid) -> BoxFuture<'_, Result<bool, ClusterError>> {
-        refused()
     }
 
     fn knows_mesh_gateway(&self, name: ServiceName) -> BoxFuture<'_, Result<bool, ClusterError>> {
@@ -165,7 +124,7 @@ impl ClientCluster {
         let node = self.servers.node().name.clone();
         let question = Apply { commands: vec![node::restarting(&node)], node };
         let token = self.acl.agent_token();
-        let told = timeout(ANNOUNCE_MAX, self.servers.ask::<Written>(APPLY, &question, &token, ANNOUNCE_MAX)).await;
+        let told = timeout(ANNOUNCE_MAX, self.servers.ask(APPLY, &question, &token, ANNOUNCE_MAX)).await;
         let refused = match told {
             Ok(Ok(written)) => written.outcomes.into_iter().flatten().next(),
             Ok(Err(error)) => Some(error.to_string()),
@@ -181,46 +140,9 @@ impl ClientCluster {
     async fn depart(&self) {
         self.departure.begin();
         let beat = Heartbeat { node: self.servers.node().name.clone() };
-        if let Err(error) = self.servers.ask::<()>(LEAVE, &beat, &self.acl.agent_token(), LEAVE_MAX).await {
+        if let Err(error) = self.servers.ask(LEAVE, &beat, &self.acl.agent_token(), LEAVE_MAX).await {
             tracing::warn!("cannot deregister this agent's node: {error}");
         }
         self.departure.finish();
-    }
-}
-
-/// Rejects requests for leaf certificates, other datacenters and the state of proxies, which only servers have.
-pub(super) struct ServerOnly;
-
-impl weft_api::host::AccessLogs for ServerOnly {}
-
-impl weft_api::host::Edges for ServerOnly {}
-
-impl weft_api::host::Peerings for ServerOnly {}
-
-impl Datacenters for ServerOnly {
-    fn pass_on(&self, _: &str, _: Request<Body>) -> BoxFuture<'static, Response<Body>> {
-        let mut refusal = Response::new(Body::from(SERVER_ONLY));
-        *refusal.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
-        ready(refusal).boxed()
-    }
-}
-
-impl Authority for ServerOnly {
-    fn leaf(&self, _: ServiceName) -> BoxFuture<'_, Result<IssuedLeaf, AuthorityError>> {
-        ready(Err(AuthorityError::Unavailable(SERVER_ONLY.to_owned()))).boxed()
-    }
-
-    fn leaf_after(&self, _: ServiceName, _: u64) -> BoxFuture<'_, Result<IssuedLeaf, AuthorityError>> {
-        ready(Err(AuthorityError::Unavailable(SERVER_ONLY.to_owned()))).boxed()
-    }
-
-    fn configure(&self, _: CaConfig, _: Authorship) -> BoxFuture<'_, Result<(), AuthorityError>> {
-        ready(Err(AuthorityError::Unavailable(SERVER_ONLY.to_owned()))).boxed()
-    }
-}
-
-impl ProxyLedger for ServerOnly {
-    fn proxies(&self) -> Value {
-        json!([])
     }
 }

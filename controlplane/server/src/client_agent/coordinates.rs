@@ -7,7 +7,7 @@ use weft_model::{Command, NodeName};
 
 use super::state_syncer::WRITE_MAX;
 use crate::acl::Acl;
-use crate::agent_sessions::message::{APPLY, Apply, COORDINATES, Heartbeat, Written};
+use crate::agent_sessions::message::{APPLY, Apply, COORDINATES, Heartbeat};
 use crate::coordinates::{CoordinateCatalog, Coordinates};
 use crate::servers::Servers;
 
@@ -28,7 +28,7 @@ impl CoordinateCatalog for RemoteCoordinates {
 
     async fn publish(&self, own: NodeCoordinate) -> bool {
         let apply = Apply { node: own.node.clone(), commands: vec![Command::CoordinatesUpdate(vec![own])] };
-        let answer = self.servers.ask::<Written>(APPLY, &apply, &self.acl.agent_token(), WRITE_MAX).await;
+        let answer = self.servers.ask(APPLY, &apply, &self.acl.agent_token(), WRITE_MAX).await;
         match answer {
             Ok(written) => {
                 let refusal = written.outcomes.into_iter().flatten().next();

@@ -1,8 +1,7 @@
-//! A server's implementation of [`Cluster`], through which the REST API reads and changes the cluster.
+//! A server's implementation of [`Cluster`] and [`ServerCluster`], through which the REST API reads and changes the cluster.
 
 mod debug;
 mod leader;
-mod member_calls;
 mod members;
 pub(crate) mod stats;
 
@@ -19,13 +18,13 @@ use uuid::Uuid;
 use weft_api::archive::SealKey;
 use weft_api::host::{
     AutopilotHealth, Cluster, ClusterError, Contact, Member, MemberStatus, NoLeader, PeerRef, RaftConfiguration,
-    RaftStats, ReadFrom,
+    RaftStats, ReadFrom, ServerCluster,
 };
 use weft_model::catalog::Node;
 use weft_model::command::Target;
 use weft_model::feature::LEVEL;
 use weft_model::health::SERF_HEALTH;
-use weft_model::{ApplyError, Command, NodeName, SessionId};
+use weft_model::{ApplyError, Command, NodeName, ServiceName, SessionId};
 use weft_raft::{ClusterState, Raft};
 use weft_state::{ProposeError, StateView, Store};
 
@@ -34,7 +33,6 @@ use crate::formation::Formation;
 use crate::node;
 use crate::self_registration::Departure;
 pub(crate) use leader::serve;
-pub(crate) use member_calls::{Answers, ask_all, serve_members};
 
 /// The time limit for transferring leadership before this server stops.
 const TRANSFER_MAX: Duration = Duration::from_secs(3);
@@ -65,10 +63,6 @@ impl Cluster for LocalCluster {
         members.into_iter().filter(|member| member.voter).map(|member| member.server.address).collect()
     }
 
-    fn raft_stats(&self) -> Option<RaftStats> {
-        Some(stats::numbers(&self.raft.cluster_state()))
-    }
-
     fn stats(&self) -> BTreeMap<String, BTreeMap<String, String>> {
         let state = self.store.current();
         let levels = (state.level(), self.formation.servers_below_level(LEVEL, &self.raft));
@@ -97,6 +91,38 @@ impl Cluster for LocalCluster {
         members::of(&StateView::new(&self.store.current()))
     }
 
+    fn join(&self, address: String) -> BoxFuture<'_, Result<(), ClusterError>> {
+        async move {
+            let joined = match join::address(&address) {
+                Ok(address) => self.formation.join(address).await,
+                Err(why) => Err(why),
+            };
+            joined.map_err(|why| join_error(&address, &why))
+        }
+        .boxed()
+    }
+
+    fn leave(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
+        let this = self.clone();
+        // Leave the cluster in a separate task, so that a cancelled request does not stop it halfway.
+        let leaving = tokio::spawn(async move { this.depart().await });
+        async { leaving.await.map_err(|error| ClusterError::Unavailable(error.to_string()))? }.boxed()
+    }
+
+    fn knows_mesh_gateway(&self, _: ServiceName) -> BoxFuture<'_, Result<bool, ClusterError>> {
+        ready(Ok(false)).boxed()
+    }
+
+    fn debug(&self) -> Value {
+        debug::document(self.raft_id, &self.raft.cluster_state(), &self.formation.status(), &self.store.current())
+    }
+}
+
+impl ServerCluster for LocalCluster {
+    fn raft_stats(&self) -> RaftStats {
+        stats::numbers(&self.raft.cluster_state())
+    }
+
     fn raft_configuration(&self, from: ReadFrom) -> BoxFuture<'_, Result<RaftConfiguration, ClusterError>> {
         match from {
             ReadFrom::Leader => leader::configuration(&self.raft).boxed(),
@@ -119,24 +145,6 @@ impl Cluster for LocalCluster {
             self.raft.transfer_leader(to).await.map_err(leader::failed)
         }
         .boxed()
-    }
-
-    fn join(&self, address: String) -> BoxFuture<'_, Result<(), ClusterError>> {
-        async move {
-            let joined = match join::address(&address) {
-                Ok(address) => self.formation.join(address).await,
-                Err(why) => Err(why),
-            };
-            joined.map_err(|why| join_error(&address, &why))
-        }
-        .boxed()
-    }
-
-    fn leave(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
-        let this = self.clone();
-        // Leave the cluster in a separate task, so that a cancelled request does not stop it halfway.
-        let leaving = tokio::spawn(async move { this.depart().await });
-        async { leaving.await.map_err(|error| ClusterError::Unavailable(error.to_string()))? }.boxed()
     }
 
     fn force_leave(&self, node: NodeName, _prune: bool) -> BoxFuture<'_, Result<(), ClusterError>> {
@@ -181,10 +189,6 @@ impl Cluster for LocalCluster {
 
     fn seal_keys(&self) -> Vec<SealKey> {
         self.seal_keys.clone()
-    }
-
-    fn debug(&self) -> Value {
-        debug::document(self.raft_id, &self.raft.cluster_state(), &self.formation.status(), &self.store.current())
     }
 }
 

@@ -8,8 +8,7 @@ use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use rustls::pki_types::CertificateDer;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use weft_calls::Message;
 use weft_dns::Handler;
 use weft_model::Datacenter;
 use weft_model::datacenter::FederationOp;
@@ -54,15 +53,20 @@ impl Datacenters {
         remote: IpAddr,
     ) -> Response<Body> {
         let path = request.uri().path();
-        let answer = if path == INTRODUCTION {
-            self.answer_introduction(request, chain).await
+        let answer = if path == INTRODUCTION.name {
+            let introduce = |other| self.answer_introduction(other, chain);
+            async { INTRODUCTION.answer(&bytes(request, INTRODUCTION_MAX).await?, introduce).await.map(Body::from) }
+                .await
         } else if !self.registry().others().contains_key(caller) {
             return text(StatusCode::INTERNAL_SERVER_ERROR, "No path to datacenter");
         } else if path.starts_with(MESSAGES) {
             // A forgotten datacenter may still be connected when a new one with other CAs has got its name. Lookups depend
             // on their tokens alone.
-            let verified =
-                if matches!(path, DNS | QUERY) { Ok(()) } else { self.registry().tls.verify(chain).map(drop) };
+            let verified = if [DNS.name, QUERY.name].contains(&path) {
+                Ok(())
+            } else {
+                self.registry().tls.verify(chain).map(drop)
+            };
             async {
                 verified?;
                 self.answer_message(request, &inside.names, caller).await
@@ -76,17 +80,16 @@ impl Datacenters {
 
     async fn answer_introduction(
         &self,
-        request: Request<Body>,
+        other: Introduction,
         chain: &[CertificateDer<'static>],
-    ) -> Result<Body, String> {
-        let other: Introduction = read(&bytes(request, INTRODUCTION_MAX).await?)?;
+    ) -> Result<Introduction, String> {
         // The registry may have lost the datacenter, and with it its CAs, since the connection was opened.
         other.check(&self.registry().tls.verify(chain)?)?;
         introduction::store(self.registry(), &other, true).await?;
         if let Some(link) = self.link(&other.datacenter.name).filter(|link| !link.servers.is_connected()) {
             link.introduce_again();
         }
-        json(&self.registry().own()?)
+        self.registry().own()
     }
 
     async fn answer_message(
@@ -99,32 +102,40 @@ impl Datacenters {
         let token =
             Secret::from(request.headers().get(TOKEN).and_then(|token| token.to_str().ok()).unwrap_or_default());
         let body = bytes(request, MESSAGE_MAX).await?;
-        match path.as_str() {
-            PRIMARY_FEED => self.send_primary(caller.clone()),
-            INSTANCE_FEED => self.send_instances(caller.clone(), read(&body)?),
-            INTERMEDIATE => json(&self.sign_intermediate(caller, &read::<Vec<u8>>(&body)?).await?),
-            ROOT_ROLLOUT => json(&self.root_rollout(&read::<String>(&body)?).await),
-            ROLLOUT => json(&self.answer_rollout(caller, &read(&body)?, &token).await?),
-            CUT => json(&self.answer_cut(caller, read(&body)?).await?),
-            HANDOVER => json(&self.hand_over(caller, read(&body)?).await?),
-            QUERY => json(&self.answer_query(&read(&body)?, &token)?),
-            DNS => json(&self.answer_dns(names.with_access(self.0.parts.acl.for_dns(token)), read(&body)?).await?),
-            other => {
-                Err(format!("datacenter {} does not support {other}: upgrade its servers", self.registry().name()))
+        let answer = match path.as_str() {
+            PRIMARY_FEED => return self.send_primary(caller.clone()),
+            INSTANCE_FEED => return self.send_instances(caller.clone(), Message::decode(&body)?),
+            _ if path == INTERMEDIATE.name => {
+                INTERMEDIATE.answer(&body, async |key| self.sign_intermediate(caller, &key).await).await
             }
-        }
+            _ if path == ROOT_ROLLOUT.name => {
+                ROOT_ROLLOUT.answer(&body, async |root| Ok(self.root_rollout(&root).await)).await
+            }
+            _ if path == ROLLOUT.name => {
+                ROLLOUT.answer(&body, async |change| self.answer_rollout(caller, &change, &token).await).await
+            }
+            _ if path == CUT.name => CUT.answer(&body, |cut| self.answer_cut(caller, cut)).await,
+            _ if path == HANDOVER.name => HANDOVER.answer(&body, |begins| self.hand_over(caller, begins)).await,
+            _ if path == QUERY.name => QUERY.answer(&body, async |query| self.answer_query(&query, &token)).await,
+            _ if path == DNS.name => {
+                let names = names.with_access(self.0.parts.acl.for_dns(token));
+                DNS.answer(&body, |question| self.answer_dns(names, question)).await
+            }
+            _ => Err(format!("datacenter {} does not support {path}: upgrade its servers", self.registry().name())),
+        };
+        answer.map(Body::from)
     }
 
     /// Answers a request of a server that has presented no certificate: only one with a join token succeeds.
     pub(crate) async fn answer_token(&self, request: Request<Body>) -> Response<Body> {
-        if request.uri().path() != JOIN {
+        if request.uri().path() != JOIN.name {
             return text(StatusCode::NOT_FOUND, "no such message");
         }
-        let answer = async { self.redeem(read(&bytes(request, INTRODUCTION_MAX).await?)?).await };
-        answer.await.map_or_else(|why| text(StatusCode::CONFLICT, &why), Response::new)
+        let answer = async { JOIN.answer(&bytes(request, INTRODUCTION_MAX).await?, |join| self.redeem(join)).await };
+        answer.await.map(Body::from).map_or_else(|why| text(StatusCode::CONFLICT, &why), Response::new)
     }
 
-    async fn redeem(&self, JoinRequest { secret, introduction: other }: JoinRequest) -> Result<Body, String> {
+    async fn redeem(&self, JoinRequest { secret, introduction: other }: JoinRequest) -> Result<Introduction, String> {
         let (registry, described, secret) = (self.registry(), &other.datacenter, secret_hash(&secret));
         other.check(&described.name)?;
         let (state, own, others) = (registry.store.current(), registry.own()?, registry.others());
@@ -136,7 +147,7 @@ impl Datacenters {
             registry.propose(FederationOp::Redeem { secret, datacenter: described.clone() }).await?;
             tracing::info!(datacenter = %described.name, "a datacenter has joined with a token");
         }
-        json(&own)
+        Ok(own)
     }
 }
 
@@ -145,16 +156,26 @@ async fn bytes(request: Request<Body>, limit: usize) -> Result<Bytes, String> {
     Ok(body.map_err(|error| error.to_string())?.to_bytes())
 }
 
-fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
-    serde_json::from_slice(body).map_err(|error| format!("cannot parse the message: {error}"))
-}
-
-fn json(value: &impl Serialize) -> Result<Body, String> {
-    serde_json::to_vec(value).map(Body::from).map_err(|error| error.to_string())
-}
-
 pub(super) fn text(status: StatusCode, text: &str) -> Response<Body> {
     let mut response = Response::new(Body::from(text.to_owned()));
     *response.status_mut() = status;
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn calls_keep_their_wire_format() {
+        INTRODUCTION.assert_wire_format();
+        JOIN.assert_wire_format();
+        INTERMEDIATE.assert_wire_format();
+        ROOT_ROLLOUT.assert_wire_format();
+        ROLLOUT.assert_wire_format();
+        CUT.assert_wire_format();
+        HANDOVER.assert_wire_format();
+        QUERY.assert_wire_format();
+        DNS.assert_wire_format();
+    }
 }

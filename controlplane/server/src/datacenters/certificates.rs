@@ -12,6 +12,7 @@ use weft_backoff::Backoff;
 use weft_ca::cross_sign::CrossSignParams;
 use weft_ca::rotation::{self, Activation, PlanInputs};
 use weft_ca::{CaError, CaKey, config, intermediate, seal};
+use weft_calls::Call;
 use weft_clock::now;
 use weft_model::ca::CaState;
 use weft_model::catalog::Indexed;
@@ -22,12 +23,12 @@ use weft_state::StateView;
 use super::feeds::check_secondary;
 use super::{Datacenters, LEADER_CHECK, RETRY_MIN};
 
-/// The HTTP path at which the primary signs an intermediate. The body is the public key, the answer the certificate.
-pub(super) const INTERMEDIATE: &str = "/weft/datacenter/intermediate";
+/// Asks the primary to sign an intermediate. The question is the public key, the answer the certificate.
+pub(super) const INTERMEDIATE: Call<Vec<u8>, String> = Call::new("/weft/datacenter/intermediate");
 
-/// The HTTP path at which a secondary waits until its proxies trust a root. The body is the root's ID; the answer says
+/// Asks a secondary to wait until its proxies trust a root. The question is the root's ID; the answer says
 /// whether all do.
-pub(super) const ROOT_ROLLOUT: &str = "/weft/datacenter/root-rollout";
+pub(super) const ROOT_ROLLOUT: Call<String, bool> = Call::new("/weft/datacenter/root-rollout");
 
 const SIGNING_MAX: Duration = Duration::from_secs(5);
 
@@ -100,7 +101,7 @@ impl Datacenters {
         let spec = config::key_spec(&config::settings(&own.config)?)?;
         let key = tokio::task::spawn_blocking(move || CaKey::generate(spec)).await??;
         let (public_key, no_token) = (key.public_key(), Secret::default());
-        let signed = link.ask::<String>(INTERMEDIATE, &public_key, &no_token, SIGNING_MAX).await;
+        let signed = link.ask(INTERMEDIATE, &public_key, &no_token, SIGNING_MAX).await;
         let next = intermediate::install(own, roots, &key, &signed.map_err(anyhow::Error::msg)?)?;
         tracing::info!(%primary, "the primary datacenter has signed a new intermediate certificate");
         Ok(seal::state::seal(&self.0.parts.ca_seal_keys, own, next)?)
@@ -151,7 +152,7 @@ impl Datacenters {
         let others = self.registry().others();
         let asking = others.values().filter(|other| other.is_member()).map(async |other| {
             let (link, no_token) = (self.link(&other.name)?, Secret::default());
-            let confirmed = link.ask(ROOT_ROLLOUT, &root_id, &no_token, PROXIES_MAX + 2 * COPY_MAX).await;
+            let confirmed = link.ask(ROOT_ROLLOUT, &root_id.to_owned(), &no_token, PROXIES_MAX + 2 * COPY_MAX).await;
             (confirmed != Ok(true)).then(|| other.name.clone())
         });
         join_all(asking).await.into_iter().flatten().collect()

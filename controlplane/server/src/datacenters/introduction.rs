@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
+use weft_calls::Call;
 use weft_model::datacenter::{Federation, OtherDatacenter};
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, GoDuration, Timestamp};
@@ -17,8 +18,8 @@ use super::registry::Registry;
 use crate::config::join;
 use crate::servers::{Connection, GREETING_MAX, Greeting, RequestError};
 
-/// The HTTP path of the message. Its body and the answer are an [`Introduction`].
-pub(super) const INTRODUCTION: &str = "/weft/datacenter/introduction";
+/// Exchanges the introductions of two datacenters.
+pub(super) const INTRODUCTION: Call<Introduction, Introduction> = Call::new("/weft/datacenter/introduction");
 
 /// The largest number of servers, gateways or CAs of a datacenter, and the largest length of its names.
 const COUNT_MAX: usize = 256;

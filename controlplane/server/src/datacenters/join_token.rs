@@ -6,13 +6,14 @@ use std::collections::BTreeSet;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
+use weft_calls::Call;
 use weft_model::Datacenter;
 use weft_model::secret::Secret;
 
 use super::introduction::Introduction;
 
-/// The HTTP path at which the primary takes a [`JoinRequest`]. The answer is its [`Introduction`].
-pub(super) const JOIN: &str = "/weft/datacenter/join";
+/// Asks the primary to accept a secondary.
+pub(super) const JOIN: Call<JoinRequest, Introduction> = Call::new("/weft/datacenter/join");
 
 /// The beginning of a token's text, with the version of its format.
 const PREFIX: &str = "weft-join-1.";

@@ -8,11 +8,11 @@ use axum::body::Body;
 use http::{Request, StatusCode};
 use parking_lot::Mutex;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, timeout};
 use weft_api::host::DatacenterLink;
 use weft_backoff::Backoff;
+use weft_calls::{Call, Message};
 use weft_model::datacenter::OtherDatacenter;
 use weft_model::replication::Feed;
 use weft_model::secret::Secret;
@@ -131,14 +131,14 @@ impl Link {
     }
 
     /// Sends a message to the datacenter, and reads the answer.
-    pub(super) async fn ask<T: DeserializeOwned>(
+    pub(super) async fn ask<Q: Message, A: Message>(
         &self,
-        path: &'static str,
-        question: &impl Serialize,
+        call: Call<Q, A>,
+        question: &Q,
         token: &Secret,
         within: Duration,
-    ) -> Result<T, String> {
-        let asking = async { self.servers.connection_if_reachable().await?.ask(path, question, token, within).await };
+    ) -> Result<A, String> {
+        let asking = async { self.servers.connection_if_reachable().await?.ask(call, question, token, within).await };
         let answer = timeout(within, asking).await.map_err(|_| format!("no answer within {within:?}"))?;
         answer.map_err(|error| error.to_string())
     }

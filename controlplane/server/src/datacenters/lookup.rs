@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use weft_api::access::AccessControl as _;
 use weft_api::host::{Datacenters as _, nearest_first};
+use weft_calls::Call;
 use weft_dns::{Handler, Settings, Transport};
 use weft_model::Datacenter;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
@@ -18,11 +19,11 @@ use weft_state::{FailoverResult, Instance, StateView};
 
 use super::Datacenters;
 
-/// The HTTP path of a [`DnsQuestion`]. The answer is the DNS response.
-pub(super) const DNS: &str = "/weft/datacenter/dns";
+/// Asks a datacenter for the response to a DNS request.
+pub(super) const DNS: Call<DnsQuestion, Vec<u8>> = Call::new("/weft/datacenter/dns");
 
-/// The HTTP path at which a datacenter runs a [`ServiceQuery`] without its failover. The answer lists the instances.
-pub(super) const QUERY: &str = "/weft/datacenter/query";
+/// Asks a datacenter to run a prepared query without its failover.
+pub(super) const QUERY: Call<ServiceQuery, Vec<ImportedInstance>> = Call::new("/weft/datacenter/query");
 
 /// The time that each datacenter gets for a lookup.
 const LOOKUP_MAX: Duration = Duration::from_secs(2);

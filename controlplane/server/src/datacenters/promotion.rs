@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::timeout;
+use weft_calls::Call;
 use weft_model::datacenter::Federation;
 use weft_model::replication::Feed;
 use weft_model::secret::Secret;
@@ -18,9 +19,9 @@ use weft_state::StateView;
 use super::Datacenters;
 use super::feeds::check_secondary;
 
-/// The HTTP path at which the primary stops its writes for the caller, or resumes them if the body is `false`. The answer
+/// Asks the primary to stop its writes for the caller, or to resume them if the question is `false`. The answer
 /// is the index of its last change.
-pub(super) const HANDOVER: &str = "/weft/datacenter/handover";
+pub(super) const HANDOVER: Call<bool, u64> = Call::new("/weft/datacenter/handover");
 
 /// The time limit for each step of a planned promotion.
 const STEP_MAX: Duration = Duration::from_secs(5);

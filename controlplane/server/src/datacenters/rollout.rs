@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use uuid::Uuid;
 use weft_api::access::AccessControl as _;
 use weft_api::host::{Change, Enforcement, VisibleEnforcement};
+use weft_calls::Call;
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::ca::CaRoot;
 use weft_model::replication::Feed;
@@ -28,9 +29,9 @@ use weft_state::{State, StateView};
 use super::Datacenters;
 use crate::proxies::concerned;
 
-/// The HTTP paths of a [`Question`] and of a [`CutRequest`].
-pub(super) const ROLLOUT: &str = "/weft/datacenter/change";
-pub(super) const CUT: &str = "/weft/datacenter/cut";
+/// Asks a datacenter which of its proxies enforce a change, and to repeat a cut of connections.
+pub(super) const ROLLOUT: Call<Question, VisibleEnforcement> = Call::new("/weft/datacenter/change");
+pub(super) const CUT: Call<CutRequest, ()> = Call::new("/weft/datacenter/cut");
 
 /// The longest wait that one question allows, and the shortest time between two questions.
 const ROUND_MAX: Duration = Duration::from_secs(5);
@@ -220,7 +221,7 @@ impl Datacenters {
 
     async fn send_cut(&self, name: &Datacenter, request: &CutRequest) -> bool {
         let (Some(link), no_token) = (self.link(name), Secret::default()) else { return false };
-        link.ask::<()>(CUT, request, &no_token, COPY_MIN + TRANSIT).await.is_ok()
+        link.ask(CUT, request, &no_token, COPY_MIN + TRANSIT).await.is_ok()
     }
 
     /// The task ends with the confirmation, after [`CUT_RETRY_MAX`], or when the server stops.

@@ -24,18 +24,16 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use serde::de::DeserializeOwned;
-use weft_api::host::{EdgeHistory, EdgeQuery, EdgeSummary, Edges, ServersAsked};
-use weft_raft::Raft;
+use weft_api::host::{EdgeHistory, EdgeQuery, EdgeSummary, Edges};
+use weft_calls::{AllServers, Call, Handlers};
 
-use crate::cluster::ask_all;
 pub(crate) use report::Callee;
 pub(crate) use service::{ProxyMetrics, service};
-use table::{Question, Summary, Table};
+use table::{History, Question, Summary, Table};
 
-/// The names of the requests for the sums of a server's edges, and for their points in time.
-pub(crate) const EDGES: &str = "edges";
-pub(crate) const EDGE_HISTORY: &str = "edge-history";
+/// Asks a server for the sums of its edges, and for their points in time.
+const EDGES: Call<Question, Summary> = Call::new("edges");
+const EDGE_HISTORY: Call<Question, History> = Call::new("edge-history");
 
 /// How long the other servers may take to answer.
 const ANSWER_MAX: Duration = Duration::from_millis(500);
@@ -49,36 +47,21 @@ impl LocalEdges {
         Self(Arc::new(Mutex::new(Table::new(weft_clock::now()))))
     }
 
-    /// Answers the request [`EDGES`] or [`EDGE_HISTORY`] of a server.
-    pub(crate) fn answer(&self, name: &str, question: &[u8]) -> Result<Vec<u8>, String> {
-        let question: Question = serde_json::from_slice(question).map_err(|error| error.to_string())?;
-        let answer = if name == EDGES {
-            let summary = self.0.lock().summary(&question);
-            serde_json::to_vec(&summary)
-        } else {
-            let history = self.0.lock().history(&question);
-            serde_json::to_vec(&history)
-        };
-        answer.map_err(|error| error.to_string())
+    /// Tells other servers about the edges of this one.
+    pub(crate) fn serve(&self, member: &mut Handlers) {
+        member.add(EDGES, self, async |edges, question| Ok(edges.0.lock().summary(&question)));
+        member.add(EDGE_HISTORY, self, async |edges, question| Ok(edges.0.lock().history(&question)));
     }
 }
 
 /// The edges of all servers.
-pub(crate) struct ClusterEdges(pub(crate) Arc<Raft>);
-
-impl ClusterEdges {
-    async fn ask<A: DeserializeOwned>(&self, name: &str, question: &Question) -> (Vec<A>, ServersAsked) {
-        let all = ask_all(&self.0, name, question, ANSWER_MAX).await;
-        let servers = ServersAsked { answered: all.answered.len(), unreported: all.unreported };
-        (all.answered.into_iter().map(|(_, answer)| answer).collect(), servers)
-    }
-}
+pub(crate) struct ClusterEdges(pub(crate) AllServers);
 
 impl Edges for ClusterEdges {
     fn summary(&self, query: EdgeQuery) -> BoxFuture<'_, EdgeSummary> {
         async move {
             let question = Question::with_trend(query, weft_clock::now());
-            let (answers, servers) = self.ask(EDGES, &question).await;
+            let (answers, servers) = self.0.ask(EDGES, &question, ANSWER_MAX).await.split();
             merge::summary(&question, answers, servers)
         }
         .boxed()
@@ -89,10 +72,10 @@ impl Edges for ClusterEdges {
             let mut question = Question::new(query, weft_clock::now());
             // A step is a gap if none of the callers has reported. One server may not know all of them.
             if question.query.from.is_some() || question.query.to.is_some() {
-                let (answers, _) = self.ask::<Summary>(EDGES, &question).await;
+                let (answers, _) = self.0.ask(EDGES, &question, ANSWER_MAX).await.split();
                 question.callers = merge::callers(&question, &answers);
             }
-            let (answers, servers) = self.ask(EDGE_HISTORY, &question).await;
+            let (answers, servers) = self.0.ask(EDGE_HISTORY, &question, ANSWER_MAX).await.split();
             merge::history(&question, answers, servers)
         }
         .boxed()

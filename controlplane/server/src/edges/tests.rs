@@ -173,3 +173,9 @@ fn a_thousand_busy_edges_take_less_than_15_mib() {
     // The rest of 15 KiB is for the names, and for a caller that has no other edge.
     assert!((8000..11_000).contains(&bytes), "the counts of an edge take {bytes} bytes");
 }
+
+#[test]
+fn calls_keep_their_wire_format() {
+    super::EDGES.assert_wire_format();
+    super::EDGE_HISTORY.assert_wire_format();
+}

@@ -6,12 +6,11 @@ use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval};
 use weft_raft::peer::PeerIdentity;
-use weft_raft::{LeaderError, Method, PeerAddress, Raft, Server, Transport, TransportError};
+use weft_raft::{Method, PeerAddress, Raft, Server, Transport, TransportError};
 
 use super::JOIN;
 use super::feature_level::{self, Builds};
@@ -304,15 +303,9 @@ async fn ask(transport: &dyn Transport, address: &str, asked: &Asked) -> Result<
 
 /// Asks the leader to add a server.
 async fn join_through_leader(raft: &Raft, hello: &Hello, mut answer: Answer) -> Answer {
-    let body = serde_json::to_vec(hello).map(Bytes::from).unwrap_or_default();
-    match raft.ask_leader(JOIN, body).await {
-        Ok(said) => match serde_json::from_slice::<(Verdict, Outcome)>(&said) {
-            Ok((verdict, outcome)) => (answer.verdict, answer.outcome) = (verdict, outcome),
-            Err(error) => answer.outcome = Outcome::NotNow(error.to_string()),
-        },
-        Err(error @ (LeaderError::NoLeader | LeaderError::Refused(_) | LeaderError::Unknown(_))) => {
-            answer.outcome = Outcome::NotNow(error.to_string());
-        }
+    match raft.call_leader(JOIN, hello).await {
+        Ok((verdict, outcome)) => (answer.verdict, answer.outcome) = (verdict, outcome),
+        Err(error) => answer.outcome = Outcome::NotNow(error.to_string()),
     }
     answer
 }

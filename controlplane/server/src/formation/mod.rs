@@ -31,6 +31,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
+use weft_calls::{Call, Handlers};
 use weft_model::feature::LEVEL;
 use weft_raft::peer::PeerIdentity;
 use weft_raft::{Raft, Server, Transport};
@@ -44,8 +45,8 @@ use identity::Identity;
 use machine::{LocalServer, Machine, Now};
 use retry_join::Schedule;
 
-/// The name of the RPC that asks the leader to add a server to the cluster.
-pub(crate) const JOIN: &str = "formation/join";
+/// Asks the leader to add a server to the cluster.
+const JOIN: Call<Hello, (Verdict, Outcome)> = Call::new("formation/join");
 
 /// A server that was in contact within this time is not replaced by another one with its name or address.
 const GONE_AFTER: Duration = Duration::from_secs(5);
@@ -187,9 +188,16 @@ impl Formation {
         answer.await?
     }
 
+    /// Adds the request to join to the calls that this server answers as the leader.
+    pub(crate) fn serve(&self, leader: &mut Handlers, raft: &Arc<Raft>) {
+        leader.add(JOIN, &(self.clone(), Arc::downgrade(raft)), async |(this, raft), hello| {
+            let raft = raft.upgrade().ok_or("the leader is shutting down")?;
+            this.add_server(&raft, hello).await
+        });
+    }
+
     /// Handles a request to join, on the leader: checks the server and adds it to the Raft configuration.
-    pub(crate) async fn add_server(&self, raft: &Raft, hello: &[u8]) -> Result<Vec<u8>, String> {
-        let hello: Hello = serde_json::from_slice(hello).map_err(|error| error.to_string())?;
+    async fn add_server(&self, raft: &Raft, hello: Hello) -> Result<(Verdict, Outcome), String> {
         let (id, server) = (hello.raft_id, hello.server.clone());
         let (reply, answer) = oneshot::channel();
         let asked = Asked { hello, question: Question::Greet };
@@ -203,7 +211,7 @@ impl Formation {
             },
             (Verdict::Fine, None) | (Verdict::Pending | Verdict::Refused(_), _) => Outcome::Nothing,
         };
-        serde_json::to_vec(&(answer.verdict, outcome)).map_err(|error| error.to_string())
+        Ok((answer.verdict, outcome))
     }
 }
 

@@ -319,3 +319,8 @@ fn a_leaving_server_accepts_its_removal() {
     assert_eq!(net.servers[2].stopped, None);
     assert!(net.servers[2].saved.left && net.servers[2].saved.refused.is_none());
 }
+
+#[test]
+fn calls_keep_their_wire_format() {
+    super::JOIN.assert_wire_format();
+}

@@ -10,6 +10,7 @@ use http_body_util::{BodyExt as _, Limited};
 use serde::{Deserialize, Serialize};
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
+use weft_calls::Call;
 use weft_model::acl::SecretHash;
 use weft_model::peering::{PeerCluster, Peering, PeeringOp, Side};
 use weft_model::secret::Secret;
@@ -23,12 +24,12 @@ use crate::agent_sessions::message::TOKEN;
 /// The HTTP path prefix of the requests of dialers.
 pub(crate) const MESSAGES: &str = "/weft/peering/";
 
-/// The HTTP path of an [`Exchange`], which needs the establishment secret. The answer is the acceptor's [`PeerCluster`].
-pub(super) const EXCHANGE: &str = "/weft/peering/exchange";
+/// Exchanges the descriptions of the two clusters. The call needs the establishment secret.
+pub(super) const EXCHANGE: Call<Exchange, PeerCluster> = Call::new("/weft/peering/exchange");
 
-/// The HTTP paths of the stream, and of the message that the dialer has deleted the peering. Both need the stream secret.
+/// The HTTP path of the stream, and the call that says that the dialer has deleted the peering. Both need the stream secret.
 pub(super) const STREAM: &str = "/weft/peering/stream";
-pub(super) const TERMINATE: &str = "/weft/peering/terminate";
+pub(super) const TERMINATE: Call<(), ()> = Call::new("/weft/peering/terminate");
 
 /// The size limit of an [`Exchange`] in bytes.
 const EXCHANGE_MAX: usize = 4 << 20;
@@ -108,9 +109,13 @@ impl Peerings {
         self.registry.raft.read_index().await.map_err(|error| error.to_string())?;
         let state = self.registry.store.current();
         match head.uri.path() {
-            EXCHANGE => Ok(self.accept(state.check_peering_token(id, &secret)?, secret, body).await?),
+            path if path == EXCHANGE.name => {
+                let peering = state.check_peering_token(id, &secret)?;
+                let body = Limited::new(body, EXCHANGE_MAX).collect().await.map_err(|error| error.to_string())?;
+                Ok(EXCHANGE.answer(&body.to_bytes(), |exchange| self.accept(peering, secret, exchange)).await?.into())
+            }
             STREAM => Ok(self.stream(Session::of(authenticate(&state, id, secret)?), body, remote)),
-            TERMINATE => {
+            path if path == TERMINATE.name => {
                 let peering = authenticate(&state, id, secret)?;
                 self.propose(PeeringOp::Terminate { id, expected: peering.side.clone() }).await?;
                 tracing::info!(peer = peering.name, "a cluster peer has deleted its peering");
@@ -120,15 +125,13 @@ impl Peerings {
         }
     }
 
-    async fn accept(&self, peering: &Peering, secret: SecretHash, body: Body) -> Result<Body, String> {
-        let bytes = Limited::new(body, EXCHANGE_MAX).collect().await.map_err(|error| error.to_string())?.to_bytes();
-        let Exchange { stream, cluster } =
-            serde_json::from_slice(&bytes).map_err(|error| format!("cannot parse the message: {error}"))?;
+    async fn accept(&self, peering: &Peering, secret: SecretHash, exchange: Exchange) -> Result<PeerCluster, String> {
+        let Exchange { stream, cluster } = exchange;
         description::check(&cluster)?;
         let own = self.describe_acceptor(&StateView::new(&self.registry.store.current()), &peering.name)?;
         self.propose(PeeringOp::Accept { id: peering.id, secret, stream, cluster: Arc::new(cluster) }).await?;
         tracing::info!(peer = peering.name, "a cluster peer has presented its token");
-        serde_json::to_vec(&own).map(Body::from).map_err(|error| error.to_string())
+        Ok(own)
     }
 
     /// The response body of a stream. When one direction ends, the other one does too.

@@ -184,7 +184,7 @@ impl Peerings {
     async fn finish_deletion(&self, peering: &Peering, since: Timestamp) -> Result<(), String> {
         let told = async {
             let (dialed, credential) = self.redial(peering).await?;
-            match dialed.connection.ask::<()>(TERMINATE, &(), &credential, ANSWER_MAX).await {
+            match dialed.connection.ask(TERMINATE, &(), &credential, ANSWER_MAX).await {
                 Ok(()) | Err(RequestError::Refused(StatusCode::GONE | StatusCode::FORBIDDEN, _)) => Ok(()),
                 Err(error) => Err(error.to_string()),
             }

@@ -16,14 +16,13 @@ mod quota;
 mod streams;
 mod token;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use uuid::Uuid;
 use weft_api::Network;
-use weft_api::host::{self, PeeringRequest, StreamStatus};
+use weft_api::host::{self, PeeringRequest};
 use weft_ca::seal::Keyring;
 use weft_mesh::Mesh;
 use weft_model::Author;
@@ -33,7 +32,7 @@ use weft_model::secret::Secret;
 use crate::config::Config;
 use crate::datacenters::Registry;
 pub(crate) use acceptor::MESSAGES;
-pub(crate) use streams::{PEERING_STREAMS, Streams};
+use streams::Streams;
 
 /// The peerings of this server's cluster. Cheap to clone.
 #[derive(Clone)]
@@ -66,10 +65,6 @@ impl Peerings {
         }
     }
 
-    pub(crate) fn streams(&self) -> Streams {
-        self.streams.clone()
-    }
-
     /// Proposes a write that no client of this cluster has asked for.
     async fn propose(&self, op: PeeringOp) -> Result<(), String> {
         let author = Author { accessor: String::new(), name: "cluster peering".to_owned() };
@@ -89,9 +84,5 @@ impl host::Peerings for Peerings {
 
     fn exchange(&self, request: PeeringRequest) -> BoxFuture<'_, Result<PeeringOp, String>> {
         self.present_token(request).boxed()
-    }
-
-    fn streams(&self) -> BoxFuture<'_, BTreeMap<Uuid, StreamStatus>> {
-        streams::of_all_servers(&self.registry.raft).boxed()
     }
 }

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use axum::body::Body;
 use futures::StreamExt as _;
@@ -12,25 +11,19 @@ use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 use uuid::Uuid;
 use weft_api::host::StreamStatus;
+use weft_api::v1::peering::PEERING_STREAMS;
+use weft_calls::Handlers;
 use weft_clock::now;
 use weft_model::Topic;
 use weft_model::peering::{Peering, Side};
 use weft_model::replication::{Change, Feed, Origin};
-use weft_raft::Raft;
 use weft_state::{State, StateView};
 
 use super::Peerings;
 use super::addresses::AddressGuard;
 use super::export::PeerExport;
 use super::quota::Quota;
-use crate::cluster::ask_all;
 use crate::replication::{self, Admission};
-
-/// The name of the RPC that asks a server about the streams of peerings.
-pub(crate) const PEERING_STREAMS: &str = "peering-streams";
-
-/// The time limit for a server's answer to that RPC.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// The length limit of the reason for the end of a stream, in characters.
 const REASON_MAX: usize = 1024;
@@ -68,7 +61,7 @@ impl Session {
 
 /// What this server knows about the streams that it carries or has carried, by the ID of the peering. Clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct Streams {
+pub(super) struct Streams {
     statuses: Arc<Mutex<BTreeMap<Uuid, StreamStatus>>>,
     /// The tasks that receive the streams of dialers.
     accepted: Arc<Mutex<BTreeMap<Uuid, AbortHandle>>>,
@@ -102,11 +95,6 @@ impl Streams {
     pub(super) fn prune(&self, state: &State) {
         self.accepted.lock().retain(|_, task| !task.is_finished());
         self.statuses.lock().retain(|id, status| status.working > 0 || state.peering_by_id(*id).is_some());
-    }
-
-    /// The answer to [`PEERING_STREAMS`].
-    pub(crate) fn answer(&self) -> Result<Vec<u8>, String> {
-        serde_json::to_vec(&*self.statuses.lock()).map_err(|error| error.to_string())
     }
 
     /// A body that records the time of each of its frames.
@@ -162,6 +150,11 @@ impl Admission for PeerAdmission<'_> {
 }
 
 impl Peerings {
+    /// Tells other servers about the streams of this one.
+    pub(crate) fn serve(&self, member: &mut Handlers) {
+        member.add(PEERING_STREAMS, &self.streams, async |streams, ()| Ok(streams.statuses.lock().clone()));
+    }
+
     /// The body with this cluster's exports.
     pub(super) fn send(&self, session: &Session) -> Body {
         let export = PeerExport::new(self, session);
@@ -196,12 +189,15 @@ impl Peerings {
     }
 }
 
-/// Asks all servers about their streams. A server that does not answer counts as one without streams.
-pub(super) async fn of_all_servers(raft: &Raft) -> BTreeMap<Uuid, StreamStatus> {
-    let answers = ask_all::<BTreeMap<Uuid, StreamStatus>>(raft, PEERING_STREAMS, &(), ANSWER_MAX).await;
-    let mut all = BTreeMap::<Uuid, StreamStatus>::new();
-    for (id, status) in answers.answered.into_iter().flat_map(|(_, streams)| streams) {
-        all.entry(id).or_default().merge(status);
+#[cfg(test)]
+mod tests {
+    use super::super::acceptor::{EXCHANGE, TERMINATE};
+    use super::*;
+
+    #[test]
+    fn calls_keep_their_wire_format() {
+        PEERING_STREAMS.assert_wire_format();
+        EXCHANGE.assert_wire_format();
+        TERMINATE.assert_wire_format();
     }
-    all
 }

@@ -21,7 +21,7 @@ const RECONNECT_MAX: Duration = Duration::from_secs(5);
 
 /// The deregistered proxies of this server. Clones share them.
 #[derive(Clone, Default)]
-pub(crate) struct Deregistered(Arc<Mutex<BTreeMap<ProxyId, Running>>>);
+pub(super) struct Deregistered(Arc<Mutex<BTreeMap<ProxyId, Running>>>);
 
 struct Running {
     service: ServiceName,

@@ -1,6 +1,6 @@
 //! The ledgers of xDS acknowledgements for the HTTP API: that of this server, and those of all servers.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -9,30 +9,26 @@ use serde_json::{Value, json};
 use weft_api::host::{
     Change, Enforcement, PlanRefused, ProxyLedger, ProxyStream, ServersAsked, ServiceImpact, StreamsQuery, SyncState,
 };
-use weft_mesh::ProxyId;
+use weft_calls::{AllServers, Answers};
 use weft_metrics::Gauge;
 use weft_model::health::CheckStatus;
-use weft_raft::Raft;
 use weft_state::{State, StateView, Store};
 use weft_xds::ledger::Ledger;
 use weft_xds::set::ResourceType;
 
 use super::impact::Planner;
-use super::resources::{self, PROXY_RESOURCES};
 use super::rollout::Rollouts;
 use super::streams::{PROXY_STREAMS, sync_state};
-use crate::cluster::{Answers, ask_all};
 
-/// How long a server may take to list its streams, and to decode the resources of a proxy.
+/// How long a server may take to list its streams.
 const STREAMS_WAIT: Duration = Duration::from_millis(500);
-const RESOURCES_WAIT: Duration = Duration::from_secs(3);
 
 /// See [`ProxyLedger`].
 pub(crate) struct LedgerView {
     pub(crate) planner: Planner,
     pub(crate) ledger: Ledger,
     pub(crate) store: Arc<Store>,
-    pub(crate) raft: Weak<Raft>,
+    pub(crate) all: AllServers,
     pub(crate) rollouts: Rollouts,
 }
 
@@ -60,11 +56,9 @@ impl ProxyLedger for LedgerView {
 
     fn streams(&self, query: StreamsQuery) -> BoxFuture<'_, (ServersAsked, Vec<ProxyStream>)> {
         async move {
-            let Some(raft) = self.raft.upgrade() else { return Default::default() };
-            let Answers { answered, unreported } =
-                ask_all::<Vec<ProxyStream>>(&raft, PROXY_STREAMS, &query, STREAMS_WAIT).await;
-            let (servers, mut all) = (ServersAsked { answered: answered.len(), unreported }, Vec::new());
-            for (server, streams) in answered {
+            let Answers { by_server, servers } = self.all.ask(PROXY_STREAMS, &query, STREAMS_WAIT).await;
+            let mut all = Vec::new();
+            for (server, streams) in by_server {
                 all.extend(streams.into_iter().map(|stream| {
                     let record = stream.record.map(|record| self.with_health(record));
                     ProxyStream { server: server.clone(), record, ..stream }
@@ -77,19 +71,6 @@ impl ProxyLedger for LedgerView {
 
     fn enforcement(&self, change: Change, max_wait: Duration) -> BoxFuture<'_, Enforcement> {
         self.rollouts.of_policy(change, max_wait).boxed()
-    }
-
-    fn resources(&self, proxy: ProxyId, bodies: bool) -> BoxFuture<'_, (ServersAsked, Option<Vec<Value>>)> {
-        async move {
-            let Some(raft) = self.raft.upgrade() else { return Default::default() };
-            let question = resources::Question { node: proxy.node.to_string(), id: proxy.id.to_string(), bodies };
-            let Answers { answered, unreported } =
-                ask_all::<resources::Answer>(&raft, PROXY_RESOURCES, &question, RESOURCES_WAIT).await;
-            let servers = ServersAsked { answered: answered.len(), unreported };
-            let newest = answered.into_iter().filter_map(|(_, stream)| stream).max_by_key(|(opened_ms, _)| *opened_ms);
-            (servers, newest.map(|(_, resources)| resources))
-        }
-        .boxed()
     }
 }
 

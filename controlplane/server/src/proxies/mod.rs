@@ -24,11 +24,11 @@ mod gateway_leaves;
 mod impact;
 mod ledger;
 mod notices;
-pub(crate) mod resources;
+mod resources;
 pub(crate) mod rollout;
-pub(crate) mod standings;
+mod standings;
 mod stream;
-pub(crate) mod streams;
+mod streams;
 mod tap;
 
 use std::collections::BTreeSet;
@@ -39,6 +39,8 @@ use futures::future::BoxFuture;
 use tokio::time::timeout;
 use weft_api::OnBehalf;
 use weft_api::access::{AccessControl as _, UnknownToken};
+use weft_api::v1::proxies::PROXY_RESOURCES;
+use weft_calls::Handlers;
 use weft_mesh::plan::ListenerForm;
 use weft_mesh::{Mesh, Notice, ProxyId};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
@@ -50,8 +52,9 @@ use weft_model::{NodeName, ServiceName, Topic};
 use weft_proto::certificate::OWN_KEY;
 use weft_proto::envoy;
 use weft_proto::google::protobuf::value::Kind as Value;
-use weft_raft::ReadError;
+use weft_raft::{Raft, ReadError};
 use weft_state::{State, StateView, Store};
+use weft_xds::ledger::Ledger;
 use weft_xds::resources::SharedResources;
 use weft_xds::source::{Opening, ResourceSource, StreamRefused};
 
@@ -61,7 +64,7 @@ use crate::authority::LocalAuthority;
 use crate::checks::Checks;
 pub(crate) use authenticator::Authenticator;
 pub(crate) use certificates::Certificates;
-pub(crate) use deregistered::Deregistered;
+use deregistered::Deregistered;
 pub(crate) use ledger::LedgerView;
 use notices::LoggedNotices;
 use stream::{KeyHolder, ProxyStream};
@@ -124,9 +127,18 @@ impl Proxies {
         Authenticator(Arc::clone(&self.shared))
     }
 
-    /// The proxies that still run after their deregistration.
-    pub(crate) fn deregistered(&self) -> Deregistered {
-        self.shared.deregistered.clone()
+    /// Tells other servers about the proxies of this one, whose streams are in `ledger`.
+    pub(crate) fn serve(&self, member: &mut Handlers, ledger: &Ledger, raft: &Arc<Raft>) {
+        member.add(PROXY_RESOURCES, ledger, resources::answer);
+        member.add(streams::PROXY_STREAMS, ledger, async |ledger, query| Ok(streams::answer(&ledger, query)));
+        let parts =
+            (Arc::downgrade(raft), Arc::clone(&self.shared.store), ledger.clone(), self.shared.deregistered.clone());
+        member.add(standings::PROXY_STANDINGS, &parts, async |(raft, store, ledger, deregistered), question| {
+            standings::answer(&raft, &store, (&ledger, &deregistered), question).await
+        });
+        member.add(standings::PROXIES_PENDING, &parts, async |(raft, _, ledger, _), question| {
+            standings::answer_pending(&raft, &ledger, question).await
+        });
     }
 
     /// Makes the plans of dry runs.
@@ -294,5 +306,18 @@ fn require_sidecar(state: &State, proxy: &ProxyId) -> Result<(), StreamRefused> 
             proxy.id
         ))),
         None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn calls_keep_their_wire_format() {
+        PROXY_RESOURCES.assert_wire_format();
+        streams::PROXY_STREAMS.assert_wire_format();
+        standings::PROXY_STANDINGS.assert_wire_format();
+        standings::PROXIES_PENDING.assert_wire_format();
     }
 }

@@ -1,9 +1,10 @@
 //! Reports the xDS resources of a proxy that is connected to this server: what it was sent, and what it holds.
 
 use prost::Message as _;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde::Serialize;
+use serde_json::{Value, json};
 use weft_api::rfc3339;
+use weft_api::v1::proxies::ResourcesQuery;
 use weft_ca::cert::CertificateInfo;
 use weft_proto::envoy::cluster::Cluster;
 use weft_proto::envoy::core::data_source::Specifier;
@@ -14,20 +15,7 @@ use weft_xds::resources::to_json;
 use weft_xds::session::Holding;
 use weft_xds::set::{Resource, ResourceType};
 
-/// The name of the RPC that asks a server for the resources of one proxy.
-pub(crate) const PROXY_RESOURCES: &str = "proxy-resources";
-
 const PEM_END: &str = "-----END CERTIFICATE-----";
-
-#[derive(Serialize, Deserialize)]
-pub(super) struct Question {
-    pub(super) node: String,
-    pub(super) id: String,
-    pub(super) bodies: bool,
-}
-
-/// When the proxy's stream was opened, in milliseconds since 1970, and its resources; `None`: it has no stream here.
-pub(super) type Answer = Option<(u64, Vec<Value>)>;
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -62,16 +50,12 @@ struct CertificateRow {
     not_after: String,
 }
 
-/// Answers [`PROXY_RESOURCES`].
-pub(crate) async fn answer(ledger: &Ledger, question: &[u8]) -> Result<Vec<u8>, String> {
-    let Question { node, id, bodies } = serde_json::from_slice(question).map_err(|error| error.to_string())?;
-    let stream = ledger.holdings(&node, &id).await;
-    let encode = move || {
-        let rows = |holdings: Vec<Holding>| holdings.iter().map(|holding| row(holding, bodies)).collect::<Vec<_>>();
-        serde_json::to_vec(&stream.map(|(opened_ms, holdings)| (opened_ms, rows(holdings))))
-    };
+/// When the stream of a proxy was opened, and its resources; `None`: the proxy has no stream here.
+pub(super) async fn answer(ledger: Ledger, query: ResourcesQuery) -> Result<Option<(u64, Vec<Value>)>, String> {
+    let Some((opened_ms, holdings)) = ledger.holdings(&query.node, &query.id).await else { return Ok(None) };
+    let rows = move || holdings.iter().map(|holding| json!(row(holding, query.bodies))).collect();
     // A proxy can have thousands of resources to decode.
-    tokio::task::spawn_blocking(encode).await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+    Ok(Some((opened_ms, tokio::task::spawn_blocking(rows).await.map_err(|error| error.to_string())?)))
 }
 
 fn row(holding: &Holding, bodies: bool) -> ResourceRow {

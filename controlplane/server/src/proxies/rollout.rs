@@ -9,22 +9,21 @@
 //! learners and this server. Proxies move between servers, so the question is repeated in rounds.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
-use weft_api::host::{Change, Enforcement, OpenProxy, OpenStanding, ServersAsked};
+use weft_api::host::{Change, Enforcement, OpenProxy, OpenStanding};
+use weft_calls::{AllServers, Answers};
 use weft_mesh::{Mesh, ProxyId};
 use weft_model::mutant::{self, Mutant};
-use weft_raft::Raft;
 use weft_state::{State, Store};
 use weft_xds::ledger::{Standing, StreamStanding};
 use weft_xds::resources::SharedResources;
 
 use super::concerned::{self, Registered};
 use super::standings::{PROXY_STANDINGS, Question, Reported};
-use crate::cluster::{Answers, ask_all};
 
 /// How long servers wait for their proxies in the first round, and at most in a later one. A silent server delays the
 /// result until the end of the round.
@@ -37,8 +36,7 @@ const TRANSIT: Duration = Duration::from_millis(500);
 /// Asks all servers which of their proxies enforce a change. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Rollouts {
-    /// Weak, because open xDS streams must not keep the Raft of a stopped server alive. Without Raft, no server is asked.
-    raft: Weak<Raft>,
+    all: AllServers,
     store: Arc<Store>,
     resources: Arc<SharedResources>,
     /// One permit to compile absent proxies, so that many requests take only one thread.
@@ -54,8 +52,8 @@ enum Counted {
 }
 
 impl Rollouts {
-    pub(crate) fn new(raft: Weak<Raft>, store: Arc<Store>, mesh: Arc<Mesh>) -> Self {
-        Self { raft, store, resources: SharedResources::new(mesh), compiling: Arc::new(Semaphore::new(1)) }
+    pub(crate) fn new(all: AllServers, store: Arc<Store>, mesh: Arc<Mesh>) -> Self {
+        Self { all, store, resources: SharedResources::new(mesh), compiling: Arc::new(Semaphore::new(1)) }
     }
 
     /// Waits until every concerned proxy in the catalog enforces or has refused a change, for at most `max_wait`.
@@ -111,10 +109,9 @@ impl Rollouts {
     }
 
     async fn ask(&self, change: Change, max_wait: Duration) -> Answers<Vec<Reported>> {
-        let Some(raft) = self.raft.upgrade() else { return Answers { answered: Vec::new(), unreported: Vec::new() } };
         let timeout_ms = u64::try_from(max_wait.as_millis()).unwrap_or_default();
         let question = Question { index: change.index, since: Some(change.since), timeout_ms };
-        ask_all(&raft, PROXY_STANDINGS, &question, max_wait + TRANSIT).await
+        self.all.ask(PROXY_STANDINGS, &question, max_wait + TRANSIT).await
     }
 
     /// Whether the change concerns each of these absent proxies.
@@ -134,8 +131,8 @@ impl Rollouts {
 /// Separates the streams from the deregistered proxies. A proxy that has a stream again is not among the latter.
 fn split(answers: Answers<Vec<Reported>>) -> (Answers<Vec<StreamStanding>>, Vec<OpenProxy>) {
     let key = |stream: &StreamStanding| (stream.node.to_ascii_lowercase(), stream.proxy.clone());
-    let (mut answered, mut connected, mut deregistered) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
-    for (server, reported) in answers.answered {
+    let (mut by_server, mut connected, mut deregistered) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
+    for (server, reported) in answers.by_server {
         let mut streams = Vec::new();
         for Reported { stream, deregistered: service } in reported {
             let Some(service) = service else {
@@ -148,19 +145,18 @@ fn split(answers: Answers<Vec<Reported>>) -> (Answers<Vec<StreamStanding>>, Vec<
             deregistered
                 .insert(key(&stream), OpenProxy { node, proxy, service, standing: OpenStanding::Deregistered, why });
         }
-        answered.push((server, streams));
+        by_server.push((server, streams));
     }
     deregistered.retain(|key, _| !connected.contains(key));
-    (Answers { answered, unreported: answers.unreported }, deregistered.into_values().collect())
+    (Answers { by_server, servers: answers.servers }, deregistered.into_values().collect())
 }
 
 /// Merges the answers of the servers by proxy, and returns the proxies without a stream too. Of two streams of a proxy,
 /// the worse one counts.
 fn merge(registered: Vec<Registered>, answers: Answers<Vec<StreamStanding>>) -> (Enforcement, Vec<Registered>) {
-    let servers = ServersAsked { answered: answers.answered.len(), unreported: answers.unreported };
     let key = |node: &str, id: &str| (node.to_ascii_lowercase(), id.to_owned());
     let mut worst = BTreeMap::<_, (Option<Standing>, &str)>::new();
-    for (server, streams) in &answers.answered {
+    for (server, streams) in &answers.by_server {
         for StreamStanding { node, proxy, standing } in streams {
             let known = worst.entry(key(node, proxy)).or_default();
             if *standing > known.0 {
@@ -168,7 +164,8 @@ fn merge(registered: Vec<Registered>, answers: Answers<Vec<StreamStanding>>) -> 
             }
         }
     }
-    let (mut enforcement, mut absent) = (Enforcement { servers, ..Enforcement::default() }, Vec::new());
+    let (mut enforcement, mut absent) =
+        (Enforcement { servers: answers.servers, ..Enforcement::default() }, Vec::new());
     for proxy in registered {
         match worst.get(&key(proxy.id.node.as_str(), proxy.id.id.as_str())) {
             None => absent.push(proxy),
@@ -232,9 +229,9 @@ mod tests {
     }
 
     fn merged(ids: &[&str], streams: Vec<Vec<StreamStanding>>, unreported: &[&str]) -> (usize, Vec<OpenStanding>) {
-        let answered = streams.into_iter().map(|streams| ("server".to_owned(), streams)).collect();
-        let unreported = unreported.iter().map(|name| (*name).to_owned()).collect();
-        let (mut enforcement, absent) = merge(registered(ids), Answers { answered, unreported });
+        let answered = streams.into_iter().map(|streams| ("server".to_owned(), Some(streams)));
+        let unreported = unreported.iter().map(|name| ((*name).to_owned(), None));
+        let (mut enforcement, absent) = merge(registered(ids), answered.chain(unreported).collect());
         add_absent(&mut enforcement, absent.into_iter());
         (enforcement.enforced, enforcement.open.iter().map(|open| open.standing).collect())
     }

@@ -1,23 +1,25 @@
 //! Answers another server's question about which proxies of this server enforce a change.
 
+use std::sync::Weak;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout, timeout_at};
 use weft_api::host::Change;
+use weft_calls::Call;
 use weft_model::ServiceName;
 use weft_raft::Raft;
 use weft_state::{StateView, Store};
-use weft_xds::ledger::{Ledger, PolicyChange, Standing, StreamStanding};
+use weft_xds::ledger::{ChangeStatus, Ledger, PolicyChange, Standing, StreamStanding};
 
 use super::{Deregistered, concerned};
 
-/// The name of the RPC that asks a server for the standing of each of its xDS streams.
-pub(crate) const PROXY_STANDINGS: &str = "proxy-standings";
+/// Asks a server whether the proxy of each of its xDS streams enforces a change.
+pub(super) const PROXY_STANDINGS: Call<Question, Vec<Reported>> = Call::new("proxy-standings");
 
-/// The name of the RPC with which servers of earlier versions ask during a root rotation. Its answer does not name the
-/// proxies that enforce the change.
-pub(crate) const PROXIES_PENDING: &str = "proxies-pending";
+/// The call of servers of earlier versions during a root rotation. Its answer does not name the proxies that enforce the
+/// change.
+pub(super) const PROXIES_PENDING: Call<Question, ChangeStatus> = Call::new("proxies-pending");
 
 /// The time that a follower gets to apply the change, even if the question allows no wait.
 const APPLY_MIN: Duration = Duration::from_millis(250);
@@ -46,12 +48,12 @@ pub(super) struct Reported {
 }
 
 /// Answers [`PROXY_STANDINGS`] when each concerned proxy has accepted or refused the change, or the time is over.
-pub(crate) async fn answer(
-    raft: &Raft,
+pub(super) async fn answer(
+    raft: &Weak<Raft>,
     store: &Store,
     (ledger, deregistered): (&Ledger, &Deregistered),
-    question: &[u8],
-) -> Result<Vec<u8>, String> {
+    question: Question,
+) -> Result<Vec<Reported>, String> {
     let (change, deadline) = applied(raft, question).await?;
     let state = store.current();
     let (touches, builds_on) = (concerned::touched_by(&state, change), concerned::builds_on(&state, change));
@@ -77,21 +79,25 @@ pub(crate) async fn answer(
             && view.own_service(&stream.node.as_str().into(), &stream.proxy.as_str().into()).is_none();
         Reported { stream, deregistered: is_ending.then(|| "".into()) }
     };
-    let reported: Vec<_> = streams.into_iter().map(of_stream).chain(running).collect();
-    serde_json::to_vec(&reported).map_err(|error| error.to_string())
+    Ok(streams.into_iter().map(of_stream).chain(running).collect())
 }
 
 /// Answers [`PROXIES_PENDING`].
-pub(crate) async fn answer_pending(raft: &Raft, ledger: &Ledger, question: &[u8]) -> Result<Vec<u8>, String> {
+pub(super) async fn answer_pending(
+    raft: &Weak<Raft>,
+    ledger: &Ledger,
+    question: Question,
+) -> Result<ChangeStatus, String> {
     let (Change { index, .. }, deadline) = applied(raft, question).await?;
     drop(timeout_at(deadline, ledger.wait_decided(index)).await);
-    serde_json::to_vec(&ledger.change_status(index)).map_err(|error| error.to_string())
+    Ok(ledger.change_status(index))
 }
 
 /// Waits until this server has the change of a question: without it, the server cannot know which proxies it concerns.
 /// Returns the change and the deadline of the answer.
-async fn applied(raft: &Raft, question: &[u8]) -> Result<(Change, Instant), String> {
-    let Question { index, since, timeout_ms } = serde_json::from_slice(question).map_err(|error| error.to_string())?;
+async fn applied(raft: &Weak<Raft>, question: Question) -> Result<(Change, Instant), String> {
+    let Question { index, since, timeout_ms } = question;
+    let raft = raft.upgrade().ok_or("this server is shutting down")?;
     let max_wait = Duration::from_millis(timeout_ms);
     let deadline = Instant::now() + max_wait;
     let applied = timeout(max_wait.max(APPLY_MIN), raft.wait_applied(index)).await;

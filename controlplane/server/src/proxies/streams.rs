@@ -1,18 +1,18 @@
 //! Reports the xDS streams of this server to the server that lists the proxies of the whole cluster.
 
 use weft_api::host::{ProxyRefusal, ProxyStream, StreamsQuery, SyncState};
+use weft_calls::Call;
 use weft_model::Timestamp;
 use weft_xds::ledger::{Ledger, ProxyRecord};
 
 /// The longest name of a proxy's program that is reported. The proxy chooses it.
 const AGENT_MAX: usize = 128;
 
-/// The name of the RPC that asks a server for its xDS streams.
-pub(crate) const PROXY_STREAMS: &str = "proxy-streams";
+/// Asks a server for its xDS streams.
+pub(super) const PROXY_STREAMS: Call<StreamsQuery, Vec<ProxyStream>> = Call::new("proxy-streams");
 
 /// Answers [`PROXY_STREAMS`]. The server that asks fills in the name of this one.
-pub(crate) fn answer(ledger: &Ledger, question: &[u8]) -> Result<Vec<u8>, String> {
-    let query: StreamsQuery = serde_json::from_slice(question).map_err(|error| error.to_string())?;
+pub(super) fn answer(ledger: &Ledger, query: StreamsQuery) -> Vec<ProxyStream> {
     let streams = ledger.list_enforcing(query.index).into_iter().map(|(record, in_force)| {
         let (state, since_ms, refusal) = sync_state(&record);
         ProxyStream {
@@ -27,7 +27,7 @@ pub(crate) fn answer(ledger: &Ledger, question: &[u8]) -> Result<Vec<u8>, String
             record: query.records.then(|| serde_json::json!(record)),
         }
     });
-    serde_json::to_vec(&streams.collect::<Vec<_>>()).map_err(|error| error.to_string())
+    streams.collect()
 }
 
 /// The state of a stream, the time since when it has this state, and the rejection that causes it.

@@ -206,12 +206,8 @@ impl Leases {
     fn lease(self: &Arc<Self>, wanted: Wanted) {
         let leases = Arc::clone(self);
         tokio::spawn(async move {
-            let granted = async {
-                let body = serde_json::to_vec(&wanted).map_err(|error| error.to_string())?;
-                let answer = leases.raft.ask_leader(LEASE, body.into()).await.map_err(|error| error.to_string())?;
-                serde_json::from_slice::<Option<u32>>(&answer).map_err(|error| error.to_string())
-            };
-            let granted = granted.await.map_err(|why| {
+            let granted = leases.raft.call_leader(LEASE, &wanted).await.map_err(|error| {
+                let why = error.to_string();
                 tracing::debug!(service = %wanted.service, why, "the leader grants no tokens of a rate limit");
             });
             if let Some(lease) = leases.by_service.lock().get_mut(&wanted.service) {

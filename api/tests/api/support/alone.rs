@@ -1,0 +1,132 @@
+//! The parts of a test server that has no other datacenter, no peer and no proxy that reports.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::{Request, Response};
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use serde_json::{Value, json};
+use uuid::Uuid;
+use weft_api::host::*;
+use weft_metrics::Gauge;
+use weft_model::peering::PeeringOp;
+use weft_model::prepared_query::ServiceQuery;
+use weft_model::secret::Secret;
+use weft_model::{Datacenter, ServiceName};
+use weft_state::{FailoverResult, State};
+
+pub(super) struct Alone;
+
+impl Datacenters for Alone {
+    fn pass_on(&self, _: &str, _: Request<Body>) -> BoxFuture<'static, Response<Body>> {
+        panic!("no other datacenter exists")
+    }
+
+    fn links(&self) -> BTreeMap<Datacenter, DatacenterLink> {
+        BTreeMap::new()
+    }
+
+    fn problems(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn fail_over(&self, _: ServiceQuery, _: Secret) -> BoxFuture<'_, FailoverResult> {
+        nothing()
+    }
+
+    fn enforcement(
+        &self,
+        _: Change,
+        _: Secret,
+        _: Duration,
+    ) -> BoxFuture<'_, BTreeMap<Datacenter, Result<VisibleEnforcement, String>>> {
+        nothing()
+    }
+
+    fn cut(&self, _: Change, _: u64, _: Vec<ServiceName>) -> BoxFuture<'_, Vec<Datacenter>> {
+        nothing()
+    }
+
+    fn join(&self, _: String) -> BoxFuture<'_, Result<(), String>> {
+        refused()
+    }
+
+    fn join_token(&self, _: Datacenter, _: Duration) -> BoxFuture<'_, Result<String, String>> {
+        refused()
+    }
+
+    fn become_secondary(&self) -> BoxFuture<'_, Result<(), String>> {
+        refused()
+    }
+
+    fn check_join(&self) -> BoxFuture<'_, Result<(), String>> {
+        refused()
+    }
+
+    fn promote(&self, _: bool) -> BoxFuture<'_, Result<(), String>> {
+        refused()
+    }
+}
+
+impl Peerings for Alone {
+    fn is_enabled(&self) -> bool {
+        true
+    }
+
+    fn token(&self, _: Uuid, _: &Secret, _: &[String]) -> Result<String, String> {
+        Ok("e30=".to_owned())
+    }
+
+    fn exchange(&self, _: PeeringRequest) -> BoxFuture<'_, Result<PeeringOp, String>> {
+        Box::pin(async { Err("only servers talk to cluster peers".to_owned()) })
+    }
+}
+
+impl Edges for Alone {
+    fn summary(&self, _: EdgeQuery) -> BoxFuture<'_, EdgeSummary> {
+        nothing()
+    }
+
+    fn history(&self, _: EdgeQuery) -> BoxFuture<'_, EdgeHistory> {
+        nothing()
+    }
+}
+
+impl Taps for Alone {
+    fn tap(&self, _: TapQuery) -> Result<BoxStream<'static, TapEvent>, TooManyTaps> {
+        Ok(Box::pin(futures::stream::empty()))
+    }
+}
+
+impl ProxyLedger for Alone {
+    fn proxies(&self) -> Value {
+        json!([{"ID": "web-sidecar-proxy"}])
+    }
+
+    fn impact(&self, _: Arc<State>, _: State) -> BoxFuture<'_, Result<Vec<ServiceImpact>, PlanRefused>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
+    fn gauges(&self) -> Vec<Gauge> {
+        Vec::new()
+    }
+
+    fn streams(&self, _: StreamsQuery) -> BoxFuture<'_, (ServersAsked, Vec<ProxyStream>)> {
+        nothing()
+    }
+
+    fn enforcement(&self, _: Change, _: Duration) -> BoxFuture<'_, Enforcement> {
+        nothing()
+    }
+}
+
+fn nothing<T: Default>() -> BoxFuture<'static, T> {
+    Box::pin(async { T::default() })
+}
+
+fn refused<T>() -> BoxFuture<'static, Result<T, String>> {
+    Box::pin(async { Err("Must be a server to join WAN cluster".to_owned()) })
+}
