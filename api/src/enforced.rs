@@ -30,7 +30,8 @@ use crate::call::Call;
 use crate::datacenter::{self, REPLICATED};
 use crate::error::ApiError;
 use crate::host::{Change, Host};
-use crate::v1::changes::{ChangeReport, ENFORCED, Wait};
+use crate::v1::changes::{ENFORCED, Wait};
+use crate::wire::changes::ChangeReport;
 
 const CHANGE: HeaderName = HeaderName::from_static("x-weft-change");
 const SINCE: HeaderName = HeaderName::from_static("x-weft-change-since");
@@ -204,7 +205,7 @@ impl PolicyWrite {
         }
         // A client that makes several writes must not wait for the others only.
         answer.headers_mut().insert(CHANGE, HeaderValue::from(0));
-        Ok(if self.reports { incomplete(answer, ChangeReport::default()).await } else { answer })
+        Ok(if self.reports { incomplete(answer, ChangeReport::incomplete(0)).await } else { answer })
     }
 
     /// Names the change in the response to the write, and waits for the proxies if the request asks for it.
@@ -218,7 +219,7 @@ impl PolicyWrite {
             let has_rules = ChangeReport::of(call, change, CUT_DELAY_MAX.min(wait.duration / 2)).await.complete;
             let services = self.written.0.lock().guarded_services();
             let Some(index) = self.cut(call, services.clone()).await else {
-                let report = ChangeReport::without_cut(change.index);
+                let report = ChangeReport::incomplete(change.index);
                 return if self.reports { incomplete(answer, report).await } else { answer };
             };
             let Some(server) = &self.host.server else { return answer };

@@ -47,7 +47,7 @@ pub mod spans;
 mod translate;
 mod ui;
 pub mod v1;
-mod wire;
+pub mod wire;
 
 pub use datacenter::{FOR_PRIMARY, REPLICATED};
 pub use forward::{Forward, client_router};

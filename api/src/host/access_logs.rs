@@ -138,7 +138,7 @@ pub enum TapEvent {
 }
 
 /// How complete a tap is.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct TapStatus {
     /// The number of proxies that have acknowledged the tap.
@@ -148,7 +148,9 @@ pub struct TapStatus {
     /// The percentage of their requests that the proxies send.
     pub sampled: u8,
     /// The number of selected requests that the rate limit has left out so far.
+    #[serde(default)]
     pub omitted: u64,
+    #[serde(default)]
     pub servers: ServersAsked,
 }
 

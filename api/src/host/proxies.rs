@@ -36,8 +36,8 @@ pub trait ProxyLedger: Send + Sync {
 }
 
 /// The effect of a change on the proxies of one service.
-#[derive(Clone, Debug, Default, Serialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct ServiceImpact {
     pub service: ServiceName,
     /// The number of proxies that get other xDS resources.

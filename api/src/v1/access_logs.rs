@@ -20,6 +20,7 @@ use crate::error::ApiError;
 use crate::host::{
     EdgeQuery, Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, TapEvent, TapQuery, TappedRequest,
 };
+use crate::wire::access_logs::{RefusalCountRow, RefusalsAnswer, TapLine, TappedRow};
 use crate::wire::rfc3339;
 
 /// Asks a server for the refusals that its proxies have reported.
@@ -45,7 +46,7 @@ pub(crate) async fn refusals(call: Call) -> Outcome {
     let pairs: Vec<_> = refusals.pairs.iter().filter(|row| is_shown(&row.pair)).map(count_row).collect();
     let recent = refusals.recent.iter().filter(|row| is_shown(&row.pair));
     let recent: Vec<_> = recent.map(|row| refusal_row(row, may(&filter, &row.pair, AccessLevel::Write))).collect();
-    Ok(Answer::json(json!({ "Servers": servers, "Omitted": refusals.omitted, "Pairs": pairs, "Recent": recent })))
+    Ok(Answer::json(RefusalsAnswer { servers, omitted: refusals.omitted, pairs, recent }))
 }
 
 /// Whether the token has this access to either service. The name of a peer's service means nothing to ACL rules.
@@ -54,11 +55,9 @@ fn may(filter: &AclFilter<'_>, pair: &RefusedPair, level: AccessLevel) -> bool {
     from.chain([&pair.to]).any(|name| filter.allows(&access::service(name, level)))
 }
 
-fn count_row(RefusalCount { pair, count, last, revision }: &RefusalCount) -> Value {
-    json!({
-        "From": pair.from, "Peer": pair.peer, "To": pair.to, "Rule": pair.rule, "Revision": revision,
-        "Count": count, "Last": rfc3339(*last),
-    })
+fn count_row(row: &RefusalCount) -> RefusalCountRow {
+    let RefusalCount { pair: RefusedPair { to, from, peer, rule }, count, last, revision } = row.clone();
+    RefusalCountRow { from, peer, to, rule, revision, count, last: rfc3339(last) }
 }
 
 fn refusal_row(Refusal { time, pair, revision, address, proxy, request }: &Refusal, with_path: bool) -> Value {
@@ -83,23 +82,31 @@ pub(crate) async fn tap(call: Call) -> Outcome {
     let events = events.take_while(move |_| ready(call.require_now(&need).is_ok()));
     let lines = events.take_until(async move { store.waits_ended().await }).map(|event| {
         let line = match event {
-            TapEvent::Status(status) => json!(status),
-            TapEvent::Request(request) => request_row(&request),
+            TapEvent::Status(status) => TapLine::Status(status),
+            TapEvent::Request(request) => TapLine::Request(Box::new(request_row(request))),
         };
-        Ok::<_, std::io::Error>(format!("{line}\n"))
+        Ok::<_, std::io::Error>(format!("{}\n", json!(line)))
     });
     Ok(Answer::stream("application/x-ndjson", Body::from_stream(lines)))
 }
 
-fn request_row(row: &TappedRequest) -> Value {
-    json!({
-        "Time": rfc3339(row.time), "From": row.from, "Peer": row.peer, "To": row.to,
-        "Node": row.proxy.node, "Proxy": row.proxy.id,
-        "Direction": if row.is_inbound { "inbound" } else { "outbound" },
-        "Method": row.request.method, "Path": row.request.path, "Status": row.status,
-        "Duration": row.duration.map(|duration| (duration.as_secs_f64() * 1e6).round() / 1e3),
-        "Details": row.details, "Rule": row.rule, "Revision": row.revision,
-    })
+fn request_row(row: TappedRequest) -> TappedRow {
+    TappedRow {
+        time: rfc3339(row.time),
+        from: row.from,
+        peer: row.peer,
+        to: row.to,
+        node: row.proxy.node,
+        proxy: row.proxy.id,
+        direction: if row.is_inbound { "inbound" } else { "outbound" }.to_owned(),
+        method: row.request.method,
+        path: row.request.path,
+        status: row.status,
+        duration: row.duration.map(|duration| (duration.as_secs_f64() * 1e6).round() / 1e3),
+        details: row.details,
+        rule: row.rule,
+        revision: row.revision,
+    }
 }
 
 fn name(call: &Call, parameter: &str) -> Option<ServiceName> {

@@ -5,8 +5,6 @@ use std::time::Duration;
 
 use http::header::HeaderName;
 use http::{HeaderValue, StatusCode};
-use serde::Serialize;
-use serde_json::Value;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use weft_model::acl::AccessLevel::Read;
 use weft_model::acl::{GlobalResource, NamedResource, Permission};
@@ -15,7 +13,8 @@ use weft_model::{Datacenter, GoDuration};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::{Change, Enforcement, OpenProxy, ServersAsked, VisibleEnforcement};
+use crate::host::{Change, Enforcement, OpenProxy, VisibleEnforcement};
+use crate::wire::changes::{ChangeReport, DatacenterReport, OpenRow};
 
 /// The header with the numbers of enforcing and of concerned proxies: `11/12`.
 pub(crate) const ENFORCED: HeaderName = HeaderName::from_static("x-weft-enforced");
@@ -61,45 +60,6 @@ impl Wait {
     }
 }
 
-/// How far a change is enforced. The numbers count all proxies of the datacenters that have answered;
-/// `open` names those that the token may read.
-#[derive(Debug, Default, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct ChangeReport {
-    /// The Raft index of the change; 0 if a secondary datacenter has not copied the write yet.
-    change: u64,
-    pub(crate) complete: bool,
-    enforced: usize,
-    concerned: usize,
-    open: Vec<OpenRow>,
-    servers: ServersAsked,
-    /// The other datacenters of the federation.
-    datacenters: Vec<DatacenterRow>,
-    /// In the response to a write: the body that it has without `enforced`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) result: Option<Value>,
-}
-
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct OpenRow {
-    /// `None`: this datacenter.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    datacenter: Option<Datacenter>,
-    #[serde(flatten)]
-    proxy: OpenProxy,
-}
-
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct DatacenterRow {
-    name: Datacenter,
-    complete: bool,
-    /// Why nothing is known about the proxies of the datacenter; `None` if it has reported them.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    unreported: Option<String>,
-}
-
 impl ChangeReport {
     /// Waits for the proxies that a change concerns, in all datacenters of the federation.
     pub(crate) async fn of(call: &Call, change: Change, max_wait: Duration) -> Self {
@@ -111,7 +71,7 @@ impl ChangeReport {
             let complete = answer.as_ref().is_ok_and(VisibleEnforcement::is_complete);
             let unreported = answer.map(|proxies| report.add(Some(&name), proxies)).err();
             report.complete &= complete;
-            report.datacenters.push(DatacenterRow { name, complete, unreported });
+            report.datacenters.get_or_insert_default().push(DatacenterReport { name, complete, unreported });
         }
         report
     }
@@ -123,20 +83,28 @@ impl ChangeReport {
         let is_operator = acl_filter.as_ref().is_some_and(|acl| acl.allows(&OPERATOR));
         let servers = enforcement.servers.clone();
         let proxies = enforcement.visible(|need| is_operator || acl_filter.as_ref().is_some_and(|acl| acl.shows(need)));
-        let mut report = Self { change, complete: proxies.is_complete(), servers, ..Self::default() };
+        let mut report = Self { complete: proxies.is_complete(), servers, ..Self::incomplete(change) };
         report.add(None, proxies);
         report
     }
 
-    /// The report about a write whose cut of connections has failed.
-    pub(crate) fn without_cut(change: u64) -> Self {
-        Self { change, ..Self::default() }
+    /// The report about a write for which no proxy was asked.
+    pub(crate) fn incomplete(change: u64) -> Self {
+        Self { change, datacenters: Some(Vec::new()), ..Self::default() }
     }
 
     fn add(&mut self, datacenter: Option<&Datacenter>, proxies: VisibleEnforcement) {
         self.enforced += proxies.enforced;
         self.concerned += proxies.concerned;
-        self.open.extend(proxies.open.into_iter().map(|proxy| OpenRow { datacenter: datacenter.cloned(), proxy }));
+        let row = |OpenProxy { node, proxy, service, standing, why }| OpenRow {
+            datacenter: datacenter.cloned(),
+            node,
+            proxy,
+            service,
+            standing: standing.into(),
+            why,
+        };
+        self.open.extend(proxies.open.into_iter().map(row));
         self.open.truncate(VisibleEnforcement::NAMED_MAX);
     }
 

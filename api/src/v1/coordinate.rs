@@ -18,7 +18,7 @@ use crate::wire::coordinate::{DatacenterRow, NodeCoordinateRows};
 pub(crate) fn datacenters(call: &Call, view: &StateView<'_>) -> Outcome {
     let row = |datacenter: &Datacenter, places| DatacenterRow {
         datacenter: datacenter.clone(),
-        area_id: "wan",
+        area_id: "wan".into(),
         coordinates: NodeCoordinateRows(places),
     };
     let (own, links) = (&call.host.agent.node, call.host.server()?.datacenters.links());

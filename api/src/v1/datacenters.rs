@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use serde::Deserialize;
-use serde_json::json;
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::datacenter::FederationOp;
 use weft_model::{Datacenter, GoDuration};
@@ -12,7 +10,7 @@ use weft_state::StateView;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::wire::datacenters::{Overview, SetAsideRows};
+use crate::wire::datacenters::{JoinTokenAnswer, JoinTokenRequest, Overview, SetAsideRows};
 
 /// The default and the longest time for which a join token is valid.
 const TOKEN_TTL: GoDuration = GoDuration(Duration::from_secs(24 * 3600));
@@ -32,19 +30,11 @@ pub(crate) async fn forget(call: Call) -> Outcome {
     Ok(Answer::json(true))
 }
 
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct TokenRequest {
-    datacenter: String,
-    #[serde(rename = "TTL")]
-    ttl: String,
-}
-
 /// Creates a join token. Its owner can copy all ACLs and sign certificates, so this needs `acl:write` too.
 pub(crate) async fn token(call: Call) -> Outcome {
     require_acl_write(&call)?;
     call.require_primary()?;
-    let TokenRequest { datacenter, ttl } = call.decode()?;
+    let JoinTokenRequest { datacenter, ttl } = call.decode()?;
     let secondary =
         Datacenter::parse(&datacenter).map_err(|fault| ApiError::bad_request(format!("Datacenter: {fault}")))?;
     let parsed = if ttl.is_empty() { Some(TOKEN_TTL) } else { GoDuration::parse(&ttl).ok() };
@@ -52,7 +42,7 @@ pub(crate) async fn token(call: Call) -> Outcome {
         return Err(ApiError::bad_request(format!("TTL: expected a duration of at most 24h, found {ttl:?}")));
     };
     let token = call.host.server()?.datacenters.join_token(secondary, valid.0).await.map_err(ApiError::failed)?;
-    Ok(Answer::json(json!({ "Token": token })))
+    Ok(Answer::json(JoinTokenAnswer { token }))
 }
 
 /// Makes this datacenter a secondary. The primary's ACLs replace its own, so this needs `acl:write` too.

@@ -260,7 +260,7 @@ impl Reader<'_> {
             let reach = leg.remote.get(&target);
             TargetRow {
                 datacenter: Some(target.datacenter).filter(|name| reach.is_some() && !name.is_empty()),
-                mesh_gateway_mode: reach.map(|reach| reach.mode.as_str()),
+                mesh_gateway_mode: reach.map(|reach| reach.mode.as_str().into()),
                 no_mesh_gateway_in: reach.and_then(|reach| reach.lacks_gateway.clone()),
                 service: Some(target.service),
                 service_subset: target.subset,

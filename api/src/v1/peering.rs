@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use uuid::Uuid;
@@ -19,7 +18,7 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::host::{PeeringRequest, StreamStatus};
-use crate::wire::peering::StoredPeering;
+use crate::wire::peering::{EstablishRequest, PeeringTokenAnswer, PeeringTokenRequest, StoredPeering};
 
 /// Asks a server what it knows about the streams, by the ID of the peering.
 pub const PEERING_STREAMS: weft_calls::Call<(), BTreeMap<Uuid, StreamStatus>> =
@@ -28,27 +27,9 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 const NO_NAME: &str = "Must specify a name to fetch.";
 
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct TokenRequest {
-    peer_name: String,
-    partition: String,
-    meta: Meta,
-    server_external_addresses: Vec<String>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct EstablishRequest {
-    peer_name: String,
-    partition: String,
-    meta: Meta,
-    peering_token: Secret,
-}
-
 /// Generates a token, and creates its peering if that does not exist. An unused token of the peering becomes invalid.
 pub(crate) async fn token(call: Call) -> Outcome {
-    let TokenRequest { peer_name: name, partition, meta, server_external_addresses: addresses } = decode(&call)?;
+    let PeeringTokenRequest { peer_name: name, partition, meta, server_external_addresses: addresses } = decode(&call)?;
     if name.is_empty() {
         return Err(ApiError::bad_request("PeerName is required in the payload when generating a new peering token."));
     }
@@ -62,7 +43,7 @@ pub(crate) async fn token(call: Call) -> Outcome {
     call.propose(PeeringOp::Invite { id, name: name.clone(), meta, secret: hash }.into()).await?;
     let stored = StateView::new(&call.host.store.current()).peering(&name);
     let stored = stored.ok_or_else(|| ApiError::failed(format!("The peering {name:?} was deleted meanwhile")))?;
-    Ok(Answer::json(json!({ "PeeringToken": text(stored.value.id)? })))
+    Ok(Answer::json(PeeringTokenAnswer { peering_token: text(stored.value.id)? }))
 }
 
 /// Presents a token to the cluster that has generated it. The peering is stored only if that cluster accepts.

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use serde::Serialize;
 use weft_mesh::prove::access_changes;
+use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::config_entry::Invariant;
-use weft_model::{Datacenter, ServiceName};
 use weft_state::State;
 use weft_state::history::{Difference, Setting, Subject};
 
@@ -15,49 +14,13 @@ use crate::access;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::ServiceImpact;
 use crate::v1::txn::conditions;
+use crate::wire::plan::{Plan, PlannedChange, PlannedProxies};
 use crate::wire::prove::AccessRow;
 use crate::wire::revision::{ChangeRow, SubjectRow};
 
 /// The largest number of changes of access in a plan.
 const ACCESS_MAX: usize = 200;
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Plan {
-    /// The log index of the state on which the plan was made.
-    index: u64,
-    changes: Vec<PlannedChange>,
-    access: Vec<AccessRow>,
-    /// Whether `access` is cut at its limit.
-    has_more_access: bool,
-    proxies: Proxies,
-    /// With `mark`: the entries that have the mark before the write, and that the token may read.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    marked: Option<Vec<SubjectRow>>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct PlannedChange {
-    #[serde(flatten)]
-    change: ChangeRow,
-    /// The index with which a compare-and-set write fails if the object changes after the plan.
-    modify_index: u64,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Proxies {
-    /// The totals include the services that the token may not read.
-    changed: usize,
-    reconnecting: usize,
-    services: Vec<ServiceImpact>,
-    /// The other datacenters that get the change. Their proxies are not counted.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    other_datacenters: Vec<Datacenter>,
-}
 
 /// Answers with the plan for the change from a state to its candidate. The token has the permissions for the write.
 pub(super) async fn answer(call: &Call, before: Arc<State>, after: State) -> Outcome {
@@ -94,11 +57,11 @@ pub(super) async fn answer(call: &Call, before: Arc<State>, after: State) -> Out
         shown.map(|(kind, name)| SubjectRow::from(&Subject::Entry(kind, name.to_owned()))).collect()
     });
     Ok(Answer::json(Plan {
-        index,
+        index: Some(index),
         changes,
         access,
         has_more_access,
-        proxies: Proxies { changed, reconnecting, services, other_datacenters: before.other_members() },
+        proxies: PlannedProxies { changed, reconnecting, services, other_datacenters: before.other_members() },
         marked,
     }))
 }

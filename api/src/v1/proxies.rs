@@ -6,7 +6,7 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -15,8 +15,7 @@ use weft_mesh::ProxyId;
 use weft_mesh::plan::{self, ListenerForm, PlannedUpstream};
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::catalog::Service;
-use weft_model::health::CheckStatus;
-use weft_model::{Datacenter, NodeName, ServiceId, ServiceName};
+use weft_model::{NodeName, ServiceName};
 use weft_state::StateView;
 
 use super::health::worst;
@@ -25,49 +24,12 @@ use crate::access;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::{ProxyRefusal, ProxyStream, ServersAsked, StreamsQuery, SyncState};
+use crate::host::{ProxyStream, StreamsQuery, SyncState};
 use crate::options;
+use crate::wire::proxies::{AllProxies, ProxyResources, ProxyRow, UpstreamRow};
 use crate::wire::rfc3339;
 
 const OPERATOR: Permission = Permission::Global(GlobalResource::Operator, AccessLevel::Read);
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct AllProxies {
-    servers: ServersAsked,
-    /// The Raft index of the change that `in_force` counts.
-    revision: u64,
-    in_force: usize,
-    total: usize,
-    proxies: Vec<ProxyRow>,
-    /// The other datacenters of the federation. Their proxies are not listed.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    other_datacenters: Vec<Datacenter>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct ProxyRow {
-    node: NodeName,
-    #[serde(rename = "ID")]
-    id: ServiceId,
-    service: ServiceName,
-    kind: &'static str,
-    health: CheckStatus,
-    server: Option<String>,
-    program: Option<String>,
-    version: Option<String>,
-    state: SyncState,
-    since: Option<String>,
-    in_force: bool,
-    refusal: Option<ProxyRefusal>,
-    /// A refusal can quote resources, so it needs the permission for them.
-    #[serde(skip)]
-    shows_refusal: bool,
-    /// With `detailed`: the proxy's elements in the lists of its servers.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    streams: Vec<Value>,
-}
 
 /// Lists the xDS streams of this server, or with `all` the registered proxies with their state on any server.
 pub(crate) async fn proxies(call: Call) -> Outcome {
@@ -113,11 +75,11 @@ fn registered(call: &Call, view: &StateView<'_>) -> Result<Vec<ProxyRow>, ApiErr
             id: proxy.id.clone(),
             service: service.clone(),
             kind: proxy.kind.as_str(),
-            health: worst(&view.instance(node, &proxy.id)?.checks),
+            health: worst(&view.instance(node, &proxy.id)?.checks).into(),
             server: None,
             program: None,
             version: None,
-            state: SyncState::Away,
+            state: SyncState::Away.into(),
             since: None,
             in_force: false,
             refusal: None,
@@ -142,7 +104,7 @@ impl ProxyRow {
         let (program, version) = stream.agent.rsplit_once(' ').unwrap_or((&stream.agent, ""));
         [self.program, self.version] = [program, version].map(|text| (!text.is_empty()).then(|| text.to_owned()));
         self.server = Some(stream.server);
-        self.state = stream.state;
+        self.state = stream.state.into();
         self.since = stream.since.map(rfc3339);
         self.refusal = stream.refusal.filter(|_| self.shows_refusal);
     }
@@ -164,27 +126,7 @@ pub struct ResourcesQuery {
     pub bodies: bool,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct ProxyResources {
-    servers: ServersAsked,
-    /// Whether a server has a stream of the proxy. Without one, the resources are not known.
-    connected: bool,
-    upstreams: Vec<UpstreamRow>,
-    resources: Vec<Value>,
-}
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct UpstreamRow {
-    #[serde(rename = "ID")]
-    id: String,
-    listener: String,
-    routes: Option<String>,
-    cluster: Option<String>,
-    #[serde(rename = "IPs")]
-    ips: Vec<IpAddr>,
-}
 
 /// Lists the xDS resources of a proxy. They name other services, so the token needs `operator:read`, or the permission
 /// with which it could open the proxy's stream. The bodies need the latter.

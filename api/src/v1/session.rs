@@ -1,13 +1,12 @@
 //! `/v1/session`: sessions, which hold locks on keys.
 
-use serde::Deserialize;
 use serde_json::Value;
 use uuid::Uuid;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::Indexed;
 use weft_model::health::SERF_HEALTH;
 use weft_model::session::{Behavior, ServiceCheck};
-use weft_model::{CheckId, Command, GoDuration, NodeName, Session, SessionId};
+use weft_model::{Command, GoDuration, NodeName, Session, SessionId};
 use weft_state::StateView;
 
 use crate::access;
@@ -16,35 +15,9 @@ use crate::body;
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::Identified;
-use crate::wire::session::SessionRows;
+use crate::wire::session::{ServiceCheckRequest, SessionRequest, SessionRows};
 
 const DECODE_FAILED: &str = "Request decode failed";
-
-/// The body of a create request. As in Consul, unknown fields are ignored here.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct CreateRequest {
-    name: String,
-    node: NodeName,
-    lock_delay: Value,
-    behavior: String,
-    #[serde(rename = "TTL")]
-    ttl: String,
-    /// The former name of `NodeChecks`.
-    checks: Option<Vec<CheckId>>,
-    node_checks: Option<Vec<CheckId>>,
-    service_checks: Vec<ServiceCheckRequest>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct ServiceCheckRequest {
-    #[serde(rename = "ID")]
-    id: CheckId,
-    namespace: String,
-    #[serde(rename = "Name")]
-    _name: Value,
-}
 
 const KNOWN: [&str; 8] = ["Name", "Node", "LockDelay", "Behavior", "TTL", "Checks", "NodeChecks", "ServiceChecks"];
 
@@ -57,9 +30,9 @@ pub(crate) async fn create(call: Call) -> Outcome {
     Ok(Answer::json(Identified { id: id.to_string() }))
 }
 
-fn request(call: &Call) -> Result<CreateRequest, ApiError> {
+fn request(call: &Call) -> Result<SessionRequest, ApiError> {
     if call.body.is_empty() {
-        return Ok(CreateRequest::default());
+        return Ok(SessionRequest::default());
     }
     let mut document = call.json(DECODE_FAILED)?;
     if let Some(fields) = document.as_object_mut() {
@@ -68,7 +41,7 @@ fn request(call: &Call) -> Result<CreateRequest, ApiError> {
     body::decode_value(document, DECODE_FAILED)
 }
 
-impl CreateRequest {
+impl SessionRequest {
     fn into_session(self, call: &Call) -> Result<Session, ApiError> {
         let node_checks = self.node_checks.or(self.checks).unwrap_or_else(|| vec![SERF_HEALTH.into()]);
         let service_check = |check: ServiceCheckRequest| ServiceCheck { id: check.id, namespace: check.namespace };

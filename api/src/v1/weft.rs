@@ -1,22 +1,14 @@
 //! `/v1/weft`: endpoints that Consul does not have.
 
 use http::StatusCode;
-use serde::{Deserialize, Serialize};
 use weft_model::Command;
-use weft_model::intention::DefaultPolicy;
 use weft_state::StateView;
 
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::openapi;
-
-/// The request and response body of `/v1/weft/operator/default-policy`.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct DefaultPolicyDocument {
-    default_policy: DefaultPolicy,
-}
+use crate::wire::intention::DefaultPolicyDocument;
 
 /// Returns the default intention policy.
 pub(crate) fn default_policy(call: &Call, view: &StateView<'_>) -> Outcome {
@@ -25,7 +17,7 @@ pub(crate) fn default_policy(call: &Call, view: &StateView<'_>) -> Outcome {
 
 /// Changes the default intention policy of the cluster.
 pub(crate) async fn set_default_policy(call: Call) -> Outcome {
-    let DefaultPolicyDocument { default_policy: policy } = call.decode()?;
+    let DefaultPolicyDocument { default_policy: policy }: DefaultPolicyDocument = call.decode()?;
     call.propose_once(Command::DefaultPolicySet { policy, cas: None }).await?;
     Ok(Answer::json(true))
 }

@@ -1,71 +1,34 @@
 //! The JSON of ACL objects. A secret is included only in the response that creates its token, or if the request itself
 //! uses the token.
 
+use std::borrow::Cow;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
-use uuid::Uuid;
+use weft_model::GoDuration;
 use weft_model::acl::{AuthMethod, BindingRule, Identities, Link, Policy, Role, Token};
 use weft_model::catalog::Indexed;
-use weft_model::{GoDuration, Timestamp};
 use weft_state::StateView;
 
-use super::rfc3339;
+use super::acl_body::{LinkBody, NodeIdentityBody, ServiceIdentityBody, TemplatedPolicyBody, VariablesBody};
+use super::{or_default, rfc3339};
 
 /// The text that replaces secrets in responses.
 pub(crate) const HIDDEN: &str = "<hidden>";
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct LinkRow {
-    #[serde(rename = "ID")]
-    id: Uuid,
-    name: String,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct ServiceIdentityRow {
-    service_name: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    datacenters: Vec<String>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct NodeIdentityRow {
-    node_name: String,
-    datacenter: String,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct TemplatedPolicyRow {
-    template_name: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    template_variables: Option<Variables>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    datacenters: Vec<String>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Variables {
-    name: String,
-}
-
 /// The service identities, node identities and templated policies of a token or role.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct IdentityRows {
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct IdentityRows {
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    service_identities: Vec<ServiceIdentityRow>,
+    pub service_identities: Vec<ServiceIdentityBody>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    node_identities: Vec<NodeIdentityRow>,
+    pub node_identities: Vec<NodeIdentityBody>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    templated_policies: Vec<TemplatedPolicyRow>,
+    pub templated_policies: Vec<TemplatedPolicyBody>,
 }
 
 impl From<&Identities> for IdentityRows {
@@ -75,21 +38,22 @@ impl From<&Identities> for IdentityRows {
         let templates = identities.templates.iter().cloned();
         Self {
             service_identities: services
-                .map(|identity| ServiceIdentityRow {
+                .map(|identity| ServiceIdentityBody {
                     service_name: identity.service,
                     datacenters: identity.datacenters,
                 })
                 .collect(),
             node_identities: nodes
-                .map(|identity| NodeIdentityRow { node_name: identity.node, datacenter: identity.datacenter })
+                .map(|identity| NodeIdentityBody { node_name: identity.node, datacenter: identity.datacenter })
                 .collect(),
             templated_policies: templates
-                .map(|policy| TemplatedPolicyRow {
+                .map(|policy| TemplatedPolicyBody {
                     template_name: policy.template,
                     template_variables: Some(policy.name)
                         .filter(|name| !name.is_empty())
-                        .map(|name| Variables { name }),
+                        .map(|name| VariablesBody { name }),
                     datacenters: policy.datacenters,
+                    ..TemplatedPolicyBody::default()
                 })
                 .collect(),
         }
@@ -97,48 +61,51 @@ impl From<&Identities> for IdentityRows {
 }
 
 /// A token.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct TokenRow {
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct TokenRow {
     /// The token's secret under its former name, for old clients; only in the response to an ACL bootstrap.
-    #[serde(rename = "ID", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "ID", skip_serializing_if = "Option::is_none", skip_deserializing)]
     pub(crate) id: Option<String>,
     #[serde(rename = "AccessorID")]
-    accessor_id: Uuid,
+    pub accessor_id: String,
     /// `None` in lists.
     #[serde(rename = "SecretID", skip_serializing_if = "Option::is_none")]
-    secret_id: Option<String>,
-    description: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    policies: Vec<LinkRow>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    roles: Vec<LinkRow>,
+    pub secret_id: Option<String>,
+    pub description: String,
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "or_default")]
+    pub policies: Vec<LinkBody>,
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "or_default")]
+    pub roles: Vec<LinkBody>,
     #[serde(flatten)]
-    identities: IdentityRows,
-    local: bool,
+    pub identities: IdentityRows,
+    pub local: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
-    auth_method: String,
+    pub auth_method: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    expiration_time: Option<String>,
-    #[serde(serialize_with = "super::time")]
-    create_time: Timestamp,
-    hash: String,
-    create_index: u64,
-    modify_index: u64,
+    pub expiration_time: Option<String>,
+    pub create_time: String,
+    #[serde(deserialize_with = "or_default")]
+    pub hash: String,
+    pub create_index: u64,
+    pub modify_index: u64,
     #[serde(flatten)]
-    pub(crate) expanded: Option<Expanded>,
+    pub expanded: Option<Expanded>,
 }
 
 /// The policies and roles of a token in full.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct Expanded {
-    pub(crate) expanded_policies: Vec<PolicyRow>,
-    pub(crate) expanded_roles: Vec<RoleRow>,
-    #[serde(rename = "AgentACLDefaultPolicy")]
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Expanded {
+    #[serde(deserialize_with = "or_default")]
+    pub expanded_policies: Vec<PolicyRow>,
+    #[serde(deserialize_with = "or_default")]
+    pub expanded_roles: Vec<RoleRow>,
+    #[serde(rename = "AgentACLDefaultPolicy", skip_deserializing)]
     pub(crate) agent_acl_default_policy: &'static str,
-    #[serde(rename = "AgentACLDownPolicy")]
+    #[serde(rename = "AgentACLDownPolicy", skip_deserializing)]
     pub(crate) agent_acl_down_policy: &'static str,
+    #[serde(skip_deserializing)]
     pub(crate) resolved_by_agent: String,
 }
 
@@ -147,7 +114,7 @@ impl TokenRow {
         let value = &*token.value;
         Self {
             id: None,
-            accessor_id: value.accessor,
+            accessor_id: value.accessor.to_string(),
             secret_id: secret,
             description: value.description.clone(),
             policies: links(view.named_policies(&value.policies)),
@@ -156,7 +123,7 @@ impl TokenRow {
             local: value.local,
             auth_method: value.auth_method.clone(),
             expiration_time: value.expires.map(rfc3339),
-            create_time: value.created,
+            create_time: rfc3339(value.created),
             hash: hash(&(&value.description, &value.policies, &value.roles, &value.identities)),
             create_index: token.create_index,
             modify_index: token.modify_index,
@@ -165,8 +132,8 @@ impl TokenRow {
     }
 }
 
-fn links(links: Vec<Link>) -> Vec<LinkRow> {
-    links.into_iter().map(|link| LinkRow { id: link.id, name: link.name }).collect()
+fn links(links: Vec<Link>) -> Vec<LinkBody> {
+    links.into_iter().map(|link| LinkBody { id: link.id.to_string(), name: link.name }).collect()
 }
 
 /// An opaque hash of an ACL object's content.
@@ -175,23 +142,24 @@ fn hash(value: &impl Serialize) -> String {
 }
 
 /// A policy.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct PolicyRow {
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct PolicyRow {
     #[serde(rename = "ID")]
-    id: Uuid,
-    name: String,
-    description: String,
+    pub id: String,
+    pub name: String,
+    pub description: String,
     /// `None` in lists.
     #[serde(skip_serializing_if = "Option::is_none")]
-    rules: Option<String>,
+    pub rules: Option<String>,
     /// The datacenters in which the policy applies. If there are none, lists of policies show null, and a single policy
     /// omits the field.
     #[serde(skip_serializing_if = "Option::is_none")]
-    datacenters: Option<Option<Vec<String>>>,
-    hash: String,
-    create_index: u64,
-    modify_index: u64,
+    pub datacenters: Option<Option<Vec<String>>>,
+    #[serde(deserialize_with = "or_default")]
+    pub hash: String,
+    pub create_index: u64,
+    pub modify_index: u64,
 }
 
 impl PolicyRow {
@@ -203,7 +171,7 @@ impl PolicyRow {
     pub(crate) fn in_list(policy: &Indexed<Policy>) -> Self {
         let value = &*policy.value;
         Self {
-            id: value.id,
+            id: value.id.to_string(),
             name: value.name.clone(),
             description: value.description.clone(),
             rules: None,
@@ -216,27 +184,28 @@ impl PolicyRow {
 }
 
 /// A role.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct RoleRow {
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RoleRow {
     #[serde(rename = "ID")]
-    id: Uuid,
-    name: String,
-    description: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    policies: Vec<LinkRow>,
+    pub id: String,
+    pub name: String,
+    pub description: String,
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "or_default")]
+    pub policies: Vec<LinkBody>,
     #[serde(flatten)]
-    identities: IdentityRows,
-    hash: String,
-    create_index: u64,
-    modify_index: u64,
+    pub identities: IdentityRows,
+    #[serde(deserialize_with = "or_default")]
+    pub hash: String,
+    pub create_index: u64,
+    pub modify_index: u64,
 }
 
 impl RoleRow {
     pub(crate) fn new(view: &StateView<'_>, role: &Indexed<Role>) -> Self {
         let value = &*role.value;
         Self {
-            id: value.id,
+            id: value.id.to_string(),
             name: value.name.clone(),
             description: value.description.clone(),
             policies: links(view.named_policies(&value.policies)),
@@ -249,25 +218,25 @@ impl RoleRow {
 }
 
 /// An auth method.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct MethodRow {
-    name: String,
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct MethodRow {
+    pub name: String,
     #[serde(rename = "Type")]
-    kind: String,
+    pub kind: String,
     #[serde(skip_serializing_if = "String::is_empty")]
-    display_name: String,
+    pub display_name: String,
     #[serde(skip_serializing_if = "String::is_empty")]
-    description: String,
+    pub description: String,
     #[serde(rename = "MaxTokenTTL", skip_serializing_if = "GoDuration::is_zero")]
-    max_token_ttl: GoDuration,
+    pub max_token_ttl: GoDuration,
     #[serde(skip_serializing_if = "String::is_empty")]
-    token_locality: String,
+    pub token_locality: String,
     /// `None` in lists.
     #[serde(skip_serializing_if = "Option::is_none")]
-    config: Option<Value>,
-    create_index: u64,
-    modify_index: u64,
+    pub config: Option<Value>,
+    pub create_index: u64,
+    pub modify_index: u64,
 }
 
 impl MethodRow {
@@ -298,33 +267,33 @@ impl MethodRow {
 }
 
 /// A binding rule.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct RuleRow {
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RuleRow {
     #[serde(rename = "ID")]
-    id: Uuid,
-    description: String,
-    auth_method: String,
-    selector: String,
-    bind_type: String,
-    bind_name: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    bind_vars: Option<Variables>,
-    create_index: u64,
-    modify_index: u64,
+    pub id: String,
+    pub description: String,
+    pub auth_method: String,
+    pub selector: String,
+    pub bind_type: String,
+    pub bind_name: String,
+    #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
+    bind_vars: Option<VariablesBody>,
+    pub create_index: u64,
+    pub modify_index: u64,
 }
 
 impl From<&Indexed<BindingRule>> for RuleRow {
     fn from(rule: &Indexed<BindingRule>) -> Self {
         let value = (*rule.value).clone();
         Self {
-            id: value.id,
+            id: value.id.to_string(),
             description: value.description,
             auth_method: value.auth_method,
             selector: value.selector,
             bind_type: value.bind_type,
             bind_name: value.bind_name,
-            bind_vars: value.bind_vars.map(|name| Variables { name }),
+            bind_vars: value.bind_vars.map(|name| VariablesBody { name }),
             create_index: rule.create_index,
             modify_index: rule.modify_index,
         }
@@ -332,13 +301,14 @@ impl From<&Indexed<BindingRule>> for RuleRow {
 }
 
 /// A templated policy.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct TemplateRow {
-    pub(crate) template_name: &'static str,
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct TemplateRow {
+    pub template_name: Cow<'static, str>,
+    #[serde(skip_deserializing)]
     pub(crate) schema: &'static str,
-    pub(crate) template: String,
-    pub(crate) description: &'static str,
+    pub template: String,
+    pub description: Cow<'static, str>,
 }
 
 /// The result of one ACL permission check.

@@ -2,65 +2,124 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use weft_model::catalog::{Meta, Service};
 use weft_model::health::Check;
 
 use super::check::CheckRow;
+use super::or_default;
 use super::service::AgentService;
 use crate::host;
 
 /// The response of `/v1/agent/self`.
-#[derive(Serialize)]
-pub(crate) struct SelfRow {
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SelfRow {
     #[serde(rename = "Config")]
-    pub(crate) config: Config,
-    #[serde(rename = "DebugConfig")]
+    pub config: Config,
+    #[serde(rename = "DebugConfig", skip_deserializing)]
     pub(crate) debug_config: Value,
-    #[serde(rename = "Coord")]
+    #[serde(rename = "Coord", skip_deserializing)]
     pub(crate) coord: Value,
-    #[serde(rename = "Member")]
+    #[serde(rename = "Member", skip_deserializing)]
     pub(crate) member: Member,
-    #[serde(rename = "Stats")]
-    pub(crate) stats: BTreeMap<String, BTreeMap<String, String>>,
-    #[serde(rename = "Meta")]
+    #[serde(rename = "Stats", deserialize_with = "or_default")]
+    pub stats: BTreeMap<String, BTreeMap<String, String>>,
+    #[serde(rename = "Meta", skip_deserializing)]
     pub(crate) meta: Meta,
-    #[serde(rename = "xDS")]
-    pub(crate) xds: Value,
+    #[serde(rename = "xDS", skip_deserializing)]
+    pub(crate) xds: XdsRow,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct Config {
-    pub(crate) datacenter: String,
+/// The response of `/v1/agent/xds`. That of `/v1/agent/self` has the same fields among others.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct XdsAnswer {
+    pub config: AgentNode,
+    /// Where earlier versions of Consul return their ports.
+    #[serde(skip_serializing, deserialize_with = "or_default")]
+    pub debug_config: DebugPorts,
+    #[serde(rename = "xDS", deserialize_with = "or_default")]
+    pub xds: XdsRow,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct AgentNode {
+    pub datacenter: String,
+    pub node_name: String,
+}
+
+#[derive(Default, Deserialize)]
+pub struct DebugPorts {
+    #[serde(rename = "GRPCPort")]
+    pub plaintext: Option<i32>,
+    #[serde(rename = "GRPCTLSPort")]
+    pub tls: Option<i32>,
+}
+
+/// The gRPC ports of an agent; -1 if one is disabled.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct XdsRow {
+    #[serde(skip_deserializing)]
+    pub(crate) supported_proxies: Value,
+    pub port: Option<i32>,
+    pub ports: XdsPorts,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct XdsPorts {
+    #[serde(rename = "Plaintext")]
+    pub plaintext: Option<i32>,
+    #[serde(rename = "TLS")]
+    pub tls: Option<i32>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Config {
+    pub datacenter: String,
+    #[serde(skip_deserializing)]
     pub(crate) primary_datacenter: String,
-    pub(crate) node_name: String,
-    #[serde(rename = "NodeID")]
+    pub node_name: String,
+    #[serde(rename = "NodeID", skip_deserializing)]
     pub(crate) node_id: String,
+    #[serde(skip_deserializing)]
     pub(crate) revision: String,
+    #[serde(skip_deserializing)]
     pub(crate) server: bool,
     /// The Consul version that the agent reports.
-    pub(crate) version: String,
+    pub version: String,
+    #[serde(skip_deserializing)]
     pub(crate) weft_version: String,
+    #[serde(skip_deserializing)]
     pub(crate) build_date: &'static str,
 }
 
 /// A member of the cluster.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct Member {
-    pub(crate) name: String,
-    pub(crate) addr: String,
-    pub(crate) port: u16,
-    pub(crate) tags: BTreeMap<String, String>,
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Member {
+    pub name: String,
+    pub addr: String,
+    pub port: u16,
+    #[serde(deserialize_with = "or_default")]
+    pub tags: BTreeMap<String, String>,
     /// The status of the member: 1 alive, 3 left, 4 failed.
-    pub(crate) status: u8,
+    pub status: u8,
+    #[serde(skip_deserializing)]
     pub(crate) protocol_min: u8,
+    #[serde(skip_deserializing)]
     pub(crate) protocol_max: u8,
+    #[serde(skip_deserializing)]
     pub(crate) protocol_cur: u8,
+    #[serde(skip_deserializing)]
     pub(crate) delegate_min: u8,
+    #[serde(skip_deserializing)]
     pub(crate) delegate_max: u8,
+    #[serde(skip_deserializing)]
     pub(crate) delegate_cur: u8,
 }
 

@@ -1,50 +1,63 @@
 //! The flat rows of `/v1/catalog/service`, and nodes with their instances.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 use weft_model::catalog::{Indexed, Locality, Meta, Node, Service, ServiceAddress, ServicePort, Weights};
-use weft_model::{Datacenter, NodeName, ServiceId, ServiceName};
+use weft_model::{Datacenter, NodeName};
 use weft_state::Instance;
 
 use super::node::{NodeRow, or_null};
-use super::proxy::CatalogProxy;
+use super::proxy::ProxyRow;
 use super::row_list;
 use super::service::{ConnectRow, ServiceRow};
 
 /// A service instance together with the fields of its node.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct CatalogRow<'a> {
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct CatalogRow<'a> {
     #[serde(rename = "ID")]
-    id: &'a str,
-    node: &'a NodeName,
-    address: &'a str,
-    datacenter: &'a Datacenter,
-    tagged_addresses: Option<&'a BTreeMap<String, String>>,
-    node_meta: Option<&'a Meta>,
+    pub id: Cow<'a, str>,
+    pub node: Cow<'a, NodeName>,
+    pub address: Cow<'a, str>,
+    pub datacenter: Cow<'a, Datacenter>,
+    pub tagged_addresses: Option<Cow<'a, BTreeMap<String, String>>>,
+    pub node_meta: Option<Cow<'a, Meta>>,
+    #[serde(skip_deserializing)]
     service_kind: &'static str,
-    #[serde(rename = "ServiceID")]
-    service_id: &'a ServiceId,
-    service_name: &'a ServiceName,
+    #[serde(rename = "ServiceID", skip_deserializing)]
+    service_id: &'a str,
+    #[serde(skip_deserializing)]
+    service_name: &'a str,
+    #[serde(skip_deserializing)]
     service_tags: &'a [String],
+    #[serde(skip_deserializing)]
     service_address: &'a str,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    service_tagged_addresses: &'a BTreeMap<String, ServiceAddress>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", skip_deserializing)]
+    service_tagged_addresses: Cow<'a, BTreeMap<String, ServiceAddress>>,
+    #[serde(skip_deserializing)]
     service_weights: Weights,
-    service_meta: &'a Meta,
+    #[serde(skip_deserializing)]
+    service_meta: Cow<'a, Meta>,
+    #[serde(skip_deserializing)]
     service_port: u16,
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    #[serde(skip_serializing_if = "<[_]>::is_empty", skip_deserializing)]
     service_ports: &'a [ServicePort],
-    #[serde(skip_serializing_if = "str::is_empty")]
+    #[serde(skip_serializing_if = "str::is_empty", skip_deserializing)]
     service_socket_path: &'a str,
+    #[serde(skip_deserializing)]
     service_enable_tag_override: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     service_locality: Option<Locality>,
-    service_proxy: CatalogProxy<'a>,
+    #[serde(skip_deserializing)]
+    service_proxy: ProxyRow<'a>,
+    #[serde(skip_deserializing)]
     service_connect: ConnectRow,
+    #[serde(skip_deserializing)]
     create_index: u64,
+    #[serde(skip_deserializing)]
     modify_index: u64,
 }
 
@@ -52,26 +65,26 @@ impl<'a> From<&'a Instance> for CatalogRow<'a> {
     fn from(instance: &'a Instance) -> Self {
         let (node, service) = (&*instance.node.value, &*instance.service.value);
         Self {
-            id: &node.id,
-            node: &node.name,
-            address: &node.address,
-            datacenter: &node.datacenter,
-            tagged_addresses: or_null(&node.tagged_addresses),
-            node_meta: or_null(&node.meta),
+            id: Cow::Borrowed(&node.id),
+            node: Cow::Borrowed(&node.name),
+            address: Cow::Borrowed(&node.address),
+            datacenter: Cow::Borrowed(&node.datacenter),
+            tagged_addresses: or_null(&node.tagged_addresses).map(Cow::Borrowed),
+            node_meta: or_null(&node.meta).map(Cow::Borrowed),
             service_kind: service.kind.as_str(),
-            service_id: &service.id,
-            service_name: &service.name,
+            service_id: service.id.as_str(),
+            service_name: service.name.as_str(),
             service_tags: &service.tags,
             service_address: &service.address,
-            service_tagged_addresses: &service.tagged_addresses,
+            service_tagged_addresses: Cow::Borrowed(&service.tagged_addresses),
             service_weights: service.weights,
-            service_meta: &service.meta,
+            service_meta: Cow::Borrowed(&service.meta),
             service_port: service.port,
             service_ports: &service.ports,
             service_socket_path: &service.socket_path,
             service_enable_tag_override: service.enable_tag_override,
             service_locality: Locality::read(&service.meta),
-            service_proxy: service.proxy.as_deref().into(),
+            service_proxy: ProxyRow::in_catalog(service.proxy.as_deref()),
             service_connect: ConnectRow { native: service.native },
             create_index: instance.service.create_index,
             modify_index: instance.service.modify_index,
@@ -107,18 +120,19 @@ impl Serialize for NodeServices {
         match self.form {
             Form::ById => {
                 let services = self.services.iter().map(|service| &service.value.id).zip(rows).collect();
-                Whole::<BTreeMap<_, _>> { node, services }.serialize(serializer)
+                NodeServicesRow::<BTreeMap<_, _>> { node, services }.serialize(serializer)
             }
-            Form::List => Whole::<Vec<_>> { node, services: rows.collect() }.serialize(serializer),
+            Form::List => NodeServicesRow::<Vec<_>> { node, services: rows.collect() }.serialize(serializer),
         }
     }
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Whole<'a, T> {
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NodeServicesRow<'a, T> {
+    #[serde(skip_deserializing)]
     node: NodeRow<'a>,
-    services: T,
+    pub services: T,
 }
 
 /// The response of `/v1/catalog/node-services` for a node that does not exist.

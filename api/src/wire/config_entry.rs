@@ -1,23 +1,34 @@
 //! The JSON of config entries: the stored document with its kind and indexes.
 
-use serde::{Serialize, Serializer};
+use std::borrow::Cow;
+
+use serde::{Deserialize, Serialize, Serializer};
 use weft_model::ServiceName;
 use weft_model::catalog::{Indexed, Meta};
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, ServiceIntentions, Source};
 use weft_model::intention::{Action, JwtRequirement, Permission};
 
-use super::rfc3339;
+use super::{OpenEnum, or_default, rfc3339};
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct EntryRow<'a> {
-    kind: &'static str,
+/// A config entry. `D` is its document, or the part of it that a client reads.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct EntryRow<'a, D = CommonFields> {
+    pub kind: Cow<'static, str>,
     #[serde(flatten)]
-    document: Document<'a>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    pub document: D,
+    #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     status: Option<&'a serde_json::Value>,
-    create_index: u64,
-    modify_index: u64,
+    pub create_index: u64,
+    pub modify_index: u64,
+}
+
+/// The fields that the documents of all kinds have. The kind `mesh` has no name.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct CommonFields {
+    pub name: Option<String>,
+    pub meta: Option<Meta>,
 }
 
 #[derive(Serialize)]
@@ -33,7 +44,7 @@ fn document<S: Serializer>(entry: &ConfigEntry, serializer: S) -> Result<S::Ok, 
     entry.serialize_document(serializer)
 }
 
-impl<'a> From<&'a Indexed<ConfigEntry>> for EntryRow<'a> {
+impl<'a> From<&'a Indexed<ConfigEntry>> for EntryRow<'a, Document<'a>> {
     fn from(entry: &'a Indexed<ConfigEntry>) -> Self {
         let document = if let Some(intentions) = entry.value.document::<ServiceIntentions>() {
             Document::ServiceIntentions(intentions.into())
@@ -42,7 +53,7 @@ impl<'a> From<&'a Indexed<ConfigEntry>> for EntryRow<'a> {
         } else {
             Document::AsWritten(&entry.value)
         };
-        let kind = entry.value.kind().as_str();
+        let kind = entry.value.kind().as_str().into();
         Self { kind, document, status: None, create_index: entry.create_index, modify_index: entry.modify_index }
     }
 }
@@ -70,48 +81,51 @@ pub(crate) fn entry_value(entry: &Indexed<ConfigEntry>) -> serde_json::Result<se
     serde_json::to_value(EntryRow::from(entry))
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Intentions<'a> {
-    name: &'a ServiceName,
-    sources: Vec<SourceRow<'a>>,
-    #[serde(rename = "JWT", skip_serializing_if = "Option::is_none")]
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Intentions<'a> {
+    #[serde(skip_deserializing)]
+    name: &'a str,
+    #[serde(deserialize_with = "or_default")]
+    pub sources: Vec<SourceRow<'a>>,
+    #[serde(rename = "JWT", skip_serializing_if = "Option::is_none", skip_deserializing)]
     jwt: Option<&'a JwtRequirement>,
-    #[serde(skip_serializing_if = "Meta::is_empty")]
-    meta: &'a Meta,
+    #[serde(skip_serializing_if = "Meta::is_empty", skip_deserializing)]
+    meta: Cow<'a, Meta>,
 }
 
 impl<'a> From<&'a ServiceIntentions> for Intentions<'a> {
     fn from(entry: &'a ServiceIntentions) -> Self {
         let sources = entry.sources.iter().map(SourceRow::from).collect();
-        Self { name: &entry.name, sources, jwt: entry.jwt.as_ref(), meta: &entry.meta }
+        Self { name: entry.name.as_str(), sources, jwt: entry.jwt.as_ref(), meta: Cow::Borrowed(&entry.meta) }
     }
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct SourceRow<'a> {
-    name: &'a ServiceName,
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SourceRow<'a> {
+    pub name: Cow<'a, ServiceName>,
     #[serde(skip_serializing_if = "str::is_empty")]
-    peer: &'a str,
+    pub peer: Cow<'a, str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    action: Option<Action>,
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    pub action: Option<OpenEnum<Action>>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty", skip_deserializing)]
     permissions: &'a [Permission],
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(skip_serializing_if = "std::ops::Not::not", skip_deserializing)]
     audit: bool,
+    #[serde(skip_deserializing)]
     precedence: u8,
-    #[serde(rename = "LegacyID", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "LegacyID", skip_serializing_if = "Option::is_none", skip_deserializing)]
     legacy_id: Option<&'a str>,
-    #[serde(rename = "Type")]
+    #[serde(rename = "Type", skip_deserializing)]
     source_type: &'a str,
-    #[serde(skip_serializing_if = "str::is_empty")]
+    #[serde(skip_serializing_if = "str::is_empty", skip_deserializing)]
     description: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     legacy_meta: Option<&'a Meta>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     legacy_create_time: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     legacy_update_time: Option<String>,
 }
 
@@ -119,9 +133,9 @@ impl<'a> From<&'a Source> for SourceRow<'a> {
     fn from(source: &'a Source) -> Self {
         let legacy = source.legacy.as_ref();
         Self {
-            name: &source.name,
-            peer: &source.peer,
-            action: source.action,
+            name: Cow::Borrowed(&source.name),
+            peer: Cow::Borrowed(&source.peer),
+            action: source.action.map(OpenEnum::from),
             permissions: &source.permissions,
             audit: source.audit,
             precedence: source.precedence,

@@ -1,6 +1,8 @@
 //! The JSON of network coordinates. As in Go, whole numbers have no decimal point.
 
-use serde::{Serialize, Serializer};
+use std::borrow::Cow;
+
+use serde::{Deserialize, Serialize, Serializer};
 use weft_model::coordinate::{Coordinate, NodeCoordinate};
 use weft_model::{Datacenter, NodeName};
 
@@ -48,14 +50,14 @@ impl<'a> From<&'a Coordinate> for CoordinateRow<'a> {
 
 row_list!(pub(crate) NodeCoordinateRows of NodeCoordinate as NodeCoordinateRow);
 
-/// The coordinates of a datacenter's servers.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct DatacenterRow {
-    pub(crate) datacenter: Datacenter,
+/// The coordinates of a datacenter's servers. `C` is a list of [`NodeCoordinate`], or of their rows.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct DatacenterRow<C> {
+    pub datacenter: Datacenter,
     #[serde(rename = "AreaID")]
-    pub(crate) area_id: &'static str,
-    pub(crate) coordinates: NodeCoordinateRows,
+    pub area_id: Cow<'static, str>,
+    pub coordinates: C,
 }
 
 fn numbers<S: Serializer>(list: &[f64], serializer: S) -> Result<S::Ok, S::Error> {

@@ -1,6 +1,6 @@
 //! The JSON of `/v1/weft/datacenters` and `/v1/weft/federation`.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use weft_model::acl::{Identities, Link, Policy, Role, Token};
 use weft_model::datacenter::{OtherDatacenter, WanServer};
@@ -9,66 +9,80 @@ use weft_model::{Datacenter, GoDuration, NodeName};
 use weft_state::StateView;
 
 use super::config_entry::Entry;
-use super::rfc3339;
+use super::{OpenEnum, rfc3339};
 use crate::host::{DatacenterLink, Datacenters, Host};
 
 /// This datacenter and all others that it knows.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct Overview {
-    datacenter: Datacenter,
-    role: &'static str,
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Overview {
+    pub datacenter: Datacenter,
+    pub role: OpenEnum<DatacenterRole>,
     /// Empty for an independent datacenter.
-    primary: Datacenter,
-    configured_primary: Datacenter,
+    pub primary: Datacenter,
+    pub configured_primary: Datacenter,
+    #[serde(skip_deserializing)]
     epoch: u64,
     /// The secondary that is being promoted.
-    successor: Option<Datacenter>,
+    pub successor: Option<Datacenter>,
     /// For a secondary: the latest time at which its copy is known to have had all rows of the primary.
-    in_step_at: Option<String>,
+    pub in_step_at: Option<String>,
     /// What an independent datacenter would lose as a secondary.
-    own_data: Option<OwnData>,
-    set_aside: usize,
-    problems: Vec<String>,
-    others: Vec<Other>,
+    pub own_data: Option<OwnData>,
+    pub set_aside: usize,
+    pub problems: Vec<String>,
+    pub others: Vec<Other>,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct OwnData {
-    config_entries: usize,
-    policies: usize,
-    roles: usize,
-    tokens: usize,
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct OwnData {
+    pub config_entries: usize,
+    pub policies: usize,
+    pub roles: usize,
+    pub tokens: usize,
+    #[serde(skip_deserializing)]
     issued_certificates: bool,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Other {
-    name: Datacenter,
-    role: &'static str,
-    reachable: bool,
-    error: String,
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Other {
+    pub name: Datacenter,
+    pub role: OpenEnum<DatacenterRole>,
+    pub reachable: bool,
+    pub error: String,
+    #[serde(skip_deserializing)]
     round_trip: Option<GoDuration>,
+    #[serde(skip_deserializing)]
     last_contact: Option<String>,
-    servers: Vec<Server>,
-    gateways: Vec<String>,
+    pub servers: Vec<Server>,
+    pub gateways: Vec<String>,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Server {
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Server {
+    #[serde(skip_deserializing)]
     name: NodeName,
-    address: String,
+    pub address: String,
 }
 
-fn role(name: &Datacenter, primary: &Datacenter) -> &'static str {
-    match () {
-        () if primary.is_empty() => "independent",
-        () if primary == name => "primary",
-        () => "secondary",
-    }
+/// The role of a datacenter in a federation.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum DatacenterRole {
+    Independent,
+    Primary,
+    Secondary,
+}
+
+fn role(name: &Datacenter, primary: &Datacenter) -> OpenEnum<DatacenterRole> {
+    OpenEnum::Known(match () {
+        () if primary.is_empty() => DatacenterRole::Independent,
+        () if primary == name => DatacenterRole::Primary,
+        () => DatacenterRole::Secondary,
+    })
 }
 
 impl Overview {
@@ -172,4 +186,19 @@ impl SetAsideRows {
         }
         all
     }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct JoinTokenRequest {
+    pub datacenter: String,
+    #[serde(rename = "TTL")]
+    pub ttl: String,
+}
+
+/// The response of `/v1/weft/federation/token`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct JoinTokenAnswer {
+    pub token: String,
 }

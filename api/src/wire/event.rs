@@ -2,32 +2,37 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde::Serialize;
-use uuid::Uuid;
+use serde::{Deserialize, Serialize};
 use weft_model::event::UserEvent;
 
 use super::row_list;
 
 /// A user event.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct EventRow<'a> {
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct EventRow<'a> {
     #[serde(rename = "ID")]
-    id: Uuid,
+    pub id: String,
+    #[serde(skip_deserializing)]
     name: &'a str,
+    #[serde(skip_deserializing)]
     payload: Option<String>,
+    #[serde(skip_deserializing)]
     node_filter: &'a str,
+    #[serde(skip_deserializing)]
     service_filter: &'a str,
+    #[serde(skip_deserializing)]
     tag_filter: &'a str,
+    #[serde(skip_deserializing)]
     version: u8,
-    #[serde(rename = "LTime")]
+    #[serde(rename = "LTime", skip_deserializing)]
     time: u64,
 }
 
 impl<'a> From<&'a UserEvent> for EventRow<'a> {
     fn from(event: &'a UserEvent) -> Self {
         Self {
-            id: event.id,
+            id: event.id.to_string(),
             name: &event.name,
             payload: (!event.payload.is_empty()).then(|| STANDARD.encode(&event.payload)),
             node_filter: &event.node_filter,

@@ -1,47 +1,58 @@
 //! The JSON of intentions, which all their endpoints share.
 
+use std::borrow::Cow;
+
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 use weft_model::ServiceName;
 use weft_model::catalog::Meta;
-use weft_model::intention::{Action, Intention, Permission, Rule};
+use weft_model::intention::{Action, DefaultPolicy, Intention, Permission, Rule};
 
-use super::{rfc3339, row_list, stable_hash};
+use super::{OpenEnum, or_default, rfc3339, row_list, stable_hash};
 
 /// Go's zero time, for intentions without timestamps.
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct IntentionRow<'a> {
+/// An intention. `P` is the list of its permissions.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct IntentionRow<'a, P = &'a [Permission]> {
     #[serde(rename = "ID", skip_serializing_if = "str::is_empty")]
-    id: &'a str,
-    description: &'a str,
-    #[serde(rename = "SourceNS")]
+    pub id: Cow<'a, str>,
+    pub description: Cow<'a, str>,
+    #[serde(rename = "SourceNS", skip_deserializing)]
     source_ns: &'static str,
-    source_name: &'a ServiceName,
+    pub source_name: Cow<'a, ServiceName>,
     #[serde(skip_serializing_if = "str::is_empty")]
-    source_peer: &'a str,
-    #[serde(rename = "DestinationNS")]
+    pub source_peer: Cow<'a, str>,
+    #[serde(rename = "DestinationNS", skip_deserializing)]
     destination_ns: &'static str,
-    destination_name: &'a ServiceName,
+    pub destination_name: Cow<'a, ServiceName>,
+    #[serde(skip_deserializing)]
     source_type: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
-    action: Option<Action>,
+    pub action: Option<OpenEnum<Action>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    permissions: Option<&'a [Permission]>,
+    pub permissions: Option<P>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    audit: bool,
+    pub audit: bool,
+    #[serde(skip_deserializing)]
     default_addr: &'static str,
+    #[serde(skip_deserializing)]
     default_port: u16,
-    meta: Meta,
-    precedence: u8,
-    created_at: String,
+    #[serde(deserialize_with = "or_default")]
+    pub meta: Meta,
+    pub precedence: u8,
+    pub created_at: String,
+    #[serde(skip_deserializing)]
     updated_at: String,
+    #[serde(skip_deserializing)]
     hash: String,
+    #[serde(skip_deserializing)]
     create_index: u64,
+    #[serde(skip_deserializing)]
     modify_index: u64,
 }
 
@@ -49,17 +60,17 @@ impl<'a> From<&'a Intention> for IntentionRow<'a> {
     fn from(intention: &'a Intention) -> Self {
         let legacy = intention.legacy.as_ref();
         let (action, permissions) = match &intention.rule {
-            Rule::Action(action) => (Some(*action), None),
+            Rule::Action(action) => (Some(OpenEnum::Known(*action)), None),
             Rule::Permissions(permissions) => (None, Some(permissions.as_slice())),
         };
         Self {
-            id: legacy.map_or("", |legacy| &legacy.id),
-            description: &intention.description,
+            id: Cow::Borrowed(legacy.map_or("", |legacy| legacy.id.as_str())),
+            description: Cow::Borrowed(&intention.description),
             source_ns: "default",
-            source_name: &intention.source,
-            source_peer: &intention.source_peer,
+            source_name: Cow::Borrowed(&intention.source),
+            source_peer: Cow::Borrowed(&intention.source_peer),
             destination_ns: "default",
-            destination_name: &intention.destination,
+            destination_name: Cow::Borrowed(&intention.destination),
             source_type: "consul",
             action,
             permissions,
@@ -109,4 +120,18 @@ fn hash(intention: &Intention) -> String {
 /// The JSON of an intention, on which filter expressions are evaluated.
 pub(crate) fn intention_value(intention: &Intention) -> serde_json::Result<Value> {
     serde_json::to_value(IntentionRow::from(intention))
+}
+
+/// The response of `/v1/connect/intentions/check`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct CheckAnswer {
+    pub allowed: Option<bool>,
+}
+
+/// The request and response body of `/v1/weft/operator/default-policy`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct DefaultPolicyDocument<P = DefaultPolicy> {
+    pub default_policy: P,
 }

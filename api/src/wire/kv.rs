@@ -1,26 +1,28 @@
 //! The JSON of keys and values.
 
+use std::borrow::Cow;
+
 use base64::Engine as _;
 use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use weft_model::catalog::Indexed;
 use weft_model::{Key, KvEntry, SessionId};
 
 /// A key with its value and metadata.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct KvRow<'a> {
-    lock_index: u64,
-    key: &'a str,
-    flags: u64,
-    #[serde(serialize_with = "base64_or_null")]
-    value: &'a Bytes,
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct KvRow<'a> {
+    pub lock_index: u64,
+    pub key: Cow<'a, str>,
+    pub flags: u64,
+    #[serde(serialize_with = "base64_or_null", deserialize_with = "decoded")]
+    pub value: Cow<'a, Bytes>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    session: Option<&'a SessionId>,
-    create_index: u64,
-    modify_index: u64,
+    pub session: Option<SessionId>,
+    pub create_index: u64,
+    pub modify_index: u64,
 }
 
 impl<'a> From<&'a (Key, Indexed<KvEntry>)> for KvRow<'a> {
@@ -33,10 +35,10 @@ impl<'a> KvRow<'a> {
     pub(crate) fn new(key: &'a str, entry: &'a Indexed<KvEntry>) -> Self {
         Self {
             lock_index: entry.value.lock_index,
-            key,
+            key: Cow::Borrowed(key),
             flags: entry.value.flags,
-            value: &entry.value.value,
-            session: entry.value.session.as_ref(),
+            value: Cow::Borrowed(&entry.value.value),
+            session: entry.value.session,
             create_index: entry.create_index,
             modify_index: entry.modify_index,
         }
@@ -51,6 +53,11 @@ fn base64_or_null<S: Serializer>(bytes: &Bytes, serializer: S) -> Result<S::Ok, 
         return serializer.serialize_none();
     }
     serializer.collect_str(&Base64Display::new(bytes, &STANDARD))
+}
+
+fn decoded<'de, 'a, D: Deserializer<'de>>(deserializer: D) -> Result<Cow<'a, Bytes>, D::Error> {
+    let text: String = super::or_default(deserializer)?;
+    from_base64(&text).map(Cow::Owned).map_err(serde::de::Error::custom)
 }
 
 /// Decodes base64 in requests.

@@ -1,39 +1,51 @@
 //! The JSON of responses, field by field as in Consul. Rows borrow the model's values and serialize them without a
 //! copy. The rows of the catalog are in [`weft_state::wire`], because the filters of service subsets use them too.
+//!
+//! The command line reads responses into the same types, and sends the request bodies that are defined here.
 
-pub(crate) mod acl;
-pub(crate) mod agent;
+pub mod access_logs;
+pub mod acl;
+pub mod acl_body;
+pub mod agent;
 pub(crate) mod ca;
-pub(crate) mod catalog;
-pub(crate) mod config_entry;
-pub(crate) mod coordinate;
-pub(crate) mod datacenters;
-pub(crate) mod event;
-pub(crate) mod explain;
+pub mod catalog;
+pub mod changes;
+pub mod config_entry;
+pub mod coordinate;
+pub mod datacenters;
+pub mod event;
+pub mod explain;
 pub(crate) mod federation;
-pub(crate) mod intention;
-pub(crate) mod kv;
-pub(crate) mod operator;
-pub(crate) mod peering;
+pub mod intention;
+pub mod kv;
+pub mod operator;
+pub mod peering;
+pub mod plan;
 pub(crate) mod prepared_query;
-pub(crate) mod prove;
-pub(crate) mod revision;
-pub(crate) mod session;
-pub(crate) mod txn;
+pub mod prove;
+pub mod proxies;
+pub mod revision;
+pub mod rotation;
+pub mod session;
+pub mod trial;
+pub mod txn;
 pub(crate) mod ui;
 pub(crate) mod virtual_ip;
 
 use jiff::fmt::temporal::DateTimePrinter;
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer};
 use weft_model::Timestamp;
 pub(crate) use weft_state::row_list;
-pub(crate) use weft_state::wire::{Nothing, check, health, is_zero, node, proxy, service, stable_hash};
+pub(crate) use weft_state::wire::{
+    Nothing, OpenEnum, check, health, is_zero, node, or_default, proxy, service, stable_hash,
+};
 
 /// The response with the ID of a created object.
-#[derive(Serialize)]
-pub(crate) struct Identified {
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Identified {
     #[serde(rename = "ID")]
-    pub(crate) id: String,
+    pub id: String,
 }
 
 /// Serializes a time as RFC 3339 in UTC, as in Go.

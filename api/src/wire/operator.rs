@@ -1,33 +1,37 @@
 //! The JSON of the operator endpoints.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use weft_model::GoDuration;
 use weft_model::autopilot::AutopilotConfig;
 use weft_model::catalog::Indexed;
 
-use super::rfc3339;
+use super::{or_default, rfc3339};
 use crate::host::{AutopilotHealth, RaftConfiguration, RaftServer, ServerHealth};
 
 /// The Raft configuration.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct RaftAnswer {
-    servers: Vec<RaftRow>,
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RaftAnswer {
+    #[serde(deserialize_with = "or_default")]
+    pub servers: Vec<RaftRow>,
+    #[serde(skip_deserializing)]
     index: u64,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct RaftRow {
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RaftRow {
     #[serde(rename = "ID")]
-    id: String,
-    node: String,
-    address: String,
-    leader: bool,
-    protocol_version: &'static str,
-    voter: bool,
+    pub id: String,
+    pub node: String,
+    pub address: String,
+    pub leader: bool,
+    pub protocol_version: Cow<'static, str>,
+    pub voter: bool,
+    #[serde(skip_deserializing)]
     last_index: u64,
 }
 
@@ -38,7 +42,7 @@ impl From<RaftConfiguration> for RaftAnswer {
             node: server.node,
             address: server.address,
             leader: server.leader,
-            protocol_version: "3",
+            protocol_version: Cow::Borrowed("3"),
             voter: server.voter,
             last_index: server.last_index,
         };
@@ -47,20 +51,18 @@ impl From<RaftConfiguration> for RaftAnswer {
 }
 
 /// The autopilot configuration.
-pub(crate) struct Autopilot(pub(crate) Indexed<AutopilotConfig>);
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct AutopilotRow {
+    #[serde(flatten)]
+    pub config: AutopilotConfig,
+    pub create_index: u64,
+    pub modify_index: u64,
+}
 
-impl Serialize for Autopilot {
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        #[derive(Serialize)]
-        #[serde(rename_all = "PascalCase")]
-        struct Row<'a> {
-            #[serde(flatten)]
-            config: &'a AutopilotConfig,
-            create_index: u64,
-            modify_index: u64,
-        }
-        let (create_index, modify_index) = (self.0.create_index, self.0.modify_index);
-        Row { config: &self.0.value, create_index, modify_index }.serialize(serializer)
+impl From<Indexed<AutopilotConfig>> for AutopilotRow {
+    fn from(Indexed { value, create_index, modify_index }: Indexed<AutopilotConfig>) -> Self {
+        Self { config: (*value).clone(), create_index, modify_index }
     }
 }
 
@@ -122,39 +124,44 @@ fn last_contact(server: &ServerHealth) -> String {
 }
 
 /// The health of the servers by node ID, as in later versions of Consul.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct StateAnswer {
-    healthy: bool,
-    failure_tolerance: u32,
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct StateAnswer {
+    pub healthy: bool,
+    pub failure_tolerance: u32,
     /// The number of voters that may fail without loss of quorum after all changes that autopilot could still make. It
     /// equals `failure_tolerance`, because autopilot has nothing left to change.
-    optimistic_failure_tolerance: u32,
-    servers: BTreeMap<String, StateRow>,
-    leader: String,
-    voters: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub optimistic_failure_tolerance: Option<u32>,
+    #[serde(deserialize_with = "or_default")]
+    pub servers: BTreeMap<String, StateRow>,
+    pub leader: String,
+    #[serde(deserialize_with = "or_default")]
+    pub voters: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty", skip_deserializing)]
     read_replicas: Vec<String>,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct StateRow {
-    #[serde(rename = "ID")]
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct StateRow {
+    #[serde(rename = "ID", skip_deserializing)]
     id: String,
-    name: String,
-    address: String,
-    node_status: &'static str,
-    version: String,
-    last_contact: String,
-    last_term: u64,
-    last_index: u64,
-    healthy: bool,
+    pub name: String,
+    pub address: String,
+    pub node_status: Cow<'static, str>,
+    pub version: String,
+    pub last_contact: String,
+    pub last_term: u64,
+    pub last_index: u64,
+    pub healthy: bool,
+    #[serde(skip_deserializing)]
     stable_since: String,
+    #[serde(skip_deserializing)]
     read_replica: bool,
-    status: &'static str,
+    pub status: Cow<'static, str>,
+    #[serde(skip_deserializing)]
     meta: BTreeMap<String, String>,
-    node_type: &'static str,
+    pub node_type: Cow<'static, str>,
 }
 
 impl From<AutopilotHealth> for StateAnswer {
@@ -166,7 +173,7 @@ impl From<AutopilotHealth> for StateAnswer {
         Self {
             healthy: health.healthy,
             failure_tolerance: health.failure_tolerance,
-            optimistic_failure_tolerance: health.failure_tolerance,
+            optimistic_failure_tolerance: Some(health.failure_tolerance),
             leader: ids(|server| server.leader).pop().unwrap_or_default(),
             voters: ids(|server| server.voter),
             read_replicas: ids(|server| server.read_replica),
@@ -180,7 +187,7 @@ fn state_row(server: &ServerHealth) -> StateRow {
         id: server.id.clone(),
         name: server.name.clone(),
         address: server.address.clone(),
-        node_status: server.status.word(),
+        node_status: server.status.word().into(),
         version: server.version.clone(),
         last_contact: last_contact(server),
         last_term: server.last_term,
@@ -192,9 +199,10 @@ fn state_row(server: &ServerHealth) -> StateRow {
             (true, _) => "leader",
             (false, true) => "voter",
             (false, false) => "non-voter",
-        },
+        }
+        .into(),
         meta: BTreeMap::new(),
-        node_type: if server.read_replica { "read-replica" } else { "voter" },
+        node_type: if server.read_replica { "read-replica" } else { "voter" }.into(),
     }
 }
 

@@ -1,18 +1,20 @@
 //! The JSON of peerings, and the mark on rows that were imported from a peer. No secret is part of it.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 use uuid::Uuid;
 use weft_model::catalog::{Indexed, Meta};
 use weft_model::peering::{Peering, Phase};
+use weft_model::secret::Secret;
 use weft_model::{Datacenter, ServiceName, Timestamp};
 use weft_names::server_name;
 use weft_state::StateView;
 
-use super::rfc3339;
+use super::{or_default, rfc3339};
 use crate::host::StreamStatus;
 
 /// For how long after its establishment a peering without a stream is not called failing.
@@ -24,49 +26,56 @@ pub(crate) struct StoredPeering {
     exported: BTreeSet<ServiceName>,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct PeeringRow {
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct PeeringRow {
     #[serde(rename = "ID")]
-    id: Uuid,
-    name: String,
+    pub id: String,
+    pub name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    deleted_at: Option<String>,
-    #[serde(skip_serializing_if = "Meta::is_empty")]
-    meta: Meta,
-    state: &'static str,
+    pub deleted_at: Option<String>,
+    #[serde(skip_serializing_if = "Meta::is_empty", deserialize_with = "or_default")]
+    pub meta: Meta,
+    pub state: Cow<'static, str>,
     #[serde(rename = "PeerID", skip_serializing_if = "Option::is_none")]
-    peer_id: Option<Uuid>,
-    #[serde(rename = "PeerCAPems", skip_serializing_if = "BTreeSet::is_empty")]
+    pub peer_id: Option<String>,
+    #[serde(rename = "PeerCAPems", skip_serializing_if = "BTreeSet::is_empty", skip_deserializing)]
     peer_ca_pems: BTreeSet<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    peer_server_name: Option<String>,
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    peer_server_addresses: BTreeSet<String>,
-    stream_status: StreamRow,
+    pub peer_server_name: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "or_default")]
+    pub peer_server_addresses: Vec<String>,
+    #[serde(deserialize_with = "or_default")]
+    pub stream_status: StreamRow,
+    #[serde(skip_deserializing)]
     create_index: u64,
+    #[serde(skip_deserializing)]
     modify_index: u64,
-    remote: Remote,
+    #[serde(deserialize_with = "or_default")]
+    pub remote: Remote,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct StreamRow {
-    imported_services: Vec<ServiceName>,
-    exported_services: BTreeSet<ServiceName>,
-    last_heartbeat: Option<String>,
-    last_receive: Option<String>,
-    last_send: Option<String>,
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct StreamRow {
+    #[serde(deserialize_with = "or_default")]
+    pub imported_services: Vec<ServiceName>,
+    #[serde(deserialize_with = "or_default")]
+    pub exported_services: BTreeSet<ServiceName>,
+    pub last_heartbeat: Option<String>,
+    pub last_receive: Option<String>,
+    pub last_send: Option<String>,
     /// Why a peering is failing. Not part of Consul.
     #[serde(skip_serializing_if = "Option::is_none")]
-    last_error: Option<String>,
+    pub last_error: Option<String>,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Remote {
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Remote {
+    #[serde(skip_deserializing)]
     partition: &'static str,
-    datacenter: Datacenter,
+    pub datacenter: Datacenter,
 }
 
 impl StoredPeering {
@@ -85,17 +94,17 @@ impl StoredPeering {
             addresses.extend(peer.into_iter().flat_map(|peer| peer.addresses.iter().cloned()));
         }
         PeeringRow {
-            id: peering.id,
+            id: peering.id.to_string(),
             name: peering.name.clone(),
             deleted_at: if let Phase::Deleting(at) = peering.phase { Some(rfc3339(at)) } else { None },
             meta: peering.meta.clone(),
-            state,
-            peer_id: dialer.map(|dialer| dialer.peer_id),
+            state: state.into(),
+            peer_id: dialer.map(|dialer| dialer.peer_id.to_string()),
             peer_ca_pems: peer.map(|peer| peer.roots.clone()).unwrap_or_default(),
             peer_server_name: dialer
                 .and(peer)
                 .map(|peer| server_name::peering(peer.datacenter.as_str(), &peer.trust_domain)),
-            peer_server_addresses: addresses,
+            peer_server_addresses: addresses.into_iter().collect(),
             stream_status: StreamRow {
                 imported_services: peering.peer().iter().flat_map(|peer| peer.services.keys().cloned()).collect(),
                 exported_services: self.exported,
@@ -150,4 +159,34 @@ fn mark(value: &mut Value, peer: &str) {
             fields.values_mut().for_each(|field| mark(field, peer));
         }
     }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct PeeringTokenRequest {
+    pub peer_name: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub partition: String,
+    #[serde(skip_serializing_if = "Meta::is_empty")]
+    pub meta: Meta,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub server_external_addresses: Vec<String>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct EstablishRequest {
+    pub peer_name: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub partition: String,
+    #[serde(skip_serializing_if = "Meta::is_empty")]
+    pub meta: Meta,
+    pub peering_token: Secret,
+}
+
+/// The response of `/v1/peering/token`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct PeeringTokenAnswer {
+    pub peering_token: String,
 }

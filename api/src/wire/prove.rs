@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use weft_mesh::prove::{AccessChange, Counterexample, Proof, Way};
 use weft_mesh::request::Request;
 use weft_model::ServiceName;
 
+use super::OpenEnum;
 use super::explain::RuleRow;
 
 /// The ways to a service that intentions do not guard.
@@ -18,49 +19,58 @@ const NOT_COVERED: [&str; 4] = [
     "holders of another service's private key",
 ];
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct ProofsRow {
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ProofsRow {
     /// The log index of the state that the proofs have read.
-    index: u64,
-    proofs: Vec<ProofRow>,
-    not_covered: &'static [&'static str],
+    pub index: u64,
+    pub proofs: Vec<ProofRow>,
+    pub not_covered: Vec<String>,
 }
 
 /// The result for one assertion.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct ProofRow {
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ProofRow {
     #[serde(skip_serializing_if = "String::is_empty")]
-    invariant: String,
-    assertion: String,
-    #[serde(flatten)]
-    result: ResultRow,
-}
-
-#[derive(Serialize)]
-#[serde(tag = "Result", rename_all = "lowercase", rename_all_fields = "PascalCase")]
-enum ResultRow {
-    Holds { rests_on: BTreeSet<String> },
-    Broken { example: Box<ExampleRow> },
-    Unknown { reason: String },
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct ExampleRow {
-    text: String,
-    from: ServiceName,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    peer: String,
-    via: Vec<ServiceName>,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    port: String,
+    pub invariant: String,
+    pub assertion: String,
+    pub result: OpenEnum<ProofResult>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub rests_on: Option<BTreeSet<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub example: Option<Box<ExampleRow>>,
+    /// Why the result is not known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ProofResult {
+    Holds,
+    Broken,
+    Unknown,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ExampleRow {
+    pub text: String,
+    #[serde(skip_deserializing)]
+    from: ServiceName,
+    #[serde(skip_serializing_if = "String::is_empty", skip_deserializing)]
+    peer: String,
+    #[serde(skip_deserializing)]
+    via: Vec<ServiceName>,
+    #[serde(skip_serializing_if = "String::is_empty", skip_deserializing)]
+    port: String,
+    #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     routed_to: Option<ServiceName>,
     /// `None`: a TCP connection.
+    #[serde(skip_deserializing)]
     request: Option<RequestRow>,
-    rule: RuleRow,
+    pub rule: RuleRow,
 }
 
 #[derive(Serialize)]
@@ -75,25 +85,25 @@ struct RequestRow {
 }
 
 /// A change of access in the plan of a dry run.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct AccessRow {
-    from: ServiceName,
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct AccessRow {
+    pub from: ServiceName,
     #[serde(skip_serializing_if = "String::is_empty")]
-    peer: String,
-    to: ServiceName,
+    pub peer: String,
+    pub to: ServiceName,
     #[serde(skip_serializing_if = "Option::is_none")]
-    port: Option<String>,
+    pub port: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    routed_to: Option<BTreeSet<ServiceName>>,
+    pub routed_to: Option<BTreeSet<ServiceName>>,
     #[serde(rename = "WithoutTLS", skip_serializing_if = "std::ops::Not::not")]
-    without_tls: bool,
-    was: String,
-    is: String,
-    newly_allowed: Option<String>,
-    newly_refused: Option<String>,
+    pub without_tls: bool,
+    pub was: String,
+    pub is: String,
+    pub newly_allowed: Option<String>,
+    pub newly_refused: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    unknown: Option<String>,
+    pub unknown: Option<String>,
 }
 
 impl From<AccessChange> for AccessRow {
@@ -119,25 +129,26 @@ impl From<AccessChange> for AccessRow {
 }
 
 impl ProofsRow {
-    pub(crate) const fn new(index: u64, proofs: Vec<ProofRow>) -> Self {
-        Self { index, proofs, not_covered: &NOT_COVERED }
+    pub(crate) fn new(index: u64, proofs: Vec<ProofRow>) -> Self {
+        Self { index, proofs, not_covered: NOT_COVERED.map(str::to_owned).into() }
     }
 }
 
 impl ProofRow {
     pub(crate) fn new(invariant: String, assertion: String, proof: Proof) -> Self {
-        let result = match proof {
-            Proof::Holds { rests_on } => ResultRow::Holds { rests_on },
-            Proof::Broken(example) => ResultRow::Broken { example: Box::new((*example).into()) },
-            Proof::Unknown(reason) => ResultRow::Unknown { reason: reason.to_string() },
-        };
-        Self { invariant, assertion, result }
+        let row = |result: ProofResult| Self { invariant, assertion, result: result.into(), ..Self::default() };
+        match proof {
+            Proof::Holds { rests_on } => Self { rests_on: Some(rests_on), ..row(ProofResult::Holds) },
+            Proof::Broken(example) => Self { example: Some(Box::new((*example).into())), ..row(ProofResult::Broken) },
+            Proof::Unknown(reason) => Self { reason: Some(reason.to_string()), ..row(ProofResult::Unknown) },
+        }
     }
 
     /// The row for assertions of an invariant whose proof the token may not see.
     pub(crate) fn hidden(invariant: String) -> Self {
-        let reason = "the token needs intentions:read for the services concerned".to_owned();
-        Self { invariant, assertion: "other assertions".to_owned(), result: ResultRow::Unknown { reason } }
+        let reason = Some("the token needs intentions:read for the services concerned".to_owned());
+        let (assertion, result) = ("other assertions".to_owned(), ProofResult::Unknown.into());
+        Self { invariant, assertion, result, reason, ..Self::default() }
     }
 }
 

@@ -1,24 +1,26 @@
-//! The JSON of revisions, of differences between two states, and of plans.
+//! The JSON of revisions, of differences between two states, and of rollbacks.
 
-use serde::Serialize;
+use std::borrow::Cow;
+
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use weft_state::history::{Cause, Difference, Revision, Setting, Subject};
 
 use super::config_entry::entry_value;
-use super::rfc3339;
+use super::{OpenEnum, rfc3339};
 
 /// When, by whom and why a revision was made.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct RevisionRow {
-    index: u64,
-    time: String,
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RevisionRow {
+    pub index: u64,
+    pub time: String,
     /// The description of the token, the address of the client, or the task of the leader; empty if unknown.
-    author: String,
+    pub author: String,
     #[serde(rename = "AccessorID", skip_serializing_if = "String::is_empty")]
-    accessor: String,
-    note: String,
-    cause: Cause,
+    pub accessor: String,
+    pub note: String,
+    pub cause: OpenEnum<Cause>,
 }
 
 impl RevisionRow {
@@ -30,33 +32,33 @@ impl RevisionRow {
             author: author.name,
             accessor: if shows_accessor { author.accessor } else { String::new() },
             note: revision.note.clone(),
-            cause: revision.cause,
+            cause: revision.cause.into(),
         }
     }
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct SubjectRow {
-    kind: &'static str,
-    name: String,
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SubjectRow {
+    pub kind: Cow<'static, str>,
+    pub name: String,
 }
 
 impl From<&Subject> for SubjectRow {
     fn from(subject: &Subject) -> Self {
         let (kind, name) = subject.kind_and_name();
-        Self { kind, name: name.to_owned() }
+        Self { kind: kind.into(), name: name.to_owned() }
     }
 }
 
 /// An object before and after a change; `None` if it does not exist.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct ChangeRow {
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ChangeRow {
     #[serde(flatten)]
-    subject: SubjectRow,
-    before: Option<Value>,
-    after: Option<Value>,
+    pub subject: SubjectRow,
+    pub before: Option<Value>,
+    pub after: Option<Value>,
 }
 
 impl From<&Difference> for ChangeRow {
@@ -71,4 +73,54 @@ fn document(setting: &Setting) -> Value {
         Setting::DefaultPolicy(policy) => json!({ "DefaultPolicy": *policy.value }),
         Setting::CaConfig(config) => json!(config),
     }
+}
+
+/// The response of `/v1/weft/revisions`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct HistoryAnswer {
+    pub floor: FloorRow,
+    pub revisions: Vec<ListedRevision>,
+    /// Whether there are older revisions.
+    pub more: bool,
+}
+
+/// Where the history begins.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct FloorRow {
+    pub index: u64,
+    pub time: String,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ListedRevision {
+    #[serde(flatten)]
+    pub revision: RevisionRow,
+    pub objects: Vec<SubjectRow>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RevisionAnswer {
+    #[serde(flatten)]
+    pub revision: RevisionRow,
+    pub changes: Vec<ChangeRow>,
+}
+
+/// The response of `/v1/weft/diff`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct DiffAnswer {
+    pub from: u64,
+    pub to: u64,
+    pub changes: Vec<ChangeRow>,
+}
+
+/// The response of `/v1/weft/rollback`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RollbackAnswer {
+    pub changes: Vec<ChangeRow>,
 }

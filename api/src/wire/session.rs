@@ -1,26 +1,34 @@
 //! The JSON of sessions.
 
-use serde::Serialize;
+use std::borrow::Cow;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use weft_model::catalog::Indexed;
 use weft_model::session::ServiceCheck;
-use weft_model::{CheckId, NodeName, Session, SessionId};
+use weft_model::{CheckId, NodeName, Session};
 
 /// A session.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct SessionRow<'a> {
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SessionRow<'a> {
     #[serde(rename = "ID")]
-    id: SessionId,
-    name: &'a str,
-    node: &'a NodeName,
+    pub id: String,
+    pub name: Cow<'a, str>,
+    pub node: Cow<'a, NodeName>,
     /// The lock delay in nanoseconds; Consul does not use a duration text here.
+    #[serde(skip_deserializing)]
     lock_delay: u64,
-    behavior: &'static str,
+    pub behavior: Cow<'static, str>,
     #[serde(rename = "TTL")]
-    ttl: &'a str,
+    pub ttl: Cow<'a, str>,
+    #[serde(skip_deserializing)]
     node_checks: &'a [CheckId],
+    #[serde(skip_deserializing)]
     service_checks: Option<&'a [ServiceCheck]>,
+    #[serde(skip_deserializing)]
     create_index: u64,
+    #[serde(skip_deserializing)]
     modify_index: u64,
 }
 
@@ -28,12 +36,12 @@ impl<'a> From<&'a Indexed<Session>> for SessionRow<'a> {
     fn from(session: &'a Indexed<Session>) -> Self {
         let value = &session.value;
         Self {
-            id: value.id,
-            name: &value.name,
-            node: &value.node,
+            id: value.id.0.to_string(),
+            name: Cow::Borrowed(&value.name),
+            node: Cow::Borrowed(&value.node),
             lock_delay: u64::try_from(value.lock_delay.0.as_nanos()).unwrap_or(u64::MAX),
-            behavior: value.behavior.as_str(),
-            ttl: &value.ttl_text,
+            behavior: Cow::Borrowed(value.behavior.as_str()),
+            ttl: Cow::Borrowed(&value.ttl_text),
             node_checks: &value.node_checks,
             service_checks: Some(value.service_checks.as_slice()).filter(|checks| !checks.is_empty()),
             create_index: session.create_index,
@@ -43,3 +51,37 @@ impl<'a> From<&'a Indexed<Session>> for SessionRow<'a> {
 }
 
 super::row_list!(pub(crate) SessionRows of Indexed<Session> as SessionRow);
+
+/// The body of a create request. As in Consul, unknown fields are ignored here.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SessionRequest {
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub name: String,
+    #[serde(skip_serializing_if = "NodeName::is_empty")]
+    pub node: NodeName,
+    #[serde(skip_serializing_if = "Value::is_null")]
+    pub lock_delay: Value,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub behavior: String,
+    #[serde(rename = "TTL", skip_serializing_if = "String::is_empty")]
+    pub ttl: String,
+    /// The former name of `NodeChecks`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checks: Option<Vec<CheckId>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node_checks: Option<Vec<CheckId>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub service_checks: Vec<ServiceCheckRequest>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ServiceCheckRequest {
+    #[serde(rename = "ID")]
+    pub id: CheckId,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub namespace: String,
+    #[serde(rename = "Name", skip_serializing)]
+    pub _name: Value,
+}

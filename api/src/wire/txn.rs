@@ -1,7 +1,8 @@
-//! The JSON of transaction results.
+//! The JSON of transaction results, and of the operations on config entries.
 
-use serde::Serialize;
 use serde::ser::{SerializeSeq as _, Serializer};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use weft_model::{TxnError, TxnResult};
 
 use super::check::CheckRow;
@@ -9,14 +10,14 @@ use super::kv::KvRow;
 use super::node::NodeRow;
 use super::service::ServiceRow;
 
-/// The response to a transaction.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct TxnAnswer {
-    pub(crate) results: Option<Results>,
-    pub(crate) errors: Option<Vec<ErrorRow>>,
+/// The response to a transaction. `R` is the list of its results.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct TxnAnswer<R> {
+    pub results: Option<R>,
+    pub errors: Option<Vec<ErrorRow>>,
     /// The query metadata, only for read-only transactions.
-    #[serde(flatten, skip_serializing_if = "Option::is_none")]
+    #[serde(flatten, skip_serializing_if = "Option::is_none", skip_deserializing)]
     pub(crate) read: Option<ReadMeta>,
 }
 
@@ -34,16 +35,22 @@ pub(crate) struct ReadMeta {
 /// The results of a transaction's operations.
 pub(crate) struct Results(pub(crate) Vec<TxnResult>);
 
-#[derive(Serialize)]
-enum Row<'a> {
-    #[serde(rename = "KV")]
+/// The result of one operation. The command line sends only operations on config entries.
+#[derive(Serialize, Deserialize)]
+pub enum ResultRow<'a> {
+    #[serde(rename = "KV", skip_deserializing)]
     Kv(KvRow<'a>),
+    #[serde(skip_deserializing)]
     Node(NodeRow<'a>),
+    #[serde(skip_deserializing)]
     Service(Box<ServiceRow<'a>>),
+    #[serde(skip_deserializing)]
     Check(Box<CheckRow<'a>>),
     #[serde(rename_all = "PascalCase")]
     Config {
+        #[serde(skip_deserializing)]
         kind: &'static str,
+        #[serde(skip_deserializing)]
         name: &'a str,
         modify_index: u64,
     },
@@ -54,12 +61,14 @@ impl Serialize for Results {
         let mut rows = serializer.serialize_seq(Some(self.0.len()))?;
         for result in &self.0 {
             rows.serialize_element(&match result {
-                TxnResult::Kv { key, entry } => Row::Kv(KvRow::new(key, entry)),
-                TxnResult::Node(node) => Row::Node(node.into()),
-                TxnResult::Service { service, .. } => Row::Service(Box::new(ServiceRow::from(service).with_nulls())),
-                TxnResult::Check(check) => Row::Check(Box::new(CheckRow::from(check).with_nulls())),
+                TxnResult::Kv { key, entry } => ResultRow::Kv(KvRow::new(key, entry)),
+                TxnResult::Node(node) => ResultRow::Node(node.into()),
+                TxnResult::Service { service, .. } => {
+                    ResultRow::Service(Box::new(ServiceRow::from(service).with_nulls()))
+                }
+                TxnResult::Check(check) => ResultRow::Check(Box::new(CheckRow::from(check).with_nulls())),
                 TxnResult::Config { kind, name, modify_index } => {
-                    Row::Config { kind: kind.as_str(), name, modify_index: *modify_index }
+                    ResultRow::Config { kind: kind.as_str(), name, modify_index: *modify_index }
                 }
             })?;
         }
@@ -68,15 +77,25 @@ impl Serialize for Results {
 }
 
 /// The error of an operation that made a transaction fail.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct ErrorRow {
-    op_index: usize,
-    what: String,
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ErrorRow {
+    pub op_index: Option<usize>,
+    pub what: String,
 }
 
 impl From<TxnError> for ErrorRow {
     fn from(error: TxnError) -> Self {
-        Self { op_index: error.op, what: error.what }
+        Self { op_index: Some(error.op), what: error.what }
     }
+}
+
+/// An operation on a config entry.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct ConfigRequest {
+    pub verb: String,
+    /// The modify index that `cas` and `delete-cas` expect.
+    pub index: u64,
+    pub entry: Value,
 }

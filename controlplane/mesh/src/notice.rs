@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// A notice about a setting that was ignored or replaced.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct Notice {
     /// The subject of the notice, for example `public listener of web-sidecar-proxy`.
     pub about: String,

@@ -8,12 +8,12 @@ use weft_model::catalog::Indexed;
 use weft_model::names::parse_uuid;
 use weft_state::StateView;
 
-use super::body::VariablesBody;
 use super::{binding, id, propose};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::acl::RuleRow;
+use crate::wire::acl_body::VariablesBody;
 
 const DECODE_FAILED: &str = "Bad request: BindingRule decoding failed";
 

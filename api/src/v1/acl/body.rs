@@ -1,51 +1,11 @@
-//! The common parts of the request bodies of tokens and roles. They accept all fields of a response, so that clients
-//! can send an object back.
+//! Converts the common parts of the request bodies of tokens and roles.
 
-use serde::Deserialize;
-use serde_json::Value;
 use uuid::Uuid;
 use weft_model::acl::{Identities, Link, NodeIdentity, ServiceIdentity, TemplatedPolicy};
 use weft_model::names::parse_uuid;
 
 use crate::error::ApiError;
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub(super) struct LinkBody {
-    #[serde(rename = "ID")]
-    id: String,
-    name: String,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub(super) struct ServiceIdentityBody {
-    service_name: String,
-    datacenters: Vec<String>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub(super) struct NodeIdentityBody {
-    node_name: String,
-    datacenter: String,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub(super) struct TemplatedPolicyBody {
-    template_name: String,
-    #[serde(rename = "TemplateID")]
-    _template_id: Value,
-    template_variables: Option<VariablesBody>,
-    datacenters: Vec<String>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub(super) struct VariablesBody {
-    pub(super) name: String,
-}
+use crate::wire::acl_body::{LinkBody, NodeIdentityBody, ServiceIdentityBody, TemplatedPolicyBody};
 
 pub(super) fn identities(
     services: Vec<ServiceIdentityBody>,

@@ -1,6 +1,5 @@
 //! Creates the first ACL token.
 
-use serde::Deserialize;
 use uuid::Uuid;
 use weft_model::acl::{AclOp, Token, is_reserved};
 use weft_model::secret::Secret;
@@ -11,12 +10,7 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::acl::TokenRow;
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct BootstrapRequest {
-    bootstrap_secret: String,
-}
+use crate::wire::acl_body::BootstrapRequest;
 
 /// Creates the first management token. Needs no token itself, but works only once, unless an administrator allows
 /// another ACL bootstrap.

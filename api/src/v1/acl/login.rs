@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use serde::Deserialize;
-use serde_json::Value;
 use uuid::Uuid;
 use weft_model::acl::{AclOp, Token, TokenForm};
 use weft_model::secret::Secret;
@@ -14,21 +12,10 @@ use crate::access::LoginError;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::wire::acl_body::LoginRequest;
 
 const DECODE_FAILED: &str = "Bad request: Failed to decode request body";
 const META_MAX: usize = 64;
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct LoginRequest {
-    auth_method: String,
-    bearer_token: Secret,
-    meta: BTreeMap<String, String>,
-    #[serde(rename = "Namespace")]
-    _namespace: Value,
-    #[serde(rename = "Partition")]
-    _partition: Value,
-}
 
 /// Creates a token for an identity that the auth method verifies and that at least one binding rule matches.
 pub(crate) async fn login(call: Call) -> Outcome {

@@ -1,7 +1,5 @@
 //! Policies.
 
-use serde::Deserialize;
-use serde_json::Value;
 use uuid::Uuid;
 use weft_model::acl::{AclOp, Policy};
 use weft_model::catalog::Indexed;
@@ -13,29 +11,9 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::acl::PolicyRow;
+use crate::wire::acl_body::PolicyBody;
 
 const DECODE_FAILED: &str = "Bad request: Policy decoding failed";
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct PolicyBody {
-    #[serde(rename = "ID")]
-    id: String,
-    name: String,
-    description: String,
-    rules: String,
-    datacenters: Vec<String>,
-    #[serde(rename = "Namespace")]
-    _namespace: Value,
-    #[serde(rename = "Partition")]
-    _partition: Value,
-    #[serde(rename = "Hash")]
-    _hash: Value,
-    #[serde(rename = "CreateIndex")]
-    _create_index: Value,
-    #[serde(rename = "ModifyIndex")]
-    _modify_index: Value,
-}
 
 /// Creates an ACL policy, or replaces the one whose ID is in the path.
 pub(crate) async fn put(call: Call) -> Outcome {

@@ -1,44 +1,20 @@
 //! Roles.
 
-use serde::Deserialize;
-use serde_json::Value;
 use uuid::Uuid;
 use weft_model::acl::{AclOp, Role};
 use weft_model::catalog::Indexed;
 use weft_model::names::parse_uuid;
 use weft_state::StateView;
 
-use super::body::{LinkBody, NodeIdentityBody, ServiceIdentityBody, TemplatedPolicyBody, identities, links};
+use super::body::{identities, links};
 use super::{id, propose};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::acl::RoleRow;
+use crate::wire::acl_body::RoleBody;
 
 const DECODE_FAILED: &str = "Bad request: Role decoding failed";
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct RoleBody {
-    #[serde(rename = "ID")]
-    id: String,
-    name: String,
-    description: String,
-    policies: Vec<LinkBody>,
-    service_identities: Vec<ServiceIdentityBody>,
-    node_identities: Vec<NodeIdentityBody>,
-    templated_policies: Vec<TemplatedPolicyBody>,
-    #[serde(rename = "Namespace")]
-    _namespace: Value,
-    #[serde(rename = "Partition")]
-    _partition: Value,
-    #[serde(rename = "Hash")]
-    _hash: Value,
-    #[serde(rename = "CreateIndex")]
-    _create_index: Value,
-    #[serde(rename = "ModifyIndex")]
-    _modify_index: Value,
-}
 
 /// Creates an ACL role, or replaces the one whose ID is in the path.
 pub(crate) async fn put(call: Call) -> Outcome {

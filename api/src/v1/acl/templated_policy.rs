@@ -7,11 +7,11 @@ use weft_model::acl::{Identities, Policy, Template, TemplatedPolicy};
 use weft_model::catalog::Indexed;
 use weft_state::StateView;
 
-use super::body::VariablesBody;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::acl::{PolicyRow, TemplateRow};
+use crate::wire::acl_body::VariablesBody;
 
 const NAME_SCHEMA: &str = r#"{"type":"object","properties":{"name":{"type":"string"}},"required":["name"]}"#;
 
@@ -34,10 +34,10 @@ fn find(call: &Call) -> Result<Template, ApiError> {
 
 fn row(template: Template) -> TemplateRow {
     TemplateRow {
-        template_name: template.as_str(),
+        template_name: template.as_str().into(),
         schema: if template.needs_name() { NAME_SCHEMA } else { "" },
         template: template.rules("{{.Name}}").to_string(),
-        description: template.about(),
+        description: template.about().into(),
     }
 }
 

@@ -1,6 +1,5 @@
 //! ACL tokens. Only the response that creates a token contains its secret; afterwards the cluster keeps only a digest.
 
-use serde::Deserialize;
 use serde_json::Value;
 use uuid::Uuid;
 use weft_model::acl::{AclOp, Link, Token, TokenForm, is_reserved};
@@ -10,52 +9,15 @@ use weft_model::secret::Secret;
 use weft_model::{GoDuration, Timestamp};
 use weft_state::{StateView, secret_hash};
 
-use super::body::{LinkBody, NodeIdentityBody, ServiceIdentityBody, TemplatedPolicyBody, identities, links};
+use super::body::{identities, links};
 use super::{id, now, propose};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::acl::{Expanded, HIDDEN, PolicyRow, RoleRow, TokenRow};
+use crate::wire::acl_body::{CloneBody, TokenBody};
 
 const DECODE_FAILED: &str = "Bad request: Token decoding failed";
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct TokenBody {
-    #[serde(rename = "AccessorID")]
-    accessor_id: String,
-    #[serde(rename = "SecretID")]
-    secret_id: String,
-    description: String,
-    policies: Vec<LinkBody>,
-    roles: Vec<LinkBody>,
-    service_identities: Vec<ServiceIdentityBody>,
-    node_identities: Vec<NodeIdentityBody>,
-    templated_policies: Vec<TemplatedPolicyBody>,
-    local: bool,
-    auth_method: String,
-    #[serde(rename = "ExpirationTTL")]
-    expiration_ttl: Value,
-    expiration_time: Option<String>,
-    #[serde(rename = "ID")]
-    _id: Value,
-    #[serde(rename = "Rules")]
-    _rules: Value,
-    #[serde(rename = "Namespace")]
-    _namespace: Value,
-    #[serde(rename = "Partition")]
-    _partition: Value,
-    #[serde(rename = "AuthMethodNamespace")]
-    _auth_method_namespace: Value,
-    #[serde(rename = "CreateTime")]
-    _create_time: Value,
-    #[serde(rename = "Hash")]
-    _hash: Value,
-    #[serde(rename = "CreateIndex")]
-    _create_index: Value,
-    #[serde(rename = "ModifyIndex")]
-    _modify_index: Value,
-}
 
 impl TokenBody {
     fn into_token(self, accessor: Uuid, created: Timestamp) -> Result<Token, ApiError> {
@@ -188,14 +150,6 @@ pub(super) fn written(call: &Call, accessor: Uuid, secret: String) -> Outcome {
     let view = StateView::new(&state);
     let stored = view.token(accessor).ok_or_else(|| ApiError::forbidden("ACL not found"))?;
     Ok(Answer::json(TokenRow::new(&view, &stored, Some(secret))))
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct CloneBody {
-    description: String,
-    #[serde(rename = "Namespace")]
-    _namespace: Value,
 }
 
 /// Clones an ACL token: creates one with the same permissions.

@@ -10,7 +10,7 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::host::AgentInfo;
-use crate::wire::agent::{Config, SelfRow};
+use crate::wire::agent::{AgentNode, Config, SelfRow, XdsAnswer, XdsPorts, XdsRow};
 use crate::wire::coordinate::CoordinateRow;
 
 const BUILD_DATE: &str = "1970-01-01T00:00:01Z";
@@ -47,16 +47,13 @@ pub(crate) fn itself(call: &Call, view: &StateView<'_>) -> Outcome {
 /// Returns the part of `/v1/agent/self` that a sidecar needs to start. Allowed with write access to any service.
 pub(crate) fn xds(call: &Call, _: &StateView<'_>) -> Outcome {
     let agent = &call.host.agent;
-    let config = json!({"Datacenter": agent.node.datacenter, "NodeName": agent.node.name});
-    Ok(Answer::json(json!({"Config": config, "xDS": xds_ports(agent)})))
+    let config = AgentNode { datacenter: agent.node.datacenter.to_string(), node_name: agent.node.name.to_string() };
+    Ok(Answer::json(XdsAnswer { config, xds: xds_ports(agent), ..XdsAnswer::default() }))
 }
 
-fn xds_ports(agent: &AgentInfo) -> Value {
-    json!({
-        "SupportedProxies": {"envoy": agent.envoy_versions},
-        "Port": port(agent.grpc_port),
-        "Ports": {"Plaintext": port(agent.grpc_port), "TLS": port(agent.grpc_tls_port)},
-    })
+fn xds_ports(agent: &AgentInfo) -> XdsRow {
+    let ports = XdsPorts { plaintext: Some(port(agent.grpc_port)), tls: Some(port(agent.grpc_tls_port)) };
+    XdsRow { supported_proxies: json!({"envoy": agent.envoy_versions}), port: ports.plaintext, ports }
 }
 
 /// The cluster's statistics, and whether ACLs are enabled.

@@ -1,23 +1,15 @@
 //! `/v1/agent/token`: the agent's own ACL tokens.
 
-use serde::Deserialize;
-use weft_model::secret::Secret;
-
 use crate::access::AgentToken;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct TokenRequest {
-    token: Secret,
-}
+use crate::wire::acl_body::AgentTokenRequest;
 
 /// Replaces one of the ACL tokens that the agent itself uses.
 pub(crate) async fn set_token(call: Call) -> Outcome {
     let kind = kind(&call.rest).ok_or_else(|| ApiError::not_found(format!("Token {:?} is unknown", call.rest)))?;
-    let request: TokenRequest = call.decode()?;
+    let request: AgentTokenRequest = call.decode()?;
     let access = std::sync::Arc::clone(&call.host.access);
     // Persisting the token may write a file, which blocks.
     let kept = tokio::task::spawn_blocking(move || access.set_token(kind, request.token)).await;

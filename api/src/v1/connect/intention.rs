@@ -1,6 +1,5 @@
 //! `/v1/connect/intentions`: lists, matches and checks intentions.
 
-use serde::Serialize;
 use weft_model::acl::{AccessLevel, Permission};
 use weft_state::StateView;
 
@@ -10,7 +9,7 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::filter::{INTENTION, retain};
-use crate::wire::intention::{IntentionRows, Matches, intention_value};
+use crate::wire::intention::{CheckAnswer, IntentionRows, Matches, intention_value};
 
 /// Lists all intentions.
 pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
@@ -49,12 +48,6 @@ fn read(name: &str) -> Permission {
     Permission::Intention(name.to_owned(), AccessLevel::Read)
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Verdict {
-    allowed: bool,
-}
-
 /// Checks whether one service may call another. Permissions on HTTP attributes are not evaluated.
 pub(crate) fn check(call: &Call, view: &StateView<'_>) -> Outcome {
     let source = required(call, "source")?;
@@ -67,5 +60,5 @@ pub(crate) fn check(call: &Call, view: &StateView<'_>) -> Outcome {
     // Read access to the destination suffices: the result reveals no more than a call to the service would.
     call.require(view.state(), &access::service(destination.as_str(), AccessLevel::Read))?;
     let allowed = decide(call, view, &source, &destination);
-    Ok(Answer::json(Verdict { allowed }))
+    Ok(Answer::json(CheckAnswer { allowed: Some(allowed) }))
 }

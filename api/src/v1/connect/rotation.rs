@@ -1,9 +1,7 @@
 //! `/v1/weft/rotation` and `/v1/weft/ca`: the rotation of the CA root, and certificates from an outside CA. The roots
 //! belong to the primary datacenter.
 
-use serde::Serialize;
 use weft_ca::{outside, rotation};
-use weft_model::Datacenter;
 use weft_model::ca::CaRoot;
 use weft_model::feature::REVISIONS;
 use weft_state::StateView;
@@ -12,40 +10,10 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::host::{AuthorityError, RootChange, RootDistribution};
-use crate::v1::changes::ChangeReport;
+use crate::wire::changes::ChangeReport;
+use crate::wire::rotation::{Distribution, RootRow, RotationAnswer, RotationPhase};
+
 use crate::wire::rfc3339;
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Rotation {
-    phase: &'static str,
-    roots: Vec<RootRow>,
-    request_pending: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    distribution: Option<Distribution>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct RootRow {
-    #[serde(rename = "ID")]
-    id: String,
-    role: &'static str,
-    not_after: String,
-    #[serde(rename = "OutsideCA")]
-    outside_ca: bool,
-    /// When a former root is removed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    trusted_until: Option<String>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Distribution {
-    proxies: ChangeReport,
-    open_datacenters: Vec<Datacenter>,
-    absent_count_until: String,
-}
 
 /// Shows the roots, and who does not trust a staged one yet.
 pub(crate) async fn get(call: Call) -> Outcome {
@@ -98,15 +66,16 @@ fn describe(call: &Call, distribution: Option<RootDistribution>) -> Outcome {
             (true, _) => "active",
             (false, None) => "staged",
             (false, Some(_)) => "former",
-        },
+        }
+        .into(),
         not_after: rfc3339(root.not_after),
         outside_ca: outside::has_signed(root),
         trusted_until: root.rotated_out_at.map(|at| rfc3339(at.plus(retention))),
     };
     let phase = match (rotation::staged(&ca), ca.roots.len()) {
-        (Some(_), _) => "staged",
-        (None, 2..) => "active",
-        (None, _) => "done",
+        (Some(_), _) => RotationPhase::Staged,
+        (None, 2..) => RotationPhase::Active,
+        (None, _) => RotationPhase::Done,
     };
     let distribution = distribution.map(|found| Distribution {
         proxies: ChangeReport::new(call, found.index, found.proxies),
@@ -114,5 +83,10 @@ fn describe(call: &Call, distribution: Option<RootDistribution>) -> Outcome {
         absent_count_until: rfc3339(found.absent_count_until),
     });
     let roots = ca.roots.iter().map(row).collect();
-    Ok(Answer::json(Rotation { phase, roots, request_pending: ca.request_key.is_some(), distribution }))
+    Ok(Answer::json(RotationAnswer {
+        phase: phase.into(),
+        roots,
+        request_pending: ca.request_key.is_some(),
+        distribution,
+    }))
 }

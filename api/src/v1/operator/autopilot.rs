@@ -10,13 +10,13 @@ use crate::body;
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::query::go_uint;
-use crate::wire::operator::{Autopilot, HealthAnswer, StateAnswer};
+use crate::wire::operator::{AutopilotRow, HealthAnswer, StateAnswer};
 
 const PARSE_FAILED: &str = "Bad request: Error parsing autopilot config";
 
 /// Returns the autopilot configuration.
 pub(crate) fn configuration(_: &Call, view: &StateView<'_>) -> Outcome {
-    Ok(Answer::json(Autopilot(view.autopilot())))
+    Ok(Answer::json(AutopilotRow::from(view.autopilot())))
 }
 
 /// Replaces the autopilot configuration. Omitted fields get their defaults.

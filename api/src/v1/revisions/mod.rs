@@ -2,8 +2,6 @@
 
 mod rollback;
 
-use serde::Serialize;
-use serde_json::json;
 use weft_model::Topic;
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
 use weft_model::config_entry::{KINDS, Kind};
@@ -15,29 +13,15 @@ use crate::answer::{Answer, Outcome};
 use crate::as_of;
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::wire::revision::{ChangeRow, RevisionRow, SubjectRow};
+use crate::wire::revision::{
+    ChangeRow, DiffAnswer, FloorRow, HistoryAnswer, ListedRevision, RevisionAnswer, RevisionRow, SubjectRow,
+};
 use crate::wire::rfc3339;
 pub(crate) use rollback::rollback;
 
 /// The default and the maximum of `limit`.
 const LIMIT_USUAL: usize = 50;
 const LIMIT_MAX: usize = 1000;
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Listed {
-    #[serde(flatten)]
-    revision: RevisionRow,
-    objects: Vec<SubjectRow>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Shown {
-    #[serde(flatten)]
-    revision: RevisionRow,
-    changes: Vec<ChangeRow>,
-}
 
 /// Lists revisions, newest first.
 pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
@@ -63,19 +47,19 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
     };
     let listed = |revision: &Revision| {
         let objects: Vec<_> = revision.subjects().filter(is_wanted).map(SubjectRow::from).collect();
-        (!objects.is_empty()).then(|| Listed { revision: row(&reader.0, revision), objects })
+        (!objects.is_empty()).then(|| ListedRevision { revision: row(&reader.0, revision), objects })
     };
     let mut found = state.revisions().filter(|revision| revision.index < before).filter_map(listed);
     let revisions: Vec<_> = found.by_ref().take(limit).collect();
-    let floor = json!({ "Index": floor.index, "Time": rfc3339(floor.at) });
-    Ok(Answer::json(json!({ "Floor": floor, "Revisions": revisions, "More": found.next().is_some() })))
+    let floor = FloorRow { index: floor.index, time: rfc3339(floor.at) };
+    Ok(Answer::json(HistoryAnswer { floor, revisions, more: found.next().is_some() }))
 }
 
 /// Returns one revision, with the values before and after it.
 pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
     let reader = Reader::of(call, view)?;
     let (revision, changes) = find(call, view.state(), &reader)?;
-    Ok(Answer::json(Shown { revision: row(&reader.0, revision), changes: reader.changes(&changes) }))
+    Ok(Answer::json(RevisionAnswer { revision: row(&reader.0, revision), changes: reader.changes(&changes) }))
 }
 
 /// Returns the differences between the policy at two revisions or times.
@@ -86,7 +70,7 @@ pub(crate) fn diff(call: &Call, view: &StateView<'_>) -> Outcome {
         "" => (state.index(), state.clone()),
         _ => as_of::state(call, state, "to")?,
     };
-    Ok(Answer::json(json!({ "From": from, "To": to, "Changes": reader.changes(&newer.differences(&older)) })))
+    Ok(Answer::json(DiffAnswer { from, to, changes: reader.changes(&newer.differences(&older)) }))
 }
 
 /// The revision in the path, and all its changes. A revision of which the token may read nothing is not found.

@@ -1,7 +1,6 @@
 //! `/v1/weft/rollback`: undoes a revision with a new transaction.
 
 use http::StatusCode;
-use serde_json::json;
 use weft_model::acl::AccessLevel;
 use weft_model::{Command, Reply, TxnError};
 use weft_state::history::{LaterChanges, Revision, RollbackError, Subject};
@@ -11,6 +10,7 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::v1::plan;
+use crate::wire::revision::RollbackAnswer;
 use crate::wire::rfc3339;
 
 /// The largest number of later changes that an error names.
@@ -64,7 +64,7 @@ pub(crate) async fn rollback(mut call: Call) -> Outcome {
             return Err(failed(&errors));
         }
     }
-    Ok(with_notice(Answer::json(json!({ "Changes": undone }))))
+    Ok(with_notice(Answer::json(RollbackAnswer { changes: undone })))
 }
 
 fn refused(error: &RollbackError) -> ApiError {

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serde_json::{Value, json};
 use weft_calls::AllServers;
 use weft_mesh::trial::Coverage;
 use weft_mesh::{authz, trial};
@@ -20,6 +19,7 @@ use crate::call::Call;
 use crate::error::ApiError;
 use crate::host::{EdgeQuery, EdgeSummary, JudgedRequests, TrialPair};
 use crate::wire::rfc3339;
+use crate::wire::trial::{TrialPairRow, TrialReport, TrialResult};
 
 /// The wait for the counts of a server is long, because a trial fails without them.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
@@ -44,12 +44,10 @@ struct Observed {
 }
 
 /// The report for a candidate that no trial can judge. Its ID is 0.
-pub(super) fn not_started(mut reasons: Vec<String>) -> Value {
+pub(super) fn not_started(mut reasons: Vec<String>) -> TrialReport {
     reasons.truncate(REASONS_MAX);
-    json!({
-        "ID": 0, "Until": rfc3339(weft_clock::now()), "Services": [], "Proxies": 0, "Reporting": 0,
-        "Requests": 0, "Refused": 0, "Allowed": 0, "Pairs": [], "Result": "unknown", "Reasons": reasons,
-    })
+    let (until, result) = (rfc3339(weft_clock::now()), TrialResult::Unknown.into());
+    TrialReport { id: Some(0), until, result, reasons, ..TrialReport::default() }
 }
 
 /// The counts of the trial `id`, and whether they keep the budget. A trial with gaps never passes.
@@ -59,7 +57,7 @@ pub(super) async fn report(
     id: u64,
     trial: &Trial,
     budget: &Budget,
-) -> Result<Value, ApiError> {
+) -> Result<TrialReport, ApiError> {
     let mut observed = Observed::default();
     observed.add_requests(&call.host.server()?.all, id).await;
     let coverage = {
@@ -101,29 +99,34 @@ pub(super) async fn report(
         gaps.push(format!("{} calls were judged, and {} are needed", total.requests, budget.requests_min));
     }
     let (result, reasons) = match budget.excess(&total, pairs().map(|(_, judged, _)| judged)) {
-        Some(excess) => ("exceeded", vec![excess]),
-        None if gaps.is_empty() => ("passed", gaps),
-        None => ("unknown", gaps),
+        Some(excess) => (TrialResult::Exceeded, vec![excess]),
+        None if gaps.is_empty() => (TrialResult::Passed, gaps),
+        None => (TrialResult::Unknown, gaps),
     };
     let acl_filter = call.acl_filter(state)?;
     let changed = pairs().filter(|(_, judged, _)| judged.refused + judged.allowed > 0);
     let rows: Vec<_> = changed.map(|(pair, judged, protocol)| row(pair, judged, protocol, &acl_filter)).collect();
-    Ok(json!({
-        "ID": id, "Until": rfc3339(trial.until), "Services": Vec::from_iter(trial.services.keys()),
-        "Proxies": proxies, "Reporting": reporting.len(),
-        "Requests": total.requests, "Refused": total.refused, "Allowed": total.allowed, "Pairs": rows,
-        "Result": result, "Reasons": reasons,
-    }))
+    Ok(TrialReport {
+        id: Some(id),
+        until: rfc3339(trial.until),
+        services: trial.services.keys().cloned().collect(),
+        proxies,
+        reporting: reporting.len(),
+        requests: total.requests,
+        refused: total.refused,
+        allowed: total.allowed,
+        pairs: rows,
+        result: result.into(),
+        reasons,
+    })
 }
 
 /// As for refusals, the paths of requests need `service:write`.
-fn row(pair: &TrialPair, judged: &JudgedRequests, protocol: &str, acl_filter: &AclFilter<'_>) -> Value {
+fn row(pair: &TrialPair, judged: &JudgedRequests, protocol: &str, acl_filter: &AclFilter<'_>) -> TrialPairRow {
     let examples = judged.examples.iter().filter(|_| acl_filter.shows(&access::service(&pair.to, AccessLevel::Write)));
     let examples: Vec<_> = examples.map(|line| format!("{} {}", line.method, line.path)).collect();
-    json!({
-        "From": pair.from, "Peer": pair.peer, "To": pair.to, "Protocol": protocol,
-        "Requests": judged.requests, "Refused": judged.refused, "Allowed": judged.allowed, "Examples": examples,
-    })
+    let (TrialPair { to, from, peer }, &JudgedRequests { requests, refused, allowed, .. }) = (pair.clone(), judged);
+    TrialPairRow { from, peer, to, protocol: protocol.to_owned(), requests, refused, allowed, examples }
 }
 
 impl Observed {

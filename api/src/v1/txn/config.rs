@@ -1,21 +1,12 @@
 //! The operations of a transaction on config entries.
 
-use serde::Deserialize;
 use serde_json::Value;
 use weft_model::config_entry::InlineCertificate;
 use weft_model::{ConfigOp, TxnOp};
 
 use super::request::Op;
 use crate::v1::{api_gateway, config_entry};
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(super) struct ConfigRequest {
-    verb: String,
-    /// The modify index that `cas` and `delete-cas` expect.
-    index: u64,
-    entry: Value,
-}
+use crate::wire::txn::ConfigRequest;
 
 impl ConfigRequest {
     pub(super) fn into_op(self) -> Op {

@@ -132,7 +132,8 @@ fn answer(outcome: TxnOutcome, read: Option<ReadMeta>) -> Answer {
         Ok(results) => Answer::json(TxnAnswer { results: Some(Results(results)), errors: None, read }),
         Err(errors) => {
             let errors = errors.into_iter().map(Into::into).collect();
-            Answer::json(TxnAnswer { results: None, errors: Some(errors), read }).status(StatusCode::CONFLICT)
+            Answer::json(TxnAnswer::<Results> { results: None, errors: Some(errors), read })
+                .status(StatusCode::CONFLICT)
         }
     }
 }

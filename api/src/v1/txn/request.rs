@@ -5,10 +5,11 @@ use serde::Deserialize;
 use serde_json::Value;
 use weft_model::TxnOp;
 
-use super::{catalog, config, kv};
+use super::{catalog, kv};
 use crate::body;
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::wire::txn::ConfigRequest;
 
 pub(super) const PARSE_FAILED: &str = "Failed to parse body";
 
@@ -30,7 +31,7 @@ struct OpRequest {
     #[serde(rename = "Check")]
     check: Option<catalog::CheckRequest>,
     #[serde(rename = "Config")]
-    config: Option<config::ConfigRequest>,
+    config: Option<ConfigRequest>,
 }
 
 /// A parsed operation.
@@ -84,7 +85,7 @@ pub(super) fn ops(call: &Call) -> Result<Vec<Op>, ApiError> {
             }
             ops_max = OPS_MAX;
         }
-        ops.extend(request.config.map(config::ConfigRequest::into_op));
+        ops.extend(request.config.map(ConfigRequest::into_op));
         ops.extend(request.kv.map(|kv| kv.into_op(call.host.agent.limits.value_max_bytes)).transpose()?);
         ops.extend(request.node.map(|node| node.into_op(call)).transpose()?);
         ops.extend(request.service.map(catalog::ServiceRequest::into_op).transpose()?);

@@ -15,7 +15,7 @@ mod upgrade;
 
 use std::collections::BTreeSet;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::catalog::Meta;
@@ -54,7 +54,7 @@ pub enum Code {
 }
 
 /// How sure it is that a finding needs a change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
     Error,
@@ -62,17 +62,18 @@ pub enum Severity {
     Info,
 }
 
-/// A likely mistake in one config entry or in the registration of a service.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Finding {
-    pub severity: Severity,
+/// A likely mistake in one config entry or in the registration of a service. A client reads it with types that also hold
+/// the values of other versions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Finding<Text = &'static str, Level = Severity> {
+    pub severity: Level,
     /// The kind of the config entry, or `service` for a registration.
-    pub kind: &'static str,
+    pub kind: Text,
     pub name: String,
-    pub code: &'static str,
+    pub code: Text,
     pub message: String,
-    pub fix: &'static str,
+    pub fix: Text,
 }
 
 impl Code {

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use weft_api::host::{
     Change, Enforcement, PlanRefused, ProxyLedger, ProxyStream, ServersAsked, ServiceImpact, StreamsQuery, SyncState,
 };
+use weft_api::wire::proxies::StreamRow;
 use weft_calls::{AllServers, Answers};
 use weft_metrics::Gauge;
 use weft_model::health::CheckStatus;
@@ -77,11 +78,11 @@ impl ProxyLedger for LedgerView {
 impl LedgerView {
     /// Adds to the record of a stream the worst status of the checks of the proxy and its node; `null` if the proxy is
     /// not in the catalog.
-    fn with_health(&self, mut record: Value) -> Value {
+    fn with_health(&self, record: Value) -> Value {
         let [node, id] = ["node_name", "node"].map(|key| record[key].as_str().unwrap_or_default());
         let instance = StateView::new(&self.store.current()).instance(&node.into(), &id.into());
         let statuses = instance.map(|instance| instance.checks.into_iter().map(|check| check.value.status));
-        record["health"] = json!(statuses.map(|statuses| statuses.max().unwrap_or(CheckStatus::Passing)));
-        record
+        let health = statuses.map(|statuses| statuses.max().unwrap_or(CheckStatus::Passing).into());
+        json!(StreamRow { record, health })
     }
 }

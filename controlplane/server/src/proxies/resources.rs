@@ -1,10 +1,11 @@
 //! Reports the xDS resources of a proxy that is connected to this server: what it was sent, and what it holds.
 
 use prost::Message as _;
-use serde::Serialize;
+
 use serde_json::{Value, json};
 use weft_api::rfc3339;
 use weft_api::v1::proxies::ResourcesQuery;
+use weft_api::wire::proxies::{CertificateRow, ResourceRow};
 use weft_ca::cert::CertificateInfo;
 use weft_proto::envoy::cluster::Cluster;
 use weft_proto::envoy::core::data_source::Specifier;
@@ -17,38 +18,7 @@ use weft_xds::set::{Resource, ResourceType};
 
 const PEM_END: &str = "-----END CERTIFICATE-----";
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct ResourceRow {
-    /// The short name of the type: `cds`.
-    r#type: &'static str,
-    name: String,
-    /// The newest version; `None`: the resource is being removed.
-    sent: Option<String>,
-    held: Option<String>,
-    refused: bool,
-    /// The resources that this one refers to, as `cds/NAME`. This field and the next two describe the held version.
-    references: Vec<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    endpoints: Option<usize>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    certificates: Vec<CertificateRow>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    body: Option<Value>,
-    /// The body of the held version, if that is not the newest.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    held_body: Option<Value>,
-}
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct CertificateRow {
-    #[serde(rename = "URI")]
-    uri: Option<String>,
-    serial_number: u64,
-    not_before: String,
-    not_after: String,
-}
 
 /// When the stream of a proxy was opened, and its resources; `None`: the proxy has no stream here.
 pub(super) async fn answer(ledger: Ledger, query: ResourcesQuery) -> Result<Option<(u64, Vec<Value>)>, String> {
@@ -64,7 +34,7 @@ fn row(holding: &Holding, bodies: bool) -> ResourceRow {
     let in_use = if *held == sent { offered.as_deref() } else { acked.as_deref() };
     let references = in_use.into_iter().flat_map(Resource::refs);
     ResourceRow {
-        r#type: of.kind().short,
+        r#type: of.kind().short.into(),
         name: name.to_string(),
         sent: sent.map(|version| version.to_string()),
         held: held.map(|version| version.to_string()),

@@ -1,33 +1,43 @@
 //! Health checks in Consul's JSON. Only checks that were registered through the catalog show their definition.
 
-use serde::{Serialize, Serializer};
+use std::borrow::Cow;
+
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
+use weft_model::NodeName;
 use weft_model::catalog::Indexed;
 use weft_model::health::{Check, CheckDefinition, CheckStatus};
-use weft_model::{CheckId, NodeName, ServiceId, ServiceName};
 
-use super::Nothing;
+use super::{Nothing, OpenEnum};
 use crate::row_list;
 
 /// A health check in Consul's JSON, with the fields that all endpoints return.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct CheckRow<'a> {
-    node: &'a NodeName,
-    #[serde(rename = "CheckID")]
-    check_id: &'a CheckId,
+    pub node: Cow<'a, NodeName>,
+    #[serde(rename = "CheckID", skip_deserializing)]
+    check_id: &'a str,
+    #[serde(skip_deserializing)]
     name: &'a str,
-    status: CheckStatus,
-    notes: &'a str,
+    #[serde(skip_deserializing)]
+    status: OpenEnum<CheckStatus>,
+    pub notes: Cow<'a, str>,
+    #[serde(skip_deserializing)]
     output: &'a str,
-    #[serde(rename = "ServiceID")]
-    service_id: &'a ServiceId,
-    service_name: &'a ServiceName,
+    #[serde(rename = "ServiceID", skip_deserializing)]
+    service_id: &'a str,
+    #[serde(skip_deserializing)]
+    service_name: &'a str,
+    #[serde(skip_deserializing)]
     service_tags: Option<&'a [String]>,
-    #[serde(rename = "Type")]
+    #[serde(rename = "Type", skip_deserializing)]
     kind: &'a str,
+    #[serde(skip_deserializing)]
     definition: Definition<'a>,
+    #[serde(skip_deserializing)]
     create_index: u64,
+    #[serde(skip_deserializing)]
     modify_index: u64,
 }
 
@@ -38,18 +48,24 @@ enum Definition<'a> {
     Hidden(Nothing),
 }
 
+impl Default for Definition<'_> {
+    fn default() -> Self {
+        Self::Hidden(Nothing {})
+    }
+}
+
 impl<'a> From<&'a Check> for CheckRow<'a> {
     /// Converts a health check as `/v1/agent/checks` returns it: with create and modify indexes of 0.
     fn from(check: &'a Check) -> Self {
         Self {
-            node: &check.node,
-            check_id: &check.id,
+            node: Cow::Borrowed(&check.node),
+            check_id: check.id.as_str(),
             name: &check.name,
-            status: check.status,
-            notes: &check.notes,
+            status: check.status.into(),
+            notes: Cow::Borrowed(&check.notes),
             output: &check.output,
-            service_id: &check.service_id,
-            service_name: &check.service_name,
+            service_id: check.service_id.as_str(),
+            service_name: check.service_name.as_str(),
             service_tags: Some(&check.service_tags),
             kind: &check.kind,
             definition: match check.definition_public {

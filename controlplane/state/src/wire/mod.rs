@@ -4,9 +4,12 @@ pub mod check;
 pub mod health;
 pub mod node;
 pub mod proxy;
+mod read;
 pub mod service;
 
 use serde::Serialize;
+
+pub use read::{OpenEnum, or_default};
 
 /// Defines a list type that holds stored values and serializes each as a row of a JSON response.
 #[macro_export]

@@ -1,8 +1,9 @@
 //! Nodes in Consul's JSON.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use weft_model::catalog::{Indexed, Locality, Meta, Node};
 use weft_model::{Datacenter, NodeName};
@@ -10,31 +11,33 @@ use weft_model::{Datacenter, NodeName};
 use crate::row_list;
 
 /// A node in Consul's JSON, as in lists of nodes and in health results.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct NodeRow<'a> {
     #[serde(rename = "ID")]
-    id: &'a str,
-    node: &'a NodeName,
-    address: &'a str,
-    datacenter: &'a Datacenter,
-    tagged_addresses: Option<&'a BTreeMap<String, String>>,
-    meta: Option<&'a Meta>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Cow<'a, str>,
+    pub node: Cow<'a, NodeName>,
+    pub address: Cow<'a, str>,
+    pub datacenter: Cow<'a, Datacenter>,
+    pub tagged_addresses: Option<Cow<'a, BTreeMap<String, String>>>,
+    pub meta: Option<Cow<'a, Meta>>,
+    #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     locality: Option<Locality>,
+    #[serde(skip_deserializing)]
     create_index: u64,
+    #[serde(skip_deserializing)]
     modify_index: u64,
 }
 
 impl<'a> From<&'a Indexed<Node>> for NodeRow<'a> {
     fn from(node: &'a Indexed<Node>) -> Self {
         Self {
-            id: &node.value.id,
-            node: &node.value.name,
-            address: &node.value.address,
-            datacenter: &node.value.datacenter,
-            tagged_addresses: or_null(&node.value.tagged_addresses),
-            meta: or_null(&node.value.meta),
+            id: Cow::Borrowed(&node.value.id),
+            node: Cow::Borrowed(&node.value.name),
+            address: Cow::Borrowed(&node.value.address),
+            datacenter: Cow::Borrowed(&node.value.datacenter),
+            tagged_addresses: or_null(&node.value.tagged_addresses).map(Cow::Borrowed),
+            meta: or_null(&node.value.meta).map(Cow::Borrowed),
             locality: Locality::read(&node.value.meta),
             create_index: node.create_index,
             modify_index: node.modify_index,

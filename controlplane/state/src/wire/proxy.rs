@@ -1,69 +1,81 @@
 //! The `Proxy` field of service instances in Consul's JSON. Catalog endpoints include all fields of upstreams, agent
 //! endpoints omit empty ones.
 
-use serde::{Serialize, Serializer};
+use std::borrow::Cow;
+
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Map, Value};
 use weft_model::catalog::{DestinationType, Expose, MeshGateway, Proxy, ProxyMode, TransparentProxy, Upstream};
 use weft_model::{Datacenter, ServiceId, ServiceName};
 
-use super::is_zero;
+use super::{OpenEnum, is_zero};
 
 /// The kind of REST endpoint that returns the `Proxy` field.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub enum Viewer {
     Agent,
+    #[default]
     Catalog,
 }
 
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct ProxyRow<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
-    destination_service_name: Option<&'a ServiceName>,
+    pub destination_service_name: Option<Cow<'a, ServiceName>>,
     #[serde(rename = "DestinationServiceID", skip_serializing_if = "Option::is_none")]
-    destination_service_id: Option<&'a ServiceId>,
-    #[serde(skip_serializing_if = "str::is_empty")]
+    pub destination_service_id: Option<Cow<'a, ServiceId>>,
+    #[serde(skip_serializing_if = "str::is_empty", skip_deserializing)]
     local_service_address: &'a str,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_zero", skip_deserializing)]
     local_service_port: u16,
-    #[serde(skip_serializing_if = "str::is_empty")]
+    #[serde(skip_serializing_if = "str::is_empty", skip_deserializing)]
     local_service_socket_path: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
-    mode: Option<ProxyMode>,
+    pub mode: Option<OpenEnum<ProxyMode>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    transparent_proxy: Option<&'a TransparentProxy>,
+    pub transparent_proxy: Option<Cow<'a, TransparentProxy>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    config: Option<&'a Map<String, Value>>,
-    #[serde(skip_serializing_if = "Upstreams::is_empty")]
+    pub config: Option<Cow<'a, Map<String, Value>>>,
+    #[serde(skip_serializing_if = "Upstreams::is_empty", skip_deserializing)]
     upstreams: Upstreams<'a>,
-    mesh_gateway: &'a MeshGateway,
-    expose: &'a Expose,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_deserializing)]
+    mesh_gateway: Cow<'a, MeshGateway>,
+    pub expose: Cow<'a, Expose>,
+    #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     access_logs: Option<&'a Value>,
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    #[serde(skip_serializing_if = "<[_]>::is_empty", skip_deserializing)]
     envoy_extensions: &'a [Value],
 }
 
 impl<'a> ProxyRow<'a> {
+    /// The field in catalog endpoints, which have it also for a service instance without proxy settings.
+    pub fn in_catalog(proxy: Option<&'a Proxy>) -> Self {
+        proxy.map(|proxy| Self::new(proxy, Viewer::Catalog)).unwrap_or_default()
+    }
+
     pub fn new(proxy: &'a Proxy, viewer: Viewer) -> Self {
         Self {
-            destination_service_name: Some(&proxy.destination_service_name).filter(|name| !name.is_empty()),
-            destination_service_id: Some(&proxy.destination_service_id).filter(|id| !id.is_empty()),
+            destination_service_name: Some(&proxy.destination_service_name)
+                .filter(|name| !name.is_empty())
+                .map(Cow::Borrowed),
+            destination_service_id: Some(&proxy.destination_service_id).filter(|id| !id.is_empty()).map(Cow::Borrowed),
             local_service_address: &proxy.local_service_address,
             local_service_port: proxy.local_service_port,
             local_service_socket_path: &proxy.local_service_socket_path,
-            mode: Some(proxy.mode).filter(|mode| *mode != ProxyMode::Default),
-            transparent_proxy: proxy.transparent_proxy.as_ref(),
-            config: Some(&proxy.config).filter(|config| !config.is_empty()),
+            mode: Some(proxy.mode).filter(|mode| *mode != ProxyMode::Default).map(OpenEnum::from),
+            transparent_proxy: proxy.transparent_proxy.as_ref().map(Cow::Borrowed),
+            config: Some(&proxy.config).filter(|config| !config.is_empty()).map(Cow::Borrowed),
             upstreams: Upstreams(&proxy.upstreams, viewer),
-            mesh_gateway: &proxy.mesh_gateway,
-            expose: &proxy.expose,
+            mesh_gateway: Cow::Borrowed(&proxy.mesh_gateway),
+            expose: Cow::Borrowed(&proxy.expose),
             access_logs: proxy.access_logs.as_ref(),
             envoy_extensions: &proxy.envoy_extensions,
         }
     }
 }
 
+#[derive(Default)]
 struct Upstreams<'a>(&'a [Upstream], Viewer);
 
 impl Upstreams<'_> {
@@ -123,31 +135,6 @@ impl<'a> From<&'a Upstream> for CatalogUpstream<'a> {
             local_bind_socket_mode: &upstream.local_bind_socket_mode,
             config: Some(&upstream.config).filter(|config| !config.is_empty()),
             mesh_gateway: &upstream.mesh_gateway,
-        }
-    }
-}
-
-/// The `Proxy` field that catalog endpoints return for a service instance without proxy settings.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct NoProxy {
-    mesh_gateway: MeshGateway,
-    expose: Expose,
-}
-
-/// The `Proxy` field of a service instance in catalog endpoints, where it is always present.
-#[derive(Serialize)]
-#[serde(untagged)]
-pub enum CatalogProxy<'a> {
-    Set(Box<ProxyRow<'a>>),
-    Unset(NoProxy),
-}
-
-impl<'a> From<Option<&'a Proxy>> for CatalogProxy<'a> {
-    fn from(proxy: Option<&'a Proxy>) -> Self {
-        match proxy {
-            Some(proxy) => Self::Set(Box::new(ProxyRow::new(proxy, Viewer::Catalog))),
-            None => Self::Unset(NoProxy { mesh_gateway: MeshGateway::default(), expose: Expose::default() }),
         }
     }
 }

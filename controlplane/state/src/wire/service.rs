@@ -1,18 +1,19 @@
 //! Service instances in Consul's JSON, for the catalog, health and agent endpoints.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 use weft_model::catalog::{Indexed, Locality, Meta, Service, ServiceAddress, ServiceKind, ServicePort, Weights};
 use weft_model::{ServiceId, ServiceName};
 
 use super::node::or_null;
-use super::proxy::{CatalogProxy, ProxyRow, Viewer};
-use super::stable_hash;
+use super::proxy::{ProxyRow, Viewer};
+use super::{OpenEnum, or_default, stable_hash};
 
 /// The `Connect` field of a service instance in Consul's JSON. It is empty unless the instance is Connect-native.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ConnectRow {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -20,31 +21,38 @@ pub struct ConnectRow {
 }
 
 /// A service instance in Consul's JSON, as in health results and in the services of a node.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct ServiceRow<'a> {
-    #[serde(skip_serializing_if = "str::is_empty")]
-    kind: &'static str,
+    #[serde(skip_serializing_if = "is_typical")]
+    pub kind: OpenEnum<ServiceKind>,
     #[serde(rename = "ID")]
-    id: &'a ServiceId,
-    service: &'a ServiceName,
-    tags: Option<&'a [String]>,
+    pub id: Cow<'a, ServiceId>,
+    pub service: Cow<'a, ServiceName>,
+    pub tags: Option<Cow<'a, [String]>>,
+    #[serde(skip_deserializing)]
     address: &'a str,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    tagged_addresses: &'a BTreeMap<String, ServiceAddress>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", skip_deserializing)]
+    tagged_addresses: Cow<'a, BTreeMap<String, ServiceAddress>>,
+    #[serde(skip_deserializing)]
     meta: Option<&'a Meta>,
-    port: u16,
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    ports: &'a [ServicePort],
-    #[serde(skip_serializing_if = "str::is_empty")]
+    pub port: u16,
+    #[serde(skip_serializing_if = "<[_]>::is_empty", deserialize_with = "or_default")]
+    pub ports: Cow<'a, [ServicePort]>,
+    #[serde(skip_serializing_if = "str::is_empty", skip_deserializing)]
     socket_path: &'a str,
+    #[serde(skip_deserializing)]
     weights: Weights,
+    #[serde(skip_deserializing)]
     enable_tag_override: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     locality: Option<Locality>,
-    proxy: CatalogProxy<'a>,
+    pub proxy: ProxyRow<'a>,
+    #[serde(skip_deserializing)]
     connect: ConnectRow,
+    #[serde(skip_deserializing)]
     create_index: u64,
+    #[serde(skip_deserializing)]
     modify_index: u64,
 }
 
@@ -52,20 +60,20 @@ impl<'a> From<&'a Indexed<Service>> for ServiceRow<'a> {
     fn from(service: &'a Indexed<Service>) -> Self {
         let value = &*service.value;
         Self {
-            kind: value.kind.as_str(),
-            id: &value.id,
-            service: &value.name,
-            tags: Some(&value.tags),
+            kind: value.kind.into(),
+            id: Cow::Borrowed(&value.id),
+            service: Cow::Borrowed(&value.name),
+            tags: Some(Cow::Borrowed(&value.tags)),
             address: &value.address,
-            tagged_addresses: &value.tagged_addresses,
+            tagged_addresses: Cow::Borrowed(&value.tagged_addresses),
             meta: or_null(&value.meta),
             port: value.port,
-            ports: &value.ports,
+            ports: Cow::Borrowed(&value.ports),
             socket_path: &value.socket_path,
             weights: value.weights,
             enable_tag_override: value.enable_tag_override,
             locality: Locality::read(&value.meta),
-            proxy: value.proxy.as_deref().into(),
+            proxy: ProxyRow::in_catalog(value.proxy.as_deref()),
             connect: ConnectRow { native: value.native },
             create_index: service.create_index,
             modify_index: service.modify_index,
@@ -87,33 +95,38 @@ pub fn service_value(service: &Indexed<Service>) -> serde_json::Result<Value> {
 }
 
 /// A service instance in Consul's JSON, as agent endpoints return it.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct AgentService<'a> {
-    #[serde(skip_serializing_if = "str::is_empty")]
-    kind: &'static str,
+    #[serde(skip_serializing_if = "is_typical")]
+    pub kind: OpenEnum<ServiceKind>,
     #[serde(rename = "ID")]
-    id: &'a ServiceId,
-    service: &'a ServiceName,
+    pub id: Cow<'a, ServiceId>,
+    pub service: Cow<'a, ServiceName>,
+    #[serde(skip_deserializing)]
     tags: &'a [String],
-    meta: &'a Meta,
-    port: u16,
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    ports: &'a [ServicePort],
+    #[serde(skip_deserializing)]
+    meta: Cow<'a, Meta>,
+    pub port: u16,
+    #[serde(skip_serializing_if = "<[_]>::is_empty", deserialize_with = "or_default")]
+    pub ports: Cow<'a, [ServicePort]>,
+    #[serde(skip_deserializing)]
     address: &'a str,
-    #[serde(skip_serializing_if = "str::is_empty")]
+    #[serde(skip_serializing_if = "str::is_empty", skip_deserializing)]
     socket_path: &'a str,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    tagged_addresses: &'a BTreeMap<String, ServiceAddress>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", skip_deserializing)]
+    tagged_addresses: Cow<'a, BTreeMap<String, ServiceAddress>>,
+    #[serde(skip_deserializing)]
     weights: Weights,
+    #[serde(skip_deserializing)]
     enable_tag_override: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     locality: Option<Locality>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     content_hash: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    proxy: Option<Box<ProxyRow<'a>>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<Box<ProxyRow<'a>>>,
+    #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
     connect: Option<ConnectRow>,
 }
 
@@ -122,16 +135,16 @@ impl<'a> From<&'a Service> for AgentService<'a> {
         let is_proxy = service.kind != ServiceKind::Typical;
         let proxy = service.proxy.as_ref().filter(|_| is_proxy);
         Self {
-            kind: service.kind.as_str(),
-            id: &service.id,
-            service: &service.name,
+            kind: service.kind.into(),
+            id: Cow::Borrowed(&service.id),
+            service: Cow::Borrowed(&service.name),
             tags: &service.tags,
-            meta: &service.meta,
+            meta: Cow::Borrowed(&service.meta),
             port: service.port,
-            ports: &service.ports,
+            ports: Cow::Borrowed(&service.ports),
             address: &service.address,
             socket_path: &service.socket_path,
-            tagged_addresses: &service.tagged_addresses,
+            tagged_addresses: Cow::Borrowed(&service.tagged_addresses),
             weights: service.weights,
             enable_tag_override: service.enable_tag_override,
             locality: Locality::read(&service.meta),
@@ -140,6 +153,17 @@ impl<'a> From<&'a Service> for AgentService<'a> {
             connect: service.native.then_some(ConnectRow { native: true }),
         }
     }
+}
+
+impl<'a> From<ServiceRow<'a>> for AgentService<'a> {
+    /// Keeps the fields that clients read.
+    fn from(ServiceRow { kind, id, service, port, ports, proxy, .. }: ServiceRow<'a>) -> Self {
+        Self { kind, id, service, port, ports, proxy: Some(Box::new(proxy)), ..Self::default() }
+    }
+}
+
+fn is_typical(kind: &OpenEnum<ServiceKind>) -> bool {
+    kind.is(ServiceKind::Typical)
 }
 
 /// A service instance as agent endpoints return it, as the input of filter expressions.

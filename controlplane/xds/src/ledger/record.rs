@@ -1,9 +1,10 @@
 //! The ledger's record of one ADS stream. The REST API returns it as JSON.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use weft_mesh::Notice;
 
 use super::change::Standing;
@@ -11,36 +12,43 @@ use crate::session::{Nack, Protocol, Response, UnsettledChanges};
 use crate::set::ResourceType;
 
 /// The identity of the xDS client of a stream.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Identity {
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Identity<P = Protocol> {
     /// The xDS node ID, which is the proxy's service ID.
     pub node: String,
     /// The catalog node on which the proxy is registered.
+    #[serde(skip_deserializing)]
     pub node_name: String,
     /// The `cluster` field of the xDS node, which is the service of the proxy.
     pub cluster: String,
     /// The name and version of the xDS client, if known.
+    #[serde(skip_deserializing)]
     pub agent: String,
     /// The network address of the xDS client.
     pub peer: String,
     /// The xDS variant.
-    pub protocol: Protocol,
+    pub protocol: P,
 }
 
-/// The ledger's record of an open ADS stream.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct ProxyRecord {
+/// The ledger's record of an open ADS stream. A client reads the xDS variant `P` as a text.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, bound(deserialize = "P: Deserialize<'de> + Default"))]
+pub struct ProxyRecord<P = Protocol> {
     /// The stream number.
+    #[serde(skip_deserializing)]
     pub stream: u64,
     /// The identity of the xDS client.
     #[serde(flatten)]
-    pub identity: Identity,
+    pub identity: Identity<P>,
     /// The time at which the ADS stream was opened, in milliseconds since 1970.
+    #[serde(skip_deserializing)]
     pub connected_at_ms: u64,
     /// The Raft index of the latest resource set for the proxy.
+    #[serde(skip_deserializing)]
     pub offered_index: u64,
     /// The resource types that the client has requested, by their short names (`cds`).
-    pub types: BTreeMap<&'static str, TypeRecord>,
+    pub types: BTreeMap<Cow<'static, str>, TypeRecord>,
     /// Settings of the proxy's configuration that are ignored or applied differently.
     pub notices: Vec<Notice>,
     /// The changes to the proxy's resources that the proxy does not have yet.
@@ -49,21 +57,25 @@ pub struct ProxyRecord {
 }
 
 /// The record of one resource type on one ADS stream. An index or a time of 0 means never.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct TypeRecord {
     /// The version of the last xDS response.
     pub sent_version: String,
     /// The nonce of the last xDS response.
     pub sent_nonce: String,
     /// The Raft index of the resource set from which the last xDS response was composed.
+    #[serde(skip_deserializing)]
     pub sent_index: u64,
     /// The time of the last xDS response, in milliseconds since 1970.
+    #[serde(skip_deserializing)]
     pub sent_at_ms: u64,
     /// The version of the last xDS response that the client accepted.
     pub acked_version: String,
     /// The latest Raft index at which the client had all requested resources of this type.
     pub acked_index: u64,
     /// The time of the client's last ACK, in milliseconds since 1970.
+    #[serde(skip_deserializing)]
     pub acked_at_ms: u64,
     /// The number of xDS responses that the client rejected.
     pub nacks: u64,
@@ -72,17 +84,20 @@ pub struct TypeRecord {
 }
 
 /// A rejected response.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct NackRecord {
     /// The nonce of the rejected xDS response.
     pub nonce: String,
     /// A `google.rpc.Code`.
+    #[serde(skip_deserializing)]
     pub code: i32,
     /// The error message with which the client rejected the xDS response.
     pub message: String,
     /// The names of the rejected resources.
     pub names: Vec<String>,
     /// The time at which the client rejected the xDS response, in milliseconds since 1970.
+    #[serde(skip_deserializing)]
     pub at_ms: u64,
 }
 
@@ -174,7 +189,7 @@ impl ProxyRecord {
     }
 
     fn of_type(&mut self, of: ResourceType) -> &mut TypeRecord {
-        self.types.entry(of.kind().short).or_default()
+        self.types.entry(of.kind().short.into()).or_default()
     }
 }
 

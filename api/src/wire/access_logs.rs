@@ -1,0 +1,61 @@
+//! The JSON of `/v1/weft/refusals` and `/v1/weft/tap`.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use weft_model::{NodeName, ServiceName};
+
+use crate::host::{ServersAsked, TapStatus};
+
+/// The response of `/v1/weft/refusals`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RefusalsAnswer {
+    pub servers: ServersAsked,
+    pub omitted: u64,
+    pub pairs: Vec<RefusalCountRow>,
+    #[serde(skip_deserializing)]
+    pub(crate) recent: Vec<Value>,
+}
+
+/// How often a caller was refused by a rule.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RefusalCountRow {
+    pub from: Option<ServiceName>,
+    pub peer: Option<String>,
+    pub to: ServiceName,
+    pub rule: String,
+    pub revision: Option<u64>,
+    pub count: u64,
+    pub last: String,
+}
+
+/// A line of a tap.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum TapLine {
+    Status(TapStatus),
+    Request(Box<TappedRow>),
+}
+
+/// A finished request of a tapped proxy.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct TappedRow {
+    pub time: String,
+    pub from: Option<ServiceName>,
+    pub peer: Option<String>,
+    pub to: Option<ServiceName>,
+    pub node: NodeName,
+    pub proxy: String,
+    /// `inbound` or `outbound`.
+    pub direction: String,
+    pub method: String,
+    pub path: String,
+    pub status: Option<u16>,
+    /// In milliseconds.
+    pub duration: Option<f64>,
+    pub details: String,
+    pub rule: Option<String>,
+    pub revision: Option<u64>,
+}

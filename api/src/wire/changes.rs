@@ -1,0 +1,51 @@
+//! The JSON of `/v1/weft/changes`.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use weft_model::{Datacenter, NodeName, ServiceId, ServiceName};
+
+use super::OpenEnum;
+use crate::host::{OpenStanding, ServersAsked};
+
+/// How far a change is enforced. The numbers count all proxies of the datacenters that have answered;
+/// `open` names those that the token may read.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ChangeReport {
+    /// The Raft index of the change; 0 if a secondary datacenter has not copied the write yet.
+    pub change: u64,
+    pub complete: bool,
+    pub enforced: usize,
+    pub concerned: usize,
+    pub open: Vec<OpenRow>,
+    #[serde(skip_deserializing)]
+    pub(crate) servers: ServersAsked,
+    /// The other datacenters of the federation. `None` from a server that is too old to ask them.
+    pub datacenters: Option<Vec<DatacenterReport>>,
+    /// In the response to a write: the body that it has without `enforced`.
+    #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
+    pub(crate) result: Option<Value>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct OpenRow {
+    /// `None`: this datacenter.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub datacenter: Option<Datacenter>,
+    pub node: NodeName,
+    pub proxy: ServiceId,
+    pub service: ServiceName,
+    pub standing: OpenEnum<OpenStanding>,
+    pub why: String,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct DatacenterReport {
+    pub name: Datacenter,
+    pub complete: bool,
+    /// Why nothing is known about the proxies of the datacenter; `None` if it has reported them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unreported: Option<String>,
+}

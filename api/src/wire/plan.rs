@@ -1,0 +1,44 @@
+//! The JSON of the plan of a dry run.
+
+use serde::{Deserialize, Serialize};
+use weft_model::Datacenter;
+
+use super::prove::AccessRow;
+use super::revision::{ChangeRow, SubjectRow};
+use crate::host::ServiceImpact;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Plan {
+    /// The log index of the state on which the plan was made.
+    pub index: Option<u64>,
+    pub changes: Vec<PlannedChange>,
+    pub access: Vec<AccessRow>,
+    /// Whether `access` is cut at its limit.
+    pub has_more_access: bool,
+    pub proxies: PlannedProxies,
+    /// With `mark`: the entries that have the mark before the write, and that the token may read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub marked: Option<Vec<SubjectRow>>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct PlannedChange {
+    #[serde(flatten)]
+    pub change: ChangeRow,
+    /// The index with which a compare-and-set write fails if the object changes after the plan.
+    pub modify_index: u64,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct PlannedProxies {
+    /// The totals include the services that the token may not read.
+    pub changed: usize,
+    pub reconnecting: usize,
+    pub services: Vec<ServiceImpact>,
+    /// The other datacenters that get the change. Their proxies are not counted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_datacenters: Vec<Datacenter>,
+}

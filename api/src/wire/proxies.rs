@@ -1,0 +1,117 @@
+//! The JSON of `/v1/weft/proxies`: the state of each proxy, and the xDS resources of one.
+
+use std::borrow::Cow;
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use weft_model::health::CheckStatus;
+use weft_model::{Datacenter, NodeName, ServiceId, ServiceName};
+
+use super::OpenEnum;
+use crate::host::{ProxyRefusal, ServersAsked, SyncState};
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct AllProxies {
+    pub servers: ServersAsked,
+    /// The Raft index of the change that `in_force` counts.
+    pub revision: u64,
+    pub in_force: usize,
+    pub total: usize,
+    pub proxies: Vec<ProxyRow>,
+    /// The other datacenters of the federation. Their proxies are not listed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_datacenters: Vec<Datacenter>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ProxyRow {
+    pub node: NodeName,
+    #[serde(rename = "ID")]
+    pub id: ServiceId,
+    pub service: ServiceName,
+    #[serde(skip_deserializing)]
+    pub(crate) kind: &'static str,
+    #[serde(skip_deserializing)]
+    pub(crate) health: OpenEnum<CheckStatus>,
+    pub server: Option<String>,
+    pub program: Option<String>,
+    pub version: Option<String>,
+    pub state: OpenEnum<SyncState>,
+    pub since: Option<String>,
+    pub in_force: bool,
+    pub refusal: Option<ProxyRefusal>,
+    /// A refusal can quote resources, so it needs the permission for them.
+    #[serde(skip)]
+    pub(crate) shows_refusal: bool,
+    /// With `detailed`: the proxy's elements in the lists of its servers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub streams: Vec<Value>,
+}
+
+/// The record `R` that the ledger has of an xDS stream, and the worst status of the checks of its proxy and node.
+#[derive(Default, Serialize, Deserialize)]
+pub struct StreamRow<R> {
+    #[serde(flatten)]
+    pub record: R,
+    /// `None`: the proxy is not in the catalog.
+    pub health: Option<OpenEnum<CheckStatus>>,
+}
+
+/// The resources of a proxy. Servers pass on each other's rows `R` as JSON.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ProxyResources<R = ResourceRow> {
+    pub servers: ServersAsked,
+    /// Whether a server has a stream of the proxy. Without one, the resources are not known.
+    pub connected: bool,
+    pub upstreams: Vec<UpstreamRow>,
+    pub resources: Vec<R>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct UpstreamRow {
+    #[serde(rename = "ID")]
+    pub id: String,
+    pub listener: String,
+    pub routes: Option<String>,
+    pub cluster: Option<String>,
+    #[serde(rename = "IPs")]
+    pub ips: Vec<IpAddr>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ResourceRow {
+    /// The short name of the type: `cds`.
+    pub r#type: Cow<'static, str>,
+    pub name: String,
+    /// The newest version; `None`: the resource is being removed.
+    pub sent: Option<String>,
+    pub held: Option<String>,
+    pub refused: bool,
+    /// The resources that this one refers to, as `cds/NAME`. This field and the next two describe the held version.
+    pub references: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub endpoints: Option<usize>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub certificates: Vec<CertificateRow>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub body: Option<Value>,
+    /// The body of the held version, if that is not the newest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub held_body: Option<Value>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct CertificateRow {
+    #[serde(rename = "URI")]
+    pub uri: Option<String>,
+    pub serial_number: u64,
+    pub not_before: String,
+    pub not_after: String,
+}

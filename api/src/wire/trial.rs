@@ -1,0 +1,48 @@
+//! The JSON of the report of a trial.
+
+use serde::{Deserialize, Serialize};
+use weft_model::ServiceName;
+
+use super::OpenEnum;
+
+/// The counts of a trial so far, and whether they keep its budget.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct TrialReport {
+    /// 0: no trial can judge the candidate.
+    #[serde(rename = "ID")]
+    pub id: Option<u64>,
+    pub until: String,
+    pub services: Vec<ServiceName>,
+    pub proxies: usize,
+    pub reporting: usize,
+    pub requests: u64,
+    pub refused: u64,
+    pub allowed: u64,
+    pub pairs: Vec<TrialPairRow>,
+    pub result: OpenEnum<TrialResult>,
+    pub reasons: Vec<String>,
+}
+
+/// The calls between two services that the candidate would decide otherwise.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct TrialPairRow {
+    pub from: Option<ServiceName>,
+    pub peer: Option<String>,
+    pub to: ServiceName,
+    /// `http` or `tcp`.
+    pub protocol: String,
+    pub requests: u64,
+    pub refused: u64,
+    pub allowed: u64,
+    pub examples: Vec<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum TrialResult {
+    Passed,
+    Exceeded,
+    Unknown,
+}
