@@ -126,8 +126,6 @@ pub struct ResourcesQuery {
     pub bodies: bool,
 }
 
-
-
 /// Lists the xDS resources of a proxy. They name other services, so the token needs `operator:read`, or the permission
 /// with which it could open the proxy's stream. The bodies need the latter.
 pub(crate) async fn resources(call: Call) -> Outcome {

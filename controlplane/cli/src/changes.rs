@@ -3,10 +3,15 @@
 mod fields;
 
 use serde_json::Value;
+use weft_api::wire::plan::Plan;
+use weft_api::wire::prove::AccessRow;
+use weft_api::wire::revision::{ChangeRow, RevisionRow, SubjectRow};
+use weft_state::history::Cause;
+use weft_state::wire::OpenEnum;
 
 use crate::client::{Client, Request};
-use crate::figures::{caller, other_datacenters, rows};
-use crate::output::{plain, printable};
+use crate::labels;
+use crate::output::{self, joined, printable};
 
 /// The flags for the reason of a write, and for the invariants that it may break.
 #[derive(Clone, Debug, clap::Args)]
@@ -54,83 +59,86 @@ impl AsOfFlag {
 }
 
 /// `service-defaults/web`, or `default-policy`.
-pub(crate) fn object(row: &Value) -> String {
-    let [kind, name] = ["Kind", "Name"].map(|key| row[key].as_str().unwrap_or_default());
-    if name.is_empty() { kind.to_owned() } else { format!("{kind}/{name}") }
+pub(crate) fn object(SubjectRow { kind, name }: &SubjectRow) -> String {
+    if name.is_empty() { kind.to_string() } else { format!("{kind}/{name}") }
 }
 
 /// A time of the API in whole seconds.
-pub(crate) fn time(value: &Value) -> String {
-    let time = plain(value);
+pub(crate) fn time(time: &str) -> String {
+    let time = output::time(time);
     time.split_once('.').map_or_else(|| time.clone(), |(seconds, _)| format!("{seconds}Z"))
 }
 
 /// The author of a revision: the description of a token, else its accessor ID, or an address.
-pub(crate) fn author(revision: &Value) -> String {
-    let known = ["Author", "AccessorID"].into_iter().map(|key| plain(&revision[key])).find(|text| !text.is_empty());
-    match revision["Cause"].as_str() {
-        Some("replication") => "the primary datacenter".to_owned(),
-        Some("restore") => format!("{} (snapshot restore)", known.as_deref().unwrap_or("unknown")),
-        Some(_) | None => known.unwrap_or_else(|| "unknown".to_owned()),
+pub(crate) fn author(revision: &RevisionRow) -> String {
+    let known = [&revision.author, &revision.accessor].into_iter().find(|text| !text.is_empty());
+    let known = known.map_or("unknown", String::as_str);
+    match revision.cause {
+        OpenEnum::Known(Cause::Replication) => "the primary datacenter".to_owned(),
+        OpenEnum::Known(Cause::Restore) => format!("{known} (snapshot restore)"),
+        OpenEnum::Known(Cause::Write) | OpenEnum::Unknown(_) => known.to_owned(),
     }
 }
 
 /// `revision 42 by dana at 2026-12-18T12:04:11Z: INC-4711`.
-pub(crate) fn revision(revision: &Value) -> String {
-    let note = Some(plain(&revision["Note"])).filter(|note| !note.is_empty()).map(|note| format!(": {note}"));
-    let (index, note) = (&revision["Index"], note.unwrap_or_default());
-    printable(&format!("revision {index} by {} at {}{note}", author(revision), time(&revision["Time"])))
+pub(crate) fn revision(revision: &RevisionRow) -> String {
+    let note = if revision.note.is_empty() { String::new() } else { format!(": {}", revision.note) };
+    printable(&format!("revision {} by {} at {}{note}", revision.index, author(revision), time(&revision.time)))
 }
 
-/// The list `Changes` of an answer: a line for each object, and below it a line for each field that differs.
-pub(crate) fn listing(answer: &Value) -> String {
-    let lines: Vec<_> = rows(&answer["Changes"]).iter().flat_map(change).collect();
+/// A line for each changed object, and below it a line for each field that differs.
+pub(crate) fn listing(changes: &[ChangeRow]) -> String {
+    let lines: Vec<_> = changes.iter().flat_map(|row| change(row, 0)).collect();
     if lines.is_empty() { "No changes.\n".to_owned() } else { text(&lines) }
 }
 
 /// The changes of a dry run, and their effect on proxies.
-pub(crate) fn plan(plan: &Value) -> String {
-    if rows(&plan["Changes"]).is_empty() {
-        return listing(plan);
+pub(crate) fn plan(plan: &Plan) -> String {
+    if plan.changes.is_empty() {
+        return listing(&[]);
     }
-    let effect = |row: &Value| {
-        let reconnecting = row["Reconnecting"].as_u64().filter(|count| *count > 0);
-        let closing = reconnecting.map(|count| format!(", {count} with a new listener that closes open connections"));
-        format!("{} changed{}", row["Changed"], closing.unwrap_or_default())
+    let effect = |changed: usize, reconnecting: usize| match reconnecting {
+        0 => format!("{changed} changed"),
+        count => format!("{changed} changed, {count} with a new listener that closes open connections"),
     };
-    let mut lines: Vec<String> = rows(&plan["Access"]).iter().flat_map(access).collect();
-    if plan["HasMoreAccess"] == true {
+    let mut lines: Vec<_> = plan.changes.iter().flat_map(|row| change(&row.change, row.modify_index)).collect();
+    lines.extend(plan.access.iter().flat_map(access));
+    if plan.has_more_access {
         lines.push("Access: more pairs of services change, and are not shown".to_owned());
     }
-    let scope =
-        other_datacenters(&plan["Proxies"]).map(|names| format!(" in the primary datacenter; not known for {names}"));
-    lines.push(format!("Proxies: {}{}", effect(&plan["Proxies"]), scope.unwrap_or_default()));
-    for service in rows(&plan["Proxies"]["Services"]) {
-        lines.push(format!("    {}: {}", plain(&service["Service"]), effect(service)));
-        lines.extend(rows(&service["Notices"]).iter().map(|notice| format!("        warning: {}", plain(notice))));
+    let proxies = &plan.proxies;
+    let scope = labels::other_datacenters(&proxies.other_datacenters);
+    let scope = scope.map(|names| format!(" in the primary datacenter; not known for {names}"));
+    lines.push(format!("Proxies: {}{}", effect(proxies.changed, proxies.reconnecting), scope.unwrap_or_default()));
+    for service in &proxies.services {
+        lines.push(format!("    {}: {}", service.service, effect(service.changed, service.reconnecting)));
+        lines.extend(service.notices.iter().map(|notice| format!("        warning: {notice}")));
     }
-    listing(plan) + &text(&lines)
+    text(&lines)
+}
+
+/// The caller whose access changes.
+pub(crate) fn caller(row: &AccessRow) -> String {
+    labels::caller(Some(&row.from), Some(row.peer.as_str()).filter(|peer| !peer.is_empty()))
 }
 
 /// A line for a pair of services whose access changes, and below it a line for each example.
-fn access(row: &Value) -> Vec<String> {
-    let [to, was, is] = ["To", "Was", "Is"].map(|key| plain(&row[key]));
-    let from = if row["WithoutTLS"] == true { "clients without a certificate".to_owned() } else { caller(row) };
-    let port = row["Port"]
-        .as_str()
-        .map(|port| if port.is_empty() { ", default port".into() } else { format!(", port {port}") });
-    let routed = row["RoutedTo"].as_array().map(|all| match all.iter().map(plain).collect::<Vec<_>>().join(", ") {
-        names if names.is_empty() => ", by its routes".to_owned(),
-        names => format!(", routed to {names}"),
+fn access(row: &AccessRow) -> Vec<String> {
+    let from = if row.without_tls { "clients without a certificate".to_owned() } else { caller(row) };
+    let port =
+        row.port.as_ref().map(|port| if port.is_empty() { ", default port".into() } else { format!(", port {port}") });
+    let routed = row.routed_to.as_ref().map(|all| match all.is_empty() {
+        true => ", by its routes".to_owned(),
+        false => format!(", routed to {}", joined(all, ", ")),
     });
-    let to = [Some(to), port, routed].into_iter().flatten().collect::<String>();
-    let mut lines = vec![format!("Access: {from} -> {to}   was: {was}   is: {is}")];
-    for (key, words) in [
-        ("NewlyAllowed", "newly allowed, for example"),
-        ("NewlyRefused", "newly refused, for example"),
-        ("Unknown", "not known"),
+    let to = [Some(row.to.to_string()), port, routed].into_iter().flatten().collect::<String>();
+    let mut lines = vec![format!("Access: {from} -> {to}   was: {}   is: {}", row.was, row.is)];
+    for (text, words) in [
+        (&row.newly_allowed, "newly allowed, for example"),
+        (&row.newly_refused, "newly refused, for example"),
+        (&row.unknown, "not known"),
     ] {
-        lines.extend(row[key].as_str().map(|text| format!("    {words}: {text}")));
+        lines.extend(text.as_ref().map(|text| format!("    {words}: {text}")));
     }
     lines
 }
@@ -139,13 +147,14 @@ fn text(lines: &[String]) -> String {
     lines.iter().map(|line| printable(line) + "\n").collect()
 }
 
-fn change(change: &Value) -> Vec<String> {
-    let sign = match (&change["Before"], &change["After"]) {
-        (_, Value::Null) => '-',
-        // A plan omits a former value that the token may not read.
-        (Value::Null, _) if change["ModifyIndex"].as_u64().unwrap_or(0) == 0 => '+',
+/// `modify_index` is that of the former value, which a plan omits if the token may not read it.
+fn change(change: &ChangeRow, modify_index: u64) -> Vec<String> {
+    let sign = match (&change.before, &change.after) {
+        (_, None) => '-',
+        (None, _) if modify_index == 0 => '+',
         _ => '~',
     };
-    let fields = fields::lines(&change["Before"], &change["After"]).into_iter().map(|line| format!("    {line}"));
-    std::iter::once(format!("{sign} {}", object(change))).chain(fields).collect()
+    let [before, after] = [&change.before, &change.after].map(|document| document.as_ref().unwrap_or(&Value::Null));
+    let fields = fields::lines(before, after).into_iter().map(|line| format!("    {line}"));
+    std::iter::once(format!("{sign} {}", object(&change.subject))).chain(fields).collect()
 }

@@ -100,12 +100,6 @@ pub(crate) fn unreported(answer: &Value) -> String {
     lines
 }
 
-/// The datacenters whose proxies an answer does not count, separated by commas; `None` without a federation.
-pub(crate) fn other_datacenters(answer: &Value) -> Option<String> {
-    let names: Vec<_> = rows(&answer["OtherDatacenters"]).iter().map(|name| printable(&plain(name))).collect();
-    (!names.is_empty()).then(|| names.join(", "))
-}
-
 /// Says what an answer lacks, one line for each cause.
 pub(crate) fn incomplete(answer: &Value) -> String {
     let mut lines = unreported(answer);

@@ -2,8 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde::Deserialize;
-use serde_json::Value;
+use weft_api::wire::kv::KvRow;
 
 use crate::client::{ClientError, Request, encode_key};
 
@@ -13,62 +12,29 @@ pub(crate) fn path(name: &str) -> String {
 }
 
 /// Sends a query for keys, and returns their key/value entries. For status 404, the list is empty.
-pub(crate) async fn entries(request: Request<'_>) -> Result<Vec<Entry>, ClientError> {
-    match request.send_optional().await? {
-        Some(answer) => Entry::list(answer.json()?),
-        None => Ok(Vec::new()),
-    }
+pub(crate) async fn entries(request: Request<'_>) -> Result<Vec<KvRow<'static>>, ClientError> {
+    request.send_optional().await?.map_or(Ok(Vec::new()), |answer| answer.read())
 }
 
-/// An entry of the key/value store.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct Entry {
-    pub(crate) key: String,
-    pub(crate) flags: u64,
-    lock_index: u64,
-    create_index: u64,
-    pub(crate) modify_index: u64,
-    pub(crate) session: Option<String>,
-    value: Option<String>,
+/// The value of an entry, in base64 if `base64` is set.
+pub(crate) fn bytes(entry: &KvRow<'_>, base64: bool) -> Vec<u8> {
+    if base64 { STANDARD.encode(&*entry.value).into_bytes() } else { entry.value.to_vec() }
 }
 
-impl Entry {
-    /// Parses the API's list of key/value entries.
-    pub(crate) fn list(answer: Value) -> Result<Vec<Self>, ClientError> {
-        serde_json::from_value(answer).map_err(|error| ClientError::NotJson(error.to_string()))
-    }
-
-    /// The entry's value in base64, as the API returns it.
-    pub(crate) fn base64(&self) -> &str {
-        self.value.as_deref().unwrap_or_default()
-    }
-
-    /// The entry's value, in base64 if `base64` is set.
-    pub(crate) fn bytes(&self, base64: bool) -> Vec<u8> {
-        match STANDARD.decode(self.base64()) {
-            Ok(bytes) if !base64 => bytes,
-            _ => self.base64().as_bytes().to_vec(),
-        }
-    }
-
-    /// Formats all fields of a key/value entry, one per line.
-    pub(crate) fn detailed(&self, base64: bool) -> Vec<u8> {
-        let mut text = Vec::new();
-        let numbers = [("CreateIndex", self.create_index), ("Flags", self.flags)];
-        let lines = numbers.map(|(name, value)| (name, value.to_string()));
-        let rest = [
-            ("Key", self.key.clone()),
-            ("LockIndex", self.lock_index.to_string()),
-            ("ModifyIndex", self.modify_index.to_string()),
-            ("Session", self.session.clone().unwrap_or_else(|| "-".to_owned())),
-        ];
-        for (name, value) in lines.into_iter().chain(rest) {
-            text.extend(format!("{name:<17}{value}\n").into_bytes());
-        }
-        let value = self.bytes(base64);
-        text.extend(if value.is_empty() { b"Value".to_vec() } else { format!("{:<17}", "Value").into_bytes() });
-        text.extend(value);
-        text
-    }
+/// Formats all fields of a key/value entry, one per line.
+pub(crate) fn detailed(entry: &KvRow<'_>, base64: bool) -> Vec<u8> {
+    let lines = [
+        ("CreateIndex", entry.create_index.to_string()),
+        ("Flags", entry.flags.to_string()),
+        ("Key", entry.key.to_string()),
+        ("LockIndex", entry.lock_index.to_string()),
+        ("ModifyIndex", entry.modify_index.to_string()),
+        ("Session", entry.session.map_or_else(|| "-".to_owned(), |session| session.to_string())),
+    ];
+    let mut text: Vec<_> =
+        lines.into_iter().flat_map(|(name, value)| format!("{name:<17}{value}\n").into_bytes()).collect();
+    let value = bytes(entry, base64);
+    text.extend(if value.is_empty() { b"Value".to_vec() } else { format!("{:<17}", "Value").into_bytes() });
+    text.extend(value);
+    text
 }

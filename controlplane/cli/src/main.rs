@@ -16,6 +16,7 @@ mod failure;
 mod figures;
 mod input;
 mod kv;
+mod labels;
 mod lock;
 mod output;
 mod usage;

@@ -1,12 +1,15 @@
 //! Prints lines, tables and JSON to standard output.
 
+use std::fmt::Display;
 use std::io::{ErrorKind, Write};
 
 use serde::Serialize;
 use serde_json::Value;
 use serde_json::ser::{PrettyFormatter, Serializer};
+use weft_model::catalog::Meta;
 
-use crate::failure::{Context, Failure};
+use crate::client::Json;
+use crate::failure::{CommandResult, Context, DONE, Failure};
 
 /// The output format of commands that print data of the API.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -24,6 +27,17 @@ pub(crate) struct FormatFlag {
     /// Output format
     #[arg(long, value_enum, default_value_t, value_name = "FORMAT")]
     pub(crate) format: Format,
+}
+
+impl FormatFlag {
+    /// Prints an answer as the agent has sent it, or as the text that `text` makes of it.
+    pub(crate) fn print<T>(self, answer: &Json<T>, text: impl FnOnce(&T) -> String) -> CommandResult {
+        match self.format {
+            Format::Json => print_json(&answer.raw)?,
+            Format::Pretty => print(&text(&answer.typed))?,
+        }
+        Ok(DONE)
+    }
 }
 
 /// Prints a text to standard output, with a newline at its end.
@@ -75,6 +89,33 @@ pub(crate) fn plain(value: &Value) -> String {
         Value::Null => String::new(),
         Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => value.to_string(),
     }
+}
+
+/// Formats a time or a duration of the API. Go's zero time becomes "unknown", and a duration of -1ns becomes "never".
+pub(crate) fn time(text: &str) -> String {
+    match text {
+        "-1ns" => "never",
+        _ if text.starts_with("0001-01-01T00:00:00") => "unknown",
+        _ => text,
+    }
+    .to_owned()
+}
+
+/// The text of a value; empty without one.
+pub(crate) fn or_empty(value: Option<impl Display>) -> String {
+    value.map(|value| value.to_string()).unwrap_or_default()
+}
+
+/// The texts of values, with a separator between them.
+pub(crate) fn joined(values: impl IntoIterator<Item = impl Display>, separator: &str) -> String {
+    values.into_iter().map(|value| value.to_string()).collect::<Vec<_>>().join(separator)
+}
+
+/// Formats metadata as `key=value` pairs, in the order of these texts.
+pub(crate) fn pairs(meta: &Meta) -> Vec<String> {
+    let mut pairs: Vec<_> = meta.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    pairs.sort();
+    pairs
 }
 
 /// Escapes control characters, so that a text of a user cannot control the terminal.

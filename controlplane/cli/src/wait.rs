@@ -5,14 +5,13 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
 use tokio::time::Instant;
+use weft_api::wire::changes::{ChangeReport, DatacenterReport, OpenRow};
 use weft_model::GoDuration;
 
-use crate::client::{Client, ClientError};
+use crate::client::{Client, ClientError, Json};
 use crate::failure::{CommandResult, Context, DONE, Failure};
-use crate::figures::rows;
-use crate::output::{self, Format, plain, printable};
+use crate::output::{self, Format, printable};
 use crate::view::FOUND_FAULT;
 
 /// The flags `--wait` and `--timeout`.
@@ -71,10 +70,10 @@ impl WaitFlags {
             let report = report.context(format!("{verb} as {change}, but cannot wait for the proxies"));
             let report = report.map_err(|failure| failure.with_code(FOUND_FAULT))?;
             match format {
-                Format::Json => output::print_json(&report)?,
-                Format::Pretty => output::print(&describe(verb, &report, begun.elapsed()))?,
+                Format::Json => output::print_json(&report.raw)?,
+                Format::Pretty => output::print(&describe(verb, &report.typed, begun.elapsed()))?,
             }
-            if report["Complete"] != true {
+            if !report.typed.complete {
                 code = FOUND_FAULT;
             }
         }
@@ -87,58 +86,53 @@ pub(crate) async fn report(
     client: &Client,
     (change, since): (u64, u64),
     max_wait: Duration,
-) -> Result<Value, ClientError> {
+) -> Result<Json<ChangeReport>, ClientError> {
     let since = (since < change).then(|| since.to_string());
     let request = client.get(format!("/v1/weft/changes/{change}")).param_if("since", since.as_deref());
-    let mut report = request.wait(max_wait).fetch().await?;
+    let mut report = request.wait(max_wait).read_json::<ChangeReport>().await?;
     // A server of an earlier version answers for its own datacenter only.
-    if report.is_object()
-        && report["Datacenters"].is_null()
-        && rows(&client.get("/v1/catalog/datacenters").fetch().await?).len() > 1
+    if report.typed.datacenters.is_none()
+        && client.get("/v1/catalog/datacenters").read::<Vec<String>>().await?.len() > 1
     {
-        let why = "the server is too old to ask them";
-        report["Datacenters"] = json!([{ "Name": "*", "Complete": false, "Unreported": why }]);
-        report["Complete"] = false.into();
+        let unreported = Some("the server is too old to ask them".to_owned());
+        let others = DatacenterReport { name: "*".into(), complete: false, unreported };
+        report.edit(|report| (report.datacenters, report.complete) = (Some(vec![others]), false));
     }
     Ok(report)
 }
 
-fn describe(verb: &str, report: &Value, took: Duration) -> String {
-    let [change, enforced, concerned] = ["Change", "Enforced", "Concerned"].map(|key| &report[key]);
+fn describe(verb: &str, report: &ChangeReport, took: Duration) -> String {
     let (seconds, open, unreported) = (took.as_secs_f64(), open_proxies(report), unreported_datacenters(report));
-    let count = format!("{enforced} of {concerned} proxies");
-    let result = match (concerned == 0, unreported.is_empty()) {
+    let count = format!("{} of {} proxies", report.enforced, report.concerned);
+    let result = match (report.concerned == 0, unreported.is_empty()) {
         (true, true) => "The change concerns no proxy.".to_owned(),
         (false, true) => format!("Enforced by {count} after {seconds:.2} s."),
         (_, false) => {
             format!("Not known to be enforced. The datacenters that have answered: {count}.")
         }
     };
-    format!("{verb} as {change}. {result}\n{open}{unreported}")
+    format!("{verb} as {}. {result}\n{open}{unreported}", report.change)
 }
 
 /// One line for each datacenter that has not reported its proxies.
-pub(crate) fn unreported_datacenters(report: &Value) -> String {
-    let line = |datacenter: &Value| {
-        let why = datacenter["Unreported"].as_str()?;
-        let name = plain(&datacenter["Name"]);
+pub(crate) fn unreported_datacenters(report: &ChangeReport) -> String {
+    let line = |DatacenterReport { name, unreported, .. }: &DatacenterReport| {
+        let why = unreported.as_ref()?;
         let subject =
             if name == "*" { "The other datacenters have".to_owned() } else { format!("The datacenter {name} has") };
         Some(printable(&format!("  {subject} not reported: {why}")) + "\n")
     };
-    rows(&report["Datacenters"]).iter().filter_map(line).collect()
+    report.datacenters.iter().flatten().filter_map(line).collect()
 }
 
 /// One line for each proxy in the report about a change that does not enforce the change.
-pub(crate) fn open_proxies(report: &Value) -> String {
-    let row = |open: &Value| {
-        let [node, proxy, standing, why] = ["Node", "Proxy", "Standing", "Why"].map(|key| plain(&open[key]));
-        let place = open["Datacenter"].as_str().map(|name| format!(" in {name}")).unwrap_or_default();
-        [format!("  {node}/{proxy}{place}"), standing, why.trim_end().to_owned()]
+pub(crate) fn open_proxies(report: &ChangeReport) -> String {
+    let row = |OpenRow { datacenter, node, proxy, standing, why, .. }: &OpenRow| {
+        let place = datacenter.as_ref().map(|name| format!(" in {name}")).unwrap_or_default();
+        [format!("  {node}/{proxy}{place}"), standing.to_string(), why.trim_end().to_owned()]
     };
-    let named: Vec<_> = rows(&report["Open"]).iter().map(row).collect();
-    let [enforced, concerned] = ["Enforced", "Concerned"].map(|key| report[key].as_u64().unwrap_or_default());
-    match concerned.saturating_sub(enforced + named.len() as u64) {
+    let named: Vec<_> = report.open.iter().map(row).collect();
+    match report.concerned.saturating_sub(report.enforced + named.len()) {
         0 => output::table(&named),
         more => format!("{}  Open proxies that are not named: {more}\n", output::table(&named)),
     }

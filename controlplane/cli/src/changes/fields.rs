@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use weft_model::config_entry::{ConfigEntry, Kind};
 
-use crate::output::plain;
-
 /// Fields that the agent computes, or that the heading of an object shows.
 const OMITTED: [&str; 4] = ["Kind", "Name", "CreateIndex", "ModifyIndex"];
 const OMITTED_IN_SOURCES: [&str; 7] =
@@ -61,7 +59,7 @@ fn fields(document: &Value, names_sources: bool) -> Fields {
         match value.as_array().filter(|_| names_sources && name == "Sources") {
             Some(sources) => sources.iter().enumerate().for_each(|(at, source)| {
                 let peer = source["Peer"].as_str().map(|peer| format!("{peer}/")).unwrap_or_default();
-                let path = format!("Sources[{peer}{}]", plain(&source["Name"]));
+                let path = format!("Sources[{peer}{}]", source["Name"].as_str().unwrap_or_default());
                 let mut source = source.clone();
                 retain(&mut source, |name| !OMITTED_IN_SOURCES.contains(&name));
                 item(&path, &source, defaults[name].get(at), &mut found);

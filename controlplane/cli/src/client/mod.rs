@@ -11,6 +11,7 @@ mod credentials;
 mod error;
 mod flags;
 mod hints;
+mod json;
 mod notice;
 mod probe;
 mod send;
@@ -23,6 +24,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use weft_model::secret::Secret;
 
@@ -31,6 +33,7 @@ use body::Body;
 use credentials::TokenSource;
 pub(crate) use error::ClientError;
 pub(crate) use flags::{HttpFlags, non_empty};
+pub(crate) use json::{Json, parse, parse_value, retain_rows};
 use notice::Notices;
 pub(crate) use probe::check_control_plane;
 pub(crate) use tls::{Tls, TlsSettings};
@@ -230,12 +233,29 @@ impl Request<'_> {
         send::download(&self, out, Duration::MAX).await
     }
 
-    /// Sends the request, and parses the response as JSON.
+    /// Sends the request, and parses the response as JSON, for a command that only passes it on.
     ///
     /// # Errors
     /// As [`Request::send`], or the answer is not JSON.
     pub(crate) async fn fetch(self) -> Result<Value, ClientError> {
-        self.send().await?.json()
+        self.send().await?.read()
+    }
+
+    /// Sends the request, and reads the response into a type of the API.
+    ///
+    /// # Errors
+    /// As [`Request::send`], or the answer is not the JSON of this type.
+    pub(crate) async fn read<T: DeserializeOwned + Default>(self) -> Result<T, ClientError> {
+        self.send().await?.read()
+    }
+
+    /// Like [`Request::read`], and keeps the response as it was sent too.
+    ///
+    /// # Errors
+    /// As [`Request::read`].
+    pub(crate) async fn read_json<T: DeserializeOwned + Default>(self) -> Result<Json<T>, ClientError> {
+        let answer = self.send().await?;
+        Ok(Json { typed: answer.read()?, raw: answer.read()? })
     }
 
     /// Sends the request; returns `None` for status 404.
@@ -270,9 +290,9 @@ impl Answer {
     /// Parses the response's body as JSON.
     ///
     /// # Errors
-    /// The body is not JSON.
-    pub(crate) fn json(&self) -> Result<Value, ClientError> {
-        serde_json::from_slice(&self.body).map_err(|error| ClientError::NotJson(error.to_string()))
+    /// The body is not the JSON of this type.
+    pub(crate) fn read<T: DeserializeOwned + Default>(&self) -> Result<T, ClientError> {
+        parse(&self.body)
     }
 
     /// The response's body as text.

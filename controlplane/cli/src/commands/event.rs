@@ -1,5 +1,7 @@
 //! `weft event`.
 
+use weft_api::wire::event::EventRow;
+
 use crate::client::{HttpFlags, encode_segment};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
@@ -47,8 +49,8 @@ impl Event {
         let request =
             filters.into_iter().fold(request, |request, (name, value)| request.param_if(name, value.as_deref()));
         let request = request.bytes(self.payload.clone().unwrap_or_default());
-        let event = request.fetch().await.context("Error firing event")?;
-        output::print(&format!("Event ID: {}", event["ID"].as_str().unwrap_or_default()))?;
+        let event: EventRow<'_> = request.read().await.context("Error firing event")?;
+        output::print(&format!("Event ID: {}", event.id))?;
         Ok(DONE)
     }
 }

@@ -1,18 +1,20 @@
 //! `weft explain`: why calls from one service to another are allowed or refused, and where they go.
 
-use serde_json::Value;
+use weft_api::wire::explain::{By, ExplanationRow, InForce, LegRow, RouteRow, RuleRow, TargetRow, UpstreamRow};
+use weft_model::GoDuration;
+use weft_model::intention::Action;
 
 use crate::changes::{self, AsOfFlag};
 use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE};
-use crate::output::{self, Format, FormatFlag, plain, printable};
+use crate::output::{FormatFlag, or_empty, printable};
 
 /// The exit code if the call is refused.
 const REFUSED: u8 = 2;
 const ALLOWED: &str = "allowed";
 /// The time limit of HTTP requests without settings, which the output omits.
-const USUAL_TIMEOUT: &str = "15s";
+const USUAL_TIMEOUT: GoDuration = GoDuration::from_secs(15);
 
 /// Explain why a request is allowed or refused, and where it goes
 ///
@@ -72,23 +74,20 @@ impl Explain {
             request = request.param("claim", claim);
         }
         let request = self.as_of.add_to(request).param("in-force", "");
-        let explanation = request.fetch().await.context("Error explaining the call")?;
-        let (result, code) = self.result(&explanation);
-        match self.format.format {
-            Format::Json => output::print_json(&explanation)?,
-            Format::Pretty => output::print(&self.listing(result, &explanation))?,
-        }
+        let explanation = request.read_json().await.context("Error explaining the call")?;
+        let (result, code) = self.result(&explanation.typed);
+        self.format.print(&explanation, |explanation| self.listing(result, explanation))?;
         Ok(code)
     }
 
     /// Whether the call is allowed, and the exit code.
-    fn result(&self, explanation: &Value) -> (Line, u8) {
-        for (key, word) in [("Fails", "fails"), ("Unknown", "not known")] {
-            if let Some(reason) = explanation[key].as_str() {
+    fn result(&self, explanation: &ExplanationRow) -> (Line, u8) {
+        for (reason, word) in [(&explanation.fails, "fails"), (&explanation.unknown, "not known")] {
+            if let Some(reason) = reason {
                 return ((word, printable(reason)), REFUSED);
             }
         }
-        match decided(&explanation["Decision"]) {
+        match explanation.decision.as_ref().map(decided) {
             Some((ALLOWED, by)) => ((ALLOWED, by), DONE),
             Some(refused) => (refused, REFUSED),
             None if is_answered(explanation) => (("answered", format!("by the proxy of {}", self.from)), DONE),
@@ -96,21 +95,19 @@ impl Explain {
         }
     }
 
-    fn listing(&self, result: Line, explanation: &Value) -> String {
+    fn listing(&self, result: Line, explanation: &ExplanationRow) -> String {
         let mut lines = vec![result];
         lines.extend(provenance(explanation));
-        let rules = items(&explanation["Rules"]);
-        lines.extend(rules.map(|rule| ("rule", format!("{}   {}", name(rule), plain(&rule["Text"])))));
-        lines.extend(self.upstream(&explanation["Upstream"]));
-        let is_decided = explanation["Decision"].is_object();
-        lines.extend(items(&explanation["Routes"]).flat_map(|route| self.route(route, is_decided)));
-        lines.extend(explanation["Fault"].as_str().map(|fault| ("no route", fault.to_owned())));
+        lines.extend(explanation.rules.iter().map(|rule| ("rule", format!("{}   {}", name(rule), rule.text))));
+        lines.extend(explanation.upstream.as_ref().and_then(|upstream| self.upstream(upstream)));
+        let is_decided = explanation.decision.is_some();
+        lines.extend(explanation.routes.iter().flatten().flat_map(|route| self.route(route, is_decided)));
+        lines.extend((!explanation.fault.is_empty()).then(|| ("no route", explanation.fault.clone())));
         lines.into_iter().map(|(word, text)| format!("{word:<10}{text}\n")).collect()
     }
 
     /// A line if some or all sidecars of the caller lack the upstream.
-    fn upstream(&self, upstream: &Value) -> Option<Line> {
-        let (sidecars, configured) = (upstream["Sidecars"].as_u64()?, upstream["Configured"].as_u64()?);
+    fn upstream(&self, &UpstreamRow { sidecars, configured }: &UpstreamRow) -> Option<Line> {
         let text = match (sidecars, configured) {
             (0, _) => format!("{} has no sidecar", self.from),
             (sidecars, configured) if sidecars == configured => return None,
@@ -119,56 +116,56 @@ impl Explain {
         Some(("upstream", text))
     }
 
-    fn route(&self, route: &Value, is_decided: bool) -> Vec<Line> {
-        let name = route["Name"].as_str().unwrap_or(&self.to);
-        if let Some(unmet) = route["Unmet"].as_str() {
+    fn route(&self, route: &RouteRow, is_decided: bool) -> Vec<Line> {
+        let name = if route.name.is_empty() { &self.to } else { &route.name };
+        if let Some(unmet) = &route.unmet {
             return vec![("skipped", format!("{name}: needs {unmet}"))];
         }
-        let percent = route["Percent"].as_f64().filter(|percent| *percent < 100.0);
-        let share = percent.map(|percent| format!(" for {percent} % of the requests")).unwrap_or_default();
-        let mut conditions = items(&route["Conditions"]).map(plain).collect::<Vec<_>>().join(", ");
+        let share =
+            if route.percent < 100.0 { format!(" for {} % of the requests", route.percent) } else { String::new() };
+        let mut conditions = route.conditions.join(", ");
         if !conditions.is_empty() {
             conditions = if self.has_request() { String::new() } else { format!(" for {conditions}") };
         }
         let start = format!("{name}{conditions}{share} ->");
-        if let Some(status) = route["Status"].as_u64() {
+        if let Some(status) = route.status {
             return vec![("route", format!("{start} status {status} from the proxy of {}", self.from))];
         }
-        let legs = items(&route["Legs"]).map(|leg| ("route", format!("{start} {}", self.leg(leg, is_decided))));
+        let legs = route.legs.iter().map(|leg| ("route", format!("{start} {}", self.leg(leg, is_decided))));
         legs.chain(limits(route)).collect()
     }
 
     /// `subset v2, 100 %, 4 of 4 instances healthy`.
-    fn leg(&self, leg: &Value, is_decided: bool) -> String {
-        let targets: Vec<_> = items(&leg["Targets"]).collect();
+    fn leg(&self, leg: &LegRow, is_decided: bool) -> String {
+        let targets = &leg.targets;
         // The first target with a healthy instance gets the requests. The token may not read targets without a number.
-        let is_called = |target: &&Value| target["Healthy"].as_u64() != Some(0) && target["NoMeshGatewayIn"].is_null();
+        let is_called = |target: &TargetRow| target.healthy != Some(0) && target.no_mesh_gateway_in.is_none();
         let taken = targets.iter().position(is_called).unwrap_or(0);
         let mut text = if taken > 0 { "failover to ".to_owned() } else { String::new() };
         text += &targets.get(taken).map(|target| self.target(target)).unwrap_or_default();
-        text += &format!(", {} %", leg["Percent"].as_f64().unwrap_or_default());
-        if let Some(target) = targets.get(taken).filter(|target| target["Service"].is_string()) {
-            text += &format!(", {} of {} instances healthy", target["Healthy"], target["Instances"]);
+        text += &format!(", {} %", leg.percent);
+        if let Some(target) = targets.get(taken).filter(|target| target.service.is_some()) {
+            text += &format!(", {} of {} instances healthy", or_empty(target.healthy), or_empty(target.instances));
             text += &gateways(target);
         }
         let sent = self.path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/");
-        if let Some(path) = leg["Path"].as_str().filter(|path| *path != sent) {
+        if let Some(path) = leg.path.as_deref().filter(|path| *path != sent) {
             text += &format!(", path {path}");
         }
-        if let Some((word, by)) = decided(&leg["Decision"]).filter(|_| !is_decided) {
+        if let Some((word, by)) = leg.decision.as_ref().map(decided).filter(|_| !is_decided) {
             text += &format!(", {word} {by}");
         }
         text
     }
 
-    fn target(&self, target: &Value) -> String {
-        let name = match (target["Service"].as_str(), target["ServiceSubset"].as_str()) {
+    fn target(&self, target: &TargetRow) -> String {
+        let name = match (&target.service, target.service_subset.as_str()) {
             (None, _) => "a service that the token may not read".to_owned(),
-            (Some(service), None) => service.to_owned(),
-            (Some(service), Some(subset)) if service == self.to => format!("subset {subset}"),
-            (Some(service), Some(subset)) => format!("subset {subset} of {service}"),
+            (Some(service), "") => service.to_string(),
+            (Some(service), subset) if service.as_str() == self.to => format!("subset {subset}"),
+            (Some(service), subset) => format!("subset {subset} of {service}"),
         };
-        match target["Datacenter"].as_str() {
+        match &target.datacenter {
             Some(datacenter) => format!("{name} in {datacenter}"),
             None => name,
         }
@@ -180,23 +177,23 @@ impl Explain {
 }
 
 /// Who wrote the deciding rule, what the decision was before, and how many proxies enforce the intentions.
-fn provenance(explanation: &Value) -> impl Iterator<Item = Line> {
-    let (revision, in_force) = (&explanation["Revision"], &explanation["InForce"]);
-    let written = revision.is_object().then(|| ("written", format!("in {}", changes::revision(revision))));
-    let routed = explanation["Routed"]["Service"].as_str().map(|service| {
-        ("routed", format!("to {service} in {}", changes::revision(&explanation["Routed"]["Revision"])))
-    });
-    let before = decided(&explanation["Before"]).map(|(word, by)| ("before", format!("{word} {by}")));
-    let enforced = in_force["Total"].as_u64().map(|total| {
-        let service = plain(&in_force["Service"]);
-        let silent: Vec<_> = items(&in_force["Servers"]["Unreported"]).map(plain).collect();
+fn provenance(explanation: &ExplanationRow) -> impl Iterator<Item = Line> {
+    let written =
+        explanation.revision.as_ref().map(|revision| ("written", format!("in {}", changes::revision(revision))));
+    let routed = explanation
+        .routed
+        .as_ref()
+        .map(|routed| ("routed", format!("to {} in {}", routed.service, changes::revision(&routed.revision))));
+    let before = explanation.before.as_ref().map(decided).map(|(word, by)| ("before", format!("{word} {by}")));
+    let enforced = explanation.in_force.as_ref().map(|InForce { service, enforcing, total, servers }| {
+        let silent = &servers.unreported;
         let silent = if silent.is_empty() { String::new() } else { format!("; no answer from {}", silent.join(", ")) };
-        let text = match total {
+        let text = match *total {
             0 if is_elsewhere(explanation) => {
                 format!("not known here: {service} runs in another datacenter or at a peer")
             }
             0 => format!("nowhere: {service} has no proxy"),
-            total => format!("on {} of {total} proxies of {service}{silent}", in_force["Enforcing"]),
+            total => format!("on {enforcing} of {total} proxies of {service}{silent}"),
         };
         ("in force", text)
     });
@@ -204,69 +201,62 @@ fn provenance(explanation: &Value) -> impl Iterator<Item = Line> {
 }
 
 /// Whether a route leads to a target outside this datacenter.
-fn is_elsewhere(explanation: &Value) -> bool {
-    let legs = items(&explanation["Routes"]).flat_map(|route| items(&route["Legs"]));
-    legs.flat_map(|leg| items(&leg["Targets"])).any(|target| target["MeshGatewayMode"].is_string())
+fn is_elsewhere(explanation: &ExplanationRow) -> bool {
+    legs(explanation).flat_map(|leg| &leg.targets).any(|target| target.mesh_gateway_mode.is_some())
 }
 
 /// `, through remote mesh gateways`; empty for a target that is called directly.
-fn gateways(target: &Value) -> String {
-    match (target["NoMeshGatewayIn"].as_str(), target["MeshGatewayMode"].as_str()) {
+fn gateways(target: &TargetRow) -> String {
+    match (&target.no_mesh_gateway_in, target.mesh_gateway_mode.as_deref()) {
         (Some(datacenter), _) => format!(", but {datacenter} has no healthy mesh gateway"),
         (None, None | Some("none")) => String::new(),
         (None, Some(mode)) => format!(", through {mode} mesh gateways"),
     }
 }
 
-/// Whether a decision allows the call, and by which rule. `None` without a decision.
-pub(super) fn decided(decision: &Value) -> Option<Line> {
-    let action = decision["Action"].as_str()?;
-    let word = if action == "allow" { ALLOWED } else { "refused" };
-    let text = Some(plain(&decision["Text"])).filter(|text| text != action).unwrap_or_default();
-    Some((word, format!("by {}   {text}", name(decision)).trim_end().to_owned()))
+/// Whether a decision allows the call, and by which rule.
+pub(super) fn decided(decision: &RuleRow) -> Line {
+    let word = if decision.action.is(Action::Allow) { ALLOWED } else { "refused" };
+    let text = if decision.text == decision.action.to_string() { "" } else { &decision.text };
+    (word, format!("by {}   {text}", name(decision)).trim_end().to_owned())
 }
 
 /// `intention web => payments, permission 1`.
-pub(crate) fn name(rule: &Value) -> String {
-    match rule["By"].as_str() {
-        Some("intention") => {
-            let permission = rule["Permission"].as_u64().map(|position| format!(", permission {position}"));
-            let [source, destination] = ["Source", "Destination"].map(|key| plain(&rule[key]));
+pub(crate) fn name(rule: &RuleRow) -> String {
+    match rule.by {
+        By::Intention => {
+            let permission = rule.permission.map(|position| format!(", permission {position}"));
+            let [source, destination] = [&rule.source, &rule.destination].map(|name| or_empty(name.as_ref()));
             format!("intention {source} => {destination}{}", permission.unwrap_or_default())
         }
-        Some("default-policy") => "the default policy".to_owned(),
-        Some(_) | None => "an intention that the token may not read".to_owned(),
+        By::DefaultPolicy => "the default policy".to_owned(),
+        By::Hidden => "an intention that the token may not read".to_owned(),
     }
 }
 
 /// The time limits and retries of a route, unless they are the usual ones.
-fn limits(route: &Value) -> Option<Line> {
+fn limits(RouteRow { timeouts, retries, .. }: &RouteRow) -> Option<Line> {
     let shown = [
-        ("RequestTimeout", ""),
-        ("PerTryTimeout", " per try"),
-        ("HedgeAfter", " until a second try"),
-        ("IdleTimeout", " without data"),
+        (timeouts.request_timeout.filter(|time| *time != USUAL_TIMEOUT), ""),
+        (timeouts.per_try_timeout, " per try"),
+        (retries.as_ref().and_then(|retries| retries.hedge_after), " until a second try"),
+        (timeouts.idle_timeout, " without data"),
     ];
-    let timeouts = shown.into_iter().filter_map(|(key, what)| Some((key, route[key].as_str()?, what)));
-    let timeouts = timeouts.filter(|(key, time, _)| *key != "RequestTimeout" || *time != USUAL_TIMEOUT);
-    let timeouts = timeouts.map(|(_, time, what)| match time {
-        "0s" => format!("none{what}"),
-        time => format!("{time}{what}"),
+    let timeouts = shown.into_iter().filter_map(|(time, what)| {
+        time.map(|time| if time.is_zero() { format!("none{what}") } else { format!("{time}{what}") })
     });
-    let retries = route["NumRetries"].as_u64().map(|count| {
-        let reasons: Vec<_> = items(&route["RetryOn"]).map(plain).collect();
-        format!("{count} retries on {}", reasons.join(", "))
-    });
+    let retries =
+        retries.as_ref().map(|retries| format!("{} retries on {}", retries.num_retries, retries.retry_on.join(", ")));
     let limits: Vec<_> = timeouts.chain(retries).collect();
     (!limits.is_empty()).then(|| ("timeout", limits.join(", ")))
 }
 
 /// Whether the caller's proxy answers, so that no service gets the request.
-fn is_answered(explanation: &Value) -> bool {
-    let routes = &explanation["Routes"];
-    routes.is_array() && items(routes).all(|route| items(&route["Legs"]).next().is_none())
+fn is_answered(explanation: &ExplanationRow) -> bool {
+    explanation.routes.is_some() && legs(explanation).next().is_none()
 }
 
-pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
+/// The shares of the requests of all routes.
+pub(crate) fn legs(explanation: &ExplanationRow) -> impl Iterator<Item = &LegRow> {
+    explanation.routes.iter().flatten().flat_map(|route| &route.legs)
 }

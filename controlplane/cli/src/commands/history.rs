@@ -1,13 +1,12 @@
 //! `weft history`: who changed which policy, when and why.
 
-use serde_json::Value;
+use weft_api::wire::revision::{DiffAnswer, HistoryAnswer, ListedRevision, RevisionAnswer, SubjectRow};
 
 use crate::changes;
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
-use crate::figures::rows;
-use crate::output::{self, Format, FormatFlag, plain};
+use crate::failure::{CommandResult, Context};
+use crate::output::{self, FormatFlag};
 
 /// The largest number of objects that the row of a revision names.
 const OBJECTS_MAX: usize = 3;
@@ -77,33 +76,34 @@ impl History {
         let request = client.get("/v1/weft/revisions").param("limit", &self.limit.to_string());
         let request = request.param_if("kind", self.kind.as_deref()).param_if("name", self.name.as_deref());
         let request = request.param_if("before", self.before.map(|index| index.to_string()).as_deref());
-        let history = request.fetch().await.context("Error reading the history")?;
-        match self.format.format {
-            Format::Json => output::print_json(&history)?,
-            Format::Pretty => output::print(&listing(&history))?,
-        }
-        Ok(DONE)
+        let history = request.read_json().await.context("Error reading the history")?;
+        self.format.print(&history, listing)
     }
 }
 
-fn listing(history: &Value) -> String {
-    let revisions = rows(&history["Revisions"]);
+fn listing(history: &HistoryAnswer) -> String {
+    let revisions = &history.revisions;
     let Some(oldest) = revisions.last() else {
-        let since = changes::time(&history["Floor"]["Time"]);
+        let since = changes::time(&history.floor.time);
         return format!(
             "No revisions found since {since}. \"weft history diff REVISION\" shows a revision by its number."
         );
     };
     let mut table = vec![["Revision", "Time", "Author", "Objects", "Note"].map(str::to_owned)];
-    table.extend(revisions.iter().map(|one| {
-        [plain(&one["Index"]), changes::time(&one["Time"]), changes::author(one), objects(one), plain(&one["Note"])]
+    table.extend(revisions.iter().map(|ListedRevision { revision, objects: all }| {
+        [
+            revision.index.to_string(),
+            changes::time(&revision.time),
+            changes::author(revision),
+            objects(all),
+            revision.note.clone(),
+        ]
     }));
-    let more = (history["More"] == true).then(|| format!("Older revisions: --before {}\n", oldest["Index"]));
+    let more = history.more.then(|| format!("Older revisions: --before {}\n", oldest.revision.index));
     output::table(&table) + &more.unwrap_or_default()
 }
 
-fn objects(revision: &Value) -> String {
-    let all = rows(&revision["Objects"]);
+fn objects(all: &[SubjectRow]) -> String {
     let named = all.iter().take(OBJECTS_MAX).map(changes::object).collect::<Vec<_>>().join(", ");
     if all.len() > OBJECTS_MAX { format!("{named} and {} more", all.len() - OBJECTS_MAX) } else { named }
 }
@@ -111,18 +111,14 @@ fn objects(revision: &Value) -> String {
 impl Diff {
     async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
-        let request = match self.to.as_deref() {
-            None => client.get(format!("/v1/weft/revisions/{}", crate::client::encode_segment(&self.from))),
-            Some(to) => {
-                client.get("/v1/weft/diff").param("from", &self.from).param_if("to", (to != "now").then_some(to))
-            }
+        let doing = "Error reading the history";
+        let Some(to) = self.to.as_deref() else {
+            let request = client.get(format!("/v1/weft/revisions/{}", crate::client::encode_segment(&self.from)));
+            let text = |one: &RevisionAnswer| changes::revision(&one.revision) + "\n" + &changes::listing(&one.changes);
+            return self.format.print(&request.read_json().await.context(doing)?, text);
         };
-        let answer = request.fetch().await.context("Error reading the history")?;
-        let heading = if self.to.is_none() { changes::revision(&answer) + "\n" } else { String::new() };
-        match self.format.format {
-            Format::Json => output::print_json(&answer)?,
-            Format::Pretty => output::print(&(heading + &changes::listing(&answer)))?,
-        }
-        Ok(DONE)
+        let request = client.get("/v1/weft/diff").param("from", &self.from).param_if("to", (to != "now").then_some(to));
+        self.format
+            .print(&request.read_json().await.context(doing)?, |diff: &DiffAnswer| changes::listing(&diff.changes))
     }
 }

@@ -1,11 +1,14 @@
 //! `weft info`: runtime statistics of an agent.
 
-use serde_json::Value;
+use std::collections::BTreeMap;
 
-use crate::client::HttpFlags;
+use serde_json::json;
+use weft_api::wire::agent::SelfRow;
+
+use crate::client::{HttpFlags, Json};
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
-use crate::output::{self, Format, FormatFlag};
+use crate::failure::{CommandResult, Context};
+use crate::output::FormatFlag;
 
 /// Print runtime statistics of an agent
 #[derive(Debug, clap::Args)]
@@ -19,28 +22,14 @@ pub(crate) struct Info {
 
 impl Info {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let agent = self.http.client(env)?.get("/v1/agent/self").fetch().await;
-        let agent = agent.context("Error querying agent")?;
-        let stats = &agent["Stats"];
-        match self.format.format {
-            Format::Pretty => output::print(&listing(stats))?,
-            Format::Json => output::print_json(stats)?,
-        }
-        Ok(DONE)
+        let agent = self.http.client(env)?.get("/v1/agent/self").read::<SelfRow>().await;
+        let stats = agent.context("Error querying agent")?.stats;
+        self.format.print(&Json { raw: json!(stats), typed: stats }, |stats| stats.iter().map(group).collect())
     }
 }
 
-/// Formats the groups of an agent's statistics, sorted by name.
-fn listing(stats: &Value) -> String {
-    sorted(stats).map(|(group, values)| format!("{group}:\n{}", lines(values))).collect()
-}
-
-fn lines(values: &Value) -> String {
-    sorted(values).map(|(key, value)| format!("\t{key} = {}\n", value.as_str().unwrap_or_default())).collect()
-}
-
-fn sorted(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    let mut fields: Vec<_> = object.as_object().into_iter().flatten().collect();
-    fields.sort_by_key(|(key, _)| *key);
-    fields.into_iter()
+/// Formats a group of an agent's statistics.
+fn group((name, values): (&String, &BTreeMap<String, String>)) -> String {
+    let lines: String = values.iter().map(|(key, value)| format!("\t{key} = {value}\n")).collect();
+    format!("{name}:\n{lines}")
 }

@@ -4,17 +4,18 @@ use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
-use serde_json::{Value, json};
+use serde_json::json;
+use weft_mesh::lint::Severity;
 use weft_server::snapshot_lint;
+use weft_state::wire::OpenEnum;
 
 use super::config::validate;
-use crate::client::{Client, HttpFlags};
+use crate::client::{Client, HttpFlags, Json};
 use crate::document::{self, Document};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure, plain_io};
-use crate::figures::rows;
 use crate::input;
-use crate::output::{plain, printable};
+use crate::output::printable;
 use crate::view::{View, ViewFlags};
 
 /// Find likely mistakes in config entries and registrations
@@ -48,6 +49,9 @@ pub(crate) struct Lint {
 
 const PATH: &str = "/v1/weft/lint";
 
+/// A finding of this or another version.
+type Finding = weft_mesh::lint::Finding<String, OpenEnum<Severity>>;
+
 impl Lint {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         if let Some(snapshot) = &self.snapshot {
@@ -62,36 +66,33 @@ impl Lint {
         let invalid: Vec<_> =
             self.files.iter().zip(&documents).filter_map(|(file, entry)| invalid(file, entry)).collect();
         let json = match documents.as_slice() {
-            _ if !invalid.is_empty() => Ok(invalid.into()),
+            _ if !invalid.is_empty() => Ok(json!(invalid)),
             [] => client.get(PATH).fetch().await,
             entries => client.post(PATH).json(entries.iter().map(|entry| entry.value.clone()).collect()).fetch().await,
         };
-        json.context("Error checking the configuration").map(view)
+        json.and_then(Json::of).context("Error checking the configuration").map(view)
     }
 
-    fn read_snapshot(&self, path: &Path) -> Result<Value, Failure> {
+    fn read_snapshot(&self, path: &Path) -> Result<Json<Vec<Finding>>, Failure> {
         let secrets = self.encrypt_file.as_ref().map(|file| input::text(file).context(file.display())).transpose()?;
         let file = File::open(path).map_err(|error| plain_io(&error)).context(path.display())?;
         let findings = snapshot_lint::findings(BufReader::new(file), &secrets.unwrap_or_default());
-        Ok(json!(findings.context(path.display())?))
+        Json::of(json!(findings.context(path.display())?)).context(path.display())
     }
 }
 
-fn view(json: Value) -> View {
-    let findings = rows(&json);
+fn view(Json { typed: findings, raw: json }: Json<Vec<Finding>>) -> View {
     let text = if findings.is_empty() { "No findings.\n".to_owned() } else { findings.iter().map(lines).collect() };
-    View { text, has_fault: findings.iter().any(|finding| finding["Severity"] != "info"), json }
+    View { text, has_fault: findings.iter().any(|finding| !finding.severity.is(Severity::Info)), json }
 }
 
 /// The finding for a file that is no valid config entry, with the position of each fault.
-fn invalid(file: &str, entry: &Document) -> Option<Value> {
+fn invalid(file: &str, entry: &Document) -> Option<Finding> {
     let message = entry.faults(&validate(&entry.value).err()?).split_whitespace().collect::<Vec<_>>().join(" ");
-    let fix = "Correct the file";
-    Some(json!({"Severity": "error", "Kind": "file", "Name": file, "Code": "invalid", "Message": message, "Fix": fix}))
+    let [kind, name, code, fix] = ["file", file, "invalid", "Correct the file"].map(str::to_owned);
+    Some(Finding { severity: Severity::Error.into(), kind, name, code, message, fix })
 }
 
-fn lines(finding: &Value) -> String {
-    let [severity, code, kind, name, message, fix] =
-        ["Severity", "Code", "Kind", "Name", "Message", "Fix"].map(|key| printable(&plain(&finding[key])));
-    format!("{severity} [{code}] {kind} {name}: {message}\n  {fix}.\n")
+fn lines(Finding { severity, kind, name, code, message, fix }: &Finding) -> String {
+    format!("{}\n  {}.\n", printable(&format!("{severity} [{code}] {kind} {name}: {message}")), printable(fix))
 }

@@ -2,7 +2,9 @@
 
 use std::path::PathBuf;
 
-use serde_json::{Map, Value, json};
+use serde_json::json;
+use weft_api::wire::acl::TokenRow;
+use weft_api::wire::acl_body::LoginRequest;
 use weft_secret_file::Durability;
 
 use crate::client::HttpFlags;
@@ -48,21 +50,22 @@ impl Login {
         if bearer.is_empty() {
             return Err(Failure::new(format!("No bearer token found in {}", self.bearer_token_file.display())));
         }
-        let mut meta = Map::new();
-        for pair in &self.meta {
-            let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-            meta.insert(key.to_owned(), json!(value));
-        }
+        let meta = self.meta.iter().map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+        let meta = meta.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         let client = self.http.client(env)?;
-        let body = json!({"AuthMethod": self.method, "BearerToken": bearer, "Meta": Value::Object(meta)});
+        let body = json!(LoginRequest {
+            auth_method: self.method.clone(),
+            bearer_token: bearer.into(),
+            meta,
+            ..LoginRequest::default()
+        });
         let token = client
             .post("/v1/acl/login")
             .json(body)
-            .fetch()
+            .read::<TokenRow>()
             .await
             .context(format!("Error logging in with the method {:?}", self.method))?;
-        let secret =
-            token["SecretID"].as_str().ok_or_else(|| Failure::new("Error logging in: no SecretID in the answer"))?;
+        let secret = token.secret_id.ok_or_else(|| Failure::new("Error logging in: no SecretID in the answer"))?;
         weft_secret_file::replace(&self.token_sink_file, secret.as_bytes(), Durability::Replaceable)
             .map_err(|error| Failure::new(format!("Error writing token to file sink: {}", plain_io(&error))))?;
         Ok(DONE)

@@ -1,6 +1,8 @@
 //! `weft maint`.
 
-use serde_json::Value;
+use std::collections::BTreeMap;
+
+use weft_state::wire::check::CheckRow;
 
 use crate::client::{HttpFlags, encode_segment};
 use crate::env::Env;
@@ -69,21 +71,20 @@ impl Maint {
 
     async fn list(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
-        let checks = client.get("/v1/agent/checks").fetch().await.context("Error getting checks")?;
+        let checks = client.get("/v1/agent/checks").read().await.context("Error getting checks")?;
         output::print(&listing(&checks))?;
         Ok(DONE)
     }
 }
 
-fn listing(checks: &Value) -> String {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let entry = |(id, check): (&String, &Value)| {
-        let reason = text(&check["Notes"]);
+fn listing(checks: &BTreeMap<String, CheckRow<'_>>) -> String {
+    let entry = |(id, check): (&String, &CheckRow<'_>)| {
+        let reason = &check.notes;
         if id == "_node_maintenance" {
-            return Some(format!("Node:\n  Name:   {}\n  Reason: {reason}\n\n", text(&check["Node"])));
+            return Some(format!("Node:\n  Name:   {}\n  Reason: {reason}\n\n", check.node));
         }
         let service = id.strip_prefix(SERVICE)?;
         Some(format!("Service:\n  ID:     {service}\n  Reason: {reason}\n\n"))
     };
-    checks.as_object().into_iter().flatten().filter_map(entry).collect()
+    checks.iter().filter_map(entry).collect()
 }

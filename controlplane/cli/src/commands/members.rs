@@ -1,7 +1,7 @@
 //! `weft members`.
 
 use regex::Regex;
-use serde_json::Value;
+use weft_api::wire::agent::Member;
 
 use crate::client::HttpFlags;
 use crate::env::Env;
@@ -40,10 +40,9 @@ impl Members {
         if self.wan {
             request = request.param("wan", "1");
         }
-        let answer = request.fetch().await.context("Error retrieving members")?;
-        let mut members: Vec<_> = answer.as_array().into_iter().flatten().collect();
+        let mut members: Vec<Member> = request.read().await.context("Error retrieving members")?;
         members.retain(|member| wanted.is_match(status(member)));
-        members.sort_by_key(|member| text(member, "Name"));
+        members.sort_by(|one, other| one.name.cmp(&other.name));
         if members.is_empty() {
             return Ok(NO_ANSWER);
         }
@@ -52,56 +51,49 @@ impl Members {
     }
 }
 
-fn text<'a>(member: &'a Value, field: &str) -> &'a str {
-    member[field].as_str().unwrap_or_default()
-}
-
-fn status(member: &Value) -> &'static str {
-    match member["Status"].as_u64() {
-        Some(1) => "alive",
-        Some(2) => "leaving",
-        Some(3) => "left",
-        Some(4) => "failed",
+fn status(member: &Member) -> &'static str {
+    match member.status {
+        1 => "alive",
+        2 => "leaving",
+        3 => "left",
+        4 => "failed",
         _ => "none",
     }
 }
 
-fn address(member: &Value) -> String {
-    let (host, port) = (text(member, "Addr"), &member["Port"]);
+fn address(member: &Member) -> String {
+    let (host, port) = (&member.addr, member.port);
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-fn standard(members: &[&Value]) -> String {
+fn standard(members: &[Member]) -> String {
     let heading =
         ["Node", "Address", "Status", "Type", "Build", "Protocol", "DC", "Segment", "Weft"].map(str::to_owned);
     let rows = members.iter().map(|member| {
-        let tags = &member["Tags"];
-        let server = text(tags, "role") == "consul";
-        let build = text(tags, "build").split(':').next().unwrap_or_default();
-        let segment = if server { "<all>" } else { text(tags, "segment") };
+        let tag = |name: &str| member.tags.get(name).map_or("", String::as_str);
+        let server = tag("role") == "consul";
+        let build = tag("build").split(':').next().unwrap_or_default();
+        let segment = if server { "<all>" } else { tag("segment") };
         [
-            text(member, "Name").to_owned(),
+            member.name.clone(),
             address(member),
             status(member).to_owned(),
             if server { "server" } else { "client" }.to_owned(),
             build.to_owned(),
-            text(tags, "vsn").to_owned(),
-            text(tags, "dc").to_owned(),
+            tag("vsn").to_owned(),
+            tag("dc").to_owned(),
             if segment.is_empty() { "<default>" } else { segment }.to_owned(),
-            text(tags, "weft_version").to_owned(),
+            tag("weft_version").to_owned(),
         ]
     });
     output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
 }
 
-fn detailed(members: &[&Value]) -> String {
+fn detailed(members: &[Member]) -> String {
     let heading = ["Node", "Address", "Status", "Tags"].map(str::to_owned);
     let rows = members.iter().map(|member| {
-        let tags = member["Tags"].as_object().into_iter().flatten();
-        let mut tags: Vec<_> =
-            tags.map(|(name, value)| format!("{name}={}", value.as_str().unwrap_or_default())).collect();
-        tags.sort();
-        [text(member, "Name").to_owned(), address(member), status(member).to_owned(), tags.join(",")]
+        let tags = output::pairs(&member.tags);
+        [member.name.clone(), address(member), status(member).to_owned(), tags.join(",")]
     });
     output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
 }

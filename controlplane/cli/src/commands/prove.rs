@@ -1,12 +1,12 @@
 //! `weft prove`: whether intentions never allow, or always allow, a set of calls.
 
-use serde_json::Value;
+use weft_api::wire::prove::{ProofResult, ProofRow, ProofsRow};
 
-use super::explain::{decided, items};
+use super::explain::decided;
 use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
-use crate::output::{self, Format, FormatFlag, plain, printable};
+use crate::output::{FormatFlag, or_empty, printable};
 
 /// The exit code if an assertion is broken, or its result is not known.
 const NOT_PROVEN: u8 = 2;
@@ -60,12 +60,9 @@ impl Prove {
         let (parameters, client) = (self.parameters()?, self.http.client(env)?);
         let request = client.get("/v1/weft/prove");
         let request = parameters.into_iter().fold(request, |request, (name, value)| request.param(name, value));
-        let answer = request.fetch().await.context("Error proving the assertion")?;
-        match self.format.format {
-            Format::Json => output::print_json(&answer)?,
-            Format::Pretty => output::print(&listing(&answer))?,
-        }
-        Ok(if items(&answer["Proofs"]).all(holds) { DONE } else { NOT_PROVEN })
+        let answer = request.read_json().await.context("Error proving the assertion")?;
+        self.format.print(&answer, listing)?;
+        Ok(if answer.typed.proofs.iter().all(holds) { DONE } else { NOT_PROVEN })
     }
 
     fn parameters(&self) -> Result<Vec<(&'static str, &str)>, Failure> {
@@ -93,36 +90,38 @@ impl Prove {
     }
 }
 
-fn holds(proof: &Value) -> bool {
-    proof["Result"] == "holds"
+fn holds(proof: &ProofRow) -> bool {
+    proof.result.is(ProofResult::Holds)
 }
 
-fn listing(answer: &Value) -> String {
-    let mut lines: Vec<_> = items(&answer["Proofs"]).flat_map(lines).collect();
+fn listing(answer: &ProofsRow) -> String {
+    let mut lines: Vec<_> = answer.proofs.iter().flat_map(lines).collect();
     if lines.is_empty() {
         return "No invariants found.".to_owned();
     }
-    if items(&answer["Proofs"]).any(holds) {
-        let limits: Vec<_> = items(&answer["NotCovered"]).map(plain).collect();
-        lines.push(("note", format!("proven at index {}; not covered: {}", answer["Index"], limits.join("; "))));
+    if answer.proofs.iter().any(holds) {
+        lines.push((
+            "note",
+            format!("proven at index {}; not covered: {}", answer.index, answer.not_covered.join("; ")),
+        ));
     }
     lines.into_iter().map(|(word, text)| format!("{word:<10}{}\n", printable(&text))).collect()
 }
 
 /// The lines for one assertion, each with its first word.
-fn lines(proof: &Value) -> Vec<(&'static str, String)> {
-    let invariant = proof["Invariant"].as_str().map(|name| format!("{name}: ")).unwrap_or_default();
-    let assertion = format!("{invariant}{}", plain(&proof["Assertion"]));
+fn lines(proof: &ProofRow) -> Vec<(&'static str, String)> {
+    let invariant = if proof.invariant.is_empty() { String::new() } else { format!("{}: ", proof.invariant) };
+    let assertion = format!("{invariant}{}", proof.assertion);
     if holds(proof) {
-        let mut rules: Vec<_> = items(&proof["RestsOn"]).map(plain).collect();
+        let mut rules: Vec<_> = proof.rests_on.iter().flatten().cloned().collect();
         if rules.len() > RULES_MAX {
             let more = rules.split_off(RULES_MAX - 1).len();
             rules.push(format!("{more} more"));
         }
         return vec![("holds", assertion), ("rests on", rules.join(", "))];
     }
-    match decided(&proof["Example"]["Rule"]) {
-        Some(decision) => vec![("broken", assertion), ("example", plain(&proof["Example"]["Text"])), decision],
-        None => vec![("not known", assertion), ("reason", plain(&proof["Reason"]))],
+    match &proof.example {
+        Some(example) => vec![("broken", assertion), ("example", example.text.clone()), decided(&example.rule)],
+        None => vec![("not known", assertion), ("reason", or_empty(proof.reason.as_ref()))],
     }
 }

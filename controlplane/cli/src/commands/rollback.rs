@@ -1,10 +1,11 @@
 //! `weft rollback`.
 
+use weft_api::wire::revision::RollbackAnswer;
+
 use crate::changes::{self, NoteFlag};
 use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE};
-use crate::figures::rows;
 use crate::output;
 use crate::wait::WaitFlags;
 
@@ -41,13 +42,13 @@ impl Rollback {
         let request = client.put(format!("/v1/weft/rollback/{revision}")).param_if("force", self.force.then_some(""));
         let doing = format!("Error rolling back revision {revision}");
         if self.dry_run {
-            output::print(&changes::plan(&request.param("dry-run", "").fetch().await.context(doing)?))?;
+            output::print(&changes::plan(&request.param("dry-run", "").read().await.context(doing)?))?;
             return Ok(DONE);
         }
-        let undone = request.fetch().await.context(doing)?;
-        output::print(&match rows(&undone["Changes"]) {
+        let undone: RollbackAnswer = request.read().await.context(doing)?;
+        output::print(&match undone.changes.as_slice() {
             [] => format!("No changes: revision {revision} is undone already."),
-            _ => format!("{}Rolled back revision {revision}.", changes::listing(&undone)),
+            changes => format!("{}Rolled back revision {revision}.", changes::listing(changes)),
         })?;
         self.wait.finish(&client).await
     }

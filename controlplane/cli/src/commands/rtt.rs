@@ -1,7 +1,8 @@
 //! `weft rtt`: the estimated round trip time between two nodes.
 
-use serde_json::Value;
-use weft_model::coordinate::Coordinate;
+use weft_api::wire::agent::SelfRow;
+use weft_api::wire::coordinate::DatacenterRow;
+use weft_model::coordinate::{Coordinate, NodeCoordinate};
 
 use crate::client::{Client, HttpFlags};
 use crate::env::Env;
@@ -51,10 +52,9 @@ impl Rtt {
     }
 
     async fn own_name(&self, client: &Client) -> Result<String, Failure> {
-        let agent = client.get("/v1/agent/self").fetch().await.context("Unable to look up agent info")?;
-        let config = &agent["Config"];
-        let (name, datacenter) = (text(&config["NodeName"]), text(&config["Datacenter"]));
-        Ok(if self.wan { format!("{name}.{datacenter}") } else { name.to_owned() })
+        let agent: SelfRow = client.get("/v1/agent/self").read().await.context("Unable to look up agent info")?;
+        let (name, datacenter) = (agent.config.node_name, agent.config.datacenter);
+        Ok(if self.wan { format!("{name}.{datacenter}") } else { name })
     }
 
     async fn wan_coordinates(&self, client: &Client, nodes: [&str; 2]) -> Result<[Coordinate; 2], Failure> {
@@ -63,11 +63,11 @@ impl Rtt {
         let [Some(from), Some(to)] = nodes.map(split) else {
             return Err(Failure::new("Node names must be specified as <node name>.<datacenter> with -wan"));
         };
-        let all = client.get("/v1/coordinate/datacenters").fetch().await.context("Error getting coordinates")?;
+        let all: Vec<DatacenterRow<Option<Vec<NodeCoordinate>>>> =
+            client.get("/v1/coordinate/datacenters").read().await.context("Error getting coordinates")?;
         let place = |(name, datacenter): &(String, String)| {
-            let areas = all.as_array().into_iter().flatten();
-            let area = areas.filter(|area| text(&area["Datacenter"]) == datacenter && text(&area["AreaID"]) == "wan");
-            let found = area.filter_map(|area| find_coordinate(&area["Coordinates"], name)).next();
+            let mut areas = all.iter().filter(|area| area.datacenter.as_str() == datacenter && area.area_id == "wan");
+            let found = areas.find_map(|area| find_coordinate(area.coordinates.as_ref()?, name));
             found.ok_or_else(|| unknown(&format!("{name}.{datacenter}")))
         };
         Ok([place(&from)?, place(&to)?])
@@ -75,20 +75,15 @@ impl Rtt {
 }
 
 async fn lan_coordinates(client: &Client, nodes: [&str; 2]) -> Result<[Coordinate; 2], Failure> {
-    let all = client.get("/v1/coordinate/nodes").fetch().await.context("Error getting coordinates")?;
+    let all: Vec<_> = client.get("/v1/coordinate/nodes").read().await.context("Error getting coordinates")?;
     let place = |node: &str| find_coordinate(&all, node).ok_or_else(|| unknown(node));
     Ok([place(nodes[0])?, place(nodes[1])?])
 }
 
-fn find_coordinate(list: &Value, node: &str) -> Option<Coordinate> {
-    let entry = list.as_array()?.iter().find(|entry| text(&entry["Node"]) == node)?;
-    serde_json::from_value(entry["Coord"].clone()).ok()
+fn find_coordinate(list: &[NodeCoordinate], node: &str) -> Option<Coordinate> {
+    list.iter().find(|entry| entry.node.as_str() == node).map(|entry| entry.coord.clone())
 }
 
 fn unknown(node: &str) -> Failure {
     Failure::new(format!("Could not find a coordinate for node {node:?}"))
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
 }

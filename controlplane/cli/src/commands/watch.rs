@@ -159,7 +159,7 @@ impl WatchQuery {
         let request = if index == 0 { request } else { request.param("index", &index.to_string()).wait(WAIT) };
         match request.send().await {
             Ok(answer) => {
-                let found = answer.json()?;
+                let found: serde_json::Value = answer.read()?;
                 let found = if self.single { found.get(0).cloned().unwrap_or_default() } else { found };
                 Ok((answer.index(), found))
             }

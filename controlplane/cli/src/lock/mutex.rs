@@ -1,11 +1,12 @@
 //! A lock with one holder, on one key of the key/value store.
 
 use tokio::time::{Instant, sleep};
+use weft_api::wire::kv::KvRow;
 
 use super::{RETRY, WAIT, remaining};
 use crate::client::{Client, ClientError};
 use crate::failure::{Context, Failure};
-use crate::kv::{Entry, path};
+use crate::kv::path;
 
 /// The value of `Flags` by which Consul's clients recognize the key of a lock.
 const FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
@@ -30,7 +31,7 @@ impl Mutex {
             if found.as_ref().is_some_and(|entry| entry.flags != FLAGS) {
                 return Err(Failure::new(format!("{FAILED}: Existing key does not match lock use")));
             }
-            if found.is_some_and(|entry| entry.session.is_some_and(|holder| holder != self.session)) {
+            if found.is_some_and(|entry| entry.session.is_some_and(|holder| holder.to_string() != self.session)) {
                 index = seen;
                 continue;
             }
@@ -48,7 +49,7 @@ impl Mutex {
     pub(super) async fn held_after(&self, index: u64) -> Result<Option<u64>, ClientError> {
         let request = self.client.get(path(&self.key)).param("index", &index.to_string()).wait(WAIT);
         let (found, seen) = read_entry(request).await?;
-        let ours = found.is_some_and(|entry| entry.session.is_some_and(|holder| holder == self.session));
+        let ours = found.is_some_and(|entry| entry.session.is_some_and(|holder| holder.to_string() == self.session));
         Ok(ours.then_some(seen))
     }
 
@@ -70,9 +71,9 @@ impl Mutex {
 }
 
 /// Sends a query for the lock's key. Returns the key's entry, if there is one, and the response's `X-Consul-Index`.
-async fn read_entry(request: crate::client::Request<'_>) -> Result<(Option<Entry>, u64), ClientError> {
+async fn read_entry(request: crate::client::Request<'_>) -> Result<(Option<KvRow<'static>>, u64), ClientError> {
     match request.send_optional().await? {
-        Some(answer) => Ok((Entry::list(answer.json()?)?.pop(), answer.index())),
+        Some(answer) => Ok((answer.read::<Vec<_>>()?.pop(), answer.index())),
         None => Ok((None, 0)),
     }
 }

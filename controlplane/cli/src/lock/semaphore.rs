@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
+use weft_api::wire::kv::KvRow;
 
 use super::{WAIT, remaining};
 use crate::client::{Client, ClientError, Request};
 use crate::failure::{Context, Failure};
-use crate::kv::{Entry, path};
+use crate::kv::path;
 
 /// The value of `Flags` by which Consul's clients recognize the keys of a semaphore.
 const FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
@@ -121,12 +122,12 @@ impl Semaphore {
         let Some(answer) = request.send_optional().await? else { return Ok(seen) };
         seen.index = answer.index();
         let list = self.list();
-        for entry in Entry::list(answer.json()?)? {
+        for entry in answer.read::<Vec<KvRow<'_>>>()? {
             if entry.key == list {
                 seen.listed_at = entry.modify_index;
-                seen.listed = serde_json::from_slice(&entry.bytes(false)).ok();
+                seen.listed = serde_json::from_slice(&entry.value).ok();
             } else {
-                seen.alive.extend(entry.session);
+                seen.alive.extend(entry.session.map(|session| session.to_string()));
             }
         }
         Ok(seen)

@@ -6,6 +6,8 @@ use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
+use weft_api::wire::Identified;
+use weft_api::wire::session::SessionRequest;
 
 use crate::client::{Client, ClientError};
 use crate::failure::{Context, Failure};
@@ -24,10 +26,10 @@ pub(super) struct Session {
 impl Session {
     /// Creates a session, and renews it in the background.
     pub(super) async fn begin(client: &Client, name: &str) -> Result<Self, Failure> {
-        let body = json!({"Name": name, "TTL": format!("{}s", TTL.as_secs())});
-        let answer = client.put("/v1/session/create").json(body).fetch().await;
-        let answer = answer.context("Lock acquisition failed: failed to create session")?;
-        let id = answer["ID"].as_str().unwrap_or_default().to_owned();
+        let body =
+            SessionRequest { name: name.to_owned(), ttl: format!("{}s", TTL.as_secs()), ..SessionRequest::default() };
+        let answer = client.put("/v1/session/create").json(json!(body)).read().await;
+        let Identified { id } = answer.context("Lock acquisition failed: failed to create session")?;
         let (sender, ended) = watch::channel(false);
         let renewal_task = tokio::spawn(renew_until_ended(client.clone(), id.clone(), sender));
         Ok(Self { id, client: client.clone(), ended, renewal_task })

@@ -18,8 +18,6 @@ use weft_xds::set::{Resource, ResourceType};
 
 const PEM_END: &str = "-----END CERTIFICATE-----";
 
-
-
 /// When the stream of a proxy was opened, and its resources; `None`: the proxy has no stream here.
 pub(super) async fn answer(ledger: Ledger, query: ResourcesQuery) -> Result<Option<(u64, Vec<Value>)>, String> {
     let Some((opened_ms, holdings)) = ledger.holdings(&query.node, &query.id).await else { return Ok(None) };

@@ -76,6 +76,27 @@ const BINARIES: &[&str] = &["weft", "weft-bench", "weft-sim", "weft-jepsen"];
 /// Dependencies that pure crates must not have: clocks, sockets, disks. `weft-state` may use tokio's channels.
 const IMPURE: &[&str] = &["tokio", "tokio-util", "axum", "hyper", "tonic", "rocksdb", "openraft", "rand", "uuid"];
 
+/// The files of the command line that may index JSON by the name of a field, each with these names. An empty list allows all.
+const UNTYPED_JSON: &[(&str, &[&str])] = &[
+    // Users' documents, which keep the fields that this version does not know.
+    ("changes/fields.rs", &[]),
+    ("commands/connect/envoy/gateway.rs", &["Proxy", "Meta", "Check"]),
+    ("commands/connect/expose.rs", &[]),
+    ("commands/connect/lookup.rs", &["Config"]),
+    ("commands/datacenter/import.rs", &["PrivateKey", "Sources"]),
+    ("commands/intention/create.rs", &["Permissions"]),
+    // `--format json` prints a part of the answer as it was sent, or adds one.
+    ("commands/proxies/mod.rs", &["Federation"]),
+    ("commands/proxies/registered.rs", &["Proxies"]),
+    ("commands/proxy/config.rs", &["Resources"]),
+    ("commands/troubleshoot/upstreams.rs", &["Upstreams"]),
+    // The figures of `/v1/weft/edges`, whose answer has no public type.
+    ("commands/edges.rs", &[]),
+    ("commands/stat.rs", &[]),
+    ("commands/troubleshoot/checks.rs", &["Total", "ErrorRate"]),
+    ("figures.rs", &[]),
+];
+
 #[test]
 fn crates_import_only_what_the_table_allows() {
     for (name, manifest) in manifests() {
@@ -182,6 +203,39 @@ fn no_module_is_included_by_its_path() {
         |file: &PathBuf| fs::read_to_string(file).unwrap().lines().any(|line| line.trim().starts_with("#[path"));
     let found: Vec<_> = members().iter().flat_map(|(directory, _)| sources(directory)).filter(includes).collect();
     assert!(found.is_empty(), "{found:#?}");
+}
+
+#[test]
+fn the_command_line_reads_answers_into_types() {
+    let (folder, mut found) = (root().join("controlplane/cli/src"), Vec::new());
+    for file in sources(&folder).iter().filter(|file| !file.ends_with("tests.rs")) {
+        let allowed = UNTYPED_JSON.iter().find(|(name, _)| *file == folder.join(name)).map(|(_, names)| *names);
+        let is_allowed = |name: &&str| allowed.is_some_and(|names| names.is_empty() || names.contains(name));
+        let text = fs::read_to_string(file).unwrap();
+        for (number, line) in text.lines().take_while(|line| *line != "#[cfg(test)]").enumerate() {
+            let names = indexed_fields(line).filter(|name| !is_allowed(name));
+            found.extend(names.map(|name| format!("{}:{}: {name}", file.display(), number + 1)));
+        }
+    }
+    assert!(found.is_empty(), "read these fields from a type of weft_api::wire:\n{}", found.join("\n"));
+}
+
+#[test]
+fn indexes_of_json_are_told_from_lists_and_variables() {
+    let line =
+        r#"f(a["ID"], b()?["X"][0]["Y"], c.get("Z"), d.pointer("/P"), ["Node"], vec!["N"], e["id"], env.get("DIR"))"#;
+    assert_eq!(Vec::from_iter(indexed_fields(line)), ["ID", "X", "Y", "Z", "P"]);
+}
+
+/// The capitalised names by which a line of code indexes a value.
+fn indexed_fields(line: &str) -> impl Iterator<Item = &str> {
+    line.match_indices('"').filter_map(|(at, _)| {
+        let (before, name) = (&line[..at], line[at + 1..].split('"').next()?.trim_start_matches('/'));
+        let is_value = |code: &str| code.ends_with(|last: char| last.is_alphanumeric() || "_)]?".contains(last));
+        let is_call = [".get(", ".get_mut(", ".pointer(", ".pointer_mut("].iter().any(|call| before.ends_with(call));
+        let indexes = before.strip_suffix('[').is_some_and(is_value) || (is_call && !before.ends_with("env.get("));
+        (indexes && name.starts_with(char::is_uppercase)).then_some(name)
+    })
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 use weft_model::acl::Rules;
 
 use crate::client::{Client, encode_segment};
@@ -32,35 +32,29 @@ pub(super) fn rules(given: &str) -> Result<String, Failure> {
     Err(Failure::new(format!("failed to parse {title}: {}{hint}", faults.to_string().trim_end())))
 }
 
+/// A kind of ACL object: its name in texts, the last segment of the path of its list, and the ID and the name in a row.
+pub(super) type Noun<T> = (&'static str, &'static str, fn(&T) -> [&str; 2]);
+
 /// Finds the ID of an ACL object by its ID, a unique prefix of its ID, or its name.
-pub(super) async fn resolve_id(
+pub(super) async fn resolve_id<T: DeserializeOwned>(
     client: &Client,
-    (noun, list): (&str, &str),
+    (noun, list, id_and_name): Noun<T>,
     given: (Option<&str>, Option<&str>),
 ) -> Result<String, Failure> {
     let (id, name) = given;
     let (field, wanted) = match (id, name) {
         (Some(id), _) if id.len() == 36 => return Ok(id.to_owned()),
-        (Some(id), _) => ("ID", id),
-        (None, Some(name)) => ("Name", name),
+        (Some(id), _) => ("id", id),
+        (None, Some(name)) => ("name", name),
         (None, None) => return Err(Failure::new(format!("Must specify the {noun} by --id or --name"))),
     };
-    let all = client.get(format!("/v1/acl/{list}")).fetch().await;
+    let all = client.get(format!("/v1/acl/{list}")).read::<Vec<T>>().await;
     let all = all.context(format!("Error determining {noun} ID"))?;
-    let fits = |row: &&Value| {
-        let value = row[field].as_str().or_else(|| row["AccessorID"].as_str().filter(|_| field == "ID"));
-        value.is_some_and(|value| if field == "ID" { value.starts_with(wanted) } else { value == wanted })
-    };
-    let found: Vec<_> = all.as_array().into_iter().flatten().filter(fits).collect();
+    let fits = |[id, name]: &[&str; 2]| if field == "id" { id.starts_with(wanted) } else { *name == wanted };
+    let found: Vec<_> = all.iter().map(id_and_name).filter(fits).collect();
     match found.as_slice() {
-        [one] => {
-            let id = one["ID"].as_str().or_else(|| one["AccessorID"].as_str()).unwrap_or_default();
-            Ok(id.to_owned())
-        }
-        [] => Err(Failure::new(format!(
-            "Error determining {noun} ID: No such {noun} with {} {wanted}",
-            field.to_lowercase()
-        ))),
+        [[id, _]] => Ok((*id).to_owned()),
+        [] => Err(Failure::new(format!("Error determining {noun} ID: No such {noun} with {field} {wanted}"))),
         _ => Err(Failure::new(format!("Error determining {noun} ID: {wanted} matches several"))),
     }
 }

@@ -2,6 +2,7 @@
 
 use clap::Subcommand;
 use serde_json::{Map, Value, json};
+use weft_api::wire::acl::MethodRow;
 use weft_model::hcl;
 
 use super::{arguments, grants, show};
@@ -159,7 +160,7 @@ impl AuthMethod {
                 let names = [("Name".to_owned(), json!(create.name)), ("Type".to_owned(), json!(create.kind))];
                 let mut document = Map::from_iter(names);
                 create.fields.set(&mut document)?;
-                let made = client.put("/v1/acl/auth-method").json(document.into()).fetch().await;
+                let made = client.put("/v1/acl/auth-method").json(document.into()).read_json().await;
                 show::print(create.format, &made.context("Failed to create new auth method")?, show::auth_method)
             }
             Self::Delete(delete) => {
@@ -170,12 +171,13 @@ impl AuthMethod {
                 Ok(DONE)
             }
             Self::List(list) => {
-                let all = list.http.client(env)?.get("/v1/acl/auth-methods").fetch().await;
+                let all = list.http.client(env)?.get("/v1/acl/auth-methods").read_json().await;
                 let all = all.context("Failed to retrieve the auth method list")?;
-                show::print_named(list.format, &all, show::auth_method)
+                show::print_named(list.format, &all, |row: &MethodRow| &row.name, show::auth_method)
             }
             Self::Read(read) => {
-                let found = read.http.client(env)?.get(arguments::api_path("auth-method", &read.name)).fetch().await;
+                let found =
+                    read.http.client(env)?.get(arguments::api_path("auth-method", &read.name)).read_json().await;
                 let found = found.context(format!("Error reading auth method {:?}", read.name))?;
                 show::print(read.format, &found, show::auth_method)
             }
@@ -192,7 +194,7 @@ impl Update {
         let mut document = client.get(&path).fetch().await.context(&doing)?.as_object().cloned().unwrap_or_default();
         document.retain(|field, _| !self.no_merge || ["Name", "Type"].contains(&field.as_str()));
         self.fields.set(&mut document)?;
-        let made = client.put(&path).json(document.into()).fetch().await.context(&doing)?;
+        let made = client.put(&path).json(document.into()).read_json().await.context(&doing)?;
         show::print(self.format, &made, show::auth_method)
     }
 }

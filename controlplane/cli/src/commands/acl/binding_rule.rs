@@ -2,6 +2,8 @@
 
 use clap::Subcommand;
 use serde_json::{Map, Value, json};
+use weft_api::wire::acl::RuleRow;
+use weft_api::wire::acl_body::VariablesBody;
 
 use super::{arguments, grants, show};
 use crate::client::HttpFlags;
@@ -9,7 +11,7 @@ use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::output;
 
-const NOUN: (&str, &str) = ("binding rule", "binding-rules");
+const NOUN: arguments::Noun<RuleRow> = ("binding rule", "binding-rules", |rule| [&rule.id, ""]);
 
 /// Manage ACL binding rules, which grant roles, policies and identities to logins
 #[derive(Debug, Subcommand)]
@@ -56,7 +58,7 @@ impl Fields {
             if !name.eq_ignore_ascii_case("name") {
                 return Err(Failure::new(format!("--bind-vars {given:?}: write Name=VALUE")));
             }
-            document.insert("BindVars".to_owned(), json!({"Name": value}));
+            document.insert("BindVars".to_owned(), json!(VariablesBody { name: value.to_owned() }));
         }
         Ok(())
     }
@@ -142,7 +144,7 @@ impl BindingRule {
                 let client = create.http.client(env)?;
                 let mut document = Map::from_iter([("AuthMethod".to_owned(), json!(create.method))]);
                 create.fields.set(&mut document)?;
-                let made = client.put("/v1/acl/binding-rule").json(document.into()).fetch().await;
+                let made = client.put("/v1/acl/binding-rule").json(document.into()).read_json().await;
                 show::print(create.format, &made.context("Failed to create new binding rule")?, show::binding_rule)
             }
             Self::Delete(delete) => {
@@ -156,13 +158,13 @@ impl BindingRule {
             Self::List(list) => {
                 let client = list.http.client(env)?;
                 let all = client.get("/v1/acl/binding-rules").param_if("authmethod", list.method.as_deref());
-                let all = all.fetch().await.context("Failed to retrieve the binding rule list")?;
-                show::print(list.format, &all, show::binding_rule)
+                let all = all.read_json().await.context("Failed to retrieve the binding rule list")?;
+                show::print_all(list.format, &all, show::binding_rule)
             }
             Self::Read(read) => {
                 let client = read.http.client(env)?;
                 let id = arguments::resolve_id(&client, NOUN, (Some(&read.id), None)).await?;
-                let found = client.get(arguments::api_path("binding-rule", &id)).fetch().await;
+                let found = client.get(arguments::api_path("binding-rule", &id)).read_json().await;
                 let found = found.context(format!("Error reading binding rule {id:?}"))?;
                 show::print(read.format, &found, show::binding_rule)
             }
@@ -180,7 +182,7 @@ impl Update {
         let mut document = client.get(&path).fetch().await.context(&doing)?.as_object().cloned().unwrap_or_default();
         document.retain(|field, _| !self.no_merge || ["ID", "AuthMethod"].contains(&field.as_str()));
         self.fields.set(&mut document)?;
-        let made = client.put(&path).json(document.into()).fetch().await.context(&doing)?;
+        let made = client.put(&path).json(document.into()).read_json().await.context(&doing)?;
         show::print(self.format, &made, show::binding_rule)
     }
 }

@@ -1,6 +1,7 @@
 //! `weft acl bootstrap`.
 
 use serde_json::json;
+use weft_api::wire::acl_body::BootstrapRequest;
 
 use super::{arguments, show};
 use crate::client::HttpFlags;
@@ -28,9 +29,10 @@ impl Bootstrap {
         let client = self.http.client(env)?;
         let mut request = client.put("/v1/acl/bootstrap");
         if let Some(secret) = &self.secret {
-            request = request.json(json!({"BootstrapSecret": arguments::text(secret)?.trim()}));
+            request =
+                request.json(json!(BootstrapRequest { bootstrap_secret: arguments::text(secret)?.trim().to_owned() }));
         }
-        let answer = request.fetch().await.context("Failed ACL bootstrapping")?;
+        let answer = request.read_json().await.context("Failed ACL bootstrapping")?;
         show::print(self.format, &answer, show::token)
     }
 }

@@ -1,6 +1,8 @@
 //! The flags that grant permissions to an ACL token or role.
 
 use serde_json::{Map, Value, json};
+use weft_api::wire::acl::IdentityRows;
+use weft_api::wire::acl_body::{LinkBody, NodeIdentityBody, ServiceIdentityBody, TemplatedPolicyBody, VariablesBody};
 
 use crate::failure::Failure;
 
@@ -28,55 +30,60 @@ pub(super) struct Grants {
 }
 
 impl Grants {
-    /// Adds the permissions from the flags to the JSON document of an ACL token or role.
-    pub(super) fn add_to(&self, document: &mut Map<String, Value>) -> Result<(), Failure> {
-        let by_id = self.policy_id.iter().map(|id| json!({"ID": id}));
-        let by_name = self.policy_name.iter().map(|name| json!({"Name": name}));
-        append(document, "Policies", by_id.chain(by_name));
-        append(document, "ServiceIdentities", self.service_identity.iter().map(|given| service(given)));
-        let nodes: Vec<_> = self.node_identity.iter().map(|given| node(given)).collect::<Result<_, _>>()?;
-        append(document, "NodeIdentities", nodes.into_iter());
-        if let Some(template) = &self.templated_policy {
-            let mut policy = json!({"TemplateName": template});
-            if let Some(given) = &self.var {
-                let value = given.strip_prefix("name:");
-                let value = value.ok_or_else(|| Failure::new(format!("--var {given:?}: write name:VALUE")))?;
-                policy["TemplateVariables"] = json!({"Name": value});
-            }
-            append(document, "TemplatedPolicies", [policy].into_iter());
-        }
-        Ok(())
+    /// The links to the policies in the flags.
+    pub(super) fn policies(&self) -> Vec<LinkBody> {
+        links(&self.policy_id, &self.policy_name)
+    }
+
+    /// The identities and the templated policy in the flags.
+    pub(super) fn identities(&self) -> Result<IdentityRows, Failure> {
+        let template = |name: &String| -> Result<_, Failure> {
+            let template_variables = self.var.as_deref().map(variables).transpose()?;
+            Ok(TemplatedPolicyBody {
+                template_name: name.clone(),
+                template_variables,
+                ..TemplatedPolicyBody::default()
+            })
+        };
+        Ok(IdentityRows {
+            service_identities: self.service_identity.iter().map(|given| service(given)).collect(),
+            node_identities: self.node_identity.iter().map(|given| node(given)).collect::<Result<_, _>>()?,
+            templated_policies: self.templated_policy.iter().map(template).collect::<Result<_, _>>()?,
+        })
     }
 }
 
-fn service(given: &str) -> Value {
-    match given.split_once(':') {
-        None => json!({"ServiceName": given}),
-        Some((name, places)) => {
-            json!({"ServiceName": name, "Datacenters": places.split(',').collect::<Vec<_>>()})
-        }
-    }
+/// The links to policies or roles with these IDs and names.
+pub(super) fn links(ids: &[String], names: &[String]) -> Vec<LinkBody> {
+    let by_id = ids.iter().map(|id| LinkBody { id: id.clone(), ..LinkBody::default() });
+    by_id.chain(names.iter().map(|name| LinkBody { name: name.clone(), ..LinkBody::default() })).collect()
 }
 
-fn node(given: &str) -> Result<Value, Failure> {
+/// The permissions of one kind after an update. Given ones replace the former ones, unless `appends` is set.
+pub(super) fn merged<T>(mut former: Vec<T>, given: Vec<T>, appends: bool) -> Vec<T> {
+    if !appends && !given.is_empty() {
+        former.clear();
+    }
+    former.extend(given);
+    former
+}
+
+fn service(given: &str) -> ServiceIdentityBody {
+    let (name, places) = given.split_once(':').map_or((given, None), |(name, places)| (name, Some(places)));
+    let datacenters = places.into_iter().flat_map(|places| places.split(',')).map(str::to_owned).collect();
+    ServiceIdentityBody { service_name: name.to_owned(), datacenters }
+}
+
+fn node(given: &str) -> Result<NodeIdentityBody, Failure> {
     let (name, place) = given
         .rsplit_once(':')
         .ok_or_else(|| Failure::new(format!("--node-identity {given:?}: write NODE:DATACENTER")))?;
-    Ok(json!({"NodeName": name, "Datacenter": place}))
+    Ok(NodeIdentityBody { node_name: name.to_owned(), datacenter: place.to_owned() })
 }
 
-/// Appends items to a list in the JSON document of an ACL object.
-pub(super) fn append(document: &mut Map<String, Value>, field: &str, items: impl Iterator<Item = Value>) {
-    let items: Vec<_> = items.collect();
-    if items.is_empty() {
-        return;
-    }
-    let place = document.entry(field).or_insert_with(|| json!([]));
-    if let Value::Array(list) = place {
-        list.extend(items);
-    } else {
-        *place = Value::Array(items);
-    }
+fn variables(given: &str) -> Result<VariablesBody, Failure> {
+    let name = given.strip_prefix("name:").ok_or_else(|| Failure::new(format!("--var {given:?}: write name:VALUE")))?;
+    Ok(VariablesBody { name: name.to_owned() })
 }
 
 /// Sets a text field in the JSON document of an ACL object, if a value was given.

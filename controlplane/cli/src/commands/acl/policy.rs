@@ -1,15 +1,17 @@
 //! `weft acl policy`.
 
 use clap::Subcommand;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
+use weft_api::wire::acl::PolicyRow;
+use weft_api::wire::acl_body::PolicyBody;
 
-use super::{arguments, grants, legacy, show};
+use super::{arguments, legacy, show};
 use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::output;
 
-const NOUN: (&str, &str) = ("policy", "policies");
+const NOUN: arguments::Noun<PolicyRow> = ("policy", "policies", |policy| [&policy.id, &policy.name]);
 
 /// Manage ACL policies, which are named sets of rules
 #[derive(Debug, Subcommand)]
@@ -56,15 +58,13 @@ pub(crate) struct Fields {
 }
 
 impl Fields {
-    fn set(&self, document: &mut Map<String, Value>) -> Result<(), Failure> {
-        grants::set(document, "Description", self.description.as_deref());
-        if let Some(rules) = &self.rules {
-            document.insert("Rules".to_owned(), json!(arguments::rules(rules)?));
-        }
-        if !self.valid_datacenter.is_empty() {
-            document.insert("Datacenters".to_owned(), json!(self.valid_datacenter));
-        }
-        Ok(())
+    /// The policy with this name, and with the former values of the fields that are not given.
+    fn body(&self, name: String, former: PolicyRow) -> Result<Value, Failure> {
+        let rules = self.rules.as_deref().map(arguments::rules).transpose()?.or(former.rules).unwrap_or_default();
+        let datacenters = Some(self.valid_datacenter.clone()).filter(|given| !given.is_empty());
+        let datacenters = datacenters.or(former.datacenters.flatten()).unwrap_or_default();
+        let description = self.description.clone().unwrap_or(former.description);
+        Ok(json!(PolicyBody { name, description, rules, datacenters, ..PolicyBody::default() }))
     }
 }
 
@@ -144,9 +144,8 @@ impl Policy {
             Self::Create(create) => {
                 create.legacy.refuse()?;
                 let client = create.http.client(env)?;
-                let mut document = Map::from_iter([("Name".to_owned(), json!(create.name))]);
-                create.fields.set(&mut document)?;
-                let made = client.put("/v1/acl/policy").json(document.into()).fetch().await;
+                let body = create.fields.body(create.name.clone(), PolicyRow::default())?;
+                let made = client.put("/v1/acl/policy").json(body).read_json().await;
                 show::print(create.format, &made.context("Failed to create new policy")?, show::policy)
             }
             Self::Delete(delete) => {
@@ -158,13 +157,18 @@ impl Policy {
                 Ok(DONE)
             }
             Self::List(list) => {
-                let all = list.http.client(env)?.get("/v1/acl/policies").fetch().await;
-                show::print_named(list.format, &all.context("Failed to retrieve the policy list")?, show::policy)
+                let all = list.http.client(env)?.get("/v1/acl/policies").read_json().await;
+                show::print_named(
+                    list.format,
+                    &all.context("Failed to retrieve the policy list")?,
+                    |row: &PolicyRow| &row.name,
+                    show::policy,
+                )
             }
             Self::Read(read) => {
                 let client = read.http.client(env)?;
                 let id = read.selector.id(&client).await?;
-                let found = client.get(arguments::api_path("policy", &id)).fetch().await;
+                let found = client.get(arguments::api_path("policy", &id)).read_json().await;
                 show::print(read.format, &found.context(format!("Error reading policy {id:?}"))?, show::policy)
             }
             Self::Update(update) => update.run(env).await,
@@ -178,16 +182,10 @@ impl Update {
         let id = arguments::resolve_id(&client, NOUN, (self.id.as_deref(), self.name.as_deref())).await?;
         let path = arguments::api_path("policy", &id);
         let doing = format!("Error updating policy {id:?}");
-        let former = client.get(&path).fetch().await.context(&doing)?;
-        let mut document = Map::new();
-        for field in ["Name", "Description", "Rules", "Datacenters"] {
-            if !self.no_merge || field == "Name" {
-                document.extend(former.get(field).map(|value| (field.to_owned(), value.clone())));
-            }
-        }
-        grants::set(&mut document, "Name", self.name.as_deref());
-        self.fields.set(&mut document)?;
-        let made = client.put(&path).json(document.into()).fetch().await.context(&doing)?;
+        let former: PolicyRow = client.get(&path).read().await.context(&doing)?;
+        let name = self.name.clone().unwrap_or_else(|| former.name.clone());
+        let body = self.fields.body(name, if self.no_merge { PolicyRow::default() } else { former })?;
+        let made = client.put(&path).json(body).read_json().await.context(&doing)?;
         show::print(self.format, &made, show::policy)
     }
 }

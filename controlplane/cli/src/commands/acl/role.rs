@@ -1,15 +1,17 @@
 //! `weft acl role`.
 
 use clap::Subcommand;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
+use weft_api::wire::acl::RoleRow;
+use weft_api::wire::acl_body::RoleBody;
 
 use super::{arguments, grants, show};
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::output;
 
-const NOUN: (&str, &str) = ("role", "roles");
+const NOUN: arguments::Noun<RoleRow> = ("role", "roles", |role| [&role.id, &role.name]);
 
 /// Manage ACL roles, which group permissions for several tokens
 #[derive(Debug, Subcommand)]
@@ -111,10 +113,8 @@ impl Role {
         match self {
             Self::Create(create) => {
                 let client = create.http.client(env)?;
-                let mut document = Map::from_iter([("Name".to_owned(), json!(create.name))]);
-                grants::set(&mut document, "Description", create.description.as_deref());
-                create.grants.add_to(&mut document)?;
-                let made = client.put("/v1/acl/role").json(document.into()).fetch().await;
+                let body = body(create.name.clone(), create.description.clone(), &create.grants, RoleRow::default())?;
+                let made = client.put("/v1/acl/role").json(body).read_json().await;
                 show::print(create.format, &made.context("Failed to create new role")?, show::role)
             }
             Self::Delete(delete) => {
@@ -126,13 +126,18 @@ impl Role {
                 Ok(DONE)
             }
             Self::List(list) => {
-                let all = list.http.client(env)?.get("/v1/acl/roles").fetch().await;
-                show::print_named(list.format, &all.context("Failed to retrieve the role list")?, show::role)
+                let all = list.http.client(env)?.get("/v1/acl/roles").read_json().await;
+                show::print_named(
+                    list.format,
+                    &all.context("Failed to retrieve the role list")?,
+                    |row: &RoleRow| &row.name,
+                    show::role,
+                )
             }
             Self::Read(read) => {
                 let client = read.http.client(env)?;
                 let id = arguments::resolve_id(&client, NOUN, (read.id.as_deref(), read.name.as_deref())).await?;
-                let found = client.get(arguments::api_path("role", &id)).fetch().await;
+                let found = client.get(arguments::api_path("role", &id)).read_json().await;
                 show::print(read.format, &found.context(format!("Error reading role {id:?}"))?, show::role)
             }
             Self::Update(update) => update.run(env).await,
@@ -146,18 +151,25 @@ impl Update {
         let id = arguments::resolve_id(&client, NOUN, (self.id.as_deref(), self.name.as_deref())).await?;
         let path = arguments::api_path("role", &id);
         let doing = format!("Error updating role {id:?}");
-        let former = client.get(&path).fetch().await.context(&doing)?;
-        let mut document = merged(&former, self.no_merge);
-        grants::set(&mut document, "Name", self.name.as_deref());
-        grants::set(&mut document, "Description", self.description.as_deref());
-        self.grants.add_to(&mut document)?;
-        let made = client.put(&path).json(document.into()).fetch().await.context(&doing)?;
+        let former: RoleRow = client.get(&path).read().await.context(&doing)?;
+        let name = self.name.clone().unwrap_or_else(|| former.name.clone());
+        let kept = if self.no_merge { RoleRow::default() } else { former };
+        let body = body(name, self.description.clone(), &self.grants, kept)?;
+        let made = client.put(&path).json(body).read_json().await.context(&doing)?;
         show::print(self.format, &made, show::role)
     }
 }
 
-fn merged(former: &Value, no_merge: bool) -> Map<String, Value> {
-    let all = ["Name", "Description", "Policies", "ServiceIdentities", "NodeIdentities", "TemplatedPolicies"];
-    let kept = if no_merge { &all[..1] } else { &all[..] };
-    kept.iter().filter_map(|field| Some(((*field).to_owned(), former.get(*field)?.clone()))).collect()
+/// The role with the given permissions after those of `kept`.
+fn body(name: String, description: Option<String>, grants: &grants::Grants, kept: RoleRow) -> Result<Value, Failure> {
+    let (former, given) = (kept.identities, grants.identities()?);
+    Ok(json!(RoleBody {
+        name,
+        description: description.unwrap_or(kept.description),
+        policies: grants::merged(kept.policies, grants.policies(), true),
+        service_identities: grants::merged(former.service_identities, given.service_identities, true),
+        node_identities: grants::merged(former.node_identities, given.node_identities, true),
+        templated_policies: grants::merged(former.templated_policies, given.templated_policies, true),
+        ..RoleBody::default()
+    }))
 }

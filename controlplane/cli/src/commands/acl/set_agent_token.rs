@@ -1,6 +1,7 @@
 //! `weft acl set-agent-token`.
 
 use serde_json::json;
+use weft_api::wire::acl_body::AgentTokenRequest;
 
 use super::arguments;
 use crate::client::{HttpFlags, encode_segment};
@@ -33,7 +34,8 @@ impl SetAgentToken {
         };
         let client = self.http.client(env)?;
         let request = client.put(format!("/v1/agent/token/{}", encode_segment(kind)));
-        let sent = request.json(json!({"Token": arguments::text(&self.secret)?.trim()})).send().await;
+        let sent =
+            request.json(json!(AgentTokenRequest { token: arguments::text(&self.secret)?.trim().into() })).send().await;
         sent.context(format!("Failed to set ACL token {:?}", self.kind))?;
         output::print(&format!("ACL token {:?} set successfully", self.kind))?;
         Ok(DONE)

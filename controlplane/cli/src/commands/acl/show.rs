@@ -1,13 +1,13 @@
 //! Prints tokens, policies, roles, auth methods and binding rules.
 
-use std::fmt::Write as _;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
+use weft_api::wire::acl::{IdentityRows, MethodRow, PolicyRow, RoleRow, RuleRow, TokenRow};
+use weft_api::wire::acl_body::LinkBody;
 
-use crate::failure::{CommandResult, DONE};
-use crate::output::{self, Format, FormatFlag, plain};
+use crate::client::Json;
+use crate::failure::CommandResult;
+use crate::output::{self, FormatFlag, joined};
 
 /// The output flags of ACL commands.
 #[derive(Clone, Copy, Debug, clap::Args)]
@@ -19,155 +19,164 @@ pub(super) struct OutputFlags {
     meta: bool,
 }
 
-/// The fields of ACL objects that are shown only with `--meta`.
-const META: [(&str, &str); 3] = [("Hash", "Hash"), ("Create Index", "CreateIndex"), ("Modify Index", "ModifyIndex")];
+/// Whether and how the content hash and the Raft indexes of an ACL object are shown.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum MetaFields {
+    Hidden,
+    /// With the hash in hexadecimal.
+    Hex,
+    /// With the hash in base64, as the API returns it.
+    Base64,
+}
 
-/// Prints an ACL object, or each ACL object of a list, formatted by the function `show`.
-pub(super) fn print(flags: OutputFlags, answer: &Value, show: impl Fn(&Value) -> String) -> CommandResult {
-    let show = |object: &Value| show(&visible_fields(object, flags.meta));
-    match (flags.format.format, answer) {
-        (Format::Json, _) => output::print_json(answer)?,
-        (Format::Pretty, Value::Array(rows)) => {
-            output::print(&rows.iter().map(show).collect::<Vec<_>>().join("\n"))?;
-        }
-        (Format::Pretty, one) => output::print(&show(one))?,
+/// A function that formats one ACL object.
+type Show<T> = fn(&T, MetaFields) -> String;
+
+impl OutputFlags {
+    fn meta(self) -> MetaFields {
+        if self.meta { MetaFields::Hex } else { MetaFields::Hidden }
     }
-    Ok(DONE)
+}
+
+/// Prints an ACL object.
+pub(super) fn print<T>(flags: OutputFlags, answer: &Json<T>, show: Show<T>) -> CommandResult {
+    flags.format.print(answer, |object| show(object, flags.meta()))
+}
+
+/// Prints a list of ACL objects, with an empty line between them.
+pub(super) fn print_all<T>(flags: OutputFlags, answer: &Json<Vec<T>>, show: Show<T>) -> CommandResult {
+    flags.format.print(answer, |rows| joined(rows.iter().map(|object| show(object, flags.meta())), "\n"))
 }
 
 /// Prints a list of ACL objects: each name, and the other fields indented below it.
-pub(super) fn print_named(flags: OutputFlags, answer: &Value, show: impl Fn(&Value) -> String) -> CommandResult {
-    let (Format::Pretty, Value::Array(rows)) = (flags.format.format, answer) else {
-        return print(flags, answer, show);
-    };
-    let row = |object: &Value| {
-        let text = show(&visible_fields(object, flags.meta));
+pub(super) fn print_named<T>(
+    flags: OutputFlags,
+    answer: &Json<Vec<T>>,
+    name: fn(&T) -> &String,
+    show: Show<T>,
+) -> CommandResult {
+    let row = |object: &T| {
+        let text = show(object, flags.meta());
         let below = text.lines().filter(|line| !line.starts_with("Name:")).map(|line| format!("   {line}\n"));
-        format!("{}:\n{}", plain(&object["Name"]), below.collect::<String>())
+        format!("{}:\n{}", name(object), below.collect::<String>())
     };
-    output::print(&rows.iter().map(row).collect::<String>())?;
-    Ok(DONE)
+    flags.format.print(answer, |rows| rows.iter().map(row).collect())
 }
 
-/// Returns the ACL object with its hash in hexadecimal. Without `meta`, the hash and the Raft indexes are left out.
-fn visible_fields(object: &Value, meta: bool) -> Value {
-    let mut object = object.clone();
-    let Some(fields) = object.as_object_mut() else { return object };
-    if !meta {
-        fields.retain(|field, _| META.iter().all(|(_, hidden)| field != hidden));
-    } else if let Some(hash) = fields.get("Hash").and_then(|hash| STANDARD.decode(hash.as_str()?).ok()) {
-        let hash = hash.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-        fields.insert("Hash".to_owned(), hash.into());
-    }
-    object
-}
+/// The names and the values of fields. A field without a value has no line.
+type Fields<'a> = [(&'static str, Option<&'a str>)];
 
-fn with_meta<'a>(pairs: &mut Vec<(&'a str, &'a Value)>, object: &'a Value) {
-    pairs.extend(META.iter().filter_map(|(name, field)| Some((*name, object.get(field)?))));
-}
-
-/// Formats the fields of an ACL object, one per line; `width` is the width of the column with the field names.
-fn lines(width: usize, pairs: &[(&str, &Value)]) -> String {
-    let line = |(name, value): &(&str, &Value)| {
-        let line = format!("{:width$}{}", format!("{name}:"), plain(value));
-        format!("{}\n", line.trim_end())
-    };
-    pairs.iter().map(line).collect()
-}
-
-fn list(out: &mut String, heading: &str, items: &Value, show: impl Fn(&Value) -> String) {
-    let Some(items) = items.as_array().filter(|items| !items.is_empty()) else { return };
-    // Writing into a String does not fail.
-    let _ = writeln!(out, "{heading}:");
-    for item in items {
-        let _ = writeln!(out, "   {}", show(item));
+impl MetaFields {
+    /// Formats the fields of an ACL object, one per line, and after them its hash and its create and modify indexes.
+    /// `width` is the width of the column with the field names.
+    fn lines(self, width: usize, fields: &Fields<'_>, hash: Option<&str>, indexes: [u64; 2]) -> String {
+        let bytes = hash.filter(|_| self == Self::Hex).and_then(|hash| STANDARD.decode(hash).ok());
+        let hex = bytes.map(|bytes| joined(bytes.iter().map(|byte| format!("{byte:02x}")), ""));
+        let [created, modified] = indexes.map(|index| index.to_string());
+        let meta = [
+            ("Hash", hex.as_deref().or(hash)),
+            ("Create Index", Some(created.as_str())),
+            ("Modify Index", Some(modified.as_str())),
+        ];
+        let line = |(name, value): (&str, Option<&str>)| {
+            let line = format!("{:width$}{}", format!("{name}:"), value?);
+            Some(format!("{}\n", line.trim_end()))
+        };
+        let shown: String = fields.iter().copied().filter_map(line).collect();
+        if self == Self::Hidden { shown } else { shown + &meta.into_iter().filter_map(line).collect::<String>() }
     }
 }
 
-fn grants(out: &mut String, value: &Value) {
-    let link = |link: &Value| format!("{} - {}", plain(&link["ID"]), plain(&link["Name"]));
-    list(out, "Policies", &value["Policies"], link);
-    list(out, "Roles", &value["Roles"], link);
-    list(out, "Service Identities", &value["ServiceIdentities"], |identity| {
-        let places = identity["Datacenters"].as_array().into_iter().flatten().map(plain).collect::<Vec<_>>();
-        let places = if places.is_empty() { "all".to_owned() } else { places.join(", ") };
-        format!("{} (Datacenters: {places})", plain(&identity["ServiceName"]))
-    });
-    list(out, "Node Identities", &value["NodeIdentities"], |identity| {
-        format!("{} (Datacenter: {})", plain(&identity["NodeName"]), plain(&identity["Datacenter"]))
-    });
-    list(out, "Templated Policies", &value["TemplatedPolicies"], |policy| {
-        match policy["TemplateVariables"]["Name"].as_str() {
-            Some(name) => format!("{} (name: {name})", plain(&policy["TemplateName"])),
-            None => plain(&policy["TemplateName"]),
-        }
-    });
+fn if_set(text: &str) -> Option<&str> {
+    Some(text).filter(|text| !text.is_empty())
 }
 
-pub(super) fn token(token: &Value) -> String {
-    let mut pairs = vec![("AccessorID", &token["AccessorID"])];
-    let optional = |pairs: &mut Vec<_>, name: &'static str, field: &str| {
-        if token.get(field).is_some() {
-            pairs.push((name, &token[field]));
-        }
-    };
-    optional(&mut pairs, "SecretID", "SecretID");
-    pairs.extend([("Description", &token["Description"]), ("Local", &token["Local"])]);
-    optional(&mut pairs, "Auth Method", "AuthMethod");
-    pairs.push(("Create Time", &token["CreateTime"]));
-    optional(&mut pairs, "Expiration Time", "ExpirationTime");
-    with_meta(&mut pairs, token);
-    let mut out = lines(18, &pairs);
-    grants(&mut out, token);
-    out
+fn list<T>(heading: &str, items: &[T], show: impl Fn(&T) -> String) -> String {
+    let lines: String = items.iter().map(|item| format!("   {}\n", show(item))).collect();
+    if lines.is_empty() { lines } else { format!("{heading}:\n{lines}") }
 }
 
-pub(super) fn policy(policy: &Value) -> String {
-    let places = policy["Datacenters"].as_array().into_iter().flatten().map(plain).collect::<Vec<_>>().join(", ");
-    let places = Value::String(places);
-    let mut pairs = vec![
-        ("ID", &policy["ID"]),
-        ("Name", &policy["Name"]),
-        ("Description", &policy["Description"]),
-        ("Datacenters", &places),
+fn grants(policies: &[LinkBody], roles: &[LinkBody], identities: &IdentityRows) -> String {
+    let link = |link: &LinkBody| format!("{} - {}", link.id, link.name);
+    let services = list("Service Identities", &identities.service_identities, |identity| {
+        let places = if identity.datacenters.is_empty() { "all".to_owned() } else { identity.datacenters.join(", ") };
+        format!("{} (Datacenters: {places})", identity.service_name)
+    });
+    let nodes = list("Node Identities", &identities.node_identities, |identity| {
+        format!("{} (Datacenter: {})", identity.node_name, identity.datacenter)
+    });
+    let templates =
+        list("Templated Policies", &identities.templated_policies, |policy| match &policy.template_variables {
+            Some(variables) => format!("{} (name: {})", policy.template_name, variables.name),
+            None => policy.template_name.clone(),
+        });
+    [list("Policies", policies, link), list("Roles", roles, link), services, nodes, templates].concat()
+}
+
+pub(super) fn token(token: &TokenRow, meta: MetaFields) -> String {
+    let (local, created) = (token.local.to_string(), output::time(&token.create_time));
+    let fields: &Fields<'_> = &[
+        ("AccessorID", Some(&token.accessor_id)),
+        ("SecretID", token.secret_id.as_deref()),
+        ("Description", Some(&token.description)),
+        ("Local", Some(&local)),
+        ("Auth Method", if_set(&token.auth_method)),
+        ("Create Time", Some(&created)),
+        ("Expiration Time", token.expiration_time.as_deref()),
     ];
-    with_meta(&mut pairs, policy);
-    let mut out = lines(14, &pairs);
-    if let Some(rules) = policy["Rules"].as_str() {
-        let _ = writeln!(out, "Rules:\n{}", rules.trim_end());
-    }
-    out
+    meta.lines(18, fields, Some(&token.hash), [token.create_index, token.modify_index])
+        + &grants(&token.policies, &token.roles, &token.identities)
 }
 
-pub(super) fn role(role: &Value) -> String {
-    let mut pairs = vec![("ID", &role["ID"]), ("Name", &role["Name"]), ("Description", &role["Description"])];
-    with_meta(&mut pairs, role);
-    let mut out = lines(14, &pairs);
-    grants(&mut out, role);
-    out
+/// A token, and below it its roles and policies in full if the answer has them.
+pub(super) fn expanded_token(row: &TokenRow, meta: MetaFields) -> String {
+    let roles = row.expanded.iter().flat_map(|all| &all.expanded_roles).map(|one| role(one, MetaFields::Base64));
+    let policies =
+        row.expanded.iter().flat_map(|all| &all.expanded_policies).map(|one| policy(one, MetaFields::Base64));
+    joined([token(row, meta)].into_iter().chain(roles).chain(policies), "\n")
 }
 
-pub(super) fn auth_method(method: &Value) -> String {
-    let mut pairs = vec![("Name", &method["Name"]), ("Type", &method["Type"])];
-    for (name, field) in
-        [("DisplayName", "DisplayName"), ("MaxTokenTTL", "MaxTokenTTL"), ("TokenLocality", "TokenLocality")]
-    {
-        if method.get(field).is_some() {
-            pairs.push((name, &method[field]));
-        }
-    }
-    pairs.push(("Description", &method["Description"]));
-    with_meta(&mut pairs, method);
-    let mut out = lines(15, &pairs);
-    if let Some(config) = method.get("Config") {
-        let _ = writeln!(out, "Config:\n{}", output::json_text(config, "  "));
-    }
-    out
+pub(super) fn policy(policy: &PolicyRow, meta: MetaFields) -> String {
+    let places = joined(policy.datacenters.iter().flatten().flatten(), ", ");
+    let fields: &Fields<'_> = &[
+        ("ID", Some(&policy.id)),
+        ("Name", Some(&policy.name)),
+        ("Description", Some(&policy.description)),
+        ("Datacenters", Some(&places)),
+    ];
+    let rules = policy.rules.as_ref().map(|rules| format!("Rules:\n{}\n", rules.trim_end()));
+    meta.lines(14, fields, Some(&policy.hash), [policy.create_index, policy.modify_index]) + &rules.unwrap_or_default()
 }
 
-pub(super) fn binding_rule(rule: &Value) -> String {
-    let fields = ["ID", "AuthMethod", "Description", "BindType", "BindName", "Selector"];
-    let mut pairs = fields.map(|field| (field, &rule[field])).to_vec();
-    with_meta(&mut pairs, rule);
-    lines(14, &pairs)
+pub(super) fn role(role: &RoleRow, meta: MetaFields) -> String {
+    let fields: &Fields<'_> =
+        &[("ID", Some(&role.id)), ("Name", Some(&role.name)), ("Description", Some(&role.description))];
+    meta.lines(14, fields, Some(&role.hash), [role.create_index, role.modify_index])
+        + &grants(&role.policies, &[], &role.identities)
+}
+
+pub(super) fn auth_method(method: &MethodRow, meta: MetaFields) -> String {
+    let max_token_ttl = (!method.max_token_ttl.is_zero()).then(|| method.max_token_ttl.to_string());
+    let fields: &Fields<'_> = &[
+        ("Name", Some(&method.name)),
+        ("Type", Some(&method.kind)),
+        ("DisplayName", if_set(&method.display_name)),
+        ("MaxTokenTTL", max_token_ttl.as_deref()),
+        ("TokenLocality", if_set(&method.token_locality)),
+        ("Description", Some(&method.description)),
+    ];
+    let config = method.config.as_ref().map(|config| format!("Config:\n{}\n", output::json_text(config, "  ")));
+    meta.lines(15, fields, None, [method.create_index, method.modify_index]) + &config.unwrap_or_default()
+}
+
+pub(super) fn binding_rule(rule: &RuleRow, meta: MetaFields) -> String {
+    let fields: &Fields<'_> = &[
+        ("ID", Some(&rule.id)),
+        ("AuthMethod", Some(&rule.auth_method)),
+        ("Description", Some(&rule.description)),
+        ("BindType", Some(&rule.bind_type)),
+        ("BindName", Some(&rule.bind_name)),
+        ("Selector", Some(&rule.selector)),
+    ];
+    meta.lines(14, fields, None, [rule.create_index, rule.modify_index])
 }

@@ -1,13 +1,17 @@
 //! `weft acl templated-policy`.
 
+use std::collections::BTreeMap;
+
 use clap::Subcommand;
-use serde_json::{Value, json};
+use serde_json::json;
+use weft_api::wire::acl::TemplateRow;
+use weft_api::wire::acl_body::VariablesBody;
 
 use super::show;
 use crate::client::{HttpFlags, encode_segment};
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
-use crate::output::{self, Format, FormatFlag};
+use crate::failure::{CommandResult, Context};
+use crate::output::{FormatFlag, joined};
 
 /// List, print and preview templated ACL policies
 #[derive(Debug, Subcommand)]
@@ -60,38 +64,34 @@ impl TemplatedPolicy {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         match self {
             Self::List(list) => {
-                let all = list.http.client(env)?.get("/v1/acl/templated-policies").fetch().await;
+                let all = list
+                    .http
+                    .client(env)?
+                    .get("/v1/acl/templated-policies")
+                    .read_json::<BTreeMap<String, TemplateRow>>()
+                    .await;
                 let all = all.context("Failed to list templated policies")?;
-                match list.format.format {
-                    Format::Json => output::print_json(&all)?,
-                    Format::Pretty => {
-                        let names = all.as_object().into_iter().flatten().map(|(name, _)| format!("{name}\n"));
-                        output::print(&names.collect::<String>())?;
-                    }
-                }
-                Ok(DONE)
+                list.format.print(&all, |all| joined(all.keys(), "\n"))
             }
             Self::Preview(preview) => {
                 let client = preview.http.client(env)?;
                 let name = preview.var.as_deref().map(|var| var.trim_start_matches("name:")).unwrap_or_default();
                 let path = format!("/v1/acl/templated-policy/preview/{}", encode_segment(&preview.name));
-                let policy = client.post(path).json(json!({"Name": name})).fetch().await;
+                let policy = client.post(path).json(json!(VariablesBody { name: name.to_owned() })).read_json().await;
                 let policy = policy.context("Failed to preview the templated policy")?;
                 show::print(preview.format, &policy, show::policy)
             }
             Self::Read(read) => {
                 let path = format!("/v1/acl/templated-policy/name/{}", encode_segment(&read.name));
-                let template = read.http.client(env)?.get(path).fetch().await;
+                let template = read.http.client(env)?.get(path).read_json().await;
                 let template = template.context("Failed to read the templated policy")?;
-                show::print(read.format, &template, |template: &Value| {
-                    let text = |field: &str| template[field].as_str().unwrap_or_default().to_owned();
-                    format!(
-                        "Name:         {}\nDescription:  {}\n{}",
-                        text("TemplateName"),
-                        text("Description"),
-                        text("Template")
-                    )
-                })
+                show::print(
+                    read.format,
+                    &template,
+                    |TemplateRow { template_name, description, template, .. }: &TemplateRow, _| {
+                        format!("Name:         {template_name}\nDescription:  {description}\n{template}")
+                    },
+                )
             }
         }
     }

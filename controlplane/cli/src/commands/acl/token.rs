@@ -1,7 +1,9 @@
 //! `weft acl token`.
 
 use clap::Subcommand;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
+use weft_api::wire::acl::{IdentityRows, TokenRow};
+use weft_api::wire::acl_body::{CloneBody, TokenBody};
 
 use super::{arguments, grants, legacy, show};
 use crate::client::{Client, HttpFlags};
@@ -9,7 +11,7 @@ use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::output;
 
-const NOUN: (&str, &str) = ("token", "tokens");
+const NOUN: arguments::Noun<TokenRow> = ("token", "tokens", |token| [&token.accessor_id, ""]);
 
 /// Manage ACL tokens
 #[derive(Debug, Subcommand)]
@@ -183,31 +185,22 @@ struct MergeFlags {
     merge_node_identities: bool,
 }
 
-impl MergeFlags {
-    fn merges(&self, field: &str) -> bool {
-        match field {
-            "Policies" => self.merge_policies,
-            "Roles" => self.merge_roles,
-            "ServiceIdentities" => self.merge_service_identities,
-            "NodeIdentities" => self.merge_node_identities,
-            _ => false,
-        }
-    }
-}
-
 impl Token {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         match self {
             Self::Clone(clone) => {
                 let client = clone.http.client(env)?;
                 let path = format!("{}/clone", arguments::api_path("token", &clone.selector.id(&client).await?));
-                let body = json!({"Description": clone.description.as_deref().unwrap_or_default()});
-                let made = client.put(path).json(body).fetch().await.context("Error cloning token")?;
+                let body = json!(CloneBody {
+                    description: clone.description.clone().unwrap_or_default(),
+                    ..CloneBody::default()
+                });
+                let made = client.put(path).json(body).read_json().await.context("Error cloning token")?;
                 show::print(clone.format, &made, show::token)
             }
             Self::Create(create) => {
                 let client = create.http.client(env)?;
-                let made = client.put("/v1/acl/token").json(create.body()?).fetch().await;
+                let made = client.put("/v1/acl/token").json(create.body()?).read_json().await;
                 show::print(create.format, &made.context("Failed to create new token")?, show::token)
             }
             Self::Delete(delete) => {
@@ -219,8 +212,8 @@ impl Token {
                 Ok(DONE)
             }
             Self::List(list) => {
-                let all = list.http.client(env)?.get("/v1/acl/tokens").fetch().await;
-                show::print(list.format, &all.context("Failed to retrieve the token list")?, show::token)
+                let all = list.http.client(env)?.get("/v1/acl/tokens").read_json().await;
+                show::print_all(list.format, &all.context("Failed to retrieve the token list")?, show::token)
             }
             Self::Read(read) => read.run(env).await,
             Self::Update(update) => update.run(env).await,
@@ -228,25 +221,23 @@ impl Token {
     }
 }
 
-fn add_roles(document: &mut Map<String, Value>, ids: &[String], names: &[String]) {
-    let by_id = ids.iter().map(|id| json!({"ID": id}));
-    let by_name = names.iter().map(|name| json!({"Name": name}));
-    grants::append(document, "Roles", by_id.chain(by_name));
-}
-
 impl Create {
     fn body(&self) -> Result<Value, Failure> {
-        let mut document = Map::new();
-        grants::set(&mut document, "AccessorID", self.accessor.as_deref());
-        if let Some(secret) = &self.secret {
-            document.insert("SecretID".to_owned(), json!(arguments::text(secret)?.trim()));
-        }
-        grants::set(&mut document, "Description", self.description.as_deref());
-        grants::set(&mut document, "ExpirationTTL", self.expires_ttl.as_deref());
-        document.insert("Local".to_owned(), json!(self.local));
-        add_roles(&mut document, &self.role_id, &self.role_name);
-        self.grants.add_to(&mut document)?;
-        Ok(Value::Object(document))
+        let secret = self.secret.as_deref().map(arguments::text).transpose()?.unwrap_or_default();
+        let IdentityRows { service_identities, node_identities, templated_policies } = self.grants.identities()?;
+        Ok(json!(TokenBody {
+            accessor_id: self.accessor.clone().unwrap_or_default(),
+            secret_id: secret.trim().to_owned(),
+            description: self.description.clone().unwrap_or_default(),
+            policies: self.grants.policies(),
+            roles: grants::links(&self.role_id, &self.role_name),
+            service_identities,
+            node_identities,
+            templated_policies,
+            local: self.local,
+            expiration_ttl: json!(self.expires_ttl),
+            ..TokenBody::default()
+        }))
     }
 }
 
@@ -260,12 +251,8 @@ impl Read {
         };
         let request = client.get(path);
         let request = if self.expanded { request.param("expanded", "true") } else { request };
-        let found = request.fetch().await.context("Error reading token")?;
-        show::print(self.format, &found, |token| {
-            let policies = token["ExpandedPolicies"].as_array().into_iter().flatten().map(show::policy);
-            let roles = token["ExpandedRoles"].as_array().into_iter().flatten().map(show::role);
-            [show::token(token)].into_iter().chain(roles).chain(policies).collect::<Vec<_>>().join("\n")
-        })
+        let found = request.read_json().await.context("Error reading token")?;
+        show::print(self.format, &found, show::expanded_token)
     }
 }
 
@@ -274,26 +261,22 @@ impl Update {
         self.legacy.refuse()?;
         let client = self.http.client(env)?;
         let path = arguments::api_path("token", &self.selector.id(&client).await?);
-        let former = client.get(&path).fetch().await.context("Error updating token")?;
-        let mut given = Map::new();
-        add_roles(&mut given, &self.role_id, &self.role_name);
-        self.grants.add_to(&mut given)?;
-        let mut document = Map::new();
-        for field in
-            ["Description", "Local", "Policies", "Roles", "ServiceIdentities", "NodeIdentities", "TemplatedPolicies"]
-        {
-            document.extend(former.get(field).map(|value| (field.to_owned(), value.clone())));
-        }
-        for (field, value) in given {
-            match (self.append || self.merge.merges(&field), value) {
-                (true, Value::Array(items)) => grants::append(&mut document, &field, items.into_iter()),
-                (_, value) => {
-                    document.insert(field, value);
-                }
-            }
-        }
-        grants::set(&mut document, "Description", self.description.as_deref());
-        let made = client.put(&path).json(document.into()).fetch().await.context("Error updating token")?;
+        let former: TokenRow = client.get(&path).read().await.context("Error updating token")?;
+        let (had, given) = (former.identities, self.grants.identities()?);
+        let (append, merge, roles) = (self.append, &self.merge, grants::links(&self.role_id, &self.role_name));
+        let (adds_services, adds_nodes) =
+            (append || merge.merge_service_identities, append || merge.merge_node_identities);
+        let body = TokenBody {
+            description: self.description.clone().unwrap_or(former.description),
+            policies: grants::merged(former.policies, self.grants.policies(), append || merge.merge_policies),
+            roles: grants::merged(former.roles, roles, append || merge.merge_roles),
+            service_identities: grants::merged(had.service_identities, given.service_identities, adds_services),
+            node_identities: grants::merged(had.node_identities, given.node_identities, adds_nodes),
+            templated_policies: grants::merged(had.templated_policies, given.templated_policies, append),
+            local: former.local,
+            ..TokenBody::default()
+        };
+        let made = client.put(&path).json(json!(body)).read_json().await.context("Error updating token")?;
         show::print(self.format, &made, show::token)
     }
 }

@@ -10,14 +10,17 @@ pub(crate) mod transaction;
 mod trial;
 
 use serde_json::{Value, json};
+use weft_api::wire::config_entry::EntryRow;
+use weft_api::wire::plan::{Plan, PlannedChange};
+use weft_api::wire::txn::ConfigRequest;
 use weft_model::config_entry::KINDS;
 use weft_model::txn::MARK;
 
 use crate::changes::{self, NoteFlag};
-use crate::client::{Client, HttpFlags, Request};
+use crate::client::{Client, HttpFlags, Json, Request, parse_value};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
-use crate::figures::{other_datacenters, rows};
+use crate::labels;
 use crate::output::{self, Format, FormatFlag, printable};
 use crate::view::FOUND_FAULT;
 use crate::wait::WaitFlags;
@@ -90,14 +93,11 @@ impl Apply {
         };
         let report = self.trial.run(&client, transaction::request(&client, &reviewed.steps)).await?;
         if let Some(report) = &report {
-            match self.format.format {
-                Format::Json => output::print_json(report)?,
-                Format::Pretty => output::print(&trial::listing(report))?,
-            }
-            if !trial::has_passed(report) {
+            self.format.print(report, |report| trial::listing(report.as_ref()))?;
+            if !trial::has_passed(report.typed.as_ref()) {
                 return Ok(TRIAL_FAILED);
             }
-            if let Some(names) = other_datacenters(&plan["Proxies"]) {
+            if let Some(names) = labels::other_datacenters(&plan.proxies.other_datacenters) {
                 self.say(&format!("This is about the primary datacenter. No call was judged in {names}."))?;
             }
         }
@@ -110,53 +110,49 @@ impl Apply {
             return self.say("Dry run: nothing was written.");
         }
         if !reviewed.steps.is_empty() {
-            commit(&client, &reviewed, plan.clone(), self.plan.is_some() || report.is_some()).await?;
+            commit(&client, &reviewed, plan.index, self.plan.is_some() || report.is_some()).await?;
             self.say("Applied.")?;
         }
         self.finish(&client, &reviewed, &plan).await
     }
 
     /// Makes and prints the plan for the files.
-    async fn plan_files(&self, client: &Client) -> Result<(SavedPlan, Value), Failure> {
+    async fn plan_files(&self, client: &Client) -> Result<(SavedPlan, Plan), Failure> {
         let (steps, pruned_mark) = (self.steps(client).await?, self.mark.clone().filter(|_| self.prune));
         let request = transaction::request(client, &steps).param_if("mark", pruned_mark.as_deref());
         let plan = dry_run(request, &steps).await?;
         let is_listed = |object: &String| steps.iter().any(|step| step.object == *object);
         let added: Vec<_> =
-            rows(&plan["Marked"]).iter().map(changes::object).filter(|object| !is_listed(object)).collect();
+            plan.typed.marked.iter().flatten().map(changes::object).filter(|object| !is_listed(object)).collect();
         if !added.is_empty() {
             return Err(nothing_written(
                 added.iter().map(|object| format!("{object}: another write has just marked it")),
             ));
         }
-        self.print(&plan)?;
-        self.check_marks(&plan)?;
-        let (steps, unchanged) = transaction::planned(&steps, &plan);
+        self.format.print(&plan, changes::plan)?;
+        self.check_marks(&plan.typed)?;
+        let (steps, unchanged) = transaction::planned(&steps, &plan.typed);
         let (note, effects) = (self.note.note().map(str::to_owned), Some(saved::effects(&plan)));
-        Ok((SavedPlan { steps, unchanged, pruned_mark, note, index: plan["Index"].as_u64(), effects }, plan))
+        Ok((SavedPlan { steps, unchanged, pruned_mark, note, index: plan.typed.index, effects }, plan.typed))
     }
 
     /// Makes and prints the current plan for the steps of a saved one.
-    async fn plan_again(&self, client: &Client, saved: SavedPlan) -> Result<(SavedPlan, Value), Failure> {
+    async fn plan_again(&self, client: &Client, saved: SavedPlan) -> Result<(SavedPlan, Plan), Failure> {
         let plan = dry_run(guarded(client, &saved), &saved.steps).await?;
-        self.print(&plan)?;
+        self.format.print(&plan, changes::plan)?;
         check_reviewed(&saved, &plan)?;
-        Ok((saved, plan))
-    }
-
-    fn print(&self, plan: &Value) -> Result<(), Failure> {
-        match self.format.format {
-            Format::Json => output::print_json(plan),
-            Format::Pretty => output::print(&changes::plan(plan)),
-        }
+        Ok((saved, plan.typed))
     }
 
     /// Refuses to overwrite an entry that has another mark, and warns if an entry loses its mark.
-    fn check_marks(&self, plan: &Value) -> Result<(), Failure> {
+    fn check_marks(&self, plan: &Plan) -> Result<(), Failure> {
         let mut taken = Vec::new();
-        for change in rows(&plan["Changes"]).iter().filter(|change| !change["After"].is_null()) {
-            let [was, is] = ["Before", "After"].map(|key| change[key]["Meta"][MARK].as_str());
-            let (Some(was), object) = (was.filter(|was| Some(*was) != is), changes::object(change)) else { continue };
+        for PlannedChange { change, .. } in plan.changes.iter().filter(|planned| planned.change.after.is_some()) {
+            let mark = |document: &Option<Value>| mark_of(&parse_value(document.as_ref()?).ok()?).cloned();
+            let Some(was) = mark(&change.before).filter(|was| Some(was) != mark(&change.after).as_ref()) else {
+                continue;
+            };
+            let object = changes::object(&change.subject);
             if self.mark.is_some() && !self.take_over {
                 taken.push(format!("{object}: the entry has the mark {was:?}; overwrite it with --take-over"));
             } else {
@@ -169,22 +165,28 @@ impl Apply {
 
     /// With `--wait`, waits once for all entries. Proxies may still lack the earlier changes of those that this run has left
     /// as they were, and the earlier deletions of entries with the mark. A dry run without changes names these.
-    async fn finish(&self, client: &Client, reviewed: &SavedPlan, plan: &Value) -> CommandResult {
+    async fn finish(&self, client: &Client, reviewed: &SavedPlan, plan: &Plan) -> CommandResult {
         let (unchanged, mark) = (&reviewed.unchanged, reviewed.pruned_mark.as_deref());
         if !self.wait.wait || (reviewed.steps.is_empty() && unchanged.is_empty()) {
             return Ok(DONE);
         }
-        if mark.is_some() && plan["Marked"].is_null() && reviewed.steps.is_empty() {
+        if mark.is_some() && plan.marked.is_none() && reviewed.steps.is_empty() {
             let why = "Cannot wait: the server is too old to name the entries that an earlier run has pruned";
             return Err(Failure::new(why).with_code(FOUND_FAULT));
         }
         if !unchanged.is_empty() {
-            let named =
-                transaction::request(client, unchanged).param_if("mark", mark).param("dry-run", "").fetch().await;
+            let named = transaction::request(client, unchanged)
+                .param_if("mark", mark)
+                .param("dry-run", "")
+                .read::<Plan>()
+                .await;
             let named =
                 named.context("Committed, but cannot wait").map_err(|failure| failure.with_code(FOUND_FAULT))?;
-            if let Some(change) = rows(&named["Changes"]).first() {
-                let why = format!("Committed, but cannot wait: another write has changed {}", changes::object(change));
+            if let Some(PlannedChange { change, .. }) = named.changes.first() {
+                let why = format!(
+                    "Committed, but cannot wait: another write has changed {}",
+                    changes::object(&change.subject)
+                );
                 return Err(Failure::new(printable(&why)).with_code(FOUND_FAULT));
             }
         }
@@ -198,7 +200,8 @@ impl Apply {
             Some(mark) => pruned(client, mark, &entries).await?,
             None => Vec::new(),
         };
-        let set = |(object, (_, entry))| Step { object, config: json!({ "Verb": "set", "Entry": entry }) };
+        let set =
+            |(object, (_, entry))| Step { object, config: ConfigRequest { verb: "set".to_owned(), index: 0, entry } };
         Ok(entries.into_iter().map(set).chain(pruned).collect())
     }
 
@@ -215,13 +218,13 @@ impl Apply {
 async fn pruned(client: &Client, mark: &str, kept: &Entries) -> Result<Vec<Step>, Failure> {
     let mut steps = Vec::new();
     for kind in KINDS.iter().map(|row| row.name) {
-        let stored = client.get(format!("/v1/config/{kind}")).fetch().await;
+        let stored = client.get(format!("/v1/config/{kind}")).read::<Vec<EntryRow<'_>>>().await;
         let stored = stored.context(format!("Error listing the entries of kind {kind}"))?;
-        for entry in rows(&stored).iter().filter(|entry| entry["Meta"][MARK] == mark) {
+        for entry in stored.iter().filter(|entry| mark_of(entry).is_some_and(|found| found == mark)) {
             // The `mesh` entry has no field `Name`.
-            let name = entry["Name"].as_str().unwrap_or(kind);
-            let config =
-                json!({ "Verb": "delete-cas", "Index": entry["ModifyIndex"], "Entry": { "Kind": kind, "Name": name } });
+            let name = entry.document.name.as_deref().unwrap_or(kind);
+            let (verb, index) = ("delete-cas".to_owned(), entry.modify_index);
+            let config = ConfigRequest { verb, index, entry: json!({ "Kind": kind, "Name": name }) };
             steps.push(Step { object: format!("{kind}/{name}"), config });
         }
     }
@@ -229,8 +232,12 @@ async fn pruned(client: &Client, mark: &str, kept: &Entries) -> Result<Vec<Step>
     Ok(steps)
 }
 
-async fn dry_run(request: Request<'_>, steps: &[Step]) -> Result<Value, Failure> {
-    request.param("dry-run", "").fetch().await.map_err(|error| refused(&error, steps))
+fn mark_of<'a>(entry: &'a EntryRow<'_>) -> Option<&'a String> {
+    entry.document.meta.as_ref()?.get(MARK)
+}
+
+async fn dry_run(request: Request<'_>, steps: &[Step]) -> Result<Json<Plan>, Failure> {
+    request.param("dry-run", "").read_json().await.map_err(|error| refused(&error, steps))
 }
 
 /// The transaction of a plan. With `--prune`, it fails if an entry with the mark has changed since the plan.
@@ -246,7 +253,7 @@ fn guarded<'a>(client: &'a Client, reviewed: &SavedPlan) -> Request<'a> {
     request(client, reviewed).param_if("policy-index", index.as_deref())
 }
 
-fn check_reviewed(reviewed: &SavedPlan, plan: &Value) -> Result<(), Failure> {
+fn check_reviewed(reviewed: &SavedPlan, plan: &Json<Plan>) -> Result<(), Failure> {
     let unreviewed = reviewed.unreviewed(plan);
     if unreviewed.is_empty() {
         return Ok(());
@@ -259,20 +266,26 @@ fn check_reviewed(reviewed: &SavedPlan, plan: &Value) -> Result<(), Failure> {
     Err(nothing_written(lines.chain(["Make a new plan, and review it.".to_owned()])))
 }
 
-/// Writes the steps. `is_delayed`: time has passed since the review, so the write depends on the state of `plan`, whose
+/// Writes the steps. `is_delayed`: time has passed since the review, so the write depends on the state at `planned_at`, whose
 /// effects are reviewed ones.
-async fn commit(client: &Client, reviewed: &SavedPlan, mut plan: Value, is_delayed: bool) -> Result<(), Failure> {
+async fn commit(
+    client: &Client,
+    reviewed: &SavedPlan,
+    mut planned_at: Option<u64>,
+    is_delayed: bool,
+) -> Result<(), Failure> {
     let steps = &reviewed.steps;
     for _ in 0..ATTEMPTS_MAX {
-        let index = plan["Index"].as_u64().filter(|_| is_delayed).map(|index| index.to_string());
+        let index = planned_at.filter(|_| is_delayed).map(|index| index.to_string());
         let Err(error) = request(client, reviewed).param_if("policy-index", index.as_deref()).send().await else {
             return Ok(());
         };
         if !is_delayed || !transaction::errors(&error).iter().any(|(position, _)| *position >= steps.len()) {
             return Err(refused(&error, steps));
         }
-        plan = dry_run(guarded(client, reviewed), steps).await?;
+        let plan = dry_run(guarded(client, reviewed), steps).await?;
         check_reviewed(reviewed, &plan)?;
+        planned_at = plan.typed.index;
     }
     Err(nothing_written(["other writes keep changing the policy: try again".to_owned()]))
 }

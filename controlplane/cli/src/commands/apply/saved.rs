@@ -4,12 +4,18 @@ use std::io::Write as _;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use weft_api::wire::config_entry::Intentions;
+use weft_api::wire::plan::{Plan, PlannedChange};
+use weft_api::wire::prove::AccessRow;
+use weft_model::config_entry::Kind;
+use weft_model::intention::Action;
 
 use super::transaction::Step;
+use crate::changes;
+use crate::client::{Json, parse_value};
 use crate::failure::{Context, Failure};
-use crate::figures::{caller, rows};
 use crate::input;
-use crate::output::{self, plain};
+use crate::output;
 
 /// The fields of a plan that are no effects on calls. All others are reviewed, also those that a later server adds.
 const NOT_EFFECTS: [&str; 4] = ["Index", "Changes", "Proxies", "Marked"];
@@ -41,19 +47,19 @@ pub(super) struct Effect {
 }
 
 /// The changes of access and the warnings of a plan.
-pub(super) fn effects(plan: &Value) -> Vec<Effect> {
+pub(super) fn effects(plan: &Json<Plan>) -> Vec<Effect> {
     let effect = |field: &str, value: &Value| Effect { field: field.to_owned(), value: value.clone() };
     let mut effects = Vec::new();
     for (field, value) in
-        plan.as_object().into_iter().flatten().filter(|(field, _)| !NOT_EFFECTS.contains(&field.as_str()))
+        plan.raw.as_object().into_iter().flatten().filter(|(field, _)| !NOT_EFFECTS.contains(&field.as_str()))
     {
         let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
         effects.extend(
             values.iter().filter(|value| !value.is_null() && **value != false).map(|value| effect(field, value)),
         );
     }
-    let notices = rows(&plan["Proxies"]["Services"]).iter().flat_map(|service| rows(&service["Notices"]));
-    effects.extend(notices.map(|notice| effect("Notices", notice)));
+    let notices = plan.typed.proxies.services.iter().flat_map(|service| &service.notices);
+    effects.extend(notices.map(|notice| effect("Notices", &json!(notice))));
     effects
 }
 
@@ -65,7 +71,7 @@ impl SavedPlan {
             true => Self { steps: serde_json::from_str(&text).context(&hint)?, ..Self::default() },
             false => serde_json::from_str(&text).context(&hint)?,
         };
-        let is_whole = plan.steps.iter().chain(&plan.unchanged).all(|step| step.config.is_object());
+        let is_whole = plan.steps.iter().chain(&plan.unchanged).all(|step| !step.config.verb.is_empty());
         if is_whole { Ok(plan) } else { Err(Failure::new(hint)) }
     }
 
@@ -83,11 +89,12 @@ impl SavedPlan {
     }
 
     /// The effects in the current `plan` of the steps that nobody has reviewed.
-    pub(super) fn unreviewed(&self, plan: &Value) -> Vec<String> {
+    pub(super) fn unreviewed(&self, plan: &Json<Plan>) -> Vec<String> {
         let is_reviewed = |effect: &Effect| match &self.effects {
             Some(reviewed) => reviewed.contains(effect),
             None => {
-                effect.field == "Notices" || (effect.field == "Access" && opens_only_as_written(&effect.value, plan))
+                effect.field == "Notices"
+                    || effect.access().is_some_and(|access| opens_only_as_written(&access, &plan.typed))
             }
         };
         effects(plan).iter().filter(|effect| !is_reviewed(effect)).map(Effect::describe).collect()
@@ -95,32 +102,35 @@ impl SavedPlan {
 }
 
 /// Whether a change of access allows no more calls, or is an intention with the action `allow` that the plan adds.
-fn opens_only_as_written(access: &Value, plan: &Value) -> bool {
-    let is_allowed_by = |entry: &Value| {
-        let is_caller =
-            |source: &&Value| source["Name"] == access["From"] && plain(&source["Peer"]) == plain(&access["Peer"]);
-        rows(&entry["Sources"]).iter().find(is_caller).is_some_and(|source| source["Action"] == "allow")
+fn opens_only_as_written(access: &AccessRow, plan: &Plan) -> bool {
+    let is_allowed_by = |entry: &Option<Value>| {
+        let entry: Intentions<'_> = entry.as_ref().and_then(|entry| parse_value(entry).ok()).unwrap_or_default();
+        let source = entry.sources.iter().find(|source| *source.name == access.from && source.peer == access.peer);
+        source.is_some_and(|source| source.action == Some(Action::Allow.into()))
     };
-    let adds_allow = |change: &Value| {
-        change["Kind"] == "service-intentions"
-            && change["Name"] == access["To"]
-            && is_allowed_by(&change["After"])
-            && !is_allowed_by(&change["Before"])
+    let adds_allow = |PlannedChange { change, .. }: &PlannedChange| {
+        change.subject.kind == Kind::ServiceIntentions.as_str()
+            && change.subject.name == access.to.as_str()
+            && is_allowed_by(&change.after)
+            && !is_allowed_by(&change.before)
     };
-    let only_refuses =
-        access["NewlyRefused"].is_string() && access["NewlyAllowed"].is_null() && access["Unknown"].is_null();
+    let only_refuses = access.newly_refused.is_some() && access.newly_allowed.is_none() && access.unknown.is_none();
     // An intention decides neither about calls without TLS, nor about those that a route sends elsewhere.
-    let is_direct = access["WithoutTLS"] != true && access["RoutedTo"].is_null();
-    only_refuses || (is_direct && rows(&plan["Changes"]).iter().any(adds_allow))
+    let is_direct = !access.without_tls && access.routed_to.is_none();
+    only_refuses || (is_direct && plan.changes.iter().any(adds_allow))
 }
 
 impl Effect {
+    /// The change of access that the effect is, if it is one.
+    fn access(&self) -> Option<AccessRow> {
+        (self.field == "Access").then(|| parse_value(&self.value).ok())?
+    }
+
     fn describe(&self) -> String {
-        let Self { field, value } = self;
-        match field.as_str() {
-            "Access" => format!("the access {} -> {} is: {}", caller(value), plain(&value["To"]), plain(&value["Is"])),
-            "HasMoreAccess" => "more pairs of services change than a plan shows".to_owned(),
-            _ => format!("the warning {value}"),
+        match self.access() {
+            Some(access) => format!("the access {} -> {} is: {}", changes::caller(&access), access.to, access.is),
+            None if self.field == "HasMoreAccess" => "more pairs of services change than a plan shows".to_owned(),
+            None => format!("the warning {}", self.value),
         }
     }
 }
@@ -137,7 +147,7 @@ mod tests {
     fn every_line_of_a_plan_has_to_be_reviewed() {
         let shown = json!({ "Index": 4, "Access": [access("web", Some("any"), None)], "HasMoreAccess": false,
             "Proxies": { "Changed": 1, "Services": [{ "Notices": ["known"] }] } });
-        let saved = SavedPlan { effects: Some(effects(&shown)), ..SavedPlan::default() };
+        let saved = SavedPlan { effects: Some(effects(&Json::of(shown.clone()).unwrap())), ..SavedPlan::default() };
         for (field, value, count) in [
             ("Index", json!(9), 0),
             ("Access", json!([]), 0),
@@ -150,7 +160,7 @@ mod tests {
         ] {
             let mut plan = shown.clone();
             plan[field] = value;
-            assert_eq!(saved.unreviewed(&plan).len(), count, "{plan}");
+            assert_eq!(saved.unreviewed(&Json::of(plan.clone()).unwrap()).len(), count, "{plan}");
         }
     }
 
@@ -167,7 +177,7 @@ mod tests {
             (access("cron", None, None), 1),
         ] {
             let plan = json!({ "Changes": changes, "Access": [row] });
-            assert_eq!(SavedPlan::default().unreviewed(&plan).len(), count, "{plan}");
+            assert_eq!(SavedPlan::default().unreviewed(&Json::of(plan.clone()).unwrap()).len(), count, "{plan}");
         }
     }
 }

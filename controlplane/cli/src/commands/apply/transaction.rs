@@ -4,21 +4,25 @@ use std::collections::BTreeMap;
 
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
+use weft_api::wire::plan::Plan;
+use weft_api::wire::txn::{ConfigRequest, ErrorRow, ResultRow, TxnAnswer};
 
 use crate::changes;
-use crate::client::{Client, ClientError, Request};
+use crate::client::{Client, ClientError, Request, parse};
 use crate::failure::Failure;
-use crate::figures::rows;
-use crate::output::{plain, printable};
+use crate::output::printable;
 
 /// An operation of a transaction, with the `kind/name` of its entry.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 pub(crate) struct Step {
     pub(crate) object: String,
-    pub(crate) config: Value,
+    pub(crate) config: ConfigRequest,
 }
+
+/// The answer to a transaction.
+pub(crate) type Outcome = TxnAnswer<Vec<ResultRow<'static>>>;
 
 /// The request for a transaction of these steps.
 pub(crate) fn request<'a>(client: &'a Client, steps: &[Step]) -> Request<'a> {
@@ -26,15 +30,15 @@ pub(crate) fn request<'a>(client: &'a Client, steps: &[Step]) -> Request<'a> {
 }
 
 /// The steps that change something, each on the condition that its entry is still as in the plan; and the other steps.
-pub(super) fn planned(steps: &[Step], plan: &Value) -> (Vec<Step>, Vec<Step>) {
+pub(super) fn planned(steps: &[Step], plan: &Plan) -> (Vec<Step>, Vec<Step>) {
     let changes: BTreeMap<_, _> =
-        rows(&plan["Changes"]).iter().map(|change| (changes::object(change), change)).collect();
+        plan.changes.iter().map(|planned| (changes::object(&planned.change.subject), planned)).collect();
     let (mut changing, unchanged): (Vec<_>, _) =
         steps.iter().cloned().partition(|step| changes.contains_key(&step.object));
     for step in &mut changing {
-        let change = changes[&step.object];
-        step.config["Verb"] = if change["After"].is_null() { "delete-cas" } else { "cas" }.into();
-        step.config["Index"] = change["ModifyIndex"].clone();
+        let planned = changes[&step.object];
+        step.config.verb = if planned.change.after.is_none() { "delete-cas" } else { "cas" }.into();
+        step.config.index = planned.modify_index;
     }
     (changing, unchanged)
 }
@@ -42,14 +46,14 @@ pub(super) fn planned(steps: &[Step], plan: &Value) -> (Vec<Step>, Vec<Step>) {
 /// The reasons for which a transaction has failed, each with the position of its step. A condition follows the steps.
 pub(crate) fn errors(error: &ClientError) -> Vec<(usize, String)> {
     let ClientError::Status { status: StatusCode::CONFLICT, text, .. } = error else { return Vec::new() };
-    let outcome: Value = serde_json::from_str(text).unwrap_or_default();
-    let reason = |error: &Value| {
-        let position = error["OpIndex"].as_u64().and_then(|at| usize::try_from(at).ok()).unwrap_or(usize::MAX);
-        let what = plain(&error["What"]).split_whitespace().collect::<Vec<_>>().join(" ");
+    let outcome: Outcome = parse(text.as_bytes()).unwrap_or_default();
+    let reason = |error: &ErrorRow| {
+        let position = error.op_index.unwrap_or(usize::MAX);
+        let what = error.what.split_whitespace().collect::<Vec<_>>().join(" ");
         let is_stale = what.ends_with("index is stale");
         (position, if is_stale { "the entry has changed since the plan was made".to_owned() } else { what })
     };
-    rows(&outcome["Errors"]).iter().map(reason).collect()
+    outcome.errors.iter().flatten().map(reason).collect()
 }
 
 /// The error for a transaction that has failed, with the entry of each operation that was refused.

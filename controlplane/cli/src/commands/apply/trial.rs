@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
 use tokio::time::{sleep, timeout};
+use weft_api::wire::trial::{TrialPairRow, TrialReport, TrialResult};
 use weft_model::GoDuration;
+use weft_state::wire::OpenEnum;
 
-use crate::client::{Client, Request};
+use crate::client::{Client, Json, Request};
 use crate::commands::lock::signals;
 use crate::failure::{Context, Failure};
-use crate::figures::{caller, rows};
-use crate::output::{self, plain};
+use crate::labels;
+use crate::output;
 
 /// How long the proxies may take to begin reporting, and how often the command asks for that.
 const START_MAX: Duration = Duration::from_secs(15);
@@ -18,6 +19,9 @@ const POLL_PAUSE: Duration = Duration::from_millis(250);
 
 /// How long the last requests take to reach the servers: Envoy sends its log once a second.
 const LAST_REPORTS: Duration = Duration::from_millis(1500);
+
+/// The report of a trial; `None` if no trial is needed.
+type Report = Json<Option<TrialReport>>;
 
 /// The flags for a trial and its budget.
 #[derive(Debug, clap::Args)]
@@ -42,19 +46,20 @@ pub(super) struct TrialFlags {
 impl TrialFlags {
     /// Runs the trial that the flags ask for, and returns its last report; `None` without the flag. `transaction` is the
     /// request that would write the entries.
-    pub(super) async fn run(&self, client: &Client, transaction: Request<'_>) -> Result<Option<Value>, Failure> {
+    pub(super) async fn run(&self, client: &Client, transaction: Request<'_>) -> Result<Option<Report>, Failure> {
         let Some(duration) = self.trial else { return Ok(None) };
         let (mut interrupted, mut terminated) = signals()?;
         // A server that knows no trials would write the entries without `dry-run`.
         let start = self.with_budget(transaction).param("dry-run", "").param("trial", &duration.to_string());
         let start = start.param_if("primary-only", self.primary_only.then_some("true"));
         let first = start.fetch().await.context("Error starting the trial")?;
-        let Some(id) = first["ID"].as_u64().filter(|id| *id > 0) else {
-            return if first.is_null() || first["ID"] == 0 {
-                Ok(Some(first))
-            } else {
-                Err(Failure::new("The server has no trials: upgrade it"))
-            };
+        // Such a server answers with a plan.
+        let no_trials = || Failure::new("The server has no trials: upgrade it");
+        let first = Report::of(first).map_err(|_| no_trials())?;
+        let (id, until) = match &first.typed {
+            None | Some(TrialReport { id: Some(0), .. }) => return Ok(Some(first)),
+            Some(TrialReport { id: Some(id), until, .. }) => (*id, until.clone()),
+            Some(TrialReport { id: None, .. }) => return Err(no_trials()),
         };
         eprintln!("Trial {id} runs for {duration}.");
         let path = format!("/v1/weft/trial/{id}");
@@ -64,15 +69,23 @@ impl TrialFlags {
             _ = terminated.recv() => Err(Failure::new("The trial was terminated; nothing was written")),
         };
         if let Err(error) = client.delete(&path).send_optional().await {
-            eprintln!("Error ending the trial, which ends by itself at {}: {error}", plain(&first["Until"]));
+            eprintln!("Error ending the trial, which ends by itself at {until}: {error}");
         }
         report.map(Some)
     }
 
-    async fn watch(&self, client: &Client, path: &str, duration: Duration) -> Result<Value, Failure> {
-        let report = async || self.with_budget(client.get(path)).fetch().await.context("Error reading the trial");
+    async fn watch(&self, client: &Client, path: &str, duration: Duration) -> Result<Report, Failure> {
+        let report = async || {
+            self.with_budget(client.get(path))
+                .read_json::<Option<TrialReport>>()
+                .await
+                .context("Error reading the trial")
+        };
         let all_report = async {
-            while report().await.is_ok_and(|report| report["Reporting"] != report["Proxies"]) {
+            while report()
+                .await
+                .is_ok_and(|report| report.typed.is_some_and(|report| report.reporting != report.proxies))
+            {
                 sleep(POLL_PAUSE).await;
             }
         };
@@ -90,38 +103,34 @@ impl TrialFlags {
     }
 }
 
-/// Whether the entries may be written. A report is `null` if no trial was needed.
-pub(super) fn has_passed(report: &Value) -> bool {
-    report.is_null() || report["Result"] == "passed"
+/// Whether the entries may be written. There is no report if no trial was needed.
+pub(super) fn has_passed(report: Option<&TrialReport>) -> bool {
+    report.is_none_or(|report| report.result.is(TrialResult::Passed))
 }
 
 /// The report of a trial as text.
-pub(super) fn listing(report: &Value) -> String {
-    if report.is_null() {
+pub(super) fn listing(report: Option<&TrialReport>) -> String {
+    let Some(TrialReport { id, reporting, proxies, requests, refused, allowed, pairs, result, reasons, .. }) = report
+    else {
         return "No trial is needed: no service in the mesh gets other intentions, and no route leads to a new refusal.".to_owned();
-    }
-    let [reporting, proxies, requests, refused, allowed] =
-        ["Reporting", "Proxies", "Requests", "Refused", "Allowed"].map(|key| &report[key]);
-    let row = |pair: &Value| {
-        let is_tcp = pair["Protocol"] == "tcp";
-        let examples: Vec<_> = rows(&pair["Examples"]).iter().map(plain).collect();
+    };
+    let row = |pair: &TrialPairRow| {
         [
-            format!("  {} -> {}", caller(pair), plain(&pair["To"])),
-            format!("{} of {} refused", pair["Refused"], pair["Requests"]),
-            format!("{} allowed", pair["Allowed"]),
-            if is_tcp { "connections of the last hour".to_owned() } else { examples.join(", ") },
+            format!("  {} -> {}", labels::caller(pair.from.as_ref(), pair.peer.as_deref()), pair.to),
+            format!("{} of {} refused", pair.refused, pair.requests),
+            format!("{} allowed", pair.allowed),
+            if pair.protocol == "tcp" { "connections of the last hour".to_owned() } else { pair.examples.join(", ") },
         ]
     };
-    let pairs = output::table(&rows(&report["Pairs"]).iter().map(row).collect::<Vec<_>>());
-    let reasons = rows(&report["Reasons"]).iter().map(plain).collect::<Vec<_>>().join("; ");
-    let result = match report["Result"].as_str() {
-        Some("passed") => "The trial has passed.".to_owned(),
-        Some("exceeded") => format!("Nothing was written: {reasons}."),
-        Some(_) | None => {
+    let (pairs, reasons) = (output::table(&pairs.iter().map(row).collect::<Vec<_>>()), reasons.join("; "));
+    let result = match result {
+        OpenEnum::Known(TrialResult::Passed) => "The trial has passed.".to_owned(),
+        OpenEnum::Known(TrialResult::Exceeded) => format!("Nothing was written: {reasons}."),
+        OpenEnum::Known(TrialResult::Unknown) | OpenEnum::Unknown(_) => {
             format!("Nothing was written, because the result is not known: {}.", output::printable(&reasons))
         }
     };
-    if report["ID"] == 0 {
+    if *id == Some(0) {
         return result;
     }
     format!(

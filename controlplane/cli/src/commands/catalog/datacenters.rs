@@ -2,8 +2,8 @@
 
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
-use crate::output::{self, Format, FormatFlag};
+use crate::failure::{CommandResult, Context};
+use crate::output::FormatFlag;
 
 /// List the known datacenters, the nearest first
 #[derive(Debug, clap::Args)]
@@ -18,14 +18,11 @@ pub(crate) struct Datacenters {
 impl Datacenters {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
-        let names = client.get("/v1/catalog/datacenters").fetch().await.context("Error listing datacenters")?;
-        match self.format.format {
-            Format::Json => output::print_json(&names)?,
-            Format::Pretty => {
-                let names: Vec<_> = names.as_array().into_iter().flatten().filter_map(|name| name.as_str()).collect();
-                output::print(&names.join("\n"))?;
-            }
-        }
-        Ok(DONE)
+        let names = client
+            .get("/v1/catalog/datacenters")
+            .read_json::<Vec<String>>()
+            .await
+            .context("Error listing datacenters")?;
+        self.format.print(&names, |names| names.join("\n"))
     }
 }

@@ -1,13 +1,18 @@
 //! `weft catalog nodes`.
 
+use std::borrow::Cow;
+
 use serde_json::Value;
+use weft_api::wire::catalog::CatalogRow;
+use weft_model::catalog::Meta;
+use weft_state::wire::node::NodeRow;
 
 use super::with_node_meta;
-use crate::client::{Client, ClientError, HttpFlags, encode_segment};
+use crate::client::{Client, ClientError, HttpFlags, Json, encode_segment, retain_rows};
 use crate::commands::key_value;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
-use crate::output::{self, Format, FormatFlag};
+use crate::failure::{CommandResult, Context};
+use crate::output::{self, FormatFlag};
 
 /// List nodes
 #[derive(Debug, clap::Args)]
@@ -42,67 +47,53 @@ impl Nodes {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
         let nodes = self.query(&client).await.context("Error listing nodes")?;
-        match self.format.format {
-            Format::Json => output::print_json(&Value::Array(nodes))?,
-            Format::Pretty if nodes.is_empty() => {
-                output::print("No nodes match the given query - try expanding your search.")?;
-            }
-            Format::Pretty => output::print(&table(&nodes, self.detailed))?,
-        }
-        Ok(DONE)
+        self.format.print(&nodes, |rows| self.table(rows))
     }
 
-    async fn query(&self, client: &Client) -> Result<Vec<Value>, ClientError> {
+    /// The cells of each node. A node with several instances of the service is listed once.
+    async fn query(&self, client: &Client) -> Result<Json<Vec<Vec<String>>>, ClientError> {
         let path = match &self.service {
             Some(service) => format!("/v1/catalog/service/{}", encode_segment(service)),
             None => "/v1/catalog/nodes".to_owned(),
         };
         let request = with_node_meta(client.get(path), &self.node_meta);
         let request = request.param_if("filter", self.filter.as_deref()).param_if("near", self.near.as_deref());
-        let answer = request.fetch().await?;
-        let mut nodes = answer.as_array().cloned().unwrap_or_default();
-        // A node with several instances of the service is listed once.
+        let answer = request.send().await?;
+        let typed = if self.service.is_some() {
+            let cells = |row: &CatalogRow<'_>| {
+                self.cells(
+                    [row.node.as_str(), &row.id, &row.address, row.datacenter.as_str()],
+                    [&row.tagged_addresses, &row.node_meta],
+                )
+            };
+            answer.read::<Vec<_>>()?.iter().map(cells).collect()
+        } else {
+            let cells = |row: &NodeRow<'_>| {
+                self.cells(
+                    [row.node.as_str(), &row.id, &row.address, row.datacenter.as_str()],
+                    [&row.tagged_addresses, &row.meta],
+                )
+            };
+            answer.read::<Vec<_>>()?.iter().map(cells).collect()
+        };
+        let mut nodes = Json { typed, raw: Value::Array(answer.read()?) };
         let mut seen = std::collections::HashSet::new();
-        nodes.retain(|node| seen.insert(text(node, "Node").to_owned()));
+        retain_rows(&mut nodes.typed, &mut nodes.raw, |cells: &Vec<String>| seen.insert(cells[0].clone()));
         Ok(nodes)
     }
-}
 
-fn table(nodes: &[Value], detailed: bool) -> String {
-    let columns: &[&str] = if detailed {
-        &["Node", "ID", "Address", "DC", "TaggedAddresses", "Meta"]
-    } else {
-        &["Node", "ID", "Address", "DC"]
-    };
-    let heading = columns.iter().map(|&column| column.to_owned()).collect();
-    let rows: Vec<Vec<String>> = std::iter::once(heading).chain(nodes.iter().map(|node| row(node, detailed))).collect();
-    output::table(&rows)
-}
-
-fn row(node: &Value, detailed: bool) -> Vec<String> {
-    let id = text(node, "ID");
-    let short = id.split('-').next().unwrap_or(id);
-    let mut cells =
-        vec![text(node, "Node"), if detailed { id } else { short }, text(node, "Address"), text(node, "Datacenter")]
-            .into_iter()
-            .map(str::to_owned)
-            .collect::<Vec<_>>();
-    if detailed {
-        let meta = if node["NodeMeta"].is_object() { &node["NodeMeta"] } else { &node["Meta"] };
-        cells.extend([pairs(&node["TaggedAddresses"]), pairs(meta)]);
+    fn cells(&self, [node, id, address, datacenter]: [&str; 4], maps: [&Option<Cow<'_, Meta>>; 2]) -> Vec<String> {
+        let id = if self.detailed { id } else { id.split('-').next().unwrap_or(id) };
+        let maps = maps.map(|map| map.as_deref().map(output::pairs).unwrap_or_default().join(", "));
+        let cells = [node, id, address, datacenter].map(str::to_owned);
+        cells.into_iter().chain(maps.into_iter().filter(|_| self.detailed)).collect()
     }
-    cells
-}
 
-fn text<'a>(node: &'a Value, key: &str) -> &'a str {
-    node[key].as_str().unwrap_or_default()
-}
-
-/// Formats a JSON object as `a=1, b=2`, sorted by key.
-fn pairs(object: &Value) -> String {
-    let fields = object.as_object().into_iter().flatten();
-    let mut pairs: Vec<_> =
-        fields.map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or_default())).collect();
-    pairs.sort();
-    pairs.join(", ")
+    fn table(&self, rows: &[Vec<String>]) -> String {
+        let Some(first) = rows.first() else {
+            return "No nodes match the given query - try expanding your search.".to_owned();
+        };
+        let heading = ["Node", "ID", "Address", "DC", "TaggedAddresses", "Meta"].map(str::to_owned);
+        output::table(&[&[heading[..first.len()].to_vec()], rows].concat())
+    }
 }

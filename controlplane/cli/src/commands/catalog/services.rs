@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde_json::json;
+use weft_api::wire::catalog::NodeServicesRow;
+use weft_state::wire::service::ServiceRow;
 
 use super::with_node_meta;
 use crate::client::{Client, ClientError, HttpFlags, encode_segment};
@@ -53,20 +55,16 @@ impl Services {
 
     async fn query(&self, client: &Client) -> Result<Tags, ClientError> {
         let Some(node) = &self.node else {
-            let answer = with_node_meta(client.get("/v1/catalog/services"), &self.node_meta).fetch().await?;
-            return Ok(answer
-                .as_object()
-                .into_iter()
-                .flatten()
-                .map(|(name, tags)| (name.clone(), texts(tags)))
-                .collect());
+            let request = with_node_meta(client.get("/v1/catalog/services"), &self.node_meta);
+            let services: BTreeMap<String, Option<Vec<String>>> = request.read().await?;
+            return Ok(services.into_iter().map(|(name, tags)| (name, tags.unwrap_or_default())).collect());
         };
         let path = format!("/v1/catalog/node/{}", encode_segment(node));
-        let answer = with_node_meta(client.get(path), &self.node_meta).fetch().await?;
+        let request = with_node_meta(client.get(path), &self.node_meta);
+        let answer: NodeServicesRow<'_, Option<BTreeMap<String, ServiceRow<'_>>>> = request.read().await?;
         let mut services = Tags::new();
-        for service in answer["Services"].as_object().into_iter().flat_map(serde_json::Map::values) {
-            let tags = services.entry(service["Service"].as_str().unwrap_or_default().to_owned()).or_default();
-            tags.extend(texts(&service["Tags"]));
+        for row in answer.services.unwrap_or_default().into_values() {
+            services.entry(row.service.to_string()).or_default().extend_from_slice(&row.tags.unwrap_or_default());
         }
         Ok(services)
     }
@@ -79,8 +77,4 @@ impl Services {
         });
         output::table(&rows.collect::<Vec<_>>())
     }
-}
-
-fn texts(list: &Value) -> Vec<String> {
-    list.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
 }

@@ -1,10 +1,12 @@
 //! `weft config list`.
 
+use weft_api::wire::config_entry::EntryRow;
+
 use crate::changes::AsOfFlag;
 use crate::client::{HttpFlags, encode_segment};
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
-use crate::output::{self, Format, FormatFlag};
+use crate::failure::{CommandResult, Context};
+use crate::output::{FormatFlag, joined};
 
 /// List the names of the config entries of a kind
 #[derive(Debug, clap::Args)]
@@ -26,16 +28,12 @@ pub(crate) struct List {
 impl List {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
-        let entries = self.as_of.add_to(client.get(format!("/v1/config/{}", encode_segment(&self.kind)))).fetch().await;
+        let entries = self
+            .as_of
+            .add_to(client.get(format!("/v1/config/{}", encode_segment(&self.kind))))
+            .read_json::<Vec<EntryRow<'_>>>()
+            .await;
         let entries = entries.context(format!("Error listing config entries for kind {:?}", self.kind))?;
-        match self.format.format {
-            Format::Json => output::print_json(&entries)?,
-            Format::Pretty => {
-                let entries = entries.as_array().into_iter().flatten();
-                let names: Vec<_> = entries.filter_map(|entry| entry["Name"].as_str()).collect();
-                output::print(&names.join("\n"))?;
-            }
-        }
-        Ok(DONE)
+        self.format.print(&entries, |all| joined(all.iter().filter_map(|entry| entry.document.name.as_ref()), "\n"))
     }
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use futures::FutureExt as _;
 use futures::future::select_ok;
-use serde_json::Value;
+use weft_api::wire::agent::XdsAnswer;
 use weft_model::decode;
 use weft_net::system_roots;
 
@@ -18,7 +18,7 @@ use crate::failure::{Context, Failure};
 pub(super) fn addresses(
     given: Option<&str>,
     http: &Address,
-    agent: &Value,
+    agent: &XdsAnswer,
     has_ca: bool,
 ) -> Result<Vec<Address>, Failure> {
     if let Some(given) = given {
@@ -40,12 +40,10 @@ pub(super) fn addresses(
 }
 
 /// The agent's gRPC port, from the fields in which different versions of Consul return it.
-fn grpc_port(agent: &Value, has_ca: bool) -> Result<(u16, Security), Failure> {
-    let ports = &agent["xDS"]["Ports"];
-    let open = |said: i64| u16::try_from(said).ok().filter(|port| *port > 0);
-    let said = |places: &[&Value]| places.iter().find_map(|place| place.as_i64());
-    let tls = said(&[&ports["TLS"], &agent["DebugConfig"]["GRPCTLSPort"]]).and_then(open);
-    let plain = said(&[&ports["Plaintext"], &agent["xDS"]["Port"], &agent["DebugConfig"]["GRPCPort"]]);
+fn grpc_port(agent: &XdsAnswer, has_ca: bool) -> Result<(u16, Security), Failure> {
+    let open = |said: i32| u16::try_from(said).ok().filter(|port| *port > 0);
+    let tls = agent.xds.ports.tls.or(agent.debug_config.tls).and_then(open);
+    let plain = agent.xds.ports.plaintext.or(agent.xds.port).or(agent.debug_config.plaintext);
     let plain = open(plain.unwrap_or(GRPC.plain.into()));
     match (tls, plain) {
         (Some(tls), _) if has_ca => Ok((tls, Security::Tls)),
@@ -99,10 +97,10 @@ pub(super) fn absolute_paths((cert, key): &(PathBuf, PathBuf)) -> Result<(PathBu
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
-    use crate::client::HTTP;
+    use crate::client::{HTTP, parse_value};
 
     fn found(given: Option<&str>, http: &str, agent: Value) -> Result<String, String> {
         found_by(given, http, agent, false)
@@ -110,7 +108,8 @@ mod tests {
 
     fn found_by(given: Option<&str>, http: &str, agent: Value, has_ca: bool) -> Result<String, String> {
         let http = Address::parse(http, "x", HTTP, Security::Plain).unwrap();
-        let found = addresses(given, &http, &agent, has_ca).map_err(|failure| failure.message)?;
+        let found =
+            addresses(given, &http, &parse_value(&agent).unwrap(), has_ca).map_err(|failure| failure.message)?;
         Ok(found.iter().map(Address::to_string).collect::<Vec<_>>().join(" "))
     }
 

@@ -1,16 +1,25 @@
 //! Queries the agent for a proxy's registration and for the agent's xDS ports.
 
-use serde_json::{Map, Value};
-use weft_model::catalog::ServiceKind;
+use std::collections::BTreeMap;
 
-use crate::client::{Client, ClientError, encode_segment};
+use serde_json::{Map, Value};
+use weft_api::wire::agent::XdsAnswer;
+use weft_api::wire::catalog::NodeServicesRow;
+use weft_model::catalog::ServiceKind;
+use weft_state::wire::OpenEnum;
+use weft_state::wire::service::{AgentService, ServiceRow};
+
+use crate::client::{Client, ClientError, Request, encode_segment};
 use crate::envoy_bootstrap::Proxy;
 use crate::failure::{Context, Failure};
+
+/// The service instances of an agent, by ID.
+pub(super) type Services = BTreeMap<String, AgentService<'static>>;
 
 /// Finds the ID of a service instance's sidecar. More than one sidecar is an error.
 pub(super) async fn sidecar_of(client: &Client, service: &str) -> Result<String, Failure> {
     let doing = format!("Failed looking up sidecar proxy info for {service}");
-    let services = client.get("/v1/agent/services").fetch().await.context(doing)?;
+    let services = client.get("/v1/agent/services").read().await.context(doing)?;
     match sidecars(&services, service).as_slice() {
         [one] => Ok(one.clone()),
         [] => Err(Failure::new(format!(
@@ -26,24 +35,21 @@ pub(super) async fn sidecar_of(client: &Client, service: &str) -> Result<String,
 }
 
 /// The IDs of the proxies that are registered as sidecars of this service instance.
-fn sidecars(services: &Value, service: &str) -> Vec<String> {
-    let of_service = |candidate: &Value| {
-        candidate["Kind"] == "connect-proxy" && candidate["Proxy"]["DestinationServiceID"] == service
+fn sidecars(services: &Services, service: &str) -> Vec<String> {
+    let of_service = |candidate: &AgentService<'_>| {
+        let instance = candidate.proxy.as_ref().and_then(|proxy| proxy.destination_service_id.as_deref());
+        candidate.kind.is(ServiceKind::ConnectProxy) && instance.is_some_and(|id| id == service)
     };
-    let services = services.as_object().into_iter().flatten();
-    let mut ids: Vec<_> = services.filter(|(_, candidate)| of_service(candidate)).map(|(id, _)| id.clone()).collect();
-    ids.sort();
-    ids
+    services.iter().filter(|(_, candidate)| of_service(candidate)).map(|(id, _)| id.clone()).collect()
 }
 
 /// Finds the ID of the agent's only gateway of this kind, or of the only one with the service name `name`.
 pub(super) async fn gateway(client: &Client, kind: ServiceKind, name: Option<&str>) -> Result<String, Failure> {
+    let fits = |one: &AgentService<'_>| one.kind.is(kind) && name.is_none_or(|name| one.service.as_str() == name);
     let kind = kind.as_str();
-    let services = client.get("/v1/agent/services").fetch().await.context(format!("Failed looking up the {kind}"))?;
-    let fits = |service: &Value| service["Kind"] == kind && name.is_none_or(|name| service["Service"] == name);
-    let services = services.as_object().into_iter().flatten();
-    let mut ids: Vec<_> = services.filter(|(_, service)| fits(service)).map(|(id, _)| id.as_str()).collect();
-    ids.sort_unstable();
+    let services: Services =
+        client.get("/v1/agent/services").read().await.context(format!("Failed looking up the {kind}"))?;
+    let ids: Vec<_> = services.iter().filter(|(_, service)| fits(service)).map(|(id, _)| id.as_str()).collect();
     let named = name.map(|name| format!(" named {name}")).unwrap_or_default();
     match ids.as_slice() {
         [one] => Ok((*one).to_owned()),
@@ -55,18 +61,18 @@ pub(super) async fn gateway(client: &Client, kind: ServiceKind, name: Option<&st
     }
 }
 
-/// The agent's node and its xDS ports; null if the token may not read them.
-pub(super) async fn agent(client: &Client) -> Result<Value, Failure> {
-    let answer = match client.get("/v1/agent/xds").fetch().await {
+/// The agent's node and its xDS ports; `None` if the token may not read them.
+pub(super) async fn agent(client: &Client) -> Result<Option<XdsAnswer>, Failure> {
+    let answer = match client.get("/v1/agent/xds").read().await {
         // Consul and weft 0.1.0 return the xDS ports only from `/v1/agent/self`.
         Err(ClientError::Status { status: http::StatusCode::NOT_FOUND, .. }) => {
-            client.get("/v1/agent/self").fetch().await
+            client.get("/v1/agent/self").read().await
         }
         answer => answer,
     };
     match answer {
-        Err(ClientError::Status { status: http::StatusCode::FORBIDDEN, .. }) => Ok(Value::Null),
-        outcome => outcome.context("failed to query the agent's xDS ports"),
+        Err(ClientError::Status { status: http::StatusCode::FORBIDDEN, .. }) => Ok(None),
+        outcome => outcome.map(Some).context("failed to query the agent's xDS ports"),
     }
 }
 
@@ -75,43 +81,49 @@ pub(super) async fn agent(client: &Client) -> Result<Value, Failure> {
 pub(super) async fn proxy(
     client: &Client,
     (node, id): (Option<&str>, &str),
-    agent: &Value,
+    agent: &XdsAnswer,
     central: bool,
 ) -> Result<(ServiceKind, Proxy), Failure> {
     let found = match node {
         Some(node) => on_node(client, node, id).await?,
         None => {
-            let found = client.get(format!("/v1/agent/service/{}", encode_segment(id))).fetch().await;
+            let found = client.get(format!("/v1/agent/service/{}", encode_segment(id))).read().await;
             found.context("failed fetch proxy config from local agent")?
         }
     };
-    let kind: ServiceKind = serde_json::from_value(found["Kind"].clone()).unwrap_or_default();
+    let kind = if let OpenEnum::Known(kind) = found.kind { kind } else { ServiceKind::Typical };
     if kind == ServiceKind::Typical {
         return Err(Failure::new(format!(
             "service is not a Connect proxy or gateway\n    \
              Give the proxy's ID, or --sidecar-for {id} if {id} has a sidecar."
         )));
     }
-    let own = &found["Proxy"];
+    let own = found.proxy.unwrap_or_default();
     let defaults = if central { proxy_defaults(client).await? } else { Map::new() };
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let service = if kind.is_gateway() { found.service } else { own.destination_service_name.unwrap_or_default() };
     let proxy = Proxy {
         id: id.to_owned(),
-        service: text(if kind.is_gateway() { &found["Service"] } else { &own["DestinationServiceName"] }),
-        node: node.map_or_else(|| text(&agent["Config"]["NodeName"]), str::to_owned),
-        datacenter: text(&agent["Config"]["Datacenter"]),
-        config: defaults.into_iter().chain(own["Config"].as_object().cloned().unwrap_or_default()).collect(),
+        service: service.to_string(),
+        node: node.unwrap_or(&agent.config.node_name).to_owned(),
+        datacenter: agent.config.datacenter.clone(),
+        config: defaults.into_iter().chain(own.config.unwrap_or_default().into_owned()).collect(),
     };
     Ok((kind, proxy))
 }
 
 /// The registration of a service instance on a node of the catalog.
-async fn on_node(client: &Client, node: &str, id: &str) -> Result<Value, Failure> {
+async fn on_node(client: &Client, node: &str, id: &str) -> Result<AgentService<'static>, Failure> {
     let request = client.get(format!("/v1/catalog/node-services/{}", encode_segment(node)));
-    let found = request.param("filter", &format!("ID == {}", Value::from(id))).fetch().await;
+    let found = node_services(request.param("filter", &format!("ID == {}", Value::from(id)))).await;
     let found = found.context(format!("cannot read the services of the node {node}"))?;
     let missing = || Failure::new(format!("the node {node} has no service with the ID {id} that the token may read"));
-    found["Services"].get(0).cloned().ok_or_else(missing)
+    found.into_iter().next().ok_or_else(missing)
+}
+
+/// Sends a request to `/v1/catalog/node-services`, and returns the service instances.
+pub(super) async fn node_services(request: Request<'_>) -> Result<Vec<AgentService<'static>>, ClientError> {
+    let found: NodeServicesRow<'static, Option<Vec<ServiceRow<'static>>>> = request.read().await?;
+    Ok(found.services.into_iter().flatten().map(AgentService::from).collect())
 }
 
 async fn proxy_defaults(client: &Client) -> Result<Map<String, Value>, Failure> {
@@ -130,6 +142,7 @@ mod tests {
     fn sidecars_are_found_by_their_service_instance() {
         let proxy = |of: &str| json!({"Kind": "connect-proxy", "Proxy": {"DestinationServiceID": of}});
         let services = json!({"web": {"Kind": ""}, "b": proxy("web"), "a": proxy("web"), "c": proxy("api")});
+        let services = crate::client::parse_value(&services).unwrap();
         assert_eq!(sidecars(&services, "web"), ["a", "b"]);
         assert!(sidecars(&services, "other").is_empty());
     }

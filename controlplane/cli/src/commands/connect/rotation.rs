@@ -1,13 +1,12 @@
 //! `weft connect ca rotate`, `rotation`, `request` and `install`: the replacement of the CA root.
 
-use serde_json::Value;
+use weft_api::wire::rotation::{Distribution, RotationAnswer, RotationPhase};
 
 use crate::changes::time;
-use crate::client::HttpFlags;
+use crate::client::{HttpFlags, Json};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE};
-use crate::figures::rows;
-use crate::output::{self, plain, printable};
+use crate::output::{self, printable};
 use crate::view::{FOUND_FAULT, View, ViewFlags};
 use crate::{input, wait};
 
@@ -74,7 +73,7 @@ pub(crate) struct Install {
 impl Rotate {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
-        let rotation = client.post(ROTATION).param_if("force", self.force.then_some("")).fetch().await;
+        let rotation = client.post(ROTATION).param_if("force", self.force.then_some("")).read_json().await;
         print(rotation.context("Error rotating the CA root")?)
     }
 }
@@ -82,7 +81,7 @@ impl Rotate {
 impl Rotation {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
-        let read = async || client.get(ROTATION).fetch().await.context("Error querying the CA roots").map(view);
+        let read = async || client.get(ROTATION).read_json().await.context("Error querying the CA roots").map(view);
         self.view.show(read).await
     }
 }
@@ -102,42 +101,43 @@ impl Install {
         // The agent refuses a private key too, but it must not even be sent there.
         let has_no_key = if chain.contains("PRIVATE KEY-----") { Err("it contains a private key") } else { Ok(()) };
         has_no_key.context(format!("Error reading {}", self.file))?;
-        let rotation = self.http.client(env)?.put("/v1/weft/ca/chain").bytes(chain).fetch().await;
+        let rotation = self.http.client(env)?.put("/v1/weft/ca/chain").bytes(chain).read_json().await;
         print(rotation.context("Error installing the certificate")?)
     }
 }
 
-fn print(rotation: Value) -> CommandResult {
+fn print(rotation: Json<RotationAnswer>) -> CommandResult {
     let view = view(rotation);
     output::print(&view.text)?;
     Ok(if view.has_fault { FOUND_FAULT } else { DONE })
 }
 
-fn view(json: Value) -> View {
+fn view(Json { typed: rotation, raw: json }: Json<RotationAnswer>) -> View {
     let heading = ["Root", "Role", "Signed by", "Ends", "Trusted until"].map(str::to_owned);
-    let roots = rows(&json["Roots"]).iter().map(|root| {
-        let signer = if root["OutsideCA"] == true { "outside CA" } else { "itself" }.to_owned();
-        [plain(&root["ID"]), plain(&root["Role"]), signer, time(&root["NotAfter"]), time(&root["TrustedUntil"])]
+    let roots = rotation.roots.iter().map(|root| {
+        let signer = if root.outside_ca { "outside CA" } else { "itself" }.to_owned();
+        let trusted_until = time(root.trusted_until.as_deref().unwrap_or_default());
+        [root.id.clone(), root.role.to_string(), signer, time(&root.not_after), trusted_until]
     });
     let mut text = output::table(&std::iter::once(heading).chain(roots).collect::<Vec<_>>());
-    let is_staged = json["Phase"] == "staged";
-    if let Some(distribution) = json.get("Distribution") {
+    let is_staged = rotation.phase.is(RotationPhase::Staged);
+    if let Some(distribution) = &rotation.distribution {
         text += &describe(distribution, is_staged);
     }
-    if json["RequestPending"] == true {
+    if rotation.request_pending {
         text += "\nA certificate request waits for \"weft connect ca install\".\n";
     }
     View { json, text, has_fault: is_staged }
 }
 
-fn describe(distribution: &Value, is_staged: bool) -> String {
-    let proxies = &distribution["Proxies"];
+fn describe(distribution: &Distribution, is_staged: bool) -> String {
+    let proxies = &distribution.proxies;
     let mut open = wait::open_proxies(proxies);
-    for datacenter in rows(&distribution["OpenDatacenters"]) {
-        open += &format!("  The datacenter {} has not confirmed it for its proxies.\n", printable(&plain(datacenter)));
+    for datacenter in &distribution.open_datacenters {
+        open += &format!("  The datacenter {} has not confirmed it for its proxies.\n", printable(datacenter.as_str()));
     }
-    let trust = format!("{} of {} proxies trust the new root", proxies["Enforced"], proxies["Concerned"]);
-    let until = time(&distribution["AbsentCountUntil"]);
+    let trust = format!("{} of {} proxies trust the new root", proxies.enforced, proxies.concerned);
+    let until = time(&distribution.absent_count_until);
     match (is_staged, open.is_empty()) {
         (true, true) => format!("\nStaged: {trust}.\n"),
         (false, true) => format!("\nActive: {trust}.\n"),

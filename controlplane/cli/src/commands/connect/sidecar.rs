@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use serde_json::{Map, Value};
+use serde_json::Map;
+use weft_api::wire::agent::XdsAnswer;
 use weft_model::catalog::ServiceKind;
 
 use super::saved_config::SavedConfig;
@@ -111,7 +112,7 @@ impl SidecarFlags {
         let addresses = non_empty(&self.grpc_addr).or_else(|| env.get("GRPC_ADDR")).map(str::to_owned);
         let addresses = addresses.unwrap_or_else(|| control_plane.join(","));
         let client = self.http.client(env)?;
-        let control_plane = control_plane::addresses(Some(&addresses), client.address(), &Value::Null, false)?;
+        let control_plane = control_plane::addresses(Some(&addresses), client.address(), &XdsAnswer::default(), false)?;
         let proxy = Proxy { id, service, node, datacenter, config: Map::new() };
         let (kind, tls_settings) = (ServiceKind::ConnectProxy, self.tls_settings(env)?);
         Ok(ResolvedProxy { client, kind, proxy, control_plane, tls_settings })
@@ -143,9 +144,10 @@ impl SidecarFlags {
         central: bool,
     ) -> Result<ResolvedProxy, Failure> {
         let agent = lookup::agent(&client).await?;
+        let (is_hidden, agent) = (agent.is_none(), agent.unwrap_or_default());
         let (kind, proxy) = lookup::proxy(&client, (self.node_name(env), id), &agent, central).await?;
         let addresses = non_empty(&self.grpc_addr).or_else(|| env.get("GRPC_ADDR"));
-        if agent.is_null() && addresses.is_none() {
+        if is_hidden && addresses.is_none() {
             eprintln!(
                 "Notice: the token has no write permission for a service, so the agent does not return its xDS port. \
                  Using {}: give another one with --grpc-addr",

@@ -16,7 +16,9 @@ use serde_json::Value;
 use tokio::process::Child;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use weft_model::catalog::ServiceKind;
 
+use super::lookup::Services;
 use crate::client::{Client, ClientError, encode_segment};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
@@ -196,7 +198,7 @@ impl Supervisor {
 /// are queried one by one: a sidecar must not be ended only because the token may not read it.
 async fn registered_sidecars(client: &Client, known: BTreeSet<String>) -> Result<BTreeSet<String>, ClientError> {
     let proxies = client.get("/v1/agent/services").param("filter", r#"Kind == "connect-proxy""#);
-    let mut ids = ids(&proxies.fetch().await?);
+    let mut ids = ids(&proxies.read().await?);
     for id in known {
         if !ids.contains(&id) {
             match client.get(format!("/v1/agent/service/{}", encode_segment(&id))).send_optional().await {
@@ -209,9 +211,12 @@ async fn registered_sidecars(client: &Client, known: BTreeSet<String>) -> Result
     Ok(ids)
 }
 
-fn ids(services: &Value) -> BTreeSet<String> {
-    let services = services.as_object().into_iter().flatten();
-    services.filter(|(_, service)| service["Kind"] == "connect-proxy").map(|(id, _)| id.clone()).collect()
+fn ids(services: &Services) -> BTreeSet<String> {
+    services
+        .iter()
+        .filter(|(_, service)| service.kind.is(ServiceKind::ConnectProxy))
+        .map(|(id, _)| id.clone())
+        .collect()
 }
 
 fn pid(child: &Child) -> Option<i32> {
@@ -242,6 +247,9 @@ mod tests {
     #[test]
     fn only_sidecars_are_listed() {
         let services = json!({"web": {"Kind": ""}, "web-sidecar-proxy": {"Kind": "connect-proxy"}});
-        assert_eq!(ids(&services), BTreeSet::from(["web-sidecar-proxy".to_owned()]));
+        assert_eq!(
+            ids(&crate::client::parse_value(&services).unwrap()),
+            BTreeSet::from(["web-sidecar-proxy".to_owned()])
+        );
     }
 }

@@ -1,5 +1,7 @@
 //! `weft datacenter forget`.
 
+use weft_api::wire::datacenters::{DatacenterRole, Overview};
+
 use super::OVERVIEW;
 use crate::client::{HttpFlags, encode_segment};
 use crate::env::Env;
@@ -23,10 +25,10 @@ pub(crate) struct Forget {
 impl Forget {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
-        let overview =
-            client.get(OVERVIEW).param("stale", "").fetch().await.context("Error removing the datacenter")?;
-        let named = overview["Others"].as_array().into_iter().flatten().find(|other| other["Name"] == self.name);
-        if !self.force && named.is_some_and(|other| other["Role"] == "primary" && other["Reachable"] == true) {
+        let overview: Overview =
+            client.get(OVERVIEW).param("stale", "").read().await.context("Error removing the datacenter")?;
+        let named = overview.others.iter().find(|other| other.name.as_str() == self.name);
+        if !self.force && named.is_some_and(|other| other.role.is(DatacenterRole::Primary) && other.reachable) {
             return Err(Failure::new(format!(
                 "Error removing the datacenter: {} is the primary and answers. Without it, this datacenter gets no more \
                  changes. Add --force to remove it anyway",

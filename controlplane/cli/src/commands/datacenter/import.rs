@@ -2,57 +2,60 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde_json::Value;
+use weft_api::wire::config_entry::EntryRow;
+use weft_api::wire::plan::Plan;
+use weft_api::wire::txn::{ConfigRequest, ResultRow};
 use weft_model::config_entry::{KINDS, Kind};
 use weft_model::names::WILDCARD;
 
-use crate::changes::object;
-use crate::client::{Client, encode_segment};
+use crate::client::{Client, Json, encode_segment};
 use crate::commands::apply::transaction::{self, Step, refused};
 use crate::failure::{Context, Failure};
-use crate::figures::rows;
-use crate::output::plain;
 
 /// The kinds of which a federation has one entry for all its services.
 const GLOBAL_KINDS: [Kind; 3] = [Kind::ProxyDefaults, Kind::Mesh, Kind::ExportedServices];
+
+/// A config entry, with the fields that all kinds have.
+type Entry = Json<EntryRow<'static>>;
 
 /// What an import would write.
 pub(super) struct Import {
     /// Each step creates an entry.
     steps: Vec<Step>,
-    /// The plan of the primary for the steps; `null` without steps.
-    pub(super) plan: Value,
+    /// The plan of the primary for the steps; `None` without steps.
+    pub(super) plan: Option<Plan>,
     /// The other entries that the primary lacks, each with the reason.
     pub(super) left: Vec<String>,
 }
 
-/// The config entries of all kinds. Each has a `Name`, which the API omits for the kind `mesh`.
-pub(super) async fn config_entries(client: &Client) -> Result<Vec<Value>, Failure> {
+/// The config entries of all kinds.
+pub(super) async fn config_entries(client: &Client) -> Result<Vec<Entry>, Failure> {
     let mut all = Vec::new();
     for kind in KINDS {
-        let listed = client.get(format!("/v1/config/{}", kind.name)).fetch().await;
-        let listed = listed.context(format!("Error listing config entries for kind {:?}", kind.name))?;
-        all.extend(rows(&listed).iter().cloned().map(named));
+        let listed = client.get(format!("/v1/config/{}", kind.name)).read::<Vec<Value>>().await;
+        let listed = listed.and_then(|listed| listed.into_iter().map(Entry::of).collect::<Result<Vec<_>, _>>());
+        all.extend(listed.context(format!("Error listing config entries for kind {:?}", kind.name))?);
     }
     Ok(all)
 }
 
 impl Import {
     /// Plans the import of the entries that the primary lacks. Those for all services need `with_global`.
-    pub(super) async fn plan(primary: &Client, entries: &[Value], with_global: bool) -> Result<Self, Failure> {
+    pub(super) async fn plan(primary: &Client, entries: &[Entry], with_global: bool) -> Result<Self, Failure> {
         let (mut steps, mut left) = (Vec::new(), Vec::new());
         for entry in entries {
-            let path = format!("/v1/config/{}/{}", plain(&entry["Kind"]), encode_segment(&plain(&entry["Name"])));
+            let path = format!("/v1/config/{}/{}", entry.typed.kind, encode_segment(name(entry)));
             let there = primary.get(path).fetch_optional().await.context("Error reading from the primary")?;
-            let reason = match there.map(|there| writable(&named(there))) {
-                Some(there) if there == writable(entry) => continue,
+            let reason = match there.map(|there| writable(&there)) {
+                Some(there) if there == writable(&entry.raw) => continue,
                 Some(_) => "the primary has another entry with this name",
                 None if is_global(entry) && !with_global => {
                     "it concerns all services of all datacenters, and needs --import-global"
                 }
-                None if entry["PrivateKey"] == "hidden" => "the API does not return its private key",
+                None if entry.raw["PrivateKey"] == "hidden" => "the API does not return its private key",
                 None => {
-                    let config = json!({ "Verb": "cas", "Index": 0, "Entry": writable(entry) });
+                    let config = ConfigRequest { verb: "cas".to_owned(), index: 0, entry: writable(&entry.raw) };
                     steps.push(Step { object: object(entry), config });
                     continue;
                 }
@@ -61,8 +64,8 @@ impl Import {
         }
         // An entry may need one that is left out. Each round removes at least one step.
         while !steps.is_empty() {
-            let error = match transaction::request(primary, &steps).param("dry-run", "").fetch().await {
-                Ok(plan) => return Ok(Self { steps, plan, left }),
+            let error = match transaction::request(primary, &steps).param("dry-run", "").read().await {
+                Ok(plan) => return Ok(Self { steps, plan: Some(plan), left }),
                 Err(error) => error,
             };
             let reasons: BTreeMap<_, _> =
@@ -72,7 +75,7 @@ impl Import {
             }
             left.extend(reasons.into_iter().rev().map(|(at, reason)| format!("{}: {reason}", steps.remove(at).object)));
         }
-        Ok(Self { steps, plan: Value::Null, left })
+        Ok(Self { steps, plan: None, left })
     }
 
     /// The entries that the import creates.
@@ -85,9 +88,10 @@ impl Import {
         if self.steps.is_empty() {
             return Ok(None);
         }
-        let written = transaction::request(primary, &self.steps).fetch().await;
+        let written = transaction::request(primary, &self.steps).read::<transaction::Outcome>().await;
         let written = written.map_err(|error| refused(&error, &self.steps)).context("Not joined")?;
-        Ok(written["Results"][0]["Config"]["ModifyIndex"].as_u64())
+        let Some([ResultRow::Config { modify_index, .. }, ..]) = written.results.as_deref() else { return Ok(None) };
+        Ok(Some(*modify_index))
     }
 
     /// Deletes the entries that [`Import::commit`] has created.
@@ -101,33 +105,33 @@ impl Import {
 
 /// Whether the routes of a kind have another order by age than by name. Imported routes have the same age, so their names
 /// decide.
-pub(super) fn reorders_routes(entries: &[Value]) -> bool {
-    let has_age = |entry: &Value| entry["Kind"].as_str().and_then(Kind::parse).is_some_and(Kind::is_ordered_by_age);
-    entries.windows(2).any(|pair| {
-        has_age(&pair[0])
-            && pair[0]["Kind"] == pair[1]["Kind"]
-            && pair[0]["CreateIndex"].as_u64() > pair[1]["CreateIndex"].as_u64()
+pub(super) fn reorders_routes(entries: &[Entry]) -> bool {
+    entries.iter().zip(entries.iter().skip(1)).any(|(Json { typed: one, .. }, Json { typed: next, .. })| {
+        Kind::parse(&one.kind).is_some_and(Kind::is_ordered_by_age)
+            && one.kind == next.kind
+            && one.create_index > next.create_index
     })
 }
 
-fn is_global(entry: &Value) -> bool {
-    entry["Name"] == WILDCARD || GLOBAL_KINDS.iter().any(|kind| entry["Kind"] == kind.as_str())
+/// `service-defaults/web`.
+pub(super) fn object(entry: &Entry) -> String {
+    format!("{}/{}", entry.typed.kind, name(entry))
 }
 
-fn named(mut entry: Value) -> Value {
-    if entry.is_object() && entry["Name"].is_null() {
-        entry["Name"] = entry["Kind"].clone();
-    }
-    entry
+/// The name of an entry, which the API omits for the kind `mesh`.
+fn name(entry: &Entry) -> &str {
+    entry.typed.document.name.as_deref().unwrap_or(&entry.typed.kind)
+}
+
+fn is_global(entry: &Entry) -> bool {
+    name(entry) == WILDCARD || GLOBAL_KINDS.iter().any(|kind| entry.typed.kind == kind.as_str())
 }
 
 /// A config entry without the fields that servers set, which a write would refuse.
 fn writable(entry: &Value) -> Value {
-    let (mut entry, is_mesh) = (entry.clone(), entry["Kind"] == Kind::Mesh.as_str());
+    let mut entry = entry.clone();
     if let Some(fields) = entry.as_object_mut() {
-        fields.retain(|key, _| {
-            !(matches!(key.as_str(), "CreateIndex" | "ModifyIndex" | "Status") || (is_mesh && key == "Name"))
-        });
+        fields.retain(|key, _| !matches!(key.as_str(), "CreateIndex" | "ModifyIndex" | "Status"));
     }
     let sources = entry.get_mut("Sources").and_then(Value::as_array_mut).into_iter().flatten();
     sources.filter_map(Value::as_object_mut).for_each(|source| source.retain(|key, _| !key.starts_with("Legacy")));

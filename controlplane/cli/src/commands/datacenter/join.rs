@@ -5,6 +5,8 @@
 //! ```
 
 use http::StatusCode;
+use weft_api::wire::datacenters::{DatacenterRole, Overview, OwnData};
+use weft_api::wire::intention::DefaultPolicyDocument;
 
 use super::OVERVIEW;
 use super::import::{self, Import};
@@ -12,7 +14,7 @@ use crate::changes;
 use crate::client::{Client, ClientError, HttpFlags};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
-use crate::output::{self, plain, printable};
+use crate::output::{self, printable};
 
 /// Make a datacenter that has data of its own a secondary of its primary_datacenter
 #[derive(Debug, clap::Args)]
@@ -47,10 +49,10 @@ pub(crate) struct Join {
 impl Join {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
-        let overview = client.get(OVERVIEW).fetch().await.context("Error reading the datacenters")?;
-        let (own, primary) = (plain(&overview["Datacenter"]), plain(&overview["ConfiguredPrimary"]));
-        if overview["Role"] == "secondary" {
-            output::print(&format!("Datacenter {own} is a secondary of {} already", plain(&overview["Primary"])))?;
+        let overview: Overview = client.get(OVERVIEW).read().await.context("Error reading the datacenters")?;
+        let (own, primary) = (overview.datacenter, overview.configured_primary);
+        if overview.role.is(DatacenterRole::Secondary) {
+            output::print(&format!("Datacenter {own} is a secondary of {} already", overview.primary))?;
             return Ok(DONE);
         }
         if primary == own {
@@ -60,26 +62,25 @@ impl Join {
             )));
         }
         let entries = import::config_entries(&client).await?;
-        let count = |key: &str| overview["OwnData"][key].as_u64().unwrap_or(0);
-        let hidden = count("ConfigEntries").saturating_sub(entries.len() as u64);
-        let acls = ["Policies", "Roles", "Tokens"].map(count);
-        let [policies, roles, tokens] = acls;
+        let OwnData { config_entries, policies, roles, tokens, .. } = overview.own_data.unwrap_or_default();
+        let hidden = config_entries.saturating_sub(entries.len());
         let mut lost =
             Vec::from_iter((hidden > 0).then(|| format!("{hidden} config entries that the token may not read")));
         lost.extend(
-            (acls != [0; 3]).then(|| format!("{policies} ACL policies, {roles} roles and {tokens} global tokens")),
+            (policies + roles + tokens > 0)
+                .then(|| format!("{policies} ACL policies, {roles} roles and {tokens} global tokens")),
         );
         let policy = default_policy(&client).await?;
         let policy_line = format!("the default intention policy, {policy}");
         if self.import {
             check_join(&client).await?;
-            let there = self.http.client(env)?.in_datacenter(&primary);
+            let there = self.http.client(env)?.in_datacenter(primary.as_str());
             let there = there.with_token("--import-token", self.import_token.as_deref());
             let there = there.writing_with("note", &[format!("import of the datacenter {own}")]);
             lost.extend((default_policy(&there).await? != policy).then_some(policy_line));
             let import = Import::plan(&there, &entries, self.import_global).await?;
-            if !import.plan.is_null() {
-                output::print(&format!("The import into {primary}:\n{}", changes::plan(&import.plan)))?;
+            if let Some(plan) = &import.plan {
+                output::print(&format!("The import into {primary}:\n{}", changes::plan(plan)))?;
             }
             if import::reorders_routes(&entries) {
                 eprintln!(
@@ -92,7 +93,7 @@ impl Join {
             import_and_join(&client, &there, &import).await?;
         } else if self.dry_run {
             let domain = "the trust domain: all certificates are issued again".to_owned();
-            let lines: Vec<_> = entries.iter().map(changes::object).chain(lost).chain([policy_line, domain]).collect();
+            let lines: Vec<_> = entries.iter().map(import::object).chain(lost).chain([policy_line, domain]).collect();
             output::print(&format!("The data of {primary} would replace:{}", list(&lines)))?;
             return Ok(DONE);
         } else {
@@ -136,8 +137,8 @@ async fn import_and_join(client: &Client, primary: &Client, import: &Import) -> 
     let Some(revision) = revision else { return Err(Failure::new(format!("Error joining: {error}"))) };
     // Without an answer, the join may have been committed, and this datacenter would then need the entries.
     let is_denied = matches!(error, ClientError::Status { status: StatusCode::FORBIDDEN, .. });
-    let undone = match client.get(OVERVIEW).param("consistent", "").fetch().await {
-        Ok(overview) if overview["Role"] == "secondary" => return Ok(()),
+    let undone = match client.get(OVERVIEW).param("consistent", "").read::<Overview>().await {
+        Ok(overview) if overview.role.is(DatacenterRole::Secondary) => return Ok(()),
         Err(unknown) if !is_denied => {
             Err(Failure::new(format!("it is not known whether the datacenter has joined: {unknown}")))
         }
@@ -162,8 +163,8 @@ async fn check_join(client: &Client) -> Result<(), Failure> {
 }
 
 async fn default_policy(client: &Client) -> Result<String, Failure> {
-    let answer = client.get("/v1/weft/operator/default-policy").fetch().await;
-    Ok(plain(&answer.context("Error reading the default intention policy")?["DefaultPolicy"]))
+    let answer = client.get("/v1/weft/operator/default-policy").read::<DefaultPolicyDocument<String>>().await;
+    Ok(answer.context("Error reading the default intention policy")?.default_policy)
 }
 
 fn list(lines: &[String]) -> String {

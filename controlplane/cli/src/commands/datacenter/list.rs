@@ -1,12 +1,12 @@
 //! `weft datacenter list`.
 
-use serde_json::Value;
+use weft_api::wire::datacenters::{DatacenterRole, Overview};
 
 use super::OVERVIEW;
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
-use crate::output::{self, Format, FormatFlag, plain};
+use crate::failure::{CommandResult, Context};
+use crate::output::{self, FormatFlag, joined};
 
 /// List the datacenters with their roles, and what fails between them
 #[derive(Debug, clap::Args)]
@@ -20,44 +20,36 @@ pub(crate) struct List {
 
 impl List {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let overview = self.http.client(env)?.get(OVERVIEW).fetch().await.context("Error listing datacenters")?;
-        match self.format.format {
-            Format::Json => output::print_json(&overview)?,
-            Format::Pretty => output::print(&text(&overview))?,
-        }
-        Ok(DONE)
+        let overview = self.http.client(env)?.get(OVERVIEW).read_json().await.context("Error listing datacenters")?;
+        self.format.print(&overview, text)
     }
 }
 
-fn text(overview: &Value) -> String {
-    let each = |key: &str| overview[key].as_array().into_iter().flatten();
-    let own = [plain(&overview["Datacenter"]), plain(&overview["Role"]), "this one".to_owned(), String::new()];
+fn text(overview: &Overview) -> String {
+    let own = [overview.datacenter.to_string(), overview.role.to_string(), "this one".to_owned(), String::new()];
     let mut rows = vec![["Datacenter", "Role", "Status", "Addresses"].map(str::to_owned), own];
     let mut lines = Vec::new();
-    for other in each("Others") {
-        let gateways = other["Gateways"].as_array().into_iter().flatten();
-        let servers = other["Servers"].as_array().into_iter().flatten().map(|server| &server["Address"]);
-        let addresses: Vec<_> = gateways.chain(servers).map(plain).collect();
-        let status = if other["Reachable"] == true { "reachable" } else { "unreachable" };
-        rows.push([plain(&other["Name"]), plain(&other["Role"]), status.to_owned(), addresses.join(", ")]);
-        let error = other["Error"].as_str().filter(|error| !error.is_empty());
-        lines.extend(error.map(|error| format!("Problem: {}: {error}", plain(&other["Name"]))));
+    for other in &overview.others {
+        let addresses = other.gateways.iter().chain(other.servers.iter().map(|server| &server.address));
+        let status = if other.reachable { "reachable" } else { "unreachable" };
+        rows.push([other.name.to_string(), other.role.to_string(), status.to_owned(), joined(addresses, ", ")]);
+        lines.extend((!other.error.is_empty()).then(|| format!("Problem: {}: {}", other.name, other.error)));
     }
-    lines.extend(each("Problems").map(|problem| format!("Problem: {}", plain(problem))));
-    if overview["Role"] == "secondary" {
-        if each("Others").all(|other| other["Name"] != overview["Primary"]) {
+    lines.extend(overview.problems.iter().map(|problem| format!("Problem: {problem}")));
+    if overview.role.is(DatacenterRole::Secondary) {
+        if overview.others.iter().all(|other| other.name != overview.primary) {
             lines.push(format!(
                 "Problem: the primary {} is not known: restart the servers with a new --primary-token, or with its \
                  address in retry_join_wan",
-                plain(&overview["Primary"])
+                overview.primary
             ));
         }
         lines.push(copy_age(overview));
     }
-    if let Some(successor) = overview["Successor"].as_str() {
+    if let Some(successor) = &overview.successor {
         lines.push(format!("Datacenter {successor} is being promoted, and writes are refused meanwhile."));
     }
-    if overview["SetAside"] != 0 {
+    if overview.set_aside != 0 {
         lines.push("The primary has replaced data of this datacenter: see `weft datacenter set-aside`.".to_owned());
     }
     let table = output::table(&rows);
@@ -65,9 +57,9 @@ fn text(overview: &Value) -> String {
 }
 
 /// How current a secondary's copy of the primary is.
-pub(super) fn copy_age(overview: &Value) -> String {
-    let primary = plain(&overview["Primary"]);
-    match overview["InStepAt"].as_str() {
+pub(super) fn copy_age(overview: &Overview) -> String {
+    let primary = &overview.primary;
+    match &overview.in_step_at {
         Some(time) => format!("The copy of {primary} was complete at {time}."),
         None => format!("The copy of {primary} has not been complete since this server has started."),
     }

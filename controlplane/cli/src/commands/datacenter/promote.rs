@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use weft_api::wire::datacenters::{DatacenterRole, Overview};
+
 use super::OVERVIEW;
 use super::list::copy_age;
 use crate::client::HttpFlags;
@@ -32,10 +34,10 @@ impl Promote {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?.in_datacenter(&self.name);
         let context = format!("Error promoting datacenter {}", self.name);
-        let before = client.get(OVERVIEW).param("stale", "").fetch().await.context(&context)?;
+        let before: Overview = client.get(OVERVIEW).param("stale", "").read().await.context(&context)?;
         let request = client.post("/v1/weft/federation/promote").param_if("force", self.force.then_some("true"));
         request.timeout(PROMOTION_MAX).send().await.context(&context)?;
-        if self.force && before["Role"] == "secondary" {
+        if self.force && before.role.is(DatacenterRole::Secondary) {
             output::print(&copy_age(&before))?;
         }
         output::print(&format!("Datacenter {} is the primary", self.name))?;

@@ -1,11 +1,12 @@
 //! `weft datacenter token`.
 
 use serde_json::json;
+use weft_api::wire::datacenters::{JoinTokenAnswer, JoinTokenRequest};
 
 use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE};
-use crate::output::{self, plain};
+use crate::output;
 
 /// Create a token with which a new datacenter joins the primary once
 #[derive(Debug, clap::Args)]
@@ -26,9 +27,9 @@ pub(crate) struct Token {
 impl Token {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
-        let request =
-            client.post("/v1/weft/federation/token").json(json!({"Datacenter": self.secondary, "TTL": self.ttl}));
-        output::print(&plain(&request.fetch().await.context("Error creating a join token")?["Token"]))?;
+        let body = JoinTokenRequest { datacenter: self.secondary.clone(), ttl: self.ttl.clone() };
+        let answer = client.post("/v1/weft/federation/token").json(json!(body)).read::<JoinTokenAnswer>().await;
+        output::print(&answer.context("Error creating a join token")?.token)?;
         Ok(DONE)
     }
 }

@@ -17,6 +17,7 @@ use clap::{ArgAction, ValueEnum};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep_until};
+use weft_api::wire::agent::SelfRow;
 use weft_model::GoDuration;
 
 use crate::client::{Client, HttpFlags};
@@ -89,9 +90,9 @@ impl Debug {
             return Err(Failure::new("Capture validation failed: the interval is longer than the duration"));
         }
         let client = self.http.client(env)?;
-        let agent = client.get("/v1/agent/self").fetch().await;
+        let agent = client.get("/v1/agent/self").read::<SelfRow>().await;
         let agent = agent.context("Capture validation failed: error querying target agent")?;
-        let version = agent["Config"]["Version"].as_str().unwrap_or_default();
+        let version = agent.config.version;
         let path = self.output.clone().unwrap_or_else(|| format!("weft-debug-{}", now()).into());
         let folder = CaptureDir::new(path).map_err(|why| Failure::new(format!("Capture validation failed: {why}")))?;
         output::print(&format!(

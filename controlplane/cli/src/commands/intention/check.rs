@@ -1,5 +1,7 @@
 //! `weft intention check`.
 
+use weft_api::wire::intention::CheckAnswer;
+
 use super::selector::with_services;
 use crate::client::HttpFlags;
 use crate::env::Env;
@@ -33,9 +35,7 @@ impl Check {
         };
         let client = self.http.client(env)?;
         let request = with_services(client.get("/v1/connect/intentions/check"), source, destination);
-        let answer = request.fetch().await.context("Error checking the connection")?;
-        answer["Allowed"]
-            .as_bool()
-            .ok_or_else(|| Failure::new("Error checking the connection: expected \"Allowed\" in the answer"))
+        let answer: CheckAnswer = request.read().await.context("Error checking the connection")?;
+        answer.allowed.ok_or_else(|| Failure::new("Error checking the connection: expected \"Allowed\" in the answer"))
     }
 }

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use super::selector::{IntentionSelector, service, with_services};
 use super::show;
 use crate::changes::NoteFlag;
-use crate::client::{Client, ClientError, HttpFlags};
+use crate::client::{Client, ClientError, HttpFlags, parse_value};
 use crate::commands::key_value;
 use crate::document;
 use crate::env::Env;
@@ -69,7 +69,7 @@ impl Create {
         let intentions = if self.file { from_files(&self.words)? } else { vec![(String::new(), self.described()?)] };
         let client = self.cut.add_to(self.note.add_to(self.http.client(env)?));
         for (origin, intention) in intentions {
-            let line = show::line(&intention);
+            let line = show::line(&shown(&intention));
             let created = create(&client, intention, self.replace).await;
             created.context(format!("Error creating intention {line:?}{origin}"))?;
             output::print(&format!("Created: {line}"))?;
@@ -126,11 +126,19 @@ fn canonical(intention: Value) -> Value {
     Value::Object(fields.into_iter().map(|(key, value)| (spelled(key), value)).collect())
 }
 
+/// The fields of a user's intention that the command prints. Only the agent refuses a value of a wrong type.
+fn shown(intention: &Value) -> show::Intention {
+    let is_readable =
+        |(key, value): &(&String, &Value)| parse_value::<show::Intention>(&json!({ *key: value })).is_ok();
+    let fields = intention.as_object().into_iter().flatten().filter(is_readable);
+    parse_value(&fields.map(|(key, value)| (key, value.clone())).collect()).unwrap_or_default()
+}
+
 /// Creates the intention. Only `POST /v1/connect/intentions` refuses to replace an existing one, but it does not
 /// support permissions, so an existing intention is looked up before one with permissions is created.
 async fn create(client: &Client, intention: Value, replace: bool) -> Result<(), CreateError> {
-    let text = |key| show::text(&intention, key).to_owned();
-    let (source, destination) = (text("SourceName"), text("DestinationName"));
+    let row = shown(&intention);
+    let (source, destination) = (row.source_name.to_string(), row.destination_name.to_string());
     let plain = intention["Permissions"].is_null();
     if plain && !replace {
         match client.post("/v1/connect/intentions").json(intention.clone()).send().await {
@@ -142,7 +150,7 @@ async fn create(client: &Client, intention: Value, replace: bool) -> Result<(), 
     if !replace {
         let selector = IntentionSelector::Pair { source: source.clone(), destination: destination.clone() };
         if let Some(there) = selector.fetch(client).await? {
-            return Err(CreateError::Exists(show::line(&there)));
+            return Err(CreateError::Exists(show::line(&there.typed)));
         }
     }
     with_services(client.put("/v1/connect/intentions/exact"), &source, &destination).json(intention).send().await?;

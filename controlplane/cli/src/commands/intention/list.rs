@@ -1,13 +1,11 @@
 //! `weft intention list`.
 
-use serde_json::Value;
-
 use super::show;
 use crate::changes::AsOfFlag;
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
-use crate::output::{self, Format, FormatFlag};
+use crate::failure::{CommandResult, Context};
+use crate::output::{self, FormatFlag};
 
 /// List all intentions, in order of precedence
 #[derive(Debug, clap::Args)]
@@ -28,24 +26,20 @@ impl List {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
         let request = client.get("/v1/connect/intentions").param_if("filter", self.filter.as_deref());
-        let intentions = self.as_of.add_to(request).fetch().await.context("Failed to retrieve the intentions list")?;
-        match self.format.format {
-            Format::Json => output::print_json(&intentions)?,
-            Format::Pretty => output::print(&table(intentions.as_array().map(Vec::as_slice).unwrap_or_default()))?,
-        }
-        Ok(DONE)
+        let intentions =
+            self.as_of.add_to(request).read_json::<Vec<_>>().await.context("Failed to retrieve the intentions list")?;
+        self.format.print(&intentions, |all| table(all))
     }
 }
 
-fn table(intentions: &[Value]) -> String {
+fn table(intentions: &[show::Intention]) -> String {
     if intentions.is_empty() {
         return "There are no intentions.".to_owned();
     }
     let heading = ["ID", "Source", "Action", "Destination", "Precedence"].map(str::to_owned);
     let rows = intentions.iter().map(|intention| {
-        let text = |key| show::text(intention, key).to_owned();
-        let precedence = intention["Precedence"].to_string();
-        [text("ID"), show::source(intention), show::action(intention), text("DestinationName"), precedence]
+        let (destination, precedence) = (intention.destination_name.to_string(), intention.precedence.to_string());
+        [intention.id.to_string(), show::source(intention), show::action(intention), destination, precedence]
     });
     output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
 }

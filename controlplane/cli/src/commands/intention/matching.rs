@@ -1,12 +1,10 @@
 //! `weft intention match`.
 
-use serde_json::Value;
-
 use super::show;
-use crate::client::HttpFlags;
+use crate::client::{HttpFlags, Json};
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
-use crate::output::{self, Format, FormatFlag};
+use crate::failure::{CommandResult, Context, Failure};
+use crate::output::{FormatFlag, joined};
 
 /// Show the intentions that match a service, in order of precedence
 #[derive(Debug, clap::Args)]
@@ -39,15 +37,8 @@ impl Match {
         let client = self.http.client(env)?;
         let request = client.get("/v1/connect/intentions/match").param("by", by).param("name", service);
         let matched = request.fetch().await.context("Error matching the connection")?;
-        let intentions = &matched[service.as_str()];
-        match self.format.format {
-            Format::Json => output::print_json(intentions)?,
-            Format::Pretty => output::print(&lines(intentions))?,
-        }
-        Ok(DONE)
+        let intentions =
+            Json::<Vec<_>>::of(matched[service.as_str()].clone()).context("Error matching the connection")?;
+        self.format.print(&intentions, |all| joined(all.iter().map(show::line), "\n"))
     }
-}
-
-fn lines(intentions: &Value) -> String {
-    intentions.as_array().into_iter().flatten().map(|intention| format!("{}\n", show::line(intention))).collect()
 }

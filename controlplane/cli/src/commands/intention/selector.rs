@@ -1,8 +1,7 @@
 //! Selects an intention by its two services or by its ID.
 
-use serde_json::Value;
-
-use crate::client::{Client, ClientError, Request, encode_segment};
+use super::show::Intention;
+use crate::client::{Client, ClientError, Json, Request, encode_segment};
 use crate::failure::Failure;
 
 /// How the command line selects an intention.
@@ -39,14 +38,14 @@ impl IntentionSelector {
     }
 
     /// Queries the selected intention; `None` if it does not exist.
-    pub(super) async fn fetch(&self, client: &Client) -> Result<Option<Value>, ClientError> {
+    pub(super) async fn fetch(&self, client: &Client) -> Result<Option<Json<Intention>>, ClientError> {
         let request = match self {
             Self::Id(id) => client.get(format!("/v1/connect/intentions/{}", encode_segment(id))),
             Self::Pair { source, destination } => {
                 with_services(client.get("/v1/connect/intentions/exact"), source, destination)
             }
         };
-        request.fetch_optional().await
+        request.fetch_optional().await?.map(Json::of).transpose()
     }
 
     /// Deletes the selected intention.

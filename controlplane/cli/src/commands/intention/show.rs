@@ -1,30 +1,29 @@
 //! Formats an intention as one line.
 
 use serde_json::Value;
+use weft_api::wire::intention::IntentionRow;
 
-/// The text of an intention's field; empty if the field is missing.
-pub(super) fn text<'a>(intention: &'a Value, key: &str) -> &'a str {
-    intention[key].as_str().unwrap_or_default()
-}
+use crate::output::or_empty;
+
+/// An intention. Its permissions stay JSON, so that they are printed with all their fields.
+pub(super) type Intention = IntentionRow<'static, Vec<Value>>;
 
 /// The action of an intention, `allow` or `deny`, or the number of its permissions, and whether it is in audit mode.
-pub(super) fn action(intention: &Value) -> String {
-    let audit = if intention["Audit"] == true { ", audit" } else { "" };
-    match intention["Permissions"].as_array().map(Vec::len) {
-        None | Some(0) => format!("{}{audit}", text(intention, "Action")),
+pub(super) fn action(intention: &Intention) -> String {
+    let audit = if intention.audit { ", audit" } else { "" };
+    match intention.permissions.as_ref().map(Vec::len) {
+        None | Some(0) => format!("{}{audit}", or_empty(intention.action.as_ref())),
         Some(1) => format!("1 permission{audit}"),
         Some(several) => format!("{several} permissions{audit}"),
     }
 }
 
 /// `web => api (deny)`.
-pub(super) fn line(intention: &Value) -> String {
-    let (source, destination) = (source(intention), text(intention, "DestinationName"));
-    format!("{source} => {destination} ({})", action(intention))
+pub(super) fn line(intention: &Intention) -> String {
+    format!("{} => {} ({})", source(intention), intention.destination_name, action(intention))
 }
 
 /// The source of an intention: `web`, or `peer:west/web` for a service of a cluster peer.
-pub(super) fn source(intention: &Value) -> String {
-    let name = text(intention, "SourceName");
-    intention["SourcePeer"].as_str().map_or_else(|| name.to_owned(), |peer| format!("peer:{peer}/{name}"))
+pub(super) fn source(Intention { source_name: name, source_peer: peer, .. }: &Intention) -> String {
+    if peer.is_empty() { name.to_string() } else { format!("peer:{peer}/{name}") }
 }

@@ -1,11 +1,14 @@
 //! `weft kv export`.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
+use weft_api::wire::kv::KvRow;
 
 use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE};
-use crate::kv::{Entry, entries, path};
+use crate::kv::{entries, path};
 use crate::output;
 
 /// Export keys as JSON, for `weft kv import`
@@ -24,7 +27,7 @@ impl Export {
         let client = self.http.client(env)?;
         let request = client.get(path(self.prefix.trim_start_matches('/'))).param("recurse", "");
         let entries = entries(request).await.context("Error! Failed querying Consul agent")?;
-        let row = |entry: &Entry| json!({"key": entry.key, "flags": entry.flags, "value": entry.base64()});
+        let row = |entry: &KvRow<'_>| json!({"key": entry.key, "flags": entry.flags, "value": STANDARD.encode(&*entry.value)});
         output::print(&output::json_text(&Value::Array(entries.iter().map(row).collect()), "\t"))?;
         Ok(DONE)
     }

@@ -3,7 +3,7 @@
 use crate::client::{Client, HttpFlags};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
-use crate::kv::{entries, path};
+use crate::kv::{self, entries, path};
 use crate::output;
 
 /// Print the value of a key, or all keys with a prefix
@@ -55,9 +55,11 @@ impl Get {
     async fn print_keys(&self, client: &Client, key: &str) -> CommandResult {
         let request = client.get(path(key)).param("keys", "").param("separator", &self.separator);
         let answer = request.send_optional().await.context("Error! Failed querying Consul agent")?;
-        let names = answer.map(|answer| answer.json()).transpose().context("Error! Failed querying Consul agent")?;
-        let names = names.unwrap_or_default();
-        for name in names.as_array().into_iter().flatten().filter_map(|name| name.as_str()) {
+        let names = answer
+            .map(|answer| answer.read::<Vec<String>>())
+            .transpose()
+            .context("Error! Failed querying Consul agent")?;
+        for name in names.unwrap_or_default() {
             output::print_bytes(name.as_bytes())?;
         }
         Ok(DONE)
@@ -70,9 +72,9 @@ impl Get {
                 if position > 0 {
                     output::print_bytes(b"")?;
                 }
-                output::print_bytes(&entry.detailed(self.base64))?;
+                output::print_bytes(&kv::detailed(entry, self.base64))?;
             } else {
-                output::print_bytes(&[entry.key.as_bytes(), b":", &entry.bytes(self.base64)].concat())?;
+                output::print_bytes(&[entry.key.as_bytes(), b":", &kv::bytes(entry, self.base64)].concat())?;
             }
         }
         Ok(DONE)
@@ -81,7 +83,7 @@ impl Get {
     async fn print_one(&self, client: &Client, key: &str) -> CommandResult {
         let entries = entries(client.get(path(key))).await.context("Error! Failed querying Consul agent")?;
         let entry = entries.first().ok_or_else(|| Failure::new(format!("Error! No key exists at: {key}")))?;
-        let text = if self.detailed { entry.detailed(self.base64) } else { entry.bytes(self.base64) };
+        let text = if self.detailed { kv::detailed(entry, self.base64) } else { kv::bytes(entry, self.base64) };
         output::print_bytes(&text)?;
         Ok(DONE)
     }

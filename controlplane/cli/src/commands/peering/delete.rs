@@ -1,5 +1,7 @@
 //! `weft peering delete`.
 
+use weft_api::wire::peering::PeeringRow;
+
 use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE};
@@ -19,10 +21,10 @@ pub(crate) struct Delete {
 impl Delete {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let (client, name) = (self.http.client(env)?, &self.name);
-        let before = client.get("/v1/peerings").fetch().await.context("Error deleting the peering")?;
+        let before: Vec<PeeringRow> = client.get("/v1/peerings").read().await.context("Error deleting the peering")?;
         client.delete(super::path(name)).send().await.context("Error deleting the peering")?;
         // As in Consul, a missing peering is no error.
-        if before.as_array().into_iter().flatten().any(|peering| peering["Name"] == *name) {
+        if before.iter().any(|peering| peering.name == *name) {
             output::print(&format!("Successfully submitted peering connection, {name}, for deletion"))?;
         } else {
             output::print(&format!("Nothing was deleted: there is no peering named {name}"))?;

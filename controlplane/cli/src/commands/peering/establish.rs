@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
+use weft_api::wire::peering::EstablishRequest;
 
 use crate::client::HttpFlags;
 use crate::commands::key_value;
@@ -30,7 +31,12 @@ pub(crate) struct Establish {
 impl Establish {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let (client, meta) = (self.http.client(env)?, self.meta.iter().cloned().collect::<BTreeMap<_, _>>());
-        let body = json!({"PeerName": self.name, "PeeringToken": self.peering_token, "Meta": meta});
+        let body = json!(EstablishRequest {
+            peer_name: self.name.clone(),
+            meta,
+            peering_token: self.peering_token.as_str().into(),
+            ..EstablishRequest::default()
+        });
         client.post("/v1/peering/establish").json(body).send().await.context("Error establishing the peering")?;
         output::print(&format!("Successfully established peering connection with {}", self.name))?;
         Ok(DONE)

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
+use weft_api::wire::peering::{PeeringTokenAnswer, PeeringTokenRequest};
 
 use crate::client::HttpFlags;
 use crate::commands::key_value;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
-use crate::output::{self, Format, FormatFlag, plain};
+use crate::failure::{CommandResult, Context};
+use crate::output::FormatFlag;
 
 /// Generate a token with which another cluster establishes a peering once
 #[derive(Debug, clap::Args)]
@@ -34,14 +35,14 @@ pub(crate) struct GenerateToken {
 impl GenerateToken {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let (client, meta) = (self.http.client(env)?, self.meta.iter().cloned().collect::<BTreeMap<_, _>>());
-        let body =
-            json!({"PeerName": self.name, "Meta": meta, "ServerExternalAddresses": self.server_external_addresses});
-        let answer = client.post("/v1/peering/token").json(body).fetch().await;
+        let body = PeeringTokenRequest {
+            peer_name: self.name.clone(),
+            meta,
+            server_external_addresses: self.server_external_addresses.clone(),
+            ..PeeringTokenRequest::default()
+        };
+        let answer = client.post("/v1/peering/token").json(json!(body)).read_json::<PeeringTokenAnswer>().await;
         let answer = answer.context("Error generating a peering token")?;
-        match self.format.format {
-            Format::Json => output::print_json(&answer)?,
-            Format::Pretty => output::print(&plain(&answer["PeeringToken"]))?,
-        }
-        Ok(DONE)
+        self.format.print(&answer, |answer| answer.peering_token.clone())
     }
 }

@@ -1,12 +1,12 @@
 //! `weft peering list`.
 
-use serde_json::Value;
+use weft_api::wire::peering::PeeringRow;
 
-use super::{meta, texts};
+use super::meta;
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
-use crate::output::{self, Format, FormatFlag, plain};
+use crate::failure::{CommandResult, Context};
+use crate::output::{self, FormatFlag};
 
 /// List the peerings with their states
 #[derive(Debug, clap::Args)]
@@ -20,24 +20,22 @@ pub(crate) struct List {
 
 impl List {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let peerings = self.http.client(env)?.get("/v1/peerings").fetch().await.context("Error listing peerings")?;
-        match self.format.format {
-            Format::Json => output::print_json(&peerings)?,
-            Format::Pretty => output::print(&text(peerings.as_array().map_or(&[], Vec::as_slice)))?,
-        }
-        Ok(DONE)
+        let peerings =
+            self.http.client(env)?.get("/v1/peerings").read_json::<Vec<_>>().await.context("Error listing peerings")?;
+        self.format.print(&peerings, |all| text(all))
     }
 }
 
-fn text(peerings: &[Value]) -> String {
+fn text(peerings: &[PeeringRow]) -> String {
     if peerings.is_empty() {
         return "There are no peering connections.".to_owned();
     }
     let mut rows = vec![["Name", "State", "Imported Svcs", "Exported Svcs", "Meta"].map(str::to_owned)];
     for peering in peerings {
-        let count = |key: &str| texts(&peering["StreamStatus"][key]).len().to_string();
-        let (name, state) = (plain(&peering["Name"]), plain(&peering["State"]));
-        rows.push([name, state, count("ImportedServices"), count("ExportedServices"), meta(peering)]);
+        let stream = &peering.stream_status;
+        let [imported, exported] =
+            [stream.imported_services.len(), stream.exported_services.len()].map(|count| count.to_string());
+        rows.push([peering.name.clone(), peering.state.to_string(), imported, exported, meta(peering)]);
     }
     output::table(&rows)
 }

@@ -6,12 +6,12 @@ mod generate_token;
 mod list;
 mod read;
 
-use serde_json::Value;
+use weft_api::wire::peering::PeeringRow;
 
 use crate::client::encode_segment;
 use crate::env::Env;
 use crate::failure::CommandResult;
-use crate::output::plain;
+use crate::output::joined;
 
 /// Manage peerings with other clusters
 #[derive(Debug, clap::Subcommand)]
@@ -39,13 +39,7 @@ fn path(name: &str) -> String {
     format!("/v1/peering/{}", encode_segment(name))
 }
 
-/// The texts of a JSON array.
-fn texts(list: &Value) -> Vec<String> {
-    list.as_array().into_iter().flatten().map(plain).collect()
-}
-
 /// The metadata of a peering as `key=value` pairs.
-fn meta(peering: &Value) -> String {
-    let pairs = peering["Meta"].as_object().into_iter().flatten();
-    pairs.map(|(key, value)| format!("{key}={}", plain(value))).collect::<Vec<_>>().join(",")
+fn meta(peering: &PeeringRow) -> String {
+    joined(peering.meta.iter().map(|(key, value)| format!("{key}={value}")), ",")
 }

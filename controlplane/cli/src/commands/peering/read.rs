@@ -1,12 +1,12 @@
 //! `weft peering read`.
 
-use serde_json::Value;
+use weft_api::wire::peering::PeeringRow;
 
-use super::{meta, texts};
+use super::meta;
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
-use crate::output::{self, Format, FormatFlag};
+use crate::failure::{CommandResult, Context};
+use crate::output::{self, FormatFlag, joined};
 
 /// Show a peering with the state of its stream
 #[derive(Debug, clap::Args)]
@@ -24,34 +24,30 @@ pub(crate) struct Read {
 impl Read {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
-        let peering = client.get(super::path(&self.name)).fetch().await.context("Error reading the peering")?;
-        match self.format.format {
-            Format::Json => output::print_json(&peering)?,
-            Format::Pretty => output::print(&text(&peering))?,
-        }
-        Ok(DONE)
+        let peering = client.get(super::path(&self.name)).read_json().await.context("Error reading the peering")?;
+        self.format.print(&peering, text)
     }
 }
 
-fn text(peering: &Value) -> String {
-    let stream = &peering["StreamStatus"];
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+fn text(peering: &PeeringRow) -> String {
+    let stream = &peering.stream_status;
+    let text = |value: &Option<String>| value.clone().unwrap_or_default();
     let lines = [
-        ("Name", text(&peering["Name"])),
-        ("ID", text(&peering["ID"])),
-        ("State", text(&peering["State"])),
-        ("Last Error", text(&stream["LastError"])),
-        ("Deleted At", text(&peering["DeletedAt"])),
+        ("Name", peering.name.clone()),
+        ("ID", peering.id.clone()),
+        ("State", peering.state.to_string()),
+        ("Last Error", text(&stream.last_error)),
+        ("Deleted At", text(&peering.deleted_at)),
         ("Meta", meta(peering)),
-        ("Peer Datacenter", text(&peering["Remote"]["Datacenter"])),
-        ("Peer ID", text(&peering["PeerID"])),
-        ("Peer Server Name", text(&peering["PeerServerName"])),
-        ("Peer Server Addresses", texts(&peering["PeerServerAddresses"]).join(", ")),
-        ("Imported Services", texts(&stream["ImportedServices"]).join(", ")),
-        ("Exported Services", texts(&stream["ExportedServices"]).join(", ")),
-        ("Last Heartbeat", text(&stream["LastHeartbeat"])),
-        ("Last Send", text(&stream["LastSend"])),
-        ("Last Receive", text(&stream["LastReceive"])),
+        ("Peer Datacenter", peering.remote.datacenter.to_string()),
+        ("Peer ID", text(&peering.peer_id)),
+        ("Peer Server Name", text(&peering.peer_server_name)),
+        ("Peer Server Addresses", peering.peer_server_addresses.join(", ")),
+        ("Imported Services", joined(&stream.imported_services, ", ")),
+        ("Exported Services", joined(&stream.exported_services, ", ")),
+        ("Last Heartbeat", text(&stream.last_heartbeat)),
+        ("Last Send", text(&stream.last_send)),
+        ("Last Receive", text(&stream.last_receive)),
     ];
     let shown = lines.into_iter().filter(|(_, value)| !value.is_empty());
     output::table(&shown.map(|(name, value)| [format!("{name}:"), value]).collect::<Vec<_>>())

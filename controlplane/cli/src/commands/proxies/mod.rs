@@ -5,14 +5,16 @@ mod streams;
 
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::json;
 use tokio::time::{Instant, sleep};
+use weft_api::host::SyncState;
+use weft_api::wire::proxies::{AllProxies, ProxyRow};
 use weft_model::GoDuration;
 
-use crate::client::{Client, HttpFlags, Request};
+use crate::client::{Client, HttpFlags, Json, Request, parse_value};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
-use crate::figures::{self, rows};
+use crate::labels;
 use crate::view::{View, ViewFlags};
 use crate::wait;
 
@@ -78,7 +80,7 @@ impl Proxies {
         self.view.show(read).await
     }
 
-    async fn fetch(&self, request: Request<'_>) -> Result<Value, Failure> {
+    async fn fetch(&self, request: Request<'_>) -> Result<Json<AllProxies>, Failure> {
         all(request.param_if("service", self.service.as_deref())).await
     }
 
@@ -89,12 +91,13 @@ impl Proxies {
             request = request.param("all", "").param("detailed", "").param("stale", "");
         }
         let json = request.fetch().await.context(FAILED)?;
-        let proxies = rows(&json["Proxies"]);
         // Older agents ignore `all`, and list their own streams.
-        let records: Vec<_> =
-            rows(&json).iter().chain(proxies.iter().flat_map(|proxy| rows(&proxy["Streams"]))).cloned().collect();
-        let mut text = streams::listing(&records, self.detailed) + &figures::incomplete(&json);
-        let away = proxies.iter().filter(|proxy| proxy["State"] == "away").count();
+        let all: AllProxies =
+            if json.is_array() { AllProxies::default() } else { parse_value(&json).context(FAILED)? };
+        let records = json.as_array().into_iter().flatten().chain(all.proxies.iter().flat_map(|proxy| &proxy.streams));
+        let records: Vec<_> = records.map(parse_value).collect::<Result<_, _>>().context(FAILED)?;
+        let mut text = streams::listing(&records, self.detailed) + &labels::unreported(&all.servers);
+        let away = all.proxies.iter().filter(|proxy| proxy.state.is(SyncState::Away)).count();
         if away > 0 {
             text +=
                 &format!("Registered proxies that are not connected: {away}. \"weft proxies --lagging\" lists them.\n");
@@ -106,14 +109,19 @@ impl Proxies {
     async fn wait_for(&self, client: &Client, mut index: u64) -> Result<View, Failure> {
         let begun = Instant::now();
         loop {
-            let json = self.fetch(client.get(PATH).param("index", &index.to_string())).await?;
-            index = json["Revision"].as_u64().unwrap_or(index);
-            let lacking: Vec<_> = rows(&json["Proxies"]).iter().filter(|proxy| proxy["InForce"] != true).collect();
+            let all = self.fetch(client.get(PATH).param("index", &index.to_string())).await?;
+            index = all.typed.revision;
+            let is_lacking = all.typed.proxies.iter().any(|proxy| !proxy.in_force);
             // With a mistyped service or without a token, the list is empty, which must not count as done.
-            let has_fault = !lacking.is_empty() || json["Total"] == 0;
-            if lacking.is_empty() || begun.elapsed() >= self.timeout.0 {
-                let view = View { has_fault, ..registered::view(json, true) };
-                return self.with_other_datacenters(client, view, index, begun).await;
+            let has_fault = is_lacking || all.typed.total == 0;
+            if !is_lacking || begun.elapsed() >= self.timeout.0 {
+                let is_federated = !all.typed.other_datacenters.is_empty();
+                let view = View { has_fault, ..registered::view(all, true) };
+                return if is_federated {
+                    self.with_other_datacenters(client, view, index, begun).await
+                } else {
+                    Ok(view)
+                };
             }
             sleep(POLL).await;
         }
@@ -127,42 +135,38 @@ impl Proxies {
         index: u64,
         begun: Instant,
     ) -> Result<View, Failure> {
-        if view.has_fault || index == 0 || self.service.is_some() || figures::other_datacenters(&view.json).is_none() {
+        if view.has_fault || index == 0 || self.service.is_some() {
             return Ok(view);
         }
         let report = wait::report(client, (index, index), self.timeout.0.saturating_sub(begun.elapsed())).await;
-        let report = report.context("Error asking the other datacenters")?;
-        view.has_fault = report["Complete"] != true;
+        let Json { typed: report, raw } = report.context("Error asking the other datacenters")?;
+        view.has_fault = !report.complete;
         view.text += &match view.has_fault {
             true => format!("Not confirmed:\n{}{}", wait::open_proxies(&report), wait::unreported_datacenters(&report)),
             false => "The other datacenters have confirmed it for the proxies that it concerns.\n".to_owned(),
         };
-        view.json["Federation"] = report;
+        view.json["Federation"] = raw;
         Ok(view)
     }
 }
 
 /// Sends a request for the list of all registered proxies.
-async fn all(request: Request<'_>) -> Result<Value, Failure> {
+async fn all(request: Request<'_>) -> Result<Json<AllProxies>, Failure> {
     let json = request.param("all", "").fetch().await.context(FAILED)?;
     match json.is_object() {
-        true => Ok(json),
+        true => Json::of(json).context(FAILED),
         false => Err(Failure::new(format!("{FAILED}: this server lists only its own proxies; upgrade it"))),
     }
 }
 
 /// The row of the proxy with this ID, or else of the only proxy of the service with this name.
-pub(crate) async fn find(client: &Client, name: &str, node: Option<&str>) -> Result<Value, Failure> {
-    let json = all(client.get(PATH)).await?;
-    let is_on_node = |proxy: &&Value| {
-        node.is_none_or(|node| proxy["Node"].as_str().is_some_and(|own| own.eq_ignore_ascii_case(node)))
-    };
-    let with = |key: &str| {
-        rows(&json["Proxies"]).iter().filter(is_on_node).filter(|proxy| proxy[key] == name).collect::<Vec<_>>()
-    };
-    let found = Some(with("ID")).filter(|found| !found.is_empty()).unwrap_or_else(|| with("Service"));
-    match found[..] {
-        [proxy] => Ok(proxy.clone()),
+pub(crate) async fn find(client: &Client, name: &str, node: Option<&str>) -> Result<ProxyRow, Failure> {
+    let mut found = all(client.get(PATH)).await?.typed.proxies;
+    found.retain(|proxy| node.is_none_or(|node| proxy.node.as_str().eq_ignore_ascii_case(node)));
+    let is_id = found.iter().any(|proxy| proxy.id == name);
+    found.retain(|proxy| if is_id { proxy.id == name } else { proxy.service == name });
+    match found.as_slice() {
+        [_] => Ok(found.remove(0)),
         [] => Err(Failure::new(format!(
             "No proxy with the ID or the service {name:?} is registered{}, or the token may not read it. \"weft proxies --all\" lists the proxies.",
             node.map(|node| format!(" on the node {node:?}")).unwrap_or_default()
@@ -170,8 +174,8 @@ pub(crate) async fn find(client: &Client, name: &str, node: Option<&str>) -> Res
         [first, ..] => Err(Failure::new(format!(
             "{} proxies match {name:?}, such as {} on the node {}: give the ID and --node",
             found.len(),
-            first["ID"],
-            first["Node"]
+            json!(first.id),
+            json!(first.node)
         ))),
     }
 }

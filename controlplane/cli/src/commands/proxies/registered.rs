@@ -1,51 +1,61 @@
 //! Formats the list of all registered proxies.
 
-use serde_json::Value;
+use weft_api::host::SyncState;
+use weft_api::wire::proxies::{AllProxies, ProxyRow};
 
-use crate::figures::{self, rows};
-use crate::output::{self, plain, printable};
+use crate::changes;
+use crate::client::{Json, retain_rows};
+use crate::labels;
+use crate::output::{self, or_empty, printable};
 use crate::view::View;
 
 /// The view of `/v1/weft/proxies?all`, which has a fault if a proxy lags.
-pub(super) fn view(mut json: Value, only_lagging: bool) -> View {
-    if let Some(proxies) = json["Proxies"].as_array_mut().filter(|_| only_lagging) {
-        proxies.retain(lags);
-    }
-    let proxies = rows(&json["Proxies"]);
+pub(super) fn view(Json { typed: mut all, raw: mut json }: Json<AllProxies>, only_lagging: bool) -> View {
+    retain_rows(&mut all.proxies, &mut json["Proxies"], |proxy| !only_lagging || lags(proxy));
+    let AllProxies { servers, revision, in_force, total, proxies, other_datacenters } = &all;
     let refusals: String = proxies.iter().filter_map(refusal).collect();
-    let scope = figures::other_datacenters(&json).map(|names| format!(" of this datacenter. Not counted: {names}"));
-    let [revision, in_force, total] = ["Revision", "InForce", "Total"].map(|key| &json[key]);
+    let scope =
+        labels::other_datacenters(other_datacenters).map(|names| format!(" of this datacenter. Not counted: {names}"));
     let count =
         format!("Revision {revision} is in force on {in_force} of {total} proxies{}.\n", scope.unwrap_or_default());
-    let paragraphs = [table(proxies), refusals, count + &figures::incomplete(&json)];
+    let paragraphs = [table(proxies), refusals, count + &labels::unreported(servers)];
     let text = paragraphs.into_iter().filter(|text| !text.is_empty()).collect::<Vec<_>>().join("\n");
     View { has_fault: proxies.iter().any(lags), json, text }
 }
 
-fn lags(proxy: &Value) -> bool {
-    proxy["State"] != "in-step" || proxy["InForce"] != true
+fn lags(proxy: &ProxyRow) -> bool {
+    !proxy.state.is(SyncState::InStep) || !proxy.in_force
 }
 
-fn table(proxies: &[Value]) -> String {
+fn table(proxies: &[ProxyRow]) -> String {
     if proxies.is_empty() {
         return String::new();
     }
     let heading = ["Proxy", "Node", "Service", "Server", "Program", "State", "Since", "In force"].map(str::to_owned);
     let rows = proxies.iter().map(|proxy| {
-        let [id, node, service, server, program, version, state, since] =
-            ["ID", "Node", "Service", "Server", "Program", "Version", "State", "Since"].map(|key| plain(&proxy[key]));
-        let since = since.split_once('.').map_or_else(|| since.clone(), |(seconds, _)| format!("{seconds}Z"));
-        let in_force = if proxy["InForce"] == true { "yes" } else { "no" }.to_owned();
+        let [id, node, service] = [proxy.id.as_str(), proxy.node.as_str(), proxy.service.as_str()].map(str::to_owned);
+        let [server, program, version, since] =
+            [&proxy.server, &proxy.program, &proxy.version, &proxy.since].map(|text| or_empty(text.as_ref()));
+        let in_force = if proxy.in_force { "yes" } else { "no" }.to_owned();
         let program = format!("{program} {version}").trim().to_owned();
-        let cells = [id, node, service, server, program, state.replace('-', " "), since, in_force];
+        let cells = [
+            id,
+            node,
+            service,
+            server,
+            program,
+            proxy.state.to_string().replace('-', " "),
+            changes::time(&since),
+            in_force,
+        ];
         cells.map(|cell| if cell.is_empty() { "-".to_owned() } else { cell })
     });
     output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
 }
 
-fn refusal(proxy: &Value) -> Option<String> {
-    let refusal = proxy.get("Refusal").filter(|refusal| refusal.is_object())?;
+fn refusal(proxy: &ProxyRow) -> Option<String> {
+    let refusal = proxy.refusal.as_ref()?;
     let [id, resource, message] =
-        [&proxy["ID"], &refusal["Resource"], &refusal["Message"]].map(|value| printable(plain(value).trim_end()));
+        [proxy.id.as_str(), &refusal.resource, &refusal.message].map(|text| printable(text.trim_end()));
     Some(format!("{id} refused {resource}:\n  {message}\n"))
 }

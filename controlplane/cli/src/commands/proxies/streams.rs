@@ -2,14 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use weft_api::wire::proxies::StreamRow;
+use weft_xds::ledger::{Identity, ProxyRecord, TypeRecord};
 
-use crate::output::{self, printable};
+use crate::output::{self, or_empty, printable};
+
+/// An xDS stream of a proxy, with its variant of xDS as a text.
+type Stream = StreamRow<ProxyRecord<String>>;
 
 /// The maximum number of proxies that the output names for one notice.
 const HOLDERS_SHOWN: usize = 3;
 
-pub(super) fn listing(proxies: &[Value], detailed: bool) -> String {
+pub(super) fn listing(proxies: &[Stream], detailed: bool) -> String {
     if proxies.is_empty() {
         return "No proxy is connected.\n".to_owned();
     }
@@ -18,23 +22,32 @@ pub(super) fn listing(proxies: &[Value], detailed: bool) -> String {
     format!("{}{gap}{below}", if detailed { details(proxies) } else { summary(proxies) })
 }
 
-fn summary(proxies: &[Value]) -> String {
+fn summary(proxies: &[Stream]) -> String {
     let heading = ["Proxy", "Service", "Peer", "Protocol", "Health", "State"].map(str::to_owned);
     let rows = proxies.iter().map(|proxy| {
-        let shown = ["node", "cluster", "peer", "protocol", "health"].map(|key| text(&proxy[key]));
-        let [id, service, peer, protocol, health] = shown;
+        let Identity { node, cluster, peer, protocol, .. } = &proxy.record.identity;
+        let [id, service, peer, protocol] = [node, cluster, peer, protocol].map(|shown| text(shown));
+        let health = text(&or_empty(proxy.health.as_ref()));
         [id, service, peer, protocol, health, state(proxy)]
     });
     output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
 }
 
-fn details(proxies: &[Value]) -> String {
+fn details(proxies: &[Stream]) -> String {
     let heading = ["Proxy", "Type", "Sent", "Acknowledged", "Index", "Refusals", "State"].map(str::to_owned);
     let rows = proxies.iter().flat_map(|proxy| {
-        types(proxy).map(|(name, of_type)| {
-            let [sent, acked] = ["sent_version", "acked_version"].map(|key| text(&of_type[key]));
-            let [index, nacks] = ["acked_index", "nacks"].map(|key| of_type[key].to_string());
-            [text(&proxy["node"]), name.clone(), sent, acked, index, nacks, SyncState::of(of_type).word().to_owned()]
+        proxy.record.types.iter().map(|(name, of_type)| {
+            let [sent, acked] = [text(&of_type.sent_version), text(&of_type.acked_version)];
+            let [index, nacks] = [of_type.acked_index.to_string(), of_type.nacks.to_string()];
+            [
+                text(&proxy.record.identity.node),
+                name.to_string(),
+                sent,
+                acked,
+                index,
+                nacks,
+                SyncState::of(of_type).word().to_owned(),
+            ]
         })
     });
     output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
@@ -49,12 +62,11 @@ enum SyncState {
 }
 
 impl SyncState {
-    fn of(of_type: &Value) -> Self {
-        let refused = &of_type["last_nack"]["nonce"];
-        if refused.is_string() && *refused == of_type["sent_nonce"] {
+    fn of(of_type: &TypeRecord) -> Self {
+        if of_type.last_nack.as_ref().is_some_and(|nack| nack.nonce == of_type.sent_nonce) {
             return Self::Refused;
         }
-        if of_type["sent_version"] == of_type["acked_version"] { Self::InStep } else { Self::Waiting }
+        if of_type.sent_version == of_type.acked_version { Self::InStep } else { Self::Waiting }
     }
 
     fn word(self) -> &'static str {
@@ -67,11 +79,14 @@ impl SyncState {
 }
 
 /// The worst state of a proxy's xDS resource types, and the number of its notices.
-fn state(proxy: &Value) -> String {
+fn state(proxy: &Stream) -> String {
     let named = |sync_state: SyncState| {
-        let names: Vec<_> = types(proxy)
+        let names: Vec<_> = proxy
+            .record
+            .types
+            .iter()
             .filter(|(_, of_type)| SyncState::of(of_type) == sync_state)
-            .map(|(name, _)| name.as_str())
+            .map(|(name, _)| &**name)
             .collect();
         (!names.is_empty()).then(|| format!("{}: {}", sync_state.word(), names.join(", ")))
     };
@@ -85,11 +100,11 @@ fn state(proxy: &Value) -> String {
 }
 
 /// Formats the notices about the proxies' settings. Each notice is shown once, with the proxies that have it.
-fn notices(proxies: &[Value]) -> Vec<String> {
+fn notices(proxies: &[Stream]) -> Vec<String> {
     let mut by_text = BTreeMap::<String, Vec<String>>::new();
     for proxy in proxies {
         for notice in own_notices(proxy) {
-            by_text.entry(notice).or_default().push(text(&proxy["node"]));
+            by_text.entry(notice).or_default().push(text(&proxy.record.identity.node));
         }
     }
     let paragraph = |(notice, mut holders): (String, Vec<String>)| {
@@ -101,30 +116,25 @@ fn notices(proxies: &[Value]) -> Vec<String> {
     by_text.into_iter().map(paragraph).collect()
 }
 
-fn own_notices(proxy: &Value) -> impl Iterator<Item = String> {
-    let notices = proxy["notices"].as_array().into_iter().flatten();
-    notices.map(|notice| format!("{}: {}", text(&notice["about"]), text(&notice["reason"])))
+fn own_notices(proxy: &Stream) -> impl Iterator<Item = String> {
+    proxy.record.notices.iter().map(|notice| format!("{}: {}", text(&notice.about), text(&notice.reason)))
 }
 
 /// Formats one paragraph for each xDS resource type whose current resources the proxy has rejected.
-fn refusals(proxy: &Value) -> Vec<String> {
-    let refused = types(proxy).filter(|(_, of_type)| SyncState::of(of_type) == SyncState::Refused);
+fn refusals(proxy: &Stream) -> Vec<String> {
+    let refused = proxy.record.types.iter().filter(|(_, of_type)| SyncState::of(of_type) == SyncState::Refused);
     refused
-        .map(|(name, of_type)| {
-            let nack = &of_type["last_nack"];
-            let names: Vec<_> = nack["names"].as_array().into_iter().flatten().map(text).collect();
+        .filter_map(|(name, of_type)| Some((name, of_type.last_nack.as_ref()?)))
+        .map(|(name, nack)| {
+            let names: Vec<_> = nack.names.iter().map(|name| text(name)).collect();
             let which = if names.is_empty() { String::new() } else { format!(" {}", names.join(", ")) };
-            format!("{} refused {name}{which}:\n  {}\n", text(&proxy["node"]), text(&nack["message"]))
+            format!("{} refused {name}{which}:\n  {}\n", text(&proxy.record.identity.node), text(&nack.message))
         })
         .collect()
 }
 
-fn types(proxy: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    proxy["types"].as_object().into_iter().flatten()
-}
-
-fn text(value: &Value) -> String {
-    printable(value.as_str().unwrap_or_default().trim_end())
+fn text(value: &str) -> String {
+    printable(value.trim_end())
 }
 
 #[cfg(test)]
@@ -132,6 +142,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::client::parse_value;
 
     #[test]
     fn a_rejection_is_shown_with_its_reason() {
@@ -152,7 +163,7 @@ api-sidecar-proxy  api      127.0.0.1:6  delta     critical  in step
 web-sidecar-proxy refused lds public_listener:0.0.0.0:21000:
   no such filter
 ";
-        assert_eq!(listing(&proxies, false), wanted);
+        assert_eq!(listing(&proxies.map(|proxy| parse_value(&proxy).unwrap()), false), wanted);
     }
 
     #[test]
@@ -160,7 +171,7 @@ web-sidecar-proxy refused lds public_listener:0.0.0.0:21000:
         let notice = json!({"about": "service-resolver api", "reason": "proxies do not follow it yet"});
         let proxy = |id: &str| json!({"node": id, "cluster": "web", "peer": "127.0.0.1:5", "protocol": "delta", "types": {}, "notices": [notice]});
         let proxies = ["a", "b", "c", "d", "e"].map(proxy);
-        let shown = listing(&proxies, false);
+        let shown = listing(&proxies.map(|proxy| parse_value(&proxy).unwrap()), false);
         assert_eq!(shown.matches("in step, 1 notice\n").count(), 5, "{shown}");
         let end = "\nNotice for a, b, c and 2 more:\n  service-resolver api: proxies do not follow it yet\n";
         assert!(shown.ends_with(end), "{shown}");

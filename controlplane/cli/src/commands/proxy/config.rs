@@ -1,14 +1,15 @@
 //! `weft proxy config`.
 
-use serde_json::Value;
+use serde_json::json;
+use weft_api::wire::proxies::{ProxyRow, ResourceRow};
 
 use super::{diff, resources};
-use crate::client::{Client, HttpFlags};
+use crate::client::{Client, HttpFlags, Json, retain_rows};
 use crate::commands::proxies;
 use crate::env::Env;
 use crate::failure::{CommandResult, Failure};
-use crate::figures::{self, rows};
-use crate::output::{self, plain, printable};
+use crate::labels;
+use crate::output::{self, or_empty, printable};
 use crate::view::{View, ViewFlags};
 
 /// Show the xDS resources that a proxy was sent, and which of them it holds
@@ -77,70 +78,71 @@ impl Config {
         self.view.show(async || self.read(&client, &proxy).await).await
     }
 
-    async fn read(&self, client: &Client, proxy: &Value) -> Result<View, Failure> {
-        let mut json = resources(client, proxy, self.full || self.diff).await?;
-        if let Some(all) = json["Resources"].as_array_mut() {
-            all.retain(|resource| self.kind.is_none_or(|kind| resource["Type"] == kind.short()));
-            all.retain(|resource| !self.diff || differs(resource));
-        }
-        let (listed, is_away) = (rows(&json["Resources"]), json["Connected"] != true);
+    async fn read(&self, client: &Client, proxy: &ProxyRow) -> Result<View, Failure> {
+        let Json { typed: mut answer, raw: mut json } = resources(client, proxy, self.full || self.diff).await?;
+        retain_rows(&mut answer.resources, &mut json["Resources"], |resource| {
+            self.kind.is_none_or(|kind| resource.r#type == kind.short()) && (!self.diff || differs(resource))
+        });
+        let (listed, is_away) = (answer.resources.as_slice(), !answer.connected);
         let text = match listed {
-            _ if is_away => format!("The proxy {} is not connected to any server.\n", proxy["ID"]),
+            _ if is_away => format!("The proxy {} is not connected to any server.\n", json!(proxy.id)),
             [] if self.diff => "The proxy holds all that it was sent.\n".to_owned(),
             [] => "The proxy has no such resources.\n".to_owned(),
             _ if self.diff || self.full => listed.iter().map(|resource| self.paragraph(resource)).collect(),
             _ => table(listed),
         };
-        Ok(View { text: text + &figures::incomplete(&json), has_fault: is_away || listed.iter().any(differs), json })
+        Ok(View {
+            text: text + &labels::unreported(&answer.servers),
+            has_fault: is_away || listed.iter().any(differs),
+            json,
+        })
     }
 
-    fn paragraph(&self, resource: &Value) -> String {
-        let heading = format!("=== {} {}: {}", plain(&resource["Type"]), plain(&resource["Name"]), state(resource));
-        let lines = match (&resource["HeldBody"], &resource["Body"]) {
-            (Value::Null, Value::Null) => vec![details(resource)],
-            (Value::Null, _) if self.diff && resource["Held"].is_string() => {
+    fn paragraph(&self, resource: &ResourceRow) -> String {
+        let heading = format!("=== {} {}: {}", resource.r#type, resource.name, state(resource));
+        let lines = match (&resource.held_body, &resource.body) {
+            (None, None) => vec![details(resource)],
+            (None, _) if self.diff && resource.held.is_some() => {
                 vec!["The proxy holds a version from an earlier stream, whose fields are not known.".to_owned()]
             }
-            (Value::Null, body) | (body, Value::Null) => {
+            (None, Some(body)) | (Some(body), None) => {
                 output::json_text(body, "  ").lines().map(str::to_owned).collect()
             }
             (held, sent) if self.diff && held == sent => vec!["Only redacted fields differ.".to_owned()],
-            (held, sent) if self.diff => diff::lines(held, sent),
-            (_, sent) => output::json_text(sent, "  ").lines().map(str::to_owned).collect(),
+            (Some(held), Some(sent)) if self.diff => diff::lines(held, sent),
+            (_, Some(sent)) => output::json_text(sent, "  ").lines().map(str::to_owned).collect(),
         };
         std::iter::once(heading).chain(lines).map(|line| printable(&line) + "\n").collect()
     }
 }
 
-fn differs(resource: &Value) -> bool {
-    resource["Sent"] != resource["Held"]
+fn differs(resource: &ResourceRow) -> bool {
+    resource.sent != resource.held
 }
 
-fn state(resource: &Value) -> &'static str {
-    match (&resource["Sent"], &resource["Held"]) {
-        (Value::Null, _) => "to remove",
+fn state(resource: &ResourceRow) -> &'static str {
+    match (&resource.sent, &resource.held) {
+        (None, _) => "to remove",
         (sent, held) if sent == held => "held",
-        (_, Value::Null) if resource["Refused"] == true => "refused",
-        _ if resource["Refused"] == true => "refused, holds an older version",
+        (_, None) if resource.refused => "refused",
+        _ if resource.refused => "refused, holds an older version",
         _ => "waiting",
     }
 }
 
-fn table(resources: &[Value]) -> String {
+fn table(resources: &[ResourceRow]) -> String {
     let heading = ["Type", "Name", "State", "Details"].map(str::to_owned);
     let rows =
-        resources.iter().map(|one| [plain(&one["Type"]), plain(&one["Name"]), state(one).to_owned(), details(one)]);
+        resources.iter().map(|one| [one.r#type.to_string(), one.name.clone(), state(one).to_owned(), details(one)]);
     output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
 }
 
 /// The number of a resource's endpoints, or its first certificate.
-fn details(resource: &Value) -> String {
-    match (resource["Endpoints"].as_u64(), rows(&resource["Certificates"]).first()) {
+fn details(resource: &ResourceRow) -> String {
+    match (resource.endpoints, resource.certificates.first()) {
         (Some(1), _) => "1 endpoint".to_owned(),
         (Some(count), _) => format!("{count} endpoints"),
-        (None, Some(first)) => {
-            format!("{} until {}", plain(&first["URI"]), plain(&first["NotAfter"])).trim().to_owned()
-        }
+        (None, Some(first)) => format!("{} until {}", or_empty(first.uri.as_ref()), first.not_after).trim().to_owned(),
         (None, None) => String::new(),
     }
 }

@@ -4,12 +4,11 @@ mod config;
 mod diff;
 
 use clap::Subcommand;
-use serde_json::Value;
+use weft_api::wire::proxies::{ProxyResources, ProxyRow};
 
-use crate::client::{Client, encode_segment};
+use crate::client::{Client, Json, encode_segment};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
-use crate::output::plain;
 
 /// Show the configuration of one proxy
 #[derive(Debug, Subcommand)]
@@ -26,8 +25,12 @@ impl Proxy {
 }
 
 /// Reads the xDS resources of a proxy, which is a row of `/v1/weft/proxies?all`.
-pub(crate) async fn resources(client: &Client, proxy: &Value, bodies: bool) -> Result<Value, Failure> {
-    let [node, id] = ["Node", "ID"].map(|key| encode_segment(&plain(&proxy[key])));
+pub(crate) async fn resources(
+    client: &Client,
+    proxy: &ProxyRow,
+    bodies: bool,
+) -> Result<Json<ProxyResources>, Failure> {
+    let [node, id] = [proxy.node.as_str(), proxy.id.as_str()].map(encode_segment);
     let request = client.get(format!("/v1/weft/proxies/{node}/{id}/resources")).param_if("full", bodies.then_some(""));
-    request.fetch().await.context("Error reading the resources of the proxy")
+    request.read_json().await.context("Error reading the resources of the proxy")
 }

@@ -1,6 +1,8 @@
 //! `weft session create`.
 
-use serde_json::{Map, Value, json};
+use serde_json::json;
+use weft_api::wire::Identified;
+use weft_api::wire::session::{ServiceCheckRequest, SessionRequest};
 
 use crate::client::HttpFlags;
 use crate::env::Env;
@@ -43,33 +45,27 @@ pub(crate) struct Create {
 impl Create {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
-        let answer = client.put("/v1/session/create").json(self.body()).fetch().await;
-        let answer = answer.context("Error creating session")?;
-        let id = answer["ID"].as_str().ok_or_else(|| Failure::new("Error creating session: no ID in the answer"))?;
-        output::print(id)?;
+        let answer = client.put("/v1/session/create").json(json!(self.body())).read().await;
+        let Identified { id } = answer.context("Error creating session")?;
+        if id.is_empty() {
+            return Err(Failure::new("Error creating session: no ID in the answer"));
+        }
+        output::print(&id)?;
         Ok(DONE)
     }
 
-    fn body(&self) -> Value {
-        let mut body = Map::new();
-        for (field, value) in [
-            ("Name", &self.name),
-            ("Node", &self.node),
-            ("TTL", &self.ttl),
-            ("LockDelay", &self.lock_delay),
-            ("Behavior", &self.behavior),
-        ] {
-            if let Some(value) = value {
-                body.insert(field.to_owned(), json!(value));
-            }
+    fn body(&self) -> SessionRequest {
+        let text = |flag: &Option<String>| flag.clone().unwrap_or_default();
+        let service_check = |id: &String| ServiceCheckRequest { id: id.into(), ..ServiceCheckRequest::default() };
+        SessionRequest {
+            name: text(&self.name),
+            node: text(&self.node).into(),
+            lock_delay: json!(self.lock_delay),
+            behavior: text(&self.behavior),
+            ttl: text(&self.ttl),
+            checks: None,
+            node_checks: (!self.node_check.is_empty()).then(|| self.node_check.iter().map(Into::into).collect()),
+            service_checks: self.service_check.iter().map(service_check).collect(),
         }
-        if !self.node_check.is_empty() {
-            body.insert("NodeChecks".to_owned(), json!(self.node_check));
-        }
-        if !self.service_check.is_empty() {
-            let checks: Vec<_> = self.service_check.iter().map(|id| json!({"ID": id})).collect();
-            body.insert("ServiceChecks".to_owned(), json!(checks));
-        }
-        Value::Object(body)
     }
 }

@@ -1,11 +1,11 @@
 //! `weft session list`.
 
-use serde_json::Value;
+use weft_api::wire::session::SessionRow;
 
 use crate::client::{HttpFlags, encode_segment};
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
-use crate::output::{self, Format, FormatFlag};
+use crate::failure::{CommandResult, Context};
+use crate::output::{self, FormatFlag};
 
 /// List sessions
 #[derive(Debug, clap::Args)]
@@ -26,22 +26,22 @@ impl List {
             Some(node) => format!("/v1/session/node/{}", encode_segment(node)),
             None => "/v1/session/list".to_owned(),
         };
-        let sessions = self.http.client(env)?.get(path).fetch().await.context("Error listing sessions")?;
-        match self.format.format {
-            Format::Json => output::print_json(&sessions)?,
-            Format::Pretty => output::print(&table(&sessions))?,
-        }
-        Ok(DONE)
+        let sessions = self
+            .http
+            .client(env)?
+            .get(path)
+            .read_json::<Vec<SessionRow<'_>>>()
+            .await
+            .context("Error listing sessions")?;
+        self.format.print(&sessions, |sessions| table(sessions))
     }
 }
 
-fn table(sessions: &Value) -> String {
+fn table(sessions: &[SessionRow<'_>]) -> String {
     let heading = ["ID", "Name", "Node", "TTL", "Behavior"].map(str::to_owned);
-    let sessions = sessions.as_array().into_iter().flatten();
-    let rows = sessions.map(|session| {
-        let text = |field: &str| session[field].as_str().unwrap_or_default().to_owned();
-        [text("ID"), text("Name"), text("Node"), text("TTL"), text("Behavior")]
-    });
+    let rows = sessions
+        .iter()
+        .map(|one| [one.id.as_str(), &one.name, one.node.as_str(), &one.ttl, &one.behavior].map(str::to_owned));
     let rows: Vec<_> = rows.collect();
     if rows.is_empty() { String::new() } else { output::table(&[vec![heading], rows].concat()) }
 }

@@ -3,14 +3,15 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
-use serde_json::Value;
 use tokio::time::timeout;
+use weft_api::host::TapStatus;
+use weft_api::wire::access_logs::TapLine;
 use weft_model::GoDuration;
 
-use crate::client::HttpFlags;
+use crate::client::{HttpFlags, Json};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
-use crate::figures;
+use crate::labels;
 
 /// The flags that select the requests of a tap.
 #[derive(Debug, clap::Args)]
@@ -45,7 +46,7 @@ impl FeedFlags {
         &self,
         env: &Env,
         rate_max: u16,
-        receive: impl FnMut(Value) -> Result<bool, Failure> + Send,
+        receive: impl FnMut(Json<TapLine>) -> Result<bool, Failure> + Send,
     ) -> CommandResult {
         let client = self.http.client(env)?;
         let request =
@@ -83,15 +84,16 @@ struct Lines<F> {
     stopped: Option<CommandResult>,
 }
 
-impl<F: FnMut(Value) -> Result<bool, Failure>> Write for Lines<F> {
+impl<F: FnMut(Json<TapLine>) -> Result<bool, Failure>> Write for Lines<F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
             self.unfinished.extend_from_slice(piece);
             if !piece.ends_with(b"\n") {
                 continue;
             }
-            let line = serde_json::from_slice(&std::mem::take(&mut self.unfinished))?;
-            let received = (self.receive)(line);
+            let line = std::mem::take(&mut self.unfinished);
+            let received =
+                (self.receive)(Json { typed: serde_json::from_slice(&line)?, raw: serde_json::from_slice(&line)? });
             if !matches!(received, Ok(true)) {
                 self.stopped = Some(received.map(|_| DONE));
                 return Err(io::ErrorKind::BrokenPipe.into());
@@ -105,17 +107,16 @@ impl<F: FnMut(Value) -> Result<bool, Failure>> Write for Lines<F> {
     }
 }
 
-/// Says how complete the tap is; `None`: the line is a request.
-pub(super) fn status_line(line: &Value) -> Option<String> {
-    let (tapping, proxies) = (line["Tapping"].as_u64()?, line["Proxies"].as_u64()?);
+/// Says how complete the tap is.
+pub(super) fn status_line(status: &TapStatus) -> String {
+    let TapStatus { tapping, proxies, sampled, omitted, .. } = *status;
     let mut parts = vec![format!("tapping {tapping} of {proxies} proxies")];
     if proxies == 0 {
         parts.push("the service has no registered sidecar".to_owned());
     } else if tapping < proxies {
         parts.push("the others are not connected, or were not started by this version of weft".to_owned());
     }
-    parts
-        .extend(line["Sampled"].as_u64().filter(|it| *it < 100).map(|it| format!("they send {it}% of their requests")));
-    parts.extend(line["Omitted"].as_u64().filter(|it| *it > 0).map(|it| format!("{it} requests were above --max-rps")));
-    Some(format!("{}\n{}", parts.join("; "), figures::unreported(line)).trim_end().to_owned())
+    parts.extend((sampled < 100).then(|| format!("they send {sampled}% of their requests")));
+    parts.extend((omitted > 0).then(|| format!("{omitted} requests were above --max-rps")));
+    format!("{}\n{}", parts.join("; "), labels::unreported(&status.servers)).trim_end().to_owned()
 }

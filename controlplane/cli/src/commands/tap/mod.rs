@@ -3,14 +3,17 @@
 mod feed;
 mod top;
 
-use serde_json::Value;
-
+use crate::client::Json;
 use crate::env::Env;
 use crate::failure::CommandResult;
 use crate::figures;
-use crate::output::{self, Format, FormatFlag, plain, printable};
+use crate::labels;
+use crate::output::{self, Format, FormatFlag, printable};
 use feed::{FeedFlags, status_line};
+use serde_json::json;
 pub(crate) use top::Top;
+use weft_api::wire::access_logs::{TapLine, TappedRow};
+use weft_model::ServiceName;
 
 /// Stream the HTTP requests that the proxies of a service receive and send
 ///
@@ -34,30 +37,29 @@ pub(crate) struct Tap {
 
 impl Tap {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let print = |event: Value| match self.format.format {
-            Format::Json => output::print_if_read(&event.to_string()),
-            Format::Pretty => match status_line(&event) {
-                Some(status) => {
-                    eprintln!("{status}");
-                    Ok(true)
-                }
-                None => output::print_if_read(&request_line(&event)),
-            },
+        let print = |line: Json<TapLine>| match (self.format.format, line.typed) {
+            (Format::Json, _) => output::print_if_read(&line.raw.to_string()),
+            (Format::Pretty, TapLine::Request(request)) => output::print_if_read(&request_line(&request)),
+            (Format::Pretty, TapLine::Status(status)) => {
+                eprintln!("{}", status_line(&status));
+                Ok(true)
+            }
         };
         self.feed.follow(env, self.max_rps, print).await
     }
 }
 
-fn request_line(request: &Value) -> String {
-    let [time, method, path, details] = ["Time", "Method", "Path", "Details"].map(|key| plain(&request[key]));
-    let (from, to, status) = (figures::caller(request), called(request), figures::count(&request["Status"]));
-    let why = if request["Rule"].is_string() { format!("refused by {}", figures::rule(request)) } else { details };
-    let took = figures::latency(&request["Duration"]);
-    printable(&format!("{}  {from} → {to}  {method} {path}  {status}  {took}  {why}", time_of_day(&time)))
+fn request_line(request: &TappedRow) -> String {
+    let TappedRow { time, method, path, details, .. } = request;
+    let (from, to) = (labels::caller(request.from.as_ref(), request.peer.as_deref()), called(request));
+    let status = request.status.map_or_else(|| "-".to_owned(), |status| status.to_string());
+    let refused = request.rule.as_ref().map(|rule| format!("refused by {}", labels::rule(rule, request.revision)));
+    let (took, why) = (figures::latency(&json!(request.duration)), refused.as_ref().unwrap_or(details));
+    printable(&format!("{}  {from} → {to}  {method} {path}  {status}  {took}  {why}", time_of_day(time)))
 }
 
-fn called(request: &Value) -> &str {
-    request["To"].as_str().unwrap_or("-")
+fn called(request: &TappedRow) -> &str {
+    request.to.as_ref().map_or("-", ServiceName::as_str)
 }
 
 /// The time of day with milliseconds in an RFC 3339 time.
@@ -80,6 +82,6 @@ mod tests {
             "Status": 403, "Duration": 41.2, "Details": "rbac", "Rule": "web~api#0", "Revision": 4182,
         });
         let expected = "12:04:11.300  web → api  GET /a\\u{1b}[2J\\n  403  41ms  refused by web~api#0@4182";
-        assert_eq!(request_line(&request), expected);
+        assert_eq!(request_line(&crate::client::parse_value(&request).unwrap()), expected);
     }
 }

@@ -7,13 +7,17 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::sleep;
+use weft_api::host::TapStatus;
+use weft_api::wire::access_logs::{TapLine, TappedRow};
 
 use super::called;
 use super::feed::{FeedFlags, status_line};
+use crate::client::Json;
 use crate::env::Env;
 use crate::failure::{CommandResult, DONE};
 use crate::figures;
-use crate::output::{self, Format, FormatFlag, plain};
+use crate::labels;
+use crate::output::{self, Format, FormatFlag};
 use crate::view;
 
 const REDRAW_EVERY: Duration = Duration::from_secs(1);
@@ -73,7 +77,7 @@ impl Top {
 #[derive(Default)]
 struct Table {
     /// The last line about the tap itself.
-    status: Value,
+    status: Option<Json<TapStatus>>,
     /// By caller, called service, method and path.
     rows: BTreeMap<[String; 4], Row>,
 }
@@ -90,20 +94,23 @@ struct Row {
 }
 
 impl Table {
-    fn add(&mut self, line: Value) {
-        if status_line(&line).is_some() {
-            self.status = line;
-            return;
+    fn add(&mut self, Json { typed, raw }: Json<TapLine>) {
+        match typed {
+            TapLine::Status(typed) => self.status = Some(Json { typed, raw }),
+            TapLine::Request(request) => self.count(&request),
         }
-        let key =
-            [figures::caller(&line), called(&line).to_owned(), plain(&line["Method"]), folded(&plain(&line["Path"]))];
+    }
+
+    fn count(&mut self, request: &TappedRow) {
+        let from = labels::caller(request.from.as_ref(), request.peer.as_deref());
+        let key = [from, called(request).to_owned(), request.method.clone(), folded(&request.path)];
         let has_room = self.rows.len() < ROWS_MAX || self.rows.contains_key(&key);
         let row =
             self.rows.entry(if has_room { key } else { ["-", "-", "-", "(other)"].map(str::to_owned) }).or_default();
         row.count += 1;
-        row.errors += u64::from(line["Status"].as_u64().is_none_or(|status| status >= 500));
-        row.refused += u64::from(line["Rule"].is_string());
-        if let Some(took) = line["Duration"].as_f64() {
+        row.errors += u64::from(request.status.is_none_or(|status| status >= 500));
+        row.refused += u64::from(request.rule.is_some());
+        if let Some(took) = request.duration {
             (row.best, row.worst) =
                 (Some(row.best.unwrap_or(took).min(took)), Some(row.worst.unwrap_or(took).max(took)));
             row.last = Some(took);
@@ -111,32 +118,36 @@ impl Table {
     }
 
     /// The rows, the most frequent first.
-    fn requests(&self) -> impl Iterator<Item = Value> {
+    fn sorted(&self) -> Vec<(&[String; 4], &Row)> {
         let mut rows: Vec<_> = self.rows.iter().collect();
         rows.sort_by_key(|(_, row)| Reverse(row.count));
-        rows.into_iter().map(|([from, to, method, path], Row { count, errors, refused, best, worst, last })| {
-            json!({
-                "From": from, "To": to, "Method": method, "Path": path, "Count": count, "Errors": errors,
-                "Refused": refused, "Best": best, "Worst": worst, "Last": last,
-            })
-        })
+        rows
     }
 
     fn json(&self) -> Value {
-        json!({ "Tap": self.status, "Requests": self.requests().collect::<Vec<_>>() })
+        let requests = self.sorted().into_iter().map(
+            |([from, to, method, path], Row { count, errors, refused, best, worst, last })| {
+                json!({
+                    "From": from, "To": to, "Method": method, "Path": path, "Count": count, "Errors": errors,
+                    "Refused": refused, "Best": best, "Worst": worst, "Last": last,
+                })
+            },
+        );
+        json!({ "Tap": self.status.as_ref().map(|status| &status.raw), "Requests": requests.collect::<Vec<_>>() })
     }
 
     fn text(&self) -> String {
-        let (texts, times) =
-            (["From", "To", "Method", "Path", "Count", "Errors", "Refused"], ["Best", "Worst", "Last"]);
-        let heading: Vec<String> = texts.into_iter().chain(times).map(str::to_owned).collect();
-        let rows = self.requests().take(SHOWN_MAX).map(|row| {
-            texts.map(|key| plain(&row[key])).into_iter().chain(times.map(|key| figures::latency(&row[key]))).collect()
+        let heading = ["From", "To", "Method", "Path", "Count", "Errors", "Refused", "Best", "Worst", "Last"];
+        let heading = heading.map(str::to_owned).to_vec();
+        let rows = self.sorted().into_iter().take(SHOWN_MAX).map(|(key, row)| {
+            let counts = [row.count, row.errors, row.refused].map(|count| count.to_string());
+            let times = [row.best, row.worst, row.last].map(|millis| figures::latency(&json!(millis)));
+            key.iter().cloned().chain(counts).chain(times).collect()
         });
         let table = output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>());
         let hidden = self.rows.len().saturating_sub(SHOWN_MAX);
         let more = if hidden > 0 { format!("{hidden} more rows; --format json has all.\n") } else { String::new() };
-        format!("{}\n{table}{more}", status_line(&self.status).unwrap_or_default())
+        format!("{}\n{table}{more}", self.status.as_ref().map(|status| status_line(&status.typed)).unwrap_or_default())
     }
 }
 
@@ -160,10 +171,14 @@ mod tests {
     #[test]
     fn requests_are_counted_by_method_and_folded_path() {
         let mut table = Table::default();
-        table.add(json!({ "Tapping": 2, "Proxies": 2, "Sampled": 100, "Omitted": 3 }));
+        let mut add =
+            |raw: Value| table.add(Json { typed: serde_json::from_slice(raw.to_string().as_bytes()).unwrap(), raw });
+        add(json!({ "Tapping": 2, "Proxies": 2, "Sampled": 100, "Omitted": 3 }));
         let uuid = "/v1/users/0b5e7a52-6c1d-4f0e-9a3b-2f6d8c7e1a90/";
         for (path, status, took) in [(uuid, 200, 1.0), ("/orders/7", 200, 20.0), ("/orders/81", 503, 2.0)] {
-            table.add(json!({ "From": "web", "To": "api", "Method": "GET", "Path": path, "Status": status, "Duration": took }));
+            add(
+                json!({ "From": "web", "To": "api", "Method": "GET", "Path": path, "Status": status, "Duration": took }),
+            );
         }
         let expected = "\
 tapping 2 of 2 proxies; 3 requests were above --max-rps

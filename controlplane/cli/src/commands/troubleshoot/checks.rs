@@ -4,10 +4,17 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 use serde_json::Value;
+use weft_api::host::SyncState;
+use weft_api::wire::access_logs::{RefusalCountRow, RefusalsAnswer};
+use weft_api::wire::explain::{ExplanationRow, TargetRow};
+use weft_api::wire::proxies::{ProxyRow, ResourceRow, UpstreamRow};
+use weft_model::ServiceName;
+use weft_model::intention::Action;
+use weft_state::wire::OpenEnum;
 
 use crate::commands::explain;
-use crate::figures::{self, rows};
-use crate::output::{plain, printable};
+use crate::figures;
+use crate::output::{or_empty, printable};
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -52,47 +59,48 @@ impl Check {
 }
 
 /// Whether the proxy has an xDS stream, and has accepted its resources.
-pub(super) fn connection(proxy: &Value) -> Vec<Check> {
-    let [id, server] = ["ID", "Server"].map(|key| plain(&proxy[key]));
-    if proxy["State"] == "away" {
+pub(super) fn connection(proxy: &ProxyRow) -> Vec<Check> {
+    let (id, server) = (&proxy.id, or_empty(proxy.server.as_ref()));
+    if proxy.state.is(SyncState::Away) {
         let advice = "Start the proxy. If it runs, its log says why it cannot reach the gRPC port of its agent.";
         return vec![Check::failed(format!("Proxy {id} is registered, but not connected to any server"), advice)];
     }
-    let accepted = match proxy["State"].as_str() {
-        Some("refused") => Check::failed(
+    let accepted = match proxy.state {
+        OpenEnum::Known(SyncState::Refused) => Check::failed(
             format!(
                 "Proxy has rejected its configuration: {}",
-                proxy["Refusal"]["Message"].as_str().unwrap_or("the token may not read the reason")
+                proxy.refusal.as_ref().map_or("the token may not read the reason", |refusal| &refusal.message)
             ),
             format!("\"weft proxy config {id} --diff\" shows what the proxy has rejected."),
         ),
-        Some("waiting") => Check::failed(
+        OpenEnum::Known(SyncState::Waiting) => Check::failed(
             "Proxy has not acknowledged its newest configuration".to_owned(),
             "Run this command again. If the state stays, the proxy's process is suspended or overloaded.",
         ),
-        Some(_) | None => Check::passed("Proxy has 0 rejected configurations".to_owned()),
+        OpenEnum::Known(SyncState::InStep | SyncState::Away) | OpenEnum::Unknown(_) => {
+            Check::passed("Proxy has 0 rejected configurations".to_owned())
+        }
     };
     vec![Check::passed(format!("Proxy {id} is connected to the server {server}")), accepted]
 }
 
 /// Whether the certificates in the held secrets, and those that the admin API's `/certs` shows, are valid at `now`.
 /// All times are whole seconds in RFC 3339 and UTC, so they can be compared as texts.
-pub(super) fn certificates(resources: &[Value], served: &Value, now: &str) -> Check {
-    let is_valid = |from: &Value, until: &Value| from.as_str() <= Some(now) && Some(now) < until.as_str();
-    let chains = rows(&served["certificates"]).iter().filter_map(|context| rows(&context["cert_chain"]).first());
-    let mut expired = chains
-        .filter(|leaf| !is_valid(&leaf["valid_from"], &leaf["expiration_time"]))
-        .map(|_| "leaf".to_owned())
-        .next();
-    for secret in resources.iter().filter(|resource| resource["Type"] == "sds") {
-        let (name, all) = (plain(&secret["Name"]), rows(&secret["Certificates"]));
-        if secret["Held"].is_null() {
+pub(super) fn certificates(resources: &[ResourceRow], served: &Value, now: &str) -> Check {
+    let is_valid = |from: Option<&str>, until: Option<&str>| from <= Some(now) && Some(now) < until;
+    let mut leaves =
+        served["certificates"].as_array().into_iter().flatten().filter_map(|context| context["cert_chain"].get(0));
+    let has_expired = leaves.any(|leaf| !is_valid(leaf["valid_from"].as_str(), leaf["expiration_time"].as_str()));
+    let mut expired = has_expired.then_some("leaf");
+    for secret in resources.iter().filter(|resource| resource.r#type == "sds") {
+        let (name, all) = (secret.name.as_str(), secret.certificates.as_slice());
+        if secret.held.is_none() {
             let advice = "The log of the proxy's server says why it cannot issue or send the certificate.";
             return Check::failed(format!("Proxy lacks the certificate {name:?}"), advice);
         }
         // A leaf comes first in its chain; of several roots, one is enough.
         let decisive = if name == "leaf" { all.get(..1).unwrap_or_default() } else { all };
-        if !decisive.is_empty() && !decisive.iter().any(|one| is_valid(&one["NotBefore"], &one["NotAfter"])) {
+        if !decisive.is_empty() && !decisive.iter().any(|one| is_valid(Some(&one.not_before), Some(&one.not_after))) {
             expired = Some(name);
         }
     }
@@ -112,17 +120,17 @@ pub(super) fn no_upstream(wanted: &str) -> Check {
 }
 
 /// Follows the held resources of an upstream from its listener to its endpoints.
-pub(super) fn resources(upstream: &Value, resources: &[Value]) -> Vec<Check> {
-    let id = plain(&upstream["ID"]);
-    let held = |of: &str, name: &str| {
-        resources.iter().find(|one| one["Type"] == of && one["Name"] == name && one["Held"].is_string())
-    };
+pub(super) fn resources(upstream: &UpstreamRow, resources: &[ResourceRow]) -> Vec<Check> {
+    let id = &upstream.id;
+    let held =
+        |of: &str, name: &str| resources.iter().find(|one| one.r#type == of && one.name == name && one.held.is_some());
     let lacking = |what: String| {
         Check::failed(format!("Proxy lacks the {what}"), "\"weft proxies\" shows rejections and notices.")
     };
-    let (mut checks, mut clusters) = (Vec::new(), BTreeSet::from_iter(upstream["Cluster"].as_str()));
-    for (what, of, key) in [("Listener", "lds", "Listener"), ("Route", "rds", "Routes")] {
-        let Some(name) = upstream[key].as_str() else { continue };
+    let (mut checks, mut clusters) = (Vec::new(), BTreeSet::from_iter(upstream.cluster.as_deref()));
+    for (what, of, name) in [("Listener", "lds", Some(&upstream.listener)), ("Route", "rds", upstream.routes.as_ref())]
+    {
+        let Some(name) = name else { continue };
         let Some(resource) = held(of, name) else {
             checks.push(lacking(format!("{} {name}", what.to_lowercase())));
             return checks;
@@ -139,7 +147,7 @@ pub(super) fn resources(upstream: &Value, resources: &[Value]) -> Vec<Check> {
         let members = references(cluster, "cds/").filter_map(|member| held("cds", member)).chain([cluster]);
         let assignments =
             members.flat_map(|member| references(member, "eds/").filter_map(|name| held("eds", name)).chain([member]));
-        checks.push(match assignments.filter_map(|one| one["Endpoints"].as_u64()).sum::<u64>() {
+        checks.push(match assignments.filter_map(|one| one.endpoints).sum::<usize>() {
             0 => Check::failed(
                 format!("No healthy endpoints for cluster {name}"),
                 "The called service needs an instance whose checks pass, with a running sidecar.",
@@ -151,39 +159,39 @@ pub(super) fn resources(upstream: &Value, resources: &[Value]) -> Vec<Check> {
 }
 
 /// The names of the resources of one type to which a resource refers.
-fn references<'a>(resource: &'a Value, of: &'a str) -> impl Iterator<Item = &'a str> {
-    rows(&resource["References"]).iter().filter_map(move |reference| reference.as_str()?.strip_prefix(of))
+fn references<'a>(resource: &'a ResourceRow, of: &'a str) -> impl Iterator<Item = &'a str> {
+    resource.references.iter().filter_map(move |reference| reference.strip_prefix(of))
 }
 
 /// Judges the answer of `/v1/weft/explain`: the instances of each target, and the intentions.
-pub(super) fn call(from: &str, to: &str, explanation: &Value) -> Vec<Check> {
-    let legs = || rows(&explanation["Routes"]).iter().flat_map(|route| rows(&route["Legs"]));
+pub(super) fn call(from: &str, to: &str, explanation: &ExplanationRow) -> Vec<Check> {
+    let legs = || explain::legs(explanation);
     let mut checks: Vec<Check> = Vec::new();
-    for check in legs().filter_map(|leg| instances(rows(&leg["Targets"]))) {
+    for check in legs().filter_map(|leg| instances(&leg.targets)) {
         if checks.iter().all(|known| known.message != check.message) {
             checks.push(check);
         }
     }
-    if let Some(fault) = explanation["Fault"].as_str() {
+    let fault = &explanation.fault;
+    if !fault.is_empty() {
         checks.push(Check::failed(format!("Calls to {to} have no route: {fault}"), "Correct the config entries."));
     }
-    let (decision, command) = (&explanation["Decision"], format!("\"weft explain {from} {to}\""));
+    let (decision, command) = (explanation.decision.as_ref(), format!("\"weft explain {from} {to}\""));
     let mut refusals: Vec<_> = legs()
-        .filter(|leg| leg["Decision"]["Action"] == "deny")
-        .map(|leg| {
-            let service = receiver(rows(&leg["Targets"])).and_then(|target| target["Service"].as_str());
-            (service, &leg["Decision"])
+        .filter_map(|leg| {
+            let rule = leg.decision.as_ref().filter(|rule| rule.action.is(Action::Deny))?;
+            Some((receiver(&leg.targets).and_then(|target| target.service.as_ref()).map(ServiceName::as_str), rule))
         })
         .collect();
     refusals.dedup();
-    if refusals.is_empty() && decision["Action"] == "deny" {
-        refusals.push((Some(to), decision));
+    if refusals.is_empty() {
+        refusals.extend(decision.filter(|rule| rule.action.is(Action::Deny)).map(|rule| (Some(to), rule)));
     }
     for (service, rule) in &refusals {
         let route = if *service == Some(to) { String::new() } else { format!(", which gets its calls for {to}") };
         let advice = match *service {
             None => "Ask with a token that may read the service.".to_owned(),
-            Some(service) if plain(&rule["Text"]).contains("HTTP protocol") => {
+            Some(service) if rule.text.contains("HTTP protocol") => {
                 format!("The intention has permissions: give {service} an HTTP protocol, or the intention an action.")
             }
             Some(service) => {
@@ -195,11 +203,11 @@ pub(super) fn call(from: &str, to: &str, explanation: &Value) -> Vec<Check> {
         let service = service.unwrap_or("a service that the token may not read");
         checks.push(Check::failed(format!("{from} may not call {service}{route}, by {}", explain::name(rule)), advice));
     }
-    if let Some(reason) = explanation["Fails"].as_str().filter(|_| !explanation["Fault"].is_string()) {
+    if let Some(reason) = explanation.fails.as_ref().filter(|_| fault.is_empty()) {
         checks.push(Check::failed(format!("Calls to {to} fail: {reason}"), format!("{command} shows their route.")));
-    } else if let Some(reason) = explanation["Unknown"].as_str() {
+    } else if let Some(reason) = &explanation.unknown {
         checks.push(Check::note(format!("Whether {from} may call {to} is not known: {reason}")));
-    } else if decision["Action"] == "allow" {
+    } else if let Some(decision) = decision.filter(|rule| rule.action.is(Action::Allow)) {
         checks.push(Check::passed(format!("{from} may call {to}, by {}", explain::name(decision))));
     } else if refusals.is_empty() {
         checks.push(Check::note(format!("Whether {from} may call {to} depends on the request: see {command}")));
@@ -208,17 +216,16 @@ pub(super) fn call(from: &str, to: &str, explanation: &Value) -> Vec<Check> {
 }
 
 /// The first of a route's targets that has a passing instance, or else its first one.
-fn receiver(targets: &[Value]) -> Option<&Value> {
-    targets.iter().find(|target| target["Healthy"].as_u64() > Some(0)).or(targets.first())
+fn receiver(targets: &[TargetRow]) -> Option<&TargetRow> {
+    targets.iter().find(|target| target.healthy > Some(0)).or(targets.first())
 }
 
 /// Checks the instances of the target that gets the calls of a route.
-fn instances(targets: &[Value]) -> Option<Check> {
+fn instances(targets: &[TargetRow]) -> Option<Check> {
     let target = receiver(targets)?;
-    let (service, healthy, all) =
-        (target["Service"].as_str()?, target["Healthy"].as_u64()?, target["Instances"].as_u64()?);
-    let name = match plain(&target["ServiceSubset"]).as_str() {
-        "" => service.to_owned(),
+    let (service, healthy, all) = (target.service.as_ref()?, target.healthy?, target.instances?);
+    let name = match target.service_subset.as_str() {
+        "" => service.to_string(),
         subset => format!("subset {subset} of {service}"),
     };
     let counted = format!("{healthy} of {all} instances of {name} are passing");
@@ -243,9 +250,8 @@ pub(super) fn last_calls(to: &str, edges: &Value) -> Option<Check> {
 }
 
 /// The newest refusal in the answer of `/v1/weft/refusals`.
-pub(super) fn last_refusal(refusals: &Value) -> Option<Check> {
-    let pair = rows(&refusals["Pairs"]).iter().max_by_key(|pair| pair["Last"].as_str())?;
-    let [last, rule] = ["Last", "Rule"].map(|key| plain(&pair[key]));
+pub(super) fn last_refusal(refusals: &RefusalsAnswer) -> Option<Check> {
+    let RefusalCountRow { last, rule, .. } = refusals.pairs.iter().max_by_key(|pair| &pair.last)?;
     Some(Check::note(format!("The last refused call was at {last}, by the rule {rule}")))
 }
 
@@ -254,6 +260,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::client::parse_value;
 
     #[test]
     fn calls_that_fail_are_a_fault_although_all_resources_are_there() {
@@ -271,7 +278,7 @@ mod tests {
             json!({"Targets": targets, "Decision": {"Action": action, "By": "default-policy"}})
         };
         let split = json!({"Decision": null, "Routes": [{"Legs": [leg("api", "allow"), leg("api-v2", "deny")]}]});
-        let text: String = call("web", "api", &split).iter().map(Check::lines).collect();
+        let text: String = call("web", "api", &parse_value(&split).unwrap()).iter().map(Check::lines).collect();
         assert!(text.contains("✕ web may not call api-v2, which gets its calls for api"), "{text}");
         assert!(text.contains("create --replace web api-v2\""), "{text}");
     }
@@ -282,7 +289,7 @@ mod tests {
             |year: u32| json!({"NotBefore": "2020-01-01T00:00:00Z", "NotAfter": format!("{year}-01-01T00:00:00Z")});
         let outcome = |name: &str| {
             let secret = json!({"Type": "sds", "Name": name, "Held": "1", "Certificates": [until(2021), until(2040)]});
-            certificates(&[secret], &Value::Null, "2030-01-01T00:00:00Z").outcome
+            certificates(&[parse_value(&secret).unwrap()], &Value::Null, "2030-01-01T00:00:00Z").outcome
         };
         assert_eq!([outcome("leaf"), outcome("roots")], [Outcome::Failed, Outcome::Passed]);
     }

@@ -9,7 +9,7 @@ mod proxy;
 mod upstreams;
 
 use clap::Subcommand;
-use serde_json::Value;
+use weft_api::wire::proxies::ProxyRow;
 
 use crate::client::{Client, ClientError, HttpFlags, non_empty};
 use crate::commands::proxies;
@@ -48,7 +48,7 @@ struct SidecarFlags {
 
 /// A sidecar as the control plane lists it, and its admin API unless it was chosen by ID.
 struct Sidecar {
-    row: Value,
+    row: ProxyRow,
     admin: Option<Client>,
 }
 

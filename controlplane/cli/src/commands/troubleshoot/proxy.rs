@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
+use weft_api::wire::proxies::{ProxyResources, ProxyRow, UpstreamRow};
 use weft_model::Timestamp;
 
 use super::checks::{self, Check, Outcome};
@@ -12,8 +13,7 @@ use crate::client::{Client, HttpFlags, non_empty};
 use crate::commands::proxy::resources;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
-use crate::figures::{self, rows};
-use crate::output::plain;
+use crate::labels;
 use crate::view::{View, ViewFlags};
 
 /// Check a sidecar, and each step of its calls to one upstream
@@ -53,12 +53,12 @@ impl Proxy {
         let (client, wanted) = (self.http.client(env)?, self.wanted(env)?);
         let read = async || {
             let sidecar = self.sidecar.find(&client, env).await?;
-            let answer = resources(&client, &sidecar.row, false).await?;
+            let answer = resources(&client, &sidecar.row, false).await?.typed;
             let mut checks = of_proxy(&sidecar, &answer).await;
             if let Some(wanted) = &wanted {
                 checks.extend(of_upstream(&client, &sidecar.row, &answer, wanted).await);
             }
-            let text = checks.iter().map(Check::lines).collect::<String>() + &figures::incomplete(&answer);
+            let text = checks.iter().map(Check::lines).collect::<String>() + &labels::unreported(&answer.servers);
             let has_fault = checks.iter().any(|check| check.outcome == Outcome::Failed);
             Ok(View { json: json!(checks), text, has_fault })
         };
@@ -78,9 +78,9 @@ impl Proxy {
     }
 }
 
-async fn of_proxy(sidecar: &Sidecar, answer: &Value) -> Vec<Check> {
+async fn of_proxy(sidecar: &Sidecar, answer: &ProxyResources) -> Vec<Check> {
     let mut checks = checks::connection(&sidecar.row);
-    if answer["Connected"] != true {
+    if !answer.connected {
         return checks;
     }
     // weft's own proxy does not get its certificate over xDS, so only its admin API shows it.
@@ -90,28 +90,27 @@ async fn of_proxy(sidecar: &Sidecar, answer: &Value) -> Vec<Check> {
     };
     let seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let now = weft_api::rfc3339(Timestamp(i64::try_from(seconds).unwrap_or_default() * 1_000_000_000));
-    checks.push(checks::certificates(rows(&answer["Resources"]), &served, &now));
+    checks.push(checks::certificates(&answer.resources, &served, &now));
     checks
 }
 
-async fn of_upstream(client: &Client, proxy: &Value, answer: &Value, wanted: &Wanted) -> Vec<Check> {
-    let mut upstreams = rows(&answer["Upstreams"]).iter();
+async fn of_upstream(client: &Client, proxy: &ProxyRow, answer: &ProxyResources, wanted: &Wanted) -> Vec<Check> {
+    let mut upstreams = answer.upstreams.iter();
     let (upstream, id) = match wanted {
         Wanted::Id(id) => {
             // The name alone stands for the only upstream with it, such as `api?dc=dc2`.
-            let named: Vec<_> =
-                upstreams.clone().filter(|one| plain(&one["ID"]).split('?').next() == Some(id)).collect();
+            let named: Vec<_> = upstreams.clone().filter(|one| one.id.split('?').next() == Some(id)).collect();
             let only = named.first().copied().filter(|_| named.len() == 1);
-            let upstream = upstreams.find(|upstream| upstream["ID"] == id.as_str()).or(only);
-            (upstream, upstream.map_or_else(|| id.clone(), |upstream| plain(&upstream["ID"])))
+            let upstream = upstreams.find(|upstream| upstream.id == *id).or(only);
+            (upstream, upstream.map_or_else(|| id.clone(), |upstream| upstream.id.clone()))
         }
-        Wanted::Ip(ip) => match upstreams.find(|upstream| rows(&upstream["IPs"]).contains(&json!(ip))) {
-            Some(upstream) => (Some(upstream), plain(&upstream["ID"])),
+        Wanted::Ip(ip) => match upstreams.find(|upstream| upstream.ips.contains(ip)) {
+            Some(upstream) => (Some(upstream), upstream.id.clone()),
             None => return vec![checks::no_upstream(&ip.to_string())],
         },
     };
     let mut checks = match upstream {
-        Some(upstream) if answer["Connected"] == true => checks::resources(upstream, rows(&answer["Resources"])),
+        Some(upstream) if answer.connected => checks::resources(upstream, &answer.resources),
         Some(_) => Vec::new(),
         None => vec![checks::no_upstream(&id)],
     };
@@ -119,25 +118,23 @@ async fn of_upstream(client: &Client, proxy: &Value, answer: &Value, wanted: &Wa
     if id.contains("peer=") || id.starts_with("prepared_query:") {
         return checks;
     }
-    let (from, to) = (plain(&proxy["Service"]), id.split('?').next().unwrap_or_default());
+    let (from, to) = (proxy.service.to_string(), id.split('?').next().unwrap_or_default());
     let port_of = |id: &str| id.split(['?', '&']).find_map(|part| part.strip_prefix("port=")).map(str::to_owned);
     let port = port_of(&id);
-    let is_namesake = |other: &Value| {
-        let other = plain(&other["ID"]);
-        other.split('?').next() == Some(to) && port_of(&other) == port
-    };
-    if id != to && rows(&answer["Upstreams"]).iter().filter(|other| is_namesake(other)).count() > 1 {
+    let is_namesake = |other: &UpstreamRow| other.id.split('?').next() == Some(to) && port_of(&other.id) == port;
+    if id != to && answer.upstreams.iter().filter(|other| is_namesake(other)).count() > 1 {
         checks.push(Check::note(format!("Instances and intentions are not checked: several upstreams call {to}")));
         return checks;
     }
-    let ask = async |path: &str| client.get(path).param("from", &from).param("to", to).fetch().await;
+
     let explain = client.get("/v1/weft/explain").param("from", &from).param("to", to);
-    match explain.param_if("port", port.as_deref()).fetch().await {
+    match explain.param_if("port", port.as_deref()).read().await {
         Ok(explanation) => checks.extend(checks::call(&from, to, &explanation)),
         Err(error) => checks.push(Check::note(format!("Instances and intentions are not checked: {error}"))),
     }
     let edges = client.get("/v1/weft/edges").param("from", &from).param("to", to).param("window", "1m").fetch().await;
     checks.extend(edges.ok().and_then(|edges| checks::last_calls(to, &edges)));
-    checks.extend(ask("/v1/weft/refusals").await.ok().and_then(|refusals| checks::last_refusal(&refusals)));
+    let refusals = client.get("/v1/weft/refusals").param("from", &from).param("to", to).read().await;
+    checks.extend(refusals.ok().and_then(|refusals| checks::last_refusal(&refusals)));
     checks
 }

@@ -1,14 +1,14 @@
 //! `weft troubleshoot upstreams`.
 
-use serde_json::Value;
+use weft_api::wire::proxies::UpstreamRow;
 
 use super::SidecarFlags;
-use crate::client::HttpFlags;
+use crate::client::{HttpFlags, Json};
 use crate::commands::proxy::resources;
 use crate::env::Env;
 use crate::failure::CommandResult;
-use crate::figures::rows;
-use crate::output::{self, plain};
+use crate::output;
+use crate::output::joined;
 use crate::view::{View, ViewFlags};
 
 /// List the upstreams of a sidecar, with the IDs and addresses for "weft troubleshoot proxy"
@@ -31,22 +31,20 @@ impl Upstreams {
         let client = self.http.client(env)?;
         let sidecar = self.sidecar.find(&client, env).await?;
         let read = async || {
-            let json = resources(&client, &sidecar.row, false).await?["Upstreams"].take();
-            Ok(View { text: listing(rows(&json)), json, has_fault: false })
+            let Json { typed, mut raw } = resources(&client, &sidecar.row, false).await?;
+            Ok(View { text: listing(&typed.upstreams), json: raw["Upstreams"].take(), has_fault: false })
         };
         self.view.show(read).await
     }
 }
 
-fn listing(upstreams: &[Value]) -> String {
+fn listing(upstreams: &[UpstreamRow]) -> String {
     if upstreams.is_empty() {
         return "The proxy has no upstreams. A transparent proxy has those that intentions allow it to call.\n"
             .to_owned();
     }
     let heading = ["Upstream", "Listener", "IPs"].map(str::to_owned);
-    let lines = upstreams.iter().map(|upstream| {
-        let ips: Vec<_> = rows(&upstream["IPs"]).iter().map(plain).collect();
-        [plain(&upstream["ID"]), plain(&upstream["Listener"]), ips.join(" ")]
-    });
+    let lines =
+        upstreams.iter().map(|upstream| [upstream.id.clone(), upstream.listener.clone(), joined(&upstream.ips, " ")]);
     output::table(&std::iter::once(heading).chain(lines).collect::<Vec<_>>())
 }

@@ -8,14 +8,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use serde_json::Value;
-
 use super::lookup;
 use crate::client::{Client, HttpFlags, encode_segment};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::output;
-use weft_model::catalog::TransparentProxy;
+use weft_model::catalog::{ProxyMode, ServiceKind, TransparentProxy};
+use weft_state::wire::service::AgentService;
 
 use rules::{MARK, ROUTES, Rules, is_network, removal};
 
@@ -154,54 +153,52 @@ impl RedirectTraffic {
 
 /// The ports in the registration of a proxy.
 async fn registered(client: &Client, id: &str) -> Result<Rules, Failure> {
-    let service = async |id: &str| client.get(format!("/v1/agent/service/{}", encode_segment(id))).fetch().await;
+    let service = async |id: &str| {
+        client.get(format!("/v1/agent/service/{}", encode_segment(id))).read::<AgentService<'static>>().await
+    };
     let registered = service(id).await.context(format!("cannot read the registration of {id}"))?;
-    let sidecar = effective(client, id).await.unwrap_or(registered);
-    let own = &sidecar["Proxy"];
-    if sidecar["Kind"] != "connect-proxy" {
+    let mut sidecar = effective(client, id).await.unwrap_or(registered);
+    let own = sidecar.proxy.take().unwrap_or_default();
+    if !sidecar.kind.is(ServiceKind::ConnectProxy) {
         return Err(Failure::new(format!("--proxy-id: {id} is no proxy, such as {id}-sidecar-proxy")));
     }
-    if own["Mode"] != "transparent" {
+    if own.mode != Some(ProxyMode::Transparent.into()) {
         return Err(Failure::new(format!(
             "--proxy-id: {id} does not have mode = \"transparent\" in its proxy settings"
         )));
     }
-    let settings = &own["TransparentProxy"];
+    let (settings, config) = (own.transparent_proxy.unwrap_or_default(), own.config.unwrap_or_default());
     // A port of the application that has a listener of its own in the proxy.
-    let application = service(own["DestinationServiceID"].as_str().unwrap_or_default()).await.unwrap_or_default();
-    let named = |ports: &Value| {
-        let all = ports["Ports"].as_array().into_iter().flatten().filter(|port| port["Default"] != true);
-        all.filter_map(|one| Some((one["Name"].as_str()?.to_owned(), port(&one["Port"])?))).collect::<BTreeMap<_, _>>()
+    let application = service(own.destination_service_id.unwrap_or_default().as_str()).await.unwrap_or_default();
+    let named = |service: &AgentService<'_>| {
+        let all = service.ports.iter().filter(|one| !one.default && one.port != 0);
+        all.map(|one| (one.name.clone(), one.port)).collect::<BTreeMap<_, _>>()
     };
     let listeners = named(&sidecar);
     let inbound_ports = named(&application).into_iter().filter_map(|(name, port)| Some((port, *listeners.get(&name)?)));
-    let exposed = own["Expose"]["Paths"].as_array().into_iter().flatten().map(|path| &path["ListenerPort"]);
+    let exposed = own.expose.paths.iter().map(|path| path.listener_port).filter(|port| *port != 0);
     let of_admin = ["envoy_prometheus_bind_addr", "envoy_stats_bind_addr", "envoy_ready_bind_addr"];
-    let of_admin = of_admin.iter().filter_map(|key| own["Config"][key].as_str()?.rsplit(':').next()?.parse().ok());
+    let of_admin = of_admin.iter().filter_map(|key| config.get(*key)?.as_str()?.rsplit(':').next()?.parse().ok());
+    let bind_port = config.get("bind_port").and_then(|port| u16::try_from(port.as_u64()?).ok());
     Ok(Rules {
-        outbound_port: port(&settings["OutboundListenerPort"]).unwrap_or(TransparentProxy::PORT),
-        inbound_port: port(&own["Config"]["bind_port"]).or_else(|| port(&sidecar["Port"])),
+        outbound_port: settings.port(),
+        inbound_port: bind_port.into_iter().chain([sidecar.port]).find(|port| *port != 0),
         inbound_ports: inbound_ports.collect(),
-        excluded_inbound_ports: exposed.filter_map(port).chain(of_admin).collect(),
-        uses_tproxy: settings["TPROXY"] == true,
+        excluded_inbound_ports: exposed.chain(of_admin).collect(),
+        uses_tproxy: settings.tproxy,
         ..Rules::default()
     })
 }
 
 /// The registration of a proxy with the settings of config entries. `None` if the catalog does not have it yet.
-async fn effective(client: &Client, id: &str) -> Option<Value> {
-    let agent = lookup::agent(client).await.ok()?;
-    let node = agent["Config"]["NodeName"].as_str()?;
-    let request = client.get(format!("/v1/catalog/node-services/{}", encode_segment(node)));
-    let found = request.param("merge-central-config", "").fetch().await.ok()?;
-    found["Services"].as_array()?.iter().find(|service| service["ID"] == id).cloned()
+async fn effective(client: &Client, id: &str) -> Option<AgentService<'static>> {
+    let node = lookup::agent(client).await.ok()??.config.node_name;
+    let request = client.get(format!("/v1/catalog/node-services/{}", encode_segment(&node)));
+    let found = lookup::node_services(request.param("merge-central-config", "")).await.ok()?;
+    found.into_iter().find(|service| service.id.as_str() == id)
 }
 
 fn port_pair(text: &str) -> Result<(u16, u16), &'static str> {
     let pair = text.split_once(':').and_then(|(own, of_proxy)| Some((own.parse().ok()?, of_proxy.parse().ok()?)));
     pair.ok_or("expected two ports, such as 9090:21001")
-}
-
-fn port(value: &Value) -> Option<u16> {
-    value.as_u64().and_then(|port| u16::try_from(port).ok()).filter(|port| *port != 0)
 }

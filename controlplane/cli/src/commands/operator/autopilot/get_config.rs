@@ -1,5 +1,8 @@
 //! `weft operator autopilot get-config`.
 
+use serde_json::json;
+use weft_api::wire::operator::AutopilotRow;
+
 use super::CONFIGURATION;
 use crate::client::HttpFlags;
 use crate::env::Env;
@@ -16,18 +19,20 @@ pub(crate) struct GetConfig {
 
 impl GetConfig {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let config = self.http.client(env)?.get(CONFIGURATION).fetch().await;
-        let config = config.context("Error querying Autopilot configuration")?;
+        let config = self.http.client(env)?.get(CONFIGURATION).read::<AutopilotRow>().await;
+        let config = config.context("Error querying Autopilot configuration")?.config;
         // The settings of Consul Enterprise are quoted, as in Consul's output.
-        let plain =
-            ["CleanupDeadServers", "LastContactThreshold", "MaxTrailingLogs", "MinQuorum", "ServerStabilizationTime"];
-        let plain = plain.iter().map(|field| {
-            let value = config[*field].as_str().map_or_else(|| config[*field].to_string(), str::to_owned);
-            format!("{field} = {value}\n")
-        });
-        let rest = ["RedundancyZoneTag", "DisableUpgradeMigration", "UpgradeVersionTag"];
-        let rest = rest.iter().map(|field| format!("{field} = {}\n", config[*field]));
-        output::print(&plain.chain(rest).collect::<String>())?;
+        let lines = [
+            format!("CleanupDeadServers = {}", config.cleanup_dead_servers),
+            format!("LastContactThreshold = {}", config.last_contact_threshold),
+            format!("MaxTrailingLogs = {}", config.max_trailing_logs),
+            format!("MinQuorum = {}", config.min_quorum),
+            format!("ServerStabilizationTime = {}", config.server_stabilization_time),
+            format!("RedundancyZoneTag = {}", json!(config.redundancy_zone_tag)),
+            format!("DisableUpgradeMigration = {}", config.disable_upgrade_migration),
+            format!("UpgradeVersionTag = {}", json!(config.upgrade_version_tag)),
+        ];
+        output::print(&lines.join("\n"))?;
         Ok(DONE)
     }
 }

@@ -1,11 +1,11 @@
 //! `weft operator autopilot health`.
 
-use serde_json::Value;
+use weft_api::wire::operator::StateAnswer;
 
 use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, FAILED};
-use crate::output::{self, Format, FormatFlag};
+use crate::output::{self, FormatFlag};
 
 /// Print the health of each server; exit with 1 if one is unhealthy
 #[derive(Debug, clap::Args)]
@@ -23,28 +23,24 @@ pub(crate) struct Health {
 impl Health {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         // `/v1/operator/autopilot/health` has an error status if a server is unhealthy, which would end this command.
-        let state = self.http.client(env)?.get("/v1/operator/autopilot/state").fetch().await;
+        let state = self.http.client(env)?.get("/v1/operator/autopilot/state").read_json().await;
         let state = state.context("Error querying Autopilot health")?;
-        match self.format.format {
-            Format::Json => output::print_json(&state)?,
-            Format::Pretty => output::print(&table(&state))?,
-        }
-        Ok(if state["Healthy"] == true { DONE } else { FAILED })
+        self.format.print(&state, table)?;
+        Ok(if state.typed.healthy { DONE } else { FAILED })
     }
 }
 
-fn table(state: &Value) -> String {
+fn table(state: &StateAnswer) -> String {
     let heading = ["Node", "ID", "Address", "Status", "Healthy", "LastContact", "LastIndex"].map(str::to_owned);
-    let rows = state["Servers"].as_object().into_iter().flatten().map(|(id, server)| {
-        let text = |field: &str| output::plain(&server[field]);
+    let rows = state.servers.iter().map(|(id, server)| {
         [
-            text("Name"),
+            server.name.clone(),
             id.clone(),
-            text("Address"),
-            text("Status"),
-            text("Healthy"),
-            text("LastContact"),
-            text("LastIndex"),
+            server.address.clone(),
+            server.status.to_string(),
+            server.healthy.to_string(),
+            output::time(&server.last_contact),
+            server.last_index.to_string(),
         ]
     });
     output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())

@@ -1,7 +1,8 @@
 //! `weft operator autopilot set-config`.
 
-use serde_json::{Value, json};
+use weft_api::wire::operator::AutopilotRow;
 use weft_model::GoDuration;
+use weft_model::autopilot::AutopilotConfig;
 
 use super::CONFIGURATION;
 use crate::client::HttpFlags;
@@ -20,8 +21,8 @@ pub(crate) struct SetConfig {
     #[arg(long, value_name = "true|false")]
     cleanup_dead_servers: Option<bool>,
     /// Maximum time since the last contact with a healthy server
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
-    last_contact_threshold: Option<String>,
+    #[arg(long, value_name = "DURATION", value_parser = GoDuration::parse)]
+    last_contact_threshold: Option<GoDuration>,
     /// Maximum number of log entries that a healthy server may lack
     #[arg(long, value_name = "NUMBER")]
     max_trailing_logs: Option<u64>,
@@ -29,8 +30,8 @@ pub(crate) struct SetConfig {
     #[arg(long, value_name = "NUMBER")]
     min_quorum: Option<u64>,
     /// Time for which a new server must be healthy before it votes
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
-    server_stabilization_time: Option<String>,
+    #[arg(long, value_name = "DURATION", value_parser = GoDuration::parse)]
+    server_stabilization_time: Option<GoDuration>,
     /// Accepted for compatibility with Consul
     #[arg(long, value_name = "true|false", hide = true)]
     disable_upgrade_migration: Option<bool>,
@@ -47,13 +48,11 @@ pub(crate) struct SetConfig {
 impl SetConfig {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
-        let config = client.get(CONFIGURATION).fetch().await;
+        let config = client.get(CONFIGURATION).read_json::<AutopilotRow>().await;
         let mut config = config.context("Error querying Autopilot configuration")?;
-        for (field, value) in self.changes() {
-            config[field] = value;
-        }
-        let index = config["ModifyIndex"].to_string();
-        let written = client.put(CONFIGURATION).param("cas", &index).json(config).send().await;
+        config.edit(|row| self.change(&mut row.config));
+        let index = config.typed.modify_index.to_string();
+        let written = client.put(CONFIGURATION).param("cas", &index).json(config.raw).send().await;
         if !written.context("Error setting Autopilot configuration")?.is_true() {
             return Err(Failure::new("Configuration could not be atomically updated, please try again"));
         }
@@ -61,21 +60,20 @@ impl SetConfig {
         Ok(DONE)
     }
 
-    fn changes(&self) -> impl Iterator<Item = (&'static str, Value)> {
-        let changes = [
-            ("CleanupDeadServers", self.cleanup_dead_servers.map(|value| json!(value))),
-            ("LastContactThreshold", self.last_contact_threshold.as_ref().map(|value| json!(value))),
-            ("MaxTrailingLogs", self.max_trailing_logs.map(|value| json!(value))),
-            ("MinQuorum", self.min_quorum.map(|value| json!(value))),
-            ("ServerStabilizationTime", self.server_stabilization_time.as_ref().map(|value| json!(value))),
-            ("DisableUpgradeMigration", self.disable_upgrade_migration.map(|value| json!(value))),
-            ("RedundancyZoneTag", self.redundancy_zone_tag.as_ref().map(|value| json!(value))),
-            ("UpgradeVersionTag", self.upgrade_version_tag.as_ref().map(|value| json!(value))),
-        ];
-        changes.into_iter().filter_map(|(field, value)| Some((field, value?)))
+    fn change(&self, config: &mut AutopilotConfig) {
+        set(&mut config.cleanup_dead_servers, self.cleanup_dead_servers.as_ref());
+        set(&mut config.last_contact_threshold, self.last_contact_threshold.as_ref());
+        set(&mut config.max_trailing_logs, self.max_trailing_logs.as_ref());
+        set(&mut config.min_quorum, self.min_quorum.as_ref());
+        set(&mut config.server_stabilization_time, self.server_stabilization_time.as_ref());
+        set(&mut config.disable_upgrade_migration, self.disable_upgrade_migration.as_ref());
+        set(&mut config.redundancy_zone_tag, self.redundancy_zone_tag.as_ref());
+        set(&mut config.upgrade_version_tag, self.upgrade_version_tag.as_ref());
     }
 }
 
-fn duration(text: &str) -> Result<String, String> {
-    GoDuration::parse(text).map(|_| text.to_owned())
+fn set<T: Clone>(setting: &mut T, flag: Option<&T>) {
+    if let Some(value) = flag {
+        setting.clone_from(value);
+    }
 }

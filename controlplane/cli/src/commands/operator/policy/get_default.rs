@@ -1,5 +1,7 @@
 //! `weft operator policy get-default`.
 
+use weft_api::wire::intention::DefaultPolicyDocument;
+
 use super::DEFAULT_POLICY;
 use crate::client::HttpFlags;
 use crate::env::Env;
@@ -16,9 +18,9 @@ pub(crate) struct GetDefault {
 
 impl GetDefault {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let document = self.http.client(env)?.get(DEFAULT_POLICY).fetch().await;
+        let document = self.http.client(env)?.get(DEFAULT_POLICY).read::<DefaultPolicyDocument<String>>().await;
         let document = document.context("Error querying the default intention policy")?;
-        output::print(&output::plain(&document["DefaultPolicy"]))?;
+        output::print(&document.default_policy)?;
         Ok(DONE)
     }
 }

@@ -1,6 +1,7 @@
 //! `weft operator policy set-default`.
 
 use serde_json::json;
+use weft_api::wire::intention::DefaultPolicyDocument;
 
 use super::DEFAULT_POLICY;
 use crate::changes::NoteFlag;
@@ -31,7 +32,7 @@ pub(crate) struct SetDefault {
 impl SetDefault {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.note.add_to(self.http.client(env)?);
-        let request = client.put(DEFAULT_POLICY).json(json!({"DefaultPolicy": self.policy}));
+        let request = client.put(DEFAULT_POLICY).json(json!(DefaultPolicyDocument { default_policy: &self.policy }));
         request.send().await.context("Error setting the default intention policy")?;
         output::print(&format!("Default intention policy set to {}", self.policy))?;
         self.wait.finish(&client).await

@@ -1,9 +1,11 @@
 //! `weft operator raft list-peers`.
 
+use weft_api::wire::operator::RaftAnswer;
+
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
-use crate::output::{self, Format, FormatFlag};
+use crate::failure::{CommandResult, Context};
+use crate::output::{self, FormatFlag};
 
 /// List the Raft peers, which are the servers of the cluster
 #[derive(Debug, clap::Args)]
@@ -17,26 +19,17 @@ pub(crate) struct ListPeers {
 
 impl ListPeers {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let answer = self.http.client(env)?.get("/v1/operator/raft/configuration").fetch().await;
+        let answer = self.http.client(env)?.get("/v1/operator/raft/configuration").read_json().await;
         let answer = answer.context("Error getting peers: Failed to retrieve raft configuration")?;
-        if self.format.format == Format::Json {
-            output::print_json(&answer)?;
-            return Ok(DONE);
-        }
-        let heading = ["Node", "ID", "Address", "State", "Voter", "RaftProtocol"].map(str::to_owned);
-        let rows = answer["Servers"].as_array().into_iter().flatten().map(|server| {
-            let text = |field: &str| server[field].as_str().unwrap_or_default().to_owned();
-            let state = if server["Leader"] == true { "leader" } else { "follower" };
-            [
-                text("Node"),
-                text("ID"),
-                text("Address"),
-                state.to_owned(),
-                server["Voter"].to_string(),
-                text("ProtocolVersion"),
-            ]
-        });
-        output::print(&output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>()))?;
-        Ok(DONE)
+        self.format.print(&answer, table)
     }
+}
+
+fn table(answer: &RaftAnswer) -> String {
+    let heading = ["Node", "ID", "Address", "State", "Voter", "RaftProtocol"].map(str::to_owned);
+    let rows = answer.servers.iter().map(|server| {
+        let (state, voter) = (if server.leader { "leader" } else { "follower" }, server.voter.to_string());
+        [server.node.as_str(), &server.id, &server.address, state, &voter, &server.protocol_version].map(str::to_owned)
+    });
+    output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
 }

@@ -1,0 +1,36 @@
+//! The texts for callers, servers and datacenters that several commands print.
+
+use weft_api::host::ServersAsked;
+use weft_model::{Datacenter, ServiceName};
+
+use crate::output::{joined, printable};
+
+/// The caller of a refused, judged or tapped call.
+pub(crate) fn caller(from: Option<&ServiceName>, peer: Option<&str>) -> String {
+    match (from, peer) {
+        (None, _) => "(outside the mesh)".to_owned(),
+        (Some(from), None) => from.to_string(),
+        (Some(from), Some(peer)) => format!("{from} at peer {peer}"),
+    }
+}
+
+/// The rule that has refused a call, as in the header `x-weft-rule`.
+pub(crate) fn rule(rule: &str, revision: Option<u64>) -> String {
+    revision.map_or_else(|| rule.to_owned(), |revision| format!("{rule}@{revision}"))
+}
+
+/// A line with the servers that did not answer, if there are any.
+pub(crate) fn unreported(servers: &ServersAsked) -> String {
+    if servers.unreported.is_empty() {
+        return String::new();
+    }
+    format!(
+        "Servers that did not answer, and whose proxies are not counted: {}\n",
+        printable(&servers.unreported.join(", "))
+    )
+}
+
+/// The datacenters whose proxies an answer does not count, separated by commas; `None` without a federation.
+pub(crate) fn other_datacenters(names: &[Datacenter]) -> Option<String> {
+    (!names.is_empty()).then(|| printable(&joined(names, ", ")))
+}
