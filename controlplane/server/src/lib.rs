@@ -47,8 +47,6 @@ mod servers;
 pub mod snapshot_lint;
 mod span_export;
 mod systemd;
-#[cfg(test)]
-mod testing;
 mod unix_socket;
 pub mod watches;
 

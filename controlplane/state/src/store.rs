@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
 use weft_model::feature::{self, Feature};
-use weft_model::{ApplyError, Author, Command, Reply, Topic};
+use weft_model::{ApplyError, Author, Command, Envelope, Reply, RequestId, Timestamp, Topic};
 
 use crate::state::State;
 use crate::waiters::{Changes, Subscription, Waiters};
@@ -80,6 +80,26 @@ impl Store {
             ending: watch::Sender::new(false),
         };
         (Arc::new(store), receiver)
+    }
+
+    /// Creates a store for tests, and the task that applies its commands in place of Raft, at the times that `now` gives.
+    pub fn without_raft(state: State, now: fn() -> Timestamp) -> (Arc<Self>, impl Future<Output = ()>) {
+        let (store, mut proposals) = Self::new(state);
+        let log = Arc::clone(&store);
+        let task = async move {
+            while let Some(proposal) = proposals.recv().await {
+                let state = log.current();
+                // Tests build their first state with other origins: a request with a known ID would not be applied.
+                let id = RequestId { origin: u64::MAX, sequence: state.index() };
+                let envelope = Envelope::new(id, state.index(), now(), proposal.command);
+                let outcome = crate::apply(&state, state.index() + 1, &envelope);
+                let index = outcome.state.index();
+                log.publish(Arc::new(outcome.state), &outcome.changed);
+                // Sending the result fails if the proposer no longer waits for it.
+                drop(proposal.reply.send(Ok(Committed { index, reply: outcome.reply })));
+            }
+        };
+        (store, task)
     }
 
     /// The current replicated state, as an immutable value.

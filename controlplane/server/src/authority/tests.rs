@@ -14,7 +14,6 @@ use weft_model::{Command, Topic};
 use weft_state::{State, StateView};
 
 use super::*;
-use crate::testing;
 
 struct Rig {
     store: Arc<Store>,
@@ -28,7 +27,8 @@ impl Rig {
     }
 
     async fn sealed(state: State, data_dir: Option<&TempDir>, keys: Keyring) -> Self {
-        let (store, log) = testing::store(state);
+        let (store, log) = weft_state::Store::without_raft(state, weft_clock::now);
+        let log = tokio::spawn(log);
         create_first_root(&store, &config::default_config(), &keys).await.unwrap();
         let data_dir = data_dir.map(|dir| dir.path().to_owned());
         let scope = weft_mesh::Scope { datacenter: "dc1".into(), default_policy: Default::default(), unsealer: None };

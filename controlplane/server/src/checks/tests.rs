@@ -16,7 +16,6 @@ use weft_model::{Command, GoDuration};
 use weft_state::{State, StateView};
 
 use super::*;
-use crate::testing;
 
 /// A test node with running health checks, and a store without a real Raft log.
 struct Rig {
@@ -40,7 +39,8 @@ impl Rig {
     }
 
     fn start_with(state: State, settings: CheckSettings) -> Self {
-        let (store, order) = testing::store(state);
+        let (store, order) = weft_state::Store::without_raft(state, weft_clock::now);
+        let order = tokio::spawn(order);
         let (checks, mut runner) = Checks::new(NODE.into(), Arc::clone(&store), settings);
         runner.deregister_min = Duration::from_millis(1000);
         Self { store, checks, _tasks: [order, tokio::spawn(runner.run())] }

@@ -124,7 +124,8 @@ fn a_command_that_was_not_applied_is_proposed_again() {
 /// Session timers with a store of their own. The last returned value sets the Raft term in which they lead; 0: they do
 /// not lead.
 fn timers(state: State) -> (Arc<Timers>, Arc<Store>, Arc<AtomicU64>) {
-    let (store, _) = crate::testing::store(state);
+    let (store, log) = weft_state::Store::without_raft(state, weft_clock::now);
+    tokio::spawn(log);
     let term = Arc::new(AtomicU64::new(1));
     let shown = Arc::clone(&term);
     let leader_term = Box::new(move || Some(shown.load(Ordering::SeqCst)).filter(|term| *term > 0));
