@@ -4,7 +4,6 @@ use http::StatusCode;
 use serde_json::Value;
 use weft_model::Faults;
 use weft_model::hcl::{self, Places};
-use weft_server::config;
 
 use crate::client::ClientError;
 use crate::failure::{Context, Failure};
@@ -28,7 +27,7 @@ pub(crate) fn load(path: &str) -> Result<Document, Failure> {
 impl Document {
     fn parse(title: &str, text: &str) -> Result<Self, Failure> {
         // The HCL parser also reads JSON, which it detects by the first character.
-        let parse = if title.to_ascii_lowercase().ends_with(".toml") { config::parse_toml } else { hcl::parse };
+        let parse = if title.to_ascii_lowercase().ends_with(".toml") { weft_settings::parse_toml } else { hcl::parse };
         let document = parse(text).context(format!("failed to parse {title}"))?;
         hcl::warnings(text, &document).iter().for_each(|warning| eprintln!("Warning: {title}: {warning}"));
         let hcl::Document { value, places } = document;

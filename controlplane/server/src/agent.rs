@@ -9,10 +9,10 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::task::AbortOnDropHandle;
 use weft_api::host::Reload;
 use weft_model::catalog::Node;
+use weft_settings::{ClusterConfig, Config};
 
 use crate::app::Agent;
 use crate::client_agent::ClientAgent;
-use crate::config::{ClusterConfig, Config};
 use crate::listeners::Addresses;
 use crate::log::Logging;
 use crate::pid_file::PidFile;

@@ -23,6 +23,8 @@ use weft_model::CONSUL_VERSION;
 use weft_model::catalog::Node;
 use weft_raft::peer::{self, GrpcTransport, PeerIdentity};
 use weft_raft::{Raft, ReadError, Server, Transport};
+use weft_settings::checks::Scripts;
+use weft_settings::{Config, Endpoint, Port};
 use weft_state::{State, Store};
 use weft_xds::ads::{self, Ads};
 use weft_xds::ledger::Ledger;
@@ -32,9 +34,8 @@ use crate::acl::Acl;
 use crate::agent_sessions::{self, AgentHandler, AgentListener, LastSeen, Services};
 use crate::authority::LocalAuthority;
 use crate::autopilot::{Autopilot, Health};
-use crate::checks::{Checks, Scripts};
+use crate::checks::Checks;
 use crate::cluster::{self, LocalCluster};
-use crate::config::{Config, Endpoint, Port};
 use crate::coordinates::{CatalogCoordinates, CoordinateUpdater};
 use crate::datacenters::{self, Datacenters, Registry};
 use crate::duties::timers::{LeaderTerm, Timers};
@@ -302,7 +303,7 @@ impl Agent {
         tasks.push(spawn(reloader.run()));
         let stop_grpc = stop.clone();
         let for_clients = listeners::Services {
-            rest: config.http.before(rest),
+            rest: listeners::with_ui(&config.http, rest),
             limits,
             grpc: Box::new(move |listener, tls| {
                 grpc::serve(listener, tls, streams.clone(), services.clone(), stop_grpc.clone()).boxed()

@@ -4,8 +4,8 @@ use std::io::Write;
 use std::net::SocketAddr;
 
 use weft_model::catalog::Node;
+use weft_settings::Config;
 
-use crate::config::Config;
 use crate::listeners::Addresses;
 use crate::{REVISION, VERSION};
 

@@ -94,14 +94,14 @@ mod tests {
 
     use super::*;
     use crate::app::Agent;
-    use crate::config::{self, Flags};
+    use weft_settings::Flags;
 
     const SPLITTER: &str = "{ kind = \"service-splitter\" name = \"web\" splits = [{ weight = 100 }] }";
     const DEFAULTS: &str = "{ kind = \"service-defaults\" name = \"web\" protocol = \"http\" }";
 
     async fn start(entries: &str) -> anyhow::Result<Agent> {
         let hcl = vec![format!("config_entries {{ bootstrap = [{entries}] }}")];
-        Agent::start(config::load(&Flags { hcl, ..Flags::ephemeral() }).unwrap()).await
+        Agent::start(weft_settings::load(&Flags { hcl, ..Flags::ephemeral() }).unwrap()).await
     }
 
     #[tokio::test]

@@ -9,11 +9,11 @@ use std::time::Duration;
 use rustls::pki_types::CertificateDer;
 use tokio_util::sync::CancellationToken;
 use weft_model::Timestamp;
+use weft_settings::{CertificateFiles, Config, TlsSettings};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer as _;
 
-use crate::config::{CertificateFiles, Config, TlsSettings};
 use crate::listener_tls::TlsListeners;
 use crate::peer_tls;
 use weft_clock::now;
@@ -284,7 +284,7 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::config::{self, Flags};
+    use weft_settings::Flags;
 
     /// Writes a self-signed certificate to `NAME.pem` and its private key to `NAME-key.pem`.
     fn make(dir: &TempDir, name: &str, change: impl FnOnce(&mut CertificateParams)) -> [PathBuf; 2] {
@@ -302,7 +302,7 @@ mod tests {
         let file = cert.with_extension("hcl");
         fs::write(&file, text).unwrap();
         let flags = Flags { https_port: Some(0), config: vec![file], ..Flags::ephemeral() };
-        of_config(&config::load(&flags).unwrap())
+        of_config(&weft_settings::load(&flags).unwrap())
     }
 
     #[test]

@@ -13,9 +13,8 @@ use weft_model::intention::DefaultPolicy;
 use weft_model::registration::{CheckBody, Registration, ServiceDefinition};
 use weft_model::{CheckId, Command, ServiceId};
 use weft_secret_file::Durability;
+use weft_settings::Definitions;
 use weft_state::{StateView, Store};
-
-use crate::config::Definitions;
 
 /// The services and checks that the configuration files defined at the last registration, without those registered over
 /// the API.

@@ -9,10 +9,10 @@ use tokio_util::sync::CancellationToken;
 use weft_dns::{Freshness, Handler, Settings, Sockets, Source};
 use weft_metrics::{Metrics, Timer};
 use weft_raft::Raft;
+use weft_settings::{Endpoint, Port};
 use weft_state::Store;
 
 use crate::acl::Acl;
-use crate::config::{Endpoint, Port};
 use crate::listeners;
 
 /// Binds a UDP and a TCP socket on each address; none if DNS is off.

@@ -17,11 +17,10 @@ mod autopilot;
 mod banner;
 mod bootstrap_entries;
 pub mod certificates;
-pub mod checks;
+mod checks;
 mod clear_text;
 mod client_agent;
 mod cluster;
-pub mod config;
 mod coordinates;
 mod datacenters;
 mod definitions;
@@ -48,11 +47,10 @@ pub mod snapshot_lint;
 mod span_export;
 mod systemd;
 mod unix_socket;
-pub mod watches;
+mod watches;
 
 pub use app::Agent;
 pub use listeners::Addresses;
-pub use peer_tls::generate as generate_join_secret;
 
 /// The version of weft. The Consul-compatible API reports [`weft_model::CONSUL_VERSION`] instead.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -13,8 +13,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use weft_api::{Handshake, Limits, PlainText};
 use weft_dns::{Handler, Sockets};
+use weft_settings::{Config, Endpoint, Http, Port};
 
-use crate::config::{Config, Endpoint, Port};
 use crate::listener_tls::{Https, TlsListener, TlsListeners};
 use crate::unix_socket::{self, SocketFile};
 use crate::{certificates, dns};
@@ -123,6 +123,14 @@ impl Listeners {
         tasks.push(AbortOnDropHandle::new(tokio::spawn(expiry)));
         running
     }
+}
+
+/// What the agent's own HTTP ports serve: the REST API and the web UI, behind the restrictions of `http_config`.
+pub(crate) fn with_ui(http: &Http, rest: axum::Router) -> axum::Router {
+    http.front.clone().before(match http.ui.clone() {
+        Some(ui) => ui.before(rest),
+        None => rest,
+    })
 }
 
 /// Serves the HTTP API on a TCP listener until `stop` is cancelled.

@@ -12,9 +12,9 @@ use weft_model::health::{Check, CheckStatus, Definition, SERF_HEALTH};
 use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::{ApplyError, CONSUL_VERSION, Command, NodeName, ServiceName, WEFT_VERSION_META, decode};
 use weft_secret_file::Durability;
+use weft_settings::NodeConfig;
 use weft_state::{ProposeError, StateView, Store};
 
-use crate::config::NodeConfig;
 use crate::{REVISION, VERSION};
 
 /// The node metadata key that only nodes with an agent have.

@@ -16,9 +16,9 @@ use weft_model::health::SERF_HEALTH;
 use weft_model::intention::DefaultPolicy;
 use weft_model::{Author, Command, Datacenter, Topic};
 use weft_raft::Raft;
+use weft_settings::Definitions;
 use weft_state::{StateView, Store};
 
-use crate::config::Definitions;
 use crate::datacenters::follow_configuration;
 use crate::formation::Formation;
 use crate::node::SERVER_SERVICE;

@@ -11,8 +11,6 @@ use weft_model::intention::DefaultPolicy;
 use weft_model::names::SERVERS;
 use weft_state::{State, StateView};
 
-use crate::peer_tls;
-
 /// The findings in a snapshot archive. `join_secrets` has one secret per line. Blocks.
 ///
 /// # Errors
@@ -37,5 +35,7 @@ pub fn findings(file: impl Read, join_secrets: &str) -> anyhow::Result<BTreeSet<
 
 /// The keys of snapshots that these join secrets give, one per line.
 pub(crate) fn snapshot_keys(join_secrets: &str) -> Vec<SealKey> {
-    peer_tls::secret_lines(join_secrets).filter_map(|(_, secret)| SealKey::of_join_secret(secret.as_bytes())).collect()
+    weft_settings::join_secret::lines(join_secrets)
+        .filter_map(|(_, secret)| SealKey::of_join_secret(secret.as_bytes()))
+        .collect()
 }

@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use tokio::net::UnixListener;
-
-use crate::config::{Owner, Socket};
+use weft_settings::{Owner, Socket};
 
 /// The file of the HTTP API's Unix socket. Dropping this deletes it, unless another process has replaced it.
 pub(crate) struct SocketFile {
@@ -90,7 +89,7 @@ mod tests {
     use tokio::net::UnixStream;
 
     use crate::app::Agent;
-    use crate::config::{self, Flags};
+    use weft_settings::Flags;
 
     #[tokio::test]
     async fn an_agent_serves_http_on_a_unix_socket_and_deletes_it() {
@@ -105,7 +104,7 @@ mod tests {
         let flags = || Flags { hcl: vec![user.clone()], ..Flags::ephemeral() };
         // A stale socket of an earlier agent must be replaced.
         drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
-        let agent = Agent::start(config::load(&flags()).unwrap()).await.unwrap();
+        let agent = Agent::start(weft_settings::load(&flags()).unwrap()).await.unwrap();
         assert_eq!(agent.addresses().http, None);
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o640);
         let mut stream = UnixStream::connect(&path).await.unwrap();
@@ -114,13 +113,13 @@ mod tests {
         stream.read_to_string(&mut answer).await.unwrap();
         assert!(answer.starts_with("HTTP/1.1 200 OK"), "{answer}");
         // A second agent must not take over the socket.
-        let refused = Agent::start(config::load(&flags()).unwrap()).await.err().unwrap();
+        let refused = Agent::start(weft_settings::load(&flags()).unwrap()).await.err().unwrap();
         assert!(refused.to_string().contains("is in use"), "{refused:#}");
         assert!(UnixStream::connect(&path).await.is_ok());
         agent.shutdown().await;
         assert!(!path.exists());
         fs::write(&path, "precious").unwrap();
-        let refused = Agent::start(config::load(&flags()).unwrap()).await.err().unwrap();
+        let refused = Agent::start(weft_settings::load(&flags()).unwrap()).await.err().unwrap();
         assert!(refused.to_string().contains("another file with this name exists"), "{refused:#}");
         assert_eq!(fs::read_to_string(&path).unwrap(), "precious");
     }

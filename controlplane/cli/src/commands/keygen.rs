@@ -16,7 +16,7 @@ pub(crate) struct Keygen {}
 
 impl Keygen {
     pub(crate) fn run(&self) -> CommandResult {
-        output::print(&weft_server::generate_join_secret())?;
+        output::print(&weft_settings::join_secret::generate())?;
         Ok(DONE)
     }
 }

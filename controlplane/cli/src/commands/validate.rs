@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use weft_model::Faults;
 use weft_server::certificates::{self, Report};
-use weft_server::config::{self, Config, Flags};
+use weft_settings::{Config, Flags};
 
 use crate::commands::agent::Format;
 use crate::failure::{CommandResult, Context, DONE, Failure};
@@ -37,11 +37,11 @@ pub(crate) struct Validate {
 
 /// Loads the configuration files. Required settings that flags of `weft agent` can provide may be missing.
 fn load(mut flags: Flags, quiet: bool) -> Result<Config, Faults> {
-    let faults = match config::load(&flags) {
+    let faults = match weft_settings::load(&flags) {
         Ok(config) => return Ok(config),
         Err(faults) => faults,
     };
-    if !faults.0.iter().all(|fault| config::is_fixable_by_flag(&fault.message)) {
+    if !faults.0.iter().all(|fault| weft_settings::is_fixable_by_flag(&fault.message)) {
         return Err(faults);
     }
     if !quiet {
@@ -49,7 +49,7 @@ fn load(mut flags: Flags, quiet: bool) -> Result<Config, Faults> {
     }
     flags.data_dir.get_or_insert_with(|| "/".into());
     flags.retry_join.push("127.0.0.1".to_owned());
-    config::load(&flags)
+    weft_settings::load(&flags)
 }
 
 impl Validate {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
-use weft_server::config::{self, Flags};
+use weft_settings::Flags;
 use weft_testkit::Cluster;
 
 use crate::commands::{takes, tree};
@@ -59,7 +59,7 @@ fn faults_about(key: &str) -> Vec<String> {
     let file = tempfile::Builder::new().suffix(".json").tempfile().unwrap();
     std::fs::write(file.path(), nested.to_string()).unwrap();
     let flags = Flags { config: vec![file.path().to_owned()], ..Flags::ephemeral() };
-    let faults = config::load(&flags).err().map(|faults| faults.0).unwrap_or_default();
+    let faults = weft_settings::load(&flags).err().map(|faults| faults.0).unwrap_or_default();
     faults.iter().map(ToString::to_string).collect()
 }
 

@@ -1,20 +1,14 @@
 //! The agent's own tokens: set by the configuration or over the API, and saved if `enable_token_persistence` is on.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 
-use anyhow::Context as _;
 use parking_lot::Mutex;
-use serde_json::{Map, Value};
 use weft_api::access::AgentToken;
 use weft_model::acl::SecretHash;
 use weft_model::secret::Secret;
-use weft_secret_file::Durability;
+use weft_settings::saved_tokens;
 use weft_state::secret_hash;
-
-/// The file in the data directory that keeps the agent tokens set over the API.
-pub(super) const FILE: &str = "acl-tokens.json";
 
 pub(super) struct AgentTokens {
     tokens: Mutex<Tokens>,
@@ -42,7 +36,7 @@ impl Tokens {
 
 impl AgentTokens {
     pub(super) fn open(configured: BTreeMap<AgentToken, Secret>, saved_in: Option<PathBuf>) -> anyhow::Result<Self> {
-        let set_by_api = saved_in.as_deref().map(read).transpose()?.unwrap_or_default();
+        let set_by_api = saved_in.as_deref().map(saved_tokens::read).transpose()?.unwrap_or_default();
         let mut all = configured;
         all.extend(set_by_api.iter().map(|(kind, token)| (*kind, token.clone())));
         Ok(Self { tokens: Mutex::new(Tokens { all, set_by_api, ..Tokens::default() }.index()), saved_in })
@@ -81,45 +75,10 @@ impl AgentTokens {
         tokens.set_by_api.insert(kind, token);
         let tokens = tokens.index();
         if let Some(path) = &self.saved_in {
-            write(path, &tokens.set_by_api).map_err(|error| format!("failed to persist tokens: {error}"))?;
+            saved_tokens::write(path, &tokens.set_by_api)
+                .map_err(|error| format!("failed to persist tokens: {error}"))?;
         }
         *self.tokens.lock() = tokens;
         Ok(())
     }
-}
-
-/// The kinds of agent tokens that are saved in this data directory.
-pub(crate) fn saved_in(data_dir: &Path) -> BTreeSet<AgentToken> {
-    read(&data_dir.join(FILE)).unwrap_or_default().into_keys().collect()
-}
-
-const NAMES: [(AgentToken, &str); 6] = [
-    (AgentToken::Default, "default"),
-    (AgentToken::Agent, "agent"),
-    (AgentToken::Recovery, "agent_recovery"),
-    (AgentToken::Replication, "replication"),
-    (AgentToken::Dns, "dns"),
-    (AgentToken::Registration, "config_file_service_registration"),
-];
-
-fn read(path: &Path) -> anyhow::Result<BTreeMap<AgentToken, Secret>> {
-    let text = match fs::read_to_string(path) {
-        Ok(text) => text,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
-        Err(error) => return Err(error).with_context(|| path.display().to_string()),
-    };
-    let kept: Map<String, Value> = serde_json::from_str(&text)
-        .map_err(|_| anyhow::anyhow!("{} is damaged: delete it and set the agent tokens again", path.display()))?;
-    let known = NAMES.into_iter().filter_map(|(kind, name)| Some((kind, kept.get(name)?.as_str()?.into())));
-    Ok(known.collect())
-}
-
-/// Writes the agent tokens to their file atomically, with access for the file's owner only.
-fn write(path: &Path, tokens: &BTreeMap<AgentToken, Secret>) -> std::io::Result<()> {
-    let named = NAMES.into_iter().filter_map(|(kind, name)| {
-        let token = tokens.get(&kind)?;
-        Some((name.to_owned(), Value::from(token.reveal())))
-    });
-    let text = Value::Object(named.collect()).to_string();
-    weft_secret_file::replace(path, text.as_bytes(), Durability::Synced)
 }

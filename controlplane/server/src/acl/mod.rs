@@ -7,7 +7,7 @@
 //!
 //! Servers have all tokens in their state and resolve them locally. Client agents ask a server: see `remote_tokens`.
 
-pub(crate) mod agent_tokens;
+mod agent_tokens;
 mod auth_methods;
 mod cache;
 mod remote_tokens;
@@ -29,10 +29,10 @@ use weft_model::acl::{AuthMethod, Authorizer, Fallback, NamedResource, Rule, Rul
 use weft_model::intention::DefaultPolicy;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, NodeName, decode};
+use weft_settings::{AclConfig, Config, DownPolicy, saved_tokens};
 use weft_state::{Grant, State, secret_hash};
 
 use crate::agent_sessions::message::Known;
-use crate::config::{AclConfig, Config, DownPolicy};
 use agent_tokens::AgentTokens;
 use cache::Cache;
 use remote_tokens::RemoteTokens;
@@ -90,7 +90,7 @@ impl Acl {
                 off: bearer(Rules::default(), Fallback::Off, BearerName::Token(Token::ANONYMOUS)),
                 recovery: bearer(recovery_rules(&config.node.name), fallback, BearerName::Recovery),
                 anonymous: secret_hash(&Token::ANONYMOUS_SECRET.into()),
-                own: AgentTokens::open(tokens.clone(), saved_in.map(|dir| dir.join(agent_tokens::FILE)))?,
+                own: AgentTokens::open(tokens.clone(), saved_in.map(|dir| dir.join(saved_tokens::FILE)))?,
                 data_dir,
                 cache: Mutex::default(),
                 remote: OnceLock::new(),

@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use weft_model::acl::SecretHash;
 use weft_model::secret::Secret;
+use weft_settings::DownPolicy;
 
 use crate::agent_sessions::message::Known;
-use crate::config::DownPolicy;
 
 /// How long a token is not resolved again after the servers could not be queried.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

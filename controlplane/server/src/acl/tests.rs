@@ -6,10 +6,10 @@ use weft_dns::AccessControl as _;
 use weft_model::acl::{AccessLevel, AclOp, GlobalResource, Link, NamedResource, Permission, Policy, Token, TokenForm};
 use weft_model::secret::Secret;
 use weft_model::{Command, Envelope, RequestId, Timestamp};
+use weft_settings::{Config, Flags, load};
 use weft_state::{State, apply, secret_hash};
 
 use super::Acl;
-use crate::config::{Config, Flags, load};
 use weft_clock::now;
 
 const NODE: &str = "n1";

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use weft_model::health::{Check, CheckDefinition};
 use weft_model::{NodeName, ServiceId};
+use weft_settings::checks::{CheckSettings, Scripts};
 
-use super::settings::{CheckSettings, Scripts};
 use super::threshold::Thresholds;
 use super::tls::TlsOptions;
 

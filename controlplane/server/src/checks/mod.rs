@@ -21,7 +21,6 @@ mod reconcile;
 mod remote_alias;
 mod runner;
 pub(crate) mod script;
-mod settings;
 mod tcp;
 mod threshold;
 mod timers;
@@ -42,13 +41,13 @@ use weft_model::health::CheckStatus;
 use weft_model::registration::Registration;
 use weft_model::secret::Secret;
 use weft_model::{CheckId, NodeName};
+use weft_settings::checks::CheckSettings;
 use weft_state::Store;
 
 pub(crate) use alias::{AliasTarget, alias_health};
 pub(crate) use check_result::CheckResult;
 pub(crate) use remote_alias::{RemoteHealth, RemoteHealthError};
 pub(crate) use runner::Runner;
-pub use settings::{Certificates, CheckSettings, Scripts};
 
 /// The capacity of the message queue to the runner of health checks; senders wait while it is full.
 const QUEUE: usize = 1024;

@@ -10,6 +10,7 @@ use tokio_util::task::AbortOnDropHandle;
 use weft_model::catalog::ServiceKind;
 use weft_model::health::{Check, CheckStatus};
 use weft_model::{CheckId, NodeName, ServiceId, Topic};
+use weft_settings::checks::CheckSettings;
 use weft_state::{State, StateView, Store};
 
 use super::Message;
@@ -19,7 +20,6 @@ use super::deregistration;
 use super::method::Method;
 use super::probe;
 use super::remote_alias::RemoteHealth;
-use super::settings::CheckSettings;
 use super::threshold::Streak;
 use super::timers::{TimerKey, Timers};
 use super::tls::Tls;

@@ -13,6 +13,7 @@ use weft_model::command::Target;
 use weft_model::health::{Check, CheckDefinition};
 use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::{Command, GoDuration};
+use weft_settings::checks::Scripts;
 use weft_state::{State, StateView};
 
 use super::*;

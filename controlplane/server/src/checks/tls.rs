@@ -6,8 +6,7 @@ use rustls::ClientConfig;
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 use weft_net::tls::{self, Trust};
-
-use super::settings::Certificates;
+use weft_settings::checks::Certificates;
 
 /// The TLS options of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -15,6 +15,7 @@ use weft_api::host::Cluster as _;
 use weft_api::{ApiMetrics, Host, Limits, PlainText};
 use weft_metrics::Metrics;
 use weft_model::catalog::Node;
+use weft_settings::Config;
 use weft_state::Store;
 
 use super::checks::{ClientChecks, RemoteNodeHealth};
@@ -29,7 +30,6 @@ use super::{data_dir, heartbeat, xds};
 use crate::acl::Acl;
 use crate::app;
 use crate::checks::{self, Checks};
-use crate::config::Config;
 use crate::coordinates::CoordinateUpdater;
 use crate::forward::{Destination, Forwarder};
 use crate::listener_tls::Https;
@@ -84,7 +84,7 @@ impl ClientAgent {
         tasks.push(spawn(link.keep_fresh(stop.clone())));
 
         // The local state takes every check output at once; `StateSyncer` limits how often the catalog gets them.
-        let local = checks::CheckSettings { output_every: Duration::ZERO, ..config.checks.clone() };
+        let local = weft_settings::checks::CheckSettings { output_every: Duration::ZERO, ..config.checks.clone() };
         let (checks, runner) = Checks::new(node.name.clone(), Arc::clone(&store), local);
         let acl = Acl::new(&config)?;
         acl.resolve_with(Arc::new(servers.clone()));
@@ -165,7 +165,7 @@ impl ClientAgent {
         let streams = Limits { shutdown_grace: GRACE, http1: false, ..Limits::default() };
         let (router, stop_grpc) = (xds::router(way, move || checks.probe_sidecars_soon()), stop.clone());
         let services = listeners::Services {
-            rest: config.http.before(rest),
+            rest: listeners::with_ui(&config.http, rest),
             limits,
             grpc: Box::new(move |listener, tls| {
                 let (router, streams, stop) = (router.clone(), streams.clone(), stop_grpc.clone());

@@ -77,7 +77,7 @@ impl Cluster for ClientCluster {
     /// Adds the address of a server to which this client agent may connect.
     fn join(&self, address: String) -> BoxFuture<'_, Result<(), ClusterError>> {
         async move {
-            let joined = match crate::config::join::address(&address) {
+            let joined = match weft_settings::join::address(&address) {
                 Ok(address) => self.servers.join(&address).await.map_err(|error| error.to_string()),
                 Err(why) => Err(why),
             };

@@ -26,9 +26,9 @@ use weft_model::feature::LEVEL;
 use weft_model::health::SERF_HEALTH;
 use weft_model::{ApplyError, Command, NodeName, ServiceName, SessionId};
 use weft_raft::{ClusterState, Raft};
+use weft_settings::join;
 use weft_state::{ProposeError, StateView, Store};
 
-use crate::config::join;
 use crate::formation::Formation;
 use crate::node;
 use crate::self_registration::Departure;

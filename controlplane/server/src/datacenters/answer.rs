@@ -19,7 +19,7 @@ use super::Datacenters;
 use super::certificates::{INTERMEDIATE, ROOT_ROLLOUT};
 use super::feeds::{INSTANCE_FEED, PRIMARY_FEED};
 use super::introduction::{self, INTRODUCTION, Introduction};
-use super::join_token::{JOIN, JoinRequest};
+use super::joining::{JOIN, JoinRequest};
 use super::lookup::{DNS, QUERY};
 use super::promotion::HANDOVER;
 use super::rollout::{CUT, ROLLOUT};

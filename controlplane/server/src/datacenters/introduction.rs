@@ -13,9 +13,9 @@ use weft_calls::Call;
 use weft_model::datacenter::{Federation, OtherDatacenter};
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, GoDuration, Timestamp};
+use weft_settings::join;
 
 use super::registry::Registry;
-use crate::config::join;
 use crate::servers::{Connection, GREETING_MAX, Greeting, RequestError};
 
 /// Exchanges the introductions of two datacenters.

@@ -7,17 +7,28 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use http::StatusCode;
+use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use weft_backoff::Backoff;
+use weft_calls::Call;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, Topic};
+use weft_settings::JoinToken;
 use weft_state::{OwnData, StateView};
 
 use super::introduction::{Introduction, IntroductionGreeting};
-use super::join_token::{JOIN, JoinRequest, JoinToken};
 use super::registry::{Registry, follow_configuration, is_independent, is_unjoined};
 use super::{Datacenters, LEADER_CHECK, RETRY_MIN};
 use crate::servers::{Connection, Greeting, RequestError, Servers};
+
+/// Asks the primary to accept a secondary.
+pub(super) const JOIN: Call<JoinRequest, Introduction> = Call::new("/weft/datacenter/join");
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct JoinRequest {
+    pub(super) secret: Secret,
+    pub(super) introduction: Introduction,
+}
 
 /// The longest pause between two attempts to join, and between two checks whether one is needed.
 const RETRY_MAX: Duration = Duration::from_secs(5);

@@ -10,7 +10,6 @@ mod answer;
 mod certificates;
 mod feeds;
 mod introduction;
-mod join_token;
 mod joining;
 mod link;
 mod lookup;
@@ -35,7 +34,6 @@ use weft_model::{Datacenter, Topic};
 use crate::acl::Acl;
 use crate::proxies::rollout::Rollouts;
 pub(crate) use answer::Inside;
-pub(crate) use join_token::JoinToken;
 use link::Link;
 pub(crate) use registry::{Registry, follow_configuration, host_and_port};
 

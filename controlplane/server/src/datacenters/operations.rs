@@ -12,13 +12,11 @@ use weft_model::datacenter::{Federation, FederationOp, JoinGrant};
 use weft_model::prepared_query::ServiceQuery;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, ServiceName};
+use weft_settings::{JoinToken, join};
 use weft_state::{FailoverResult, State, secret_hash};
 
 use super::Datacenters;
-use super::join_token::JoinToken;
 use super::registry::is_independent;
-use crate::config::join;
-use crate::peer_tls;
 
 impl host::Datacenters for Datacenters {
     fn pass_on(&self, datacenter: &str, request: Request<Body>) -> BoxFuture<'static, Response<Body>> {
@@ -107,7 +105,8 @@ impl Datacenters {
             let place = Federation { own: own.clone(), primary: own.clone(), ..Federation::default() };
             registry.set_place(&state, place).await?;
         }
-        let (secret, described) = (Secret::from(peer_tls::generate().as_str()), registry.own()?.datacenter);
+        let (secret, described) =
+            (Secret::from(weft_settings::join_secret::generate().as_str()), registry.own()?.datacenter);
         let grant = JoinGrant { datacenter: secondary.clone(), expires: weft_clock::now().plus(ttl), used_by: None };
         registry.propose(FederationOp::Invite { secret: secret_hash(&secret), grant }).await?;
         let addresses = described.addresses();

@@ -10,10 +10,10 @@ use weft_model::feature::DATACENTERS;
 use weft_model::health::CheckStatus;
 use weft_model::{Author, Datacenter, NodeName, Topic};
 use weft_raft::{Member, Raft};
+use weft_settings::FederationConfig;
 use weft_state::{Instance, OwnData, State, StateView, Store};
 
 use super::introduction::{self, Introduction};
-use crate::config::FederationConfig;
 use crate::formation::Formation;
 use crate::peer_tls::DatacenterTls;
 

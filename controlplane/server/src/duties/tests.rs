@@ -121,7 +121,7 @@ fn a_clear_secret_of_an_auth_method_is_sealed_unless_it_changes_meanwhile() {
     let method = AuthMethod { name: "k".into(), kind: "kubernetes".into(), config, ..AuthMethod::default() };
     let set = |method: &AuthMethod| Command::Acl(Box::new(AclOp::MethodSet(Box::new(method.clone()))));
     let state = after(&State::default(), set(&method));
-    let keys = Keyring::read(&crate::generate_join_secret()).unwrap();
+    let keys = Keyring::read(&weft_settings::join_secret::generate()).unwrap();
     let context = context(&keys);
     let command = auth_method_secrets::seal(&state, context).unwrap().unwrap();
     let sealed = after(&state, command.clone());

@@ -29,8 +29,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use weft_net::pem_files::{self, Changed};
-
-use crate::config::{ListenerTls, TlsSettings, TlsVersion};
+use weft_settings::{ListenerTls, TlsSettings, TlsVersion};
 
 pub(crate) use https::Https;
 pub(crate) use incoming::incoming;

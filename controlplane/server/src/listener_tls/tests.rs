@@ -11,12 +11,12 @@ use rcgen::ExtendedKeyUsagePurpose;
 use rustls::version::{TLS12, TLS13};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use weft_settings::{Config, Flags};
 
 use self::support::{BOTH, Operator, chain, get};
 use super::incoming::HANDSHAKES_OF_ONE;
 use super::*;
 use crate::app::Agent;
-use crate::config::{self, Config, Flags};
 
 const INCOMING: &str = "verify_incoming = true ca_file = \"DIR/ca.pem\"";
 
@@ -249,12 +249,12 @@ fn load(text: &str) -> Result<Config, Vec<String>> {
     let dir = tempfile::TempDir::new().unwrap();
     fs::write(dir.path().join("a.hcl"), text).unwrap();
     let flags = Flags { config: vec![dir.path().to_owned()], ..Flags::ephemeral() };
-    config::load(&flags).map_err(|faults| faults.0.iter().map(ToString::to_string).collect())
+    weft_settings::load(&flags).map_err(|faults| faults.0.iter().map(ToString::to_string).collect())
 }
 
 #[test]
 fn consuls_keys_are_read_at_the_top_level_and_in_the_tls_block() {
-    use crate::config::{Endpoint, Port};
+    use weft_settings::{Endpoint, Port};
     let old = "ports { https = 8501 } ca_file = \"a\" cert_file = \"b\" key_file = \"c\" verify_incoming_https = true
                tls_min_version = \"tls13\" addresses { https = \"127.0.0.9\" }";
     let config = load(old).unwrap();

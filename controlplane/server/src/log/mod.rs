@@ -11,8 +11,7 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, reload};
-
-use crate::config::Log;
+use weft_settings::Log;
 
 pub(crate) use monitor::Monitors;
 use rotation::Files;

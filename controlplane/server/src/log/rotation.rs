@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 
-use crate::config::{KeptFiles, LogFile};
+use weft_settings::{KeptFiles, LogFile};
 
 /// The file name if `log_file` is a directory.
 const NAME: &str = "weft";

@@ -6,10 +6,10 @@ use anyhow::bail;
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use weft_net::pem_files::{self, Changed};
+use weft_settings::CertificateFiles;
 
 use super::credentials::Credentials;
 use super::role::Role;
-use crate::config::CertificateFiles;
 
 pub(super) struct Files {
     paths: CertificateFiles,

@@ -17,9 +17,9 @@ use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use rustls::sign::CertifiedKey;
 use sha2::{Digest, Sha256};
 use weft_net::pem_files::{self, Changed};
+use weft_settings::join_secret::JoinSecret;
 
 use super::credentials::Credentials;
-use super::join_secret::JoinSecret;
 use super::role::Role;
 
 /// The lifetime of an agent's leaf certificate. It begins a day early, so that the handshake succeeds despite different

@@ -14,7 +14,6 @@ mod credentials;
 mod datacenters;
 mod files;
 mod issuer;
-mod join_secret;
 mod role;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -34,9 +33,10 @@ use rustls::version::TLS13;
 use rustls::{ClientConfig, ServerConfig};
 use tokio_util::sync::CancellationToken;
 use weft_raft::peer::{self, Tls};
+use weft_settings::join_secret::JoinSecret;
+use weft_settings::{CertificateFiles, Config};
 use weft_state::Store;
 
-use crate::config::{CertificateFiles, Config};
 use credentials::{CallerVerifier, CredentialStore, Credentials};
 use datacenters::DatacenterVerifier;
 use files::Files;
@@ -44,8 +44,6 @@ use issuer::Issuer;
 use role::Role;
 
 pub(crate) use datacenters::DatacenterTls;
-pub use join_secret::generate;
-pub(crate) use join_secret::{JoinSecret, lines as secret_lines};
 
 /// The domain in the names of agents' certificates.
 const DOMAIN: &str = "consul";

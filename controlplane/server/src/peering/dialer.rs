@@ -26,7 +26,6 @@ use super::token::PeeringToken;
 use super::{Peerings, addresses, description};
 use crate::agent_sessions::message::TOKEN;
 use crate::datacenters::{LEADER_CHECK, RETRY_MIN};
-use crate::peer_tls;
 use crate::servers::{Connection, Greeting, RequestError, SendError, Servers, refusal};
 
 /// The time limit for finding a server of the acceptor, and that for each of its answers.
@@ -76,7 +75,7 @@ impl Peerings {
         state.check_dialer(&name)?;
         state.check_trust_domain_of(&name, &token.trust_domain)?;
         let own = self.describe(&StateView::new(&state), &name)?;
-        let secret = Secret::from(peer_tls::generate().as_str());
+        let secret = Secret::from(weft_settings::join_secret::generate().as_str());
         let sealed = self.seal_keys.seal_peering(token.peer_id, &secret).map_err(|error| error.to_string())?;
         let PeeringToken { roots, addresses, is_manual, datacenter, trust_domain, peer_id, secret: establishment } =
             token;

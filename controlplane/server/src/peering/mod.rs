@@ -28,8 +28,8 @@ use weft_mesh::Mesh;
 use weft_model::Author;
 use weft_model::peering::PeeringOp;
 use weft_model::secret::Secret;
+use weft_settings::Config;
 
-use crate::config::Config;
 use crate::datacenters::Registry;
 pub(crate) use acceptor::MESSAGES;
 use streams::Streams;

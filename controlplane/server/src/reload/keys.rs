@@ -1,6 +1,6 @@
 //! Which configuration keys a reload applies, and which need a restart.
 
-use crate::config::{CertificateFiles, Config, ListenerTls, SetKeys};
+use weft_settings::{CertificateFiles, Config, ListenerTls, SetKeys};
 
 /// Configuration keys that a reload applies. A trailing dot stands for all keys of a block.
 const RELOADED: &[&str] = &[

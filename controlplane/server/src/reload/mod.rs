@@ -23,11 +23,11 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use weft_api::ConnectionLimit;
 use weft_api::host::Reload;
+use weft_settings::{Config, Definitions, Flags};
 use weft_state::Store;
 
 use crate::acl::Acl;
 use crate::checks::{self, Checks};
-use crate::config::{self, Config, Definitions, Flags};
 use crate::listener_tls::TlsListeners;
 use crate::log::Logging;
 use crate::node::OwnNode;
@@ -72,7 +72,7 @@ pub(crate) struct Reloader {
     sidecar_ports: (u16, u16),
     data_dir: Option<PathBuf>,
     /// The current settings of health checks.
-    checks: checks::CheckSettings,
+    checks: weft_settings::checks::CheckSettings,
     /// The services and checks in the configuration files as of the last successful reload.
     definitions: Definitions,
 }
@@ -120,7 +120,8 @@ impl Reloader {
 
     async fn reload(&mut self) -> anyhow::Result<()> {
         let source = self.source.clone();
-        let config = spawn_blocking(move || config::load(&source)).await?.map_err(|faults| anyhow!("{faults}"))?;
+        let config =
+            spawn_blocking(move || weft_settings::load(&source)).await?.map_err(|faults| anyhow!("{faults}"))?;
         let tls_listeners = self.parts.tls_listeners.clone();
         let client_tls = config.client_tls.clone();
         // Reading the certificate files can fail, so it comes first: a reload applies everything or nothing.

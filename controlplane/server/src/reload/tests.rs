@@ -23,7 +23,7 @@ impl Running {
         let dir = TempDir::new().unwrap();
         fs::write(dir.path().join("weft.hcl"), text.replace("DIR", dir.path().to_str().unwrap())).unwrap();
         let flags = Flags { node: Some("n1".into()), config: vec![dir.path().to_owned()], ..Flags::ephemeral() };
-        let agent = Agent::start(config::load(&flags).unwrap()).await.unwrap();
+        let agent = Agent::start(weft_settings::load(&flags).unwrap()).await.unwrap();
         Self { dir, agent }
     }
 
@@ -141,7 +141,7 @@ fn changes_that_need_a_restart_are_listed() {
     let load = |text: &str| {
         let dir = TempDir::new().unwrap();
         fs::write(dir.path().join("weft.hcl"), text).unwrap();
-        config::load(&Flags { config: vec![dir.path().to_owned()], ..Flags::ephemeral() }).unwrap()
+        weft_settings::load(&Flags { config: vec![dir.path().to_owned()], ..Flags::ephemeral() }).unwrap()
     };
     let started = StartupConfig::with(&load("node_name = \"a\" domain = \"x\""));
     assert!(started.need_restart(&load("node_name = \"a\" domain = \"x\" log_level = \"debug\"")).is_empty());

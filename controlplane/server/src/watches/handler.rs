@@ -1,13 +1,13 @@
 //! Watch handlers: a command receives the change on its standard input, an HTTP endpoint as the request body.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use hyper::StatusCode;
 use serde_json::Value;
 use tokio::time::timeout;
 use weft_net::http_client::{self, Dialer, Failure, Options, go_request_name};
 use weft_net::tls::{self, Trust};
+use weft_settings::watches::Handler;
 
 use crate::checks::script;
 
@@ -17,44 +17,26 @@ const OUTPUT_MAX: usize = 4096;
 /// How many bytes of an endpoint's response an error message contains.
 const ANSWER_MAX: usize = 512;
 
-/// The command or HTTP endpoint that runs when a watch sees a change.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Handler {
-    /// A command with its arguments, run without a shell.
-    Args(Vec<String>),
-    /// A command line for `/bin/sh`.
-    Shell(String),
-    Http {
-        url: String,
-        method: String,
-        header: BTreeMap<String, Vec<String>>,
-        timeout: Duration,
-        skip_verify: bool,
-    },
+/// Whether to skip the handler: as in Consul, HTTP endpoints get no request for a missing key.
+pub(super) fn skips(handler: &Handler, found: &Value) -> bool {
+    matches!(handler, Handler::Http { .. }) && found.is_null()
 }
 
-impl Handler {
-    /// Whether to skip the handler: as in Consul, HTTP endpoints get no request for a missing key.
-    pub(super) fn skips(&self, found: &Value) -> bool {
-        matches!(self, Self::Http { .. }) && found.is_null()
-    }
-
-    pub(super) async fn run(&self, index: u64, found: &Value) -> Result<(), String> {
-        let text = format!("{found}\n");
-        match self {
-            Self::Args(command) => execute(command, index, &text).await,
-            Self::Shell(line) => execute(&["/bin/sh", "-c", line].map(str::to_owned), index, &text).await,
-            Self::Http { url, method, header, timeout: limit, skip_verify } => {
-                let mut header = header.clone();
-                header.insert("Content-Type".to_owned(), vec!["application/json".to_owned()]);
-                header.entry("User-Agent".to_owned()).or_insert_with(|| vec!["weft watch".to_owned()]);
-                header.insert("X-Consul-Index".to_owned(), vec![index.to_string()]);
-                match timeout(*limit, send(method, url, &header, text, *skip_verify)).await {
-                    Ok(Ok((status, _))) if status.is_success() => Ok(()),
-                    Ok(Ok((status, body))) => Err(format!("HTTP {method} {url}: {status} Output: {body}")),
-                    Ok(Err(error)) => Err(format!("{}: {error}", go_request_name(method, url))),
-                    Err(_) => Err(format!("no response from {url} within {limit:?}")),
-                }
+pub(super) async fn run(handler: &Handler, index: u64, found: &Value) -> Result<(), String> {
+    let text = format!("{found}\n");
+    match handler {
+        Handler::Args(command) => execute(command, index, &text).await,
+        Handler::Shell(line) => execute(&["/bin/sh", "-c", line].map(str::to_owned), index, &text).await,
+        Handler::Http { url, method, header, timeout: limit, skip_verify } => {
+            let mut header = header.clone();
+            header.insert("Content-Type".to_owned(), vec!["application/json".to_owned()]);
+            header.entry("User-Agent".to_owned()).or_insert_with(|| vec!["weft watch".to_owned()]);
+            header.insert("X-Consul-Index".to_owned(), vec![index.to_string()]);
+            match timeout(*limit, send(method, url, &header, text, *skip_verify)).await {
+                Ok(Ok((status, _))) if status.is_success() => Ok(()),
+                Ok(Ok((status, body))) => Err(format!("HTTP {method} {url}: {status} Output: {body}")),
+                Ok(Err(error)) => Err(format!("{}: {error}", go_request_name(method, url))),
+                Err(_) => Err(format!("no response from {url} within {limit:?}")),
             }
         }
     }

@@ -8,7 +8,6 @@
 
 mod handler;
 mod query;
-mod read;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -19,20 +18,10 @@ use serde_json::Value;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 use weft_backoff::Backoff;
-
-pub use handler::Handler;
-pub use query::Query;
-pub(crate) use read::read;
+use weft_settings::watches::Watch;
 
 /// The pause after a watch's failed query.
 const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
-
-/// A blocking query, and the handler that runs when its result changes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Watch {
-    pub query: Query,
-    pub handler: Handler,
-}
 
 /// A watch and its task.
 type Running = (Watch, AbortOnDropHandle<()>);
@@ -69,7 +58,7 @@ impl Watches {
 async fn run(router: Router, watch: Watch) {
     let (mut index, mut known, mut backoff) = (0, None, RETRY);
     loop {
-        match watch.query.run(&router, index).await {
+        match query::run(&watch.query, &router, index).await {
             Ok((seen, found)) => {
                 backoff.reset();
                 // An `X-Consul-Index` that decreases means that the state was replaced: start the blocking query again
@@ -92,10 +81,10 @@ async fn run(router: Router, watch: Watch) {
 }
 
 async fn handle(watch: &Watch, index: u64, found: &Value) {
-    if watch.handler.skips(found) {
+    if handler::skips(&watch.handler, found) {
         return;
     }
-    if let Err(error) = watch.handler.run(index, found).await {
+    if let Err(error) = handler::run(&watch.handler, index, found).await {
         tracing::error!("the handler of the watch on {} failed: {error}", watch.query.path);
     }
 }

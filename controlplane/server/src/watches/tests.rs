@@ -11,31 +11,10 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 use weft_model::{Command, KvOp, KvVerb};
+use weft_settings::Flags;
 
 use super::*;
 use crate::app::Agent;
-use crate::config::{self, Flags};
-
-#[test]
-fn invalid_watches_are_refused_with_a_reason() {
-    let cases = [
-        (json!({"type": "nope", "args": ["x"]}), "Unsupported watch type: nope"),
-        (json!({"type": "connect_leaf", "service": "a", "args": ["x"]}), "Watch type connect_leaf is not allowed"),
-        (json!({"type": "key", "args": ["x"]}), "Must specify a single key to watch"),
-        (json!({"args": ["x"]}), "Must specify a single type"),
-        (json!({"type": "nodes"}), "Must define a watch handler"),
-        (json!({"type": "nodes", "args": ["x"], "handler": "y"}), "Only one watch handler allowed"),
-        (json!({"type": "nodes", "args": ["x"], "zz": 1}), "zz is not a known key"),
-        (json!({"type": "nodes", "handler_type": "zip", "args": ["x"]}), "Handler type 'zip' not recognized"),
-        (json!({"type": "nodes", "handler_type": "http", "http_handler_config": {}}), "Requires 'path' to be set"),
-    ];
-    for (written, fault) in cases {
-        let found = read(&json!([written])).unwrap_err();
-        assert!(found.starts_with(&format!("[0]: {fault}")), "{written} {found}");
-    }
-    let prefix = &read(&json!({"type": "keyprefix", "prefix": "a b/", "handler": "x"})).unwrap()[0];
-    assert_eq!((prefix.query.path.as_str(), &prefix.handler), ("/v1/kv/a%20b/", &Handler::Shell("x".to_owned())));
-}
 
 #[tokio::test]
 async fn a_command_handles_each_change_and_a_reload_replaces_the_watches() {
@@ -92,7 +71,7 @@ async fn an_http_endpoint_receives_each_change_with_its_index() {
 
 async fn start(file: &Path) -> Agent {
     let flags = Flags { config: vec![file.to_owned()], ..Flags::ephemeral() };
-    Agent::start(config::load(&flags).unwrap()).await.unwrap()
+    Agent::start(weft_settings::load(&flags).unwrap()).await.unwrap()
 }
 
 async fn put(agent: &Agent, value: &'static str) {

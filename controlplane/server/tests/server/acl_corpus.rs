@@ -4,6 +4,8 @@
 //! A step with `weft` has another expected answer, with the reason in `why`. One difference needs no `weft`: refusals
 //! name the missing permission, where Consul 1.8.7 answers only `Permission denied`.
 
+use weft_settings::Flags;
+
 use crate::support;
 
 use std::collections::BTreeMap;
@@ -12,7 +14,6 @@ use regex as _; // what `like` compares with
 use serde_json::{Value, json};
 use support::Client;
 use weft_server::Agent;
-use weft_server::config::{self, Flags};
 use weft_testkit::like;
 
 const ROOT: &str = "11111111-1111-1111-1111-111111111111";
@@ -24,7 +25,7 @@ async fn answers_with_access_control_are_like_the_recorded_ones() {
     let tokens = format!("tokens {{ initial_management = \"{ROOT}\" }}");
     std::fs::write(&file, format!("acl {{ enabled = true\n default_policy = \"deny\"\n {tokens} }}")).unwrap();
     let flags = Flags { node: Some("n1".into()), config: vec![file], ..Flags::ephemeral() };
-    let agent = Agent::start(config::load(&flags).unwrap()).await.unwrap();
+    let agent = Agent::start(weft_settings::load(&flags).unwrap()).await.unwrap();
     let client = Client::of(&agent);
 
     let steps: Vec<Value> = serde_json::from_str(include_str!("../acl/steps.json")).unwrap();

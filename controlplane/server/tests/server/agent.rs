@@ -1,5 +1,7 @@
 //! Complete agents in this process, tested over HTTP.
 
+use weft_settings::Flags;
+
 use crate::support;
 
 use std::time::Duration;
@@ -9,7 +11,6 @@ use support::{Client, dev, kept, kept_flags};
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 use weft_server::Agent;
-use weft_server::config::{self, Flags};
 
 fn web(ttl: &str) -> Value {
     json!({"Name": "web", "Port": 80, "Connect": {"SidecarService": {}}, "Check": {"TTL": ttl, "Status": "passing"}})
@@ -124,7 +125,7 @@ async fn services_of_removed_files_are_deregistered() {
     std::fs::write(&file, text).unwrap();
     let data = dir.path().join("data");
     let flags = Flags { config: vec![file], ..kept_flags(&data) };
-    let agent = Agent::start(config::load(&flags).unwrap()).await.unwrap();
+    let agent = Agent::start(weft_settings::load(&flags).unwrap()).await.unwrap();
     let client = Client::of(&agent);
     client.put("/v1/agent/service/register", &json!({"Name": "api", "Port": 81})).await;
     let services = client.get("/v1/agent/services").await.json();
@@ -168,7 +169,7 @@ async fn errors_name_a_used_port_and_a_used_data_directory() {
     let agent = Agent::start(kept(dir.path())).await.unwrap();
     let http = agent.addresses().http.unwrap();
     let flags = Flags { http_port: Some(i64::from(http.port())), ..Flags::ephemeral() };
-    let error = Agent::start(config::load(&flags).unwrap()).await.err().unwrap();
+    let error = Agent::start(weft_settings::load(&flags).unwrap()).await.err().unwrap();
     let text = format!("{error:#}");
     let said = format!("the HTTP port cannot be opened on {http}: another process listens on it; stop that process");
     assert!(text.starts_with(&said), "{text}");
@@ -188,7 +189,7 @@ async fn a_renamed_node_keeps_its_registrations() {
     let before = client.get("/v1/agent/services").await.json();
     agent.shutdown().await;
     let flags = Flags { node: Some("n2".into()), ..kept_flags(dir.path()) };
-    let agent = Agent::start(config::load(&flags).unwrap()).await.unwrap();
+    let agent = Agent::start(weft_settings::load(&flags).unwrap()).await.unwrap();
     let client = Client::of(&agent);
     let nodes = client.get("/v1/catalog/nodes").await.json();
     let names: Vec<_> = nodes.as_array().unwrap().iter().map(|node| &node["Node"]).collect();

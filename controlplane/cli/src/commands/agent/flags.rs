@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use serde_json::{Map, Value, json};
-use weft_server::config::{FileFormat, FlagValue};
+use weft_settings::{FileFormat, FlagValue};
 
 use crate::env::Env;
 

@@ -5,7 +5,7 @@ mod flags;
 use std::path::PathBuf;
 
 use weft_model::secret::Secret;
-use weft_server::config::{self, Flags};
+use weft_settings::Flags;
 
 use crate::env::Env;
 use crate::failure::{CommandResult, DONE, Failure};
@@ -115,7 +115,7 @@ pub(crate) struct Agent {
 impl Agent {
     /// Runs the agent until a signal ends it.
     pub(crate) fn run(&self, env: &Env) -> CommandResult {
-        let config = config::load(&self.flags(env))
+        let config = weft_settings::load(&self.flags(env))
             .map_err(|faults| Failure::new(format!("configuration: {faults}").trim_end()))?;
         weft_server::agent::run(config).map_err(|error| Failure::new(format!("agent: {error:#}")))?;
         Ok(DONE)

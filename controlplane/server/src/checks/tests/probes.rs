@@ -17,11 +17,11 @@ use tokio::net::{TcpListener, UdpSocket};
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsAcceptor;
 use weft_model::health::{CheckDefinition, CheckStatus};
+use weft_settings::checks::{Certificates, CheckSettings, Scripts};
 
 use super::super::check_result::CheckResult;
 use super::super::method::Method;
 use super::super::probe;
-use super::super::settings::{Certificates, CheckSettings, Scripts};
 use super::super::tls::Tls;
 use super::check;
 

@@ -7,11 +7,11 @@ use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use weft_settings::Flags;
 
 use super::support::{BOTH, Operator};
 use crate::app::Agent;
 use crate::client_agent::ClientAgent;
-use crate::config::{self, Flags};
 use crate::listeners::Addresses;
 use crate::log::Logging;
 
@@ -68,11 +68,11 @@ async fn http_config_applies_to_every_port_of_servers_and_client_agents() {
             encrypt: Some("BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc=".into()),
             ..server.clone()
         };
-        let server = Agent::start(config::load(&server).unwrap()).await.unwrap();
+        let server = Agent::start(weft_settings::load(&server).unwrap()).await.unwrap();
         assert_eq!(server.addresses().http.is_some(), http_port == 0);
         assert_guards(&operator, server.addresses()).await;
         server.shutdown().await;
-        let client = ClientAgent::start(config::load(&client).unwrap(), Logging::default()).await.unwrap();
+        let client = ClientAgent::start(weft_settings::load(&client).unwrap(), Logging::default()).await.unwrap();
         assert_guards(&operator, client.addresses()).await;
         client.shutdown().await;
     }

@@ -18,9 +18,9 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use weft_net::pem_files;
+use weft_settings::{Config, Flags};
 
 use crate::app::Agent;
-use crate::config::{self, Config, Flags};
 
 pub(super) const BOTH: &[&SupportedProtocolVersion] = &[&rustls::version::TLS12, &rustls::version::TLS13];
 
@@ -84,7 +84,7 @@ impl Operator {
     }
 
     pub(super) fn config(&self, more: &str) -> Config {
-        config::load(&self.flags(more)).unwrap()
+        weft_settings::load(&self.flags(more)).unwrap()
     }
 
     /// The flags of an agent with the HTTPS port and the gRPC port enabled. `more` is added to the `tls` block of each

@@ -11,11 +11,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use weft_raft::TransportError;
 use weft_raft::peer::{OtherAgents, PeerIdentity, connect_stream, serve};
+use weft_settings::Config;
+use weft_settings::join_secret::generate;
 
-use super::super::{PeerTls, client_tls, generate};
+use super::super::{PeerTls, client_tls};
 use super::certificate_files::Operator;
 use super::support::{Yes, config, meet, peer_tls};
-use crate::config::Config;
 
 /// Counts the client agents that a server has accepted.
 #[derive(Default)]

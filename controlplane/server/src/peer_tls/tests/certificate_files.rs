@@ -7,10 +7,10 @@ use rcgen::{
     BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SanType, date_time_ymd,
 };
 use tempfile::TempDir;
+use weft_settings::{CertificateFiles, Config};
 
 use super::super::server_tls;
 use super::support::{assert_refused, config, meet, peer_tls};
-use crate::config::{CertificateFiles, Config};
 
 /// An operator's CA and the folder of its files.
 pub(super) struct Operator {
@@ -68,7 +68,10 @@ async fn a_certificate_of_another_ca_and_a_join_secret_do_not_mix() {
     let (ours, theirs) = (Operator::new(), Operator::new());
     let met = meet(peer_tls(&ours.server("a"), 1).tls(), peer_tls(&theirs.server("a"), 2).tls()).await;
     assert_refused(&met, "the CA of ca_file", "the CA of ca_file");
-    let met = meet(peer_tls(&config("dc1", &super::super::generate()), 1).tls(), peer_tls(&ours.server("b"), 2).tls());
+    let met = meet(
+        peer_tls(&config("dc1", &weft_settings::join_secret::generate()), 1).tls(),
+        peer_tls(&ours.server("b"), 2).tls(),
+    );
     assert_refused(&met.await, "the CA of ca_file", "the CA of ca_file");
 }
 

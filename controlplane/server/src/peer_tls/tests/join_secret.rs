@@ -4,12 +4,12 @@ use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
 use rustls::RootCertStore;
+use weft_settings::join_secret::{JoinSecret, generate};
 
 use super::super::credentials::{CredentialStore, Credentials};
 use super::super::issuer::Issuer;
-use super::super::join_secret::JoinSecret;
 use super::super::role::Role;
-use super::super::{generate, server_tls};
+use super::super::server_tls;
 use super::support::{assert_refused, config, meet, meet_as, peer_tls};
 
 #[tokio::test]

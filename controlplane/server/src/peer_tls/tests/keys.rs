@@ -3,16 +3,15 @@
 use std::fs;
 
 use tempfile::TempDir;
-
-use super::super::generate;
-use crate::config::{self, CertificateFiles, Config, Flags};
+use weft_settings::join_secret::generate;
+use weft_settings::{CertificateFiles, Config, Flags};
 
 fn load(text: &str) -> Result<Config, Vec<String>> {
     let dir = TempDir::new().unwrap();
     fs::write(dir.path().join("a.hcl"), text).unwrap();
     let cut = |text: String| text.replace(&format!("{}/", dir.path().display()), "");
     let flags = Flags { config: vec![dir.path().to_owned()], ..Flags::ephemeral() };
-    config::load(&flags).map_err(|faults| faults.0.iter().map(|fault| cut(fault.to_string())).collect())
+    weft_settings::load(&flags).map_err(|faults| faults.0.iter().map(|fault| cut(fault.to_string())).collect())
 }
 
 fn files(ca: &str, cert: &str, key: &str) -> Option<CertificateFiles> {
@@ -26,7 +25,7 @@ fn a_join_secret_comes_from_a_file_or_a_flag() {
     assert_eq!(config.security.encrypt.unwrap().reveal(), secret);
     let flags = Flags { encrypt: Some(secret.as_str().into()), ..Flags::ephemeral() };
     assert!(!format!("{flags:?}").contains(&secret));
-    assert_eq!(config::load(&flags).unwrap().security.encrypt.unwrap().reveal(), secret);
+    assert_eq!(weft_settings::load(&flags).unwrap().security.encrypt.unwrap().reveal(), secret);
 }
 
 #[test]

@@ -13,9 +13,9 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing_subscriber::fmt::MakeWriter;
 use weft_raft::peer::{GrpcTransport, PeerIdentity, serve};
 use weft_raft::{CallRefused, Caller, FrameStream, Inbound, Method, PeerAddress, Transport, TransportError};
+use weft_settings::{Config, Flags};
 
 use super::super::{PeerTls, Tls, server_tls};
-use crate::config::{self, Config, Flags};
 
 /// The configuration of a server in a cluster.
 pub(super) fn config(datacenter: &str, encrypt: &str) -> Config {
@@ -24,7 +24,7 @@ pub(super) fn config(datacenter: &str, encrypt: &str) -> Config {
         encrypt: (!encrypt.is_empty()).then(|| encrypt.into()),
         ..Flags::ephemeral()
     };
-    config::load(&flags).unwrap()
+    weft_settings::load(&flags).unwrap()
 }
 
 pub(super) fn peer_tls(config: &Config, raft_id: u64) -> PeerTls {

@@ -3,6 +3,8 @@
 
 mod views;
 
+use weft_settings::Flags;
+
 use crate::support;
 
 use std::collections::BTreeSet;
@@ -13,7 +15,6 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use support::Client;
 use weft_server::Agent;
-use weft_server::config::{self, Flags};
 
 const ROOT: &str = "11111111-1111-1111-1111-111111111111";
 const ACCESSOR: &str = "22222222-2222-2222-2222-222222222222";
@@ -42,7 +43,7 @@ async fn start() -> (Agent, Client, tempfile::TempDir) {
     );
     std::fs::write(&file, text).unwrap();
     let flags = Flags { node: Some("n1".into()), config: vec![file], ..Flags::ephemeral() };
-    let agent = Agent::start(config::load(&flags).unwrap()).await.unwrap();
+    let agent = Agent::start(weft_settings::load(&flags).unwrap()).await.unwrap();
     let client = Client::of(&agent);
     (agent, client, dir)
 }

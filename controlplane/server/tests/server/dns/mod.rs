@@ -1,5 +1,7 @@
 //! Compares an agent's DNS responses with those of a real Consul for the same queries and the same catalog.
 
+use weft_settings::Flags;
+
 use crate::support;
 
 mod answer;
@@ -12,7 +14,6 @@ use serde_json::json;
 use support::Client;
 use tokio::net::UdpSocket;
 use weft_server::Agent;
-use weft_server::config::{self, Flags};
 
 /// A server with the corpus's settings and catalog.
 async fn agent(corpus: &Corpus) -> Agent {
@@ -26,7 +27,7 @@ async fn agent(corpus: &Corpus) -> Agent {
         config: vec![file],
         ..Flags::ephemeral()
     };
-    let agent = Agent::start(config::load(&flags).unwrap()).await.unwrap();
+    let agent = Agent::start(weft_settings::load(&flags).unwrap()).await.unwrap();
     corpus.write_to(&Client::of(&agent)).await;
     agent
 }
@@ -99,7 +100,7 @@ async fn the_error_names_a_used_port_and_dns_can_be_disabled() {
     let port = i64::from(taken.local_addr().unwrap().port());
     let start = async |dns_port| {
         let flags = Flags { dns_port: Some(dns_port), node: Some("n1".into()), ..Flags::ephemeral() };
-        Agent::start(config::load(&flags).unwrap()).await
+        Agent::start(weft_settings::load(&flags).unwrap()).await
     };
     let error = start(port).await.err().unwrap();
     let expected = format!("the DNS port cannot be opened on 127.0.0.1:{port}");

@@ -9,17 +9,17 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use weft_server::Agent;
-use weft_server::config::{self, Config, Flags};
+use weft_settings::{Config, Flags};
 use weft_testkit::{SECOND, until_ok};
 
 /// The configuration of an agent on free ports without a data directory.
 pub fn dev() -> Config {
-    config::load(&Flags { node: Some("n1".into()), ..Flags::ephemeral() }).unwrap()
+    weft_settings::load(&Flags { node: Some("n1".into()), ..Flags::ephemeral() }).unwrap()
 }
 
 /// The configuration of a server on free ports with a data directory.
 pub fn kept(data_dir: &Path) -> Config {
-    config::load(&kept_flags(data_dir)).unwrap()
+    weft_settings::load(&kept_flags(data_dir)).unwrap()
 }
 
 pub fn kept_flags(data_dir: &Path) -> Flags {

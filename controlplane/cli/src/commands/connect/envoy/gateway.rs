@@ -4,7 +4,7 @@ use std::net::{IpAddr, UdpSocket};
 
 use serde_json::{Map, Value, json};
 use weft_model::catalog::ServiceKind;
-use weft_server::config::expand_addresses;
+use weft_settings::expand_addresses;
 
 use crate::client::{Client, non_empty};
 use crate::commands::connect::lookup;

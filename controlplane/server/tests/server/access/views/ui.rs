@@ -5,13 +5,13 @@ use std::fs;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use weft_server::Agent;
-use weft_server::config::{self, Flags};
+use weft_settings::Flags;
 
 use crate::access::start;
 use crate::support::Client;
 
 async fn configured(settings: String) -> Agent {
-    Agent::start(config::load(&Flags { hcl: vec![settings], ..Flags::ephemeral() }).unwrap()).await.unwrap()
+    Agent::start(weft_settings::load(&Flags { hcl: vec![settings], ..Flags::ephemeral() }).unwrap()).await.unwrap()
 }
 
 /// The status line of the response to a GET request with one more header.

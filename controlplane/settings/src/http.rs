@@ -51,16 +51,6 @@ pub struct Http {
     pub ui: Option<Ui>,
 }
 
-impl Http {
-    /// What the agent's own HTTP ports serve: the REST API and the web UI, behind the restrictions of `http_config`.
-    pub(crate) fn before(&self, rest: axum::Router) -> axum::Router {
-        self.front.clone().before(match self.ui.clone() {
-            Some(ui) => ui.before(rest),
-            None => rest,
-        })
-    }
-}
-
 pub(super) fn settings(draft: HttpDraft, dev: bool, faults: &mut Faults) -> Http {
     let usual = RequestLimits::default();
     let value_max_bytes = draft.value_max.filter(|most| *most > 0).unwrap_or(usual.value_max_bytes);

@@ -11,6 +11,7 @@
 mod acl;
 mod advertise;
 mod ca_seal;
+pub mod checks;
 mod diff;
 mod dns;
 mod documents;
@@ -19,12 +20,15 @@ mod federation;
 mod file;
 mod flags;
 mod http;
-pub(crate) mod join;
+pub mod join;
+pub mod join_secret;
+mod join_token;
 mod keys;
 mod log;
 mod node;
-pub(crate) mod read;
+mod read;
 mod resolve;
+pub mod saved_tokens;
 mod secret_file;
 mod sockaddr;
 mod tls;
@@ -33,6 +37,7 @@ mod ui;
 mod unix_sockets;
 mod unsupported_keys;
 mod warnings;
+pub mod watches;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -48,14 +53,14 @@ use weft_model::registration::{CheckBody, ServiceDefinition};
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, Faults, NodeName};
 
-use crate::checks;
-use crate::watches::Watch;
+use watches::Watch;
 
 pub use acl::{AclConfig, DownPolicy};
-pub(crate) use diff::SetKeys;
-pub(crate) use federation::FederationConfig;
+pub use diff::SetKeys;
+pub use federation::FederationConfig;
 pub use flags::{FileFormat, FlagValue, Flags};
 pub use http::Http;
+pub use join_token::JoinToken;
 pub use log::{KeptFiles, Log, LogFile};
 pub use resolve::is_fixable_by_flag;
 pub use sockaddr::expand as expand_addresses;
@@ -102,17 +107,17 @@ pub struct Config {
     pub pid_file: Option<PathBuf>,
     pub telemetry: weft_metrics::Telemetry,
     pub cluster: ClusterConfig,
-    pub(crate) federation: FederationConfig,
+    pub federation: FederationConfig,
     /// `peering.enabled`.
-    pub(crate) has_peering: bool,
+    pub has_peering: bool,
     /// `peering.allowed_networks`.
-    pub(crate) peer_networks: Vec<weft_api::Network>,
+    pub peer_networks: Vec<weft_api::Network>,
     pub security: ServerSecurity,
     /// Whether the agent measures and publishes network coordinates.
     pub tells_coordinates: bool,
     /// The agent's command line, from which a reload loads the configuration again.
     pub source: Flags,
-    pub(crate) written: SetKeys,
+    pub written: SetKeys,
     /// Log messages about settings that have no effect.
     notes: Vec<String>,
 }

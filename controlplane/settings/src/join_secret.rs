@@ -1,4 +1,4 @@
-//! The join secret, which all servers of a cluster share.
+//! The join secret, which all servers of a cluster share. Consul's gossip key (`encrypt`) is accepted as one.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ const SALT: &[u8] = b"weft servers 1";
 const CA_KEY: &[u8] = b"ed25519 key of the servers' CA";
 
 /// A join secret in the format of Consul's `encrypt` key: 16, 24 or 32 bytes. The debug output hides it.
-pub(crate) struct JoinSecret(Vec<u8>);
+pub struct JoinSecret(Vec<u8>);
 
 impl fmt::Debug for JoinSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -27,7 +27,7 @@ pub fn generate() -> String {
 
 /// The secrets in a text with one secret per line, with their line numbers. Skips empty lines and lines that begin with
 /// `#`.
-pub(crate) fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+pub fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let lines = text.lines().map(str::trim).enumerate().map(|(at, line)| (at + 1, line));
     lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
 }
@@ -37,7 +37,7 @@ impl JoinSecret {
     ///
     /// # Errors
     /// A line is not a join secret, or the text contains none. The error does not repeat the text.
-    pub(crate) fn read_all(text: &str) -> Result<Vec<Self>, String> {
+    pub fn read_all(text: &str) -> Result<Vec<Self>, String> {
         let is_one = text.trim().lines().count() <= 1;
         let read =
             |(at, line)| Self::read(line).map_err(|fault| if is_one { fault } else { format!("line {at} {fault}") });
@@ -49,7 +49,7 @@ impl JoinSecret {
     ///
     /// # Errors
     /// The text is not a join secret. The error does not repeat it.
-    pub(crate) fn read(text: &str) -> Result<Self, String> {
+    pub fn read(text: &str) -> Result<Self, String> {
         let bytes =
             STANDARD.decode(text.trim()).map_err(|_| "is not base64: create a key with `weft keygen`".to_owned())?;
         match bytes.len() {
@@ -59,17 +59,17 @@ impl JoinSecret {
     }
 
     /// A random join secret for a single server, which no other server can know.
-    pub(super) fn random() -> Self {
+    pub fn random() -> Self {
         Self(rand::random::<[u8; 32]>().to_vec())
     }
 
     /// The built-in join secret for servers on loopback addresses. It protects nothing.
-    pub(super) fn development() -> Self {
+    pub fn development() -> Self {
         Self(b"weft: for loopback addresses only".to_vec())
     }
 
     /// Derives the private key of the servers' CA.
-    pub(super) fn ca_seed(&self) -> anyhow::Result<[u8; 32]> {
+    pub fn ca_seed(&self) -> anyhow::Result<[u8; 32]> {
         struct Seed;
         impl KeyType for Seed {
             fn len(&self) -> usize {

@@ -6,39 +6,27 @@ use std::collections::BTreeSet;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
-use weft_calls::Call;
 use weft_model::Datacenter;
 use weft_model::secret::Secret;
-
-use super::introduction::Introduction;
-
-/// Asks the primary to accept a secondary.
-pub(super) const JOIN: Call<JoinRequest, Introduction> = Call::new("/weft/datacenter/join");
 
 /// The beginning of a token's text, with the version of its format.
 const PREFIX: &str = "weft-join-1.";
 
 /// The contents of a join token.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct JoinToken {
-    pub(crate) primary: Datacenter,
+pub struct JoinToken {
+    pub primary: Datacenter,
     /// The datacenter that may join.
-    pub(crate) secondary: Datacenter,
+    pub secondary: Datacenter,
     /// The addresses of the primary's servers or gateways, `HOST:PORT`.
-    pub(crate) addresses: BTreeSet<String>,
+    pub addresses: BTreeSet<String>,
     /// The CAs of the primary's servers. The secret is sent only to a server with a certificate from one of them.
-    pub(super) roots: BTreeSet<String>,
-    pub(super) secret: Secret,
-}
-
-#[derive(Serialize, Deserialize)]
-pub(super) struct JoinRequest {
-    pub(super) secret: Secret,
-    pub(super) introduction: Introduction,
+    pub roots: BTreeSet<String>,
+    pub secret: Secret,
 }
 
 impl JoinToken {
-    pub(super) fn encode(&self) -> String {
+    pub fn encode(&self) -> String {
         format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(serde_json::to_vec(self).expect("a token is plain data")))
     }
 
@@ -46,7 +34,7 @@ impl JoinToken {
     ///
     /// # Errors
     /// The text is not a join token. The error does not repeat it.
-    pub(crate) fn decode(text: &str) -> Result<Self, String> {
+    pub fn decode(text: &str) -> Result<Self, String> {
         let text: String = text.split_whitespace().collect();
         let fault = |what| format!("{what}: create one with `weft datacenter token` in the primary datacenter");
         let encoded = text.strip_prefix(PREFIX).ok_or_else(|| fault("is not a join token"))?;

@@ -10,7 +10,7 @@ use super::*;
 const TABLE: &str = include_str!("settings.table");
 
 /// The documentation page that must describe every configuration key.
-const BOOK: &str = include_str!("../../../../../docs/book/configuration.md");
+const BOOK: &str = include_str!("../../../../docs/book/configuration.md");
 
 struct Row {
     outcome: &'static str,

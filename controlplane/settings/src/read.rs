@@ -13,9 +13,9 @@ use weft_model::intention::DefaultPolicy;
 use weft_model::secret::Secret;
 
 use super::{DownPolicy, Port, secret_file, sockaddr};
-use crate::peer_tls::JoinSecret;
+use crate::join_secret::JoinSecret;
 
-pub(crate) fn text(value: &Value) -> Result<String, String> {
+pub(super) fn text(value: &Value) -> Result<String, String> {
     let digits = decode::text_of_number(value);
     let text = digits.as_ref().unwrap_or(value).as_str().ok_or_else(|| expected("a string", value))?;
     // No name, path or address contains a NUL character, and C functions would cut the string there.
@@ -23,7 +23,7 @@ pub(crate) fn text(value: &Value) -> Result<String, String> {
 }
 
 /// Reads a boolean. It may also be a string, because files generated from variables quote all values.
-pub(crate) fn boolean(value: &Value) -> Result<bool, String> {
+pub(super) fn boolean(value: &Value) -> Result<bool, String> {
     let meant = decode::boolean(value);
     meant.as_ref().unwrap_or(value).as_bool().ok_or_else(|| expected("true or false", value))
 }
@@ -44,7 +44,7 @@ pub(super) fn count(value: &Value) -> Result<usize, String> {
 }
 
 /// Reads a duration in Go's syntax: `10s`, `200ms`.
-pub(crate) fn duration(value: &Value) -> Result<Duration, String> {
+pub(super) fn duration(value: &Value) -> Result<Duration, String> {
     let written = value.as_str().ok_or_else(|| expected("a duration in quotes, like \"10s\"", value))?;
     match GoDuration::parse(written.trim()) {
         Ok(duration) => Ok(duration.0),
@@ -173,7 +173,7 @@ pub(super) fn policy(value: &Value) -> Result<DefaultPolicy, String> {
     }
 }
 
-pub(crate) fn map(value: &Value) -> Result<Map<String, Value>, String> {
+pub(super) fn map(value: &Value) -> Result<Map<String, Value>, String> {
     match value {
         Value::Object(map) => Ok(map.clone()),
         // HCL writes a block as a list of one.
@@ -184,7 +184,7 @@ pub(crate) fn map(value: &Value) -> Result<Map<String, Value>, String> {
     }
 }
 
-pub(crate) fn texts(value: &Value) -> Result<Vec<String>, String> {
+pub(super) fn texts(value: &Value) -> Result<Vec<String>, String> {
     match value.as_array() {
         Some(items) => items.iter().map(text).collect(),
         None => text(value).map(|text| vec![text]),
@@ -206,7 +206,7 @@ pub(super) fn filters(value: &Value) -> Result<Vec<(String, bool)>, String> {
 }
 
 /// Reads the secret ID of an ACL token. Errors do not contain it.
-pub(crate) fn secret(value: &Value) -> Result<Secret, String> {
+pub(super) fn secret(value: &Value) -> Result<Secret, String> {
     Ok(value.as_str().ok_or("expected a string")?.into())
 }
 

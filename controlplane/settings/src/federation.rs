@@ -6,27 +6,27 @@ use weft_model::{Datacenter, Faults};
 
 use super::draft::Draft;
 use super::{join, secret_file};
-use crate::datacenters::JoinToken;
+use crate::JoinToken;
 
 /// How a server finds other datacenters, and which one is the primary.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct FederationConfig {
+pub struct FederationConfig {
     /// `primary_datacenter`, or the primary of the join token. After the first copy, the replicated state decides.
-    pub(crate) primary: Option<Datacenter>,
+    pub primary: Option<Datacenter>,
     /// Servers of other datacenters to meet, as `HOST:PORT`.
-    pub(crate) retry_join_wan: Vec<String>,
+    pub retry_join_wan: Vec<String>,
     /// Mesh gateways of the primary that pass connections on to its servers, as `HOST:PORT`.
-    pub(crate) primary_gateways: Vec<String>,
+    pub primary_gateways: Vec<String>,
     /// Whether other datacenters call the servers of this one through its mesh gateways.
-    pub(crate) uses_gateways: bool,
-    pub(crate) token: Option<JoinToken>,
+    pub uses_gateways: bool,
+    pub token: Option<JoinToken>,
     /// Whether answers about nodes and services of other datacenters have their WAN addresses.
-    pub(crate) translates_addresses: bool,
+    pub translates_addresses: bool,
 }
 
 impl FederationConfig {
     /// The addresses in other datacenters that the configuration names.
-    pub(crate) fn addresses(&self) -> impl Iterator<Item = &String> {
+    pub fn addresses(&self) -> impl Iterator<Item = &String> {
         let of_token = self.token.iter().flat_map(|token| &token.addresses);
         self.retry_join_wan.iter().chain(&self.primary_gateways).chain(of_token)
     }

@@ -5,9 +5,44 @@ use std::time::Duration;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value};
+use weft_model::secret::Secret;
 
-use super::{Handler, Query, Watch};
-use crate::config::read;
+use crate::read;
+
+/// A blocking query, and the handler that runs when its result changes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Watch {
+    pub query: Query,
+    pub handler: Handler,
+}
+
+/// The query of a watch, without the index from which it blocks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Query {
+    pub path: String,
+    /// URL parameters with encoded values.
+    pub params: Vec<(&'static str, String)>,
+    /// Whether the watch's handler gets only the first item of the response instead of the whole list.
+    pub single: bool,
+    /// The ACL token of the query; if it is empty, the agent's default token applies.
+    pub token: Secret,
+}
+
+/// The command or HTTP endpoint that runs when a watch sees a change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Handler {
+    /// A command with its arguments, run without a shell.
+    Args(Vec<String>),
+    /// A command line for `/bin/sh`.
+    Shell(String),
+    Http {
+        url: String,
+        method: String,
+        header: BTreeMap<String, Vec<String>>,
+        timeout: Duration,
+        skip_verify: bool,
+    },
+}
 
 /// The characters that are escaped in a segment of a URL, and in a path.
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -33,7 +68,7 @@ const KEYS: &[&str] = &[
 const HTTP_KEYS: &[&str] = &["header", "method", "path", "timeout", "tls_skip_verify"];
 
 /// Parses the list of watches.
-pub(crate) fn read(value: &Value) -> Result<Vec<Watch>, String> {
+pub(super) fn read(value: &Value) -> Result<Vec<Watch>, String> {
     let items = value.as_array().cloned().unwrap_or_else(|| vec![value.clone()]);
     let watch = |(place, item): (usize, Value)| one(&item).map_err(|fault| format!("[{place}]: {fault}"));
     items.into_iter().enumerate().map(watch).collect()
@@ -131,4 +166,33 @@ fn known(fields: &Map<String, Value>, keys: &[&str]) -> Result<(), String> {
 
 fn encode(text: &str, escaped: &'static AsciiSet) -> String {
     utf8_percent_encode(text, escaped).to_string()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn invalid_watches_are_refused_with_a_reason() {
+        let cases = [
+            (json!({"type": "nope", "args": ["x"]}), "Unsupported watch type: nope"),
+            (json!({"type": "connect_leaf", "service": "a", "args": ["x"]}), "Watch type connect_leaf is not allowed"),
+            (json!({"type": "key", "args": ["x"]}), "Must specify a single key to watch"),
+            (json!({"args": ["x"]}), "Must specify a single type"),
+            (json!({"type": "nodes"}), "Must define a watch handler"),
+            (json!({"type": "nodes", "args": ["x"], "handler": "y"}), "Only one watch handler allowed"),
+            (json!({"type": "nodes", "args": ["x"], "zz": 1}), "zz is not a known key"),
+            (json!({"type": "nodes", "handler_type": "zip", "args": ["x"]}), "Handler type 'zip' not recognized"),
+            (json!({"type": "nodes", "handler_type": "http", "http_handler_config": {}}), "Requires 'path' to be set"),
+        ];
+        for (written, fault) in cases {
+            let found = read(&json!([written])).unwrap_err();
+            assert!(found.starts_with(&format!("[0]: {fault}")), "{written} {found}");
+        }
+        let prefix = &read(&json!({"type": "keyprefix", "prefix": "a b/", "handler": "x"})).unwrap()[0];
+        assert_eq!((prefix.query.path.as_str(), &prefix.handler), ("/v1/kv/a%20b/", &Handler::Shell("x".to_owned())));
+    }
 }

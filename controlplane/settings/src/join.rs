@@ -67,7 +67,7 @@ fn addresses(text: &str) -> Result<Vec<String>, String> {
 }
 
 /// Adds the default port to a server address that has none. Host names are not resolved here: they may not exist yet.
-pub(crate) fn address(text: &str) -> Result<String, String> {
+pub fn address(text: &str) -> Result<String, String> {
     let text = text.trim();
     let fault = |why: &str| Err(format!("{text:?} {why}: expected HOST or HOST:PORT"));
     if text.is_empty() {
@@ -96,7 +96,7 @@ pub(crate) fn address(text: &str) -> Result<String, String> {
 }
 
 /// A hint for an address with one of Consul's gossip ports; `None` for other ports.
-pub(crate) fn gossip_port(address: &str) -> Option<String> {
+pub fn gossip_port(address: &str) -> Option<String> {
     let (host, port) = address.rsplit_once(':').filter(|(_, port)| matches!(*port, "8301" | "8302"))?;
     Some(format!(
         "{port} is Consul's gossip port, and weft has no gossip: servers listen on ports.server ({SERVER_PORT} by \

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 /// Every configuration key that is set, with its value. `Debug` shows no values, because some are secrets.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(crate) struct SetKeys(BTreeMap<String, Vec<Value>>);
+pub struct SetKeys(BTreeMap<String, Vec<Value>>);
 
 impl SetKeys {
     /// Records the value of a configuration key. Lists from several sources are concatenated; of other values the last
@@ -25,7 +25,7 @@ impl SetKeys {
     }
 
     /// The configuration keys whose values differ from those in `other`.
-    pub(crate) fn differing<'a>(&'a self, other: &'a Self) -> BTreeSet<&'a str> {
+    pub fn differing<'a>(&'a self, other: &'a Self) -> BTreeSet<&'a str> {
         let keys = self.0.keys().chain(other.0.keys()).map(String::as_str);
         keys.filter(|key| self.0.get(*key) != other.0.get(*key)).collect()
     }

@@ -8,8 +8,8 @@ use weft_model::intention::DefaultPolicy;
 use weft_model::registration::CheckBody;
 
 use super::{Config, Definitions};
-use crate::acl::agent_tokens;
 use crate::checks::Scripts;
+use crate::saved_tokens;
 
 /// The longest label of a DNS name.
 const LABEL_MAX: usize = 63;
@@ -76,7 +76,7 @@ fn missing_acl_settings(config: &Config) -> Vec<&'static str> {
     }
     // Tokens set over the API count as well: they are saved in the data directory.
     let kept = config.data_dir.as_deref().filter(|_| acl.token_persistence);
-    let kept = kept.map(agent_tokens::saved_in).unwrap_or_default();
+    let kept = kept.map(saved_tokens::kinds).unwrap_or_default();
     let has =
         |kind| [kind, AgentToken::Default].iter().any(|kind| acl.tokens.contains_key(kind) || kept.contains(kind));
     let is_bare = |service: &weft_model::registration::ServiceDefinition| service.token.is_empty();

@@ -44,7 +44,7 @@ mod tests {
         let folder = TempDir::new().unwrap();
         fs::create_dir(folder.path().join("data")).unwrap();
         for name in ["seal.key", "data/seal.key"] {
-            let line = crate::generate_join_secret();
+            let line = crate::join_secret::generate();
             fs::write(folder.path().join(name), format!("# ours\n{line}\n")).unwrap();
             fs::set_permissions(folder.path().join(name), Permissions::from_mode(0o600)).unwrap();
         }
