@@ -17,7 +17,6 @@ mod autopilot;
 mod banner;
 mod bootstrap_entries;
 pub mod certificates;
-mod checks;
 mod clear_text;
 mod client_agent;
 mod cluster;

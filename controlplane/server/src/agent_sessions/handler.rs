@@ -8,6 +8,7 @@ use futures::future::join_all;
 use http::StatusCode;
 use tokio::time::{Instant, timeout_at};
 use weft_api::access::{AccessControl as _, Bearer, UnknownToken};
+use weft_checks::CheckResult;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::catalog::Node;
 use weft_model::command::Target;
@@ -21,7 +22,6 @@ use super::failure_detector::serf_health_update;
 use super::last_seen::LastSeen;
 use super::message::{Aliased, Apply, Ask, AskAliased, Heartbeat, Hello, Known, PROTOCOL, Rows, Welcome, Written};
 use crate::acl::Acl;
-use crate::checks::{self, CheckResult};
 use crate::coordinates::Coordinates;
 use crate::node::{GONE, RESTARTING};
 
@@ -93,7 +93,7 @@ impl AgentHandler {
                 let name = service.value.name.as_str().to_owned();
                 self.require(token, state, &Permission::Named(NamedResource::Service, name, AccessLevel::Read))?;
             }
-            let CheckResult { status, output } = checks::alias_health(&view, &ask.node, &ask.service);
+            let CheckResult { status, output } = weft_checks::alias_health(&view, &ask.node, &ask.service);
             let index = view.reads().index;
             Ok((index, Aliased { index, status, output }))
         })

@@ -8,6 +8,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::StatusCode;
 use weft_api::host::{HeartbeatError, LocalChecks};
+use weft_checks::{AliasTarget, CheckResult, Checks, RemoteHealth, RemoteHealthError};
 use weft_model::CheckId;
 use weft_model::health::{Check, CheckStatus};
 use weft_model::registration::Registration;
@@ -17,7 +18,6 @@ use super::local_state::Tokens;
 use super::registration_files::Key;
 use crate::acl::Acl;
 use crate::agent_sessions::message::{self, ALIAS_HEALTH, AskAliased};
-use crate::checks::{AliasTarget, CheckResult, Checks, RemoteHealth, RemoteHealthError};
 use crate::servers::{RequestError, Servers};
 
 /// The time limit of a blocking read of another node's health: the server answers after 60 seconds at the latest.

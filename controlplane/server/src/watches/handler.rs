@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 use hyper::StatusCode;
 use serde_json::Value;
 use tokio::time::timeout;
+use weft_checks::script;
 use weft_net::http_client::{self, Dialer, Failure, Options, go_request_name};
 use weft_net::tls::{self, Trust};
 use weft_settings::watches::Handler;
-
-use crate::checks::script;
 
 /// The maximum output of a watch's command in the log, in bytes.
 const OUTPUT_MAX: usize = 4096;

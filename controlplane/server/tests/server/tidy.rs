@@ -34,6 +34,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
         &["weft-calls", "weft-clock", "weft-model", "weft-names", "weft-state", "weft-mesh", "weft-ca", "weft-metrics"],
     ),
     ("weft-settings", &["weft-model", "weft-metrics", "weft-secret-file", "weft-ca", "weft-dns", "weft-api"]),
+    ("weft-checks", &["weft-model", "weft-state", "weft-net", "weft-settings", "weft-api"]),
     (
         "weft-server",
         &[
@@ -55,6 +56,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "weft-xds",
             "weft-dns",
             "weft-settings",
+            "weft-checks",
             "weft-api",
         ],
     ),

@@ -20,7 +20,7 @@ mod probe;
 mod reconcile;
 mod remote_alias;
 mod runner;
-pub(crate) mod script;
+pub mod script;
 mod tcp;
 mod threshold;
 mod timers;
@@ -44,10 +44,10 @@ use weft_model::{CheckId, NodeName};
 use weft_settings::checks::CheckSettings;
 use weft_state::Store;
 
-pub(crate) use alias::{AliasTarget, alias_health};
-pub(crate) use check_result::CheckResult;
-pub(crate) use remote_alias::{RemoteHealth, RemoteHealthError};
-pub(crate) use runner::Runner;
+pub use alias::{AliasTarget, alias_health};
+pub use check_result::CheckResult;
+pub use remote_alias::{RemoteHealth, RemoteHealthError};
+pub use runner::Runner;
 
 /// The capacity of the message queue to the runner of health checks; senders wait while it is full.
 const QUEUE: usize = 1024;
@@ -59,7 +59,7 @@ const SIDECAR_PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A handle on the runner of health checks. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Checks {
+pub struct Checks {
     messages: mpsc::Sender<Message>,
     /// When the extra probes of sidecars at the short interval end; `None` if there are none.
     soon: Arc<Mutex<Option<Instant>>>,
@@ -92,21 +92,21 @@ enum Message {
 
 impl Checks {
     /// Creates the runner of health checks, which the caller must run, and its handle.
-    pub(crate) fn new(node: NodeName, store: Arc<Store>, settings: CheckSettings) -> (Self, Runner) {
+    pub fn new(node: NodeName, store: Arc<Store>, settings: CheckSettings) -> (Self, Runner) {
         let (messages, receiver) = mpsc::channel(QUEUE);
         let runner = Runner::new(node, store, settings, (receiver, messages.downgrade()));
         (Self { messages, soon: Arc::default() }, runner)
     }
 
     /// Applies new settings to all health checks.
-    pub(crate) async fn configure(&self, settings: CheckSettings) {
+    pub async fn configure(&self, settings: CheckSettings) {
         // Sending fails only if the runner of health checks has ended, and then no check runs anyway.
         drop(self.messages.send(Message::Settings(Box::new(settings))).await);
     }
 
     /// For the next seconds, probes the node's sidecars that are not passing at a short interval. Further calls extend
     /// this time, but do not add probes.
-    pub(crate) fn probe_sidecars_soon(&self) {
+    pub fn probe_sidecars_soon(&self) {
         let until = Instant::now() + SIDECAR_PROBE_TIME;
         if self.soon.lock().replace(until).is_some() {
             return;

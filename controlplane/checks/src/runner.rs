@@ -33,7 +33,7 @@ const RETRY: Duration = Duration::from_secs(1);
 const PASS_SHARE: u32 = 5;
 
 /// Runs the checks of one node. Dropping it, or the future of [`Runner::run`], ends them all.
-pub(crate) struct Runner {
+pub struct Runner {
     pub(super) node: NodeName,
     pub(super) store: Arc<Store>,
     pub(super) settings: CheckSettings,
@@ -114,12 +114,12 @@ impl Runner {
     }
 
     /// For client agents: reads the health of other nodes from `remote_health`.
-    pub(crate) fn with_remote_health(self, remote_health: Arc<dyn RemoteHealth>) -> Self {
+    pub fn with_remote_health(self, remote_health: Arc<dyn RemoteHealth>) -> Self {
         Self { remote_health: Some(remote_health), ..self }
     }
 
     /// Runs the health checks until every [`Checks`](super::Checks) handle is dropped.
-    pub(crate) async fn run(mut self) {
+    pub async fn run(mut self) {
         let mut watched = BTreeSet::from([Topic::Node(self.node.clone())]);
         let mut subscription = self.store.subscribe(watched.clone());
         let mut pass_at = Some(Instant::now());

@@ -21,7 +21,7 @@ const RETRY: Duration = Duration::from_secs(1);
 const DENIED: Duration = Duration::from_secs(15);
 
 /// A source of the health of other nodes.
-pub(crate) trait RemoteHealth: Send + Sync {
+pub trait RemoteHealth: Send + Sync {
     /// Blocks until the health of the target `of` has changed since `index`. Returns the new index and the result for
     /// `check`.
     fn health(
@@ -34,7 +34,7 @@ pub(crate) trait RemoteHealth: Send + Sync {
 
 /// Why the health of another node is unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum RemoteHealthError {
+pub enum RemoteHealthError {
     /// The alias check's token may not read the health of that node.
     Denied(String),
     /// No server is reachable, or the query failed.

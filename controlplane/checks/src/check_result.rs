@@ -4,13 +4,13 @@ use weft_model::health::CheckStatus;
 
 /// The status and the output of one run of a health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct CheckResult {
-    pub(crate) status: CheckStatus,
-    pub(crate) output: String,
+pub struct CheckResult {
+    pub status: CheckStatus,
+    pub output: String,
 }
 
 impl CheckResult {
-    pub(crate) fn new(status: CheckStatus, output: String) -> Self {
+    pub fn new(status: CheckStatus, output: String) -> Self {
         Self { status, output }
     }
 

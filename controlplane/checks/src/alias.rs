@@ -10,7 +10,7 @@ use weft_state::StateView;
 use super::check_result::CheckResult;
 
 /// The target of an alias check: a service instance, or a node if the service ID is empty.
-pub(crate) type AliasTarget = (NodeName, ServiceId);
+pub type AliasTarget = (NodeName, ServiceId);
 
 /// For each target, the alias checks that mirror its health.
 #[derive(Debug, Default)]
@@ -48,7 +48,7 @@ impl Aliases {
 }
 
 /// The outcome of an alias check: the first of the worst checks of the instance and its node.
-pub(crate) fn alias_health(view: &StateView<'_>, node: &NodeName, service: &ServiceId) -> CheckResult {
+pub fn alias_health(view: &StateView<'_>, node: &NodeName, service: &ServiceId) -> CheckResult {
     let mut checks = view.instance_checks(node, &ServiceId::default());
     if !service.is_empty() {
         let own = view.instance_checks(node, service);

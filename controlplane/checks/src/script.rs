@@ -36,7 +36,7 @@ fn check_status(status: ExitStatus) -> CheckStatus {
 /// Runs a command with additional environment variables and with `input` on its standard input, which it need not read.
 /// Returns its exit status and the last `output_max` bytes of its output. Dropping the future kills the command and its
 /// child processes.
-pub(crate) async fn execute(
+pub async fn execute(
     command: &[String],
     environment: &[(&str, String)],
     input: &str,
