@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
+use weft_access::Acl;
 use weft_api::archive::SealKey;
 use weft_api::host::{AgentInfo, Cluster, ServerParts};
 use weft_api::{ApiMetrics, Host, Limits};
@@ -31,7 +32,6 @@ use weft_xds::ads::{self, Ads};
 use weft_xds::ledger::Ledger;
 
 use crate::access_logs::{self, LocalAccessLogs, TapSessions};
-use crate::acl::Acl;
 use crate::agent_sessions::{self, AgentHandler, AgentListener, LastSeen, Services};
 use crate::authority::LocalAuthority;
 use crate::autopilot::{Autopilot, Health};

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
+use weft_access::Acl;
 use weft_dns::{Freshness, Handler, Settings, Sockets, Source};
 use weft_metrics::{Metrics, Timer};
 use weft_raft::Raft;
 use weft_settings::{Endpoint, Port};
 use weft_state::Store;
 
-use crate::acl::Acl;
 use crate::listeners;
 
 /// Binds a UDP and a TCP socket on each address; none if DNS is off.

@@ -13,9 +13,9 @@ use http_body_util::BodyExt;
 use hyper::body::Body as _;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
+use weft_access::Acl;
 use weft_api::Forward;
 
-use crate::acl::Acl;
 use crate::agent_sessions::message::{NODE, TOKEN};
 use crate::servers::{RequestError, SendError, Servers};
 

@@ -8,7 +8,6 @@
 //! agent; code that does not is in the other crates.
 
 mod access_logs;
-mod acl;
 pub mod agent;
 mod agent_sessions;
 pub mod app;

@@ -20,14 +20,14 @@ use rustls::pki_types::CertificateDer;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
+use weft_access::{Known, TokenSource};
 use weft_calls::{Call, Message};
 use weft_model::catalog::Node;
 use weft_model::secret::Secret;
 use weft_raft::TransportError;
 use weft_raft::peer::{self, Tls};
 
-use crate::acl::TokenSource;
-use crate::agent_sessions::message::{Known, RESOLVE_TOKEN, TOKEN};
+use crate::agent_sessions::message::{RESOLVE_TOKEN, TOKEN};
 
 /// The interval and the timeout of HTTP/2 keep-alive pings to the connected server.
 const KEEPALIVE: (Duration, Duration) = (Duration::from_millis(1000), Duration::from_millis(1500));

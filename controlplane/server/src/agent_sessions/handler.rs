@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use http::StatusCode;
 use tokio::time::{Instant, timeout_at};
+use weft_access::{Acl, Known};
 use weft_api::access::{AccessControl as _, Bearer, UnknownToken};
 use weft_checks::CheckResult;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
@@ -20,8 +21,7 @@ use weft_state::{ProposeError, State, StateView, Store};
 
 use super::failure_detector::serf_health_update;
 use super::last_seen::LastSeen;
-use super::message::{Aliased, Apply, Ask, AskAliased, Heartbeat, Hello, Known, PROTOCOL, Rows, Welcome, Written};
-use crate::acl::Acl;
+use super::message::{Aliased, Apply, Ask, AskAliased, Heartbeat, Hello, PROTOCOL, Rows, Welcome, Written};
 use crate::coordinates::Coordinates;
 use crate::node::{GONE, RESTARTING};
 

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
+use weft_access::Known;
 use weft_calls::Call;
-use weft_model::acl::Rules;
 use weft_model::catalog::{Node, Service};
 use weft_model::health::{Check, CheckStatus};
 use weft_model::{Command, NodeName, ServiceId, ServiceName};
@@ -109,14 +108,6 @@ pub(crate) struct Written {
     pub(crate) outcomes: Vec<Option<String>>,
     /// The node's catalog entries; `None` if the ACL token lacks `node:write`, as the token of a service does.
     pub(crate) rows: Option<Rows>,
-}
-
-/// The identity and the rules of a token.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Known {
-    pub(crate) accessor: Uuid,
-    /// The rules of the token. If a part of them cannot be read, this is `None`, and the token grants nothing.
-    pub(crate) rules: Option<Rules>,
 }
 
 /// Reads the health of a service instance, or of the node if `service` is empty. With an index, the answer waits until

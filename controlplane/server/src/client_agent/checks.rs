@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::StatusCode;
+use weft_access::Acl;
 use weft_api::host::{HeartbeatError, LocalChecks};
 use weft_checks::{AliasTarget, CheckResult, Checks, RemoteHealth, RemoteHealthError};
 use weft_model::CheckId;
@@ -16,7 +17,6 @@ use weft_model::secret::Secret;
 
 use super::local_state::Tokens;
 use super::registration_files::Key;
-use crate::acl::Acl;
 use crate::agent_sessions::message::{self, ALIAS_HEALTH, AskAliased};
 use crate::servers::{RequestError, Servers};
 

@@ -9,11 +9,11 @@ use futures::future::{BoxFuture, ready};
 use http::StatusCode;
 use serde_json::{Value, json};
 use tokio::time::timeout;
+use weft_access::Acl;
 use weft_api::host::{Cluster, ClusterError, Contact, Member, NoLeader};
 use weft_model::ServiceName;
 use weft_model::secret::Secret;
 
-use crate::acl::Acl;
 use crate::agent_sessions::message::{APPLY, Apply, Heartbeat, LEAVE, MESH_GATEWAY};
 use crate::cluster::{ANNOUNCE_MAX, join_error, stats};
 use crate::node;

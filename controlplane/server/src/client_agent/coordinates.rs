@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use weft_access::Acl;
 use weft_model::coordinate::NodeCoordinate;
 use weft_model::{Command, NodeName};
 
 use super::state_syncer::WRITE_MAX;
-use crate::acl::Acl;
 use crate::agent_sessions::message::{APPLY, Apply, COORDINATES, Heartbeat};
 use crate::coordinates::{CoordinateCatalog, Coordinates};
 use crate::servers::Servers;

@@ -9,9 +9,9 @@ use futures::future::BoxFuture;
 use http::{HeaderValue, Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use tokio::time::timeout;
+use weft_access::Acl;
 use weft_dns::{Relay, Settings, Transport};
 
-use crate::acl::Acl;
 use crate::agent_sessions::message::{DNS, DNS_CLIENT, DNS_SETTINGS, DNS_TRANSPORT, TOKEN};
 use crate::servers::{RequestError, SendError, Servers};
 

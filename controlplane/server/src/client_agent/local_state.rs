@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until};
+use weft_access::Acl;
 use weft_model::catalog::Node;
 use weft_model::command::Target;
 use weft_model::feature::LEVEL;
@@ -18,7 +19,6 @@ use weft_model::{Command, Envelope, NodeName, RequestId};
 use weft_state::{Committed, Proposal, ProposeError, State, StateView, Store, apply};
 
 use super::registration_files::{Key, RegistrationFiles, SavedRegistration};
-use crate::acl::Acl;
 use weft_clock::now;
 use weft_secret_file::Durability;
 

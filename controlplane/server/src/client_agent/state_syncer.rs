@@ -8,6 +8,7 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, OptionFuture};
 use parking_lot::RwLock;
 use tokio::time::{Instant, sleep_until};
+use weft_access::Acl;
 use weft_model::catalog::{Node, Service};
 use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::secret::Secret;
@@ -17,7 +18,6 @@ use weft_state::{StateView, Store};
 use super::anti_entropy::{Local, Plan, Write, plan};
 use super::local_state::Tokens;
 use super::registration_files::Key;
-use crate::acl::Acl;
 use crate::agent_sessions::message::{APPLY, Apply, Ask, NODE_ENTRIES, Rows, Written};
 use crate::servers::{RequestError, Servers};
 

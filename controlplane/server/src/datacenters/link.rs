@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, timeout};
+use weft_access::Acl;
 use weft_api::host::DatacenterLink;
 use weft_backoff::Backoff;
 use weft_calls::{Call, Message};
@@ -21,7 +22,6 @@ use weft_model::{Datacenter, Timestamp};
 use super::RETRY_MIN;
 use super::introduction::IntroductionGreeting;
 use super::registry::Registry;
-use crate::acl::Acl;
 use crate::forward::{Destination, Forwarder};
 use crate::servers::{Connection, RequestError, SendError, Servers, refusal};
 

@@ -26,12 +26,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
+use weft_access::Acl;
 use weft_ca::seal::Keyring;
 use weft_mesh::Mesh;
 use weft_model::ca::CaConfig;
 use weft_model::{Datacenter, Topic};
 
-use crate::acl::Acl;
 use crate::proxies::rollout::Rollouts;
 pub(crate) use answer::Inside;
 use link::Link;

@@ -37,6 +37,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tokio::time::timeout;
+use weft_access::Acl;
 use weft_api::OnBehalf;
 use weft_api::access::{AccessControl as _, UnknownToken};
 use weft_api::v1::proxies::PROXY_RESOURCES;
@@ -60,7 +61,6 @@ use weft_xds::resources::SharedResources;
 use weft_xds::source::{Opening, ResourceSource, StreamRefused};
 
 use crate::access_logs::TapSwitches;
-use crate::acl::Acl;
 use crate::authority::LocalAuthority;
 pub(crate) use authenticator::Authenticator;
 pub(crate) use certificates::Certificates;

@@ -21,13 +21,13 @@ use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
+use weft_access::Acl;
 use weft_api::ConnectionLimit;
 use weft_api::host::Reload;
 use weft_checks::Checks;
 use weft_settings::{Config, Definitions, Flags};
 use weft_state::Store;
 
-use crate::acl::Acl;
 use crate::listener_tls::TlsListeners;
 use crate::log::Logging;
 use crate::node::OwnNode;

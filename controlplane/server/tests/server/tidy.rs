@@ -36,6 +36,20 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("weft-settings", &["weft-model", "weft-metrics", "weft-secret-file", "weft-ca", "weft-dns", "weft-api"]),
     ("weft-checks", &["weft-model", "weft-state", "weft-net", "weft-settings", "weft-api"]),
     (
+        "weft-access",
+        &[
+            "weft-model",
+            "weft-state",
+            "weft-clock",
+            "weft-jwt",
+            "weft-net",
+            "weft-ca",
+            "weft-dns",
+            "weft-settings",
+            "weft-api",
+        ],
+    ),
+    (
         "weft-server",
         &[
             "weft-proto",
@@ -57,6 +71,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "weft-dns",
             "weft-settings",
             "weft-checks",
+            "weft-access",
             "weft-api",
         ],
     ),

@@ -32,11 +32,10 @@ use weft_model::{Datacenter, NodeName, decode};
 use weft_settings::{AclConfig, Config, DownPolicy, saved_tokens};
 use weft_state::{Grant, State, secret_hash};
 
-use crate::agent_sessions::message::Known;
 use agent_tokens::AgentTokens;
 use cache::Cache;
 use remote_tokens::RemoteTokens;
-pub(crate) use remote_tokens::TokenSource;
+pub use remote_tokens::{Known, TokenSource};
 use weft_clock::now;
 
 /// The file in the data directory that allows the ACL system to be bootstrapped again. It contains the reset index from
@@ -45,7 +44,7 @@ const RESET_FILE: &str = "acl-bootstrap-reset";
 
 /// The agent's ACL system, which resolves tokens to permissions. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Acl {
+pub struct Acl {
     shared: Arc<Shared>,
 }
 
@@ -72,7 +71,7 @@ impl Acl {
     ///
     /// # Errors
     /// The file with the saved agent tokens cannot be read.
-    pub(crate) fn new(config: &Config) -> anyhow::Result<Self> {
+    pub fn new(config: &Config) -> anyhow::Result<Self> {
         let AclConfig { enabled, key_list_policy, token_persistence, ref tokens, default_policy, token_ttl, .. } =
             config.acl;
         let fallback = match default_policy {
@@ -102,41 +101,41 @@ impl Acl {
     }
 
     /// Applies the agent tokens of a reloaded configuration.
-    pub(crate) fn configure(&self, tokens: &BTreeMap<AgentToken, Secret>) {
+    pub fn configure(&self, tokens: &BTreeMap<AgentToken, Secret>) {
         self.shared.own.configure(tokens);
     }
 
     /// The agent's default ACL token, for requests without a token; empty if it is not set.
-    pub(crate) fn default_token(&self) -> Secret {
+    pub fn default_token(&self) -> Secret {
         self.shared.own.token(AgentToken::Default)
     }
 
     /// The ACL token for the agent's own writes.
-    pub(crate) fn agent_token(&self) -> Secret {
+    pub fn agent_token(&self) -> Secret {
         let own = self.shared.own.token(AgentToken::Agent);
         if own.is_empty() { self.default_token() } else { own }
     }
 
     /// The token for registering services from the configuration files.
-    pub(crate) fn registration_token(&self) -> Secret {
+    pub fn registration_token(&self) -> Secret {
         let own = self.shared.own.token(AgentToken::Registration);
         if own.is_empty() { self.default_token() } else { own }
     }
 
     /// The ACL token whose permissions apply to DNS queries.
-    pub(crate) fn dns_token(&self) -> Secret {
+    pub fn dns_token(&self) -> Secret {
         let own = self.shared.own.token(AgentToken::Dns);
         if own.is_empty() { self.default_token() } else { own }
     }
 
     /// For client agents: resolve tokens with `token_source`, because the local state has none.
-    pub(crate) fn resolve_with(&self, token_source: Arc<dyn TokenSource>) {
+    pub fn resolve_with(&self, token_source: Arc<dyn TokenSource>) {
         let Shared { remote, token_ttl, down, .. } = &*self.shared;
         drop(remote.set(RemoteTokens::new(token_source, *token_ttl, *down)));
     }
 
     /// The permissions of an ACL token; `None`: the token is unknown or expired. An empty token is the anonymous token.
-    pub(crate) fn grant(&self, token: &Secret, state: &State) -> Option<Grant> {
+    pub fn grant(&self, token: &Secret, state: &State) -> Option<Grant> {
         let hash = if token.is_empty() { self.shared.anonymous } else { secret_hash(token) };
         let grant = state.grant(&hash, self.shared.datacenter.as_str())?;
         grant.expires.is_none_or(|expires| expires > now()).then_some(grant)
@@ -301,7 +300,7 @@ impl weft_dns::AccessControl for Acl {
 
 impl Acl {
     /// The permissions for the DNS requests that another agent has forwarded with its token.
-    pub(crate) fn for_dns(&self, token: Secret) -> Arc<dyn weft_dns::AccessControl> {
+    pub fn for_dns(&self, token: Secret) -> Arc<dyn weft_dns::AccessControl> {
         Arc::new(TokenAuthorizer { acl: self.clone(), token })
     }
 }

@@ -10,7 +10,7 @@ use super::check;
 
 /// Validates a new or changed auth method and returns it as it is stored: with its secrets encrypted if there is a seal
 /// key.
-pub(in crate::acl) fn stored(keys: &Keyring, mut method: AuthMethod, state: &State) -> Result<AuthMethod, String> {
+pub(crate) fn stored(keys: &Keyring, mut method: AuthMethod, state: &State) -> Result<AuthMethod, String> {
     let former = StateView::new(state).auth_method(&method.name).map(|former| former.value);
     if let Some(former) = &former {
         keep_forms(keys, &mut method, former);

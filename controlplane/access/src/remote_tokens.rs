@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
-use weft_model::acl::SecretHash;
+use uuid::Uuid;
+use weft_model::acl::{Rules, SecretHash};
 use weft_model::secret::Secret;
 use weft_settings::DownPolicy;
-
-use crate::agent_sessions::message::Known;
 
 /// How long a token is not resolved again after the servers could not be queried.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -20,8 +20,16 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The maximum number of ACL tokens that a client agent caches.
 const ENTRIES_MAX: usize = 4096;
 
+/// The identity and the rules of a token.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Known {
+    pub accessor: Uuid,
+    /// The rules of the token. If a part of them cannot be read, this is `None`, and the token grants nothing.
+    pub rules: Option<Rules>,
+}
+
 /// Lets a client agent resolve ACL tokens on the servers.
-pub(crate) trait TokenSource: Send + Sync {
+pub trait TokenSource: Send + Sync {
     /// The accessor ID and rules of a token; `None`: the token is unknown.
     fn resolve(&self, token: Secret) -> BoxFuture<'static, Result<Option<Known>, String>>;
 }
