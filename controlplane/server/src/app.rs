@@ -19,6 +19,12 @@ use weft_api::host::{AgentInfo, Cluster, ServerParts};
 use weft_api::{ApiMetrics, Host, Limits};
 use weft_calls::{AllServers, Handlers};
 use weft_checks::Checks;
+use weft_membership::agent_tls::{self, DatacenterTls};
+use weft_membership::autopilot::{Autopilot, Health};
+use weft_membership::coordinates::{CatalogCoordinates, CoordinateUpdater};
+use weft_membership::formation::{self, Bootstrap, Opened, OutboundFence, Rejoin};
+use weft_membership::heartbeats::{self, LastSeen};
+use weft_membership::node;
 use weft_mesh::{Mesh, Scope};
 use weft_metrics::Metrics;
 use weft_model::CONSUL_VERSION;
@@ -32,25 +38,21 @@ use weft_xds::ads::{self, Ads};
 use weft_xds::ledger::Ledger;
 
 use crate::access_logs::{self, LocalAccessLogs, TapSessions};
-use crate::agent_sessions::{self, AgentHandler, AgentListener, LastSeen, Services};
+use crate::agent_sessions::{AgentHandler, AgentListener, Services};
 use crate::authority::LocalAuthority;
-use crate::autopilot::{Autopilot, Health};
 use crate::cluster::{self, LocalCluster};
-use crate::coordinates::{CatalogCoordinates, CoordinateUpdater};
 use crate::datacenters::{self, Datacenters, Registry};
 use crate::duties::timers::{LeaderTerm, Timers};
 use crate::edges::{self, ClusterEdges, LocalEdges};
-use crate::formation::{self, Bootstrap, Opened, OutboundFence, Rejoin};
 use crate::listeners::{self, Addresses, Listeners};
 use crate::log::Logging;
-use crate::peer_tls::DatacenterTls;
 use crate::peering::Peerings;
 use crate::proxies::rollout::Rollouts;
 use crate::proxies::{CatchUp, LedgerView, Proxies};
 use crate::reload::{self, Reloader, Reloads};
 use crate::self_registration::{Departure, SelfRegistration};
 use crate::watches::Watches;
-use crate::{REVISION, VERSION, authority, bootstrap_entries, dns, duties, grpc, node, peer_tls, rate_limits};
+use crate::{REVISION, VERSION, authority, bootstrap_entries, dns, duties, grpc, rate_limits};
 
 /// How long running requests may take at shutdown. Longer than `ANSWER_MAX`, so that every pending write gets a
 /// response and no client is left with an unknown outcome. Blocking queries are answered at once.
@@ -259,7 +261,7 @@ impl Agent {
         };
         tasks.push(spawn(autopilot.run()));
         if !config.dev {
-            tasks.push(spawn(agent_sessions::run(Arc::clone(&store), Arc::clone(&raft), last_seen)));
+            tasks.push(spawn(heartbeats::run(Arc::clone(&store), Arc::clone(&raft), last_seen)));
         }
         if config.acl.enabled {
             let initial = config.acl.initial_management.clone();
@@ -445,7 +447,7 @@ impl ClusterMember {
         let opened = take_over(config).await?;
         let raft_id = opened.identity.raft_id;
         let data_dir = config.data_dir.as_deref();
-        let node = Arc::new(node::describe(&config.node, node::id(&config.node, data_dir)?));
+        let node = Arc::new(node::describe(&config.node, node::id(&config.node, data_dir)?, crate::full_version()));
         let peer_identity = Arc::new(PeerIdentity::new(raft_id, config.node.datacenter.as_str()));
         let link = make_link(config, raft_id, is_alone).await?;
         let transport: Arc<dyn Transport> = Arc::new(GrpcTransport::new(link.tls(), Arc::clone(&peer_identity)));
@@ -568,9 +570,9 @@ async fn take_over(config: &Config) -> anyhow::Result<Opened> {
     tokio::task::spawn_blocking(move || formation::open(data_dir.as_deref(), &datacenter, rejoin)).await?
 }
 
-async fn make_link(config: &Config, raft_id: u64, is_alone: bool) -> anyhow::Result<peer_tls::PeerTls> {
+async fn make_link(config: &Config, raft_id: u64, is_alone: bool) -> anyhow::Result<agent_tls::PeerTls> {
     let config = config.clone();
-    tokio::task::spawn_blocking(move || peer_tls::server_tls(&config, raft_id, is_alone)).await?
+    tokio::task::spawn_blocking(move || agent_tls::server_tls(&config, raft_id, is_alone)).await?
 }
 
 fn formation_settings(config: &Config, node: &Node, addresses: &Addresses) -> formation::FormationSettings {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use rustls::pki_types::CertificateDer;
 use tokio_util::sync::CancellationToken;
+use weft_membership::agent_tls;
 use weft_model::Timestamp;
 use weft_settings::{CertificateFiles, Config, TlsSettings};
 use x509_parser::certificate::X509Certificate;
@@ -15,7 +16,6 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer as _;
 
 use crate::listener_tls::TlsListeners;
-use crate::peer_tls;
 use weft_clock::now;
 use weft_net::pem_files;
 
@@ -57,7 +57,7 @@ pub fn of_config(config: &Config) -> Report {
         }
     }
     if let Some(files) = &config.security.certificates {
-        match peer_tls::check(config, files) {
+        match agent_tls::check(config, files) {
             Ok(()) => report.check_validity(&files.cert, ShortLived::Always),
             Err(error) => report.add_error("the server port", &error),
         }

@@ -12,27 +12,22 @@ pub mod agent;
 mod agent_sessions;
 pub mod app;
 mod authority;
-mod autopilot;
 mod banner;
 mod bootstrap_entries;
 pub mod certificates;
 mod clear_text;
 mod client_agent;
 mod cluster;
-mod coordinates;
 mod datacenters;
 mod definitions;
 mod dns;
 mod duties;
 mod edges;
-mod formation;
 mod forward;
 mod grpc;
 mod listener_tls;
 mod listeners;
 mod log;
-mod node;
-mod peer_tls;
 mod peering;
 mod pid_file;
 mod proxies;
@@ -62,3 +57,8 @@ pub const REVISION: &str = match option_env!("WEFT_REVISION") {
     Some(revision) => revision,
     None => "",
 };
+
+/// The version of weft with the source revision, as the metadata of nodes has it.
+fn full_version() -> String {
+    if REVISION.is_empty() { VERSION.to_owned() } else { format!("{VERSION}+{REVISION}") }
+}

@@ -11,6 +11,8 @@ use parking_lot::RwLock;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use weft_ca::seal::Keyring;
+use weft_membership::formation::Formation;
+use weft_membership::node::{self, SERVER_SERVICE};
 use weft_model::ca::CaConfig;
 use weft_model::health::SERF_HEALTH;
 use weft_model::intention::DefaultPolicy;
@@ -20,9 +22,7 @@ use weft_settings::Definitions;
 use weft_state::{StateView, Store};
 
 use crate::datacenters::follow_configuration;
-use crate::formation::Formation;
-use crate::node::SERVER_SERVICE;
-use crate::{authority, definitions, duties, node};
+use crate::{authority, definitions, duties};
 
 /// How often to check this server's catalog registration if there is no change notification.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);

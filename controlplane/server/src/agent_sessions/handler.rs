@@ -10,6 +10,9 @@ use tokio::time::{Instant, timeout_at};
 use weft_access::{Acl, Known};
 use weft_api::access::{AccessControl as _, Bearer, UnknownToken};
 use weft_checks::CheckResult;
+use weft_membership::coordinates::Coordinates;
+use weft_membership::heartbeats::{LastSeen, serf_health_update};
+use weft_membership::node::{GONE, RESTARTING};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::catalog::Node;
 use weft_model::command::Target;
@@ -19,11 +22,7 @@ use weft_model::{ApplyError, Command, NodeName, ServiceName, Topic};
 use weft_raft::Raft;
 use weft_state::{ProposeError, State, StateView, Store};
 
-use super::failure_detector::serf_health_update;
-use super::last_seen::LastSeen;
 use super::message::{Aliased, Apply, Ask, AskAliased, Heartbeat, Hello, PROTOCOL, Rows, Welcome, Written};
-use crate::coordinates::Coordinates;
-use crate::node::{GONE, RESTARTING};
 
 /// The time limit of a client agent's blocking read.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -313,7 +312,7 @@ mod tests {
     use weft_state::apply;
 
     use super::*;
-    use crate::node;
+    use weft_membership::node;
 
     #[test]
     fn an_agent_may_change_its_name_or_id_after_an_orderly_shutdown() {

@@ -5,11 +5,10 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use weft_access::Known;
 use weft_calls::Call;
+use weft_membership::coordinates::Coordinates;
 use weft_model::catalog::{Node, Service};
 use weft_model::health::{Check, CheckStatus};
 use weft_model::{Command, NodeName, ServiceId, ServiceName};
-
-use crate::coordinates::Coordinates;
 
 /// The version of the protocol between client agents and servers.
 pub(crate) const PROTOCOL: u32 = 1;

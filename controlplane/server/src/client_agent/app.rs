@@ -15,6 +15,8 @@ use weft_access::Acl;
 use weft_api::host::Cluster as _;
 use weft_api::{ApiMetrics, Host, Limits, PlainText};
 use weft_checks::Checks;
+use weft_membership::coordinates::CoordinateUpdater;
+use weft_membership::{agent_tls, node};
 use weft_metrics::Metrics;
 use weft_model::catalog::Node;
 use weft_settings::Config;
@@ -30,17 +32,15 @@ use super::registration_files::RegistrationFiles;
 use super::state_syncer::StateSyncer;
 use super::{data_dir, heartbeat, xds};
 use crate::app;
-use crate::coordinates::CoordinateUpdater;
 use crate::forward::{Destination, Forwarder};
 use crate::listener_tls::Https;
 use crate::listeners::{self, Addresses, Listeners};
 use crate::log::Logging;
-use crate::node;
 use crate::reload::{self, Reloader, Reloads};
 use crate::self_registration::Departure;
 use crate::servers::{ConnectionState, Servers};
 use crate::watches::Watches;
-use crate::{definitions, dns, peer_tls};
+use crate::{definitions, dns};
 
 /// How long streams and requests may take to finish when a client agent shuts down. It is short because no other agent
 /// can take them over.
@@ -239,7 +239,7 @@ struct Loaded {
     node: Arc<Node>,
     store: Arc<Store>,
     orderer: LocalStateWriter,
-    link: peer_tls::PeerTls,
+    link: agent_tls::PeerTls,
 }
 
 impl Loaded {
@@ -248,10 +248,10 @@ impl Loaded {
         let loaded = tokio::task::spawn_blocking(move || {
             let data_dir = config.data_dir.as_deref();
             let lock = data_dir.map(|dir| data_dir::acquire(dir, config.node.datacenter.as_str())).transpose()?;
-            let node = node::describe(&config.node, node::id(&config.node, data_dir)?);
+            let node = node::describe(&config.node, node::id(&config.node, data_dir)?, crate::full_version());
             let folder = RegistrationFiles::open(data_dir)?;
             let (store, orderer) = LocalStateWriter::open(&node, folder, tokens)?;
-            let link = peer_tls::client_tls(&config)?;
+            let link = agent_tls::client_tls(&config)?;
             anyhow::Ok(Self { lock, node: Arc::new(node), store, orderer, link })
         });
         loaded.await?

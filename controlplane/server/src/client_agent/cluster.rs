@@ -11,12 +11,12 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use weft_access::Acl;
 use weft_api::host::{Cluster, ClusterError, Contact, Member, NoLeader};
+use weft_membership::node;
 use weft_model::ServiceName;
 use weft_model::secret::Secret;
 
 use crate::agent_sessions::message::{APPLY, Apply, Heartbeat, LEAVE, MESH_GATEWAY};
 use crate::cluster::{ANNOUNCE_MAX, join_error, stats};
-use crate::node;
 use crate::self_registration::Departure;
 use crate::servers::{ConnectionState, RequestError, Servers};
 

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use weft_access::Acl;
+use weft_membership::coordinates::{CoordinateCatalog, Coordinates};
 use weft_model::coordinate::NodeCoordinate;
 use weft_model::{Command, NodeName};
 
 use super::state_syncer::WRITE_MAX;
 use crate::agent_sessions::message::{APPLY, Apply, COORDINATES, Heartbeat};
-use crate::coordinates::{CoordinateCatalog, Coordinates};
 use crate::servers::Servers;
 
 const ANSWER_MAX: Duration = Duration::from_secs(3);

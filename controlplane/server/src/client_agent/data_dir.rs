@@ -5,9 +5,8 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 use serde_json::{Value, json};
+use weft_membership::formation::data_dir_check::{CLIENT_FILE, unusable};
 use weft_secret_file::{Durability, replace};
-
-use crate::formation::data_dir_check::{CLIENT_FILE, unusable};
 
 /// Files that only a server's data directory has.
 const SERVER_FILES: [&str; 3] = ["server.json", "raft", "snapshots"];
@@ -62,7 +61,7 @@ fn check_datacenter(dir: &Path, datacenter: &str) -> anyhow::Result<()> {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use crate::formation::{Rejoin, open};
+    use weft_membership::formation::{Rejoin, open};
 
     #[test]
     fn data_directories_of_the_other_kind_are_refused() {

@@ -3,10 +3,9 @@
 use std::fs;
 
 use serde_json::{Value, json};
+use weft_membership::formation::FormationStatus;
 use weft_raft::{ClusterState, Member};
 use weft_state::State;
-
-use crate::formation::FormationStatus;
 
 pub(super) fn document(raft_id: u64, cluster: &ClusterState, formation: &FormationStatus, state: &State) -> Value {
     let status = &cluster.status;

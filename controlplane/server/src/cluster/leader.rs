@@ -4,10 +4,10 @@ use std::sync::{Arc, Weak};
 
 use weft_api::host::{AutopilotHealth, ClusterError, RaftConfiguration, RaftServer};
 use weft_calls::{Call, Empty, Handlers};
+use weft_membership::autopilot::Health;
 use weft_model::SessionId;
 use weft_raft::{ClusterState, LeaderError, Raft};
 
-use crate::autopilot::Health;
 use crate::duties::timers::{NotTimekeeper, Timers};
 
 const CONFIGURATION: Call<Empty, RaftConfiguration> = Call::new("cluster/configuration");

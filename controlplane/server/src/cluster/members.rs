@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use weft_api::host::{Member, MemberStatus};
+use weft_membership::node::{CONSUL_VERSION_META, SERVER_SERVICE};
 use weft_model::catalog::Node;
 use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_model::{CheckId, WEFT_VERSION_META};
 use weft_state::StateView;
-
-use crate::node::{CONSUL_VERSION_META, SERVER_SERVICE};
 
 /// All members of the cluster in the catalog, by name.
 pub(crate) fn of(view: &StateView<'_>) -> Vec<Member> {

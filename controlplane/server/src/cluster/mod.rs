@@ -20,6 +20,8 @@ use weft_api::host::{
     AutopilotHealth, Cluster, ClusterError, Contact, Member, MemberStatus, NoLeader, PeerRef, RaftConfiguration,
     RaftStats, ReadFrom, ServerCluster,
 };
+use weft_membership::formation::Formation;
+use weft_membership::node;
 use weft_model::catalog::Node;
 use weft_model::command::Target;
 use weft_model::feature::LEVEL;
@@ -29,8 +31,6 @@ use weft_raft::{ClusterState, Raft};
 use weft_settings::join;
 use weft_state::{ProposeError, StateView, Store};
 
-use crate::formation::Formation;
-use crate::node;
 use crate::self_registration::Departure;
 pub(crate) use leader::serve;
 

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use weft_membership::agent_tls::DatacenterTls;
+use weft_membership::formation::Formation;
 use weft_model::catalog::{EXPOSES_SERVERS_META, Node, ServiceKind};
 use weft_model::datacenter::{Federation, FederationOp, OtherDatacenter, OtherDatacenters, WanServer};
 use weft_model::feature::DATACENTERS;
@@ -14,8 +16,6 @@ use weft_settings::FederationConfig;
 use weft_state::{Instance, OwnData, State, StateView, Store};
 
 use super::introduction::{self, Introduction};
-use crate::formation::Formation;
-use crate::peer_tls::DatacenterTls;
 
 const NOT_READY: &str = "this server's cluster cannot store other datacenters yet: it is being formed or upgraded";
 

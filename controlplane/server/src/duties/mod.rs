@@ -25,8 +25,8 @@ use weft_model::{ApplyError, Author, Command, Timestamp, Topic};
 use weft_raft::{Raft, Role};
 use weft_state::{ProposeError, State, Store};
 
-use crate::formation::Formation;
 use weft_clock::now;
+use weft_membership::formation::Formation;
 
 /// The longest pause between two rounds of the leader's duties.
 const ROUND_INTERVAL: Duration = Duration::from_secs(10);

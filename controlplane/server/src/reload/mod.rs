@@ -25,12 +25,12 @@ use weft_access::Acl;
 use weft_api::ConnectionLimit;
 use weft_api::host::Reload;
 use weft_checks::Checks;
+use weft_membership::node::OwnNode;
 use weft_settings::{Config, Definitions, Flags};
 use weft_state::Store;
 
 use crate::listener_tls::TlsListeners;
 use crate::log::Logging;
-use crate::node::OwnNode;
 use crate::watches::Watches;
 use crate::{definitions, systemd};
 use keys::StartupConfig;

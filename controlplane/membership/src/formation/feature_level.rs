@@ -24,7 +24,7 @@ pub(super) fn of(hello: &Hello) -> (u64, Build) {
 }
 
 /// The highest feature level that every member is known to support.
-pub(crate) fn common_level(members: &[Member], builds: &Builds) -> u32 {
+pub(super) fn common_level(members: &[Member], builds: &Builds) -> u32 {
     if active(Mutant::EarlyFeatureLevel) {
         return LEVEL;
     }
@@ -33,7 +33,7 @@ pub(crate) fn common_level(members: &[Member], builds: &Builds) -> u32 {
 }
 
 /// The members that are not known to support a feature level, as text for log and error messages.
-pub(crate) fn servers_below_level(level: u32, members: &[Member], builds: &Builds) -> Vec<String> {
+pub(super) fn servers_below_level(level: u32, members: &[Member], builds: &Builds) -> Vec<String> {
     let below = members.iter().filter_map(|member| match builds.get(&member.id) {
         Some(build) if build.level >= level => None,
         Some(build) => Some(format!("{} (weft {})", member.server, build.version)),

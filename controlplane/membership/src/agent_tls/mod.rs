@@ -43,7 +43,7 @@ use files::Files;
 use issuer::Issuer;
 use role::Role;
 
-pub(crate) use datacenters::DatacenterTls;
+pub use datacenters::DatacenterTls;
 
 /// The domain in the names of agents' certificates.
 const DOMAIN: &str = "consul";
@@ -61,7 +61,7 @@ enum Source {
 }
 
 /// This agent's TLS configuration for the server port, with renewal.
-pub(crate) struct PeerTls {
+pub struct PeerTls {
     tls: Tls,
     credentials: Arc<CredentialStore>,
     datacenters: Arc<DatacenterVerifier>,
@@ -75,7 +75,7 @@ pub(crate) struct PeerTls {
 ///
 /// # Errors
 /// Certificates and join secret are missing, or the certificates cannot be used. The error says what to do.
-pub(crate) fn server_tls(config: &Config, raft_id: u64, alone: bool) -> anyhow::Result<PeerTls> {
+pub fn server_tls(config: &Config, raft_id: u64, alone: bool) -> anyhow::Result<PeerTls> {
     let role = Role::new(config.node.datacenter.as_str(), DOMAIN);
     let (source, others) = match source(config, alone, &role, &role.clone().with_raft_id(raft_id))? {
         Source::Given(files) => (Source::Given(files), role),
@@ -88,7 +88,7 @@ pub(crate) fn server_tls(config: &Config, raft_id: u64, alone: bool) -> anyhow::
 ///
 /// # Errors
 /// As [`server_tls`].
-pub(crate) fn client_tls(config: &Config) -> anyhow::Result<PeerTls> {
+pub fn client_tls(config: &Config) -> anyhow::Result<PeerTls> {
     let datacenter = config.node.datacenter.as_str();
     let role = Role::client(datacenter, DOMAIN);
     let source = source(config, false, &role, &role)?;
@@ -99,7 +99,7 @@ pub(crate) fn client_tls(config: &Config) -> anyhow::Result<PeerTls> {
 ///
 /// # Errors
 /// A file cannot be used. The error names the file and the reason.
-pub(crate) fn check(config: &Config, files: &CertificateFiles) -> anyhow::Result<()> {
+pub fn check(config: &Config, files: &CertificateFiles) -> anyhow::Result<()> {
     let datacenter = config.node.datacenter.as_str();
     let role = if config.server { Role::new(datacenter, DOMAIN) } else { Role::client(datacenter, DOMAIN) };
     Files::new(files.clone(), role).credentials().map(drop)
@@ -224,19 +224,19 @@ impl PeerTls {
     }
 
     /// The TLS configuration for connections to other agents and for the server port.
-    pub(crate) fn tls(&self) -> Tls {
+    pub fn tls(&self) -> Tls {
         self.tls.clone()
     }
 
     /// The TLS configurations for connections to other clusters. From now on, the CAs in the registry of `store` are
     /// trusted for their datacenters.
-    pub(crate) fn to_datacenters(&self, store: &Arc<Store>) -> DatacenterTls {
+    pub fn to_datacenters(&self, store: &Arc<Store>) -> DatacenterTls {
         self.datacenters.read_from(store);
         DatacenterTls { tls: self.tls(), verifier: Arc::clone(&self.datacenters), is_lasting: self.is_lasting }
     }
 
     /// Renews this agent's certificate before it expires, or reloads changed files. Open connections stay unchanged.
-    pub(crate) async fn keep_fresh(self, stop: CancellationToken) {
+    pub async fn keep_fresh(self, stop: CancellationToken) {
         let peer_tls = Arc::new(self);
         while stop.run_until_cancelled(tokio::time::sleep(REFRESH)).await.is_some() {
             let refreshing = Arc::clone(&peer_tls);

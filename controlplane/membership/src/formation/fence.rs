@@ -23,10 +23,10 @@ use super::hello::{Answer, Asked};
 
 /// Whether Raft may take part in elections and replication, and in which cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Participation {
-    pub(crate) open: bool,
+pub struct Participation {
+    pub open: bool,
     /// The cluster whose servers may call Raft: this server's own, or the one that it has pledged to join.
-    pub(crate) cluster: Option<String>,
+    pub cluster: Option<String>,
 }
 
 /// Whether an RPC method belongs to elections or log replication.
@@ -38,13 +38,13 @@ fn is_guarded(method: Method) -> bool {
 }
 
 /// Filters Raft's calls to its peers.
-pub(crate) struct OutboundFence {
+pub struct OutboundFence {
     transport: Arc<dyn Transport>,
     participation: watch::Receiver<Participation>,
 }
 
 impl OutboundFence {
-    pub(crate) fn new(transport: Arc<dyn Transport>, participation: watch::Receiver<Participation>) -> Self {
+    pub fn new(transport: Arc<dyn Transport>, participation: watch::Receiver<Participation>) -> Self {
         Self { transport, participation }
     }
 
@@ -90,7 +90,7 @@ impl Transport for OutboundFence {
 }
 
 /// Filters the calls of other servers to Raft. Until Raft has started, it answers only hellos.
-pub(crate) struct InboundFence {
+pub struct InboundFence {
     participation: watch::Receiver<Participation>,
     hellos: mpsc::Sender<Input>,
     raft: OnceLock<Arc<dyn Inbound>>,

@@ -21,7 +21,7 @@ const SERVER_FILES: [&str; 9] = [
 ];
 
 /// The file that only a client agent's data directory has.
-pub(crate) const CLIENT_FILE: &str = "client.json";
+pub const CLIENT_FILE: &str = "client.json";
 
 /// The folder that `mkfs` creates in a new file system.
 const LOST_AND_FOUND: &str = "lost+found";
@@ -59,7 +59,7 @@ pub(super) fn check(dir: &Path) -> anyhow::Result<()> {
 }
 
 /// The error context of a data directory that cannot be read or written.
-pub(crate) fn unusable(dir: &Path) -> String {
+pub fn unusable(dir: &Path) -> String {
     format!(
         "data directory {} cannot be used: give this process read and write permission, or set another --data-dir",
         dir.display()

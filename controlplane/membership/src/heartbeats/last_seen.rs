@@ -13,7 +13,7 @@ const KEPT: Duration = Duration::from_secs(60);
 
 /// The time of each agent's last heartbeat. Clones share it.
 #[derive(Clone, Default)]
-pub(crate) struct LastSeen(Arc<Mutex<Inner>>);
+pub struct LastSeen(Arc<Mutex<Inner>>);
 
 #[derive(Default)]
 struct Inner {
@@ -24,7 +24,7 @@ struct Inner {
 
 impl LastSeen {
     /// Records that a client agent's heartbeat was received the time `ago` before now.
-    pub(super) fn record(&self, node: NodeName, ago: Duration) {
+    pub fn record(&self, node: NodeName, ago: Duration) {
         let Some(at) = Instant::now().checked_sub(ago) else { return };
         let mut inner = self.0.lock();
         let last = inner.last_heartbeats.entry(node).or_insert(at);
@@ -32,7 +32,7 @@ impl LastSeen {
     }
 
     /// Forgets the heartbeats of a client agent that has left the cluster.
-    pub(super) fn remove(&self, node: &NodeName) {
+    pub fn remove(&self, node: &NodeName) {
         self.0.lock().last_heartbeats.remove(node);
     }
 
@@ -50,7 +50,7 @@ impl LastSeen {
     }
 
     /// Whether this server was in contact with the leader within this time.
-    pub(super) fn has_leader_contact(&self, within: Duration) -> bool {
+    pub fn has_leader_contact(&self, within: Duration) -> bool {
         self.0.lock().leader_contact.is_some_and(|at| at.elapsed() < within)
     }
 }

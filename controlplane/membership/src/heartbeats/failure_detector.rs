@@ -77,7 +77,7 @@ fn is_agent(view: &StateView<'_>, node: &Node) -> bool {
         && view.service(&node.name, &SERVER_SERVICE.into()).is_none()
 }
 
-pub(super) fn serf_health_update(node: &NodeName, status: CheckStatus, output: &str) -> Command {
+pub fn serf_health_update(node: &NodeName, status: CheckStatus, output: &str) -> Command {
     Command::UpdateCheck { node: node.clone(), check: SERF_HEALTH.into(), status, output: output.to_owned() }
 }
 

@@ -11,15 +11,15 @@ use super::data_dir_check;
 use super::identity::{Identity, IdentityFile};
 
 /// The locked data directory and this server's identity.
-pub(crate) struct Opened {
-    pub(crate) identity: Identity,
+pub struct Opened {
+    pub identity: Identity,
     pub(super) identity_file: IdentityFile,
     _lock: Option<File>,
 }
 
 /// How to treat a data directory that the cluster has refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Rejoin {
+pub enum Rejoin {
     /// Fail to start, and keep the refused data directory.
     No,
     /// Empty the refused data directory, and join as a new server.
@@ -30,7 +30,7 @@ pub(crate) enum Rejoin {
 ///
 /// # Errors
 /// The directory is in use, not accessible, belongs to another program or datacenter, or the cluster has refused it.
-pub(crate) fn open(data_dir: Option<&Path>, datacenter: &str, rejoin: Rejoin) -> anyhow::Result<Opened> {
+pub fn open(data_dir: Option<&Path>, datacenter: &str, rejoin: Rejoin) -> anyhow::Result<Opened> {
     let identity_file = IdentityFile::new(data_dir);
     data_dir.map(data_dir_check::check).transpose()?;
     let lock = data_dir.map(lock).transpose()?;

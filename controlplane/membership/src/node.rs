@@ -15,29 +15,26 @@ use weft_secret_file::Durability;
 use weft_settings::NodeConfig;
 use weft_state::{ProposeError, StateView, Store};
 
-use crate::{REVISION, VERSION};
-
 /// The node metadata key that only nodes with an agent have.
 pub(crate) const SEGMENT: &str = "consul-network-segment";
 
 /// The node metadata key for the Consul version that the agent is compatible with.
-pub(crate) const CONSUL_VERSION_META: &str = "consul-version";
+pub const CONSUL_VERSION_META: &str = "consul-version";
 
 /// The node metadata keys that the agent sets itself. `node_meta` cannot change them.
 const OWN_META: [&str; 5] = [SEGMENT, CONSUL_VERSION_META, WEFT_VERSION_META, LOCALITY_META[0], LOCALITY_META[1]];
 
 /// The service name of servers in the catalog.
-pub(crate) const SERVER_SERVICE: &str = "consul";
+pub const SERVER_SERVICE: &str = "consul";
 
-/// The catalog node of this agent.
-pub(crate) fn describe(config: &NodeConfig, id: String) -> Node {
+/// The catalog node of this agent, which runs `weft_version`.
+pub fn describe(config: &NodeConfig, id: String, weft_version: String) -> Node {
     let address = config.address.to_string();
     let mut meta = config.meta.clone();
     config.locality.clone().write(&mut meta);
     meta.entry(SEGMENT.to_owned()).or_default();
     meta.insert(CONSUL_VERSION_META.to_owned(), CONSUL_VERSION.to_owned());
-    let revision = if REVISION.is_empty() { String::new() } else { format!("+{REVISION}") };
-    meta.insert(WEFT_VERSION_META.to_owned(), format!("{VERSION}{revision}"));
+    meta.insert(WEFT_VERSION_META.to_owned(), weft_version);
     Node {
         id,
         name: config.name.clone(),
@@ -50,14 +47,14 @@ pub(crate) fn describe(config: &NodeConfig, id: String) -> Node {
 
 /// This agent's catalog node, whose metadata a reload can change. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct OwnNode(Arc<RwLock<Arc<Node>>>);
+pub struct OwnNode(Arc<RwLock<Arc<Node>>>);
 
 impl OwnNode {
-    pub(crate) fn new(node: Arc<Node>) -> Self {
+    pub fn new(node: Arc<Node>) -> Self {
         Self(Arc::new(RwLock::new(node)))
     }
 
-    pub(crate) fn get(&self) -> Arc<Node> {
+    pub fn get(&self) -> Arc<Node> {
         Arc::clone(&self.0.read())
     }
 
@@ -65,7 +62,7 @@ impl OwnNode {
     ///
     /// # Errors
     /// The write fails.
-    pub(crate) async fn set_meta(&self, store: &Store, meta: &Meta) -> anyhow::Result<()> {
+    pub async fn set_meta(&self, store: &Store, meta: &Meta) -> anyhow::Result<()> {
         let known = self.get();
         let mut meta = meta.clone();
         let own = known.meta.iter().filter(|(key, _)| OWN_META.contains(&key.as_str()));
@@ -84,7 +81,7 @@ impl OwnNode {
 }
 
 /// The node ID: from the configuration, else from the data directory, else a new one, which is saved there.
-pub(crate) fn id(config: &NodeConfig, data_dir: Option<&Path>) -> anyhow::Result<String> {
+pub fn id(config: &NodeConfig, data_dir: Option<&Path>) -> anyhow::Result<String> {
     if !config.id.is_empty() {
         return Ok(config.id.clone());
     }
@@ -109,23 +106,23 @@ pub(crate) fn id(config: &NodeConfig, data_dir: Option<&Path>) -> anyhow::Result
 pub(crate) const ALIVE: &str = "Agent alive and reachable";
 
 /// The `serfHealth` output of an agent that was stopped without leaving the cluster.
-pub(crate) const RESTARTING: &str = "Agent is restarting";
+pub const RESTARTING: &str = "Agent is restarting";
 
 /// How long a restart may take before the services on the node count as failed.
 pub(crate) const RESTART_MAX: Duration = Duration::from_secs(60);
 
 /// The `serfHealth` output of a failed agent.
-pub(crate) const GONE: &str = "Agent not live or unreachable";
+pub const GONE: &str = "Agent not live or unreachable";
 
 /// The update of `serfHealth` with which an agent announces its restart.
-pub(crate) fn restarting(node: &NodeName) -> Command {
+pub fn restarting(node: &NodeName) -> Command {
     let (check, output) = (SERF_HEALTH.into(), RESTARTING.to_owned());
     Command::UpdateCheck { node: node.clone(), check, status: CheckStatus::Passing, output }
 }
 
 /// Registers this agent's node in the catalog, or updates its registration. An unchanged registration wakes no blocking
 /// queries.
-pub(crate) async fn register(store: &Store, node: &Node, server_port: u16) -> anyhow::Result<()> {
+pub async fn register(store: &Store, node: &Node, server_port: u16) -> anyhow::Result<()> {
     let mut registration = Registration {
         node: node.clone(),
         services: vec![ServiceRegistration { service: server(server_port), ..ServiceRegistration::default() }],
@@ -178,7 +175,7 @@ fn server(port: u16) -> Service {
     }
 }
 
-pub(crate) fn alive(node: &Node) -> Check {
+pub fn alive(node: &Node) -> Check {
     Check {
         node: node.name.clone(),
         id: SERF_HEALTH.into(),

@@ -28,10 +28,10 @@ const NOTABLE_ERROR: f64 = 0.1;
 /// The network coordinates that a node reads from the catalog to determine its own.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Coordinates {
+pub struct Coordinates {
     /// Whether the node is registered in the catalog.
-    pub(crate) is_registered: bool,
-    pub(crate) own: Option<Coordinate>,
+    pub is_registered: bool,
+    pub own: Option<Coordinate>,
     /// The other healthy servers, to which the node measures round-trip times.
     pub(crate) servers: Vec<ServerCoordinate>,
 }
@@ -48,7 +48,7 @@ pub(crate) struct ServerCoordinate {
 
 impl Coordinates {
     /// Reads the network coordinates from the state.
-    pub(crate) fn of(view: &StateView<'_>, node: &NodeName) -> Self {
+    pub fn of(view: &StateView<'_>, node: &NodeName) -> Self {
         let place = |node: &NodeName| view.coordinate(node).map(|place| place.coord);
         let is_alive = |node: &NodeName| {
             view.check(node, &SERF_HEALTH.into()).is_some_and(|check| check.value.status != CheckStatus::Critical)
@@ -72,7 +72,7 @@ impl Coordinates {
 }
 
 /// Reads and publishes network coordinates.
-pub(crate) trait CoordinateCatalog: Send + Sync {
+pub trait CoordinateCatalog: Send + Sync {
     /// The coordinates that `node` needs; `None` if they cannot be read at the moment.
     fn coordinates(&self, node: &NodeName) -> impl Future<Output = Option<Coordinates>> + Send;
 
@@ -81,8 +81,8 @@ pub(crate) trait CoordinateCatalog: Send + Sync {
 }
 
 /// The [`CoordinateCatalog`] of a server, which reads its own state.
-pub(crate) struct CatalogCoordinates {
-    pub(crate) store: Arc<Store>,
+pub struct CatalogCoordinates {
+    pub store: Arc<Store>,
 }
 
 impl CoordinateCatalog for CatalogCoordinates {
@@ -99,14 +99,14 @@ impl CoordinateCatalog for CatalogCoordinates {
 }
 
 /// Determines the network coordinate of one node.
-pub(crate) struct CoordinateUpdater<M> {
-    pub(crate) catalog: M,
-    pub(crate) node: NodeName,
+pub struct CoordinateUpdater<M> {
+    pub catalog: M,
+    pub node: NodeName,
 }
 
 impl<M: CoordinateCatalog> CoordinateUpdater<M> {
     /// Measures and publishes the network coordinate for as long as the agent runs.
-    pub(crate) async fn run(self) {
+    pub async fn run(self) {
         let mut vivaldi = Vivaldi::default();
         let mut known = false;
         loop {

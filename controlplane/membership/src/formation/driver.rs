@@ -45,11 +45,11 @@ pub(crate) enum Input {
 
 /// The state of cluster formation, as other tasks see it.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct FormationStatus {
-    pub(crate) settled: bool,
-    pub(crate) cluster: Option<String>,
+pub struct FormationStatus {
+    pub settled: bool,
+    pub cluster: Option<String>,
     /// Why this server must stop.
-    pub(crate) stop: Option<String>,
+    pub stop: Option<String>,
     pub(crate) builds: Builds,
 }
 

@@ -11,34 +11,34 @@ use weft_secret_file::Durability;
 /// The state of cluster formation that a server keeps on disk.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Identity {
+pub struct Identity {
     /// The server's Raft ID: random, and never used again.
-    pub(crate) raft_id: u64,
-    pub(crate) datacenter: String,
+    pub raft_id: u64,
+    pub datacenter: String,
     /// Incremented at each start and after each minute of running. Other servers record it: a lower count than before
     /// reveals an older copy of the data directory.
-    pub(crate) count: u64,
+    pub count: u64,
     /// The ID of the server's cluster, which never changes.
-    pub(crate) cluster: Option<String>,
+    pub cluster: Option<String>,
     pub(crate) pledge: Option<Pledge>,
     /// Incremented whenever this server begins or abandons an attempt to bootstrap a cluster.
-    pub(crate) attempt: u64,
+    pub attempt: u64,
     /// All servers have pledged to join the new cluster, so this server must complete the bootstrap, even after a
     /// crash.
     pub(crate) founding: bool,
     /// Whether the server has left its cluster.
-    pub(crate) left: bool,
+    pub left: bool,
     /// Why the cluster has refused this data directory for good. Later starts fail with this reason.
-    pub(crate) refused: Option<String>,
+    pub refused: Option<String>,
     /// The last known [`Identity::count`] of each peer.
-    pub(crate) peers: BTreeMap<u64, Count>,
+    pub peers: BTreeMap<u64, Count>,
 }
 
 /// The [`Identity::count`] in a server's hello, and the nonce of the start in which the server sent it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Count {
-    pub(crate) count: u64,
-    pub(crate) nonce: u64,
+pub struct Count {
+    pub count: u64,
+    pub nonce: u64,
 }
 
 /// A promise to join one cluster and no other.
@@ -53,7 +53,7 @@ pub(crate) struct Pledge {
 
 impl Identity {
     /// The identity of a new server.
-    pub(crate) fn new(raft_id: u64, datacenter: &str) -> Self {
+    pub fn new(raft_id: u64, datacenter: &str) -> Self {
         Self { raft_id, datacenter: datacenter.to_owned(), ..Self::default() }
     }
 

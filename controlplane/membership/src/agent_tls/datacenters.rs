@@ -27,16 +27,16 @@ use super::{client_config, role};
 
 /// The TLS configurations for connections to other clusters. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct DatacenterTls {
+pub struct DatacenterTls {
     pub(super) tls: Tls,
     pub(super) verifier: Arc<DatacenterVerifier>,
     /// Whether this server's CA is the same after a restart. That of a single server without a join secret is not.
-    pub(crate) is_lasting: bool,
+    pub is_lasting: bool,
 }
 
 impl DatacenterTls {
     /// The configuration for connections to other datacenters. With `datacenter`, its mesh gateways can pass them on.
-    pub(crate) fn of_datacenter(&self, datacenter: Option<&Datacenter>) -> anyhow::Result<Tls> {
+    pub fn of_datacenter(&self, datacenter: Option<&Datacenter>) -> anyhow::Result<Tls> {
         let credentials = &self.verifier.credentials;
         let mut client = client_config(self.verifier.clone(), credentials, peer::ALPN_DATACENTER)?;
         client.enable_sni = datacenter.is_some();
@@ -46,12 +46,7 @@ impl DatacenterTls {
 
     /// The configuration for connections on which this server presents a secret instead of its certificate. It accepts
     /// only servers of `datacenter` with a certificate from one of `roots`, and sends `sni` for gateways.
-    pub(crate) fn with_token(
-        &self,
-        datacenter: &Datacenter,
-        roots: &BTreeSet<String>,
-        sni: &str,
-    ) -> anyhow::Result<Tls> {
+    pub fn with_token(&self, datacenter: &Datacenter, roots: &BTreeSet<String>, sni: &str) -> anyhow::Result<Tls> {
         let verifier = DatacenterVerifier {
             credentials: Arc::clone(&self.verifier.credentials),
             trusted: Trusted::Pinned(verifier_of(roots)?, server_name(datacenter)?),
@@ -67,7 +62,7 @@ impl DatacenterTls {
     }
 
     /// The CAs of this datacenter's servers, in the form that the registry and tokens have.
-    pub(crate) fn roots(&self) -> BTreeSet<String> {
+    pub fn roots(&self) -> BTreeSet<String> {
         self.verifier.credentials.current().roots.roots.iter().map(encode).collect()
     }
 
@@ -75,14 +70,14 @@ impl DatacenterTls {
     ///
     /// # Errors
     /// The chain belongs to no other datacenter, or its CA is not trusted for that datacenter.
-    pub(crate) fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<Datacenter, String> {
+    pub fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<Datacenter, String> {
         let (leaf, above) = chain.split_first().ok_or("the server has no certificate")?;
         self.verifier.verify(leaf, above, UnixTime::now()).map_err(|error| error.to_string())?;
         self.datacenter_of(leaf)
     }
 
     /// The other datacenter that a certificate names.
-    pub(crate) fn datacenter_of(&self, certificate: &CertificateDer<'_>) -> Result<Datacenter, String> {
+    pub fn datacenter_of(&self, certificate: &CertificateDer<'_>) -> Result<Datacenter, String> {
         match &self.verifier.trusted {
             Trusted::Others { own, .. } => role::other_datacenter(certificate, own),
             Trusted::Pinned(..) => Err("the connection has no datacenter".to_owned()),

@@ -32,29 +32,29 @@ use weft_clock::now;
 const EVERY: Duration = Duration::from_millis(500);
 
 /// The task that runs autopilot. It acts only while this server is the leader.
-pub(crate) struct Autopilot {
-    pub(crate) store: Arc<Store>,
-    pub(crate) raft: Arc<Raft>,
+pub struct Autopilot {
+    pub store: Arc<Store>,
+    pub raft: Arc<Raft>,
     /// The autopilot configuration of this server, which applies until one is set through the API.
-    pub(crate) settings: AutopilotConfig,
+    pub settings: AutopilotConfig,
     /// The intended number of servers, `bootstrap_expect`; 0: not set.
-    pub(crate) expect: u32,
-    pub(crate) health: Health,
+    pub expect: u32,
+    pub health: Health,
 }
 
 /// The leader's latest health report. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Health(Arc<Mutex<Option<AutopilotHealth>>>);
+pub struct Health(Arc<Mutex<Option<AutopilotHealth>>>);
 
 impl Health {
     /// The leader's latest health report; `None` on servers that do not lead.
-    pub(crate) fn get(&self) -> Option<AutopilotHealth> {
+    pub fn get(&self) -> Option<AutopilotHealth> {
         self.0.lock().clone()
     }
 }
 
 impl Autopilot {
-    pub(crate) async fn run(self) {
+    pub async fn run(self) {
         let started = Instant::now();
         let mut ticks = interval(EVERY);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

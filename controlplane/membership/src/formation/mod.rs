@@ -4,13 +4,13 @@
 //! hellos, Raft's view, time ─> Machine ─> Driver ─> disk, then peers and Raft
 //! ```
 //!
-//! [`machine`] decides without IO, and [`driver`] performs its actions. [`identity`] is the durable state. [`fence`]
+//! `machine` decides without IO, and `driver` performs its actions. `identity` is the durable state. `fence`
 //! blocks elections and replication until this server may take part.
 
 mod admission;
 mod bootstrap_expect;
 mod data_dir;
-pub(crate) mod data_dir_check;
+pub mod data_dir_check;
 mod driver;
 mod feature_level;
 mod fence;
@@ -36,10 +36,10 @@ use weft_model::feature::LEVEL;
 use weft_raft::peer::PeerIdentity;
 use weft_raft::{Raft, Server, Transport};
 
-pub(crate) use data_dir::{Opened, Rejoin, open};
-pub(crate) use driver::FormationStatus;
+pub use data_dir::{Opened, Rejoin, open};
+pub use driver::FormationStatus;
 use driver::{Driver, Input};
-pub(crate) use fence::{InboundFence, OutboundFence, Participation};
+pub use fence::{InboundFence, OutboundFence, Participation};
 use hello::{Asked, Hello, Outcome, Question, Verdict};
 use identity::Identity;
 use machine::{LocalServer, Machine, Now};
@@ -56,32 +56,32 @@ const QUEUE: usize = 256;
 
 /// The settings of cluster formation.
 #[derive(Clone, Debug)]
-pub(crate) struct FormationSettings {
-    pub(crate) server: Server,
-    pub(crate) version: String,
+pub struct FormationSettings {
+    pub server: Server,
+    pub version: String,
     /// `bootstrap_expect`; 0: this server does not bootstrap a cluster.
-    pub(crate) expect: u32,
-    pub(crate) retry_join: BTreeSet<String>,
-    pub(crate) retry_interval: Duration,
+    pub expect: u32,
+    pub retry_join: BTreeSet<String>,
+    pub retry_interval: Duration,
 }
 
 /// The parts of cluster formation that exist before Raft starts.
-pub(crate) struct Bootstrap {
+pub struct Bootstrap {
     inputs: mpsc::Receiver<Input>,
     sender: mpsc::Sender<Input>,
     participation: watch::Sender<Participation>,
-    pub(crate) inbound: Arc<InboundFence>,
+    pub inbound: Arc<InboundFence>,
 }
 
 /// A handle to the driver of cluster formation. Clones share it.
 #[derive(Clone)]
-pub(crate) struct Formation {
+pub struct Formation {
     sender: mpsc::Sender<Input>,
     status: watch::Receiver<FormationStatus>,
 }
 
 impl Bootstrap {
-    pub(crate) fn new(identity: &Identity) -> Self {
+    pub fn new(identity: &Identity) -> Self {
         let (sender, inputs) = mpsc::channel(QUEUE);
         let cluster = identity.cluster_or_pledge().map(str::to_owned);
         let (participation, seen) = watch::channel(Participation { open: false, cluster });
@@ -90,12 +90,12 @@ impl Bootstrap {
     }
 
     /// Whether Raft may take part in elections and replication, and in which cluster.
-    pub(crate) fn participation(&self) -> watch::Receiver<Participation> {
+    pub fn participation(&self) -> watch::Receiver<Participation> {
         self.participation.subscribe()
     }
 
     /// Connects Raft to its peers and starts the driver of cluster formation.
-    pub(crate) fn start(
+    pub fn start(
         self,
         raft: Arc<Raft>,
         (transport, peer_identity): (Arc<dyn Transport>, Arc<PeerIdentity>),
@@ -135,28 +135,28 @@ impl Bootstrap {
 
 impl Formation {
     /// The current state.
-    pub(crate) fn status(&self) -> FormationStatus {
+    pub fn status(&self) -> FormationStatus {
         self.status.borrow().clone()
     }
 
     /// The highest feature level that all members of the cluster are known to support.
-    pub(crate) fn common_level(&self, raft: &Raft) -> u32 {
+    pub fn common_level(&self, raft: &Raft) -> u32 {
         feature_level::common_level(&raft.cluster_state().members, &self.status.borrow().builds)
     }
 
     /// The members of the cluster that are not known to support a feature level, with their addresses and versions.
-    pub(crate) fn servers_below_level(&self, level: u32, raft: &Raft) -> Vec<String> {
+    pub fn servers_below_level(&self, level: u32, raft: &Raft) -> Vec<String> {
         feature_level::servers_below_level(level, &raft.cluster_state().members, &self.status.borrow().builds)
     }
 
     /// Waits until this server takes part in a cluster.
-    pub(crate) async fn settled(&self) {
+    pub async fn settled(&self) {
         // The channel closes only when the driver has stopped with a reason, which `refused` returns.
         drop(self.status.clone().wait_for(|status| status.settled).await);
     }
 
     /// Waits until this server must stop, and says why.
-    pub(crate) async fn refused(&self) -> String {
+    pub async fn refused(&self) -> String {
         let mut status = self.status.clone();
         let stopped = status.wait_for(|status| status.stop.is_some()).await;
         let why = stopped.ok().and_then(|status| status.stop.clone());
@@ -167,7 +167,7 @@ impl Formation {
     }
 
     /// Joins the cluster of the server at `address`, or lets that server join this one's.
-    pub(crate) async fn join(&self, address: String) -> Result<(), String> {
+    pub async fn join(&self, address: String) -> Result<(), String> {
         let (reply, answer) = oneshot::channel();
         let gone = || "the agent is shutting down".to_owned();
         self.sender.send(Input::Join { address, reply }).await.map_err(|_| gone())?;
@@ -175,21 +175,21 @@ impl Formation {
     }
 
     /// Tells the driver that this server is about to leave, or stays after all.
-    pub(crate) async fn departing(&self, departing: bool) {
+    pub async fn departing(&self, departing: bool) {
         // Sending fails if the driver of cluster formation has ended. The driver then does not react to the removal of
         // this server either.
         drop(self.sender.send(Input::Departing(departing)).await);
     }
 
     /// Saves that this server has left its cluster.
-    pub(crate) async fn left(&self) -> anyhow::Result<()> {
+    pub async fn left(&self) -> anyhow::Result<()> {
         let (reply, answer) = oneshot::channel();
         self.sender.send(Input::Left(reply)).await?;
         answer.await?
     }
 
     /// Adds the request to join to the calls that this server answers as the leader.
-    pub(crate) fn serve(&self, leader: &mut Handlers, raft: &Arc<Raft>) {
+    pub fn serve(&self, leader: &mut Handlers, raft: &Arc<Raft>) {
         leader.add(JOIN, &(self.clone(), Arc::downgrade(raft)), async |(this, raft), hello| {
             let raft = raft.upgrade().ok_or("the leader is shutting down")?;
             this.add_server(&raft, hello).await

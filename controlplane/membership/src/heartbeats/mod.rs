@@ -1,4 +1,11 @@
 //! Each server reports the heartbeats of its client agents to the leader, which sets `serfHealth` from them.
+//!
+//! ```text
+//! heartbeats ─> LastSeen ─> leader's LastSeen ─> FailureDetector ─> serfHealth
+//! ```
+
+mod failure_detector;
+mod last_seen;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,8 +17,9 @@ use weft_model::{Command, NodeName};
 use weft_raft::Raft;
 use weft_state::{StateView, Store};
 
-use super::failure_detector::{FAILED_AFTER, FailureDetector};
-use super::last_seen::LastSeen;
+pub use failure_detector::serf_health_update;
+use failure_detector::{FAILED_AFTER, FailureDetector};
+pub use last_seen::LastSeen;
 
 /// A server reports the heartbeats of its client agents to the leader.
 const REPORT_HEARTBEATS: Call<HeartbeatAges, Empty> = Call::new("clients/heard");
@@ -25,7 +33,7 @@ const REPORT_MAX: Duration = Duration::from_secs(2);
 type HeartbeatAges = BTreeMap<NodeName, u64>;
 
 /// Runs for ever.
-pub(crate) async fn run(store: Arc<Store>, raft: Arc<Raft>, last_seen: LastSeen) {
+pub async fn run(store: Arc<Store>, raft: Arc<Raft>, last_seen: LastSeen) {
     let started = Instant::now();
     let mut ticks = interval(EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -73,7 +81,7 @@ async fn report(raft: &Raft, last_seen: &LastSeen) {
 
 impl LastSeen {
     /// Records the heartbeats that other servers report while this server leads.
-    pub(crate) fn serve(&self, leader: &mut Handlers) {
+    pub fn serve(&self, leader: &mut Handlers) {
         leader.add(REPORT_HEARTBEATS, self, async |last_seen, heard| {
             heard.into_iter().for_each(|(node, ago)| last_seen.record(node, Duration::from_millis(ago)));
             Ok(Empty)
