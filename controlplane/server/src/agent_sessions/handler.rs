@@ -8,6 +8,7 @@ use futures::future::join_all;
 use http::StatusCode;
 use tokio::time::{Instant, timeout_at};
 use weft_access::{Acl, Known};
+use weft_agent_link::message::{Aliased, Apply, Ask, AskAliased, Heartbeat, Hello, PROTOCOL, Rows, Welcome, Written};
 use weft_api::access::{AccessControl as _, Bearer, UnknownToken};
 use weft_checks::CheckResult;
 use weft_membership::coordinates::Coordinates;
@@ -21,8 +22,6 @@ use weft_model::secret::Secret;
 use weft_model::{ApplyError, Command, NodeName, ServiceName, Topic};
 use weft_raft::Raft;
 use weft_state::{ProposeError, State, StateView, Store};
-
-use super::message::{Aliased, Apply, Ask, AskAliased, Heartbeat, Hello, PROTOCOL, Rows, Welcome, Written};
 
 /// The time limit of a client agent's blocking read.
 const WAIT_MAX: Duration = Duration::from_secs(60);

@@ -22,6 +22,10 @@ use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tower::{Service as _, ServiceExt as _};
+use weft_agent_link::message::{
+    ALIAS_HEALTH, APPLY, COORDINATES, DNS, DNS_CLIENT, DNS_SETTINGS, DNS_TRANSPORT, HEADERS_MAX, HEARTBEAT, HELLO,
+    LEAVE, MESH_GATEWAY, NODE, NODE_ENTRIES, RESOLVE_TOKEN, TOKEN,
+};
 use weft_api::OnBehalf;
 use weft_calls::Message;
 use weft_dns::{Handler, Transport};
@@ -31,10 +35,6 @@ use weft_raft::peer::OtherAgents;
 use weft_xds::ads::Ads;
 
 use super::handler::{AgentError, AgentHandler};
-use super::message::{
-    ALIAS_HEALTH, APPLY, COORDINATES, DNS, DNS_CLIENT, DNS_SETTINGS, DNS_TRANSPORT, HEADERS_MAX, HEARTBEAT, HELLO,
-    LEAVE, MESH_GATEWAY, NODE, NODE_ENTRIES, RESOLVE_TOKEN, TOKEN,
-};
 use crate::datacenters::{Datacenters, Inside};
 use crate::grpc;
 use crate::peering::{self, Peerings};

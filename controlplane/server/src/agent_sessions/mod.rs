@@ -7,7 +7,6 @@
 
 mod handler;
 mod listener;
-pub(crate) mod message;
 
 pub(crate) use handler::AgentHandler;
 pub(crate) use listener::{AgentListener, Services};

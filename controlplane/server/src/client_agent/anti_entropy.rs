@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use weft_agent_link::message::Rows;
 use weft_membership::node;
 use weft_model::catalog::{Node, Service};
 use weft_model::command::Target;
@@ -11,7 +12,6 @@ use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::{CheckId, Command, ServiceId};
 
 use super::registration_files::Key;
-use crate::agent_sessions::message::Rows;
 
 /// A client agent's local state, which anti-entropy compares with the catalog.
 #[derive(Clone, Debug, Default)]

@@ -8,6 +8,8 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::StatusCode;
 use weft_access::Acl;
+use weft_agent_link::connection::{RequestError, Servers};
+use weft_agent_link::message::{self, ALIAS_HEALTH, AskAliased};
 use weft_api::host::{HeartbeatError, LocalChecks};
 use weft_checks::{AliasTarget, CheckResult, Checks, RemoteHealth, RemoteHealthError};
 use weft_model::CheckId;
@@ -17,8 +19,6 @@ use weft_model::secret::Secret;
 
 use super::local_state::Tokens;
 use super::registration_files::Key;
-use crate::agent_sessions::message::{self, ALIAS_HEALTH, AskAliased};
-use crate::servers::{RequestError, Servers};
 
 /// The time limit of a blocking read of another node's health: the server answers after 60 seconds at the latest.
 const READ_MAX: Duration = Duration::from_secs(70);

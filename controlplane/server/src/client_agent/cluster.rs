@@ -10,15 +10,15 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 use weft_access::Acl;
+use weft_agent_link::connection::{ConnectionState, RequestError, Servers};
+use weft_agent_link::message::{APPLY, Apply, Heartbeat, LEAVE, MESH_GATEWAY};
 use weft_api::host::{Cluster, ClusterError, Contact, Member, NoLeader};
 use weft_membership::node;
 use weft_model::ServiceName;
 use weft_model::secret::Secret;
 
-use crate::agent_sessions::message::{APPLY, Apply, Heartbeat, LEAVE, MESH_GATEWAY};
 use crate::cluster::{ANNOUNCE_MAX, join_error, stats};
 use crate::self_registration::Departure;
-use crate::servers::{ConnectionState, RequestError, Servers};
 
 /// How long a client agent that leaves the cluster tries to deregister its node.
 const LEAVE_MAX: Duration = Duration::from_secs(5);

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use weft_access::Acl;
+use weft_agent_link::connection::Servers;
+use weft_agent_link::message::{APPLY, Apply, COORDINATES, Heartbeat};
 use weft_membership::coordinates::{CoordinateCatalog, Coordinates};
 use weft_model::coordinate::NodeCoordinate;
 use weft_model::{Command, NodeName};
 
 use super::state_syncer::WRITE_MAX;
-use crate::agent_sessions::message::{APPLY, Apply, COORDINATES, Heartbeat};
-use crate::servers::Servers;
 
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 

@@ -10,10 +10,9 @@ use http::{HeaderValue, Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use tokio::time::timeout;
 use weft_access::Acl;
+use weft_agent_link::connection::{RequestError, SendError, Servers};
+use weft_agent_link::message::{DNS, DNS_CLIENT, DNS_SETTINGS, DNS_TRANSPORT, TOKEN};
 use weft_dns::{Relay, Settings, Transport};
-
-use crate::agent_sessions::message::{DNS, DNS_CLIENT, DNS_SETTINGS, DNS_TRANSPORT, TOKEN};
-use crate::servers::{RequestError, SendError, Servers};
 
 /// The time limit for a server's DNS response. It is shorter than the five seconds after which DNS clients retry.
 const ANSWER_MAX: Duration = Duration::from_secs(4);

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use weft_agent_link::connection::{Connection, GREETING_MAX, Greeting, RequestError};
+use weft_agent_link::message::{HELLO, Hello, PROTOCOL, Welcome};
 use weft_model::catalog::Node;
 use weft_model::secret::Secret;
 
 use crate::VERSION;
-use crate::agent_sessions::message::{HELLO, Hello, PROTOCOL, Welcome};
-use crate::servers::{Connection, GREETING_MAX, Greeting, RequestError};
 
 pub(super) struct ClientGreeting(Hello);
 

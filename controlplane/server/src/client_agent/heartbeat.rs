@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use weft_agent_link::connection::{Connection, RequestError, Servers};
+use weft_agent_link::message::{HEARTBEAT, Heartbeat, Welcome};
 use weft_model::secret::Secret;
-
-use crate::agent_sessions::message::{HEARTBEAT, Heartbeat, Welcome};
-use crate::servers::{Connection, RequestError, Servers};
 
 /// The pause between heartbeats. After six seconds without one, the leader marks the agent as failed.
 const EVERY: Duration = Duration::from_millis(1500);

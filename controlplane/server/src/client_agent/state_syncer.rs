@@ -9,6 +9,8 @@ use futures::future::{BoxFuture, OptionFuture};
 use parking_lot::RwLock;
 use tokio::time::{Instant, sleep_until};
 use weft_access::Acl;
+use weft_agent_link::connection::{RequestError, Servers};
+use weft_agent_link::message::{APPLY, Apply, Ask, NODE_ENTRIES, Rows, Written};
 use weft_model::catalog::{Node, Service};
 use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::secret::Secret;
@@ -18,8 +20,6 @@ use weft_state::{StateView, Store};
 use super::anti_entropy::{Local, Plan, Write, plan};
 use super::local_state::Tokens;
 use super::registration_files::Key;
-use crate::agent_sessions::message::{APPLY, Apply, Ask, NODE_ENTRIES, Rows, Written};
-use crate::servers::{RequestError, Servers};
 
 /// The interval at which anti-entropy compares the local state with the catalog even without changes: one minute, as in
 /// Consul, and up to half of it more.

@@ -8,12 +8,12 @@ use axum::routing::post;
 use http::Request;
 use tonic::Status;
 use tonic::server::NamedService;
+use weft_agent_link::forward::{Forwarder, is_grpc};
 use weft_api::Forward as _;
 use weft_xds::ads::Ads;
 
 use crate::access_logs::ProxyAccessLogs;
 use crate::edges::ProxyMetrics;
-use crate::forward::{Forwarder, is_grpc};
 use crate::proxies::{Certificates, Proxies};
 use crate::rate_limits::RateLimits;
 

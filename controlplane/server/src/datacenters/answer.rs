@@ -8,6 +8,7 @@ use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use rustls::pki_types::CertificateDer;
+use weft_agent_link::message::TOKEN;
 use weft_calls::Message;
 use weft_dns::Handler;
 use weft_model::Datacenter;
@@ -23,7 +24,6 @@ use super::joining::{JOIN, JoinRequest};
 use super::lookup::{DNS, QUERY};
 use super::promotion::HANDOVER;
 use super::rollout::{CUT, ROLLOUT};
-use crate::agent_sessions::message::TOKEN;
 
 /// The HTTP path prefix of the messages between datacenters. Other paths belong to the REST API.
 const MESSAGES: &str = "/weft/datacenter/";

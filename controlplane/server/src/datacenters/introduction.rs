@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
+use weft_agent_link::connection::{Connection, GREETING_MAX, Greeting, RequestError};
 use weft_calls::Call;
 use weft_model::datacenter::{Federation, OtherDatacenter};
 use weft_model::secret::Secret;
@@ -16,7 +17,6 @@ use weft_model::{Datacenter, GoDuration, Timestamp};
 use weft_settings::join;
 
 use super::registry::Registry;
-use crate::servers::{Connection, GREETING_MAX, Greeting, RequestError};
 
 /// Exchanges the introductions of two datacenters.
 pub(super) const INTRODUCTION: Call<Introduction, Introduction> = Call::new("/weft/datacenter/introduction");

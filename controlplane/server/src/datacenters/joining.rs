@@ -9,6 +9,7 @@ use futures::future::{BoxFuture, join_all};
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
+use weft_agent_link::connection::{Connection, Greeting, RequestError, Servers};
 use weft_backoff::Backoff;
 use weft_calls::Call;
 use weft_model::secret::Secret;
@@ -19,7 +20,6 @@ use weft_state::{OwnData, StateView};
 use super::introduction::{Introduction, IntroductionGreeting};
 use super::registry::{Registry, follow_configuration, is_independent, is_unjoined};
 use super::{Datacenters, LEADER_CHECK, RETRY_MIN};
-use crate::servers::{Connection, Greeting, RequestError, Servers};
 
 /// Asks the primary to accept a secondary.
 pub(super) const JOIN: Call<JoinRequest, Introduction> = Call::new("/weft/datacenter/join");

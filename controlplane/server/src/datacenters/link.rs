@@ -11,6 +11,8 @@ use serde::Serialize;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, timeout};
 use weft_access::Acl;
+use weft_agent_link::connection::{Connection, RequestError, SendError, Servers, refusal};
+use weft_agent_link::forward::{Destination, Forwarder};
 use weft_api::host::DatacenterLink;
 use weft_backoff::Backoff;
 use weft_calls::{Call, Message};
@@ -22,8 +24,6 @@ use weft_model::{Datacenter, Timestamp};
 use super::RETRY_MIN;
 use super::introduction::IntroductionGreeting;
 use super::registry::Registry;
-use crate::forward::{Destination, Forwarder};
-use crate::servers::{Connection, RequestError, SendError, Servers, refusal};
 
 /// How often connected servers introduce themselves again. This is also the longest pause between attempts to connect.
 const INTERVAL: Duration = Duration::from_secs(2);

@@ -11,12 +11,12 @@ use http_body_util::BodyExt as _;
 use hyper::body::Body as _;
 use tokio::time::timeout;
 use tower::ServiceExt as _;
+use weft_agent_link::forward::{KEPT_MAX, add_default_token, remove_default_token};
 use weft_api::{FOR_PRIMARY, Forward as _, FromDatacenter, REPLICATED};
 use weft_model::Datacenter;
 
 use super::Datacenters;
 use super::answer::text;
-use crate::forward::{KEPT_MAX, add_default_token, remove_default_token};
 
 /// The header in which the primary says which index a secondary must copy to have a write.
 const PRIMARY_INDEX: HeaderName = HeaderName::from_static("x-weft-primary-index");

@@ -10,6 +10,7 @@ use http_body_util::{BodyExt as _, Limited};
 use serde::{Deserialize, Serialize};
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
+use weft_agent_link::message::TOKEN;
 use weft_calls::Call;
 use weft_model::acl::SecretHash;
 use weft_model::peering::{PeerCluster, Peering, PeeringOp, Side};
@@ -19,7 +20,6 @@ use weft_state::{State, StateView, secret_hash};
 use super::streams::Session;
 use super::token::{PeeringToken, check_address};
 use super::{Peerings, description};
-use crate::agent_sessions::message::TOKEN;
 
 /// The HTTP path prefix of the requests of dialers.
 pub(crate) const MESSAGES: &str = "/weft/peering/";

@@ -12,6 +12,8 @@ use http::{Request, StatusCode};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
+use weft_agent_link::connection::{Connection, Greeting, RequestError, SendError, Servers, refusal};
+use weft_agent_link::message::TOKEN;
 use weft_api::host::PeeringRequest;
 use weft_backoff::Backoff;
 use weft_model::peering::{Dialer, PeerCluster, Peering, PeeringOp, Phase};
@@ -24,9 +26,7 @@ use super::acceptor::{EXCHANGE, Exchange, STREAM, TERMINATE, credential};
 use super::streams::Session;
 use super::token::PeeringToken;
 use super::{Peerings, addresses, description};
-use crate::agent_sessions::message::TOKEN;
 use crate::datacenters::{LEADER_CHECK, RETRY_MIN};
-use crate::servers::{Connection, Greeting, RequestError, SendError, Servers, refusal};
 
 /// The time limit for finding a server of the acceptor, and that for each of its answers.
 const ANSWER_MAX: Duration = Duration::from_secs(10);

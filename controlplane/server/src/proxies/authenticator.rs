@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
+use weft_agent_link::message::TOKEN;
 use weft_api::OnBehalf;
 use weft_mesh::ProxyId;
 use weft_model::ServiceName;
 use weft_model::secret::Secret;
 
 use super::{Shared, proxy_id};
-use crate::agent_sessions::message::TOKEN;
 
 /// Finds the service of the proxy that sends a gRPC request. Cheap to clone.
 #[derive(Clone)]

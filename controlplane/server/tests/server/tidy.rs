@@ -66,6 +66,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "weft-api",
         ],
     ),
+    ("weft-agent-link", &["weft-model", "weft-raft", "weft-calls", "weft-access", "weft-membership", "weft-api"]),
     (
         "weft-server",
         &[
@@ -89,6 +90,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "weft-checks",
             "weft-access",
             "weft-membership",
+            "weft-agent-link",
             "weft-api",
         ],
     ),

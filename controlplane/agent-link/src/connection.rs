@@ -27,7 +27,7 @@ use weft_model::secret::Secret;
 use weft_raft::TransportError;
 use weft_raft::peer::{self, Tls};
 
-use crate::agent_sessions::message::{RESOLVE_TOKEN, TOKEN};
+use crate::message::{RESOLVE_TOKEN, TOKEN};
 
 /// The interval and the timeout of HTTP/2 keep-alive pings to the connected server.
 const KEEPALIVE: (Duration, Duration) = (Duration::from_millis(1000), Duration::from_millis(1500));
@@ -35,7 +35,7 @@ const WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 8 << 20;
 
 /// The time limit for a server's answer to the first message on a connection.
-pub(crate) const GREETING_MAX: Duration = Duration::from_secs(3);
+pub const GREETING_MAX: Duration = Duration::from_secs(3);
 
 /// How long a request waits for a connection to another cluster.
 const REACH_MAX: Duration = Duration::from_secs(3);
@@ -51,7 +51,7 @@ const NEWS: Duration = Duration::from_secs(10);
 const ANSWER_MAX: usize = 64 << 20;
 
 /// How an agent introduces itself to servers.
-pub(crate) trait Greeting: Send + Sync {
+pub trait Greeting: Send + Sync {
     /// The servers, as log messages name them.
     fn sought(&self) -> String;
 
@@ -64,7 +64,7 @@ pub(crate) trait Greeting: Send + Sync {
 
 /// An agent's connection to the servers. Clones share it.
 #[derive(Clone)]
-pub(crate) struct Servers(Arc<Inner>);
+pub struct Servers(Arc<Inner>);
 
 struct Inner {
     tls: Tls,
@@ -88,13 +88,13 @@ struct Inner {
 }
 
 /// An open connection.
-pub(crate) struct Connection {
-    pub(crate) address: String,
+pub struct Connection {
+    pub address: String,
     /// The IP address at which the server was reached.
-    pub(crate) ip: Option<std::net::IpAddr>,
-    pub(crate) since: Instant,
+    pub ip: Option<std::net::IpAddr>,
+    pub since: Instant,
     /// The server's certificate.
-    pub(crate) certificate: Option<CertificateDer<'static>>,
+    pub certificate: Option<CertificateDer<'static>>,
     sender: SendRequest<Body>,
     /// Stops the task that drives the connection to the server. Otherwise the task ends when the last sender of
     /// requests is dropped.
@@ -103,7 +103,7 @@ pub(crate) struct Connection {
 
 /// The state of the connection to the servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum ConnectionState {
+pub enum ConnectionState {
     #[default]
     Looking,
     /// The agent is connected to the server at this address.
@@ -114,7 +114,7 @@ pub(crate) enum ConnectionState {
 
 /// Why a client agent's message to a server got no successful answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum RequestError {
+pub enum RequestError {
     /// No server could be reached.
     #[error("no server can be reached: {0}")]
     Unreachable(String),
@@ -127,7 +127,7 @@ pub(crate) enum RequestError {
 }
 
 impl Servers {
-    pub(crate) fn new(tls: Tls, greeting: Arc<dyn Greeting>, node: Arc<Node>, seeds: BTreeSet<String>) -> Self {
+    pub fn new(tls: Tls, greeting: Arc<dyn Greeting>, node: Arc<Node>, seeds: BTreeSet<String>) -> Self {
         Self(Arc::new(Inner {
             tls,
             greeting,
@@ -145,23 +145,23 @@ impl Servers {
     }
 
     /// For a caller that reports failures to connect itself.
-    pub(crate) fn without_warnings(self) -> Self {
+    pub fn without_warnings(self) -> Self {
         self.0.warns.store(false, Ordering::Relaxed);
         self
     }
 
-    pub(crate) fn is_connected(&self) -> bool {
+    pub fn is_connected(&self) -> bool {
         self.open().is_some()
     }
 
     /// Why the last attempt to connect has failed; `None` if it has succeeded.
-    pub(crate) fn failure(&self) -> Option<RequestError> {
+    pub fn failure(&self) -> Option<RequestError> {
         self.0.failure.lock().clone()
     }
 
     /// As [`Servers::connection`], but waits only briefly, and not at all after a failure: another task must keep
     /// connecting.
-    pub(crate) async fn connection_if_reachable(&self) -> Result<Arc<Connection>, RequestError> {
+    pub async fn connection_if_reachable(&self) -> Result<Arc<Connection>, RequestError> {
         if let Some(failure) = self.failure().filter(|_| !self.is_connected()) {
             return Err(failure);
         }
@@ -171,27 +171,27 @@ impl Servers {
         })
     }
 
-    pub(crate) fn node(&self) -> &Node {
+    pub fn node(&self) -> &Node {
         &self.0.node
     }
 
-    pub(crate) fn connection_state(&self) -> watch::Receiver<ConnectionState> {
+    pub fn connection_state(&self) -> watch::Receiver<ConnectionState> {
         self.0.state.subscribe()
     }
 
     /// The addresses of all servers, from the latest answer of a server.
-    pub(crate) fn known(&self) -> BTreeSet<String> {
+    pub fn known(&self) -> BTreeSet<String> {
         self.0.known.lock().clone()
     }
 
-    pub(crate) fn update_known(&self, servers: &BTreeSet<String>) {
+    pub fn update_known(&self, servers: &BTreeSet<String>) {
         if !servers.is_empty() {
             self.0.known.lock().clone_from(servers);
         }
     }
 
     /// Returns the open connection to a server, or opens a new one.
-    pub(crate) async fn connection(&self) -> Result<Arc<Connection>, RequestError> {
+    pub async fn connection(&self) -> Result<Arc<Connection>, RequestError> {
         if let Some(open) = self.open() {
             return Ok(open);
         }
@@ -227,7 +227,7 @@ impl Servers {
     }
 
     /// Adds the address to the list of known servers if that server accepts this client agent.
-    pub(crate) async fn join(&self, address: &str) -> Result<(), RequestError> {
+    pub async fn join(&self, address: &str) -> Result<(), RequestError> {
         self.connect(address).await?;
         self.0.seeds.lock().insert(address.to_owned());
         Ok(())
@@ -239,7 +239,7 @@ impl Servers {
     }
 
     /// Sends no new requests over this connection to a server. Requests that have already been sent may finish.
-    pub(crate) fn retire(&self, connection: &Arc<Connection>) {
+    pub fn retire(&self, connection: &Arc<Connection>) {
         let mut current = self.0.current.lock();
         if current.as_ref().is_some_and(|current| Arc::ptr_eq(current, connection)) {
             *current = None;
@@ -249,7 +249,7 @@ impl Servers {
 
     /// Closes a connection whose server is unusable, so that the streams on it are opened again over another
     /// connection.
-    pub(crate) fn close(&self, connection: &Arc<Connection>) {
+    pub fn close(&self, connection: &Arc<Connection>) {
         self.retire(connection);
         connection.driver.abort();
     }
@@ -325,7 +325,7 @@ impl Servers {
     }
 
     /// Sends a message to the connected server.
-    pub(crate) async fn ask<Q: Message, A: Message>(
+    pub async fn ask<Q: Message, A: Message>(
         &self,
         call: Call<Q, A>,
         question: &Q,
@@ -362,7 +362,7 @@ fn more_informative(former: RequestError, new: RequestError) -> RequestError {
 }
 
 /// The text of a response with an error status.
-pub(crate) async fn refusal(response: http::Response<hyper::body::Incoming>) -> String {
+pub async fn refusal(response: http::Response<hyper::body::Incoming>) -> String {
     const BYTES_MAX: usize = 4096;
     let status = response.status();
     let body = Limited::new(response.into_body(), BYTES_MAX).collect().await;
@@ -370,7 +370,7 @@ pub(crate) async fn refusal(response: http::Response<hyper::body::Incoming>) -> 
 }
 
 /// Why a request to a server got no response.
-pub(crate) enum SendError {
+pub enum SendError {
     /// The request was not sent.
     NotSent(Box<Request<Body>>),
     /// The server may have processed the request.
@@ -378,10 +378,7 @@ pub(crate) enum SendError {
 }
 
 impl Connection {
-    pub(crate) async fn send(
-        &self,
-        request: Request<Body>,
-    ) -> Result<http::Response<hyper::body::Incoming>, SendError> {
+    pub async fn send(&self, request: Request<Body>) -> Result<http::Response<hyper::body::Incoming>, SendError> {
         let sent = self.sender.clone().try_send_request(request).await;
         sent.map_err(|mut error| match error.take_message() {
             Some(request) => SendError::NotSent(Box::new(request)),
@@ -390,7 +387,7 @@ impl Connection {
     }
 
     /// Sends a message to the server at the other end of this connection, and reads the answer.
-    pub(crate) async fn ask<Q: Message, A: Message>(
+    pub async fn ask<Q: Message, A: Message>(
         &self,
         call: Call<Q, A>,
         question: &Q,

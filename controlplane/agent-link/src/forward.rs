@@ -16,8 +16,8 @@ use tonic::Status;
 use weft_access::Acl;
 use weft_api::Forward;
 
-use crate::agent_sessions::message::{NODE, TOKEN};
-use crate::servers::{RequestError, SendError, Servers};
+use crate::connection::{RequestError, SendError, Servers};
+use crate::message::{NODE, TOKEN};
 
 /// How long a forwarded request waits for a server to be found: Consul's `rpc_hold_timeout`.
 const HOLD_MAX: Duration = Duration::from_secs(7);
@@ -28,7 +28,7 @@ const RETRY: Duration = Duration::from_millis(100);
 const TRIES_MAX: u32 = 128;
 
 /// Request bodies up to this many bytes are buffered, so that the request can be repeated.
-pub(crate) const KEPT_MAX: u64 = 1 << 20;
+pub const KEPT_MAX: u64 = 1 << 20;
 
 /// The header of a request whose token is the default token of an agent.
 const IS_DEFAULT_TOKEN: HeaderName = HeaderName::from_static("x-weft-default-token");
@@ -39,7 +39,7 @@ const HOP_BY_HOP: [HeaderName; 6] =
 
 /// Where requests are forwarded to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Destination {
+pub enum Destination {
     /// The servers of this client agent.
     OwnServers,
     OtherDatacenter,
@@ -66,10 +66,10 @@ impl Destination {
 
 /// Forwards requests to servers. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Forwarder {
-    pub(crate) servers: Servers,
-    pub(crate) acl: Acl,
-    pub(crate) to: Destination,
+pub struct Forwarder {
+    pub servers: Servers,
+    pub acl: Acl,
+    pub to: Destination,
 }
 
 impl Forward for Forwarder {
@@ -173,7 +173,7 @@ impl Forwarder {
 }
 
 /// Gives a request without a token the default token of this agent.
-pub(crate) fn add_default_token(head: &mut Parts, acl: &Acl) {
+pub fn add_default_token(head: &mut Parts, acl: &Acl) {
     let token = HeaderValue::from_str(acl.default_token().reveal());
     if let Some(mut token) = token.ok().filter(|token| !token.is_empty() && !has_token(head)) {
         token.set_sensitive(true);
@@ -183,7 +183,7 @@ pub(crate) fn add_default_token(head: &mut Parts, acl: &Acl) {
 }
 
 /// Removes the token that a client agent has added to a request.
-pub(crate) fn remove_default_token(head: &mut Parts) {
+pub fn remove_default_token(head: &mut Parts) {
     if head.headers.remove(IS_DEFAULT_TOKEN).is_some() {
         head.headers.remove(TOKEN);
     }
@@ -203,7 +203,7 @@ fn answer(response: Response<hyper::body::Incoming>) -> Response<Body> {
     Response::from_parts(head, Body::new(body))
 }
 
-pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
+pub fn is_grpc(headers: &HeaderMap) -> bool {
     let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
     kind.is_some_and(|kind| kind.starts_with("application/grpc"))
 }
