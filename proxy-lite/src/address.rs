@@ -8,7 +8,7 @@ use weft_proto::envoy::core::address::Address as Wire;
 use weft_proto::envoy::core::socket_address::PortSpecifier;
 use weft_proto::envoy::core::{Address, Pipe};
 
-use super::Fault;
+use crate::decode::Fault;
 
 /// An address to listen on or to connect to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -18,11 +18,16 @@
 //! refused.
 
 mod access_log;
+mod address;
 mod admin;
+mod buffer;
 mod certificate;
 mod clock;
 mod config;
-mod data;
+mod conn;
+mod control_plane;
+mod decode;
+mod filter;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod hot_restart;
@@ -30,17 +35,24 @@ mod http1;
 mod http2;
 mod ids;
 mod lifecycle;
+mod listener;
+mod matcher;
 mod proxy;
 mod reports;
+mod request;
+mod routes;
 mod run;
-mod shared_limits;
 mod state;
 mod stats;
+mod tcp_proxy;
 mod tls;
+mod upstream;
+mod worker;
 mod xds;
 
 pub use admin::SetLogLevel;
 pub use config::check_resource;
+pub use control_plane::ControlPlane;
 pub use hot_restart::Predecessor;
-pub use run::{ControlPlane, Settings, run};
+pub use run::{Settings, run};
 pub use state::{Saved, StateDir};

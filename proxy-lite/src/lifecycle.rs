@@ -5,8 +5,6 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::config::ActiveListener;
-
 /// How long a graceful drain of listeners lasts; the default of Envoy's `--drain-time-s`.
 pub(crate) const DRAIN_TIME: Duration = Duration::from_secs(600);
 
@@ -30,16 +28,6 @@ pub(crate) enum Listeners {
     /// Public listeners, which other proxies connect to.
     Inbound,
     All,
-}
-
-impl Listeners {
-    pub(crate) const fn include(self, live: &ActiveListener) -> bool {
-        match self {
-            Self::None => false,
-            Self::Inbound => live.secured.is_some(),
-            Self::All => true,
-        }
-    }
 }
 
 impl Lifecycle {

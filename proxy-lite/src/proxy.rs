@@ -18,15 +18,16 @@ use weft_proto::envoy::core::Node;
 use crate::access_log::{Writers, agent};
 use crate::admin::ProxyView;
 use crate::certificate::{Credentials, Issuing};
-use crate::config::{ActiveListener, Config, ConnectionSource, Kind, OwnLeaf};
-use crate::data::{Threads, adopt, check_bindable, open};
+use crate::config::{ConnectionSource, Kind, OwnLeaf};
+use crate::control_plane::{ControlPlane, describe};
 use crate::hot_restart::{ADMIN, Sockets, Successor};
 use crate::lifecycle::Lifecycle;
-use crate::run::ControlPlane;
-use crate::shared_limits;
+use crate::listener::{ActiveListener, Config, adopt, check_bindable, open};
+use crate::request::limit;
 use crate::state::StateStore;
 use crate::stats::Stats;
 use crate::tls::Identities;
+use crate::worker::Threads;
 use crate::xds::{self, Session, runtime};
 
 /// The pause before the next attempt to connect to the control plane. It doubles with each failure.
@@ -73,7 +74,7 @@ impl Proxy {
         (view, stats, lifecycle): (watch::Sender<ProxyView>, Arc<Stats>, watch::Receiver<Lifecycle>),
     ) -> io::Result<Self> {
         let (connected, control_plane) = watch::channel(None);
-        shared_limits::serve(control_plane);
+        limit::serve(control_plane);
         Ok(Self {
             threads: Threads::start(threads.max(1), &node.cluster)?,
             node,
@@ -189,7 +190,7 @@ impl Proxy {
             let again = self.again;
             tokio::select! {
                 response = responses.message() => {
-                    let response = response.map_err(|status| anyhow::anyhow!(xds::describe(&status)))?;
+                    let response = response.map_err(|status| anyhow::anyhow!(describe(&status)))?;
                     let response = response.context("the control plane has closed the stream")?;
                     if let Some((percent, reply)) = runtime::read_tap(&response) {
                         agent::set_tap(percent);
@@ -277,7 +278,7 @@ impl Proxy {
         }
         let mut opened = BTreeMap::new();
         self.again = None;
-        let is_new = |name: &String, live: &Arc<ActiveListener>| !stays(name, live) && !closed.include(live);
+        let is_new = |name: &String, live: &Arc<ActiveListener>| !stays(name, live) && !live.is_among(closed);
         for (name, live) in config.listeners.iter().filter(|(name, live)| is_new(name, live)) {
             let inherited = match live.source {
                 ConnectionSource::Listener => None,

@@ -8,15 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use rustls::ClientConfig;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
-use tonic::metadata::AsciiMetadataValue;
 use weft_proto::envoy::core::Node;
 
 use crate::access_log::agent;
 use crate::admin::{Admin, ProxyView, SetLogLevel};
+use crate::control_plane::ControlPlane;
 use crate::hot_restart::{ADMIN, Predecessor, Sockets, Successors};
 use crate::lifecycle::{self, DRAIN_TIME, Lifecycle, Listeners};
 use crate::proxy::Proxy;
@@ -26,19 +25,6 @@ use crate::stats::Stats;
 
 /// How often a process that was replaced checks whether connections are still open.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-
-/// How to reach the control plane, which sends the configuration.
-#[derive(Clone)]
-pub struct ControlPlane {
-    /// The addresses (`HOST:PORT`) of one or several control plane servers; when one is unavailable, the next one is
-    /// tried.
-    pub addresses: Vec<String>,
-    /// The TLS configuration for the control plane, and the server name to verify if it is not the host of the address.
-    /// `None`: plain text.
-    pub tls: Option<(Arc<ClientConfig>, Option<String>)>,
-    /// The ACL token for the control plane; its value is marked as sensitive.
-    pub token: Option<AsciiMetadataValue>,
-}
 
 /// The settings of a proxy.
 pub struct Settings {

@@ -7,19 +7,19 @@ use std::time::{Instant, SystemTime};
 use memchr::memmem;
 use tokio::task::spawn_local;
 
-use super::connect::{Connected, connect};
-use super::pool::TRIES_MAX;
-use super::{Choice, Conn, ListenerHandle, PoolError, Pools, Want, tunnel};
 use crate::access_log::{Entry, Flags};
+use crate::address::NetAddr;
 use crate::clock;
-use crate::config::{ActiveListener, Discovery, NetAddr, Protocol, Service, Target, Tcp};
-use crate::http1::Check;
-use crate::http2::Connection;
+use crate::config::{Discovery, Protocol};
+use crate::conn::{Conn, Connection, tunnel};
+use crate::listener::{ActiveListener, ListenerHandle, Service, Tcp};
+use crate::request::Check;
 use crate::tls::Peer;
+use crate::upstream::{Choice, Connected, PoolError, Pools, TRIES_MAX, Target, Want, connect};
 
 /// Serves the TCP connections that a client tunnels through the streams of an HTTP/2 connection. RBAC rules apply to
 /// each of them.
-pub(super) async fn serve_tunnels(conn: Conn, caller: Option<Rc<Peer>>, current: ListenerHandle, pools: Rc<Pools>) {
+pub(crate) async fn serve_tunnels(conn: Conn, caller: Option<Rc<Peer>>, current: ListenerHandle, pools: Rc<Pools>) {
     let ends = conn.addresses();
     let serve = |stream| {
         let (caller, current, pools) = (caller.clone(), current.clone(), Rc::clone(&pools));
@@ -51,7 +51,7 @@ async fn is_tunnel(down: &mut Conn) -> bool {
 type Ends = Option<(SocketAddr, SocketAddr)>;
 
 /// Forwards a client's TCP connection to the cluster of the listener, until it ends or the RBAC rules deny the client.
-pub(super) async fn serve(
+pub(crate) async fn serve(
     mut down: Conn,
     ends: Ends,
     caller: Option<Rc<Peer>>,

@@ -3,7 +3,7 @@
 
 use super::Entry;
 use super::operator::Value;
-use crate::config::NetAddr;
+use crate::address::NetAddr;
 
 /// The address that an access log operator writes, and which part of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -28,9 +28,11 @@ use weft_proto::google::protobuf::value::Kind;
 use weft_proto::google::protobuf::{self, Timestamp, UInt32Value};
 
 use super::Entry;
-use crate::config::{NetAddr, RBAC, RequestAttributes};
+use crate::address::NetAddr;
+use crate::control_plane::describe;
+use crate::filter::RBAC;
+use crate::matcher::RequestAttributes;
 use crate::tls::HandshakeError;
-use crate::xds::describe;
 
 /// The names of the logs.
 pub(crate) const REFUSALS: &str = "refusals";

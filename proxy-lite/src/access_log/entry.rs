@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use super::{Flags, HeaderValues};
-use crate::config::NetAddr;
+use crate::address::NetAddr;
 use crate::tls::Peer;
 
 /// A finished request or TCP connection for the access log. Fields that are not known, or do not apply, keep their

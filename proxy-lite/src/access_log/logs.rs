@@ -6,9 +6,9 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use super::operator::Message;
+use super::settings::{AccessLog, AccessLogs, Sink};
 use super::writer::Writer;
 use super::{Entry, Headers};
-use crate::config::{AccessLog, AccessLogs, Sink};
 
 /// How long the proxy waits for unwritten access log lines when it ends.
 const FINISH_MAX: Duration = Duration::from_secs(1);

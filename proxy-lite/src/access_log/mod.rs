@@ -1,7 +1,7 @@
 //! Access logs: one line for each request or connection, in the formats that Envoy documents.
 //!
 //! ```text
-//! config::AccessLogs ─Writers─> Logs ─write(Entry)─> Format ─line─> Writer ─on its thread─> standard output or file
+//! AccessLogs ─Writers─> Logs ─write(Entry)─> Format ─line─> Writer ─on its thread─> standard output or file
 //! ```
 //!
 //! The data path copies the headers that formats refer to while it has them, and writes an entry when the request or
@@ -25,6 +25,7 @@ mod header_format;
 mod headers;
 mod logs;
 mod operator;
+mod settings;
 mod time;
 mod writer;
 
@@ -34,3 +35,4 @@ pub(crate) use format::Format;
 pub(crate) use header_format::HeaderFormat;
 pub(crate) use headers::{HeaderValues, Headers};
 pub(crate) use logs::{Logs, Writers};
+pub(crate) use settings::AccessLogs;

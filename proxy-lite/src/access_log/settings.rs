@@ -21,8 +21,9 @@ use weft_proto::google::protobuf::value::Kind;
 use weft_proto::google::protobuf::{self, Struct};
 use weft_proto::{Any, Name as _};
 
-use super::{Fault, unpack};
-use crate::access_log::{Flags, Format, agent};
+use super::agent;
+use crate::access_log::{Flags, Format};
+use crate::decode::{Fault, unpack};
 
 /// The access logs of a listener, or of its HTTP connection manager or TCP proxy.
 #[derive(Clone, Debug, Default)]
@@ -53,7 +54,7 @@ pub(crate) enum Sink {
 }
 
 impl AccessLogs {
-    pub(super) fn read(wire: &[Wire]) -> Self {
+    pub(crate) fn read(wire: &[Wire]) -> Self {
         let mut logs = Self::default();
         for wire in wire {
             match (log_name(wire).as_deref(), AccessLog::read(wire)) {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
-use crate::config::Sink;
+use super::settings::Sink;
 
 /// The maximum size of the queue of unwritten access log lines.
 const QUEUE_BYTES_MAX: usize = 1 << 20;

@@ -9,7 +9,12 @@ use serde_json::{Value, json};
 use weft_proto::envoy::core::Node;
 
 use super::view::ProxyView;
-use crate::config::{Action, ByName, Cluster, Discovery, Endpoints, FilterChain, Listener, NetAddr, Routes, Transport};
+use crate::access_log::AccessLogs;
+use crate::address::NetAddr;
+use crate::config::{ByName, Cluster, Discovery, Endpoints, FilterChain, Listener};
+use crate::filter::Rules;
+use crate::routes::{Action, Routes};
+use crate::tls::Transport;
 
 /// The whole response to `/config_dump`. `include_eds` adds the endpoints.
 pub(super) fn dump(node: &Node, view: &ProxyView, include_eds: bool) -> Value {
@@ -84,7 +89,7 @@ fn listener(listener: &Listener) -> Value {
             "http_connection_manager": { "stat_prefix": stat_prefix, "rds": { "route_config_name": routes } },
         }),
     };
-    let logs = |logs: &crate::config::AccessLogs| logs.list.iter().map(|log| log.sink.to_string()).collect::<Vec<_>>();
+    let logs = |logs: &AccessLogs| logs.list.iter().map(|log| log.sink.to_string()).collect::<Vec<_>>();
     json!({
         "name": listener.name,
         "address": address(&listener.address),
@@ -152,7 +157,7 @@ fn routes(name: &str, routes: &Routes) -> Value {
 }
 
 /// RBAC rules in Rust's debug format.
-fn described(rules: Option<&crate::config::Rules>) -> Option<String> {
+fn described(rules: Option<&Rules>) -> Option<String> {
     rules.map(|rules| format!("{rules:?}"))
 }
 

@@ -14,8 +14,10 @@ use weft_proto::envoy::endpoint::{ClusterLoadAssignment, Endpoint, LbEndpoint, L
 use weft_proto::{Message as _, envoy};
 
 use super::*;
-use crate::config::{Config, Kind, Leaf, Resource, Resources};
+use crate::config::{Kind, Resource, Resources};
 use crate::lifecycle::Listeners;
+use crate::listener::Config;
+use crate::tls::Leaf;
 
 /// The admin interface of a proxy with one cluster, and a listener that cannot serve.
 fn admin() -> Admin {

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use crate::config::{Config, Resources};
+use crate::config::Resources;
+use crate::listener::Config;
 use crate::tls::certs_json;
 
 /// A snapshot of the proxy's configuration and its errors, for the admin interface.
@@ -41,7 +42,7 @@ impl ProxyView {
 
     /// The text of the admin page `/listeners`: a line for each listener that accepts connections.
     pub(super) fn listeners(&self) -> String {
-        let open = self.config.listeners.values().filter(|live| !self.config.closed.include(live));
+        let open = self.config.listeners.values().filter(|live| !live.is_among(self.config.closed));
         let sorted: BTreeMap<_, _> = open.map(|live| (live.name.as_str(), live.address.to_string())).collect();
         lines(sorted.into_iter())
     }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use rcgen::{CertificateParams, DistinguishedName, KeyPair, PKCS_ECDSA_P256_SHA256};
 
-use crate::config::{Fault, Leaf};
+use crate::decode::Fault;
+use crate::tls::Leaf;
 
 /// The last line of a private key in PEM.
 const KEY_END: &str = "-----END PRIVATE KEY-----\n";

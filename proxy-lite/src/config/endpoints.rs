@@ -4,8 +4,9 @@ use weft_proto::envoy::core::HealthStatus;
 use weft_proto::envoy::endpoint::lb_endpoint::HostIdentifier;
 use weft_proto::envoy::endpoint::{ClusterLoadAssignment, LbEndpoint};
 
-use super::refuse::refuse;
-use super::{Fault, NetAddr};
+use crate::address::NetAddr;
+use crate::decode::Fault;
+use crate::decode::refuse::refuse;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Endpoints {

@@ -14,17 +14,17 @@ use weft_proto::envoy::filter::network::http_connection_manager::{HttpConnection
 use weft_proto::envoy::filter::network::rbac::Rbac as NetworkRbac;
 use weft_proto::envoy::listener::{Filter, FilterChain as WireChain, FilterChainMatch, Listener as Wire, filter};
 use weft_proto::envoy::mutation_rules::header_mutation::Action;
-use weft_proto::google::protobuf::BoolValue;
 
-use super::called_address::CalledAddresses;
-use super::rate_limits::ConnectionRate;
-use super::refuse::{only, refuse};
-use super::server_names::ServerNames;
+use super::TcpProxy;
 use super::telemetry::Telemetry;
 use super::tracer::Tracer;
-use super::{
-    AuthorizationService, Fault, FilterSettings, InjectedFaults, NetAddr, Rules, TcpProxy, Transport, duration, unpack,
-};
+use crate::address::NetAddr;
+use crate::decode::refuse::{only, refuse};
+use crate::decode::{Fault, duration, unpack};
+use crate::filter::{AuthorizationService, ConnectionRate, FilterSettings, Rules};
+use crate::matcher::{CalledAddresses, ServerNames};
+use crate::routes::{InjectedFaults, takes_websockets};
+use crate::tls::Transport;
 
 /// The listener filter that finds out which address the client of a redirected connection has called.
 const ORIGINAL_DST: &str = "envoy.filters.listener.original_dst";
@@ -356,21 +356,6 @@ fn http(wire: &HttpConnectionManager) -> Result<FilterChain, Fault> {
     Ok(FilterChain::Http { rules, routes: routes.route_config_name.clone(), filters: separate })
 }
 
-/// Whether clients may upgrade their connections to WebSocket, by the upgrade types of a listener or a route, each with
-/// whether it is enabled. `None`: WebSocket is not among them.
-pub(super) fn takes_websockets<'a>(
-    upgrades: impl Iterator<Item = (&'a str, Option<BoolValue>)>,
-) -> Result<Option<bool>, Fault> {
-    let mut takes_websockets = None;
-    for (kind, is_enabled) in upgrades {
-        if !kind.eq_ignore_ascii_case("websocket") {
-            return Err(format!("the upgrade type {kind} is not supported"));
-        }
-        takes_websockets = Some(is_enabled.is_none_or(|is_enabled| is_enabled.value));
-    }
-    Ok(takes_websockets)
-}
-
 /// The filters of an HTTP connection manager.
 #[derive(Default)]
 struct Filters {
@@ -403,7 +388,7 @@ impl Filters {
             return Ok(());
         }
         match filter.name.as_str() {
-            // The filter grpc_stats only counts, and `http1/bridge.rs` does the work of the filter grpc_http1_bridge.
+            // The filter grpc_stats only counts, and `request/grpc_bridge.rs` does the work of the filter grpc_http1_bridge.
             "envoy.filters.http.router" | "envoy.filters.http.grpc_stats" | "envoy.filters.http.grpc_http1_bridge" => {}
             "envoy.filters.http.rbac" => {
                 let Some(http_filter::ConfigType::TypedConfig(config)) = &filter.config_type else {

@@ -13,9 +13,11 @@ use weft_proto::envoy::route::RouteConfiguration;
 
 use super::cluster::Cluster;
 use super::listener::{FilterChain, Listener};
-use super::routes::Routes;
-use super::secret::SecretContent;
-use super::{Discovery, Endpoints, Fault, FilterSettings, Kind, Leaf, Roots, Transport};
+use super::{Discovery, Endpoints, Kind};
+use crate::decode::Fault;
+use crate::filter::FilterSettings;
+use crate::routes::Routes;
+use crate::tls::{Leaf, Roots, SecretContent, Transport};
 
 /// A decoded resource.
 #[derive(Debug)]

@@ -6,9 +6,9 @@ use std::time::Duration;
 use weft_proto::envoy::filter::network::tcp_proxy::TcpProxy as Wire;
 use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::ClusterSpecifier;
 
-use super::rate_limits::ConnectionRate;
-use super::refuse::{only, refuse};
-use super::{AuthorizationService, Fault, duration};
+use crate::decode::refuse::{only, refuse};
+use crate::decode::{Fault, duration};
+use crate::filter::{AuthorizationService, ConnectionRate};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TcpProxy {

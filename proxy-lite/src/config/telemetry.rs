@@ -4,7 +4,8 @@ use weft_proto::envoy::filter::network::http_connection_manager::HttpConnectionM
 use weft_proto::envoy::filter::network::tcp_proxy::TcpProxy;
 use weft_proto::envoy::listener::{Listener, filter};
 
-use super::{AccessLogs, unpack};
+use crate::access_log::AccessLogs;
+use crate::decode::unpack;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Telemetry {

@@ -7,13 +7,14 @@ use weft_proto::envoy::filter::network::http_connection_manager::http_connection
 use weft_proto::envoy::trace::tracing::http::ConfigType;
 use weft_proto::envoy::trace::{OpenTelemetryConfig, ZipkinConfig};
 
-use super::{Fraction, unpack};
+use crate::decode::unpack;
+use crate::matcher::Fraction;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Tracer {
     pub(crate) protocol: TraceProtocol,
     /// The cluster of the collector, and the host and the path of the requests to it.
-    pub(super) cluster: String,
+    pub(crate) cluster: String,
     pub(crate) host: String,
     pub(crate) path: String,
     /// The share of the requests without a trace for which the listener begins one.

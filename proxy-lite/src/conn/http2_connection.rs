@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use tokio::time::{sleep, timeout};
 
-use super::Stream;
-use super::session::{PREFACE, Role, Session};
+use super::Conn;
+use crate::buffer;
 use crate::config::Pings;
-use crate::data::{Conn, buffer};
+use crate::http2::{PREFACE, Role, Session, Stream};
 
 /// While more bytes than this wait to be written to the socket of an HTTP/2 connection, nothing is read from it.
 const OUTPUT_MAX: usize = 1 << 20;

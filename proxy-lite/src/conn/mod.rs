@@ -2,6 +2,10 @@
 //! data, so that an idle connection has none. An HTTP/2 stream is a `Conn`, too: it carries one message in each
 //! direction, and ends with the message.
 
+mod deadline;
+mod http2_connection;
+mod tunnel;
+
 use std::cell::RefCell;
 use std::io;
 use std::net::SocketAddr;
@@ -16,13 +20,16 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsStream;
 use tokio_util::io::poll_read_buf;
 
-use super::Socket;
-use super::buffer::{self, MUCH, READ_MAX};
-use super::deadline::Deadline;
+pub(crate) use http2_connection::{Connection, is_preface};
+pub(crate) use tunnel::tunnel;
+
+use crate::buffer::{self, MUCH, READ_MAX};
 use crate::clock;
 use crate::config::Keepalive;
 use crate::http2;
 use crate::stats::{Active, ClusterStats};
+use crate::tls::Socket;
+use deadline::Deadline;
 
 thread_local! {
     /// The buffer into which this thread reads from its connections. Only the received bytes are copied to the buffer
@@ -122,12 +129,12 @@ impl Conn {
     }
 
     /// The same connection with the address that its client has called; `None`: the kernel has not redirected it.
-    pub(super) fn redirected_from(self, called: Option<SocketAddr>) -> Self {
+    pub(crate) fn redirected_from(self, called: Option<SocketAddr>) -> Self {
         Self { called, ..self }
     }
 
     /// Counts the connection as open in the statistics of its cluster, until it is dropped.
-    pub(super) fn counted(self, open: Active<ClusterStats>) -> Self {
+    pub(crate) fn counted(self, open: Active<ClusterStats>) -> Self {
         Self { _open: Some(open), ..self }
     }
 
@@ -191,7 +198,7 @@ impl Conn {
     }
 
     /// Whether the TLS handshake of the connection has negotiated this ALPN protocol.
-    pub(super) fn agreed_on(&self, protocol: &[u8]) -> bool {
+    pub(crate) fn agreed_on(&self, protocol: &[u8]) -> bool {
         matches!(&self.stream, Stream::Tls(stream) if stream.get_ref().1.alpn_protocol() == Some(protocol))
     }
 

@@ -11,14 +11,14 @@ macro_rules! refuse {
         $(
             // Envoy also obeys deprecated fields.
             #[allow(deprecated)]
-            let is_set = $crate::config::refuse::is_set(&$message.$field);
+            let is_set = $crate::decode::refuse::is_set(&$message.$field);
             if is_set {
                 return Err(concat!(stringify!($field), " is not supported").to_owned());
             }
         )+
     };
 }
-pub(super) use refuse;
+pub(crate) use refuse;
 
 /// Returns an error from the calling function if a protobuf message has any other field than these. The proxy obeys the
 /// fields after `reads`. Those after `ignores` restrict no call.
@@ -34,17 +34,17 @@ macro_rules! only {
             $($(rest.$ignored = Default::default();)*)?
             rest
         };
-        $crate::config::refuse::expect_empty(&rest)?;
+        $crate::decode::refuse::expect_empty(&rest)?;
     };
 }
-pub(super) use only;
+pub(crate) use only;
 
-pub(super) fn is_set<T: Default + PartialEq>(field: &T) -> bool {
+pub(crate) fn is_set<T: Default + PartialEq>(field: &T) -> bool {
     *field != T::default()
 }
 
 /// Checks that no field of a message is set. The error names the first one, but not its value.
-pub(super) fn expect_empty<M: Debug + Default + PartialEq>(message: &M) -> Result<(), Fault> {
+pub(crate) fn expect_empty<M: Debug + Default + PartialEq>(message: &M) -> Result<(), Fault> {
     if !is_set(message) {
         return Ok(());
     }

@@ -10,8 +10,9 @@ use weft_proto::envoy::filter::http::ext_authz::{ExtAuthz, HttpService};
 use weft_proto::envoy::filter::network::ext_authz::ExtAuthz as NetworkExtAuthz;
 use weft_proto::envoy::matcher::ListStringMatcher;
 
-use super::refuse::refuse;
-use super::{Fault, TextMatcher, duration};
+use crate::decode::refuse::refuse;
+use crate::decode::{Fault, duration};
+use crate::matcher::TextMatcher;
 
 /// The default timeout of Envoy.
 const TIMEOUT: Duration = Duration::from_millis(200);
@@ -63,7 +64,7 @@ impl HeaderNames {
 
 impl AuthorizationService {
     /// Reads the HTTP filter.
-    pub(super) fn read(wire: &ExtAuthz) -> Result<Self, Fault> {
+    pub(crate) fn read(wire: &ExtAuthz) -> Result<Self, Fault> {
         refuse!(
             wire,
             with_request_body,
@@ -98,7 +99,7 @@ impl AuthorizationService {
     }
 
     /// Reads the network filter, which asks about each connection.
-    pub(super) fn of_connections(wire: &NetworkExtAuthz) -> Result<Self, Fault> {
+    pub(crate) fn of_connections(wire: &NetworkExtAuthz) -> Result<Self, Fault> {
         refuse!(wire, filter_enabled_metadata, bootstrap_metadata_labels_key, include_tls_session, shadow_mode);
         refuse!(wire, metadata_context_namespaces, typed_metadata_context_namespaces);
         let service = Self::of_grpc(wire.grpc_service.as_ref().ok_or("the filter has no authorization service")?)?;

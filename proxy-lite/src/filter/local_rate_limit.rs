@@ -17,8 +17,9 @@ use weft_proto::envoy::kind::TokenBucket;
 use weft_proto::envoy::route::RateLimit;
 use weft_proto::envoy::route::rate_limit::action::ActionSpecifier;
 
-use super::refuse::refuse;
-use super::{Fault, Fraction, HeaderMatcher, RequestAttributes, duration, unpack};
+use crate::decode::refuse::refuse;
+use crate::decode::{Fault, duration, unpack};
+use crate::matcher::{Fraction, HeaderMatcher, RequestAttributes};
 
 /// The only expression that is supported: the SPIFFE ID of the client.
 const CALLER: &str = "connection.uri_san_peer_certificate";
@@ -94,7 +95,7 @@ struct Bucket {
 pub(crate) struct ConnectionRate(Bucket);
 
 impl ConnectionRate {
-    pub(super) fn read(wire: &NetworkRateLimit) -> Result<Self, Fault> {
+    pub(crate) fn read(wire: &NetworkRateLimit) -> Result<Self, Fault> {
         refuse!(wire, runtime_enabled, share_key);
         Bucket::read(wire.token_bucket.as_ref()).map(Self)
     }
@@ -112,7 +113,7 @@ fn bucket_time(now: Duration) -> u64 {
 
 impl RateLimits {
     /// `None`: the filter is switched off.
-    pub(super) fn read(wire: &LocalRateLimit) -> Result<Option<Self>, Fault> {
+    pub(crate) fn read(wire: &LocalRateLimit) -> Result<Option<Self>, Fault> {
         refuse!(wire, status, request_headers_to_add_when_not_enforced, local_rate_limit_per_downstream_connection);
         refuse!(wire, local_cluster_rate_limit, enable_x_ratelimit_headers, rate_limited_as_resource_exhausted);
         refuse!(wire, enable_retry_after_header);

@@ -13,8 +13,11 @@ use weft_proto::envoy::rbac::{self, Rbac, permission, principal};
 use weft_proto::envoy::route::HeaderMatcher;
 use weft_proto::envoy::route::header_matcher::HeaderMatchSpecifier;
 
-use super::header_matcher::header_name;
-use super::{Fault, TextMatcher};
+use crate::decode::Fault;
+use crate::matcher::{RequestAttributes, TextMatcher, header_name};
+
+/// The name of Envoy's RBAC filter for HTTP.
+pub(crate) const RBAC: &str = "envoy.filters.http.rbac";
 
 /// The RBAC rules of a listener or of a route configuration.
 #[derive(Clone, Debug)]
@@ -63,25 +66,6 @@ enum ClaimTest {
     /// One of the elements of a list fulfils the condition.
     OneOf(Box<ClaimTest>),
     Any(Vec<ClaimTest>),
-}
-
-/// The attributes of a request that RBAC rules and routes match.
-pub(crate) trait RequestAttributes {
-    /// The request's path without its query.
-    fn path(&self) -> &[u8];
-    /// The value of a request header; the values of several headers with this name are joined by commas. The name is in
-    /// lower case, and may be `:method`, `:path`, `:scheme` or `:authority`.
-    fn header(&self, name: &str) -> Option<std::borrow::Cow<'_, [u8]>>;
-    /// Calls `see` with the value of each request header with this name.
-    fn each_value(&self, name: &str, see: &mut dyn FnMut(&[u8])) {
-        if let Some(value) = self.header(name) {
-            see(&value);
-        }
-    }
-    /// The claim of the request's valid token at this path, whose first element names the provider.
-    fn claim(&self, _path: &[String]) -> Option<&Value> {
-        None
-    }
 }
 
 /// The RBAC decision about a client, before its requests are known.

@@ -11,7 +11,11 @@ use weft_proto::envoy::filter::http::local_ratelimit::LocalRateLimit;
 use weft_proto::envoy::filter::http::ratelimit::RateLimit;
 use weft_proto::envoy::filter::http::rbac::Rbac;
 
-use super::{AuthorizationService, Fault, RateLimits, SharedLimit, Tokens, unpack};
+use super::ext_authz::AuthorizationService;
+use super::jwt::Tokens;
+use super::local_rate_limit::RateLimits;
+use super::shared_limit::SharedLimit;
+use crate::decode::{Fault, unpack};
 
 #[derive(Debug)]
 pub(crate) struct FilterSettings {
@@ -58,12 +62,12 @@ impl FilterSettings {
     }
 
     /// The settings in the place of those that this proxy has rejected.
-    pub(super) const fn rejected() -> Self {
+    pub(crate) const fn rejected() -> Self {
         Self { message: Vec::new(), filter: Filter::Rejected }
     }
 
     /// Checks that this proxy supports the filter whose settings come from this source.
-    pub(super) fn check(source: &ExtensionConfigSource) -> Result<(), Fault> {
+    pub(crate) fn check(source: &ExtensionConfigSource) -> Result<(), Fault> {
         let known = [
             LocalRateLimit::type_url(),
             JwtAuthentication::type_url(),

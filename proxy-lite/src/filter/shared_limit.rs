@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use weft_proto::envoy::filter::http::ratelimit::RateLimit;
 
-use super::refuse::refuse;
-use super::{Fault, duration};
+use crate::decode::refuse::refuse;
+use crate::decode::{Fault, duration};
 
 /// The default timeout of Envoy.
 const TIMEOUT: Duration = Duration::from_millis(20);
@@ -20,7 +20,7 @@ pub(crate) struct SharedLimit {
 }
 
 impl SharedLimit {
-    pub(super) fn read(wire: &RateLimit) -> Result<Self, Fault> {
+    pub(crate) fn read(wire: &RateLimit) -> Result<Self, Fault> {
         refuse!(wire, stage, request_type, failure_mode_deny, rate_limited_as_resource_exhausted);
         refuse!(wire, enable_x_ratelimit_headers, disable_x_envoy_ratelimited_header, rate_limited_status);
         refuse!(wire, response_headers_to_add, status_on_error, filter_enabled, filter_enforced);

@@ -1,21 +1,20 @@
 //! The text of HTTP/1.1 heads that this proxy has written: reads and changes their headers. Each head ends with an empty
 //! line.
 
-use crate::access_log::{Entry, HeaderValues};
-use crate::config::HeaderChanges;
+use crate::access_log::HeaderValues;
 
 /// The head of a request or a response.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Head<'a>(pub(super) &'a [u8]);
+pub(crate) struct Head<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Head<'a> {
     /// The path of a request with its query.
-    pub(super) fn path(self) -> &'a [u8] {
+    pub(crate) fn path(self) -> &'a [u8] {
         self.first_line().split(|byte| *byte == b' ').nth(1).unwrap_or_default()
     }
 
     /// The value of the first header with this name, or of a part of a request such as `:method`.
-    pub(super) fn header(self, name: &str) -> Option<&'a [u8]> {
+    pub(crate) fn header(self, name: &str) -> Option<&'a [u8]> {
         match name {
             ":method" => self.first_line().split(|byte| *byte == b' ').next(),
             ":path" => Some(self.path()),
@@ -37,7 +36,7 @@ impl HeaderValues for Head<'_> {
 }
 
 /// The value of a header in the lines of an HTTP head.
-pub(super) fn value<'a>(lines: &'a [u8], name: &str) -> Option<&'a [u8]> {
+pub(crate) fn value<'a>(lines: &'a [u8], name: &str) -> Option<&'a [u8]> {
     lines.split(|byte| *byte == b'\n').find_map(|line| value_of(line, name))
 }
 
@@ -47,7 +46,7 @@ fn value_of<'a>(line: &'a [u8], name: &str) -> Option<&'a [u8]> {
 }
 
 /// Adds a header to a head.
-pub(super) fn add(head: &mut Vec<u8>, name: &str, value: &[u8]) {
+pub(crate) fn add(head: &mut Vec<u8>, name: &str, value: &[u8]) {
     head.truncate(head.strip_suffix(b"\r\n").map_or(head.len(), <[u8]>::len));
     for part in [name.as_bytes(), b": ", value, b"\r\n\r\n"] {
         head.extend_from_slice(part);
@@ -55,12 +54,12 @@ pub(super) fn add(head: &mut Vec<u8>, name: &str, value: &[u8]) {
 }
 
 /// Replaces all headers with this name by one.
-pub(super) fn set(head: &mut Vec<u8>, name: &str, value: &[u8]) {
+pub(crate) fn set(head: &mut Vec<u8>, name: &str, value: &[u8]) {
     remove(head, name);
     add(head, name, value);
 }
 
-pub(super) fn remove(head: &mut Vec<u8>, name: &str) {
+pub(crate) fn remove(head: &mut Vec<u8>, name: &str) {
     if value(head, name).is_some() {
         let lines = head.split_inclusive(|byte| *byte == b'\n');
         *head = lines.filter(|line| value_of(line, name).is_none()).flatten().copied().collect();
@@ -68,48 +67,8 @@ pub(super) fn remove(head: &mut Vec<u8>, name: &str) {
 }
 
 /// Replaces the path of a request.
-pub(super) fn set_path(head: &mut Vec<u8>, path: &[u8]) {
+pub(crate) fn set_path(head: &mut Vec<u8>, path: &[u8]) {
     let begin = head.iter().position(|byte| *byte == b' ').map_or(0, |space| space + 1);
     let end = begin + Head(head).path().len();
     head.splice(begin..end, path.iter().copied());
-}
-
-/// Which message a head belongs to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Message {
-    Request,
-    Response,
-}
-
-/// Applies the header changes of a route configuration. The command operators in new values are evaluated for `entry`.
-/// They see the head as it is before the additions of the same [`HeaderChanges`], as in Envoy.
-pub(super) fn change<'c>(
-    head: &mut Vec<u8>,
-    message: Message,
-    changes: impl Iterator<Item = &'c HeaderChanges>,
-    entry: &Entry<'_>,
-) {
-    use weft_proto::envoy::core::header_value_option::HeaderAppendAction::{
-        AddIfAbsent, AppendIfExistsOrAdd, OverwriteIfExists, OverwriteIfExistsOrAdd,
-    };
-    for changes in changes {
-        changes.removed.iter().for_each(|name| remove(head, name));
-        let own = Head(head);
-        let entry = match message {
-            Message::Request => Entry { request: Some(&own), ..*entry },
-            Message::Response => Entry { response: Some(&own), ..*entry },
-        };
-        let applies = |action, name| match action {
-            AppendIfExistsOrAdd | OverwriteIfExistsOrAdd => true,
-            AddIfAbsent => own.header(name).is_none(),
-            OverwriteIfExists => own.header(name).is_some(),
-        };
-        let new = changes.added.iter().filter(|added| applies(added.action, &added.name));
-        let new = new.map(|added| (added, added.value.value(&entry)));
-        let new: Vec<_> = new.filter(|(added, value)| added.keeps_empty || !value.is_empty()).collect();
-        let (set_first, add_then): (Vec<_>, Vec<_>) =
-            new.into_iter().partition(|(added, _)| matches!(added.action, OverwriteIfExists | OverwriteIfExistsOrAdd));
-        set_first.iter().for_each(|(added, value)| set(head, &added.name, value));
-        add_then.iter().for_each(|(added, value)| add(head, &added.name, value));
-    }
 }

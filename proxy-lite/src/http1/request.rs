@@ -11,7 +11,9 @@ use super::ParseError;
 use super::body::{Body, Framing, Source};
 use super::fields::{Fields, has_clean_lines};
 use super::path::{NormalizedPath, normalize};
-use crate::config::{HttpSettings, InvalidToken, RequestAttributes, Tokens, Underscores, ValidTokens, is_grpc};
+use crate::config::{HttpSettings, Underscores};
+use crate::filter::jwt::{InvalidToken, Tokens, ValidTokens};
+use crate::matcher::{RequestAttributes, is_grpc};
 
 /// The maximum number of headers in a request or response, as in Envoy.
 pub(crate) const HEADERS_MAX: usize = 100;
@@ -358,7 +360,7 @@ impl Request<'_, '_> {
     }
 }
 
-pub(super) fn line(out: &mut Vec<u8>, name: &str, value: &[u8]) {
+pub(crate) fn line(out: &mut Vec<u8>, name: &str, value: &[u8]) {
     for part in [name.as_bytes(), b": ", value, b"\r\n"] {
         out.extend_from_slice(part);
     }

@@ -5,10 +5,10 @@ use tokio::time::Instant;
 
 use super::ParseError;
 use super::body::{Body, Framing, Source};
-use super::exchange::Expired;
 use super::fields::Fields;
 use super::request::{line, slots};
 use crate::access_log::agent::RULE_HEADER;
+use crate::routes::Expired;
 
 /// The maximum length of a response's head in bytes.
 const HEAD_MAX: usize = 256 << 10;
@@ -26,7 +26,7 @@ pub(crate) struct RequestInfo {
     pub(crate) keeps_alive: bool,
     /// The request came on an HTTP/2 stream, whose end is also the end of the response.
     pub(crate) is_on_stream: bool,
-    /// The client speaks gRPC over HTTP/1.1: see `bridge.rs`.
+    /// The client speaks gRPC over HTTP/1.1: see `request/grpc_bridge.rs`.
     pub(crate) is_bridged: bool,
     /// The client is another proxy, which must not take a header of the application for the name of a rule.
     pub(crate) is_inbound: bool,

@@ -5,8 +5,8 @@ use memchr::{memchr, memchr3};
 
 use super::ParseError;
 use super::hpack::Encoder;
-use crate::data::buffer;
-use crate::http1::is_token;
+use crate::buffer;
+use crate::http1::body::is_token;
 
 /// The headers of an upgrade in HTTP/1.1.
 const UPGRADE: &[u8] = b"connection: upgrade\r\nupgrade: websocket\r\n";

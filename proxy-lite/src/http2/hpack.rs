@@ -3,7 +3,7 @@
 use super::ParseError;
 use super::huffman;
 use super::table::{SIZE, STATIC, Table, VALUES_TO};
-use crate::data::buffer;
+use crate::buffer;
 
 const WRONG: ParseError = "a header block is invalid";
 

@@ -1,13 +1,12 @@
-//! HTTP/2 (RFC 9113). To the rest of the proxy, each stream looks like an HTTP/1.1 connection with one message in each
-//! direction: the head as text, then the body.
+//! HTTP/2 (RFC 9113), without IO. To the rest of the proxy, each stream looks like an HTTP/1.1 connection with one message
+//! in each direction: the head as text, then the body.
 //!
 //! ```text
 //! frame ─> session (state without IO) <─ streams, which write and read by themselves
 //!             ^
-//!          connection: the task that reads and writes the socket. It sends the output of all streams together
+//!          conn::Connection: the task that reads and writes the socket. It sends the output of all streams together
 //! ```
 
-mod connection;
 mod frame;
 #[cfg(any(test, feature = "fuzz"))]
 pub(crate) mod fuzz;
@@ -21,7 +20,7 @@ mod table;
 #[allow(clippy::unwrap_used)]
 mod tests;
 
-pub(crate) use connection::{Connection, is_preface};
+pub(crate) use session::{PREFACE, Role, Session};
 pub(crate) use stream::Stream;
 
 use crate::http1::ParseError;

@@ -15,7 +15,7 @@ pub(crate) struct Stream {
 }
 
 impl Stream {
-    pub(super) const fn new(session: Rc<RefCell<Session>>, id: u32) -> Self {
+    pub(crate) const fn new(session: Rc<RefCell<Session>>, id: u32) -> Self {
         Self { session, id }
     }
 

@@ -5,16 +5,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::listener::{ConnectionSource, FilterChain, HttpSettings, Listener};
-use super::{
-    AuthorizationService, ByName, Discovery, Fault, Filter, FilterSettings, NetAddr, Protocol, RateLimits, Resources,
-    Routes, Rules, SharedLimit, Target, TcpProxy, Tokens, Tracer, Transport,
-};
 use crate::access_log::{Logs, Writers};
-use crate::data::Balance;
+use crate::address::NetAddr;
+use crate::config::{
+    ByName, ConnectionSource, Discovery, FilterChain, HttpSettings, Listener, Protocol, Resources, TcpProxy, Tracer,
+};
+use crate::decode::Fault;
+use crate::filter::jwt::Tokens;
+use crate::filter::{AuthorizationService, Filter, FilterSettings, RateLimits, Rules, SharedLimit};
 use crate::lifecycle::Listeners;
+use crate::routes::Routes;
 use crate::stats::{ListenerName, ListenerStats, Stats};
-use crate::tls::{Identities, Identity};
+use crate::tls::{Identities, Identity, Transport};
+use crate::upstream::{Balance, Target};
 
 /// The configuration of the data path: all listeners by name, and the clusters that they refer to.
 #[derive(Clone, Default)]
@@ -48,6 +51,17 @@ pub(crate) struct ActiveListener {
     /// The same listener for connections without TLS; `None`: it accepts none.
     pub(crate) plain_text: Option<Arc<Self>>,
     pub(crate) source: ConnectionSource,
+}
+
+impl ActiveListener {
+    /// Whether this listener is one of those that are drained or closed.
+    pub(crate) const fn is_among(&self, listeners: Listeners) -> bool {
+        match listeners {
+            Listeners::None => false,
+            Listeners::Inbound => self.secured.is_some(),
+            Listeners::All => true,
+        }
+    }
 }
 
 /// The resources that a listener depends on. While they stay the same, the listener is reused.
@@ -159,8 +173,8 @@ impl Http {
         Some((self.settings.tracer.as_ref()?, self.targets.last()?.as_ref()?))
     }
 
-    /// The verification of tokens, if the listener has it.
-    pub(crate) fn tokens(&self) -> Option<&Tokens> {
+    /// The verification of JWTs, if the listener has it.
+    pub(crate) fn jwt_authn(&self) -> Option<&Tokens> {
         self.filter(|filter| if let Filter::Tokens(tokens) = filter { Some(tokens) } else { None })
     }
 

@@ -3,7 +3,7 @@
 use weft_proto::envoy::cluster::cluster::LbPolicy;
 
 use super::*;
-use crate::config::TestConfig;
+use crate::listener::test_config::TestConfig;
 
 /// The cluster for the next connection to the listener.
 fn target(proxy: &TestConfig) -> Option<Arc<Target>> {

@@ -9,8 +9,8 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
+use super::assemble::ActiveListener;
 use crate::clock;
-use crate::config::ActiveListener;
 
 /// Gives a connection the newest configuration of its listener. Clones refer to the same listener.
 #[derive(Clone)]
@@ -57,25 +57,25 @@ impl ListenerHandle {
     }
 
     /// Asks all clients of the listener to disconnect, also those that connect later.
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         if !self.inner.is_closing.replace(true) {
             self.inner.changed.notify_waiters();
         }
     }
 
     /// A handle of the listener for a client connection that begins now.
-    pub(super) fn begun(&self) -> Self {
+    pub(crate) fn begun(&self) -> Self {
         Self { inner: Rc::clone(&self.inner), until: self.until, drains: self.inner.drains.get() }
     }
 
     /// Asks the clients of the listener to disconnect that are connected now.
-    pub(super) fn drain(&self) {
+    pub(crate) fn drain(&self) {
         self.inner.drains.set(self.inner.drains.get() + 1);
         self.inner.changed.notify_waiters();
     }
 
     /// A handle for a connection that takes new requests until the duration `time` has passed.
-    pub(super) fn lasting(&self, time: Duration) -> Self {
+    pub(crate) fn lasting(&self, time: Duration) -> Self {
         Self { until: Instant::now().checked_add(time), ..self.clone() }
     }
 

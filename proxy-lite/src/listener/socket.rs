@@ -9,7 +9,8 @@ use std::path::Path;
 
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
-use crate::config::{ConnectionSource, NetAddr};
+use crate::address::NetAddr;
+use crate::config::ConnectionSource;
 
 const BACKLOG: i32 = 1024;
 

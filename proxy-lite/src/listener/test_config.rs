@@ -27,8 +27,11 @@ use weft_proto::envoy::route::{
 use weft_proto::google::protobuf::UInt32Value;
 use weft_proto::{Any, any};
 
-use super::{Config, Endpoint, Endpoints, Fault, Kind, NetAddr, Protocol, Resource, Resources};
+use super::assemble::Config;
 use crate::access_log::Writers;
+use crate::address::NetAddr;
+use crate::config::{Endpoint, Endpoints, Kind, Protocol, Resource, Resources};
+use crate::decode::Fault;
 use crate::stats::Stats;
 use crate::tls::Identities;
 

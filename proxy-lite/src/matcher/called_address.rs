@@ -10,7 +10,7 @@ use weft_proto::xds::r#type::matcher::v3::matcher::matcher_tree::TreeType;
 use weft_proto::xds::r#type::matcher::v3::matcher::{MatcherType, OnMatch, on_match};
 use weft_proto::{Any, Name};
 
-use super::{Fault, unpack};
+use crate::decode::{Fault, unpack};
 
 /// The names of filter chains by IP address.
 #[derive(Clone, Debug, Default)]
@@ -24,7 +24,7 @@ struct Ports {
 }
 
 impl CalledAddresses {
-    pub(super) fn read(wire: Option<&Matcher>) -> Result<Self, Fault> {
+    pub(crate) fn read(wire: Option<&Matcher>) -> Result<Self, Fault> {
         let Some(wire) = wire else { return Ok(Self::default()) };
         if wire.on_no_match.is_some() {
             return Err("the matcher of the filter chains has on_no_match".to_owned());

@@ -4,7 +4,7 @@ use weft_proto::envoy::core::RuntimeFractionalPercent;
 use weft_proto::envoy::kind::FractionalPercent;
 use weft_proto::envoy::kind::fractional_percent::DenominatorType;
 
-use super::Fault;
+use crate::decode::Fault;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Fraction {

@@ -5,7 +5,9 @@ use std::ops::Range;
 use weft_proto::envoy::route::HeaderMatcher as Wire;
 use weft_proto::envoy::route::header_matcher::HeaderMatchSpecifier as Specifier;
 
-use super::{Fault, RequestAttributes, TextMatcher};
+use super::attributes::{RequestAttributes, header_name};
+use super::text::TextMatcher;
+use crate::decode::Fault;
 
 #[derive(Clone, Debug)]
 pub(crate) struct HeaderMatcher {
@@ -58,14 +60,6 @@ impl HeaderMatcher {
             // A missing header does not fulfil an inverted condition either.
             Test::Text(_) | Test::Number(_) => is_present && fits != self.is_inverted,
         }
-    }
-}
-
-/// The name of a header as [`RequestAttributes`] know it: in lower case, and `:authority` for `host`.
-pub(super) fn header_name(name: &str) -> String {
-    match name.to_ascii_lowercase() {
-        name if name == "host" => ":authority".to_owned(),
-        name => name,
     }
 }
 

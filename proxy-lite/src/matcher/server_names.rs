@@ -10,7 +10,7 @@ pub(crate) struct ServerNames(BTreeMap<String, String>);
 
 impl ServerNames {
     /// Reads the names; `None`: other criteria select the filter chains.
-    pub(super) fn read(chains: &[FilterChain]) -> Option<Self> {
+    pub(crate) fn read(chains: &[FilterChain]) -> Option<Self> {
         let mut names = BTreeMap::new();
         for chain in chains {
             let server_names = &chain.filter_chain_match.as_ref()?.server_names;

@@ -4,11 +4,11 @@ use regex::bytes::{Regex, RegexBuilder};
 use weft_proto::envoy::matcher::StringMatcher;
 use weft_proto::envoy::matcher::string_matcher::MatchPattern;
 
-use super::Fault;
+use crate::decode::Fault;
 
 /// The maximum size of a compiled regular expression in bytes. It is large, because intentions compile to long
 /// expressions.
-pub(super) const REGEX_BYTES_MAX: usize = 64 << 20;
+pub(crate) const REGEX_BYTES_MAX: usize = 64 << 20;
 
 /// Envoy's `StringMatcher`.
 #[derive(Clone, Debug)]

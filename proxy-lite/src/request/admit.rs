@@ -6,16 +6,20 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use super::local_reply::LocalReply;
 use super::record::Record;
-use super::request::{ForwardedRequest, Request, line};
-use super::routing::Incoming;
+use super::reply::LocalReply;
+use super::route::Incoming;
 use super::serve::Next;
 use crate::access_log::agent::{self, RequestLine};
 use crate::access_log::{Entry, Flags};
+use crate::address::NetAddr;
 use crate::clock;
-use crate::config::{ActiveListener, ClientCert, Http, InvalidToken, NetAddr, RateLimits, Service, Verdict};
-use crate::data::{Conn, ListenerHandle, TlsSession};
+use crate::config::ClientCert;
+use crate::conn::{Conn, TlsSession};
+use crate::filter::jwt::InvalidToken;
+use crate::filter::{RateLimits, Verdict};
+use crate::http1::request::{ForwardedRequest, Request, line};
+use crate::listener::{ActiveListener, Http, ListenerHandle, Service};
 use crate::tls::Peer;
 
 /// The client of an HTTP connection, and the decisions about it.
@@ -59,7 +63,7 @@ impl Caller {
         }
         let caller = known.forwarded_cert.as_deref();
         let mut sent = ForwardedRequest::new(request, &http.settings, caller, self.peer.is_some());
-        let invalid = http.tokens().and_then(|tokens| sent.authenticate(tokens, seconds_since_1970()).err());
+        let invalid = http.jwt_authn().and_then(|tokens| sent.authenticate(tokens, seconds_since_1970()).err());
         let admitted = match &http.routes.rules {
             Some(rules) => rules.allows_request(&known.verdict, &sent),
             None => known.verdict == Verdict::Allowed,

@@ -14,15 +14,18 @@ use weft_proto::envoy::core::socket_address::PortSpecifier;
 use weft_proto::envoy::core::{Address, HeaderValueOption, SocketAddress, address};
 use weft_proto::google::protobuf::Timestamp;
 
-use super::body::{Body, Framing};
 use super::exchange::Done;
-use super::head::{Head, add, remove, set, set_path, value};
-use super::local_reply::LocalReply;
 use super::own_request::OwnRequest;
-use super::request::line;
+use super::reply::LocalReply;
 use crate::access_log::Flags;
-use crate::config::{ActiveListener, AuthorizationService, Authorizer, HeaderNames, NetAddr, Target, Timeouts};
-use crate::data::Pools;
+use crate::address::NetAddr;
+use crate::filter::{AuthorizationService, HeaderNames};
+use crate::http1::body::{Body, Framing};
+use crate::http1::head::{Head, add, remove, set, set_path, value};
+use crate::http1::request::line;
+use crate::listener::{ActiveListener, Authorizer};
+use crate::routes::Timeouts;
+use crate::upstream::{Pools, Target};
 use crate::{clock, tls};
 
 /// The length of the prefix of a gRPC message.

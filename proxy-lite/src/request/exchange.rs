@@ -7,17 +7,18 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::ParseError;
-use super::body::{Body, Framing, Source};
-use super::bridge;
-use super::head::value;
+use super::grpc_bridge;
 use super::replay::Replay;
-use super::response::{self, RequestInfo, Response};
 use super::route_state::Hooks;
+use crate::buffer;
 use crate::clock;
-use crate::config::Timeouts;
-use crate::data::{Conn, buffer};
+use crate::conn::Conn;
+use crate::http1::ParseError;
+use crate::http1::body::{Body, Framing, Source};
+use crate::http1::head::value;
+use crate::http1::response::{self, RequestInfo, Response};
 use crate::http2;
+use crate::routes::{Expired, Timeouts};
 
 /// The maximum number of bytes of a body that are gathered before they are written.
 const GATHER_MAX: usize = 64 << 10;
@@ -73,20 +74,6 @@ pub(crate) enum ExchangeError {
     ClientGone(io::Error),
     /// The response ended early, after a part of it was sent to the client, which has to see that the rest is missing.
     Truncated(io::Error),
-}
-
-/// The timeout that has ended an exchange.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Expired {
-    /// The timeout for the whole response.
-    Response,
-    /// The timeout for the beginning of the response to one attempt.
-    Attempt,
-    Idle,
-    /// The timeout of a route for a whole gRPC call.
-    Call,
-    /// The deadline that a gRPC client has chosen. It does not show that the endpoint is slow.
-    Caller,
 }
 
 /// The body of a request or response that is being forwarded.
@@ -215,7 +202,7 @@ pub(crate) async fn exchange(
     Ok(Done {
         status: response.status,
         head,
-        status_sent: if info.is_bridged && bridge::has_failed(transfer.trailers.as_deref()) {
+        status_sent: if info.is_bridged && grpc_bridge::has_failed(transfer.trailers.as_deref()) {
             503
         } else {
             response.status
@@ -335,7 +322,7 @@ impl Transfer {
         mut replay: Option<&mut Replay>,
     ) -> Poll<Result<(), Side>> {
         loop {
-            let most = if self.held_back.is_some() { bridge::BODY_MAX } else { GATHER_MAX };
+            let most = if self.held_back.is_some() { grpc_bridge::BODY_MAX } else { GATHER_MAX };
             let mut is_stuck = from.input.is_empty();
             while !self.body.is_done() && !is_stuck && to.output.len() < most {
                 let taken = self
@@ -349,7 +336,7 @@ impl Transfer {
             }
             if self.body.is_done() {
                 if let Some(head) = self.held_back.take() {
-                    to.output = bridge::response(&head, &to.output, self.trailers.as_deref().unwrap_or_default());
+                    to.output = grpc_bridge::response(&head, &to.output, self.trailers.as_deref().unwrap_or_default());
                 }
                 let written = if self.stays_open { to.poll_flush(cx) } else { to.poll_end(cx) };
                 return written.map_err(Side::Writer);

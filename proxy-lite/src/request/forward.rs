@@ -9,22 +9,25 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::body::{Body, Framing};
-use super::caller::Caller;
-use super::exchange::{ExchangeError, Expired, exchange};
-use super::head::Head;
-use super::local_reply::LocalReply;
+use super::admit::Caller;
+use super::exchange::{ExchangeError, exchange};
+use super::limit;
 use super::record::{Outcome, Record, Upstream, protocol};
-use super::response::RequestInfo;
+use super::reply::LocalReply;
 use super::route_state::{Hooks, RouteState};
 use super::serve::{After, send_reply};
 use crate::access_log::{Entry, Flags};
+use crate::buffer;
 use crate::clock;
-use crate::config::{Failure, Target, Timeouts};
-use crate::data::{Choice, Conn, ListenerHandle, PoolError, PooledConn, Pools, Want, buffer, tunnel};
+use crate::conn::{Conn, tunnel};
+use crate::http1::body::{Body, Framing};
+use crate::http1::head::Head;
+use crate::http1::response::RequestInfo;
 use crate::http2;
-use crate::shared_limits;
+use crate::listener::ListenerHandle;
+use crate::routes::{Expired, Failure, Timeouts};
 use crate::stats::UpstreamEvent;
+use crate::upstream::{Choice, PoolError, PooledConn, Pools, Target, Want};
 
 /// The gRPC status of a call that has taken too long. Clients repeat calls with the status for 504, `UNAVAILABLE`.
 const DEADLINE_EXCEEDED: u32 = 4;
@@ -143,7 +146,7 @@ impl Forwarding<'_> {
             }
         }
         if let Some(limit) = self.state.as_mut().and_then(|state| state.shared_limit.take()) {
-            let admitted = Box::pin(shared_limits::admits(&limit.domain, limit.timeout));
+            let admitted = Box::pin(limit::admits(&limit.domain, limit.timeout));
             match unless_gone(self.client, admitted).await {
                 Some(true) => {}
                 Some(false) => return Err(Some(limited())),

@@ -1,7 +1,7 @@
 //! gRPC for clients that speak HTTP/1.1, like Envoy's gRPC HTTP/1.1 bridge. Such clients read no trailers, which hold
 //! the status of a call. So the response is held back until the trailers have come, and its head tells the status.
 
-use super::head::value;
+use crate::http1::head::value;
 
 /// The longest response body that is held back until its trailers have come.
 pub(super) const BODY_MAX: usize = 1 << 20;

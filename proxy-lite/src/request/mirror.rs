@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use tokio::task::spawn_local;
 
-use super::body::{Body, Framing};
-use super::head::{Head, Message, change, set};
 use super::own_request::OwnRequest;
 use super::replay::Reserved;
+use super::route_changes::{Message, change};
 use crate::access_log::Entry;
-use crate::config::{Mirror, Target, Timeouts};
-use crate::data::Pools;
+use crate::http1::body::{Body, Framing};
+use crate::http1::head::{Head, set};
+use crate::routes::{Mirror, Timeouts};
+use crate::upstream::{Pools, Target};
 
 /// The memory that a copy needs besides its body, roughly.
 const COPY_BYTES: usize = 16 << 10;

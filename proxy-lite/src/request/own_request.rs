@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use tokio::time::timeout_at;
 
-use super::body::{Body, Framing};
 use super::exchange::{Done, ExchangeError, exchange};
-use super::head::Head;
-use super::response::RequestInfo;
 use crate::clock;
-use crate::config::{Target, Timeouts};
-use crate::data::{Choice, Conn, OwnClient, Pools, Stream, Want};
+use crate::conn::{Conn, OwnClient, Stream};
+use crate::http1::body::{Body, Framing};
+use crate::http1::head::Head;
+use crate::http1::response::RequestInfo;
+use crate::routes::Timeouts;
+use crate::upstream::{Choice, Pools, Target, Want};
 
 /// A request without a client.
 #[derive(Clone)]

@@ -6,18 +6,22 @@ use std::time::SystemTime;
 
 use tokio::time::Instant;
 
-use super::caller::Caller;
+use super::admit::Caller;
 use super::exchange::Done;
-use super::head::{Head, value};
-use super::local_reply::LocalReply;
-use super::request::ForwardedRequest;
+use super::reply::LocalReply;
 use super::spans::Trace;
 use crate::access_log::agent::{self, RequestLine, ShadowResult};
 use crate::access_log::{Entry, Flags, Headers};
+use crate::address::NetAddr;
 use crate::clock;
-use crate::config::{ActiveListener, NetAddr, Route, Service, Target};
-use crate::data::{Conn, PooledConn};
+use crate::conn::Conn;
+use crate::http1::head::{Head, value};
+use crate::http1::request::ForwardedRequest;
+use crate::listener::{ActiveListener, Service};
+use crate::matcher::RequestAttributes;
+use crate::routes::Route;
 use crate::stats::{Active, ListenerStats};
+use crate::upstream::{PooledConn, Target};
 
 /// The statistics and the access log data of an active request.
 pub(super) struct Record {
@@ -105,7 +109,7 @@ impl Record {
         let tapped =
             request.filter(|_| live.logs.has_tap && agent::is_sampled()).map(|request| RequestLine::of(request));
         let logged = (live.logs.is_on() || tapped.is_some()).then(|| {
-            let value = |name: &str| crate::config::RequestAttributes::header(request?, name);
+            let value = |name: &str| RequestAttributes::header(request?, name);
             let request = live.logs.request_headers(value);
             Box::new(Logged {
                 started: SystemTime::now(),

@@ -6,7 +6,7 @@ use std::thread::LocalKey;
 use tokio::time::Instant;
 
 use crate::clock;
-use crate::data::Conn;
+use crate::conn::Conn;
 
 /// The maximum length of a kept body in bytes, as in Envoy.
 const BODY_MAX: usize = 1 << 20;

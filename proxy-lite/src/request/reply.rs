@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
-use super::head::value;
 use crate::access_log::Flags;
-use crate::data::Conn;
+use crate::conn::Conn;
+use crate::http1::head::value;
 
 #[derive(Debug)]
 pub(super) struct LocalReply {

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::access_log::Flags;
-use crate::config::{Failure, RetryPolicy, Target};
+use crate::routes::{Failure, RetryPolicy};
 use crate::stats::{Active, ClusterStats, UpstreamEvent};
+use crate::upstream::Target;
 
 pub(super) struct Retries {
     pub(super) policy: Arc<RetryPolicy>,

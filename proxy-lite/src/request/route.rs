@@ -4,27 +4,27 @@ use std::cell::LazyCell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::authorization::Check;
-use super::caller::Caller;
-use super::exchange::Expired;
+use super::admit::Caller;
+use super::authorize::Check;
 use super::forward::ForwardRequest;
-use super::head::Head;
-use super::local_reply::LocalReply;
 use super::mirror::MirroredRequest;
 use super::record::{Record, protocol};
 use super::replay::Replay;
-use super::request::{ForwardedRequest, Request};
-use super::response::RequestInfo;
-use super::retries::Retries;
+use super::reply::LocalReply;
+use super::retry::Retries;
 use super::route_changes::{RouteChanges, rewrite};
 use super::route_state::RouteState;
 use super::serve::{Next, Reply};
 use crate::access_log::{Entry, Flags};
+use crate::buffer;
 use crate::clock;
-use crate::config::{
-    Action, Forward, HashPolicy, Http, Protocol, Random, RequestHash, Route, Timeouts, WeightedCluster,
-};
-use crate::data::{Choice, buffer};
+use crate::config::Protocol;
+use crate::http1::head::Head;
+use crate::http1::request::{ForwardedRequest, Request};
+use crate::http1::response::RequestInfo;
+use crate::listener::Http;
+use crate::routes::{Action, Expired, Forward, HashPolicy, Random, RequestHash, Route, Timeouts, WeightedCluster};
+use crate::upstream::Choice;
 
 /// A request of a client, before it is decided where it goes.
 pub(super) struct Incoming<'r> {

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::head::{Head, Message, change, set, set_path};
 use crate::access_log::Entry;
-use crate::config::{Forward, HeaderChanges, PathRewrite, Route, WeightedCluster};
+use crate::http1::head::{Head, add, remove, set, set_path};
+use crate::routes::{Forward, HeaderChanges, PathRewrite, Route, WeightedCluster};
 
 /// The changes that a route makes in the response to a request.
 pub(super) struct RouteChanges {
@@ -73,5 +73,45 @@ pub(super) fn rewrite(head: &mut Vec<u8>, path: &PathRewrite) {
     if let Some(new) = path.apply(&former) {
         set(head, "x-envoy-original-path", &former);
         set_path(head, &new);
+    }
+}
+
+/// Which message a head belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Message {
+    Request,
+    Response,
+}
+
+/// Applies the header changes of a route configuration. The command operators in new values are evaluated for `entry`.
+/// They see the head as it is before the additions of the same [`HeaderChanges`], as in Envoy.
+pub(super) fn change<'c>(
+    head: &mut Vec<u8>,
+    message: Message,
+    changes: impl Iterator<Item = &'c HeaderChanges>,
+    entry: &Entry<'_>,
+) {
+    use weft_proto::envoy::core::header_value_option::HeaderAppendAction::{
+        AddIfAbsent, AppendIfExistsOrAdd, OverwriteIfExists, OverwriteIfExistsOrAdd,
+    };
+    for changes in changes {
+        changes.removed.iter().for_each(|name| remove(head, name));
+        let own = Head(head);
+        let entry = match message {
+            Message::Request => Entry { request: Some(&own), ..*entry },
+            Message::Response => Entry { response: Some(&own), ..*entry },
+        };
+        let applies = |action, name| match action {
+            AppendIfExistsOrAdd | OverwriteIfExistsOrAdd => true,
+            AddIfAbsent => own.header(name).is_none(),
+            OverwriteIfExists => own.header(name).is_some(),
+        };
+        let new = changes.added.iter().filter(|added| applies(added.action, &added.name));
+        let new = new.map(|added| (added, added.value.value(&entry)));
+        let new: Vec<_> = new.filter(|(added, value)| added.keeps_empty || !value.is_empty()).collect();
+        let (set_first, add_then): (Vec<_>, Vec<_>) =
+            new.into_iter().partition(|(added, _)| matches!(added.action, OverwriteIfExists | OverwriteIfExistsOrAdd));
+        set_first.iter().for_each(|(added, value)| set(head, &added.name, value));
+        add_then.iter().for_each(|(added, value)| add(head, &added.name, value));
     }
 }

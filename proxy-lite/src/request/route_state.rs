@@ -7,21 +7,23 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-use super::authorization::Check;
-use super::body::Body;
-use super::caller::Caller;
-use super::exchange::Expired;
+use super::admit::Caller;
+use super::authorize::Check;
 use super::forward::{ForwardRequest, delayed, unless_gone};
-use super::head::{Head, add, value};
 use super::mirror::MirroredRequest;
 use super::record::Upstream;
 use super::replay::Replay;
-use super::retries::Retries;
+use super::retry::Retries;
 use super::route_changes::RouteChanges;
 use crate::access_log::{Entry, Flags};
+use crate::address::NetAddr;
 use crate::clock;
-use crate::config::{Failure, NetAddr, SharedLimit, Target, Timeouts};
-use crate::data::{Choice, Conn, PooledConn, Pools};
+use crate::conn::Conn;
+use crate::filter::SharedLimit;
+use crate::http1::body::Body;
+use crate::http1::head::{Head, add, value};
+use crate::routes::{Expired, Failure, Timeouts};
+use crate::upstream::{Choice, PooledConn, Pools, Target};
 
 pub(super) struct RouteState {
     pub(super) changes: RouteChanges,

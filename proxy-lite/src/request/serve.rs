@@ -10,17 +10,17 @@ use std::time::Duration;
 use tokio::task::spawn_local;
 use tokio::time::timeout;
 
-use super::caller::Caller;
+use super::admit::Caller;
 use super::exchange::source;
 use super::forward::{ForwardRequest, delayed, forward};
-use super::local_reply::LocalReply;
 use super::record::{Outcome, Record};
-use super::request::{self, Refusal};
+use super::reply::LocalReply;
 use crate::access_log::Flags;
 use crate::clock;
-use crate::config::{ActiveListener, Service};
-use crate::data::{Conn, ListenerHandle, Pools};
-use crate::http2::Connection;
+use crate::conn::{Conn, Connection};
+use crate::http1::request::{self, Refusal};
+use crate::listener::{ActiveListener, ListenerHandle, Service};
+use crate::upstream::Pools;
 
 /// How long a client's connection may be idle between two requests, and how long the head of a request may take.
 const REST_MAX: Duration = Duration::from_secs(3600);

@@ -8,8 +8,9 @@ use weft_proto::envoy::route::query_parameter_matcher::QueryParameterMatchSpecif
 use weft_proto::envoy::route::route_match::PathSpecifier;
 use weft_proto::envoy::route::{CookieMatcher, QueryParameterMatcher, RouteMatch};
 
-use super::super::refuse::refuse;
-use super::super::{Fault, Fraction, HeaderMatcher, RequestAttributes, TextMatcher};
+use crate::decode::Fault;
+use crate::decode::refuse::refuse;
+use crate::matcher::{Fraction, HeaderMatcher, RequestAttributes, TextMatcher, cookie, is_grpc, query_parameter};
 
 /// A random number for a request. All random decisions about the request use the same number, as in Envoy. It is only
 /// drawn if there is such a decision.
@@ -139,11 +140,6 @@ impl Conditions {
     }
 }
 
-/// Whether a request with this `content-type` calls a gRPC method, as in Envoy.
-pub(crate) fn is_grpc(content_type: &[u8]) -> bool {
-    content_type.strip_prefix(b"application/grpc").is_some_and(|rest| matches!(rest.first(), None | Some(b'+')))
-}
-
 fn parameter(wire: &QueryParameterMatcher) -> Result<(String, Parameter), Fault> {
     let condition = match &wire.query_parameter_match_specifier {
         None => Parameter::Present(true),
@@ -158,30 +154,4 @@ impl Cookie {
         let text = wire.string_match.as_ref().ok_or("a cookie matcher has no string_match")?;
         Ok(Self { name: wire.name.clone(), text: TextMatcher::read(text)?, is_inverted: wire.invert_match })
     }
-}
-
-/// The value of the first query parameter with this name, as the client has written it.
-pub(super) fn query_parameter(request: &dyn RequestAttributes, name: &str) -> Option<Vec<u8>> {
-    let target = request.header(":path")?;
-    let start = target.iter().position(|byte| *byte == b'?')? + 1;
-    target.get(start..)?.split(|byte| *byte == b'&').find_map(|parameter| {
-        let length = parameter.iter().position(|byte| *byte == b'=').unwrap_or(parameter.len());
-        let (known, value) = parameter.split_at(length);
-        (known == name.as_bytes()).then(|| value.strip_prefix(b"=").unwrap_or_default().to_vec())
-    })
-}
-
-/// The value of the first cookie with this name, without quotes.
-pub(in crate::config) fn cookie(request: &dyn RequestAttributes, name: &str) -> Option<Vec<u8>> {
-    let mut found = None;
-    request.each_value("cookie", &mut |line| {
-        let mut pairs = line.split(|byte| *byte == b';').map(<[u8]>::trim_ascii);
-        let value = pairs.find_map(|pair| pair.strip_prefix(name.as_bytes())?.strip_prefix(b"="));
-        let unquoted = |value: &[u8]| {
-            let inside = value.strip_prefix(b"\"").and_then(|value| value.strip_suffix(b"\""));
-            inside.unwrap_or(value).to_vec()
-        };
-        found = found.take().or_else(|| value.map(unquoted));
-    });
-    found
 }

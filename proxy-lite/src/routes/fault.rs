@@ -7,8 +7,9 @@ use weft_proto::envoy::filter::http::fault::{FaultAbort, HttpFault};
 use weft_proto::envoy::filter::http::fault_common::FaultDelay;
 use weft_proto::envoy::filter::http::fault_common::fault_delay::FaultDelaySecifier;
 
-use super::super::refuse::refuse;
-use super::super::{Fault, Fraction, HeaderMatcher, RequestAttributes, duration};
+use crate::decode::refuse::refuse;
+use crate::decode::{Fault, duration};
+use crate::matcher::{Fraction, HeaderMatcher, RequestAttributes};
 
 /// The settings of Envoy's fault filter for a route.
 #[derive(Clone, Debug)]

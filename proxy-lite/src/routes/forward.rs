@@ -6,12 +6,8 @@ use std::sync::Arc;
 use weft_proto::envoy::route::route_action::{ClusterSpecifier, HostRewriteSpecifier};
 use weft_proto::envoy::route::weighted_cluster::{ClusterWeight, RandomValueSpecifier};
 use weft_proto::envoy::route::{RouteAction, WeightedCluster as Wire};
+use weft_proto::google::protobuf::BoolValue;
 
-use super::super::{
-    Fault,
-    listener::takes_websockets,
-    refuse::{only, refuse},
-};
 use super::criteria::Random;
 use super::hash_policy::HashPolicy;
 use super::header_changes::HeaderChanges;
@@ -19,6 +15,8 @@ use super::mirror::Mirror;
 use super::retry::RetryPolicy;
 use super::rewrite::{HostRewrite, PathRewrite, visible};
 use super::timeouts::Timeouts;
+use crate::decode::Fault;
+use crate::decode::refuse::{only, refuse};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Forward {
@@ -191,4 +189,19 @@ impl WeightedCluster {
             response_changes: read(&wire.response_headers_to_add, &wire.response_headers_to_remove)?,
         })
     }
+}
+
+/// Whether clients may upgrade their connections to WebSocket, by the upgrade types of a listener or a route, each with
+/// whether it is enabled. `None`: WebSocket is not among them.
+pub(crate) fn takes_websockets<'a>(
+    upgrades: impl Iterator<Item = (&'a str, Option<BoolValue>)>,
+) -> Result<Option<bool>, Fault> {
+    let mut takes_websockets = None;
+    for (kind, is_enabled) in upgrades {
+        if !kind.eq_ignore_ascii_case("websocket") {
+            return Err(format!("the upgrade type {kind} is not supported"));
+        }
+        takes_websockets = Some(is_enabled.is_none_or(|is_enabled| is_enabled.value));
+    }
+    Ok(takes_websockets)
 }

@@ -7,9 +7,10 @@ use sha2::{Digest as _, Sha256};
 use weft_proto::envoy::route::route_action::HashPolicy as Wire;
 use weft_proto::envoy::route::route_action::hash_policy::{Cookie as WireCookie, PolicySpecifier};
 
-use super::super::{Fault, RequestAttributes, duration, refuse::refuse};
-use super::criteria::{cookie, query_parameter};
 use super::rewrite::{encoded, visible};
+use crate::decode::refuse::refuse;
+use crate::decode::{Fault, duration};
+use crate::matcher::{RequestAttributes, cookie, query_parameter};
 
 #[derive(Clone, Debug)]
 pub(crate) struct HashPolicy {

@@ -6,8 +6,9 @@ use http::HeaderName;
 use weft_proto::envoy::core::HeaderValueOption;
 use weft_proto::envoy::core::header_value_option::HeaderAppendAction;
 
-use super::super::{Fault, refuse::refuse};
 use crate::access_log::HeaderFormat;
+use crate::decode::Fault;
+use crate::decode::refuse::refuse;
 
 /// Headers that determine where a message goes and where it ends. The proxy writes them itself.
 const OWN: [&str; 9] = [

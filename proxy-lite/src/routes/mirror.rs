@@ -5,11 +5,13 @@ use std::sync::Arc;
 use weft_proto::envoy::mutation_rules::header_mutation::Action;
 use weft_proto::envoy::route::route_action::RequestMirrorPolicy;
 
-use super::super::{Fault, Fraction, refuse::refuse};
 use super::forward::ClusterNames;
 use super::header_changes::HeaderChanges;
 use super::redirect::split_port;
 use super::rewrite::visible;
+use crate::decode::Fault;
+use crate::decode::refuse::refuse;
+use crate::matcher::Fraction;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Mirror {

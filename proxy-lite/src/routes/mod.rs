@@ -22,24 +22,24 @@ use weft_proto::envoy::filter::http::rbac::RbacPerRoute;
 use weft_proto::envoy::rbac::Rbac;
 use weft_proto::envoy::route::{RouteConfiguration, VirtualHost};
 
-pub(super) use criteria::cookie;
-pub(crate) use criteria::{Random, is_grpc};
+pub(crate) use criteria::Random;
 pub(crate) use fault::InjectedFaults;
-pub(crate) use forward::{Forward, WeightedCluster};
+pub(crate) use forward::{Forward, WeightedCluster, takes_websockets};
 pub(crate) use hash_policy::{HashPolicy, RequestHash};
 pub(crate) use header_changes::HeaderChanges;
 pub(crate) use mirror::Mirror;
 pub(crate) use retry::{Failure, RetryPolicy};
 pub(crate) use rewrite::PathRewrite;
 pub(crate) use route::{Action, Route};
-pub(crate) use timeouts::Timeouts;
+pub(crate) use timeouts::{Expired, Timeouts};
 
-use super::refuse::only;
-use super::{Fault, RequestAttributes, Rules, unpack};
+use crate::decode::refuse::only;
+use crate::decode::{Fault, unpack};
+use crate::filter::{RBAC, Rules};
+use crate::matcher::RequestAttributes;
 use forward::ClusterNames;
 use route::Shared;
 
-pub(crate) const RBAC: &str = "envoy.filters.http.rbac";
 const RULE_NAMES: &str = "weft.rule";
 
 #[derive(Clone, Debug, Default)]

@@ -4,9 +4,10 @@ use weft_proto::envoy::core::data_source::Specifier;
 use weft_proto::envoy::route::redirect_action::{PathRewriteSpecifier, RedirectResponseCode, SchemeRewriteSpecifier};
 use weft_proto::envoy::route::{DirectResponseAction, RedirectAction};
 
-use super::super::refuse::refuse;
-use super::super::{Fault, RequestAttributes};
 use super::rewrite::{PathRewrite, encoded, visible};
+use crate::decode::Fault;
+use crate::decode::refuse::refuse;
+use crate::matcher::RequestAttributes;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Redirect {

@@ -6,8 +6,9 @@ use weft_proto::envoy::extension::previous_hosts::PreviousHostsPredicate;
 use weft_proto::envoy::route::retry_policy::{RetryBackOff, RetryHostPredicate, retry_host_predicate};
 use weft_proto::envoy::route::{HedgePolicy, RetryPolicy as Wire};
 
-use super::super::refuse::refuse;
-use super::super::{Fault, HeaderMatcher, RequestAttributes, duration, unpack};
+use crate::decode::refuse::refuse;
+use crate::decode::{Fault, duration, unpack};
+use crate::matcher::{HeaderMatcher, RequestAttributes};
 
 /// The default upper bound of the pause before the first retry.
 const PAUSE: Duration = Duration::from_millis(25);

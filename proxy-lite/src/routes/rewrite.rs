@@ -4,7 +4,8 @@ use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use regex::bytes::{Captures, Regex, RegexBuilder};
 use weft_proto::envoy::matcher::RegexMatchAndSubstitute;
 
-use super::super::{Fault, text_matcher::REGEX_BYTES_MAX};
+use crate::decode::Fault;
+use crate::matcher::REGEX_BYTES_MAX;
 
 /// How a route changes the path of its requests. The query stays as it is.
 #[derive(Clone, Debug)]

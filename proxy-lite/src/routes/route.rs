@@ -3,12 +3,13 @@
 use weft_proto::envoy::route::route::Action as WireAction;
 use weft_proto::envoy::route::{Route as Wire, RouteConfiguration, VirtualHost};
 
-use super::super::{Fault, refuse::only, unpack};
 use super::criteria::{Criteria, prefix_length};
 use super::fault::InjectedFaults;
 use super::forward::{ClusterNames, Forward};
 use super::header_changes::{HeaderChanges, Levels};
 use super::redirect::{DirectResponse, Redirect};
+use crate::decode::refuse::only;
+use crate::decode::{Fault, unpack};
 
 /// The name of Envoy's fault filter.
 const FAULT: &str = "envoy.filters.http.fault";

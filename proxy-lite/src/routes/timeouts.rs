@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use weft_proto::envoy::route::RouteAction;
 
-use super::super::{Fault, duration, refuse::refuse};
+use crate::decode::refuse::refuse;
+use crate::decode::{Fault, duration};
 
 /// The default timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -21,6 +22,20 @@ pub(crate) struct Timeouts {
     /// The limit for the deadline that gRPC clients choose with `grpc-timeout`. 0: no limit; `None`: the route is not one
     /// for gRPC, and their choice has no effect.
     pub(crate) caller_max: Option<Duration>,
+}
+
+/// The timeout that has ended an exchange.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Expired {
+    /// The timeout for the whole response.
+    Response,
+    /// The timeout for the beginning of the response to one attempt.
+    Attempt,
+    Idle,
+    /// The timeout of a route for a whole gRPC call.
+    Call,
+    /// The deadline that a gRPC client has chosen. It does not show that the endpoint is slow.
+    Caller,
 }
 
 impl Timeouts {

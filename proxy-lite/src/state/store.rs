@@ -14,7 +14,8 @@ use weft_proto::envoy::discovery::DeltaDiscoveryResponse;
 
 use super::StateDir;
 use crate::certificate::Credentials;
-use crate::config::{Kind, Leaf, OwnLeaf};
+use crate::config::{Kind, OwnLeaf};
+use crate::tls::Leaf;
 use crate::xds::{Session, node_name};
 
 /// How long a change waits for others, so that they are written together.

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use super::count::{Active, Responses, add, read};
 use super::metrics::{Scope, Value};
 use super::otlp::Totals;
-use crate::config::{Endpoint, Limits, NetAddr};
+use crate::address::NetAddr;
+use crate::config::{Endpoint, Limits};
 
 /// The counters of one cluster.
 #[derive(Debug, Default)]

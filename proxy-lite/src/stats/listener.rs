@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::count::{Active, Responses, add, read};
 use super::metrics::{Metrics, Value};
-use crate::config::NetAddr;
+use crate::address::NetAddr;
 
 /// How a listener is named in statistics.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

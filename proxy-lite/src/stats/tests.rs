@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use regex::Regex;
 
 use super::*;
-use crate::config::{Endpoint, NetAddr};
+use crate::address::NetAddr;
+use crate::config::Endpoint;
 
 fn listener(stat_prefix: &str, is_http: bool) -> ListenerName {
     ListenerName {

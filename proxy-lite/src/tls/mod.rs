@@ -1,8 +1,12 @@
 //! Mutual TLS: the certificate of this proxy, and the verification of its peers.
 
+mod alpn;
 mod certs_json;
 mod handshake_error;
 mod peer;
+mod secret;
+mod socket;
+mod transport;
 mod verifier;
 
 use std::rc::Rc;
@@ -18,12 +22,16 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
+pub(crate) use alpn::{HTTP_1, HTTP_2, TUNNELS};
 pub(crate) use certs_json::certs_json;
 pub(crate) use handshake_error::HandshakeError;
 pub(crate) use peer::Peer;
+pub(crate) use secret::{Leaf, Roots, SecretContent};
+pub(crate) use socket::Socket;
+pub(crate) use transport::Transport;
 
-use crate::config::{Leaf, Roots, TextMatcher, Transport};
-use crate::data::{Socket, accepted};
+use crate::matcher::TextMatcher;
+use alpn::accepted;
 use verifier::ChainOnly;
 
 /// The timeout of a TLS handshake.

@@ -15,8 +15,8 @@ use weft_proto::envoy::extension::tls::{
 };
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use super::refuse::only;
-use super::{Fault, unpack};
+use crate::decode::refuse::only;
+use crate::decode::{Fault, unpack};
 
 /// The certificate chain of this proxy, and its private key.
 pub(crate) struct Leaf {

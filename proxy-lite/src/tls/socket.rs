@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_util::io::poll_read_buf;
 
-use super::buffer::{MUCH, READ_MAX};
+use crate::buffer::{MUCH, READ_MAX};
 
 thread_local! {
     /// The buffer that the connections of this thread share for small reads.
@@ -17,7 +17,7 @@ thread_local! {
 }
 
 pub(crate) struct Socket {
-    pub(super) stream: TcpStream,
+    pub(crate) stream: TcpStream,
     /// Bytes that were read from the socket before TLS asked for them; TLS has received the first `taken` of them.
     ahead: Vec<u8>,
     taken: usize,

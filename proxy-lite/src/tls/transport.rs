@@ -9,8 +9,9 @@ use weft_proto::envoy::extension::tls::{
     subject_alt_name_matcher::SanType,
 };
 
-use super::refuse::only;
-use super::{Fault, TextMatcher, unpack};
+use crate::decode::refuse::only;
+use crate::decode::{Fault, unpack};
+use crate::matcher::TextMatcher;
 
 /// The cipher suites of TLS 1.3, which no setting restricts. The fastest one comes first; all are equally safe.
 const TLS_13: [CipherSuite; 3] = [

@@ -3,31 +3,20 @@
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 
-use super::Conn;
-use super::conn::{Stream, prepare};
 use super::pool::Want;
-use crate::config::{NetAddr, Protocol, Target};
+use super::target::Target;
+use crate::address::NetAddr;
+use crate::config::Protocol;
+use crate::conn::{Conn, Stream, prepare};
 use crate::stats::UpstreamEvent;
-use crate::tls::HandshakeError;
+use crate::tls::{HTTP_1, HTTP_2, HandshakeError, TUNNELS};
 
-/// The ALPN name for TCP connections in HTTP/2 streams, each opened by a `CONNECT` (RFC 9113, 8.5).
-pub(crate) const TUNNELS: &[u8] = b"weft-tunnels/1";
-pub(crate) const HTTP_2: &[u8] = b"h2";
-const HTTP_1: &[u8] = b"http/1.1";
-
-pub(super) enum Connected {
+pub(crate) enum Connected {
     /// A connection to an endpoint for one HTTP request at a time, or for one TCP connection of a client.
     Single(Conn),
     /// A connection to an endpoint for HTTP/2 streams; `true`: its streams are tunnels for the TCP connections of
     /// clients.
     Shared(Conn, bool),
-}
-
-/// The ALPN protocols of a listener, in order of preference. A TCP listener accepts the HTTP protocols, too, for
-/// clients that do not know yet that the protocol of the service has changed.
-pub(crate) fn accepted(is_http: bool) -> Vec<Vec<u8>> {
-    let all: &[&[u8]] = if is_http { &[HTTP_2, HTTP_1] } else { &[TUNNELS, HTTP_1, HTTP_2] };
-    all.iter().map(|name| name.to_vec()).collect()
 }
 
 /// The ALPN protocols to offer to an endpoint: first those that weft's own proxy supports, then those of the
@@ -45,7 +34,7 @@ fn offered(target: &Target, want: Want) -> Vec<Vec<u8>> {
 
 /// As in Envoy, the connect timeout of the cluster includes the TLS handshake: the kernel still accepts connections for
 /// a frozen process, and a mesh gateway accepts them for instances that it cannot reach.
-pub(super) async fn connect(target: &Target, address: &NetAddr, want: Want) -> Result<Connected, String> {
+pub(crate) async fn connect(target: &Target, address: &NetAddr, want: Want) -> Result<Connected, String> {
     timeout(target.cluster.connect_timeout, establish(target, address, want)).await.unwrap_or_else(|_| {
         target.stats.happened(UpstreamEvent::ConnectTimeout);
         Err("the connection has timed out".to_owned())

@@ -11,13 +11,15 @@ use tokio::sync::Notify;
 use tokio::task::spawn_local;
 use tokio::time::Instant;
 
-use super::Conn;
 use super::connect::{Connected, connect};
 use super::latency::Latency;
 use super::pool::{PoolError, Want};
+use super::target::Target;
+use crate::address::NetAddr;
 use crate::clock;
-use crate::config::{ConnectionSettings, NetAddr, Protocol, Target, same};
-use crate::http2::Connection;
+use crate::config::{ConnectionSettings, Protocol};
+use crate::conn::{Conn, Connection};
+use crate::listener::same;
 use crate::tls::Identity;
 
 /// The connection pool of one endpoint.

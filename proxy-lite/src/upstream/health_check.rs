@@ -1,4 +1,4 @@
-//! The health checks of this proxy. One worker thread runs them, and all threads use the results.
+//! The active health checks of this proxy. One worker thread runs them, and all threads use the results.
 
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -8,10 +8,12 @@ use memchr::memmem;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-use super::Want;
 use super::connect::connect;
 use super::endpoint_pool::EndpointPool;
-use crate::config::{Config, HealthCheck, HealthRequest, NetAddr, Target};
+use super::pool::Want;
+use super::target::Target;
+use crate::address::NetAddr;
+use crate::config::{HealthCheck, HealthRequest};
 
 /// The most bytes that are read of the response to a health check.
 const RESPONSE_MAX: usize = 64 << 10;
@@ -21,13 +23,13 @@ const SERVING: &[u8] = &[0, 0, 0, 0, 2, 8, 1];
 
 /// The running health checks, by the location of their cluster in memory. Dropping them ends them.
 #[derive(Default)]
-pub(super) struct HealthChecks(HashMap<*const Target, JoinSet<()>>);
+pub(crate) struct HealthChecks(HashMap<*const Target, JoinSet<()>>);
 
 impl HealthChecks {
     /// Starts the checks of new clusters, and ends those of clusters that are gone or have changed.
-    pub(super) fn update(&mut self, config: &Config) {
+    pub(crate) fn update<'a>(&mut self, checked: impl Iterator<Item = &'a Arc<Target>>) {
         let mut former = std::mem::take(&mut self.0);
-        for target in config.checked_targets() {
+        for target in checked {
             let running = former.remove(&Arc::as_ptr(target)).unwrap_or_else(|| start(target));
             self.0.insert(Arc::as_ptr(target), running);
         }

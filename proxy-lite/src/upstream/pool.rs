@@ -10,11 +10,13 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use super::Conn;
 use super::balance::{Balancer, Weighted};
 use super::endpoint_pool::{Call, EndpointPool, Opened, Usage};
+use super::target::Target;
+use crate::address::NetAddr;
 use crate::clock;
-use crate::config::{Cluster, Endpoints, NetAddr, Protocol, Target};
+use crate::config::{Cluster, Endpoints, Protocol};
+use crate::conn::Conn;
 use crate::ids::IdMap;
 use crate::stats::{Active, ClusterStats, UpstreamEvent};
 use crate::tls::Identity;
@@ -25,7 +27,7 @@ const WAITING_MAX: Duration = Duration::from_secs(15);
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
 /// How many endpoints of a cluster are tried for a request until one accepts a connection.
-pub(super) const TRIES_MAX: usize = 3;
+pub(crate) const TRIES_MAX: usize = 3;
 
 /// What a request demands of its endpoint.
 #[derive(Clone, Debug, Default)]

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{Cluster, Endpoints, Protocol};
-use crate::data::Balance;
+use super::balance::Balance;
+use crate::config::{Cluster, Endpoints, Protocol};
 use crate::stats::ClusterStats;
 use crate::tls::Identity;
 
@@ -14,9 +14,9 @@ pub(crate) struct Target {
     pub(crate) balance: Arc<Balance>,
     pub(crate) identity: Option<Arc<Identity>>,
     pub(crate) stats: Arc<ClusterStats>,
-    pub(super) protocol: Protocol,
+    pub(crate) protocol: Protocol,
     /// The members of an aggregate cluster, in order of preference.
-    pub(super) members: Vec<Arc<Self>>,
+    pub(crate) members: Vec<Arc<Self>>,
 }
 
 impl Target {

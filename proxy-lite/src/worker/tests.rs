@@ -7,8 +7,10 @@ use std::sync::Arc;
 
 use weft_proto::envoy::cluster::cluster::LbPolicy;
 
-use super::*;
-use crate::config::{ConnectionSource, NetAddr, Protocol, TestConfig};
+use super::Threads;
+use crate::address::NetAddr;
+use crate::config::{ConnectionSource, Protocol};
+use crate::listener::{Opened, TestConfig, open};
 use crate::stats::Server;
 
 /// Starts an HTTP server that responds to all requests with this status, and returns its port.

@@ -11,12 +11,12 @@ use tokio_rustls::TlsConnector;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Request, Status, Streaming};
+use tonic::{Request, Streaming};
 use tower::service_fn;
 use weft_proto::envoy::discovery::aggregated_discovery_service_client::AggregatedDiscoveryServiceClient;
 use weft_proto::envoy::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
 
-use crate::run::ControlPlane;
+use crate::control_plane::{ControlPlane, describe};
 
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// HTTP/2 keep-alive: the control plane is pinged after this time without a message.
@@ -29,15 +29,6 @@ const WAITING_MAX: usize = 64;
 
 /// The maximum size of an xDS response, enough for the configuration of a proxy with thousands of upstreams.
 const MESSAGE_MAX: usize = 256 << 20;
-
-/// Describes why a gRPC request to the control plane has failed.
-pub(crate) fn describe(status: &Status) -> String {
-    let text = status.message();
-    match ["response with status: 404", "HTTP status code 404"].iter().any(|sign| text.contains(sign)) {
-        true => "the port serves HTTP and not gRPC: set --grpc-addr to the port for gRPC, 8502 by default".to_owned(),
-        false => text.to_owned(),
-    }
-}
 
 /// Connects to the control plane at `address`: `HOST:PORT`.
 ///

@@ -5,6 +5,6 @@ mod node;
 pub(crate) mod runtime;
 mod session;
 
-pub(crate) use client::{connect, describe, subscribe};
+pub(crate) use client::{connect, subscribe};
 pub(crate) use node::node_name;
 pub(crate) use session::Session;

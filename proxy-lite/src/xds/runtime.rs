@@ -6,7 +6,7 @@ use weft_proto::envoy::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse
 use weft_proto::envoy::runtime::Runtime;
 use weft_proto::google::protobuf::value::Kind;
 
-use crate::config::unpack;
+use crate::decode::unpack;
 
 const LAYER: &str = "weft";
 const TAP: &str = "weft.tap";

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use super::*;
 use crate::access_log::{Flags, Headers};
-use crate::config::NetAddr;
+use crate::address::NetAddr;
 use crate::tls::Peer;
 
 /// Owns the values that an access log `Entry` borrows.

@@ -9,8 +9,8 @@ use weft_proto::envoy::extension::upstream_http::http_protocol_options::Upstream
 use weft_proto::envoy::extension::upstream_http::http_protocol_options::explicit_http_config::ProtocolConfig;
 use weft_proto::google::protobuf::value::Kind;
 
-use crate::config::refuse::{only, refuse};
-use crate::config::{Fault, duration};
+use crate::decode::refuse::{only, refuse};
+use crate::decode::{Fault, duration};
 
 /// How long a connection without requests is kept by default. Envoy keeps it for an hour.
 const IDLE_MAX: Duration = Duration::from_secs(60);

@@ -6,8 +6,8 @@ use std::time::Duration;
 use weft_proto::envoy::core::HealthCheck as Wire;
 use weft_proto::envoy::core::health_check::HealthChecker;
 
-use crate::config::refuse::refuse;
-use crate::config::{Fault, duration};
+use crate::decode::refuse::refuse;
+use crate::decode::{Fault, duration};
 
 #[derive(Clone, Debug)]
 pub(crate) struct HealthCheck {

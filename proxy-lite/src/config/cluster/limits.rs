@@ -4,8 +4,8 @@ use weft_proto::envoy::cluster::CircuitBreakers;
 use weft_proto::envoy::cluster::circuit_breakers::Thresholds;
 use weft_proto::google::protobuf::UInt32Value;
 
-use crate::config::Fault;
-use crate::config::refuse::{only, refuse};
+use crate::decode::Fault;
+use crate::decode::refuse::{only, refuse};
 
 /// The circuit breakers of a cluster, for all worker threads together.
 #[derive(Clone, Copy, Debug, PartialEq)]

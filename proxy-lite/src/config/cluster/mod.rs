@@ -18,8 +18,10 @@ use weft_proto::envoy::extension::upstream_http::HttpProtocolOptions;
 use weft_proto::envoy::extension::upstream_http::http_protocol_options::UpstreamProtocolOptions;
 use weft_proto::envoy::extension::upstream_http::http_protocol_options::explicit_http_config::ProtocolConfig;
 
-use super::refuse::{only, refuse};
-use super::{Endpoints, Fault, Transport, duration, unpack};
+use super::Endpoints;
+use crate::decode::refuse::{only, refuse};
+use crate::decode::{Fault, duration, unpack};
+use crate::tls::Transport;
 
 pub(crate) use connections::{ConnectionSettings, Keepalive, Pings};
 pub(crate) use health_check::{HealthCheck, HealthRequest};

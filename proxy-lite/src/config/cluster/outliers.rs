@@ -5,8 +5,8 @@ use std::time::Duration;
 use weft_proto::envoy::cluster::OutlierDetection;
 use weft_proto::google::protobuf::UInt32Value;
 
-use crate::config::refuse::refuse;
-use crate::config::{Fault, duration};
+use crate::decode::refuse::refuse;
+use crate::decode::{Fault, duration};
 
 /// Outlier detection: when an endpoint that responds with errors is ejected, and for how long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

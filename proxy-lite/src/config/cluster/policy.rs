@@ -6,8 +6,8 @@ use weft_proto::envoy::cluster::Cluster as Wire;
 use weft_proto::envoy::cluster::cluster::{LbConfig, LbPolicy, SlowStartConfig};
 use weft_proto::google::protobuf::UInt64Value;
 
-use crate::config::refuse::refuse;
-use crate::config::{Fault, duration};
+use crate::decode::refuse::refuse;
+use crate::decode::{Fault, duration};
 
 /// The default size of a Maglev table, and Envoy's limits for hash tables.
 const MAGLEV_SIZE: u64 = 65537;

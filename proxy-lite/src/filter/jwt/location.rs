@@ -1,9 +1,8 @@
-//! The places of a request at which Envoy looks for tokens.
+//! The places of a request at which Envoy looks for JWTs.
 
 use percent_encoding::percent_decode_str;
 
-use super::super::RequestAttributes;
-use super::super::routes::cookie;
+use crate::matcher::{RequestAttributes, cookie};
 
 /// The place of a token in a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

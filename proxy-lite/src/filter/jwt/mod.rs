@@ -17,8 +17,9 @@ use weft_proto::envoy::filter::http::jwt_authn::requirement_rule::RequirementTyp
 use weft_proto::envoy::filter::http::jwt_authn::{JwtAuthentication, JwtRequirement};
 use weft_proto::envoy::route::route_match::PathSpecifier;
 
-use super::refuse::only;
-use super::{Fault, RequestAttributes};
+use crate::decode::Fault;
+use crate::decode::refuse::only;
+use crate::matcher::RequestAttributes;
 use location::Location;
 use provider::{Provider, VerifiedToken};
 
@@ -58,7 +59,7 @@ pub(crate) struct InvalidToken {
 }
 
 impl Tokens {
-    pub(super) fn read(wire: &JwtAuthentication) -> Result<Self, Fault> {
+    pub(crate) fn read(wire: &JwtAuthentication) -> Result<Self, Fault> {
         only!(wire, reads[providers, rules], ignores[stat_prefix]);
         let [rule] = wire.rules.as_slice() else { return Err("expected one rule for JWTs".to_owned()) };
         let path = rule.r#match.as_ref().and_then(|wanted| wanted.path_specifier.as_ref());

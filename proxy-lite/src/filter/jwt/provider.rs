@@ -1,4 +1,4 @@
-//! An issuer of tokens, and the verification of one token. All worker threads share the verified tokens.
+//! An issuer of JWTs, and the verification of one token. All worker threads share the verified tokens.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use weft_proto::envoy::core::data_source::Specifier;
 use weft_proto::envoy::filter::http::jwt_authn::JwtProvider;
 use weft_proto::envoy::filter::http::jwt_authn::jwt_provider::JwksSourceSpecifier;
 
-use super::super::Fault;
-use super::super::refuse::{only, refuse};
 use super::InvalidToken;
 use super::location::Location;
+use crate::decode::Fault;
+use crate::decode::refuse::{only, refuse};
 
 /// The number of verified tokens that are remembered.
 const CACHE_MAX: usize = 1000;

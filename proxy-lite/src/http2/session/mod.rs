@@ -13,11 +13,11 @@ pub(super) use stream::{ResetCause, Stream};
 use super::frame::{self, Code, Kind, flag, setting};
 use super::head::{self, Fields};
 use super::hpack::{Decoder, Encoder};
-use crate::data::buffer;
+use crate::buffer;
 use crate::ids::IdMap;
 
 /// The first bytes that an HTTP/2 client sends, before any frame.
-pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+pub(crate) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// The maximum number of streams that the peer may have open on an HTTP/2 connection.
 const STREAMS_MAX: u32 = 250;
@@ -52,17 +52,17 @@ const DRAIN_PING: [u8; 8] = *b"goodbye!";
 const KEEPALIVE_PING: [u8; 8] = [0; 8];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub(crate) enum Role {
     Client,
     Server,
 }
 
-pub(super) struct Session {
+pub(crate) struct Session {
     role: Role,
-    pub(super) output: Vec<u8>,
-    pub(super) streams: IdMap<u32, Stream>,
+    pub(crate) output: Vec<u8>,
+    pub(crate) streams: IdMap<u32, Stream>,
     /// Streams that the peer has opened, and that are not served yet.
-    pub(super) opened: VecDeque<u32>,
+    pub(crate) opened: VecDeque<u32>,
     /// The streams that were closed last; `true`: this side has reset the stream, and the peer may not know it yet.
     closed: VecDeque<(u32, bool)>,
     decoder: Decoder,
@@ -87,19 +87,19 @@ pub(super) struct Session {
     is_congested: bool,
     idle_frames: u32,
     /// No new streams are opened on the connection.
-    pub(super) is_draining: bool,
+    pub(crate) is_draining: bool,
     /// The number of GOAWAY frames sent: the first announces the end, and the second names the last stream.
     goaways: u8,
     /// The connection has ended, and reads nothing any more.
-    pub(super) is_over: bool,
+    pub(crate) is_over: bool,
     /// Grows with each received frame, which shows that the peer is alive.
-    pub(super) received: u64,
+    pub(crate) received: u64,
     /// Wakes the task that writes the output of the connection to the socket.
-    pub(super) writer: Option<Waker>,
+    pub(crate) writer: Option<Waker>,
 }
 
 impl Session {
-    pub(super) fn new(role: Role) -> Self {
+    pub(crate) fn new(role: Role) -> Self {
         let mut session = Self {
             role,
             output: Vec::new(),
@@ -147,11 +147,11 @@ impl Session {
     }
 
     /// Resets the count of frames without content, once in a second.
-    pub(super) const fn reset_idle_frames(&mut self) {
+    pub(crate) const fn reset_idle_frames(&mut self) {
         self.idle_frames = 0;
     }
 
-    pub(super) const fn has_idle_frames(&self) -> bool {
+    pub(crate) const fn has_idle_frames(&self) -> bool {
         self.idle_frames > 0
     }
 
@@ -164,7 +164,7 @@ impl Session {
     }
 
     /// Opens an HTTP/2 stream; `None`: the peer accepts no more streams now.
-    pub(super) fn open(&mut self) -> Option<u32> {
+    pub(crate) fn open(&mut self) -> Option<u32> {
         // Once all stream ids are used up, the connection is drained.
         self.is_draining |= self.next > i32::MAX as u32;
         if self.is_draining || self.is_over || self.streams.len() >= self.streams_max {
@@ -178,7 +178,7 @@ impl Session {
     }
 
     /// Makes a new HTTP/2 stream a tunnel for a TCP connection to the cluster `name`.
-    pub(super) fn tunnel(&mut self, id: u32, name: &str) {
+    pub(crate) fn tunnel(&mut self, id: u32, name: &str) {
         if let Some(stream) = self.streams.get_mut(&id) {
             stream.is_tunnel = true;
         }
@@ -315,7 +315,7 @@ impl Session {
 
     /// Drains the HTTP/2 connection: its streams go on, and no new ones are opened. The first GOAWAY announces that.
     /// Once the peer has acknowledged it, the second one names the last stream.
-    pub(super) fn drain(&mut self) {
+    pub(crate) fn drain(&mut self) {
         self.is_draining = true;
         if self.goaways == 0 && self.role == Role::Server {
             self.send_goaway(i32::MAX as u32, Code::NoError);
@@ -326,14 +326,14 @@ impl Session {
     }
 
     /// Sends a PING, which the peer has to acknowledge.
-    pub(super) fn send_keepalive(&mut self) {
+    pub(crate) fn send_keepalive(&mut self) {
         frame::head(&mut self.output, KEEPALIVE_PING.len(), Kind::Ping, 0, 0);
         self.output.extend_from_slice(&KEEPALIVE_PING);
         self.wake();
     }
 
     /// Sends the second GOAWAY without waiting until the peer has acknowledged the first one.
-    pub(super) fn send_final_goaway(&mut self) {
+    pub(crate) fn send_final_goaway(&mut self) {
         if self.goaways == 1 {
             self.send_goaway(self.last, Code::NoError);
             self.wake();
@@ -341,7 +341,7 @@ impl Session {
     }
 
     /// Whether the HTTP/2 connection has ended, or is drained completely.
-    pub(super) fn is_done(&self) -> bool {
+    pub(crate) fn is_done(&self) -> bool {
         let has_sent_last = self.role == Role::Client || self.goaways > 1;
         self.is_over || (self.is_draining && has_sent_last && self.streams.is_empty())
     }
@@ -361,7 +361,7 @@ impl Session {
     }
 
     /// Ends the HTTP/2 connection and its streams.
-    pub(super) fn break_all(&mut self) {
+    pub(crate) fn break_all(&mut self) {
         self.is_over = true;
         self.is_draining = true;
         let all: Vec<u32> = self.streams.keys().copied().collect();
@@ -369,7 +369,7 @@ impl Session {
     }
 
     /// Wakes the streams that wait for the flow control window of the connection, or for room in its output buffer.
-    pub(super) fn wake_writers(&mut self) {
+    pub(crate) fn wake_writers(&mut self) {
         if !std::mem::take(&mut self.is_congested) {
             return;
         }

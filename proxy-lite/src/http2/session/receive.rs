@@ -2,7 +2,7 @@
 
 use super::stream::{ResetCause, Stream};
 use super::{BLOCK_MAX, CONNECTION_WINDOW, HEAD_MAX, IDLE_FRAMES_MAX, PREFACE, Role, STREAMS_MAX, Session};
-use crate::data::buffer::{MUCH, READ_MAX};
+use crate::buffer::{MUCH, READ_MAX};
 use crate::http2::frame::{self, Code, Frame, Kind, flag};
 
 /// An HTTP/2 header block whose last frame has not arrived yet.
@@ -20,7 +20,7 @@ pub(super) enum Fault {
 
 impl Session {
     /// Handles the complete HTTP/2 frames of the input, and returns their total length.
-    pub(in crate::http2) fn receive(&mut self, input: &[u8]) -> usize {
+    pub(crate) fn receive(&mut self, input: &[u8]) -> usize {
         let mut taken = self.preface.min(input.len());
         if input[..taken] != PREFACE[PREFACE.len() - self.preface..][..taken] {
             self.end(Code::Protocol);

@@ -4,7 +4,7 @@ use std::task::Waker;
 
 use super::receive::Fault;
 use super::{Code, STREAM_WINDOW, WINDOW_MAX};
-use crate::data::buffer;
+use crate::buffer;
 use crate::http2::ParseError;
 
 /// Why an HTTP/2 stream was reset.
@@ -19,7 +19,7 @@ pub(in crate::http2) enum ResetCause {
 }
 
 /// An HTTP/2 stream, from its head until this side has released it.
-pub(in crate::http2) struct Stream {
+pub(crate) struct Stream {
     /// The received input that the reader of the stream has not taken yet: the head as text, then the body.
     pub(in crate::http2) input: Vec<u8>,
     /// The length of the heads in the input, which do not count for flow control.

@@ -18,10 +18,11 @@ use weft_proto::otlp::trace::v1::{self as wire, ResourceSpans, ScopeSpans, Statu
 
 use super::Span;
 use super::headers::b3_trace_id;
-use crate::config::{Timeouts, TraceProtocol, Tracer};
-use crate::data::Pools;
+use crate::config::{TraceProtocol, Tracer};
 use crate::http1::body::{Body, Framing};
-use crate::http1::own_request::OwnRequest;
+use crate::request::own_request::OwnRequest;
+use crate::routes::Timeouts;
+use crate::upstream::Pools;
 
 const QUEUE_MAX: usize = 2048;
 const BATCH_MAX: usize = 512;

@@ -15,9 +15,12 @@ use std::time::Duration;
 use weft_metrics::TraceParent;
 
 use super::record::Outcome;
-use super::request::ForwardedRequest;
 use crate::clock;
-use crate::config::{Http, RequestAttributes as _, Target, TraceProtocol, Tracer};
+use crate::config::{TraceProtocol, Tracer};
+use crate::http1::request::ForwardedRequest;
+use crate::listener::Http;
+use crate::matcher::RequestAttributes as _;
+use crate::upstream::Target;
 
 pub(crate) use export::export;
 

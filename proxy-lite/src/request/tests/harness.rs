@@ -36,10 +36,13 @@ use weft_proto::envoy::route::route_match::PathSpecifier;
 use weft_proto::envoy::route::{Route, RouteAction, RouteConfiguration, RouteMatch, VirtualHost};
 use weft_proto::{Message as _, any};
 
-use crate::config::{Config, Kind, Resource, Resources};
-use crate::data::{Conn, ListenerHandle, Pools, Stream};
-use crate::http1::{Caller, serve};
+use crate::config::{Kind, Resource, Resources};
+use crate::conn::{Conn, Stream};
+use crate::listener::{Config, ListenerHandle};
+use crate::request::admit::Caller;
+use crate::request::serve;
 use crate::stats::{Server, Stats};
+use crate::upstream::Pools;
 
 /// Runs a test in a thread like those of the proxy.
 pub(super) fn run(test: impl Future<Output = ()>) {

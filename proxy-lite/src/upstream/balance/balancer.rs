@@ -3,10 +3,11 @@
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
+use super::Balance;
+use super::random::Weighted;
 use super::usable::{Level, Usable};
-use super::{Balance, Weighted};
 
-pub(in crate::data) struct Balancer {
+pub(in crate::upstream) struct Balancer {
     balance: Arc<Balance>,
     usable: RefCell<Usable>,
     /// The endpoint that was selected, but has got no request yet.
@@ -14,19 +15,19 @@ pub(in crate::data) struct Balancer {
 }
 
 impl Balancer {
-    pub(in crate::data) fn new(balance: &Arc<Balance>) -> Self {
+    pub(in crate::upstream) fn new(balance: &Arc<Balance>) -> Self {
         let usable = RefCell::new(Usable::new(balance, balance.now()));
         Self { balance: Arc::clone(balance), usable, next: Cell::new(None) }
     }
 
-    pub(in crate::data) const fn balance(&self) -> &Arc<Balance> {
+    pub(in crate::upstream) const fn balance(&self) -> &Arc<Balance> {
         &self.balance
     }
 
     /// Selects an endpoint that is not in `skipped`. The policies that use hashes select the same one for the same
     /// hash, the other ones select the same one until [`Self::begin`]. `is_better` tells whether its first argument
     /// should get the request instead of the second one.
-    pub(in crate::data) fn choose(
+    pub(in crate::upstream) fn choose(
         &self,
         hash: Option<u64>,
         skipped: &[usize],
@@ -54,7 +55,7 @@ impl Balancer {
     }
 
     /// Records that the selected endpoint gets a request, so that the next request has a selection of its own.
-    pub(in crate::data) fn begin(&self) {
+    pub(in crate::upstream) fn begin(&self) {
         self.next.set(None);
     }
 }

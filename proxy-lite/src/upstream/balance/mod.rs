@@ -17,8 +17,9 @@ use std::time::{Duration, Instant};
 
 use self::hash_table::{Entry, HashTable};
 use super::outlier_detection::{Detector, Ejection, Health};
+use crate::address::NetAddr;
 use crate::clock;
-use crate::config::{Cluster, Endpoint, Endpoints, NetAddr, Policy};
+use crate::config::{Cluster, Endpoint, Endpoints, Policy};
 
 pub(super) use balancer::Balancer;
 pub(super) use random::Weighted;

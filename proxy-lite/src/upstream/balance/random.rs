@@ -2,9 +2,9 @@
 
 /// An endpoint, by its position in the cluster, with its current weight.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(in crate::data) struct Weighted {
-    pub(in crate::data) endpoint: usize,
-    pub(in crate::data) weight: f64,
+pub(in crate::upstream) struct Weighted {
+    pub(in crate::upstream) endpoint: usize,
+    pub(in crate::upstream) weight: f64,
 }
 
 /// Endpoints with their weights, in the order of the cluster's endpoints.

@@ -1,0 +1,17 @@
+//! The endpoints of clusters: which of them are healthy, which one gets a request, and the connections to them. All worker
+//! threads share what is known about health. Each thread has its own connection pools.
+
+mod balance;
+mod connect;
+mod endpoint_pool;
+mod health_check;
+mod latency;
+mod outlier_detection;
+mod pool;
+mod target;
+
+pub(crate) use balance::Balance;
+pub(crate) use connect::{Connected, connect};
+pub(crate) use health_check::HealthChecks;
+pub(crate) use pool::{Choice, PoolError, PooledConn, Pools, TRIES_MAX, Want};
+pub(crate) use target::Target;

@@ -1,0 +1,289 @@
+//! Accepts the connections of clients: selects the filter chain, shakes hands, detects the protocol, and closes a
+//! connection that a newer configuration no longer allows.
+
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use rustls::server::Acceptor;
+use rustls::{CipherSuite, ProtocolVersion};
+use socket2::SockRef;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use super::{Shared, Socket, age_max, suites};
+use crate::access_log::Entry;
+use crate::address::NetAddr;
+use crate::config::{self, ConnectionSource};
+use crate::conn::{Conn, Stream, is_preface, prepare};
+use crate::listener::{ActiveListener, ListenerHandle, Service};
+use crate::request::{self, Caller};
+use crate::stats::DownstreamEvent;
+use crate::tcp_proxy;
+use crate::tls::{HandshakeError, Identity, Peer, TUNNELS};
+use crate::upstream::Pools;
+
+/// The pause after a client's connection could not be accepted, because the process has too many connections.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// How long a client may send nothing before its connection counts as one without TLS.
+const INSPECTION_MAX: Duration = Duration::from_millis(200);
+
+/// How long a client may take until its TLS handshake names a server, as in Envoy, and the largest handshake that is read
+/// for it.
+const FIRST_TLS_MAX: Duration = Duration::from_secs(15);
+const CLIENT_HELLO_MAX: usize = 16 << 10;
+/// The pause before an incomplete handshake is read again.
+const PEEK_AGAIN: Duration = Duration::from_millis(5);
+
+/// How long a client may take to send its first bytes, and then enough of them to recognize the protocol.
+const FIRST_MAX: Duration = Duration::from_secs(3600);
+const PREFACE_MAX: Duration = Duration::from_secs(10);
+
+/// How long a connection stays open after its filter chain has got another name, as with `weft connect envoy`.
+const CUT_GRACE: Duration = Duration::from_secs(1);
+
+pub(super) async fn accept(socket: Rc<Socket>, current: ListenerHandle, shared: Shared) {
+    loop {
+        let pools = Rc::clone(&shared.pools);
+        let accepted = match &*socket {
+            Socket::Tcp(socket) => socket.accept().await.map(|(stream, _)| {
+                if current.get().is_some_and(|live| matches!(live.source, ConnectionSource::ServerNames(_))) {
+                    drop(shared.connections.spawn_local(serve_named(stream, current.clone(), shared.clone())));
+                } else if let Some((called, current)) = find_chain(&stream, &current, &shared) {
+                    drop(shared.connections.spawn_local(serve_tcp(stream, called, current.begun(), pools)));
+                }
+            }),
+            Socket::Unix(socket) => socket.accept().await.map(|(stream, _)| {
+                let conn = Conn::new(Stream::Unix(stream));
+                drop(shared.connections.spawn_local(serve(conn, None, current.begun(), pools)));
+            }),
+        };
+        if let Err(error) = accepted {
+            pause(&error).await;
+        }
+    }
+}
+
+/// The listener for a new connection, with the address that the client has called if the kernel has redirected the
+/// connection. `None`: nobody can serve it.
+fn find_chain(
+    stream: &TcpStream,
+    current: &ListenerHandle,
+    shared: &Shared,
+) -> Option<(Option<SocketAddr>, ListenerHandle)> {
+    let live = current.get()?;
+    let ConnectionSource::Redirected { chains, uses_tproxy } = &live.source else {
+        return Some((None, current.clone()));
+    };
+    let called = match uses_tproxy {
+        true => stream.local_addr().ok()?,
+        false => SockRef::from(stream).original_dst_v4().ok()?.as_socket()?,
+    };
+    // A client that calls the listener itself would make the proxy call itself for ever.
+    if NetAddr::Ip(called) == live.address {
+        return None;
+    }
+    let Some(chain) = chains.chain(called) else { return Some((Some(called), current.clone())) };
+    let chain = shared.chains.borrow().get(&config::Listener::of_chain_named(&live.name, chain)).cloned();
+    Some((Some(called), chain?))
+}
+
+/// Serves a new connection whose filter chain depends on the server name in the client's TLS handshake. Other connections
+/// are closed.
+async fn serve_named(stream: TcpStream, current: ListenerHandle, shared: Shared) {
+    let Ok(Some(name)) = timeout(FIRST_TLS_MAX, server_name(&stream)).await else { return };
+    let chain = current.get().and_then(|live| {
+        let ConnectionSource::ServerNames(names) = &live.source else { return None };
+        let chain = config::Listener::of_chain_named(&live.name, names.chain(&name)?);
+        shared.chains.borrow().get(&chain).cloned()
+    });
+    if let Some(chain) = chain {
+        serve_tcp(stream, None, chain.begun(), Rc::clone(&shared.pools)).await;
+    }
+}
+
+/// The server name in a client's TLS handshake, which stays unread. `None`: the client does not speak TLS, or names no
+/// server.
+async fn server_name(stream: &TcpStream) -> Option<String> {
+    let mut buffer = vec![0; CLIENT_HELLO_MAX];
+    let mut seen = 0;
+    loop {
+        let length = stream.peek(&mut buffer).await.ok()?;
+        if length == seen {
+            if length == 0 || length == buffer.len() {
+                return None;
+            }
+            // The rest of the handshake is still on its way, and `peek` returns at once.
+            sleep(PEEK_AGAIN).await;
+            continue;
+        }
+        seen = length;
+        let (mut acceptor, mut rest) = (Acceptor::default(), &buffer[..length]);
+        while !rest.is_empty() {
+            acceptor.read_tls(&mut rest).ok()?;
+        }
+        if let Some(accepted) = acceptor.accept().ok()? {
+            return accepted.client_hello().server_name().map(str::to_owned);
+        }
+    }
+}
+
+async fn pause(error: &io::Error) {
+    tracing::warn!(%error, "a connection cannot be accepted");
+    tokio::time::sleep(PAUSE).await;
+}
+
+/// Serves a client's new TCP connection. If the listener uses TLS, the client has to authenticate first.
+async fn serve_tcp(stream: TcpStream, called: Option<SocketAddr>, current: ListenerHandle, pools: Rc<Pools>) {
+    let Some(live) = current.get() else { return };
+    // An error means that the connection is closed already.
+    let _ = prepare(&stream, None);
+    let remote = stream.peer_addr().ok();
+    if let Some(plain_text) = live.plain_text.as_ref().filter(|_| live.secured.is_some())
+        && !has_tls(&stream).await
+    {
+        let accepted = ListenerHandle::new(Arc::clone(plain_text));
+        drop(live);
+        return tokio::select! {
+            () = serve(Conn::new(Stream::Tcp(stream)), None, accepted, pools) => {}
+            () = until_only_tls(&current) => {}
+        };
+    }
+    let mut suite = None;
+    let (conn, peer) = match &live.secured {
+        None => (Conn::new(Stream::Tcp(stream)).redirected_from(called), None),
+        Some((wanted, identity)) => match identity.accept(stream, wanted, is_http(&live)).await {
+            Ok((stream, peer)) => {
+                live.stats.happened(DownstreamEvent::TlsHandshake);
+                suite = stream.get_ref().1.negotiated_cipher_suite().map(|agreed| agreed.suite());
+                let is_newest = stream.get_ref().1.protocol_version() == Some(ProtocolVersion::TLSv1_3);
+                live.stats.happened(if is_newest { DownstreamEvent::Tls13 } else { DownstreamEvent::Tls12 });
+                (Conn::new(Stream::Tls(Box::new(stream))), Some(peer))
+            }
+            Err(why) => {
+                tracing::debug!(listener = live.name, "the TLS handshake with a client has failed: {why}");
+                live.stats.happened(match &why {
+                    HandshakeError::NoCertificate => DownstreamEvent::NoCertificate,
+                    HandshakeError::Certificate(_) => DownstreamEvent::WrongCertificate,
+                    HandshakeError::Identity(_) | HandshakeError::Unwanted(_) => DownstreamEvent::WrongIdentity,
+                    HandshakeError::Other(_) => DownstreamEvent::TlsError,
+                });
+                if live.connection_logs.has_refusals {
+                    crate::access_log::agent::refused_handshake(remote, &why);
+                }
+                if live.connection_logs.is_on() {
+                    let (remote, started) = (remote.map(NetAddr::Ip), SystemTime::now());
+                    live.connection_logs.write(&Entry {
+                        downstream_failure: Some(&why.to_string()),
+                        remote: remote.as_ref(),
+                        local: Some(&live.address),
+                        ..Entry::begun(started)
+                    });
+                }
+                return;
+            }
+        },
+    };
+    let Some(((_, identity), peer)) = live.secured.as_ref().zip(peer) else {
+        drop(live);
+        return serve(conn, None, current, pools).await;
+    };
+    let (identity, known) = (Arc::clone(identity), Rc::clone(&peer));
+    let (lasts, chain) = (identity.lasts(&peer), Arc::clone(&live.chain));
+    let lasting = current.lasting(age_max(&live).map_or(lasts, |most| lasts.min(most)));
+    drop(live);
+    tokio::select! {
+        () = serve(conn, Some(peer), lasting, pools) => {}
+        () = until_distrusted(&current, identity, &known) => {
+            tracing::debug!(caller = known.id, "closing a connection: its root certificate is no longer trusted");
+        }
+        () = until_cut(&current, &chain, suite) => tracing::debug!(caller = known.id, "closing a connection: it was cut"),
+    }
+}
+
+/// Whether a client begins a TLS handshake. A client that sends nothing for a while has none: with some protocols, the
+/// server speaks first.
+async fn has_tls(stream: &TcpStream) -> bool {
+    const HANDSHAKE: u8 = 22;
+    let mut first = [0];
+    matches!(timeout(INSPECTION_MAX, stream.peek(&mut first)).await, Ok(Ok(1..))) && first == [HANDSHAKE]
+}
+
+/// Waits until the listener accepts no connections without TLS any more.
+async fn until_only_tls(current: &ListenerHandle) {
+    while current.get().is_some_and(|live| live.plain_text.is_some()) {
+        current.changed().await;
+    }
+}
+
+/// Waits until the filter chain of a connection has another name or no longer allows its cipher suite, and active
+/// requests have had time to finish.
+async fn until_cut(current: &ListenerHandle, chain: &str, suite: Option<CipherSuite>) {
+    let stays =
+        |live: Arc<ActiveListener>| *live.chain == *chain && suite.is_none_or(|own| suites(&live).contains(&own));
+    while current.get().is_none_or(stays) {
+        current.changed().await;
+    }
+    sleep(CUT_GRACE).await;
+}
+
+/// Waits until the certificate of a client chains to none of the trusted roots any more.
+async fn until_distrusted(current: &ListenerHandle, mut identity: Arc<Identity>, caller: &Peer) {
+    loop {
+        // Check before the first wait, too: the trusted roots may have changed during the TLS handshake.
+        let Some(live) = current.get() else { return std::future::pending().await };
+        if let Some((_, newest)) = &live.secured {
+            if !newest.has_roots_of(&identity) && !newest.believes(caller) {
+                return;
+            }
+            identity = Arc::clone(newest);
+        }
+        drop(live);
+        current.changed().await;
+    }
+}
+
+async fn serve(mut conn: Conn, peer: Option<Rc<Peer>>, current: ListenerHandle, pools: Rc<Pools>) {
+    let Some(live) = current.get() else { return };
+    let (speaks_http, _open) = (is_http(&live), live.stats.connection());
+    drop(live);
+    if !speaks_http {
+        return match conn.agreed_on(TUNNELS) {
+            true => tcp_proxy::serve_tunnels(conn, peer, current, pools).await,
+            false => {
+                let ends = conn.addresses();
+                tcp_proxy::serve(conn, ends, peer, current, pools).await;
+            }
+        };
+    }
+    let caller = Caller::new(&conn, peer);
+    match has_preface(&mut conn, &current).await {
+        true => request::serve_streams(conn, caller, current, pools).await,
+        false => request::serve(conn, caller, current, pools).await,
+    }
+}
+
+/// Whether a client speaks HTTP/2. A client that sends too little to tell is served as an HTTP/1.1 client, and the code
+/// for HTTP/1.1 handles the timeout.
+async fn has_preface(conn: &mut Conn, current: &ListenerHandle) -> bool {
+    loop {
+        if let Some(has_preface) = is_preface(&conn.input) {
+            return has_preface;
+        }
+        let limit = if conn.input.is_empty() { FIRST_MAX } else { PREFACE_MAX };
+        let read = tokio::select! {
+            read = timeout(limit, conn.fill()) => read,
+            () = current.until_gone() => return false,
+        };
+        if !matches!(read, Ok(Ok(1..))) {
+            return false;
+        }
+    }
+}
+
+fn is_http(live: &ActiveListener) -> bool {
+    matches!(live.service, Service::Http(_))
+}
