@@ -1,4 +1,5 @@
-//! The client of an HTTP connection, and the RBAC decisions about its requests.
+//! The phase `admit`: verifies the JWTs of a request, and applies the RBAC rules and the local rate limits. The decision of
+//! RBAC about the client is kept for the next requests of its connection.
 
 use std::cell::RefCell;
 use std::net::IpAddr;
@@ -6,12 +7,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use super::failure::Failure;
 use super::record::Record;
 use super::reply::LocalReply;
 use super::route::Incoming;
 use super::serve::Next;
+use crate::access_log::Entry;
 use crate::access_log::agent::{self, RequestLine};
-use crate::access_log::{Entry, Flags};
 use crate::address::NetAddr;
 use crate::clock;
 use crate::config::ClientCert;
@@ -55,8 +57,8 @@ impl Caller {
         Rc::new(Self { peer, addresses, tls: conn.tls(), known: RefCell::new(known) })
     }
 
-    /// Decides whether a request is forwarded to a cluster, or gets a local reply.
-    pub(super) fn decide(&self, live: &Arc<ActiveListener>, http: &Http, request: &Request<'_, '_>) -> Next {
+    /// Refuses a request with a local reply, or passes it on to the phase `route`.
+    pub(super) fn admit(&self, live: &Arc<ActiveListener>, http: &Http, request: &Request<'_, '_>) -> Next {
         let mut known = self.known.borrow_mut();
         if known.judged_by.as_ref().is_none_or(|by| !Arc::ptr_eq(by, live)) {
             *known = self.evaluate(live, http);
@@ -79,39 +81,31 @@ impl Caller {
         }
         let incoming = Incoming { caller: self, http, request, sent: &sent, record, delay: Duration::ZERO };
         if let Some(InvalidToken { status, text }) = invalid {
-            let headers = b"www-authenticate: Bearer error=\"invalid_token\"\r\n".to_vec();
-            let details = "jwt_authn_access_denied";
-            return incoming.reply(LocalReply { headers, details, ..LocalReply::new(status, text) });
+            return incoming.reply(Failure::InvalidJwt(status, text).reply());
         }
-        if admitted && http.has_rejected_filter() {
-            let reply = LocalReply::new(503, "the proxy has rejected the settings of a filter");
-            return incoming.reply(LocalReply { details: "missing_filter_config", ..reply });
+        if !admitted {
+            return self.refuse(live, incoming);
         }
-        if admitted {
-            let limits = http.rate_limits();
-            return match limits.filter(|limits| !self.is_within(limits, live, &sent)) {
-                Some(limits) => incoming.reply(LocalReply {
-                    headers: limits.reply_headers.clone(),
-                    flags: Flags::RATE_LIMITED,
-                    details: "local_rate_limited",
-                    ..LocalReply::new(429, "local_rate_limited")
-                }),
-                None => incoming.route(),
-            };
+        if http.has_rejected_filter() {
+            return incoming.reply(Failure::RejectedFilter.reply());
         }
-        self.refuse(live, incoming)
+        if let Some(limits) = http.rate_limits().filter(|limits| !self.is_within(limits, live, &sent)) {
+            let headers = limits.reply_headers.clone();
+            return incoming.reply(LocalReply { headers, ..Failure::LocalRateLimit.reply() });
+        }
+        incoming.route()
     }
 
     /// Replies to a request that RBAC denies with the name of the rule, and reports it to the agent.
     fn refuse(&self, live: &ActiveListener, mut incoming: Incoming<'_>) -> Next {
-        let details = "rbac_access_denied_matched_policy[none]";
-        let mut reply = LocalReply { details, ..LocalReply::new(403, "RBAC: access denied") };
+        let mut reply = Failure::Denied.reply();
         if live.logs.has_refusals {
             let named = incoming.http.routes.denials.as_ref().zip(self.peer.as_ref());
             let named = named.and_then(|(denials, peer)| denials.first_match(&peer.id, incoming.sent));
             let rule = named.unwrap_or(agent::DEFAULT_RULE);
             line(&mut reply.headers, agent::RULE_HEADER, rule.as_bytes());
-            let entry = Entry { status: Some(403), details: Some(details), ..self.entry(live, SystemTime::now()) };
+            let (status, details) = (Some(reply.status), Some(reply.details));
+            let entry = Entry { status, details, ..self.entry(live, SystemTime::now()) };
             agent::refused_request(&entry, &RequestLine::of(incoming.sent), rule);
             incoming.record.set_rule(rule);
         }

@@ -1,4 +1,5 @@
-//! Asks an authorization service whether a request or a connection is allowed, as Envoy's filters `ext_authz` do.
+//! The phase `authorize`: asks authorization services whether a request is allowed, as Envoy's filter `ext_authz` does.
+//! The TCP proxy asks them about connections.
 
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -15,9 +16,11 @@ use weft_proto::envoy::core::{Address, HeaderValueOption, SocketAddress, address
 use weft_proto::google::protobuf::Timestamp;
 
 use super::exchange::Done;
+use super::failure::Failure;
+use super::forward::Forwarding;
 use super::own_request::OwnRequest;
 use super::reply::LocalReply;
-use crate::access_log::Flags;
+use super::wait::unless_gone;
 use crate::address::NetAddr;
 use crate::filter::{AuthorizationService, HeaderNames};
 use crate::http1::body::{Body, Framing};
@@ -35,6 +38,19 @@ const PREFIX: usize = 5;
 /// client.
 const OWN_HEADERS: [&str; 7] =
     ["connection", "content-length", "expect", "keep-alive", "te", "transfer-encoding", "upgrade"];
+
+impl Forwarding<'_> {
+    pub(super) async fn authorize(&mut self) -> Result<(), Failure> {
+        while let Some(state) = self.state.as_mut().filter(|state| !state.checks.is_empty()) {
+            let check = state.checks.remove(0);
+            let allowed = unless_gone(self.client, Box::pin(check.ask(&self.request.head, self.pools))).await??;
+            allowed.apply(&mut self.request.head);
+            state.authorized.extend(allowed.of_response);
+            self.request.record.update_request(&self.request.head);
+        }
+        Ok(())
+    }
+}
 
 /// The question whether a request or a connection is allowed.
 pub(crate) struct Check {
@@ -62,7 +78,7 @@ fn peer(address: Option<&NetAddr>, principal: &str) -> Peer {
 
 /// The header changes of an allowed request.
 #[derive(Default)]
-pub(super) struct Allowed {
+struct Allowed {
     set: Vec<(String, Vec<u8>)>,
     /// Further values of headers that the request has.
     added: Vec<(String, Vec<u8>)>,
@@ -70,12 +86,12 @@ pub(super) struct Allowed {
     appended: Vec<(String, Vec<u8>)>,
     removed: Vec<String>,
     /// The headers that are added to the response.
-    pub(super) of_response: Vec<(String, Vec<u8>)>,
+    of_response: Vec<(String, Vec<u8>)>,
 }
 
 impl Allowed {
     /// Changes the head of the request.
-    pub(super) fn apply(&self, head: &mut Vec<u8>) {
+    fn apply(&self, head: &mut Vec<u8>) {
         self.removed.iter().for_each(|name| remove(head, name));
         self.set.iter().for_each(|(name, value)| set(head, name, value));
         let known = self.added.iter().filter(|(name, _)| value(head, name).is_some()).collect::<Vec<_>>();
@@ -108,9 +124,8 @@ impl Check {
         decision.map_or(self.service.fails_open, |decision| decision.is_ok())
     }
 
-    /// Asks about a request with this head. The error is the reply to a request that is not allowed.
-    pub(super) async fn ask(&self, head: &[u8], pools: &Rc<Pools>) -> Result<Allowed, Box<LocalReply>> {
-        let flags = Flags::UNAUTHORIZED_EXTERNAL_SERVICE;
+    /// Asks about a request with this head.
+    async fn ask(&self, head: &[u8], pools: &Rc<Pools>) -> Result<Allowed, Failure> {
         let request = match self.service.is_grpc {
             true => self.grpc_request(Some(self.attributes(head))),
             false => (self.http_request(head), Vec::new()),
@@ -121,14 +136,9 @@ impl Check {
             false => self.http_decision(&done, &body),
         });
         match decision {
-            Some(decision) => {
-                decision.map_err(|reply| Box::new(LocalReply { flags, details: "ext_authz_denied", ..reply }))
-            }
+            Some(decision) => decision.map_err(|reply| Failure::Unauthorized(Box::new(reply))),
             None if self.service.fails_open => Ok(Allowed::default()),
-            None => {
-                let reply = LocalReply::new(self.service.error_status, "");
-                Err(Box::new(LocalReply { flags, details: "ext_authz_error", ..reply }))
-            }
+            None => Err(Failure::AuthorizerFailed(self.service.error_status)),
         }
     }
 

@@ -1,5 +1,5 @@
-//! One request and its response, between the connections of a client and an endpoint. Both bodies are forwarded at the
-//! same time, and none is read faster than it is written.
+//! The phase `exchange`: one request and its response, between the connections of a client and an endpoint. Both bodies
+//! are forwarded at the same time, and none is read faster than it is written.
 
 use std::io::{self, Write as _};
 use std::task::{Context, Poll, ready};

@@ -1,5 +1,5 @@
-//! Asks the control plane whether a rate limit that all instances of a service share allows a request. Worker threads
-//! ask, and the thread of the xDS client passes the questions on.
+//! The phase `limit`: asks the control plane whether a rate limit that all instances of a service share allows a request.
+//! Worker threads ask, and the thread of the xDS client passes the questions on.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -13,6 +13,10 @@ use weft_proto::envoy::rate_limits::RateLimitRequest;
 use weft_proto::envoy::rate_limits::rate_limit_response::Code;
 use weft_proto::envoy::rate_limits::rate_limit_service_client::RateLimitServiceClient;
 
+use super::failure::Failure;
+use super::forward::Forwarding;
+use super::wait::unless_gone;
+
 /// The number of questions that may wait. If there are more, requests are allowed without a question.
 const WAITING_MAX: usize = 4096;
 
@@ -25,8 +29,16 @@ struct Question {
     answer: oneshot::Sender<bool>,
 }
 
+impl Forwarding<'_> {
+    pub(super) async fn limit(&mut self) -> Result<(), Failure> {
+        let Some(limit) = self.state.as_mut().and_then(|state| state.shared_limit.take()) else { return Ok(()) };
+        let is_admitted = unless_gone(self.client, Box::pin(admits(&limit.domain, limit.timeout))).await?;
+        if is_admitted { Ok(()) } else { Err(Failure::SharedRateLimit) }
+    }
+}
+
 /// Whether the limit with this name allows one more request. If the control plane does not answer within `time`, it does.
-pub(crate) async fn admits(domain: &str, time: Duration) -> bool {
+async fn admits(domain: &str, time: Duration) -> bool {
     let (answer, answered) = oneshot::channel();
     let question = Question { domain: domain.to_owned(), answer };
     let is_asked = QUESTIONS.get().is_some_and(|questions| questions.try_send(question).is_ok());

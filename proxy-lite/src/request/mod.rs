@@ -1,13 +1,20 @@
-//! The way of an HTTP request through the proxy, for HTTP/1.1 and HTTP/2 alike.
+//! The way of an HTTP request through the proxy, for HTTP/1.1 and HTTP/2 alike. Each phase has the file of its name:
+//! `read`, `admit`, `route`, `authorize`, `limit`, `prepare`, `connect`, `exchange`, `retry`, `reply` and `record`.
+//! `serve` and `forward` call them in this order, and `failure` has the ways in which a request fails. The diagram is in
+//! `docs/ARCHITECTURE.md`.
 
 mod admit;
 mod authorize;
+mod connect;
 mod exchange;
+mod failure;
 mod forward;
 mod grpc_bridge;
 pub(crate) mod limit;
 mod mirror;
 mod own_request;
+mod prepare;
+mod read;
 mod record;
 mod replay;
 mod reply;
@@ -20,6 +27,7 @@ mod spans;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;
+mod wait;
 
 pub(crate) use admit::Caller;
 pub(crate) use authorize::Check;

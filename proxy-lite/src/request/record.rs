@@ -1,4 +1,4 @@
-//! The statistics, the access log entry and the span of a request.
+//! The phase `record`: the statistics, the access log entry and the span of a request.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -79,9 +79,8 @@ impl Outcome {
         outcome
     }
 
-    /// The client has left before it got a response.
-    pub(super) fn of_gone_client() -> Self {
-        Self { flags: Flags::DOWNSTREAM_CONNECTION_TERMINATION, ..Self::default() }
+    pub(super) fn without_reply(flags: Flags) -> Self {
+        Self { flags, ..Self::default() }
     }
 
     /// Records a local reply as the result of the request.

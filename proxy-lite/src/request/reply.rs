@@ -1,13 +1,18 @@
-//! Local replies: responses that the proxy makes itself.
+//! The phase `reply`: sends a local reply, a response that the proxy makes itself.
 
 use std::io::Write as _;
 use std::time::Duration;
 
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use tokio::time::timeout;
 
+use super::serve::After;
 use crate::access_log::Flags;
 use crate::conn::Conn;
 use crate::http1::head::value;
+
+/// How long a client may take to accept a local reply.
+const SEND_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub(super) struct LocalReply {
@@ -45,8 +50,17 @@ impl LocalReply {
         }
     }
 
-    /// Writes the local reply to the client. `stays`: the client's connection stays open.
-    pub(super) fn write(&self, client: &mut Conn, stays: bool) {
+    /// Sends the local reply to the client. `stays`: the client's connection stays open.
+    pub(super) async fn send(&self, client: &mut Conn, stays: bool) -> After {
+        self.write(client, stays);
+        match timeout(SEND_MAX, client.end()).await {
+            Ok(Ok(())) if stays => After::Stays,
+            Ok(Ok(())) => After::Ends,
+            Ok(Err(_)) | Err(_) => After::Breaks,
+        }
+    }
+
+    fn write(&self, client: &mut Conn, stays: bool) {
         let Self { status, text, .. } = self;
         let reason = http::StatusCode::from_u16(*status).ok().and_then(|status| status.canonical_reason());
         let mut head = Vec::with_capacity(256);

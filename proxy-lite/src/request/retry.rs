@@ -1,13 +1,68 @@
-//! The retries of a request by the policy of its route.
+//! The phase `retry`: decides whether and when a request is sent again after an attempt without a response.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::failure::Failure;
+use super::forward::Forwarding;
+use super::wait::before;
 use crate::access_log::Flags;
-use crate::routes::{Failure, RetryPolicy};
+use crate::routes::{RetryPolicy, RetryReason};
 use crate::stats::{Active, ClusterStats, UpstreamEvent};
 use crate::upstream::Target;
 
+/// Why an attempt has not given the client a whole response.
+pub(super) enum Unanswered {
+    Failed(Failure),
+    /// The endpoint had closed the idle connection before the request came, or has not processed the request.
+    Stale,
+    /// The response was dropped, because the route retries the request after it.
+    Dropped,
+    /// The request was also sent to another endpoint, or goes on with an earlier attempt.
+    Hedged,
+}
+
+/// How the next attempt begins.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Retry {
+    AtOnce,
+    /// At once, on a new connection or stream. This needs no retry policy.
+    OnNewConnection,
+    AfterPause,
+}
+
+impl Forwarding<'_> {
+    /// The error is the failure that ends the request.
+    pub(super) fn retry(&mut self, unanswered: Unanswered) -> Result<Retry, Failure> {
+        let Self { client, request, state, .. } = self;
+        match unanswered {
+            Unanswered::Failed(failure) if !failure.has_reply() => Err(failure),
+            Unanswered::Stale => {
+                request.target.stats.happened(UpstreamEvent::Retry);
+                state.iter_mut().for_each(|state| state.forget_attempt());
+                Ok(Retry::OnNewConnection)
+            }
+            Unanswered::Hedged => Ok(Retry::AtOnce),
+            Unanswered::Dropped | Unanswered::Failed(_) if state.as_mut().is_some_and(|state| state.resume(client)) => {
+                Ok(Retry::AtOnce)
+            }
+            Unanswered::Dropped => Ok(Retry::AfterPause),
+            Unanswered::Failed(failure) => {
+                let asked = state.as_mut().zip(failure.retry_reason());
+                let is_retried = asked.is_some_and(|(state, reason)| state.retries(reason, &request.target));
+                if is_retried { Ok(Retry::AfterPause) } else { Err(failure) }
+            }
+        }
+    }
+
+    pub(super) async fn pause(&mut self) -> Result<(), Failure> {
+        let Some(state) = &mut self.state else { return Ok(()) };
+        // The future is in a box, because it is large and rarely needed.
+        Box::pin(before(self.request.info.deadline, state.pause(self.client, self.request.timeouts))).await?
+    }
+}
+
+/// The retries of a request by the policy of its route.
 pub(super) struct Retries {
     pub(super) policy: Arc<RetryPolicy>,
     left: u32,
@@ -34,7 +89,7 @@ impl Retries {
     }
 
     /// Decides whether the request is sent again after a failure.
-    pub(super) fn begin(&mut self, failure: Failure, target: &Target) -> bool {
+    pub(super) fn begin(&mut self, failure: RetryReason, target: &Target) -> bool {
         // The former retry has ended.
         self.active.clear();
         self.policy.covers(failure) && self.take(target)

@@ -1,4 +1,4 @@
-//! The routing decision about a request: it is forwarded to a cluster, or gets a local reply.
+//! The phase `route`: finds the route of a request, which forwards the request to a cluster or has a local reply.
 
 use std::cell::LazyCell;
 use std::sync::Arc;
@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::admit::Caller;
 use super::authorize::Check;
+use super::failure::Failure;
 use super::forward::ForwardRequest;
 use super::mirror::MirroredRequest;
 use super::record::{Record, protocol};
@@ -42,8 +43,7 @@ impl Incoming<'_> {
     pub(super) fn route(mut self) -> Next {
         let random: Random = LazyCell::new(rand::random::<u64>);
         let Some(route) = self.http.routes.find(self.sent, &random) else {
-            let (flags, details) = (Flags::NO_ROUTE_FOUND, "route_not_found");
-            return self.reply(LocalReply { flags, details, ..LocalReply::new(404, "no route matches the request") });
+            return self.reply(Failure::NoRoute.reply());
         };
         self.record.set_route(route);
         let takes_websockets = match &route.action {
@@ -51,7 +51,7 @@ impl Incoming<'_> {
             Action::Redirect(_) | Action::Respond(_) => None,
         };
         if self.request.is_upgrade() && !takes_websockets.unwrap_or(self.http.settings.takes_websockets) {
-            return self.reply(LocalReply { details: "upgrade_failed", ..LocalReply::new(403, "") });
+            return self.reply(Failure::UpgradeRefused.reply());
         }
         if let Some(reply) = self.inject(route) {
             return self.reply_for(route, reply);
@@ -64,7 +64,7 @@ impl Incoming<'_> {
                 };
                 match forward.clusters.select(hash.hash, &random) {
                     Some(cluster) => self.forward(route, forward, (cluster, hash), &random),
-                    None => self.reply_for(route, LocalReply::new(503, "the route has no cluster")),
+                    None => self.reply_for(route, Failure::NoCluster.reply()),
                 }
             }
             Action::Redirect(redirect) => {
@@ -99,9 +99,7 @@ impl Incoming<'_> {
         random: &Random,
     ) -> Next {
         let Some(whole) = self.http.target(cluster.index) else {
-            let (flags, details) = (Flags::NO_CLUSTER_FOUND, "cluster_not_found");
-            let reply = LocalReply::new(503, "the cluster of the route is unknown");
-            return self.reply_for(route, LocalReply { flags, details, ..reply });
+            return self.reply_for(route, Failure::UnknownCluster.reply());
         };
         let target = whole.member();
         self.record.set_target(target);

@@ -1,6 +1,5 @@
 //! The state of a request whose route asks for more than to forward it to a cluster.
 
-use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -9,21 +8,22 @@ use tokio::time::{Instant, sleep_until};
 
 use super::admit::Caller;
 use super::authorize::Check;
-use super::forward::{ForwardRequest, delayed, unless_gone};
+use super::failure::Failure;
+use super::forward::ForwardRequest;
 use super::mirror::MirroredRequest;
 use super::record::Upstream;
 use super::replay::Replay;
 use super::retry::Retries;
 use super::route_changes::RouteChanges;
+use super::wait::unless_gone;
 use crate::access_log::{Entry, Flags};
 use crate::address::NetAddr;
 use crate::clock;
 use crate::conn::Conn;
 use crate::filter::SharedLimit;
-use crate::http1::body::Body;
 use crate::http1::head::{Head, add, value};
-use crate::routes::{Expired, Failure, Timeouts};
-use crate::upstream::{Choice, PooledConn, Pools, Target};
+use crate::routes::{Expired, RetryReason, Timeouts};
+use crate::upstream::{Choice, PooledConn, Target};
 
 pub(super) struct RouteState {
     pub(super) changes: RouteChanges,
@@ -55,24 +55,6 @@ pub(super) struct RouteState {
 }
 
 impl RouteState {
-    /// Waits as long as an injected fault demands, and prepares the copies of the request. Returns `None` if the client
-    /// is gone.
-    pub(super) async fn start(&mut self, client: &mut Conn, body: &Body, pools: &Rc<Pools>) -> Option<()> {
-        delayed(client, self.delay).await?;
-        if let Some(replay) = &mut self.replay {
-            let (mirrors, pools) = (std::mem::take(&mut self.mirrors), Rc::clone(pools));
-            if !mirrors.is_empty() {
-                let copied = move |body: &[u8]| mirrors.into_iter().for_each(|copy| copy.send(body, &pools));
-                replay.copied = Some(Box::new(copied));
-            }
-            // The timeout of the route begins after the delay.
-            if body.is_done() {
-                replay.keep(&[], true);
-            }
-        }
-        Some(())
-    }
-
     /// Begins an attempt at an endpoint, and returns its timeouts.
     pub(super) fn begin(&mut self, endpoint: &NetAddr, timeouts: Timeouts) -> Timeouts {
         let avoids_tried = self.retries.as_ref().is_some_and(|retries| retries.policy.avoids_tried);
@@ -95,7 +77,7 @@ impl RouteState {
     }
 
     /// Decides whether the request is sent again after a failure.
-    pub(super) fn retries(&mut self, failure: Failure, target: &Target) -> bool {
+    pub(super) fn retries(&mut self, failure: RetryReason, target: &Target) -> bool {
         self.replay.as_ref().is_some_and(Replay::is_whole)
             && self.retries.as_mut().is_some_and(|retries| retries.begin(failure, target))
     }
@@ -126,18 +108,17 @@ impl RouteState {
         self.resumed.is_some()
     }
 
-    /// Waits before the request is sent again. It is an error if the timeout of the request passes meanwhile. Returns
-    /// `None` if the client is gone.
-    pub(super) async fn pause(&mut self, client: &mut Conn, timeouts: Timeouts) -> Option<Result<(), Expired>> {
+    /// Waits before the request is sent again. It is an error if the timeout of the request passes meanwhile.
+    pub(super) async fn pause(&mut self, client: &mut Conn, timeouts: Timeouts) -> Result<(), Failure> {
         let pause = self.retries.as_ref().map(|retries| retries.pause).unwrap_or_default();
         let (until, deadline) = (Instant::now() + pause, self.deadline(timeouts));
         let until = deadline.map_or(until, |deadline| deadline.min(until));
         unless_gone(client, Box::pin(sleep_until(until))).await?;
         if deadline.is_some_and(|deadline| until >= deadline) {
-            return Some(Err(Expired::Response));
+            return Err(Failure::TimedOut(Expired::Response));
         }
         self.replay.iter_mut().for_each(|replay| replay.restore(client));
-        Some(Ok(()))
+        Ok(())
     }
 
     /// Why failures were not followed by a retry.
@@ -184,7 +165,7 @@ impl Hooks<'_> {
     /// route; `false`: it is dropped, and the request is sent again.
     pub(super) fn accept(&mut self, status: u16, head: &mut Vec<u8>) -> bool {
         let number = |value: &[u8]| std::str::from_utf8(value).ok()?.parse().ok();
-        let failure = Failure::Response {
+        let failure = RetryReason::Response {
             status,
             grpc: value(head, "grpc-status").and_then(number),
             is_rate_limited: value(head, "x-envoy-ratelimited").is_some(),

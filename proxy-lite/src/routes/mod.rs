@@ -28,7 +28,7 @@ pub(crate) use forward::{Forward, WeightedCluster, takes_websockets};
 pub(crate) use hash_policy::{HashPolicy, RequestHash};
 pub(crate) use header_changes::HeaderChanges;
 pub(crate) use mirror::Mirror;
-pub(crate) use retry::{Failure, RetryPolicy};
+pub(crate) use retry::{RetryPolicy, RetryReason};
 pub(crate) use rewrite::PathRewrite;
 pub(crate) use route::{Action, Route};
 pub(crate) use timeouts::{Expired, Timeouts};

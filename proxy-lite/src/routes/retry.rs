@@ -66,9 +66,9 @@ const CONDITIONS: [(&str, Condition); 14] = [
     ("unavailable", Condition::Grpc(14)),
 ];
 
-/// Why an attempt to forward a request has failed.
+/// Why an attempt to forward a request has failed, as far as a retry policy tells failures apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Failure {
+pub(crate) enum RetryReason {
     Response {
         status: u16,
         /// The status of a gRPC call, if the head of the response has it.
@@ -112,10 +112,10 @@ impl RetryPolicy {
     }
 
     /// Whether a request is sent again after this failure.
-    pub(crate) fn covers(&self, failure: Failure) -> bool {
+    pub(crate) fn covers(&self, failure: RetryReason) -> bool {
         self.conditions.iter().any(|condition| match failure {
-            Failure::Response { is_rate_limited: true, .. } => *condition == Condition::RateLimited,
-            Failure::Response { status, grpc, .. } => match condition {
+            RetryReason::Response { is_rate_limited: true, .. } => *condition == Condition::RateLimited,
+            RetryReason::Response { status, grpc, .. } => match condition {
                 Condition::ServerError => status >= 500,
                 Condition::GatewayError => matches!(status, 502..=504),
                 Condition::Conflict => status == 409,
@@ -127,10 +127,10 @@ impl RetryPolicy {
                 | Condition::RefusedStream
                 | Condition::RateLimited => false,
             },
-            Failure::Connect | Failure::Reset | Failure::Refused => match condition {
+            RetryReason::Connect | RetryReason::Reset | RetryReason::Refused => match condition {
                 Condition::ServerError | Condition::GatewayError | Condition::Reset => true,
-                Condition::ResetBeforeRequest | Condition::ConnectFailure => failure == Failure::Connect,
-                Condition::RefusedStream => failure == Failure::Refused,
+                Condition::ResetBeforeRequest | Condition::ConnectFailure => failure == RetryReason::Connect,
+                Condition::RefusedStream => failure == RetryReason::Refused,
                 Condition::Conflict | Condition::StatusCodes | Condition::RateLimited | Condition::Grpc(_) => false,
             },
         })
@@ -169,9 +169,9 @@ mod tests {
     /// The expected decisions are those of Envoy 1.40.
     #[test]
     fn failures_are_retried_as_in_envoy() {
-        let status = |status| Failure::Response { status, grpc: None, is_rate_limited: false };
-        let grpc = |code| Failure::Response { status: 200, grpc: Some(code), is_rate_limited: false };
-        let limited = Failure::Response { status: 429, grpc: None, is_rate_limited: true };
+        let status = |status| RetryReason::Response { status, grpc: None, is_rate_limited: false };
+        let grpc = |code| RetryReason::Response { status: 200, grpc: Some(code), is_rate_limited: false };
+        let limited = RetryReason::Response { status: 429, grpc: None, is_rate_limited: true };
         let all = [
             status(200),
             status(404),
@@ -181,18 +181,18 @@ mod tests {
             limited,
             grpc(4),
             grpc(14),
-            Failure::Connect,
-            Failure::Reset,
-            Failure::Refused,
+            RetryReason::Connect,
+            RetryReason::Reset,
+            RetryReason::Refused,
         ];
-        let broken = [Failure::Connect, Failure::Reset, Failure::Refused];
+        let broken = [RetryReason::Connect, RetryReason::Reset, RetryReason::Refused];
         for (retry_on, wanted) in [
             ("5xx", [&[status(500), status(503)], broken.as_slice()].concat()),
             ("gateway-error", [&[status(503)], broken.as_slice()].concat()),
             ("reset", broken.to_vec()),
-            ("reset-before-request", vec![Failure::Connect]),
-            ("connect-failure", vec![Failure::Connect]),
-            ("refused-stream", vec![Failure::Refused]),
+            ("reset-before-request", vec![RetryReason::Connect]),
+            ("connect-failure", vec![RetryReason::Connect]),
+            ("refused-stream", vec![RetryReason::Refused]),
             ("retriable-4xx", vec![status(409)]),
             ("retriable-status-codes", vec![status(404)]),
             ("envoy-ratelimited", vec![limited]),
