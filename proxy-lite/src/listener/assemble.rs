@@ -17,7 +17,7 @@ use crate::lifecycle::Listeners;
 use crate::routes::Routes;
 use crate::stats::{ListenerName, ListenerStats, Stats};
 use crate::tls::{Identities, Identity, Transport};
-use crate::upstream::{Balance, Target};
+use crate::upstream::{Balance, Target, same};
 
 /// The configuration of the data path: all listeners by name, and the clusters that they refer to.
 #[derive(Clone, Default)]
@@ -74,11 +74,6 @@ struct Dependencies {
     filters: Vec<Arc<FilterSettings>>,
     identity: Option<Arc<Identity>>,
     plain_text: Option<Arc<ActiveListener>>,
-}
-
-/// Whether both values are the same `Arc`, or both are missing.
-pub(crate) fn same<T>(one: Option<&Arc<T>>, other: Option<&Arc<T>>) -> bool {
-    one.map(Arc::as_ptr) == other.map(Arc::as_ptr)
 }
 
 impl PartialEq for Dependencies {
@@ -432,5 +427,4 @@ impl Assembler<'_> {
 }
 
 #[cfg(test)]
-#[path = "assemble_tests.rs"]
 mod tests;

@@ -10,7 +10,7 @@ mod socket;
 #[cfg(test)]
 mod test_config;
 
-pub(crate) use assemble::{ActiveListener, Authorizer, Config, Http, Service, Tcp, same};
+pub(crate) use assemble::{ActiveListener, Authorizer, Config, Http, Service, Tcp};
 pub(crate) use handle::ListenerHandle;
 pub(crate) use socket::{Opened, adopt, check_bindable, open};
 #[cfg(test)]

@@ -14,12 +14,11 @@ use tokio::time::Instant;
 use super::connect::{Connected, connect};
 use super::latency::Latency;
 use super::pool::{PoolError, Want};
-use super::target::Target;
+use super::target::{Target, same};
 use crate::address::NetAddr;
 use crate::clock;
 use crate::config::{ConnectionSettings, Protocol};
 use crate::conn::{Conn, Connection};
-use crate::listener::same;
 use crate::tls::Identity;
 
 /// The connection pool of one endpoint.

@@ -34,3 +34,8 @@ impl Target {
         usable.or(self.members.first()).unwrap_or(self)
     }
 }
+
+/// Whether both values are the same `Arc`, or both are missing.
+pub(crate) fn same<T>(one: Option<&Arc<T>>, other: Option<&Arc<T>>) -> bool {
+    one.map(Arc::as_ptr) == other.map(Arc::as_ptr)
+}
