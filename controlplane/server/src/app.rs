@@ -34,16 +34,16 @@ use weft_raft::{Raft, ReadError, Server, Transport};
 use weft_settings::checks::Scripts;
 use weft_settings::{Config, Endpoint, Port};
 use weft_state::{State, Store};
+use weft_telemetry::access_logs::{self, LocalAccessLogs, TapSessions};
+use weft_telemetry::edges::{self, ClusterEdges, LocalEdges};
 use weft_xds::ads::{self, Ads};
 use weft_xds::ledger::Ledger;
 
-use crate::access_logs::{self, LocalAccessLogs, TapSessions};
 use crate::agent_sessions::{AgentHandler, AgentListener, Services};
 use crate::authority::LocalAuthority;
 use crate::cluster::{self, LocalCluster};
 use crate::datacenters::{self, Datacenters, Registry};
 use crate::duties::timers::{LeaderTerm, Timers};
-use crate::edges::{self, ClusterEdges, LocalEdges};
 use crate::listeners::{self, Addresses, Listeners};
 use crate::log::Logging;
 use crate::peering::Peerings;
@@ -119,7 +119,7 @@ impl Agent {
         let rollouts = Rollouts::new(all.clone(), Arc::clone(&store), Arc::clone(&mesh));
         let datacenters = datacenters(&config, &cluster, to_datacenters, &acl, &mesh, rollouts.clone());
         let peerings = Peerings::new(&config, datacenters.registry().clone(), Arc::clone(&mesh));
-        let edges = LocalEdges::new();
+        let edges = LocalEdges::default();
         let metrics = Arc::<Metrics>::default();
         let access_logs = LocalAccessLogs::new(Arc::clone(&store), ledger.clone(), Arc::clone(&metrics));
         tasks.push(spawn(access_logs.clone().follow_trials()));
@@ -203,7 +203,7 @@ impl Agent {
             metrics: Arc::new(ApiMetrics::new(Arc::clone(&metrics))),
         };
 
-        tasks.extend(crate::span_export::start(&host).map(spawn));
+        tasks.extend(weft_telemetry::span_export::start(&host).map(spawn));
         let rest = weft_api::router(host.clone());
         let handler = AgentHandler {
             store: Arc::clone(&store),

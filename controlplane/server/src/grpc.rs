@@ -7,11 +7,11 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
+use weft_telemetry::access_logs::ProxyAccessLogs;
+use weft_telemetry::edges::ProxyMetrics;
 use weft_xds::ads::Ads;
 use weft_xds::source::ResourceSource;
 
-use crate::access_logs::ProxyAccessLogs;
-use crate::edges::ProxyMetrics;
 use crate::listener_tls::{self, TlsListener};
 use crate::proxies::Certificates;
 use crate::rate_limits::RateLimits;

@@ -7,7 +7,6 @@
 //! [`app`] starts all components in the order of their dependencies. The other modules are components that need an
 //! agent; code that does not is in the other crates.
 
-mod access_logs;
 pub mod agent;
 mod agent_sessions;
 pub mod app;
@@ -22,7 +21,6 @@ mod datacenters;
 mod definitions;
 mod dns;
 mod duties;
-mod edges;
 mod grpc;
 mod listener_tls;
 mod listeners;
@@ -35,7 +33,6 @@ mod reload;
 mod replication;
 mod self_registration;
 pub mod snapshot_lint;
-mod span_export;
 mod systemd;
 mod unix_socket;
 mod watches;

@@ -7,6 +7,7 @@
 //! ```
 
 pub mod ads;
+pub mod authenticator;
 pub mod ledger;
 pub mod resources;
 pub mod session;

@@ -3,15 +3,15 @@
 //!
 //! [`StaticSource`]: crate::StaticSource
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use weft_mesh::Notice;
-use weft_model::Topic;
 use weft_model::secret::Secret;
+use weft_model::{ServiceName, Topic};
 use weft_proto::envoy::core::Node;
 
 use crate::session::{Offer, Protocol};
@@ -102,3 +102,6 @@ pub enum StreamRefused {
     #[error("unavailable: {0}")]
     Unavailable(String),
 }
+
+/// The percentage of their requests that the proxies of each tapped service send.
+pub type TapSwitches = watch::Receiver<BTreeMap<ServiceName, u8>>;

@@ -158,7 +158,7 @@ impl ClientAgent {
         tasks.push(spawn(while_staying(departure, sync.run())));
 
         tasks.push(spawn(app::push_metrics(host.clone())));
-        tasks.extend(crate::span_export::start(&host).map(spawn));
+        tasks.extend(weft_telemetry::span_export::start(&host).map(spawn));
         let way = Arc::new(Forwarder { servers, acl, to: Destination::OwnServers });
         let rest = weft_api::client_router(host, way.clone());
         watches.start(rest.clone(), &config.watches);

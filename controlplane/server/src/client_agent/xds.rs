@@ -10,10 +10,10 @@ use tonic::Status;
 use tonic::server::NamedService;
 use weft_agent_link::forward::{Forwarder, is_grpc};
 use weft_api::Forward as _;
+use weft_telemetry::access_logs::ProxyAccessLogs;
+use weft_telemetry::edges::ProxyMetrics;
 use weft_xds::ads::Ads;
 
-use crate::access_logs::ProxyAccessLogs;
-use crate::edges::ProxyMetrics;
 use crate::proxies::{Certificates, Proxies};
 use crate::rate_limits::RateLimits;
 

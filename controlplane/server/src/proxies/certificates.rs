@@ -46,7 +46,7 @@ impl CertificateService for Issuer {
 
     async fn issue(&self, request: Request<IssueRequest>) -> Result<Response<Self::IssueStream>, Status> {
         let IssueRequest { proxy_id, node_name, .. } = request.get_ref();
-        let (proxy, service) = Authenticator(Arc::clone(&self.shared)).authenticate(&request, proxy_id, node_name)?;
+        let (proxy, service) = Authenticator(self.shared.clone()).authenticate(&request, proxy_id, node_name)?;
         let (shared, request) = (Arc::clone(&self.shared), request.into_inner());
         if !self.quota.lock().take(&proxy, Instant::now()) {
             return Err(Status::resource_exhausted("this proxy has requested too many certificates; try again later"));

@@ -14,7 +14,6 @@
 //!
 //! A proxy that holds its own private key gets its leaf from `certificates`, under the same authorization rules.
 
-mod authenticator;
 mod certificate_quota;
 mod certificates;
 pub(crate) mod concerned;
@@ -37,6 +36,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tokio::time::timeout;
+use tonic::Extensions;
 use weft_access::Acl;
 use weft_api::OnBehalf;
 use weft_api::access::{AccessControl as _, UnknownToken};
@@ -56,22 +56,18 @@ use weft_proto::envoy;
 use weft_proto::google::protobuf::value::Kind as Value;
 use weft_raft::{Raft, ReadError};
 use weft_state::{State, StateView, Store};
+use weft_xds::authenticator::{Admission, Authenticator, node_name};
 use weft_xds::ledger::Ledger;
 use weft_xds::resources::SharedResources;
-use weft_xds::source::{Opening, ResourceSource, StreamRefused};
+use weft_xds::source::{Opening, ResourceSource, StreamRefused, TapSwitches};
 
-use crate::access_logs::TapSwitches;
 use crate::authority::LocalAuthority;
-pub(crate) use authenticator::Authenticator;
 pub(crate) use certificates::Certificates;
 use deregistered::Deregistered;
 pub(crate) use ledger::LedgerView;
 use notices::LoggedNotices;
 use stream::{KeyHolder, ProxyStream};
 use tap::Tap;
-
-/// The key in the xDS node metadata for the catalog node of a proxy that is registered on another node.
-const NODE_NAME: &str = "node_name";
 
 /// How long a new xDS stream waits for a current state. After this time, a proxy without resources gets the newest
 /// state of this server, so that proxies start without a leader too. Any other proxy keeps its resources.
@@ -124,7 +120,7 @@ impl Proxies {
 
     /// Authenticates the other gRPC calls of proxies.
     pub(crate) fn authenticator(&self) -> Authenticator {
-        Authenticator(Arc::clone(&self.shared))
+        Authenticator(self.shared.clone())
     }
 
     /// Tells other servers about the proxies of this one, whose streams are in `ledger`.
@@ -174,6 +170,24 @@ impl ResourceSource for Proxies {
         let listeners = listener_form(&opening.node);
         let tap = Tap::new(self.taps.clone().filter(|_| listeners.reports()));
         ProxyStream::new(shared, proxy, (token, service), key_holder, (listeners, tap))
+    }
+}
+
+impl Admission for Shared {
+    fn proxy(
+        &self,
+        token: &Secret,
+        call: &Extensions,
+        id: &str,
+        node_name: &str,
+    ) -> Result<(ProxyId, ServiceName), StreamRefused> {
+        let proxy = proxy_id(id, node_name, call.get::<OnBehalf>().map_or(&self.node, |agent| &agent.node));
+        let service = self.admit(&self.store.current(), token, &proxy)?;
+        Ok((proxy, service))
+    }
+
+    fn any_proxy(&self, token: &Secret) -> Result<(), StreamRefused> {
+        self.admit_any(&self.store.current(), token)
     }
 }
 
@@ -263,11 +277,6 @@ fn with_remedy(why: &str) -> String {
 
 fn identify(node: &envoy::core::Node, own: &NodeName) -> ProxyId {
     proxy_id(&node.id, node_name(node), own)
-}
-
-/// The catalog node that a proxy names in its xDS node; empty if it names none.
-pub(crate) fn node_name(node: &envoy::core::Node) -> &str {
-    if let Some(Value::StringValue(name)) = metadata(node, NODE_NAME) { name } else { "" }
 }
 
 /// The form of the listeners for which a proxy asks.

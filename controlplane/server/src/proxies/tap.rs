@@ -3,8 +3,7 @@
 use weft_model::ServiceName;
 use weft_xds::resources::runtime;
 use weft_xds::set::ResourceSet;
-
-use crate::access_logs::TapSwitches;
+use weft_xds::source::TapSwitches;
 
 pub(super) struct Tap {
     /// `None`: the listeners of the proxy cannot be tapped.

@@ -16,11 +16,11 @@ use weft_proto::envoy::access_log_service::access_log_service_server::{AccessLog
 use weft_proto::envoy::access_log_service::stream_access_logs_message::{Identifier, LogEntries};
 use weft_proto::envoy::access_log_service::{StreamAccessLogsMessage, StreamAccessLogsResponse};
 use weft_state::{StateView, Store};
+use weft_xds::authenticator::{Authenticator, node_name};
 use weft_xds::resources::agent_log;
 
 use super::LocalAccessLogs;
 use super::entry::Reader;
-use crate::proxies::{Authenticator, node_name};
 
 /// The size limit of a message in bytes. Envoy sends 16 KiB and one more entry, and 60 KB about itself.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
@@ -29,16 +29,16 @@ const MESSAGE_BYTES_MAX: usize = 1 << 20;
 const IDENTIFIER_MAX: Duration = Duration::from_secs(10);
 
 /// The tonic server of the service. Cheap to clone.
-pub(crate) type ProxyAccessLogs = InterceptedService<AccessLogServiceServer<Receiver>, Authenticator>;
+pub type ProxyAccessLogs = InterceptedService<AccessLogServiceServer<Receiver>, Authenticator>;
 
-pub(crate) struct Receiver {
+pub struct Receiver {
     logs: LocalAccessLogs,
     authenticator: Authenticator,
     store: Arc<Store>,
     mesh: Arc<Mesh>,
 }
 
-pub(crate) fn service(
+pub fn service(
     logs: LocalAccessLogs,
     authenticator: Authenticator,
     store: Arc<Store>,

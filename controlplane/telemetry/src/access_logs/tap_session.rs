@@ -36,14 +36,14 @@ const RECEIVED_RATE: u64 = 1000;
 const SAMPLING_PERIOD: Duration = Duration::from_secs(3);
 
 /// The taps of this server's clients.
-pub(crate) struct TapSessions {
+pub struct TapSessions {
     all: AllServers,
     store: Arc<Store>,
     permits: Arc<Semaphore>,
 }
 
 impl TapSessions {
-    pub(crate) fn new(all: AllServers, store: Arc<Store>) -> Self {
+    pub fn new(all: AllServers, store: Arc<Store>) -> Self {
         Self { all, store, permits: Arc::new(Semaphore::new(SESSIONS_MAX)) }
     }
 }

@@ -28,7 +28,7 @@ use weft_api::host::{EdgeHistory, EdgeQuery, EdgeSummary, Edges};
 use weft_calls::{AllServers, Call, Handlers};
 
 pub(crate) use report::Callee;
-pub(crate) use service::{ProxyMetrics, service};
+pub use service::{ProxyMetrics, service};
 use table::{History, Question, Summary, Table};
 
 /// Asks a server for the sums of its edges, and for their points in time.
@@ -40,22 +40,24 @@ const ANSWER_MAX: Duration = Duration::from_millis(500);
 
 /// The edges that proxies have reported to this server. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct LocalEdges(Arc<Mutex<Table>>);
+pub struct LocalEdges(Arc<Mutex<Table>>);
 
-impl LocalEdges {
-    pub(crate) fn new() -> Self {
+impl Default for LocalEdges {
+    fn default() -> Self {
         Self(Arc::new(Mutex::new(Table::new(weft_clock::now()))))
     }
+}
 
+impl LocalEdges {
     /// Tells other servers about the edges of this one.
-    pub(crate) fn serve(&self, member: &mut Handlers) {
+    pub fn serve(&self, member: &mut Handlers) {
         member.add(EDGES, self, async |edges, question| Ok(edges.0.lock().summary(&question)));
         member.add(EDGE_HISTORY, self, async |edges, question| Ok(edges.0.lock().history(&question)));
     }
 }
 
 /// The edges of all servers.
-pub(crate) struct ClusterEdges(pub(crate) AllServers);
+pub struct ClusterEdges(pub AllServers);
 
 impl Edges for ClusterEdges {
     fn summary(&self, query: EdgeQuery) -> BoxFuture<'_, EdgeSummary> {

@@ -17,12 +17,10 @@ use weft_state::{StateView, Store};
 use weft_xds::ledger::{Identity, Ledger, ProxyRecord};
 use weft_xds::resources::runtime;
 use weft_xds::set::{ResourceSet, ResourceType};
+use weft_xds::source::TapSwitches;
 
 /// How long a tap exists after its last poll.
 const LEASE: Duration = Duration::from_secs(2);
-
-/// The percentage of their requests that the proxies of each tapped service send.
-pub(crate) type TapSwitches = watch::Receiver<BTreeMap<ServiceName, u8>>;
 
 /// Begins or renews a tap, and asks for its requests.
 pub(super) const POLL_TAP: Call<Poll, Polled> = Call::new("tap");

@@ -16,12 +16,12 @@ use weft_proto::otlp::collector::metrics::v1::{
 use weft_proto::otlp::common::v1::any_value::Value;
 use weft_proto::otlp::metrics::v1::ResourceMetrics;
 use weft_state::{StateView, Store};
+use weft_xds::authenticator::Authenticator;
 
 use super::counts::Counts;
 use super::report::{Callee, Report};
 use super::table::Calls;
 use super::{LocalEdges, failover};
-use crate::proxies::Authenticator;
 
 /// The size limit of a report in bytes. A busy upstream takes about 1.5 KB.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
@@ -31,17 +31,17 @@ const PROXY_ID: &str = "service.instance.id";
 const NODE: &str = "weft.node";
 
 /// The tonic server of the service. Cheap to clone.
-pub(crate) type ProxyMetrics = InterceptedService<MetricsServiceServer<Receiver>, Authenticator>;
+pub type ProxyMetrics = InterceptedService<MetricsServiceServer<Receiver>, Authenticator>;
 
 /// Records the reports of proxies.
-pub(crate) struct Receiver {
+pub struct Receiver {
     edges: LocalEdges,
     proxies: Authenticator,
     store: Arc<Store>,
     mesh: Arc<Mesh>,
 }
 
-pub(crate) fn service(edges: LocalEdges, proxies: Authenticator, store: Arc<Store>, mesh: Arc<Mesh>) -> ProxyMetrics {
+pub fn service(edges: LocalEdges, proxies: Authenticator, store: Arc<Store>, mesh: Arc<Mesh>) -> ProxyMetrics {
     let server = MetricsServiceServer::new(Receiver { edges, proxies: proxies.clone(), store, mesh });
     InterceptedService::new(server.max_decoding_message_size(REQUEST_BYTES_MAX), proxies)
 }

@@ -28,17 +28,17 @@ use weft_calls::Handlers;
 use weft_metrics::Metrics;
 use weft_state::{StateView, Store};
 use weft_xds::ledger::Ledger;
+use weft_xds::source::TapSwitches;
 
 use refusals::RefusalTable;
-pub(crate) use service::{ProxyAccessLogs, service};
-pub(crate) use tap_session::TapSessions;
-pub(crate) use taps::TapSwitches;
+pub use service::{ProxyAccessLogs, service};
+pub use tap_session::TapSessions;
 use taps::{POLL_TAP, Taps};
 use trial::TrialTable;
 
 /// What this server has received from proxies. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct LocalAccessLogs {
+pub struct LocalAccessLogs {
     refusals: Arc<Mutex<RefusalTable>>,
     taps: Arc<Taps>,
     trial: Arc<Mutex<TrialTable>>,
@@ -46,24 +46,24 @@ pub(crate) struct LocalAccessLogs {
 }
 
 impl LocalAccessLogs {
-    pub(crate) fn new(store: Arc<Store>, ledger: Ledger, metrics: Arc<Metrics>) -> Self {
+    pub fn new(store: Arc<Store>, ledger: Ledger, metrics: Arc<Metrics>) -> Self {
         let refusals = Arc::new(Mutex::new(RefusalTable::new(metrics)));
         let trial = Arc::new(Mutex::new(TrialTable::new(weft_clock::now())));
         Self { refusals, taps: Taps::new(Arc::clone(&store), ledger), trial, store }
     }
 
     /// Taps the services of each trial while it runs. Runs forever.
-    pub(crate) async fn follow_trials(self) {
+    pub async fn follow_trials(self) {
         self.taps.follow_trials().await;
     }
 
     /// Tells the xDS streams which services are tapped.
-    pub(crate) fn switches(&self) -> TapSwitches {
+    pub fn switches(&self) -> TapSwitches {
         self.taps.switches()
     }
 
     /// Tells other servers what this one has received.
-    pub(crate) fn serve(&self, member: &mut Handlers) {
+    pub fn serve(&self, member: &mut Handlers) {
         member.add(REFUSALS, self, async |logs, query| Ok(logs.refusals.lock().select(&query, weft_clock::now())));
         member.add(POLL_TAP, self, async |logs, poll| Ok(logs.taps.poll(poll)));
         member.add(TRIAL_COUNTS, self, async |logs, id| Ok(logs.trial_counts(id)));

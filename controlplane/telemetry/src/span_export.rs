@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts the agent's spans if a collector is configured, and returns the task that sends them.
-pub(crate) fn start(host: &Host) -> Option<impl Future<Output = ()> + use<>> {
+pub fn start(host: &Host) -> Option<impl Future<Output = ()> + use<>> {
     let telemetry = &host.agent.telemetry;
     let address = telemetry.otlp_endpoint.clone()?;
     // The configuration has checked the address.

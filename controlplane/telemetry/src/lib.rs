@@ -1,0 +1,6 @@
+//! What proxies report about their calls, and the agent's own spans. Each server keeps the reports of its proxies in
+//! memory, and a request of a client asks all servers.
+
+pub mod access_logs;
+pub mod edges;
+pub mod span_export;
