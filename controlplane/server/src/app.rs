@@ -29,6 +29,10 @@ use weft_mesh::{Mesh, Scope};
 use weft_metrics::Metrics;
 use weft_model::CONSUL_VERSION;
 use weft_model::catalog::Node;
+use weft_proxies::authority::{self, LocalAuthority};
+use weft_proxies::rate_limits;
+use weft_proxies::rollout::Rollouts;
+use weft_proxies::streams::{CatchUp, LedgerView, Proxies};
 use weft_raft::peer::{self, GrpcTransport, PeerIdentity};
 use weft_raft::{Raft, ReadError, Server, Transport};
 use weft_settings::checks::Scripts;
@@ -40,19 +44,16 @@ use weft_xds::ads::{self, Ads};
 use weft_xds::ledger::Ledger;
 
 use crate::agent_sessions::{AgentHandler, AgentListener, Services};
-use crate::authority::LocalAuthority;
 use crate::cluster::{self, LocalCluster};
 use crate::datacenters::{self, Datacenters, Registry};
 use crate::duties::timers::{LeaderTerm, Timers};
 use crate::listeners::{self, Addresses, Listeners};
 use crate::log::Logging;
 use crate::peering::Peerings;
-use crate::proxies::rollout::Rollouts;
-use crate::proxies::{CatchUp, LedgerView, Proxies};
 use crate::reload::{self, Reloader, Reloads};
 use crate::self_registration::{Departure, SelfRegistration};
 use crate::watches::Watches;
-use crate::{REVISION, VERSION, authority, bootstrap_entries, dns, duties, grpc, rate_limits};
+use crate::{REVISION, VERSION, bootstrap_entries, dns, duties, grpc};
 
 /// How long running requests may take at shutdown. Longer than `ANSWER_MAX`, so that every pending write gets a
 /// response and no client is left with an unknown outcome. Blocking queries are answered at once.
@@ -125,14 +126,15 @@ impl Agent {
         tasks.push(spawn(access_logs.clone().follow_trials()));
         let authority =
             LocalAuthority::new(Arc::clone(&store), rollouts.clone(), datacenter, data_dir, seal_keys.clone())
-                .with_rotation(datacenters.downgrade(), config.ca_rotation_wait_max);
+                .with_rotation(Arc::new(datacenters.downgrade()), config.ca_rotation_wait_max);
+        let sidecar_checks = checks.clone();
         let proxies = Proxies::new(
             Arc::clone(&store),
             &node,
             Arc::clone(&mesh),
             authority.clone(),
-            checks.clone(),
-            acl.clone(),
+            Box::new(move || sidecar_checks.probe_sidecars_soon()),
+            Arc::new(acl.clone()),
             catch_up(&raft),
         )
         .with_taps(access_logs.switches());

@@ -7,14 +7,14 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
+use weft_proxies::rate_limits::RateLimits;
+use weft_proxies::streams::Certificates;
 use weft_telemetry::access_logs::ProxyAccessLogs;
 use weft_telemetry::edges::ProxyMetrics;
 use weft_xds::ads::Ads;
 use weft_xds::source::ResourceSource;
 
 use crate::listener_tls::{self, TlsListener};
-use crate::proxies::Certificates;
-use crate::rate_limits::RateLimits;
 
 /// The interval and the timeout of HTTP/2 keepalive pings to gRPC clients.
 const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(20));

@@ -10,7 +10,6 @@
 pub mod agent;
 mod agent_sessions;
 pub mod app;
-mod authority;
 mod banner;
 mod bootstrap_entries;
 pub mod certificates;
@@ -27,8 +26,6 @@ mod listeners;
 mod log;
 mod peering;
 mod pid_file;
-mod proxies;
-mod rate_limits;
 mod reload;
 mod replication;
 mod self_registration;
@@ -39,13 +36,10 @@ mod watches;
 
 pub use app::Agent;
 pub use listeners::Addresses;
+pub use weft_proxies::streams::OWN_PROXY_FORM;
 
 /// The version of weft. The Consul-compatible API reports [`weft_model::CONSUL_VERSION`] instead.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
-
-/// The value by which weft's own proxy asks for its form of listeners, in the xDS node metadata. Older servers know only
-/// numbers there, and send listeners that do not report.
-pub const OWN_PROXY_FORM: &str = "own-proxy";
 
 /// The source revision, if the build sets `WEFT_REVISION`.
 pub const REVISION: &str = match option_env!("WEFT_REVISION") {

@@ -17,12 +17,13 @@ use weft_model::ca::CaConfig;
 use weft_model::health::SERF_HEALTH;
 use weft_model::intention::DefaultPolicy;
 use weft_model::{Author, Command, Datacenter, Topic};
+use weft_proxies::authority;
 use weft_raft::Raft;
 use weft_settings::Definitions;
 use weft_state::{StateView, Store};
 
 use crate::datacenters::follow_configuration;
-use crate::{authority, definitions, duties};
+use crate::{definitions, duties};
 
 /// How often to check this server's catalog registration if there is no change notification.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);

@@ -31,6 +31,7 @@ use weft_calls::Message;
 use weft_dns::{Handler, Transport};
 use weft_model::NodeName;
 use weft_model::secret::Secret;
+use weft_proxies::streams::Proxies;
 use weft_raft::peer::OtherAgents;
 use weft_xds::ads::Ads;
 
@@ -38,7 +39,6 @@ use super::handler::{AgentError, AgentHandler};
 use crate::datacenters::{Datacenters, Inside};
 use crate::grpc;
 use crate::peering::{self, Peerings};
-use crate::proxies::Proxies;
 
 /// The HTTP path prefix of xDS.
 const XDS: &str = "/envoy.";

@@ -10,12 +10,11 @@ use tonic::Status;
 use tonic::server::NamedService;
 use weft_agent_link::forward::{Forwarder, is_grpc};
 use weft_api::Forward as _;
+use weft_proxies::rate_limits::RateLimits;
+use weft_proxies::streams::{Certificates, Proxies};
 use weft_telemetry::access_logs::ProxyAccessLogs;
 use weft_telemetry::edges::ProxyMetrics;
 use weft_xds::ads::Ads;
-
-use crate::proxies::{Certificates, Proxies};
-use crate::rate_limits::RateLimits;
 
 /// The router of the gRPC ports: forwards xDS, questions about shared rate limits, and certificate requests of weft's own
 /// proxies, and rejects everything else, as a server does. Calls `opened` for each xDS stream.

@@ -23,6 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
@@ -31,8 +32,9 @@ use weft_ca::seal::Keyring;
 use weft_mesh::Mesh;
 use weft_model::ca::CaConfig;
 use weft_model::{Datacenter, Topic};
+use weft_proxies::authority::Secondaries;
+use weft_proxies::rollout::Rollouts;
 
-use crate::proxies::rollout::Rollouts;
 pub(crate) use answer::Inside;
 use link::Link;
 pub(crate) use registry::{Registry, follow_configuration, host_and_port};
@@ -47,13 +49,17 @@ pub(crate) const RETRY_MIN: Duration = Duration::from_millis(100);
 #[derive(Clone)]
 pub(crate) struct Datacenters(Arc<Inner>);
 
-/// A handle on the other datacenters that does not keep the Raft of a stopped server alive. The default one has none.
-#[derive(Clone, Default)]
+/// A handle on the other datacenters that does not keep the Raft of a stopped server alive.
 pub(crate) struct WeakDatacenters(Weak<Inner>);
 
-impl WeakDatacenters {
-    pub(crate) fn upgrade(&self) -> Option<Datacenters> {
-        self.0.upgrade().map(Datacenters)
+impl Secondaries for WeakDatacenters {
+    fn distribute_root<'a>(&'a self, root_id: &'a str) -> BoxFuture<'a, Vec<Datacenter>> {
+        Box::pin(async move {
+            match self.0.upgrade() {
+                Some(inner) => Datacenters(inner).distribute_root(root_id).await,
+                None => Vec::new(),
+            }
+        })
     }
 }
 

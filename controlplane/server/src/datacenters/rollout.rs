@@ -24,10 +24,10 @@ use weft_model::ca::CaRoot;
 use weft_model::replication::Feed;
 use weft_model::secret::Secret;
 use weft_model::{Author, Command, Datacenter, ServiceName, Topic};
+use weft_proxies::rollout::concerned;
 use weft_state::{State, StateView};
 
 use super::Datacenters;
-use crate::proxies::concerned;
 
 /// Asks a datacenter which of its proxies enforce a change, and to repeat a cut of connections.
 pub(super) const ROLLOUT: Call<Question, VisibleEnforcement> = Call::new("/weft/datacenter/change");

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
-use weft_api::access::AccessControl as _;
 use weft_mesh::ProxyId;
 use weft_mesh::plan::ListenerForm;
 use weft_model::acl::AclTable;
@@ -38,7 +37,7 @@ pub(super) enum KeyHolder {
 }
 
 /// The resources of one xDS stream: implements [`source::Subscription`].
-pub(crate) struct ProxyStream {
+pub struct ProxyStream {
     shared: Arc<Shared>,
     proxy: ProxyId,
     token: Secret,

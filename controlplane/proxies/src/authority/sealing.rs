@@ -17,7 +17,7 @@ const EVERY: Duration = Duration::from_secs(10);
 const REPEAT: Duration = Duration::from_secs(600);
 
 /// Runs forever.
-pub(crate) async fn log_key_encryption(store: Arc<Store>, raft: Arc<Raft>, keys: Keyring) {
+pub async fn log_key_encryption(store: Arc<Store>, raft: Arc<Raft>, keys: Keyring) {
     let mut subscription = store.subscribe(BTreeSet::from([Topic::Ca]));
     let mut last = (Condition::Encrypted, false, Instant::now());
     loop {

@@ -18,19 +18,19 @@ use weft_xds::ledger::Ledger;
 use weft_xds::set::ResourceType;
 
 use super::impact::Planner;
-use super::rollout::Rollouts;
-use super::streams::{PROXY_STREAMS, sync_state};
+use super::sync_state::{PROXY_STREAMS, sync_state};
+use crate::rollout::Rollouts;
 
 /// How long a server may take to list its streams.
 const STREAMS_WAIT: Duration = Duration::from_millis(500);
 
 /// See [`ProxyLedger`].
-pub(crate) struct LedgerView {
-    pub(crate) planner: Planner,
-    pub(crate) ledger: Ledger,
-    pub(crate) store: Arc<Store>,
-    pub(crate) all: AllServers,
-    pub(crate) rollouts: Rollouts,
+pub struct LedgerView {
+    pub planner: Planner,
+    pub ledger: Ledger,
+    pub store: Arc<Store>,
+    pub all: AllServers,
+    pub rollouts: Rollouts,
 }
 
 impl ProxyLedger for LedgerView {

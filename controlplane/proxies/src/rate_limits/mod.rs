@@ -13,5 +13,5 @@ mod leases;
 mod service;
 mod window;
 
-pub(crate) use grants::grant_tokens;
-pub(crate) use service::{RateLimits, service};
+pub use grants::grant_tokens;
+pub use service::{RateLimits, service};

@@ -73,7 +73,7 @@ enum Verdict {
 
 impl LocalAuthority {
     /// On the leader, activates each staged root as soon as it may. Runs forever.
-    pub(crate) async fn activate_staged_roots(self, raft: Arc<Raft>) {
+    pub async fn activate_staged_roots(self, raft: Arc<Raft>) {
         let mut changes = self.store.subscribe(BTreeSet::from([Topic::Ca]));
         let mut warn_at = Instant::now();
         loop {
@@ -114,7 +114,7 @@ impl LocalAuthority {
         let leaf_life = config::settings(&ca.value.config).map_err(|error| refused(&error))?.leaf_cert_ttl.0;
         let change = Change { index: ca.modify_index, since: self.first_seen.of(&root.id, ca.modify_index).index };
         let elsewhere = async {
-            match self.datacenters.upgrade() {
+            match &self.datacenters {
                 Some(datacenters) => datacenters.distribute_root(&root.id).await,
                 None => Vec::new(),
             }

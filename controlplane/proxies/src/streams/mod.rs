@@ -16,18 +16,14 @@
 
 mod certificate_quota;
 mod certificates;
-pub(crate) mod concerned;
-mod deregistered;
 mod freshness;
 mod gateway_leaves;
 mod impact;
 mod ledger;
 mod notices;
 mod resources;
-pub(crate) mod rollout;
-mod standings;
 mod stream;
-mod streams;
+mod sync_state;
 mod tap;
 
 use std::collections::BTreeSet;
@@ -37,12 +33,10 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tokio::time::timeout;
 use tonic::Extensions;
-use weft_access::Acl;
 use weft_api::OnBehalf;
-use weft_api::access::{AccessControl as _, UnknownToken};
+use weft_api::access::{AccessControl, UnknownToken};
 use weft_api::v1::proxies::PROXY_RESOURCES;
 use weft_calls::Handlers;
-use weft_checks::Checks;
 use weft_mesh::plan::ListenerForm;
 use weft_mesh::{Mesh, Notice, ProxyId};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
@@ -62,22 +56,27 @@ use weft_xds::resources::SharedResources;
 use weft_xds::source::{Opening, ResourceSource, StreamRefused, TapSwitches};
 
 use crate::authority::LocalAuthority;
-pub(crate) use certificates::Certificates;
-use deregistered::Deregistered;
-pub(crate) use ledger::LedgerView;
+use crate::rollout::acknowledgements;
+use crate::rollout::deregistered::Deregistered;
+pub use certificates::Certificates;
+pub use ledger::LedgerView;
 use notices::LoggedNotices;
 use stream::{KeyHolder, ProxyStream};
 use tap::Tap;
+
+/// The value by which weft's own proxy asks for its form of listeners, in the xDS node metadata. Older servers know only
+/// numbers there, and send listeners that do not report.
+pub const OWN_PROXY_FORM: &str = "own-proxy";
 
 /// How long a new xDS stream waits for a current state. After this time, a proxy without resources gets the newest
 /// state of this server, so that proxies start without a leader too. Any other proxy keeps its resources.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 
 /// Waits until the store has every Raft entry that was committed before the wait began.
-pub(crate) type CatchUp = Box<dyn Fn() -> BoxFuture<'static, Result<(), ReadError>> + Send + Sync>;
+pub type CatchUp = Box<dyn Fn() -> BoxFuture<'static, Result<(), ReadError>> + Send + Sync>;
 
 /// The source of the resources on all ADS streams.
-pub(crate) struct Proxies {
+pub struct Proxies {
     shared: Arc<Shared>,
     taps: Option<TapSwitches>,
 }
@@ -86,8 +85,9 @@ pub(crate) struct Proxies {
 struct Shared {
     store: Arc<Store>,
     authority: LocalAuthority,
-    checks: Checks,
-    acl: Acl,
+    /// Lets the checks of this agent's sidecars run soon.
+    probe_sidecars: Box<dyn Fn() + Send + Sync>,
+    acl: Arc<dyn AccessControl>,
     resources: Arc<SharedResources>,
     logged_notices: LoggedNotices,
     deregistered: Deregistered,
@@ -97,53 +97,54 @@ struct Shared {
 }
 
 impl Proxies {
-    pub(crate) fn new(
+    pub fn new(
         store: Arc<Store>,
         node: &Node,
         mesh: Arc<Mesh>,
         authority: LocalAuthority,
-        checks: Checks,
-        acl: Acl,
+        probe_sidecars: Box<dyn Fn() + Send + Sync>,
+        acl: Arc<dyn AccessControl>,
         catch_up: CatchUp,
     ) -> Self {
         let resources = SharedResources::new(mesh);
         let (logged_notices, node) = (LoggedNotices::default(), node.name.clone());
         let deregistered = Deregistered::default();
-        let shared = Shared { store, authority, checks, acl, resources, logged_notices, deregistered, node, catch_up };
+        let shared =
+            Shared { store, authority, probe_sidecars, acl, resources, logged_notices, deregistered, node, catch_up };
         Self { shared: Arc::new(shared), taps: None }
     }
 
     /// Lets the proxies of the services that are tapped send their requests.
-    pub(crate) fn with_taps(self, taps: TapSwitches) -> Self {
+    pub fn with_taps(self, taps: TapSwitches) -> Self {
         Self { taps: Some(taps), ..self }
     }
 
     /// Authenticates the other gRPC calls of proxies.
-    pub(crate) fn authenticator(&self) -> Authenticator {
+    pub fn authenticator(&self) -> Authenticator {
         Authenticator(self.shared.clone())
     }
 
     /// Tells other servers about the proxies of this one, whose streams are in `ledger`.
-    pub(crate) fn serve(&self, member: &mut Handlers, ledger: &Ledger, raft: &Arc<Raft>) {
+    pub fn serve(&self, member: &mut Handlers, ledger: &Ledger, raft: &Arc<Raft>) {
         member.add(PROXY_RESOURCES, ledger, resources::answer);
-        member.add(streams::PROXY_STREAMS, ledger, async |ledger, query| Ok(streams::answer(&ledger, query)));
+        member.add(sync_state::PROXY_STREAMS, ledger, async |ledger, query| Ok(sync_state::answer(&ledger, query)));
         let parts =
             (Arc::downgrade(raft), Arc::clone(&self.shared.store), ledger.clone(), self.shared.deregistered.clone());
-        member.add(standings::PROXY_STANDINGS, &parts, async |(raft, store, ledger, deregistered), question| {
-            standings::answer(&raft, &store, (&ledger, &deregistered), question).await
+        member.add(acknowledgements::PROXY_STANDINGS, &parts, async |(raft, store, ledger, deregistered), question| {
+            acknowledgements::answer(&raft, &store, (&ledger, &deregistered), question).await
         });
-        member.add(standings::PROXIES_PENDING, &parts, async |(raft, _, ledger, _), question| {
-            standings::answer_pending(&raft, &ledger, question).await
+        member.add(acknowledgements::PROXIES_PENDING, &parts, async |(raft, _, ledger, _), question| {
+            acknowledgements::answer_pending(&raft, &ledger, question).await
         });
     }
 
     /// Makes the plans of dry runs.
-    pub(crate) fn planner(&self) -> impact::Planner {
+    pub fn planner(&self) -> impact::Planner {
         impact::Planner::new(Arc::clone(&self.shared.resources))
     }
 
     /// The service that issues certificates for proxies with their own keys.
-    pub(crate) fn certificates(&self) -> Certificates {
+    pub fn certificates(&self) -> Certificates {
         certificates::service(Arc::clone(&self.shared))
     }
 }
@@ -163,7 +164,7 @@ impl ResourceSource for Proxies {
         let service = shared.admit(&shared.store.current(), &token, &proxy)?;
         if proxy.node == shared.node {
             // The proxy is about to open its listeners: probe it soon, so that its check turns passing.
-            shared.checks.probe_sidecars_soon();
+            (shared.probe_sidecars)();
         }
         let has_own_key = opening.node.client_features.iter().any(|feature| feature == OWN_KEY);
         let key_holder = if has_own_key { KeyHolder::Proxy } else { KeyHolder::Agent };
@@ -282,7 +283,7 @@ fn identify(node: &envoy::core::Node, own: &NodeName) -> ProxyId {
 /// The form of the listeners for which a proxy asks.
 fn listener_form(node: &envoy::core::Node) -> ListenerForm {
     let asked = metadata(node, LISTENER_FORM);
-    if matches!(asked, Some(Value::StringValue(form)) if form == crate::OWN_PROXY_FORM) {
+    if matches!(asked, Some(Value::StringValue(form)) if form == OWN_PROXY_FORM) {
         return ListenerForm::OwnProxy;
     }
     let number = if let Some(Value::NumberValue(number)) = asked { *number } else { 0.0 };
@@ -325,8 +326,8 @@ mod tests {
     #[test]
     fn calls_keep_their_wire_format() {
         PROXY_RESOURCES.assert_wire_format();
-        streams::PROXY_STREAMS.assert_wire_format();
-        standings::PROXY_STANDINGS.assert_wire_format();
-        standings::PROXIES_PENDING.assert_wire_format();
+        sync_state::PROXY_STREAMS.assert_wire_format();
+        acknowledgements::PROXY_STANDINGS.assert_wire_format();
+        acknowledgements::PROXIES_PENDING.assert_wire_format();
     }
 }

@@ -21,7 +21,7 @@ const RECONNECT_MAX: Duration = Duration::from_secs(5);
 
 /// The deregistered proxies of this server. Clones share them.
 #[derive(Clone, Default)]
-pub(super) struct Deregistered(Arc<Mutex<BTreeMap<ProxyId, Running>>>);
+pub(crate) struct Deregistered(Arc<Mutex<BTreeMap<ProxyId, Running>>>);
 
 struct Running {
     service: ServiceName,
@@ -34,14 +34,14 @@ struct Running {
 }
 
 /// A stream of a deregistered proxy. The proxy counts as running until this value is dropped.
-pub(super) struct WaitingStream {
+pub(crate) struct WaitingStream {
     all: Deregistered,
     proxy: ProxyId,
 }
 
 impl Deregistered {
     /// Records that the stream of a proxy ends because of its deregistration.
-    pub(super) fn ended(&self, proxy: &ProxyId, service: &ServiceName, topics: Arc<BTreeSet<Topic>>) {
+    pub(crate) fn ended(&self, proxy: &ProxyId, service: &ServiceName, topics: Arc<BTreeSet<Topic>>) {
         let mut all = self.0.lock();
         all.retain(|_, running| running.counts());
         let streams = all.get(proxy).map_or(0, |running| running.streams);
@@ -50,12 +50,12 @@ impl Deregistered {
     }
 
     /// The service of a proxy that counts as running.
-    pub(super) fn service_of(&self, proxy: &ProxyId) -> Option<ServiceName> {
+    pub(crate) fn service_of(&self, proxy: &ProxyId) -> Option<ServiceName> {
         self.0.lock().get(proxy).filter(|running| running.counts()).map(|running| running.service.clone())
     }
 
     /// Records a stream that waits for the registration of its proxy.
-    pub(super) fn waiting(&self, proxy: &ProxyId, service: ServiceName) -> WaitingStream {
+    pub(crate) fn waiting(&self, proxy: &ProxyId, service: ServiceName) -> WaitingStream {
         let mut all = self.0.lock();
         all.retain(|_, running| running.counts());
         let running =
@@ -65,7 +65,7 @@ impl Deregistered {
     }
 
     /// The running proxies whose resources may be built from a topic that a change touches, with their services.
-    pub(super) fn concerned(&self, touches: impl Fn(&Topic) -> bool) -> Vec<(ProxyId, ServiceName)> {
+    pub(crate) fn concerned(&self, touches: impl Fn(&Topic) -> bool) -> Vec<(ProxyId, ServiceName)> {
         let is_concerned =
             |topics: &Arc<BTreeSet<Topic>>| topics.iter().any(|topic| is_policy(topic) && touches(topic));
         let all = self.0.lock();
@@ -83,7 +83,7 @@ impl Running {
 
 impl WaitingStream {
     /// Ends the wait because the proxy is registered again. It counts as running until its stream can be in the ledger.
-    pub(super) fn registered(self) {
+    pub(crate) fn registered(self) {
         if let Some(running) = self.all.0.lock().get_mut(&self.proxy) {
             running.until = Instant::now() + RECONNECT_MAX;
         }

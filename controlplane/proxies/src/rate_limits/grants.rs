@@ -29,7 +29,7 @@ struct Grants {
 }
 
 /// Grants tokens to the servers while this server leads.
-pub(crate) fn grant_tokens(leader: &mut Handlers, store: Arc<Store>) {
+pub fn grant_tokens(leader: &mut Handlers, store: Arc<Store>) {
     let grants = Arc::new(Grants { store, by_service: Mutex::default() });
     leader.add(LEASE, &grants, async |grants, wanted| Ok(grants.grant(wanted)));
 }

@@ -12,14 +12,15 @@ use weft_raft::Raft;
 use weft_state::{StateView, Store};
 use weft_xds::ledger::{ChangeStatus, Ledger, PolicyChange, Standing, StreamStanding};
 
-use super::{Deregistered, concerned};
+use super::concerned;
+use super::deregistered::Deregistered;
 
 /// Asks a server whether the proxy of each of its xDS streams enforces a change.
-pub(super) const PROXY_STANDINGS: Call<Question, Vec<Reported>> = Call::new("proxy-standings");
+pub(crate) const PROXY_STANDINGS: Call<Question, Vec<Reported>> = Call::new("proxy-standings");
 
 /// The call of servers of earlier versions during a root rotation. Its answer does not name the proxies that enforce the
 /// change.
-pub(super) const PROXIES_PENDING: Call<Question, ChangeStatus> = Call::new("proxies-pending");
+pub(crate) const PROXIES_PENDING: Call<Question, ChangeStatus> = Call::new("proxies-pending");
 
 /// The time that a follower gets to apply the change, even if the question allows no wait.
 const APPLY_MIN: Duration = Duration::from_millis(250);
@@ -28,27 +29,27 @@ const APPLY_MIN: Duration = Duration::from_millis(250);
 const REFUSAL_MAX: usize = 1024;
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Question {
+pub(crate) struct Question {
     /// The Raft index of the change.
-    pub(super) index: u64,
+    pub(crate) index: u64,
     /// See [`Change::since`]. Servers of earlier versions do not send it.
-    pub(super) since: Option<u64>,
+    pub(crate) since: Option<u64>,
     /// How long the server may wait for its proxies before it answers.
-    pub(super) timeout_ms: u64,
+    pub(crate) timeout_ms: u64,
 }
 
 /// An element of the answer to [`PROXY_STANDINGS`].
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Reported {
+pub(crate) struct Reported {
     #[serde(flatten)]
-    pub(super) stream: StreamStanding,
+    pub(crate) stream: StreamStanding,
     /// For a concerned proxy that runs without a registration: its service, which is empty if it is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) deregistered: Option<ServiceName>,
+    pub(crate) deregistered: Option<ServiceName>,
 }
 
 /// Answers [`PROXY_STANDINGS`] when each concerned proxy has accepted or refused the change, or the time is over.
-pub(super) async fn answer(
+pub(crate) async fn answer(
     raft: &Weak<Raft>,
     store: &Store,
     (ledger, deregistered): (&Ledger, &Deregistered),
@@ -83,7 +84,7 @@ pub(super) async fn answer(
 }
 
 /// Answers [`PROXIES_PENDING`].
-pub(super) async fn answer_pending(
+pub(crate) async fn answer_pending(
     raft: &Weak<Raft>,
     ledger: &Ledger,
     question: Question,

@@ -34,23 +34,27 @@ use weft_model::ca::CaConfig;
 use weft_model::{Datacenter, ServiceName};
 use weft_state::{ProposeError, StateView, Store};
 
-pub(crate) use bootstrap::create_first_root;
+pub use bootstrap::create_first_root;
 pub(crate) use csr::CsrResponse;
 use distribution::FirstSeen;
 pub(crate) use leaves::LeafWatch;
 use leaves::Leaves;
-pub(crate) use sealing::log_key_encryption;
+pub use sealing::log_key_encryption;
 
-use crate::datacenters::WeakDatacenters;
-use crate::proxies::rollout::Rollouts;
+use crate::rollout::Rollouts;
+
+/// The secondary datacenters, whose proxies must trust a new root too.
+pub trait Secondaries: Send + Sync {
+    /// Waits a few seconds for their proxies, and returns the datacenters that have not confirmed the root.
+    fn distribute_root<'a>(&'a self, root_id: &'a str) -> BoxFuture<'a, Vec<Datacenter>>;
+}
 
 /// The mesh's certificate authority. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct LocalAuthority {
+pub struct LocalAuthority {
     store: Arc<Store>,
     rollouts: Rollouts,
-    /// The secondaries, whose proxies must trust a new root too.
-    datacenters: WeakDatacenters,
+    datacenters: Option<Arc<dyn Secondaries>>,
     /// `connect.ca_rotation_wait_max`.
     rotation_wait_max: Option<Duration>,
     first_seen: FirstSeen,
@@ -61,7 +65,7 @@ pub(crate) struct LocalAuthority {
 impl LocalAuthority {
     /// Creates a handle on the mesh's CA. Leaves are saved in `data_dir`, if set. `rollouts` tell which proxies do not
     /// trust a new root yet; `keys` encrypt the private keys.
-    pub(crate) fn new(
+    pub fn new(
         store: Arc<Store>,
         rollouts: Rollouts,
         datacenter: Datacenter,
@@ -69,13 +73,13 @@ impl LocalAuthority {
         keys: Keyring,
     ) -> Self {
         let leaves = Leaves::new(Arc::clone(&store), datacenter, data_dir, keys.clone());
-        let (datacenters, first_seen) = (WeakDatacenters::default(), FirstSeen::default());
+        let (datacenters, first_seen) = (None, FirstSeen::default());
         Self { store, rollouts, datacenters, rotation_wait_max: None, first_seen, keys, leaves }
     }
 
     /// Lets root rotations wait for the proxies of the secondary datacenters too, and for at most `wait_max`.
-    pub(crate) fn with_rotation(self, datacenters: WeakDatacenters, wait_max: Option<Duration>) -> Self {
-        Self { datacenters, rotation_wait_max: wait_max, ..self }
+    pub fn with_rotation(self, datacenters: Arc<dyn Secondaries>, wait_max: Option<Duration>) -> Self {
+        Self { datacenters: Some(datacenters), rotation_wait_max: wait_max, ..self }
     }
 
     /// Watches the leaf of a service, which is issued if it does not exist.

@@ -17,15 +17,15 @@ use super::leases::Leases;
 const REQUEST_BYTES_MAX: usize = 16 << 10;
 
 /// The tonic server of the service. Cheap to clone.
-pub(crate) type RateLimits = RateLimitServiceServer<Limiter>;
+pub type RateLimits = RateLimitServiceServer<Limiter>;
 
 /// Decides about the requests of proxies.
-pub(crate) struct Limiter {
+pub struct Limiter {
     store: Arc<Store>,
     leases: Arc<Leases>,
 }
 
-pub(crate) fn service(store: Arc<Store>, raft: Arc<Raft>) -> RateLimits {
+pub fn service(store: Arc<Store>, raft: Arc<Raft>) -> RateLimits {
     let limiter = Limiter { leases: Leases::new(Arc::clone(&store), raft), store };
     RateLimitServiceServer::new(limiter).max_decoding_message_size(REQUEST_BYTES_MAX)
 }

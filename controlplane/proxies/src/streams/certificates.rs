@@ -21,10 +21,10 @@ use crate::authority::CsrResponse;
 const REQUEST_BYTES_MAX: usize = 64 << 10;
 
 /// The tonic server of the service that issues certificates for weft's own proxies. Cheap to clone.
-pub(crate) type Certificates = CertificateServiceServer<Issuer>;
+pub type Certificates = CertificateServiceServer<Issuer>;
 
 /// The implementation of [`CertificateService`], which issues certificates for weft's own proxies.
-pub(crate) struct Issuer {
+pub struct Issuer {
     shared: Arc<Shared>,
     quota: Mutex<Quota>,
 }

@@ -13,7 +13,7 @@ use weft_state::State;
 use weft_xds::resources::{ProxyCompiler, SharedResources};
 use weft_xds::set::ResourceType;
 
-use super::concerned::{Registered, registered};
+use crate::rollout::concerned::{Registered, registered};
 
 /// The largest number of plans that a server makes at the same time.
 const PLANS_MAX: usize = 2;
@@ -22,7 +22,7 @@ const PLANS_MAX: usize = 2;
 const TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Compiles proxies for candidate states.
-pub(crate) struct Planner {
+pub struct Planner {
     /// The cache of this server's xDS streams, which only real states may use.
     live: Arc<SharedResources>,
     permits: Arc<Semaphore>,

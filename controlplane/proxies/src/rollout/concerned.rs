@@ -16,15 +16,15 @@ use weft_xds::resources::{ProxyCompiler, SharedResources};
 
 /// A sidecar or gateway in the catalog.
 #[derive(Clone, Debug)]
-pub(super) struct Registered {
-    pub(super) id: ProxyId,
-    pub(super) service: ServiceName,
-    pub(super) create_index: u64,
-    pub(super) modify_index: u64,
+pub(crate) struct Registered {
+    pub(crate) id: ProxyId,
+    pub(crate) service: ServiceName,
+    pub(crate) create_index: u64,
+    pub(crate) modify_index: u64,
 }
 
 /// The sidecars and gateways in the catalog.
-pub(super) fn registered(state: &State) -> Vec<Registered> {
+pub(crate) fn registered(state: &State) -> Vec<Registered> {
     let (view, mut all) = (StateView::new(state), Vec::new());
     for node in view.nodes() {
         let node = &node.value.name;
@@ -41,7 +41,7 @@ pub(super) fn registered(state: &State) -> Vec<Registered> {
 }
 
 /// Returns a function that says whether a change may have touched a topic of policy.
-pub(super) fn touched_by(state: &State, change: Change) -> impl Fn(&Topic) -> bool + Sync + '_ {
+pub(crate) fn touched_by(state: &State, change: Change) -> impl Fn(&Topic) -> bool + Sync + '_ {
     let known: Option<BTreeSet<Topic>> = revision(state, change).map(|one| one.subjects().flat_map(topics).collect());
     move |topic| match &known {
         Some(known) => known.contains(topic),
@@ -50,7 +50,7 @@ pub(super) fn touched_by(state: &State, change: Change) -> impl Fn(&Topic) -> bo
 }
 
 /// Returns a function that says whether a log entry in a range of indexes may have written something that a change names.
-pub(super) fn builds_on(state: &State, change: Change) -> impl Fn(RangeInclusive<u64>) -> bool + Sync + '_ {
+pub(crate) fn builds_on(state: &State, change: Change) -> impl Fn(RangeInclusive<u64>) -> bool + Sync + '_ {
     let own = state.revisions().skip_while(|one| one.index > change.index).take_while(|one| one.index >= change.since);
     let subjects: BTreeSet<&Subject> = own.flat_map(Revision::subjects).collect();
     move |indexes| {
@@ -61,7 +61,7 @@ pub(super) fn builds_on(state: &State, change: Change) -> impl Fn(RangeInclusive
 }
 
 /// The topics of the single objects that a change may name, by which another datacenter finds its copy of the change.
-pub(crate) fn named(state: &State, change: Change) -> BTreeSet<Topic> {
+pub fn named(state: &State, change: Change) -> BTreeSet<Topic> {
     if let Some(revision) = revision(state, change) {
         return revision.subjects().map(Subject::topic).collect();
     }
@@ -77,7 +77,7 @@ pub(crate) fn named(state: &State, change: Change) -> BTreeSet<Topic> {
 
 /// Whether a change may be a cut of connections. The state has only the last cut of each service, so a log entry counts too
 /// if a cut has followed it and nothing else is known about it.
-pub(crate) fn is_cut(state: &State, change: Change) -> bool {
+pub fn is_cut(state: &State, change: Change) -> bool {
     let (cuts, others): (Vec<_>, Vec<_>) =
         state.touched_since(change.index).partition(|topic| matches!(topic, Topic::Cut(_)));
     let is_at_change = |topic: &&Topic| state.touched_at(topic) == change.index;
@@ -104,7 +104,7 @@ fn topics(subject: &Subject) -> Vec<Topic> {
     topics
 }
 
-pub(super) fn is_policy(topic: &Topic) -> bool {
+pub(crate) fn is_policy(topic: &Topic) -> bool {
     matches!(
         topic,
         Topic::ConfigEntry(..)
@@ -118,7 +118,7 @@ pub(super) fn is_policy(topic: &Topic) -> bool {
 }
 
 /// Whether a change concerns a proxy that has no xDS stream. Compiles the proxy's resources.
-pub(super) fn concerns_absent(
+pub(crate) fn concerns_absent(
     resources: &Arc<SharedResources>,
     state: &State,
     change: Change,

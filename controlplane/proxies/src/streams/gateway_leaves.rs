@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::select_all;
-use weft_api::access::AccessControl as _;
 use weft_mesh::Notice;
 use weft_mesh::plan::LeafRequest;
 use weft_model::ServiceName;

@@ -16,7 +16,7 @@ use weft_clock::now;
 ///
 /// # Errors
 /// The configured key or certificate cannot be a root, or the write fails.
-pub(crate) async fn create_first_root(store: &Store, config: &CaConfig, keys: &Keyring) -> anyhow::Result<()> {
+pub async fn create_first_root(store: &Store, config: &CaConfig, keys: &Keyring) -> anyhow::Result<()> {
     if StateView::new(&store.current()).ca().is_some() {
         return Ok(());
     }

@@ -8,6 +8,10 @@
 //! The ledger of a server has only the proxies that are connected to that server. So every member is asked, including
 //! learners and this server. Proxies move between servers, so the question is repeated in rounds.
 
+pub(crate) mod acknowledgements;
+pub mod concerned;
+pub(crate) mod deregistered;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,8 +26,8 @@ use weft_state::{State, Store};
 use weft_xds::ledger::{Standing, StreamStanding};
 use weft_xds::resources::SharedResources;
 
-use super::concerned::{self, Registered};
-use super::standings::{PROXY_STANDINGS, Question, Reported};
+use acknowledgements::{PROXY_STANDINGS, Question, Reported};
+use concerned::Registered;
 
 /// How long servers wait for their proxies in the first round, and at most in a later one. A silent server delays the
 /// result until the end of the round.
@@ -35,7 +39,7 @@ const TRANSIT: Duration = Duration::from_millis(500);
 
 /// Asks all servers which of their proxies enforce a change. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Rollouts {
+pub struct Rollouts {
     all: AllServers,
     store: Arc<Store>,
     resources: Arc<SharedResources>,
@@ -52,17 +56,17 @@ enum Counted {
 }
 
 impl Rollouts {
-    pub(crate) fn new(all: AllServers, store: Arc<Store>, mesh: Arc<Mesh>) -> Self {
+    pub fn new(all: AllServers, store: Arc<Store>, mesh: Arc<Mesh>) -> Self {
         Self { all, store, resources: SharedResources::new(mesh), compiling: Arc::new(Semaphore::new(1)) }
     }
 
     /// Waits until every concerned proxy in the catalog enforces or has refused a change, for at most `max_wait`.
-    pub(crate) async fn of_change(&self, change: Change, max_wait: Duration) -> Enforcement {
+    pub async fn of_change(&self, change: Change, max_wait: Duration) -> Enforcement {
         self.wait(change, max_wait, Counted::Registered).await
     }
 
     /// Like [`Self::of_change`], and a deregistered proxy is open while it runs, because it still admits calls.
-    pub(crate) async fn of_policy(&self, change: Change, max_wait: Duration) -> Enforcement {
+    pub async fn of_policy(&self, change: Change, max_wait: Duration) -> Enforcement {
         self.wait(change, max_wait, Counted::Running).await
     }
 
