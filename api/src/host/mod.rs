@@ -49,8 +49,8 @@ pub use datacenters::{DatacenterLink, Datacenters, nearest_first};
 pub use edges::{EdgeHistory, EdgePoint, EdgeQuery, EdgeSummary, Edges, Figures, ObservedEdge, ObservedService};
 pub use peerings::{PeeringRequest, Peerings, StreamStatus};
 pub use proxies::{
-    Change, Enforcement, OpenProxy, OpenStanding, PlanRefused, ProxyLedger, ProxyRefusal, ProxyStream, ServiceImpact,
-    StreamsQuery, SyncState, VisibleEnforcement,
+    Change, Enforcement, PlanRefused, ProxyLedger, ProxyRefusal, ProxyStream, ServiceImpact, StreamsQuery, SyncState,
+    UnconfirmedProxy, UnconfirmedReason, VisibleEnforcement,
 };
 pub use trial::{JudgedRequests, TrialCounts, TrialPair};
 pub use weft_calls::ServersAsked;

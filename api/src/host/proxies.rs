@@ -108,15 +108,15 @@ pub struct Enforcement {
     /// The number of concerned proxies that enforce the change.
     pub enforced: usize,
     /// All other concerned proxies.
-    pub open: Vec<OpenProxy>,
+    pub open: Vec<UnconfirmedProxy>,
     pub servers: ServersAsked,
 }
 
 impl Enforcement {
-    /// Whether a longer wait would not help: no proxy is open, except those that have refused the change.
+    /// Whether a longer wait would not help: no proxy is unconfirmed, except those that have refused the change.
     #[must_use]
     pub fn is_decided(&self) -> bool {
-        self.open.iter().all(|open| open.standing == OpenStanding::Refused)
+        self.open.iter().all(|open| open.standing == UnconfirmedReason::Refused)
     }
 
     /// Removes the names of the proxies whose node or service a token may not read.
@@ -138,11 +138,11 @@ pub struct VisibleEnforcement {
     pub concerned: usize,
     /// See [`Enforcement::is_decided`].
     pub is_decided: bool,
-    pub open: Vec<OpenProxy>,
+    pub open: Vec<UnconfirmedProxy>,
 }
 
 impl VisibleEnforcement {
-    /// The largest number of open proxies that an answer names.
+    /// The largest number of unconfirmed proxies that an answer names.
     pub const NAMED_MAX: usize = 1000;
 
     /// Whether every concerned proxy enforces the change.
@@ -155,11 +155,11 @@ impl VisibleEnforcement {
 /// A proxy that is not known to enforce a change that concerns it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct OpenProxy {
+pub struct UnconfirmedProxy {
     pub node: NodeName,
     pub proxy: ServiceId,
     pub service: ServiceName,
-    pub standing: OpenStanding,
+    pub standing: UnconfirmedReason,
     /// The reason in words; for a refusal, the proxy's error text.
     pub why: String,
 }
@@ -184,7 +184,7 @@ impl Change {
 /// Why a proxy is not known to enforce a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum OpenStanding {
+pub enum UnconfirmedReason {
     /// The proxy is connected, and has not acknowledged the change.
     Waits,
     /// The proxy has rejected the change, and keeps its former resources.

@@ -13,7 +13,7 @@ use weft_model::{Datacenter, GoDuration};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::{Change, Enforcement, OpenProxy, VisibleEnforcement};
+use crate::host::{Change, Enforcement, UnconfirmedProxy, VisibleEnforcement};
 use crate::wire::changes::{ChangeReport, DatacenterReport, OpenRow};
 
 /// The header with the numbers of enforcing and of concerned proxies: `11/12`.
@@ -96,7 +96,7 @@ impl ChangeReport {
     fn add(&mut self, datacenter: Option<&Datacenter>, proxies: VisibleEnforcement) {
         self.enforced += proxies.enforced;
         self.concerned += proxies.concerned;
-        let row = |OpenProxy { node, proxy, service, standing, why }| OpenRow {
+        let row = |UnconfirmedProxy { node, proxy, service, standing, why }| OpenRow {
             datacenter: datacenter.cloned(),
             node,
             proxy,

@@ -5,7 +5,7 @@ use serde_json::Value;
 use weft_model::{Datacenter, NodeName, ServiceId, ServiceName};
 
 use super::OpenEnum;
-use crate::host::{OpenStanding, ServersAsked};
+use crate::host::{ServersAsked, UnconfirmedReason};
 
 /// How far a change is enforced. The numbers count all proxies of the datacenters that have answered;
 /// `open` names those that the token may read.
@@ -36,7 +36,7 @@ pub struct OpenRow {
     pub node: NodeName,
     pub proxy: ServiceId,
     pub service: ServiceName,
-    pub standing: OpenEnum<OpenStanding>,
+    pub standing: OpenEnum<UnconfirmedReason>,
     pub why: String,
 }
 

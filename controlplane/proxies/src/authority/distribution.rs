@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
-use weft_api::host::{AuthorityError, Change, OpenStanding, RootDistribution};
+use weft_api::host::{AuthorityError, Change, RootDistribution, UnconfirmedReason};
 use weft_ca::{CaError, config, intermediate, rotation};
 use weft_clock::now;
 use weft_model::ca::CaState;
@@ -31,7 +31,7 @@ const WARN_EVERY: Duration = Duration::from_secs(600);
 
 const ABSENT_TOO_LONG: &str = "the open proxies and datacenters have not answered within LeafCertTTL";
 
-/// The number of open proxies that a line of the log names.
+/// The number of unconfirmed proxies that a line of the log names.
 const LOGGED_MAX: usize = 20;
 
 /// What this server has seen of the staged root. Clones share the value.
@@ -201,8 +201,8 @@ fn judge(
     })
 }
 
-const fn is_connected(standing: OpenStanding) -> bool {
-    matches!(standing, OpenStanding::Waits | OpenStanding::Refused)
+const fn is_connected(standing: UnconfirmedReason) -> bool {
+    matches!(standing, UnconfirmedReason::Waits | UnconfirmedReason::Refused)
 }
 
 fn names(distribution: &RootDistribution) -> Vec<String> {
@@ -212,7 +212,7 @@ fn names(distribution: &RootDistribution) -> Vec<String> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use weft_api::host::{Enforcement, OpenProxy};
+    use weft_api::host::{Enforcement, UnconfirmedProxy};
     use weft_ca::CaKey;
     use weft_ca::rotation::PlanInputs;
     use weft_names::TrustDomain;
@@ -226,8 +226,8 @@ mod tests {
         let (start, domain) = (now(), TrustDomain::of_cluster("30976b10-1e07-f80a-d0c2-d985611970e8").unwrap());
         let inputs = PlanInputs::new(start);
         let ca = rotation::bootstrap(&domain, &config::default_config(), &inputs, &mut CaKey::generate).unwrap();
-        let verdict = |standing: Option<OpenStanding>, datacenter: Option<&str>, hours: u32, is_overdue| {
-            let open = standing.map(|standing| OpenProxy {
+        let verdict = |standing: Option<UnconfirmedReason>, datacenter: Option<&str>, hours: u32, is_overdue| {
+            let open = standing.map(|standing| UnconfirmedProxy {
                 node: "n1".into(),
                 proxy: "web".into(),
                 service: "web".into(),
@@ -245,17 +245,17 @@ mod tests {
         };
         assert_eq!(verdict(None, None, 0, false), Verdict::Proven);
         for (standing, datacenter, later) in [
-            (Some(OpenStanding::Waits), None, Verdict::Wait),
-            (Some(OpenStanding::Refused), None, Verdict::Wait),
-            (Some(OpenStanding::Away), None, Verdict::Unproven(ABSENT_TOO_LONG)),
-            (Some(OpenStanding::Unreported), None, Verdict::Unproven(ABSENT_TOO_LONG)),
+            (Some(UnconfirmedReason::Waits), None, Verdict::Wait),
+            (Some(UnconfirmedReason::Refused), None, Verdict::Wait),
+            (Some(UnconfirmedReason::Away), None, Verdict::Unproven(ABSENT_TOO_LONG)),
+            (Some(UnconfirmedReason::Unreported), None, Verdict::Unproven(ABSENT_TOO_LONG)),
             (None, Some("dc2"), Verdict::Unproven(ABSENT_TOO_LONG)),
         ] {
             assert_eq!(verdict(standing, datacenter, 71, false), Verdict::Wait, "{standing:?}");
             assert_eq!(verdict(standing, datacenter, 72, false), later, "{standing:?}");
             assert!(matches!(verdict(standing, datacenter, 0, true), Verdict::Unproven(_)));
         }
-        assert_eq!(verdict(Some(OpenStanding::Refused), None, 87600 - 145, false), Verdict::Wait);
-        assert!(matches!(verdict(Some(OpenStanding::Refused), None, 87600 - 143, false), Verdict::Unproven(_)));
+        assert_eq!(verdict(Some(UnconfirmedReason::Refused), None, 87600 - 145, false), Verdict::Wait);
+        assert!(matches!(verdict(Some(UnconfirmedReason::Refused), None, 87600 - 143, false), Verdict::Unproven(_)));
     }
 }

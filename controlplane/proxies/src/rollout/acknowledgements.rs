@@ -10,13 +10,13 @@ use weft_calls::Call;
 use weft_model::ServiceName;
 use weft_raft::Raft;
 use weft_state::{StateView, Store};
-use weft_xds::ledger::{ChangeStatus, Ledger, PolicyChange, Standing, StreamStanding};
+use weft_xds::ledger::{AckStatus, ChangeStatus, Ledger, PolicyChange, StreamAck};
 
 use super::concerned;
 use super::deregistered::Deregistered;
 
 /// Asks a server whether the proxy of each of its xDS streams enforces a change.
-pub(crate) const PROXY_STANDINGS: Call<Question, Vec<Reported>> = Call::new("proxy-standings");
+pub(crate) const PROXY_ACKS: Call<Question, Vec<Reported>> = Call::new("proxy-standings");
 
 /// The call of servers of earlier versions during a root rotation. Its answer does not name the proxies that enforce the
 /// change.
@@ -38,17 +38,17 @@ pub(crate) struct Question {
     pub(crate) timeout_ms: u64,
 }
 
-/// An element of the answer to [`PROXY_STANDINGS`].
+/// An element of the answer to [`PROXY_ACKS`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Reported {
     #[serde(flatten)]
-    pub(crate) stream: StreamStanding,
+    pub(crate) stream: StreamAck,
     /// For a concerned proxy that runs without a registration: its service, which is empty if it is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) deregistered: Option<ServiceName>,
 }
 
-/// Answers [`PROXY_STANDINGS`] when each concerned proxy has accepted or refused the change, or the time is over.
+/// Answers [`PROXY_ACKS`] when each concerned proxy has accepted or refused the change, or the time is over.
 pub(crate) async fn answer(
     raft: &Weak<Raft>,
     store: &Store,
@@ -60,23 +60,20 @@ pub(crate) async fn answer(
     let (touches, builds_on) = (concerned::touched_by(&state, change), concerned::builds_on(&state, change));
     let change = PolicyChange { index: change.index, touches: &touches, builds_on: &builds_on };
     drop(timeout_at(deadline, ledger.wait_policy_decided(change)).await);
-    let mut streams = ledger.policy_standings(change);
+    let mut streams = ledger.policy_acks(change);
     for stream in &mut streams {
-        if let Some(Standing::Refused(text)) = &mut stream.standing {
+        if let Some(AckStatus::Refused(text)) = &mut stream.standing {
             *text = text[..text.floor_char_boundary(REFUSAL_MAX)].into();
         }
     }
     let running = deregistered.concerned(&touches).into_iter().map(|(proxy, service)| {
         let (node, proxy) = (proxy.node.to_string(), proxy.id.to_string());
-        Reported {
-            stream: StreamStanding { node, proxy, standing: Some(Standing::Pending) },
-            deregistered: Some(service),
-        }
+        Reported { stream: StreamAck { node, proxy, standing: Some(AckStatus::Pending) }, deregistered: Some(service) }
     });
     // The stream of a proxy ends a moment after its deregistration.
     let view = StateView::new(&state);
-    let of_stream = |stream: StreamStanding| {
-        let is_ending = stream.standing == Some(Standing::Pending)
+    let of_stream = |stream: StreamAck| {
+        let is_ending = stream.standing == Some(AckStatus::Pending)
             && view.own_service(&stream.node.as_str().into(), &stream.proxy.as_str().into()).is_none();
         Reported { stream, deregistered: is_ending.then(|| "".into()) }
     };

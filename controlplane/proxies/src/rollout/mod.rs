@@ -1,7 +1,7 @@
 //! Finds out which of the proxies that a change of policy concerns enforce it, on all servers of the cluster.
 //!
 //! ```text
-//! each member: its state has the change ─> its ledger ─> standings of its streams ─┐
+//! each member: its state has the change ─> its ledger ─> ACKs of its streams ──────┐
 //! proxies in the catalog ──────────────────────────────────────────────────────────┴─> Enforcement
 //! ```
 //!
@@ -18,15 +18,15 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
-use weft_api::host::{Change, Enforcement, OpenProxy, OpenStanding};
+use weft_api::host::{Change, Enforcement, UnconfirmedProxy, UnconfirmedReason};
 use weft_calls::{AllServers, Answers};
 use weft_mesh::{Mesh, ProxyId};
 use weft_model::mutant::{self, Mutant};
 use weft_state::{State, Store};
-use weft_xds::ledger::{Standing, StreamStanding};
+use weft_xds::ledger::{AckStatus, StreamAck};
 use weft_xds::resources::SharedResources;
 
-use acknowledgements::{PROXY_STANDINGS, Question, Reported};
+use acknowledgements::{PROXY_ACKS, Question, Reported};
 use concerned::Registered;
 
 /// How long servers wait for their proxies in the first round, and at most in a later one. A silent server delays the
@@ -65,7 +65,7 @@ impl Rollouts {
         self.wait(change, max_wait, Counted::Registered).await
     }
 
-    /// Like [`Self::of_change`], and a deregistered proxy is open while it runs, because it still admits calls.
+    /// Like [`Self::of_change`], and a deregistered proxy is unconfirmed while it runs, because it still admits calls.
     pub async fn of_policy(&self, change: Change, max_wait: Duration) -> Enforcement {
         self.wait(change, max_wait, Counted::Running).await
     }
@@ -95,7 +95,7 @@ impl Rollouts {
             add_absent(&mut enforcement, absent);
 
             if counted == Counted::Running {
-                // A proxy that is registered again may be open already.
+                // A proxy that is registered again may be listed already.
                 deregistered.retain(|one| {
                     !enforcement.open.iter().any(|open| open.node == one.node && open.proxy == one.proxy)
                 });
@@ -115,7 +115,7 @@ impl Rollouts {
     async fn ask(&self, change: Change, max_wait: Duration) -> Answers<Vec<Reported>> {
         let timeout_ms = u64::try_from(max_wait.as_millis()).unwrap_or_default();
         let question = Question { index: change.index, since: Some(change.since), timeout_ms };
-        self.all.ask(PROXY_STANDINGS, &question, max_wait + TRANSIT).await
+        self.all.ask(PROXY_ACKS, &question, max_wait + TRANSIT).await
     }
 
     /// Whether the change concerns each of these absent proxies.
@@ -133,8 +133,8 @@ impl Rollouts {
 }
 
 /// Separates the streams from the deregistered proxies. A proxy that has a stream again is not among the latter.
-fn split(answers: Answers<Vec<Reported>>) -> (Answers<Vec<StreamStanding>>, Vec<OpenProxy>) {
-    let key = |stream: &StreamStanding| (stream.node.to_ascii_lowercase(), stream.proxy.clone());
+fn split(answers: Answers<Vec<Reported>>) -> (Answers<Vec<StreamAck>>, Vec<UnconfirmedProxy>) {
+    let key = |stream: &StreamAck| (stream.node.to_ascii_lowercase(), stream.proxy.clone());
     let (mut by_server, mut connected, mut deregistered) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
     for (server, reported) in answers.by_server {
         let mut streams = Vec::new();
@@ -146,8 +146,10 @@ fn split(answers: Answers<Vec<Reported>>) -> (Answers<Vec<StreamStanding>>, Vec<
             };
             let (node, proxy) = (stream.node.as_str().into(), stream.proxy.as_str().into());
             let why = "the proxy still runs with its former rules: stop it, or register it again".to_owned();
-            deregistered
-                .insert(key(&stream), OpenProxy { node, proxy, service, standing: OpenStanding::Deregistered, why });
+            deregistered.insert(
+                key(&stream),
+                UnconfirmedProxy { node, proxy, service, standing: UnconfirmedReason::Deregistered, why },
+            );
         }
         by_server.push((server, streams));
     }
@@ -157,11 +159,11 @@ fn split(answers: Answers<Vec<Reported>>) -> (Answers<Vec<StreamStanding>>, Vec<
 
 /// Merges the answers of the servers by proxy, and returns the proxies without a stream too. Of two streams of a proxy,
 /// the worse one counts.
-fn merge(registered: Vec<Registered>, answers: Answers<Vec<StreamStanding>>) -> (Enforcement, Vec<Registered>) {
+fn merge(registered: Vec<Registered>, answers: Answers<Vec<StreamAck>>) -> (Enforcement, Vec<Registered>) {
     let key = |node: &str, id: &str| (node.to_ascii_lowercase(), id.to_owned());
-    let mut worst = BTreeMap::<_, (Option<Standing>, &str)>::new();
+    let mut worst = BTreeMap::<_, (Option<AckStatus>, &str)>::new();
     for (server, streams) in &answers.by_server {
-        for StreamStanding { node, proxy, standing } in streams {
+        for StreamAck { node, proxy, standing } in streams {
             let known = worst.entry(key(node, proxy)).or_default();
             if *standing > known.0 {
                 *known = (standing.clone(), server);
@@ -174,13 +176,13 @@ fn merge(registered: Vec<Registered>, answers: Answers<Vec<StreamStanding>>) -> 
         match worst.get(&key(proxy.id.node.as_str(), proxy.id.id.as_str())) {
             None => absent.push(proxy),
             Some((None, _)) => {}
-            Some((Some(Standing::Enforcing), _)) => enforcement.enforced += 1,
-            Some((Some(Standing::Pending), server)) => {
+            Some((Some(AckStatus::Enforcing), _)) => enforcement.enforced += 1,
+            Some((Some(AckStatus::Pending), server)) => {
                 let why = format!("the proxy has not acknowledged the change to the server {server}");
-                enforcement.open.push(open(proxy, OpenStanding::Waits, why));
+                enforcement.open.push(open(proxy, UnconfirmedReason::Waits, why));
             }
-            Some((Some(Standing::Refused(text)), _)) => {
-                enforcement.open.push(open(proxy, OpenStanding::Refused, text.to_string()));
+            Some((Some(AckStatus::Refused(text)), _)) => {
+                enforcement.open.push(open(proxy, UnconfirmedReason::Refused, text.to_string()));
             }
         }
     }
@@ -190,8 +192,9 @@ fn merge(registered: Vec<Registered>, answers: Answers<Vec<StreamStanding>>) -> 
 /// The answer of a server that has not applied a change, and so cannot tell which proxies it concerns.
 fn lagging(state: &State) -> Enforcement {
     let why = "the server that has answered does not have the change yet";
-    let open =
-        concerned::registered(state).into_iter().map(|proxy| open(proxy, OpenStanding::Unreported, why.to_owned()));
+    let open = concerned::registered(state)
+        .into_iter()
+        .map(|proxy| open(proxy, UnconfirmedReason::Unreported, why.to_owned()));
     Enforcement { open: open.collect(), ..Enforcement::default() }
 }
 
@@ -202,16 +205,17 @@ fn add_absent(enforcement: &mut Enforcement, absent: impl Iterator<Item = Regist
         return;
     }
     let (standing, why) = match enforcement.servers.unreported.join(", ").as_str() {
-        "" => (OpenStanding::Away, "the proxy is connected to no server".to_owned()),
-        names => {
-            (OpenStanding::Unreported, format!("the proxy may be connected to a server that has not answered: {names}"))
-        }
+        "" => (UnconfirmedReason::Away, "the proxy is connected to no server".to_owned()),
+        names => (
+            UnconfirmedReason::Unreported,
+            format!("the proxy may be connected to a server that has not answered: {names}"),
+        ),
     };
     enforcement.open.extend(absent.map(|proxy| open(proxy, standing, why.clone())));
 }
 
-fn open(proxy: Registered, standing: OpenStanding, why: String) -> OpenProxy {
-    OpenProxy { node: proxy.id.node, proxy: proxy.id.id, service: proxy.service, standing, why }
+fn open(proxy: Registered, standing: UnconfirmedReason, why: String) -> UnconfirmedProxy {
+    UnconfirmedProxy { node: proxy.id.node, proxy: proxy.id.id, service: proxy.service, standing, why }
 }
 
 #[cfg(test)]
@@ -228,11 +232,11 @@ mod tests {
         ids.iter().map(proxy).collect()
     }
 
-    fn stream(node: &str, proxy: &str, standing: Option<Standing>) -> StreamStanding {
-        StreamStanding { node: node.to_owned(), proxy: proxy.to_owned(), standing }
+    fn stream(node: &str, proxy: &str, standing: Option<AckStatus>) -> StreamAck {
+        StreamAck { node: node.to_owned(), proxy: proxy.to_owned(), standing }
     }
 
-    fn merged(ids: &[&str], streams: Vec<Vec<StreamStanding>>, unreported: &[&str]) -> (usize, Vec<OpenStanding>) {
+    fn merged(ids: &[&str], streams: Vec<Vec<StreamAck>>, unreported: &[&str]) -> (usize, Vec<UnconfirmedReason>) {
         let answered = streams.into_iter().map(|streams| ("server".to_owned(), Some(streams)));
         let unreported = unreported.iter().map(|name| ((*name).to_owned(), None));
         let (mut enforcement, absent) = merge(registered(ids), answered.chain(unreported).collect());
@@ -244,9 +248,9 @@ mod tests {
     fn the_worse_of_two_streams_of_a_proxy_counts() {
         let ranks = [
             (None, (0, vec![])),
-            (Some(Standing::Enforcing), (1, vec![])),
-            (Some(Standing::Pending), (0, vec![OpenStanding::Waits])),
-            (Some(Standing::Refused("bad".into())), (0, vec![OpenStanding::Refused])),
+            (Some(AckStatus::Enforcing), (1, vec![])),
+            (Some(AckStatus::Pending), (0, vec![UnconfirmedReason::Waits])),
+            (Some(AckStatus::Refused("bad".into())), (0, vec![UnconfirmedReason::Refused])),
         ];
         for (first, (one, _)) in ranks.iter().enumerate() {
             for (second, (other, _)) in ranks.iter().enumerate() {
@@ -257,10 +261,10 @@ mod tests {
     }
 
     #[test]
-    fn a_proxy_without_a_stream_is_open_and_a_silent_server_alone_is_not() {
-        let streams = || vec![vec![stream("n1", "a", Some(Standing::Enforcing)), stream("n2", "b", None)]];
-        assert_eq!(merged(&["a", "b"], streams(), &[]), (1, vec![OpenStanding::Away]));
-        assert_eq!(merged(&["a", "b"], streams(), &["n3"]), (1, vec![OpenStanding::Unreported]));
+    fn a_proxy_without_a_stream_is_unconfirmed_and_a_silent_server_alone_is_not() {
+        let streams = || vec![vec![stream("n1", "a", Some(AckStatus::Enforcing)), stream("n2", "b", None)]];
+        assert_eq!(merged(&["a", "b"], streams(), &[]), (1, vec![UnconfirmedReason::Away]));
+        assert_eq!(merged(&["a", "b"], streams(), &["n3"]), (1, vec![UnconfirmedReason::Unreported]));
         assert_eq!(merged(&["a"], streams(), &["n3"]), (1, vec![]));
     }
 }

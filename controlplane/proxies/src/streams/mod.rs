@@ -130,7 +130,7 @@ impl Proxies {
         member.add(sync_state::PROXY_STREAMS, ledger, async |ledger, query| Ok(sync_state::answer(&ledger, query)));
         let parts =
             (Arc::downgrade(raft), Arc::clone(&self.shared.store), ledger.clone(), self.shared.deregistered.clone());
-        member.add(acknowledgements::PROXY_STANDINGS, &parts, async |(raft, store, ledger, deregistered), question| {
+        member.add(acknowledgements::PROXY_ACKS, &parts, async |(raft, store, ledger, deregistered), question| {
             acknowledgements::answer(&raft, &store, (&ledger, &deregistered), question).await
         });
         member.add(acknowledgements::PROXIES_PENDING, &parts, async |(raft, _, ledger, _), question| {
@@ -327,7 +327,7 @@ mod tests {
     fn calls_keep_their_wire_format() {
         PROXY_RESOURCES.assert_wire_format();
         sync_state::PROXY_STREAMS.assert_wire_format();
-        acknowledgements::PROXY_STANDINGS.assert_wire_format();
+        acknowledgements::PROXY_ACKS.assert_wire_format();
         acknowledgements::PROXIES_PENDING.assert_wire_format();
     }
 }

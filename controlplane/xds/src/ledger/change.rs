@@ -39,18 +39,18 @@ pub struct PolicyChange<'a> {
 
 /// Whether the proxy of one ADS stream enforces a change of policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StreamStanding {
+pub struct StreamAck {
     /// The catalog node on which the proxy is registered.
     pub node: String,
     /// The service ID of the proxy.
     pub proxy: String,
     /// `None`: the change does not concern the proxy.
-    pub standing: Option<Standing>,
+    pub standing: Option<AckStatus>,
 }
 
 /// Whether one proxy enforces one change, from best to worst.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Standing {
+pub enum AckStatus {
     /// The proxy has acknowledged all resources that the change has altered.
     Enforcing,
     /// The proxy has not answered yet.

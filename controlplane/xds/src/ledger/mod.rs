@@ -14,7 +14,7 @@ use serde::Serialize;
 use tokio::sync::{Notify, mpsc, oneshot};
 use weft_model::mutant::{self, Mutant};
 
-pub use change::{ChangeStatus, PendingProxy, PolicyChange, Standing, StreamStanding};
+pub use change::{AckStatus, ChangeStatus, PendingProxy, PolicyChange, StreamAck};
 pub use record::{Identity, NackRecord, ProxyRecord, TypeRecord, unix_ms};
 
 use crate::session::{Holding, Nack, Response, Session};
@@ -81,20 +81,20 @@ impl Proxy {
         self.freshness.as_ref().map_or(0, |freshness| (freshness.index)())
     }
 
-    fn standing(&self, index: u64) -> Standing {
+    fn ack_status(&self, index: u64) -> AckStatus {
         // Read the index until which the resource set is current before the record. In the other order, the index of a
         // newer set could be combined with the record of an older one, and a change could count as enforced too early.
         let fresh_until = self.fresh_until();
-        self.record.lock().standing(index, fresh_until)
+        self.record.lock().ack_status(index, fresh_until)
     }
 
     /// The standing for a change of policy; `None` if the change does not concern the proxy.
-    fn policy_standing(&self, change: PolicyChange<'_>) -> Option<Standing> {
+    fn policy_standing(&self, change: PolicyChange<'_>) -> Option<AckStatus> {
         if mutant::active(Mutant::AckOfEarlierSet) && self.record.lock().offered_index >= change.index {
-            return Some(Standing::Enforcing);
+            return Some(AckStatus::Enforcing);
         }
-        let standing = self.standing(change.index);
-        if standing != Standing::Enforcing {
+        let standing = self.ack_status(change.index);
+        if standing != AckStatus::Enforcing {
             return Some(standing);
         }
         let topics = self.freshness.as_ref().and_then(|freshness| (freshness.topics)());
@@ -105,9 +105,9 @@ impl Proxy {
         // under the default policy deny. Then the earlier change must have arrived.
         let unsettled = &self.record.lock().unsettled;
         Some(match unsettled.refusal_within(change.builds_on) {
-            Some(error) => Standing::Refused(Arc::clone(error)),
-            None if unsettled.has_pending_until(change.index) => Standing::Pending,
-            None => Standing::Enforcing,
+            Some(error) => AckStatus::Refused(Arc::clone(error)),
+            None if unsettled.has_pending_until(change.index) => AckStatus::Pending,
+            None => AckStatus::Enforcing,
         })
     }
 }
@@ -142,13 +142,13 @@ impl Ledger {
         let mut status = ChangeStatus::default();
         let proxies = self.shared.proxies.read();
         for proxy in proxies.values() {
-            let refusal = match proxy.standing(index) {
-                Standing::Enforcing => {
+            let refusal = match proxy.ack_status(index) {
+                AckStatus::Enforcing => {
                     status.enforcing += 1;
                     continue;
                 }
-                Standing::Pending => None,
-                Standing::Refused(error) => Some(error.to_string()),
+                AckStatus::Pending => None,
+                AckStatus::Refused(error) => Some(error.to_string()),
             };
             let record = proxy.record.lock();
             let Identity { node, node_name, .. } = &record.identity;
@@ -160,20 +160,20 @@ impl Ledger {
     /// Waits until each connected proxy enforces or has refused the change at this Raft index, which must already be in
     /// this server's state. A proxy that does not answer can delay this forever, so callers need a timeout.
     pub async fn wait_decided(&self, index: u64) {
-        self.wait_while(&|proxy| proxy.standing(index) == Standing::Pending).await;
+        self.wait_while(&|proxy| proxy.ack_status(index) == AckStatus::Pending).await;
     }
 
-    /// Like [`Ledger::wait_decided`], for the standings of [`Ledger::policy_standings`].
+    /// Like [`Ledger::wait_decided`], for the standings of [`Ledger::policy_acks`].
     pub async fn wait_policy_decided(&self, change: PolicyChange<'_>) {
-        self.wait_while(&|proxy| proxy.policy_standing(change) == Some(Standing::Pending)).await;
+        self.wait_while(&|proxy| proxy.policy_standing(change) == Some(AckStatus::Pending)).await;
     }
 
     /// For each ADS stream, whether a change of policy concerns its proxy, and whether the proxy enforces the change.
-    pub fn policy_standings(&self, change: PolicyChange<'_>) -> Vec<StreamStanding> {
+    pub fn policy_acks(&self, change: PolicyChange<'_>) -> Vec<StreamAck> {
         let of_stream = |proxy: &Arc<Proxy>| {
             let standing = proxy.policy_standing(change);
             let record = proxy.record.lock();
-            StreamStanding { node: record.identity.node_name.clone(), proxy: record.identity.node.clone(), standing }
+            StreamAck { node: record.identity.node_name.clone(), proxy: record.identity.node.clone(), standing }
         };
         self.shared.proxies.read().values().map(of_stream).collect()
     }
@@ -192,7 +192,7 @@ impl Ledger {
     /// Like [`Ledger::list`], and whether each proxy enforces the change at this Raft index.
     pub fn list_enforcing(&self, index: u64) -> Vec<(ProxyRecord, bool)> {
         let proxies = self.shared.proxies.read();
-        proxies.values().map(|proxy| (proxy.show(), proxy.standing(index) == Standing::Enforcing)).collect()
+        proxies.values().map(|proxy| (proxy.show(), proxy.ack_status(index) == AckStatus::Enforcing)).collect()
     }
 
     /// When the newest stream of a proxy was opened, in milliseconds since 1970, and its resources. `None` if the proxy

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use weft_mesh::Notice;
 
-use super::change::Standing;
+use super::change::AckStatus;
 use crate::session::{Nack, Protocol, Response, UnsettledChanges};
 use crate::set::ResourceType;
 
@@ -126,14 +126,14 @@ impl ProxyRecord {
 
     /// Whether the proxy enforces the change at the Raft index `index`. The last resource set of its stream is known to
     /// be current until the index `fresh_until`.
-    pub(super) fn standing(&self, index: u64, fresh_until: u64) -> Standing {
+    pub(super) fn ack_status(&self, index: u64, fresh_until: u64) -> AckStatus {
         if let Some(error) = self.unsettled.refusal(index) {
-            return Standing::Refused(Arc::clone(error));
+            return AckStatus::Refused(Arc::clone(error));
         }
         let is_included = self.offered_index.max(fresh_until) >= index;
         match is_included && !self.unsettled.is_pending(index) {
-            true => Standing::Enforcing,
-            false => Standing::Pending,
+            true => AckStatus::Enforcing,
+            false => AckStatus::Pending,
         }
     }
 
