@@ -11,6 +11,7 @@ use weft_metrics::Gauge;
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::{NodeName, ServiceId, ServiceName, Timestamp};
 use weft_state::State;
+use weft_state::history::{Cause, Revision};
 
 use super::ServersAsked;
 use crate::access;
@@ -178,6 +179,12 @@ impl Change {
     #[must_use]
     pub const fn at(index: u64) -> Self {
         Self { index, since: index }
+    }
+
+    /// The revision of the history that lists all that this change names.
+    #[must_use]
+    pub fn revision(self, state: &State) -> Option<&Revision> {
+        state.revision(self.index).filter(|revision| revision.cause != Cause::Restore && self.since == self.index)
     }
 }
 

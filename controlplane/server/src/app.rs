@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -15,10 +16,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use weft_access::Acl;
 use weft_api::archive::SealKey;
-use weft_api::host::{AgentInfo, Cluster, ServerParts};
+use weft_api::host::{AgentInfo, Change, Cluster, Enforcement, ServerParts};
 use weft_api::{ApiMetrics, Host, Limits};
 use weft_calls::{AllServers, Handlers};
 use weft_checks::Checks;
+use weft_federation::datacenters::{self, Datacenters, LocalRollouts, Registry, WeakDatacenters};
+use weft_federation::peering::Peerings;
 use weft_membership::agent_tls::{self, DatacenterTls};
 use weft_membership::autopilot::{Autopilot, Health};
 use weft_membership::coordinates::{CatalogCoordinates, CoordinateUpdater};
@@ -27,9 +30,9 @@ use weft_membership::heartbeats::{self, LastSeen};
 use weft_membership::node;
 use weft_mesh::{Mesh, Scope};
 use weft_metrics::Metrics;
-use weft_model::CONSUL_VERSION;
 use weft_model::catalog::Node;
-use weft_proxies::authority::{self, LocalAuthority};
+use weft_model::{CONSUL_VERSION, Datacenter};
+use weft_proxies::authority::{self, LocalAuthority, Secondaries};
 use weft_proxies::rate_limits;
 use weft_proxies::rollout::Rollouts;
 use weft_proxies::streams::{CatchUp, LedgerView, Proxies};
@@ -45,11 +48,9 @@ use weft_xds::ledger::Ledger;
 
 use crate::agent_sessions::{AgentHandler, AgentListener, Services};
 use crate::cluster::{self, LocalCluster};
-use crate::datacenters::{self, Datacenters, Registry};
 use crate::duties::timers::{LeaderTerm, Timers};
 use crate::listeners::{self, Addresses, Listeners};
 use crate::log::Logging;
-use crate::peering::Peerings;
 use crate::reload::{self, Reloader, Reloads};
 use crate::self_registration::{Departure, SelfRegistration};
 use crate::watches::Watches;
@@ -126,7 +127,7 @@ impl Agent {
         tasks.push(spawn(access_logs.clone().follow_trials()));
         let authority =
             LocalAuthority::new(Arc::clone(&store), rollouts.clone(), datacenter, data_dir, seal_keys.clone())
-                .with_rotation(Arc::new(datacenters.downgrade()), config.ca_rotation_wait_max);
+                .with_rotation(Arc::new(SecondariesThere(datacenters.downgrade())), config.ca_rotation_wait_max);
         let sidecar_checks = checks.clone();
         let proxies = Proxies::new(
             Arc::clone(&store),
@@ -411,10 +412,37 @@ fn datacenters(
         registry: Registry { store, raft, formation, node, tls, config: federation, has_acls: config.acl.enabled },
         acl: acl.clone(),
         mesh: Arc::clone(mesh),
-        rollouts,
+        rollouts: Arc::new(RolloutsHere(rollouts)),
         ca: config.ca.clone(),
         ca_seal_keys: config.ca_seal_keys.clone(),
     })
+}
+
+/// Lets the federation wait for the proxies of this datacenter.
+struct RolloutsHere(Rollouts);
+
+impl LocalRollouts for RolloutsHere {
+    fn of_change(&self, change: Change, max_wait: Duration) -> BoxFuture<'_, Enforcement> {
+        self.0.of_change(change, max_wait).boxed()
+    }
+
+    fn of_policy(&self, change: Change, max_wait: Duration) -> BoxFuture<'_, Enforcement> {
+        self.0.of_policy(change, max_wait).boxed()
+    }
+}
+
+/// Lets the authority wait for the proxies of secondary datacenters.
+struct SecondariesThere(WeakDatacenters);
+
+impl Secondaries for SecondariesThere {
+    fn distribute_root<'a>(&'a self, root_id: &'a str) -> BoxFuture<'a, Vec<Datacenter>> {
+        Box::pin(async move {
+            match self.0.upgrade() {
+                Some(datacenters) => datacenters.distribute_root(root_id).await,
+                None => Vec::new(),
+            }
+        })
+    }
 }
 
 /// Whether this server forms a cluster alone, without waiting for others.

@@ -11,6 +11,7 @@ use parking_lot::RwLock;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use weft_ca::seal::Keyring;
+use weft_federation::datacenters::follow_configuration;
 use weft_membership::formation::Formation;
 use weft_membership::node::{self, SERVER_SERVICE};
 use weft_model::ca::CaConfig;
@@ -22,7 +23,6 @@ use weft_raft::Raft;
 use weft_settings::Definitions;
 use weft_state::{StateView, Store};
 
-use crate::datacenters::follow_configuration;
 use crate::{definitions, duties};
 
 /// How often to check this server's catalog registration if there is no change notification.

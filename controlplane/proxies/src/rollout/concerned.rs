@@ -10,7 +10,7 @@ use weft_mesh::ProxyId;
 use weft_mesh::plan::ListenerForm;
 use weft_model::config_entry::Kind;
 use weft_model::{ServiceName, Topic};
-use weft_state::history::{Cause, Revision, Subject};
+use weft_state::history::{Revision, Subject};
 use weft_state::{State, StateView};
 use weft_xds::resources::{ProxyCompiler, SharedResources};
 
@@ -42,7 +42,7 @@ pub(crate) fn registered(state: &State) -> Vec<Registered> {
 
 /// Returns a function that says whether a change may have touched a topic of policy.
 pub(crate) fn touched_by(state: &State, change: Change) -> impl Fn(&Topic) -> bool + Sync + '_ {
-    let known: Option<BTreeSet<Topic>> = revision(state, change).map(|one| one.subjects().flat_map(topics).collect());
+    let known: Option<BTreeSet<Topic>> = change.revision(state).map(|one| one.subjects().flat_map(topics).collect());
     move |topic| match &known {
         Some(known) => known.contains(topic),
         None => is_policy(topic) && state.touched_at(topic) >= change.since,
@@ -58,38 +58,6 @@ pub(crate) fn builds_on(state: &State, change: Change) -> impl Fn(RangeInclusive
         (*indexes.start() <= change.index && *indexes.end() >= change.since)
             || earlier.any(|one| one.subjects().any(|subject| subjects.contains(subject)))
     }
-}
-
-/// The topics of the single objects that a change may name, by which another datacenter finds its copy of the change.
-pub fn named(state: &State, change: Change) -> BTreeSet<Topic> {
-    if let Some(revision) = revision(state, change) {
-        return revision.subjects().map(Subject::topic).collect();
-    }
-    let is_cut = is_cut(state, change);
-    let is_named = |topic: &&Topic| {
-        matches!(topic, Topic::ConfigEntry(..))
-            || (**topic == Topic::Ca && state.touched_at(topic) >= change.index)
-            || (is_cut && matches!(topic, Topic::Cut(_)))
-    };
-    let policy = Some(Topic::DefaultPolicy).filter(|topic| state.touched_at(topic) >= change.since);
-    state.touched_since(change.since).filter(is_named).cloned().chain(policy).collect()
-}
-
-/// Whether a change may be a cut of connections. The state has only the last cut of each service, so a log entry counts too
-/// if a cut has followed it and nothing else is known about it.
-pub fn is_cut(state: &State, change: Change) -> bool {
-    let (cuts, others): (Vec<_>, Vec<_>) =
-        state.touched_since(change.index).partition(|topic| matches!(topic, Topic::Cut(_)));
-    let is_at_change = |topic: &&Topic| state.touched_at(topic) == change.index;
-    let is_in_history = state.history_floor().is_some_and(|floor| floor.index < change.index);
-    state.revision(change.index).is_none()
-        && !others.iter().any(is_at_change)
-        && (cuts.iter().any(is_at_change) || (is_in_history && !cuts.is_empty()))
-}
-
-/// The revision that lists all that a change names.
-fn revision(state: &State, change: Change) -> Option<&Revision> {
-    state.revision(change.index).filter(|revision| revision.cause != Cause::Restore && change.since == change.index)
 }
 
 /// The topics that change with a subject of the history.

@@ -9,7 +9,7 @@
 //! learners and this server. Proxies move between servers, so the question is repeated in rounds.
 
 pub(crate) mod acknowledgements;
-pub mod concerned;
+pub(crate) mod concerned;
 pub(crate) mod deregistered;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -29,6 +29,8 @@ use weft_agent_link::message::{
 use weft_api::OnBehalf;
 use weft_calls::Message;
 use weft_dns::{Handler, Transport};
+use weft_federation::datacenters::{Datacenters, Inside};
+use weft_federation::peering::{self, Peerings};
 use weft_model::NodeName;
 use weft_model::secret::Secret;
 use weft_proxies::streams::Proxies;
@@ -36,9 +38,7 @@ use weft_raft::peer::OtherAgents;
 use weft_xds::ads::Ads;
 
 use super::handler::{AgentError, AgentHandler};
-use crate::datacenters::{Datacenters, Inside};
 use crate::grpc;
-use crate::peering::{self, Peerings};
 
 /// The HTTP path prefix of xDS.
 const XDS: &str = "/envoy.";

@@ -148,7 +148,7 @@ impl Datacenters {
 
     /// Waits until the proxies of all secondaries trust a root, for a limited time. Returns the secondaries that have not
     /// confirmed it.
-    pub(crate) async fn distribute_root(&self, root_id: &str) -> Vec<Datacenter> {
+    pub async fn distribute_root(&self, root_id: &str) -> Vec<Datacenter> {
         let others = self.registry().others();
         let asking = others.values().filter(|other| other.is_member()).map(async |other| {
             let (link, no_token) = (self.link(&other.name)?, Secret::default());

@@ -21,15 +21,15 @@ const NOT_READY: &str = "this server's cluster cannot store other datacenters ye
 
 /// The registry of datacenters in the replicated state. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Registry {
-    pub(crate) store: Arc<Store>,
-    pub(crate) raft: Arc<Raft>,
-    pub(crate) formation: Formation,
-    pub(crate) node: Arc<Node>,
-    pub(crate) tls: DatacenterTls,
-    pub(crate) config: Arc<FederationConfig>,
+pub struct Registry {
+    pub store: Arc<Store>,
+    pub raft: Arc<Raft>,
+    pub formation: Formation,
+    pub node: Arc<Node>,
+    pub tls: DatacenterTls,
+    pub config: Arc<FederationConfig>,
     /// Whether access control is on.
-    pub(crate) has_acls: bool,
+    pub has_acls: bool,
 }
 
 impl Registry {
@@ -166,11 +166,7 @@ pub(super) fn is_unjoined(state: &State) -> bool {
 
 /// The write that gives a datacenter the primary of its configuration; `None` if none is needed, or if the datacenter would
 /// lose data. Once a secondary has copied its primary, only a promotion changes the primary.
-pub(crate) fn follow_configuration(
-    state: &State,
-    own: &Datacenter,
-    configured: Option<&Datacenter>,
-) -> Option<FederationOp> {
+pub fn follow_configuration(state: &State, own: &Datacenter, configured: Option<&Datacenter>) -> Option<FederationOp> {
     let (view, primary) = (StateView::new(state), configured.unwrap_or(own));
     let is_new = view.ca().is_none() && view.primary_roots().is_none();
     // A secondary that has never copied anything can go back, for example after a wrong name.

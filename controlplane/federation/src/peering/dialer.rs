@@ -114,7 +114,7 @@ impl Peerings {
     }
 
     /// On the leader: keeps a stream open for each peering that this cluster dials. Runs forever.
-    pub(crate) async fn run(self) {
+    pub async fn run(self) {
         let (store, raft) = (&self.registry.store, &self.registry.raft);
         let mut changes = store.subscribe(BTreeSet::from([Topic::Peerings]));
         let mut tasks: Vec<((Session, Phase), AbortOnDropHandle<()>)> = Vec::new();

@@ -31,12 +31,12 @@ use weft_model::secret::Secret;
 use weft_settings::Config;
 
 use crate::datacenters::Registry;
-pub(crate) use acceptor::MESSAGES;
+pub use acceptor::MESSAGES;
 use streams::Streams;
 
 /// The peerings of this server's cluster. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Peerings {
+pub struct Peerings {
     registry: Registry,
     mesh: Arc<Mesh>,
     /// The keys that seal stream secrets.
@@ -51,7 +51,7 @@ pub(crate) struct Peerings {
 }
 
 impl Peerings {
-    pub(crate) fn new(config: &Config, registry: Registry, mesh: Arc<Mesh>) -> Self {
+    pub fn new(config: &Config, registry: Registry, mesh: Arc<Mesh>) -> Self {
         let (seal_keys, is_enabled) = (config.ca_seal_keys.clone(), config.has_peering);
         let allowed_networks = config.peer_networks.as_slice().into();
         Self {

@@ -33,19 +33,19 @@ const INTRODUCTION_MAX: usize = 256 << 10;
 const MESSAGE_MAX: usize = 4 << 20;
 
 /// The services of this server that other datacenters can reach.
-pub(crate) struct Inside {
-    pub(crate) rest: Router,
-    pub(crate) names: Handler,
+pub struct Inside {
+    pub rest: Router,
+    pub names: Handler,
 }
 
 impl Datacenters {
     /// The datacenter of a server with this certificate.
-    pub(crate) fn caller(&self, certificate: &CertificateDer<'_>) -> Option<Datacenter> {
+    pub fn caller(&self, certificate: &CertificateDer<'_>) -> Option<Datacenter> {
         self.registry().tls.datacenter_of(certificate).ok()
     }
 
     /// Answers a request of a server of the datacenter `caller`, which has presented the certificates `chain`.
-    pub(crate) async fn answer(
+    pub async fn answer(
         &self,
         request: Request<Body>,
         inside: Inside,
@@ -127,7 +127,7 @@ impl Datacenters {
     }
 
     /// Answers a request of a server that has presented no certificate: only one with a join token succeeds.
-    pub(crate) async fn answer_token(&self, request: Request<Body>) -> Response<Body> {
+    pub async fn answer_token(&self, request: Request<Body>) -> Response<Body> {
         if request.uri().path() != JOIN.name {
             return text(StatusCode::NOT_FOUND, "no such message");
         }

@@ -151,7 +151,7 @@ impl Admission for PeerAdmission<'_> {
 
 impl Peerings {
     /// Tells other servers about the streams of this one.
-    pub(crate) fn serve(&self, member: &mut Handlers) {
+    pub fn serve(&self, member: &mut Handlers) {
         member.add(PEERING_STREAMS, &self.streams, async |streams, ()| Ok(streams.statuses.lock().clone()));
     }
 

@@ -28,16 +28,16 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 use weft_access::Acl;
+use weft_api::host::{Change, Enforcement};
 use weft_ca::seal::Keyring;
 use weft_mesh::Mesh;
 use weft_model::ca::CaConfig;
 use weft_model::{Datacenter, Topic};
-use weft_proxies::authority::Secondaries;
-use weft_proxies::rollout::Rollouts;
 
-pub(crate) use answer::Inside;
+pub use answer::Inside;
 use link::Link;
-pub(crate) use registry::{Registry, follow_configuration, host_and_port};
+pub(crate) use registry::host_and_port;
+pub use registry::{Registry, follow_configuration};
 
 /// How often the tasks of the leader check whether this server leads.
 pub(crate) const LEADER_CHECK: Duration = Duration::from_millis(200);
@@ -47,31 +47,35 @@ pub(crate) const RETRY_MIN: Duration = Duration::from_millis(100);
 
 /// The other datacenters that this server can call. Clones share the connections.
 #[derive(Clone)]
-pub(crate) struct Datacenters(Arc<Inner>);
+pub struct Datacenters(Arc<Inner>);
 
 /// A handle on the other datacenters that does not keep the Raft of a stopped server alive.
-pub(crate) struct WeakDatacenters(Weak<Inner>);
+pub struct WeakDatacenters(Weak<Inner>);
 
-impl Secondaries for WeakDatacenters {
-    fn distribute_root<'a>(&'a self, root_id: &'a str) -> BoxFuture<'a, Vec<Datacenter>> {
-        Box::pin(async move {
-            match self.0.upgrade() {
-                Some(inner) => Datacenters(inner).distribute_root(root_id).await,
-                None => Vec::new(),
-            }
-        })
+impl WeakDatacenters {
+    pub fn upgrade(&self) -> Option<Datacenters> {
+        self.0.upgrade().map(Datacenters)
     }
 }
 
+/// Waits for the proxies of this datacenter.
+pub trait LocalRollouts: Send + Sync {
+    /// Waits until every concerned proxy in the catalog enforces or has refused a change, for at most `max_wait`.
+    fn of_change(&self, change: Change, max_wait: Duration) -> BoxFuture<'_, Enforcement>;
+
+    /// Like [`Self::of_change`], and also waits for deregistered proxies that still run.
+    fn of_policy(&self, change: Change, max_wait: Duration) -> BoxFuture<'_, Enforcement>;
+}
+
 /// The parts of a server that other datacenters concern.
-pub(crate) struct Parts {
-    pub(crate) registry: Registry,
-    pub(crate) acl: Acl,
-    pub(crate) mesh: Arc<Mesh>,
-    pub(crate) rollouts: Rollouts,
+pub struct Parts {
+    pub registry: Registry,
+    pub acl: Acl,
+    pub mesh: Arc<Mesh>,
+    pub rollouts: Arc<dyn LocalRollouts>,
     /// The configuration of a secondary's first CA.
-    pub(crate) ca: CaConfig,
-    pub(crate) ca_seal_keys: Keyring,
+    pub ca: CaConfig,
+    pub ca_seal_keys: Keyring,
 }
 
 struct Inner {
@@ -83,16 +87,16 @@ struct Inner {
 }
 
 impl Datacenters {
-    pub(crate) fn new(parts: Parts) -> Self {
+    pub fn new(parts: Parts) -> Self {
         let cut_retries = Arc::new(Semaphore::new(rollout::CUT_RETRIES_MAX));
         Self(Arc::new(Inner { parts, links: Mutex::default(), problems: Mutex::default(), cut_retries }))
     }
 
-    pub(crate) fn downgrade(&self) -> WeakDatacenters {
+    pub fn downgrade(&self) -> WeakDatacenters {
         WeakDatacenters(Arc::downgrade(&self.0))
     }
 
-    pub(crate) fn registry(&self) -> &Registry {
+    pub fn registry(&self) -> &Registry {
         &self.0.parts.registry
     }
 
@@ -124,7 +128,7 @@ impl Datacenters {
     }
 
     /// Joins other datacenters and stays connected to them. On the leader, also copies their rows. Runs forever.
-    pub(crate) async fn run(self) {
+    pub async fn run(self) {
         tokio::join!(self.keep_links(), self.keep_joining(), self.keep_feeds(), self.keep_certificates());
     }
 

@@ -22,7 +22,7 @@ use super::token::{PeeringToken, check_address};
 use super::{Peerings, description};
 
 /// The HTTP path prefix of the requests of dialers.
-pub(crate) const MESSAGES: &str = "/weft/peering/";
+pub const MESSAGES: &str = "/weft/peering/";
 
 /// Exchanges the descriptions of the two clusters. The call needs the establishment secret.
 pub(super) const EXCHANGE: Call<Exchange, PeerCluster> = Call::new("/weft/peering/exchange");
@@ -89,7 +89,7 @@ impl Peerings {
     }
 
     /// Answers a request of a dialer whose connection comes from `remote`.
-    pub(crate) async fn answer(&self, request: Request<Body>, remote: IpAddr) -> Response<Body> {
+    pub async fn answer(&self, request: Request<Body>, remote: IpAddr) -> Response<Body> {
         let (status, body) = match self.answer_or_refuse(request, remote).await {
             Ok(body) => (StatusCode::OK, body),
             Err(Refusal(status, why)) => (status, Body::from(why)),

@@ -24,7 +24,7 @@ use weft_model::ca::CaRoot;
 use weft_model::replication::Feed;
 use weft_model::secret::Secret;
 use weft_model::{Author, Command, Datacenter, ServiceName, Topic};
-use weft_proxies::rollout::concerned;
+use weft_state::history::Subject;
 use weft_state::{State, StateView};
 
 use super::Datacenters;
@@ -100,7 +100,7 @@ impl Datacenters {
         applied.map_err(|_| "the server that should ask it does not have the change yet")?;
         let state = self.registry().store.current();
         let Some(place) = state.place() else { return Ok(None) };
-        let (mut topics, mut primary_index) = (concerned::named(&state, change), state.primary_index());
+        let (mut topics, mut primary_index) = (named(&state, change), state.primary_index());
         if place.is_secondary() {
             primary_index = state.cursor(&Feed::Primary(place.primary.clone())).source_index;
             // No other datacenter copies the CA of a secondary.
@@ -108,7 +108,7 @@ impl Datacenters {
                 return Ok(None);
             }
         }
-        let cut = concerned::is_cut(&state, change).then(|| self.cut_id(change.index));
+        let cut = is_cut(&state, change).then(|| self.cut_id(change.index));
         Ok(Some(Question { primary: place.primary.clone(), primary_index, topics, cut, timeout_ms: 0 }))
     }
 
@@ -265,4 +265,31 @@ impl Question {
     fn max_wait(&self) -> Duration {
         Duration::from_millis(self.timeout_ms).min(ROUND_MAX)
     }
+}
+
+/// The topics of the single objects that a change may name, by which another datacenter finds its copy of the change.
+fn named(state: &State, change: Change) -> BTreeSet<Topic> {
+    if let Some(revision) = change.revision(state) {
+        return revision.subjects().map(Subject::topic).collect();
+    }
+    let is_cut = is_cut(state, change);
+    let is_named = |topic: &&Topic| {
+        matches!(topic, Topic::ConfigEntry(..))
+            || (**topic == Topic::Ca && state.touched_at(topic) >= change.index)
+            || (is_cut && matches!(topic, Topic::Cut(_)))
+    };
+    let policy = Some(Topic::DefaultPolicy).filter(|topic| state.touched_at(topic) >= change.since);
+    state.touched_since(change.since).filter(is_named).cloned().chain(policy).collect()
+}
+
+/// Whether a change may be a cut of connections. The state has only the last cut of each service, so a log entry counts too
+/// if a cut has followed it and nothing else is known about it.
+fn is_cut(state: &State, change: Change) -> bool {
+    let (cuts, others): (Vec<_>, Vec<_>) =
+        state.touched_since(change.index).partition(|topic| matches!(topic, Topic::Cut(_)));
+    let is_at_change = |topic: &&Topic| state.touched_at(topic) == change.index;
+    let is_in_history = state.history_floor().is_some_and(|floor| floor.index < change.index);
+    state.revision(change.index).is_none()
+        && !others.iter().any(is_at_change)
+        && (cuts.iter().any(is_at_change) || (is_in_history && !cuts.is_empty()))
 }

@@ -1,0 +1,10 @@
+//! Other clusters: the datacenters of a federation, and cluster peers.
+//!
+//! ```text
+//! datacenters ─┬─> replication ─> copies in the State
+//! peering ─────┘
+//! ```
+
+pub mod datacenters;
+pub mod peering;
+mod replication;
