@@ -89,7 +89,7 @@ enum Running {
 impl Running {
     async fn start(config: Config, log: Logging) -> anyhow::Result<Self> {
         Ok(match config.server {
-            true => Self::Server(Box::new(Agent::start_logging(config, log).await?)),
+            true => Self::Server(Box::new(Agent::start_with_log(config, log).await?)),
             false => Self::Client(Box::new(ClientAgent::start(config, log).await?)),
         })
     }

@@ -1,6 +1,5 @@
 //! Runs the DNS listeners of this agent, and measures how old the state is that they read.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,26 +9,7 @@ use weft_access::Acl;
 use weft_dns::{Freshness, Handler, Settings, Sockets, Source};
 use weft_metrics::{Metrics, Timer};
 use weft_raft::Raft;
-use weft_settings::{Endpoint, Port};
 use weft_state::Store;
-
-use crate::listeners;
-
-/// Binds a UDP and a TCP socket on each address; none if DNS is off.
-pub(crate) async fn bind(endpoint: &Endpoint) -> anyhow::Result<Vec<Sockets>> {
-    let mut port = match endpoint.port {
-        Port::Off => return Ok(Vec::new()),
-        Port::At(port) => port,
-    };
-    let mut all = Vec::new();
-    for address in &endpoint.addresses {
-        let address = SocketAddr::new(*address, port);
-        let sockets = Sockets::bind(address).await.map_err(|error| listeners::refused("DNS", address, error))?;
-        port = sockets.local_addr()?.port();
-        all.push(sockets);
-    }
-    Ok(all)
-}
 
 /// The DNS handler of a server, with the permissions of the agent's DNS token.
 pub(crate) fn handler(settings: Settings, store: Arc<Store>, raft: Arc<Raft>, acl: Acl) -> Handler {

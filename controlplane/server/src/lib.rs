@@ -28,6 +28,7 @@ mod reload;
 mod self_registration;
 pub mod snapshot_lint;
 mod systemd;
+mod tasks;
 mod unix_socket;
 mod watches;
 

@@ -10,12 +10,12 @@ use futures::future::BoxFuture;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::AbortOnDropHandle;
 use weft_api::{Handshake, Limits, PlainText};
 use weft_dns::{Handler, Sockets};
 use weft_settings::{Config, Endpoint, Http, Port};
 
 use crate::listener_tls::{Https, TlsListener, TlsListeners};
+use crate::tasks::{Tasks, always};
 use crate::unix_socket::{self, SocketFile};
 use crate::{certificates, dns};
 
@@ -71,7 +71,7 @@ impl Listeners {
             https: bind("HTTPS", &config.listen.https).await?,
             grpc: bind("gRPC", &config.listen.grpc).await?,
             grpc_tls: bind("gRPC TLS", &config.listen.grpc_tls).await?,
-            dns: dns::bind(&config.listen.dns).await?,
+            dns: bind_dns(&config.listen.dns).await?,
             tls: TlsListeners::open(config.client_tls.clone()).await?,
         })
     }
@@ -95,7 +95,7 @@ impl Listeners {
         services: Services,
         config: &Config,
         stop: &CancellationToken,
-        tasks: &mut Vec<AbortOnDropHandle<()>>,
+        tasks: &mut Tasks,
     ) -> JoinSet<anyhow::Result<()>> {
         let Services { rest, limits, grpc, names } = services;
         let mut running = JoinSet::new();
@@ -117,11 +117,22 @@ impl Listeners {
         for sockets in self.dns {
             running.spawn(dns::serve(sockets, names.clone(), stop.clone()));
         }
-        let spawn_refresh = |tls: Arc<TlsListener>| AbortOnDropHandle::new(tokio::spawn(tls.keep_fresh(stop.clone())));
-        tasks.extend(self.tls.iter().map(spawn_refresh));
+        tasks.start(self.tls.iter().map(|tls| always("listener certificate", tls.keep_fresh(stop.clone()))));
         let expiry = certificates::log_expiry(self.tls, config.security.certificates.clone(), stop.clone());
-        tasks.push(AbortOnDropHandle::new(tokio::spawn(expiry)));
+        tasks.spawn("certificate expiry", expiry);
         running
+    }
+}
+
+/// Waits until a listener fails; forever if none does.
+pub(crate) async fn failed(listeners: &mut JoinSet<anyhow::Result<()>>) -> anyhow::Error {
+    loop {
+        match listeners.join_next().await {
+            Some(Ok(Ok(()))) => {}
+            Some(Ok(Err(error))) => return error,
+            Some(Err(error)) => return error.into(),
+            None => std::future::pending().await,
+        }
     }
 }
 
@@ -174,8 +185,24 @@ pub(crate) async fn bind(name: &str, endpoint: &Endpoint) -> anyhow::Result<Vec<
     Ok(listeners)
 }
 
+/// Binds a UDP and a TCP socket on each address; none if DNS is off.
+async fn bind_dns(endpoint: &Endpoint) -> anyhow::Result<Vec<Sockets>> {
+    let mut port = match endpoint.port {
+        Port::Off => return Ok(Vec::new()),
+        Port::At(port) => port,
+    };
+    let mut all = Vec::new();
+    for address in &endpoint.addresses {
+        let address = SocketAddr::new(*address, port);
+        let sockets = Sockets::bind(address).await.map_err(|error| refused("DNS", address, error))?;
+        port = sockets.local_addr()?.port();
+        all.push(sockets);
+    }
+    Ok(all)
+}
+
 /// The error for a port that cannot be opened, with a remedy.
-pub(crate) fn refused(name: &str, address: SocketAddr, error: std::io::Error) -> anyhow::Error {
+fn refused(name: &str, address: SocketAddr, error: std::io::Error) -> anyhow::Error {
     let remedy = remedy(error.kind());
     anyhow!(error).context(format!("the {name} port cannot be opened on {address}{remedy}"))
 }

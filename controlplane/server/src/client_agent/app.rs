@@ -10,7 +10,6 @@ use parking_lot::RwLock;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::AbortOnDropHandle;
 use weft_access::Acl;
 use weft_agent_link::connection::{ConnectionState, Servers};
 use weft_agent_link::forward::{Destination, Forwarder};
@@ -33,12 +32,13 @@ use super::local_state::{LocalStateWriter, Tokens};
 use super::registration_files::RegistrationFiles;
 use super::state_syncer::StateSyncer;
 use super::{data_dir, heartbeat, xds};
-use crate::app;
+use crate::app::host;
 use crate::listener_tls::Https;
 use crate::listeners::{self, Addresses, Listeners};
 use crate::log::Logging;
 use crate::reload::{self, Reloader, Reloads};
 use crate::self_registration::Departure;
+use crate::tasks::{Tasks, always, optional, when};
 use crate::watches::Watches;
 use crate::{definitions, dns};
 
@@ -59,7 +59,7 @@ pub(crate) struct ClientAgent {
     stop: CancellationToken,
     store: Arc<Store>,
     listeners: JoinSet<anyhow::Result<()>>,
-    tasks: Vec<AbortOnDropHandle<()>>,
+    tasks: Tasks,
     _lock: Option<File>,
 }
 
@@ -76,12 +76,13 @@ impl ClientAgent {
         let tokens = Tokens::default();
         let loaded = Loaded::load(&config, &tokens).await?;
         let Loaded { lock, node, store, orderer, link } = loaded;
-        let mut tasks = vec![spawn(orderer.run())];
+        let mut tasks = Tasks::default();
+        tasks.spawn("local state", orderer.run());
         let stop = CancellationToken::new();
         let greeting = Arc::new(ClientGreeting::new(Node::clone(&node)));
         let seeds = config.cluster.retry_join.iter().cloned().collect();
         let servers = Servers::new(link.tls(), greeting, Arc::clone(&node), seeds);
-        tasks.push(spawn(link.keep_fresh(stop.clone())));
+        tasks.spawn("agent certificate", link.keep_fresh(stop.clone()));
 
         // The local state takes every check output at once; `StateSyncer` limits how often the catalog gets them.
         let local = weft_settings::checks::CheckSettings { output_every: Duration::ZERO, ..config.checks.clone() };
@@ -93,7 +94,7 @@ impl ClientAgent {
         let names = Arc::new(RemoteDns { servers: servers.clone(), acl: acl.clone() });
         let metrics = Arc::<Metrics>::default();
         let names = weft_dns::Handler::relaying(names, config.dns.clone());
-        let limits = app::http_limits(&config);
+        let limits = host::http_limits(&config);
         let output_every = Arc::new(RwLock::new(config.checks.output_every));
         let definitions = Arc::new(RwLock::new(config.definitions.clone()));
         let monitors = log.monitors.clone();
@@ -116,8 +117,8 @@ impl ClientAgent {
         let cluster = ClientCluster { servers: servers.clone(), acl: acl.clone(), departure: departure.clone() };
         let host = Host {
             store: Arc::clone(&store),
-            mesh: app::mesh(&config, &node),
-            agent: Arc::new(app::describe(&config, &node, &addresses)),
+            mesh: host::mesh(&config, &node),
+            agent: Arc::new(host::describe(&config, &node, &addresses)),
             checks: Arc::new(ClientChecks { checks: checks.clone(), tokens: tokens.clone() }),
             cluster: Arc::new(cluster.clone()),
             server: None,
@@ -139,14 +140,8 @@ impl ClientAgent {
             .await
             .context("definitions")?;
 
-        tasks.push(spawn(runner.run()));
-        tasks.push(spawn(reloader.run()));
-        tasks.push(spawn(while_staying(departure.clone(), heartbeat::run(servers.clone()))));
-        if config.tells_coordinates {
-            let catalog = RemoteCoordinates { servers: servers.clone(), acl: acl.clone() };
-            let coordinates = CoordinateUpdater { catalog, node: node.name.clone() };
-            tasks.push(spawn(while_staying(departure.clone(), coordinates.run())));
-        }
+        let catalog = RemoteCoordinates { servers: servers.clone(), acl: acl.clone() };
+        let coordinates = CoordinateUpdater { catalog, node: node.name.clone() };
         let sync = StateSyncer {
             store: Arc::clone(&store),
             node: Arc::clone(&node),
@@ -155,10 +150,16 @@ impl ClientAgent {
             acl: acl.clone(),
             output_every,
         };
-        tasks.push(spawn(while_staying(departure, sync.run())));
+        tasks.start([
+            always("health checks", runner.run()),
+            always("reloads", reloader.run()),
+            always("heartbeats", while_staying(departure.clone(), heartbeat::run(servers.clone()))),
+            when(config.tells_coordinates, "coordinates", while_staying(departure.clone(), coordinates.run())),
+            always("anti-entropy", while_staying(departure, sync.run())),
+            always("metrics", host::push_metrics(host.clone())),
+            optional("span export", weft_telemetry::span_export::start(&host)),
+        ]);
 
-        tasks.push(spawn(app::push_metrics(host.clone())));
-        tasks.extend(weft_telemetry::span_export::start(&host).map(spawn));
         let way = Arc::new(Forwarder { servers, acl, to: Destination::OwnServers });
         let rest = weft_api::client_router(host, way.clone());
         watches.start(rest.clone(), &config.watches);
@@ -211,7 +212,7 @@ impl ClientAgent {
     pub(crate) async fn ended(&mut self) -> anyhow::Result<()> {
         let departure = self.cluster.departure.clone();
         tokio::select! {
-            error = app::failed(&mut self.listeners) => Err(error),
+            error = listeners::failed(&mut self.listeners) => Err(error),
             why = refused(&self.cluster.servers) => Err(anyhow!(why)),
             () = departure.finished() => Ok(()),
         }
@@ -282,8 +283,4 @@ async fn while_staying(departure: Departure, task: impl Future<Output = ()> + Se
         () = task => {}
         () = departure.begun() => {}
     }
-}
-
-fn spawn(task: impl Future<Output = ()> + Send + 'static) -> AbortOnDropHandle<()> {
-    AbortOnDropHandle::new(tokio::spawn(task))
 }

@@ -1,0 +1,193 @@
+//! Starts Raft on a server, with the port for other agents and the formation of the cluster.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+use weft_api::archive::SealKey;
+use weft_calls::Handlers;
+use weft_membership::agent_tls::{self, DatacenterTls};
+use weft_membership::autopilot::Health;
+use weft_membership::formation::{self, Bootstrap, Opened, OutboundFence, Rejoin};
+use weft_membership::heartbeats::LastSeen;
+use weft_membership::node;
+use weft_model::catalog::Node;
+use weft_proxies::rate_limits;
+use weft_raft::peer::{self, GrpcTransport, PeerIdentity};
+use weft_raft::{Raft, Server, Transport};
+use weft_settings::{Config, Endpoint, Port};
+use weft_state::{State, Store};
+
+use crate::VERSION;
+use crate::agent_sessions::AgentListener;
+use crate::cluster::{self, LocalCluster};
+use crate::duties::timers::{LeaderTerm, Timers};
+use crate::listeners::{self, Addresses};
+use crate::self_registration::Departure;
+use crate::tasks::Tasks;
+
+/// How long a write to the Raft log waits for its result before it fails with an unknown outcome: Consul's
+/// `rpc_hold_timeout`.
+const ANSWER_MAX: Duration = Duration::from_secs(7);
+
+/// Whether this server forms a cluster alone, without waiting for others.
+pub(super) fn is_alone(config: &Config) -> bool {
+    config.cluster.expect == 1 && config.cluster.retry_join.is_empty()
+}
+
+/// Raft on this server, with the tasks that form the cluster.
+pub(super) struct ClusterMember {
+    pub(super) cluster: LocalCluster,
+    /// Accepts connections of client agents, and serves them once all services have started.
+    pub(super) agents: Arc<AgentListener>,
+    /// The task that accepts connections of other agents; `None` with `--dev`.
+    pub(super) peers: Option<AbortOnDropHandle<()>>,
+    /// The TLS configuration for connections to other datacenters.
+    pub(super) to_datacenters: DatacenterTls,
+    pub(super) health: Health,
+    pub(super) timers: Arc<Timers>,
+    pub(super) last_seen: LastSeen,
+}
+
+impl ClusterMember {
+    pub(super) async fn start(
+        config: &Config,
+        addresses: &Addresses,
+        server_listener: Option<TcpListener>,
+        stop: &CancellationToken,
+        stop_peers: &CancellationToken,
+        tasks: &mut Tasks,
+    ) -> anyhow::Result<Self> {
+        let is_alone = is_alone(config);
+        let opened = take_over(config).await?;
+        let raft_id = opened.identity.raft_id;
+        let data_dir = config.data_dir.as_deref();
+        let node = Arc::new(node::describe(&config.node, node::id(&config.node, data_dir)?, crate::full_version()));
+        let peer_identity = Arc::new(PeerIdentity::new(raft_id, config.node.datacenter.as_str()));
+        let link = make_link(config, raft_id, is_alone).await?;
+        let transport: Arc<dyn Transport> = Arc::new(GrpcTransport::new(link.tls(), Arc::clone(&peer_identity)));
+        let bootstrap_parts = Bootstrap::new(&opened.identity);
+        let agents = Arc::new(AgentListener::default());
+        let peers = server_listener.map(|listener| {
+            let inbound = Arc::clone(&bootstrap_parts.inbound);
+            let clients: Arc<dyn peer::OtherAgents> = agents.clone();
+            AbortOnDropHandle::new(tokio::spawn(peer::serve(
+                listener,
+                link.tls(),
+                inbound,
+                Some(clients),
+                Arc::clone(&peer_identity),
+                stop_peers.clone(),
+            )))
+        });
+        let (store, proposals) = Store::new(State::default());
+        let to_datacenters = link.to_datacenters(&store);
+        tasks.spawn("agent certificate", link.keep_fresh(stop.clone()));
+        let outbound = Arc::new(OutboundFence::new(Arc::clone(&transport), bootstrap_parts.participation()));
+        let raft_config = raft_config(config, raft_id, addresses, is_alone);
+        let raft = Arc::new(Raft::start(raft_config, Arc::clone(&store), proposals, outbound).await?);
+        let settings = formation_settings(config, &node, addresses);
+        let (formation, driver) =
+            bootstrap_parts.start(Arc::clone(&raft), (transport, peer_identity), opened, settings);
+        tasks.adopt(driver);
+
+        let health = Health::default();
+        let timers = Timers::new(Arc::clone(&store), leads(&raft));
+        let last_seen = LastSeen::default();
+        let mut leader = Handlers::default();
+        formation.serve(&mut leader, &raft);
+        cluster::serve(&mut leader, &raft, &health, Arc::clone(&timers));
+        last_seen.serve(&mut leader);
+        rate_limits::grant_tokens(&mut leader, Arc::clone(&store));
+        raft.serve_as_leader(leader);
+        let cluster = LocalCluster {
+            raft: Arc::clone(&raft),
+            raft_id,
+            store: Arc::clone(&store),
+            node: Arc::clone(&node),
+            formation: formation.clone(),
+            expect: config.cluster.expect,
+            departure: Departure::default(),
+            seal_keys: seal_keys(config),
+        };
+        Ok(Self { cluster, agents, peers, to_datacenters, health, timers, last_seen })
+    }
+}
+
+/// A function that returns the Raft term while this server is the leader.
+fn leads(raft: &Arc<Raft>) -> LeaderTerm {
+    // A weak reference avoids a cycle: Raft holds the request handler, which holds the session timers.
+    let raft = Arc::downgrade(raft);
+    Box::new(move || {
+        let raft = raft.upgrade()?;
+        raft.leads().then(|| raft.status().term)
+    })
+}
+
+/// Binds the listener for other agents. With `--dev` there is none: a server without stored data cannot be joined.
+pub(super) async fn servers_port(config: &Config) -> anyhow::Result<(Option<TcpListener>, u16)> {
+    let port = config.listen.server_port;
+    if config.dev {
+        return Ok((None, listeners::server_port(config.bind, port)?));
+    }
+    let mut listeners =
+        listeners::bind("server", &Endpoint { addresses: vec![config.bind], port: Port::At(port) }).await?;
+    let port = listeners::address(&listeners)?.map_or(port, |address| address.port());
+    Ok((listeners.pop(), port))
+}
+
+async fn take_over(config: &Config) -> anyhow::Result<Opened> {
+    let (data_dir, datacenter) = (config.data_dir.clone(), config.node.datacenter.as_str().to_owned());
+    let rejoin = if config.cluster.rejoin_as_new { Rejoin::AsNew } else { Rejoin::No };
+    tokio::task::spawn_blocking(move || formation::open(data_dir.as_deref(), &datacenter, rejoin)).await?
+}
+
+async fn make_link(config: &Config, raft_id: u64, is_alone: bool) -> anyhow::Result<agent_tls::PeerTls> {
+    let config = config.clone();
+    tokio::task::spawn_blocking(move || agent_tls::server_tls(&config, raft_id, is_alone)).await?
+}
+
+fn formation_settings(config: &Config, node: &Node, addresses: &Addresses) -> formation::FormationSettings {
+    formation::FormationSettings {
+        server: Server {
+            name: node.name.as_str().to_owned(),
+            server_id: node.id.clone(),
+            address: addresses.server.clone(),
+            read_replica: config.cluster.read_replica,
+        },
+        version: VERSION.to_owned(),
+        expect: config.cluster.expect,
+        retry_join: config.cluster.retry_join.iter().cloned().collect(),
+        retry_interval: config.cluster.retry_interval,
+    }
+}
+
+fn raft_config(config: &Config, raft_id: u64, addresses: &Addresses, is_alone: bool) -> weft_raft::Config {
+    let default = weft_raft::Config::default();
+    let config = weft_raft::Config {
+        data_dir: config.data_dir.clone(),
+        node_id: raft_id,
+        address: addresses.server.clone(),
+        snapshot_after: config.cluster.snapshot_after,
+        log_kept: config.cluster.log_kept.max(default.log_kept),
+        propose_timeout: ANSWER_MAX,
+        ..default.with_multiplier(f64::from(config.cluster.raft_multiplier))
+    };
+    if !is_alone {
+        return config;
+    }
+    // A single server has no peers to wait for, so short election timeouts are safe.
+    weft_raft::Config {
+        heartbeat: Duration::from_millis(50).min(config.heartbeat),
+        election_timeout: Duration::from_millis(150).min(config.election_timeout),
+        ..config
+    }
+}
+
+/// The keys that encrypt snapshots. They are derived from the join secrets, so a join secret can also decrypt a
+/// snapshot.
+fn seal_keys(config: &Config) -> Vec<SealKey> {
+    crate::snapshot_lint::snapshot_keys(config.security.encrypt.as_ref().map_or("", |secrets| secrets.reveal()))
+}

@@ -1,0 +1,75 @@
+//! The background tasks of a server.
+
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+use weft_membership::autopilot::Autopilot;
+use weft_membership::coordinates::{CatalogCoordinates, CoordinateUpdater};
+use weft_membership::heartbeats;
+use weft_proxies::authority;
+use weft_settings::Config;
+use weft_telemetry::span_export;
+
+use super::cluster_member::{ClusterMember, is_alone};
+use super::components::Components;
+use super::host::push_metrics;
+use crate::self_registration::SelfRegistration;
+use crate::tasks::{Task, always, optional, when};
+use crate::{bootstrap_entries, clear_text, duties};
+
+/// The tasks that already run while a single server registers itself.
+pub(super) fn before_registration(components: &Components, member: &ClusterMember) -> Vec<Task> {
+    let Components { host, datacenters, peerings, authority, access_logs, .. } = components;
+    vec![
+        always("trials", access_logs.clone().follow_trials()),
+        always("staged CA roots", authority.clone().activate_staged_roots(Arc::clone(&member.cluster.raft))),
+        optional("span export", span_export::start(host)),
+        always("datacenters", datacenters.clone().run()),
+        always("peerings", peerings.clone().run()),
+    ]
+}
+
+/// All other tasks.
+pub(super) fn after_registration(
+    config: &Config,
+    components: Components,
+    member: &ClusterMember,
+    registration: SelfRegistration,
+) -> Vec<Task> {
+    let Components { host, runner, reloader, .. } = components;
+    let (store, raft) = (|| Arc::clone(&member.cluster.store), || Arc::clone(&member.cluster.raft));
+    let (keys, policy) = (|| config.ca_seal_keys.clone(), config.default_policy);
+    let registration = if is_alone(config) { registration.keep().boxed() } else { registration.run().boxed() };
+    let autopilot = Autopilot {
+        store: store(),
+        raft: raft(),
+        settings: config.cluster.autopilot.clone(),
+        expect: config.cluster.expect,
+        health: member.health.clone(),
+    };
+    let coordinates =
+        CoordinateUpdater { catalog: CatalogCoordinates { store: store() }, node: member.cluster.node.name.clone() };
+    let (entries, management) = (config.entries.clone(), config.acl.initial_management.clone());
+    let sealed_dir = config.data_dir.clone().filter(|_| !config.ca_seal_keys.is_empty());
+    vec![
+        always("self registration", registration),
+        always("autopilot", autopilot.run()),
+        when(!config.dev, "heartbeats", heartbeats::run(store(), raft(), member.last_seen.clone())),
+        when(config.acl.enabled, "ACL tokens", duties::acl_tokens::run(store(), raft(), management)),
+        when(
+            !entries.is_empty(),
+            "bootstrap entries",
+            bootstrap_entries::run(store(), raft(), entries, policy, keys()),
+        ),
+        always("session timers", Arc::clone(&member.timers).run()),
+        when(config.tells_coordinates, "coordinates", coordinates.run()),
+        always("health checks", runner.run()),
+        when(!config.dev, "CA key encryption", authority::log_key_encryption(store(), raft(), keys())),
+        optional("clear text", sealed_dir.map(|dir| clear_text::erase(store(), raft(), dir))),
+        always("default policy", duties::default_policy::log_difference(store(), policy)),
+        always("JWT keys", duties::jwt_keys::run(store(), raft())),
+        always("duties", duties::run(store(), raft(), member.cluster.formation.clone(), policy, keys())),
+        always("metrics", push_metrics(host)),
+        always("reloads", reloader.run()),
+    ]
+}
