@@ -208,6 +208,17 @@ fn crates_import_only_what_the_table_allows() {
 }
 
 #[test]
+fn the_modules_of_the_server_import_each_other_in_no_circle() {
+    let mut left = module_imports(&root().join("controlplane/server/src"));
+    assert!(left["agent"].contains("app") && left["app"].contains("duties"), "{left:#?}");
+    // A module that imports none of the remaining ones is in no circle.
+    while let Some(free) = left.keys().find(|name| !left[*name].iter().any(|other| left.contains_key(other))).cloned() {
+        left.remove(&free);
+    }
+    assert!(left.is_empty(), "these modules are in a circle, or import one: {left:#?}");
+}
+
+#[test]
 fn pure_crates_have_no_impure_dependencies() {
     let manifests = manifests();
     for name in ["weft-names", "weft-model", "weft-state", "weft-mesh"] {
@@ -339,6 +350,26 @@ fn the_book_names_the_supported_versions_of_envoy() {
         let text = fs::read_to_string(root().join("docs/book").join(page)).unwrap();
         assert!(text.split_whitespace().collect::<Vec<_>>().join(" ").contains(&range), "{page}: {range}");
     }
+}
+
+/// For each top-level module of a crate, the first segments of the paths after `crate::` in its code, without its tests.
+fn module_imports(directory: &Path) -> BTreeMap<String, BTreeSet<String>> {
+    let tests = regex::Regex::new(r"(?s)#\[cfg\(test\)\]\n(#[^\n]*\n)*mod \w+ \{.*|//[^\n]*").unwrap();
+    let paths = regex::Regex::new(r"crate::(?:\{([^;]*)|(\w+))").unwrap();
+    let mut imports = BTreeMap::<String, BTreeSet<String>>::new();
+    for file in sources(directory) {
+        let path = file.strip_prefix(directory).unwrap().with_extension("");
+        if path.iter().any(|part| part == "tests") {
+            continue;
+        }
+        let module = path.iter().next().unwrap().to_str().unwrap();
+        let text = fs::read_to_string(&file).unwrap();
+        let code = tests.replace_all(&text, "");
+        let lists = paths.captures_iter(&code).map(|found| found.get(1).or(found.get(2)).unwrap().as_str());
+        let names = lists.flat_map(|list| list.split(',')).filter_map(|path| path.trim().split([':', '}']).next());
+        imports.entry(module.to_owned()).or_default().extend(names.filter(|name| *name != module).map(str::to_owned));
+    }
+    imports
 }
 
 fn root() -> PathBuf {
