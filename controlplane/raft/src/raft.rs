@@ -78,16 +78,19 @@ impl Raft {
     ///
     /// # Errors
     /// The directory belongs to another server or program, or lacks data that was acknowledged.
-    pub async fn start(
+    pub fn start(
         config: Config,
         store: Arc<Store>,
         proposals: mpsc::Receiver<Proposal>,
         transport: Arc<dyn Transport>,
-    ) -> Result<Self, StartError> {
-        let (data_dir, id) = (config.data_dir.clone(), config.node_id);
-        let disk = tokio::task::spawn_blocking(move || storage::disk(data_dir.as_deref(), id));
-        let disk = disk.await.map_err(failed)??;
-        Self::start_on(disk, config, store, proposals, transport).await
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        // An `async fn` would be compiled in the caller's crate, with all the generic code of openraft.
+        Box::pin(async move {
+            let (data_dir, id) = (config.data_dir.clone(), config.node_id);
+            let disk = tokio::task::spawn_blocking(move || storage::disk(data_dir.as_deref(), id));
+            let disk = disk.await.map_err(failed)??;
+            Self::start_on(disk, config, store, proposals, transport).await
+        })
     }
 
     /// Starts Raft on a given disk; see [`Raft::start`].

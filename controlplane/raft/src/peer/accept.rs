@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -45,7 +46,19 @@ const HEADERS_MAX: u32 = 8 << 10;
 
 /// Serves the connections from other servers until `stop` is cancelled, and closes them after a short grace period.
 /// Without `others`, client agents and other datacenters are refused.
-pub async fn serve(
+pub fn serve(
+    listener: TcpListener,
+    tls: Tls,
+    inbound: Arc<dyn Inbound>,
+    others: Option<Arc<dyn OtherAgents>>,
+    identity: Arc<PeerIdentity>,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    // An `async fn` would be compiled in the caller's crate, with the generic code of hyper and tonic.
+    Box::pin(accept_all(listener, tls, inbound, others, identity, stop))
+}
+
+async fn accept_all(
     listener: TcpListener,
     tls: Tls,
     inbound: Arc<dyn Inbound>,
