@@ -34,7 +34,6 @@ mod watches;
 
 pub use app::Agent;
 pub use listeners::Addresses;
-pub use weft_proxies::streams::OWN_PROXY_FORM;
 
 /// The version of weft. The Consul-compatible API reports [`weft_model::CONSUL_VERSION`] instead.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
