@@ -34,7 +34,7 @@ mod limits;
 mod metrics;
 mod namespace;
 mod notice;
-mod openapi;
+pub mod openapi;
 mod options;
 mod query;
 mod response_cache;

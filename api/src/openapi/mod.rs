@@ -11,7 +11,8 @@ use crate::routes::routes;
 const SCHEMAS: &str = include_str!("schemas.json");
 
 /// The complete OpenAPI document.
-pub(crate) fn document(version: &str) -> Value {
+#[must_use]
+pub fn document(version: &str) -> Value {
     let mut paths = Map::new();
     for route in routes() {
         let path = paths.entry(route.path).or_insert_with(|| Value::Object(Map::new()));

@@ -9,6 +9,7 @@
 //! version, `WEFT_RELEASED`. [`markdown`] describes the attributes of code blocks.
 #![allow(clippy::unwrap_used)]
 
+mod generated;
 mod links;
 mod markdown;
 

@@ -84,7 +84,7 @@ fn the_keys_of_the_values_are_current() {
 fn the_page_of_resources_is_current() {
     let mut page = format!(
         "# Fields of resources\n\n<!-- {HEADER} -->\n\nThe fields of `spec` in [weft's resources](kubernetes-resources.md). Each row lists \
-         the fields of one object. They mean the same as in the [config entry](config-entries.md), where they begin with a capital letter.\n"
+         the fields of one object. They mean the same as in the [config entry](config-entry-fields.md), where they begin with a capital letter.\n"
     );
     for kind in CUSTOM_KINDS {
         write!(

@@ -3,41 +3,21 @@
 
 use std::collections::BTreeSet;
 
-use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
-use weft_model::config_entry as entry;
 use weft_model::config_entry::Kind;
-use weft_model::decode::shape::{self, Asked, Tracer};
+use weft_model::decode::shape::{Asked, Tracer};
 
 /// The fields that only the servers set.
 const LEFT_OUT: [&str; 2] = ["Legacy", "ParsedFromCheck"];
 
 pub(super) fn of(kind: Kind) -> Value {
-    let tracers: [(Kind, Tracer); 12] = [
-        tracer::<entry::ServiceDefaults>(),
-        tracer::<entry::ServiceIntentions>(),
-        tracer::<entry::ServiceRouter>(),
-        tracer::<entry::ServiceSplitter>(),
-        tracer::<entry::ServiceResolver>(),
-        tracer::<entry::ProxyDefaults>(),
-        tracer::<entry::Mesh>(),
-        tracer::<entry::IngressGateway>(),
-        tracer::<entry::TerminatingGateway>(),
-        tracer::<entry::ExportedServices>(),
-        tracer::<entry::JwtProvider>(),
-        tracer::<entry::Invariant>(),
-    ];
-    let mut schema = at(tracers.into_iter().find(|(known, _)| *known == kind).unwrap().1, &[]);
+    let mut schema = at(kind.shape(), &[]);
     if kind == Kind::ServiceIntentions {
         let fields = schema["properties"].as_object_mut().unwrap();
         let name = fields.shift_remove("name").unwrap();
         fields.shift_insert(0, "destination".to_owned(), json!({"type": "object", "properties": {"name": name}}));
     }
     schema
-}
-
-fn tracer<T: entry::Document + DeserializeOwned>() -> (Kind, Tracer) {
-    (T::KIND, shape::asked::<T>)
 }
 
 fn at(tracer: Tracer, path: &[&'static str]) -> Value {

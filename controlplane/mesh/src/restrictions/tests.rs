@@ -6,35 +6,13 @@ use std::path::Path;
 
 use serde_json::json;
 use weft_model::catalog::{Proxy, ServiceKind, Upstream};
-use weft_model::config_entry::{self as entry, KINDS, Kind};
+use weft_model::config_entry::{self as entry, KINDS};
 use weft_model::decode::shape::{Asked, Tracer, asked};
 
 use super::fields::{NOTICE, TABLE};
 use super::*;
 
 const EXT_AUTHZ: &str = "builtin/ext-authz";
-
-fn tracer(kind: Kind) -> Tracer {
-    match kind {
-        Kind::ServiceDefaults => asked::<entry::ServiceDefaults>,
-        Kind::ProxyDefaults => asked::<entry::ProxyDefaults>,
-        Kind::ServiceIntentions => asked::<entry::ServiceIntentions>,
-        Kind::Mesh => asked::<entry::Mesh>,
-        Kind::ServiceRouter => asked::<entry::ServiceRouter>,
-        Kind::ServiceSplitter => asked::<entry::ServiceSplitter>,
-        Kind::ServiceResolver => asked::<entry::ServiceResolver>,
-        Kind::IngressGateway => asked::<entry::IngressGateway>,
-        Kind::TerminatingGateway => asked::<entry::TerminatingGateway>,
-        Kind::ApiGateway => asked::<entry::ApiGateway>,
-        Kind::HttpRoute => asked::<entry::HttpRoute>,
-        Kind::TcpRoute => asked::<entry::TcpRoute>,
-        Kind::InlineCertificate => asked::<entry::InlineCertificate>,
-        Kind::FileSystemCertificate => asked::<entry::FileSystemCertificate>,
-        Kind::ExportedServices => asked::<entry::ExportedServices>,
-        Kind::JwtProvider => asked::<entry::JwtProvider>,
-        Kind::Invariant => asked::<entry::Invariant>,
-    }
-}
 
 /// The steps to each field without parts. The step into a list or a map is empty.
 fn leaves(tracer: Tracer, path: &[&'static str]) -> Vec<Vec<&'static str>> {
@@ -55,7 +33,7 @@ fn written(steps: &[&str]) -> String {
 fn types() -> Vec<(&'static str, Tracer)> {
     let others: [(_, Tracer); 3] =
         [("Proxy", asked::<Proxy>), ("Upstream", asked::<Upstream>), (EXT_AUTHZ, asked::<entry::ExtAuthzArguments>)];
-    KINDS.iter().map(|row| (row.name, tracer(row.kind))).chain(others).collect()
+    KINDS.iter().map(|row| (row.name, row.kind.shape())).chain(others).collect()
 }
 
 #[test]

@@ -92,6 +92,17 @@ macro_rules! kinds {
             },)+
         ];
 
+        impl Kind {
+            /// The shape of the kind's documents, from which tests generate lists of fields and schemas.
+            #[inline]
+            #[must_use]
+            pub fn shape(self) -> crate::decode::shape::Tracer {
+                match self {
+                    $(Self::$document => crate::decode::shape::asked::<$document>,)+
+                }
+            }
+        }
+
         impl ConfigEntry {
             /// The kind of the config entry.
             #[must_use]
