@@ -47,6 +47,7 @@ pub mod spans;
 mod translate;
 mod ui;
 pub mod v1;
+pub mod verdicts;
 pub mod wire;
 
 pub use datacenter::{FOR_PRIMARY, REPLICATED};

@@ -28,8 +28,6 @@ import { byText, percent, ruleName } from './format.js';
  */
 
 export const OUTSIDE = 'outside the mesh';
-const FAILING_ERROR_RATE = 0.05;
-const DEGRADED_ERROR_RATE = 0.01;
 /** @type {Health[]} from worst to best */
 export const HEALTHS = ['failing', 'degraded', 'unknown', 'healthy'];
 
@@ -78,8 +76,8 @@ export function join(dc, topology, edges, refusals) {
 }
 
 /** @returns {{health: Health, reason?: string}} the worse of what the checks and the callers say */
-function health({ Status, Instances, Passing }, figures) {
-  const [byChecks, byErrors] = [healthOfStatus(Status), healthOfErrors(figures?.ErrorRate)];
+function health({ State, Status, Instances, Passing }, figures) {
+  const [byChecks, byErrors] = [State ?? healthOfStatus(Status), healthOfErrors(figures)];
   const reasons = [
     byChecks !== 'healthy' && `${Passing} of ${Instances} instances pass their checks`,
     byErrors !== 'healthy' && `${percent(figures.ErrorRate)} of the calls fail`,
@@ -92,9 +90,9 @@ export function healthOfStatus(/** @type {string} */ status) {
   return /** @type {const} */ ({ passing: 'healthy', warning: 'degraded', critical: 'failing' })[status] ?? 'unknown';
 }
 
-/** @returns {Health} */
-export function healthOfErrors(/** @type {number | null | undefined} */ rate) {
-  return (rate ?? 0) >= FAILING_ERROR_RATE ? 'failing' : (rate ?? 0) >= DEGRADED_ERROR_RATE ? 'degraded' : 'healthy';
+/** @returns {Health} the API's verdict on figures; without one, the page marks nothing */
+export function healthOfErrors(figures) {
+  return isTroubled({ health: figures?.State }) ? figures.State : 'healthy';
 }
 
 /** @param {Health[]} healths */
@@ -107,9 +105,9 @@ export function isTroubled({ health }) {
   return health === 'failing' || health === 'degraded';
 }
 
-/** Whether an edge had requests or connections in its window. */
+/** Whether an edge had traffic in its window. Only the API's verdict makes a listed edge unused. */
 export function isUsed(edge) {
-  return Boolean(edge && (edge.Requests || edge.ConnectionsOpened || edge.Connections));
+  return Boolean(edge) && edge.Used !== false;
 }
 
 /**
@@ -120,7 +118,7 @@ export function isUsed(edge) {
 export function callState({ decision, refused, edge }) {
   if (decision === 'deny') return refused || isUsed(edge) ? 'refused' : 'denied';
   if (refused && decision !== 'allow') return 'refused';
-  return isUsed(edge) ? healthOfErrors(edge.ErrorRate) : 'unused';
+  return isUsed(edge) ? healthOfErrors(edge) : 'unused';
 }
 
 /** @param {Call} call */

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use weft_model::{Datacenter, ServiceName, Timestamp};
 
 use super::ServersAsked;
@@ -38,8 +38,8 @@ impl EdgeQuery {
 }
 
 /// The figures of calls, as their callers see them. Times are in milliseconds; `None` is unknown.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct Figures {
     pub requests: u64,
     pub requests_per_second: Option<f64>,
@@ -88,24 +88,16 @@ pub struct ObservedEdge {
 }
 
 /// The calls of all callers to a service of this datacenter.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Debug)]
 pub struct ObservedService {
     pub name: ServiceName,
-    #[serde(flatten)]
     pub figures: Figures,
     /// The requests per second in equal steps of the window, oldest first.
     pub trend: Vec<Option<f64>>,
     /// The number of the service's own proxies that report.
     pub reporting: usize,
     /// Since when the service's own proxies report; `None`: none does.
-    #[serde(serialize_with = "as_text")]
     pub reporting_since: Option<Timestamp>,
-}
-
-#[allow(clippy::ref_option)] // the signature that serde calls
-fn as_text<S: Serializer>(time: &Option<Timestamp>, serializer: S) -> Result<S::Ok, S::Error> {
-    time.map(crate::wire::rfc3339).serialize(serializer)
 }
 
 /// The figures of edges over time.

@@ -9,46 +9,22 @@ use weft_mesh::calls::Rulings;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::catalog::ServiceKind;
 use weft_model::intention::Action;
-use weft_model::{Datacenter, GoDuration, ServiceName};
+use weft_model::{GoDuration, ServiceName};
 use weft_state::StateView;
 
 use crate::access::{self, AclFilter};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::{EdgePoint, EdgeQuery, EdgeSummary, Figures, ObservedEdge, ObservedService, ServersAsked};
+use crate::host::{EdgePoint, EdgeQuery, EdgeSummary, Figures, ObservedEdge, ObservedService};
+use crate::verdicts::unused;
+use crate::wire::edges::{CalledRow, EdgeRow, EdgesAnswer};
 use crate::wire::rfc3339;
 
 const WINDOW_MIN: Duration = Duration::from_secs(10);
 const WINDOW_USUAL: Duration = Duration::from_secs(300);
-const WINDOW_MAX: Duration = Duration::from_secs(3600);
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct SummaryRow {
-    window: u128,
-    since: String,
-    servers: ServersAsked,
-    omitted: usize,
-    edges: Vec<EdgeRow>,
-    services: Vec<ObservedService>,
-    total: Figures,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct EdgeRow {
-    from: ServiceName,
-    to: ServiceName,
-    datacenter: Datacenter,
-    peer: String,
-    #[serde(flatten)]
-    figures: Figures,
-    last_call: Option<String>,
-    last_heard: String,
-    allowed: Option<bool>,
-    allowed_by: Option<String>,
-}
+/// All that the servers keep.
+pub(super) const WINDOW_MAX: Duration = Duration::from_secs(3600);
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -63,9 +39,7 @@ struct PointRow {
 /// Returns the sums of each edge and of each service in a window.
 pub(crate) async fn summary(call: Call) -> Outcome {
     let query = query(&call, WINDOW_USUAL)?;
-    let window = query.window.as_millis();
-    let EdgeSummary { since, servers, omitted, edges, services, total } =
-        call.host.server()?.edges.summary(query).await;
+    let summary = call.host.server()?.edges.summary(query.clone()).await;
     let state = call.host.store.current();
     let view = StateView::new(&state);
     let mesh_gateways = view.instances_of(ServiceKind::MeshGateway);
@@ -74,8 +48,23 @@ pub(crate) async fn summary(call: Call) -> Outcome {
         mesh_gateways: mesh_gateways.iter().map(|gateway| &gateway.service.value.name).collect(),
         filter: call.acl_filter(&state)?,
     };
-    let edges = edges.into_iter().map(|edge| judge.row(edge)).collect();
-    Ok(Answer::json(SummaryRow { window, since: rfc3339(since), servers, omitted, edges, services, total }))
+    let unused = unused::intentions(&view, (&query, &summary), weft_clock::now(), &|need| judge.filter.allows(need));
+    let EdgeSummary { since, servers, omitted, edges, services, total } = summary;
+    Ok(Answer::json(EdgesAnswer {
+        window: query.window.as_millis(),
+        since: rfc3339(since),
+        servers,
+        omitted,
+        edges: edges.into_iter().map(|edge| judge.row(edge)).collect(),
+        services: services.into_iter().map(called).collect(),
+        total: total.into(),
+        unused_not_known: unused.as_ref().err().map(|reason| (*reason).to_owned()),
+        unused: Some(unused.unwrap_or_default()),
+    }))
+}
+
+fn called(ObservedService { name, figures, trend, reporting, reporting_since }: ObservedService) -> CalledRow {
+    CalledRow { name, calls: figures.into(), trend, reporting, reporting_since: reporting_since.map(rfc3339) }
 }
 
 /// Returns the sum of the selected edges for each step of a window.
@@ -126,7 +115,7 @@ impl Judge<'_> {
         let ObservedEdge { from, to, datacenter, peer, figures, last_call, last_heard } = edge;
         let (last_call, last_heard) = (last_call.map(rfc3339), rfc3339(last_heard));
         let allowed_by = rule.filter(|_| allowed == Some(true));
-        EdgeRow { from, to, datacenter, peer, figures, last_call, last_heard, allowed, allowed_by }
+        EdgeRow { from, to, datacenter, peer, calls: figures.into(), last_call, last_heard, allowed, allowed_by }
     }
 
     /// Whether at least some requests are allowed, and by which rule. `None` if the token may not read the intentions,

@@ -1,63 +1,23 @@
 //! `/v1/weft/topology`: all services, and the calls between them that registrations and config entries declare.
 
-use serde::Serialize;
 use weft_mesh::calls::{self, DeclaredCall};
+use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel::Read, Permission};
 use weft_model::catalog::ServiceKind;
 use weft_model::discovery_chain::protocol;
 use weft_model::health::CheckStatus;
-use weft_model::intention::DefaultPolicy;
 use weft_model::names::SERVERS;
-use weft_model::{Datacenter, ServiceName};
 use weft_state::{Instance, StateView};
 
 use super::health::worst;
 use crate::access::{self, AclFilter};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
+use crate::verdicts::Health;
+use crate::wire::topology::{CallRow, ServiceRow, Topology};
 
 /// The key in the metadata of an instance that names the group of its service.
 const GROUP: &str = "group";
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Topology {
-    default_policy: DefaultPolicy,
-    services: Vec<ServiceRow>,
-    calls: Vec<CallRow>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct ServiceRow {
-    name: ServiceName,
-    kind: &'static str,
-    /// `Meta.group`, else the name up to its first `-`.
-    group: String,
-    /// Passing or critical if all instances are, otherwise warning.
-    status: CheckStatus,
-    instances: usize,
-    /// The number of instances whose checks pass, including those of their nodes and sidecars.
-    passing: usize,
-    mesh: bool,
-    protocol: String,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct CallRow {
-    from: ServiceName,
-    to: ServiceName,
-    /// The datacenter of `to`; empty for this one, and for a service of a peer.
-    datacenter: Datacenter,
-    peer: String,
-    /// Whether a proxy of the caller has the upstream; otherwise only an intention names the call.
-    upstream: bool,
-    /// `allow`, `deny` or `depends`; `None` if the token may not read the rule.
-    decision: Option<&'static str>,
-    /// `web → api` or `default policy`; `None` if the token may not read the rule, or if a peer decides.
-    rule: Option<String>,
-}
 
 /// Returns the services, without sidecars, and the calls of which the token may read one end.
 pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> Outcome {
@@ -65,7 +25,7 @@ pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> Outcome {
     let names = view.services(|_| true).into_keys().filter(|name| *name != SERVERS);
     let services = names.filter_map(|name| service(&acl_filter, view, name)).collect();
     let calls = calls::declared(mesh, view).into_iter().filter_map(|declared| call_row(&acl_filter, declared));
-    Ok(Answer::json(Topology { default_policy: mesh.default_policy(view), services, calls: calls.collect() }))
+    Ok(Answer::json(Topology { default_policy: Some(mesh.default_policy(view)), services, calls: calls.collect() }))
 }
 
 fn service(acl_filter: &AclFilter<'_>, view: &StateView<'_>, name: ServiceName) -> Option<ServiceRow> {
@@ -79,10 +39,12 @@ fn service(acl_filter: &AclFilter<'_>, view: &StateView<'_>, name: ServiceName) 
     let mut uniform = [CheckStatus::Passing, CheckStatus::Critical].into_iter();
     let group = instances.iter().find_map(|instance| instance.service.value.meta.get(GROUP));
     let prefix = name.as_str().split('-').next().unwrap_or_default();
+    let status = uniform.find(|status| count(*status) == instances.len()).or(Some(CheckStatus::Warning));
     Some(ServiceRow {
         kind: kind.as_str(),
         group: group.map_or(prefix, String::as_str).to_owned(),
-        status: uniform.find(|status| count(*status) == instances.len()).unwrap_or(CheckStatus::Warning),
+        status,
+        state: Some(Health::of_checks(status)),
         instances: instances.len(),
         passing: count(CheckStatus::Passing),
         mesh: kind.is_gateway() || !proxies.is_empty(),

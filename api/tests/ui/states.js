@@ -33,7 +33,7 @@ export function states(agent) {
       const answers = generate(10);
       const edges = answers['/v1/weft/edges'];
       edges.Servers = { Answered: 2, Unreported: ['server-3'] };
-      Object.assign(edges.Edges[1], { Requests: 0, Connections: 0 });
+      Object.assign(edges.Edges[1], { Requests: 0, Connections: 0, Used: false });
       edges.Edges[2].LastHeard = '2020-01-01T12:04:00Z';
       edges.Edges.find((edge) => edge.From === 'orders-5').From = 'orders-3';
       edges.Services[5].Reporting = 0;

@@ -25,7 +25,7 @@ export function signals(figures, to) {
   const points = endpoints.history({ to, window: currentWindow() }).value?.Points ?? [];
   const signal = ({ name, key, format }) => {
     const series = points.map((point) => point[key]);
-    const health = key === 'ErrorRate' ? healthOfErrors(figures?.[key]) : 'healthy';
+    const health = key === 'ErrorRate' ? healthOfErrors(figures) : 'healthy';
     const peak = series.some((value) => value != null) ? `peak ${format(highest(series))}` : 'no figures';
     return html`
       <figure class="signal">

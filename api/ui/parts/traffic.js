@@ -8,7 +8,7 @@ import { href, param } from '../router.js';
 import { state } from '../store.js';
 import { choice } from './controls.js';
 import { callerLink, intentionHref, mark, serviceHref, serviceLink } from './marks.js';
-import { partlyAnswered, problem } from './states.js';
+import { note, partlyAnswered, problem } from './states.js';
 import { numberColumn, table, textColumn } from './table.js';
 
 const WINDOWS = new Map([
@@ -47,7 +47,11 @@ export function readMesh(window = currentWindow()) {
 
 /** @param {import('../reads.js').Answer} edges says why figures are missing, if some are */
 export function missingFigures(edges) {
-  return edges.error && !edges.value ? problem(edges.error, edges.request) : partlyAnswered(edges.value);
+  if (edges.error && !edges.value) return problem(edges.error, edges.request);
+  const isOld = edges.value?.Total && !edges.value.Total.State;
+  return html`${partlyAnswered(edges.value)}${
+    isOld ? note('degraded', html`<p>The server is too old to say which calls are failing or unused.</p>`) : nothing
+  }`;
 }
 
 /**
@@ -55,11 +59,13 @@ export function missingFigures(edges) {
  * @returns {import('./table.js').Column[]}
  */
 export function figureColumns(figuresOf) {
-  const errors = (rate) =>
-    healthOfErrors(rate) === 'healthy' ? percent(rate) : mark(healthOfErrors(rate), percent(rate));
+  const errors = (row) => {
+    const [health, text] = [healthOfErrors(figuresOf(row)), percent(figuresOf(row)?.ErrorRate)];
+    return health === 'healthy' ? text : mark(health, text);
+  };
   return [
     numberColumn('Requests/s', (row) => figuresOf(row)?.RequestsPerSecond, number),
-    numberColumn('Errors', (row) => figuresOf(row)?.ErrorRate, errors),
+    { ...numberColumn('Errors', (row) => figuresOf(row)?.ErrorRate, percent), cell: errors },
     numberColumn('p95', (row) => figuresOf(row)?.P95, duration),
   ];
 }

@@ -1,7 +1,5 @@
 //! `/v1/weft/lint`: likely mistakes in the stored configuration, or in config entries that are not written yet.
 
-mod unused;
-
 use std::collections::BTreeSet;
 
 use serde_json::Value;
@@ -19,6 +17,8 @@ use crate::error::ApiError;
 use crate::host::EdgeQuery;
 use crate::invariants;
 use crate::v1::config_entry::drop_read_only;
+use crate::v1::edges::WINDOW_MAX;
+use crate::verdicts::unused;
 
 /// Without this permission nothing would be checked, which must not look like a result without findings.
 const ANY_SERVICE: Permission = Permission::Any(NamedResource::Service, AccessLevel::Read);
@@ -29,12 +29,16 @@ const ROUNDS_MAX: usize = 8;
 /// Lists the findings in the current state.
 pub(crate) async fn lint(call: Call) -> Outcome {
     call.require_now(&ANY_SERVICE)?;
-    let edges = call.host.server()?.edges.summary(EdgeQuery { window: unused::WINDOW, ..EdgeQuery::default() }).await;
+    let query = EdgeQuery { window: WINDOW_MAX, ..EdgeQuery::default() };
+    let edges = call.host.server()?.edges.summary(query.clone()).await;
     on_own_thread(move || {
         let state = call.host.store.current();
         let (mut found, acl_filter) = (findings(&call, &call.host.mesh, &state)?, call.acl_filter(&state)?);
-        found.extend(unused::intentions(&StateView::new(&state), &edges, weft_clock::now(), &|need| {
-            acl_filter.allows(need)
+        let view = StateView::new(&state);
+        let unused = unused::intentions(&view, (&query, &edges), weft_clock::now(), &|need| acl_filter.allows(need));
+        found.extend(unused.unwrap_or_default().into_iter().filter_map(|one| {
+            let message = format!("{} may call {}, but has not in the last hour", one.from, one.to);
+            Code::UnusedIntention.in_entry(&view.config_entry(Kind::ServiceIntentions, one.to.as_str())?.value, message)
         }));
         Ok(found)
     })

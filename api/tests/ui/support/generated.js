@@ -13,10 +13,12 @@ export function generate(size) {
   const pick = (items) => items[Math.floor(random() * items.length)];
   const now = new Date().toISOString();
   const Servers = { Answered: 3, Unreported: [] };
-  const figures = (rate, ErrorRate = 0) => ({
+  const figures = (rate, isDegraded = false) => ({
     Requests: Math.ceil(rate * 300),
     RequestsPerSecond: rate,
-    ErrorRate,
+    ErrorRate: isDegraded ? 0.02 : 0,
+    State: isDegraded ? 'degraded' : 'healthy',
+    Used: true,
     P95: 5 + random() * 200,
     Connections: 4,
     ConnectionsOpened: 0,
@@ -36,6 +38,7 @@ export function generate(size) {
       Kind: '',
       Group: Name.split('-')[0],
       Status: Passing ? 'passing' : 'critical',
+      State: Passing ? 'healthy' : 'failing',
       Instances: 4,
       Passing,
       Mesh: true,
@@ -99,7 +102,7 @@ export function generate(size) {
       })),
       Services: names.map((Name, at) => ({
         Name,
-        ...figures(random() * 80, at % 60 === 5 ? 0.02 : 0),
+        ...figures(random() * 80, at % 60 === 5),
         Trend: Array.from({ length: 30 }, () => 10 + random() * 4),
         Reporting: 4,
       })),

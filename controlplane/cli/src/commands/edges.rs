@@ -1,12 +1,17 @@
 //! `weft edges`: which service calls which.
 
-use serde_json::{Value, json};
+use serde_json::json;
+use weft_api::verdicts::Health;
+use weft_api::wire::access_logs::RefusalsAnswer;
+use weft_api::wire::edges::{EdgeRow, EdgesAnswer, UnusedRow};
+use weft_model::ServiceName;
 
-use crate::client::{Client, HttpFlags};
+use crate::client::{Client, HttpFlags, Json, retain_rows};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
-use crate::figures::{self, CallFlags, rows};
-use crate::output::{self, plain};
+use crate::figures::{self, CallFlags};
+use crate::labels;
+use crate::output::{self, printable};
 use crate::view::{View, ViewFlags};
 
 /// Show which services call each other, with requests, errors and latency
@@ -51,114 +56,89 @@ impl Edges {
     }
 
     async fn used(&self, client: &Client) -> Result<View, Failure> {
-        let json = self.calls.request(client, PATH).fetch().await.context("Error reading the calls")?;
-        let edges = rows(&json["Edges"]);
-        let (text, has_fault) = (listing(edges) + &figures::incomplete(&json), edges.iter().any(figures::is_failing));
-        Ok(View { json, text, has_fault })
+        let Json::<EdgesAnswer> { typed: answer, raw: json } =
+            self.calls.request(client, PATH).read_json().await.context("Error reading the calls")?;
+        let has_fault = answer.edges.iter().any(|edge| edge.calls.state() == Health::Failing);
+        Ok(View { json, text: listing(&answer.edges) + &figures::incomplete(&answer), has_fault })
     }
 
     async fn refused(&self, client: &Client) -> Result<View, Failure> {
-        let json =
-            self.calls.request(client, "/v1/weft/refusals").fetch().await.context("Error reading the refusals")?;
-        let (text, has_fault) =
-            (refused_listing(&json) + &figures::unreported(&json), !rows(&json["Pairs"]).is_empty());
-        Ok(View { json, text, has_fault })
+        let Json::<RefusalsAnswer> { typed: answer, raw: json } =
+            self.calls.request(client, "/v1/weft/refusals").read_json().await.context("Error reading the refusals")?;
+        let text = refused_listing(&answer) + &labels::unreported(&answer.servers);
+        Ok(View { json, text, has_fault: !answer.pairs.is_empty() })
     }
 
     async fn unused(&self, client: &Client) -> Result<View, Failure> {
-        // Without `from` and `to`, the answer also says which callers report.
+        // The server gives its verdict only on all calls, so the request has no `from` and `to`.
         let request = client.get(PATH).param("window", self.calls.window.as_deref().unwrap_or("1h"));
-        let answer = request.fetch().await.context("Error reading the calls")?;
-        let intentions = client.get("/v1/connect/intentions").fetch().await.context("Error listing intentions")?;
-        let is = |wanted: &Option<String>, name: &Value| wanted.as_ref().is_none_or(|wanted| name == wanted.as_str());
-        let unused = rows(&intentions).iter().filter(|intention| allows_one_pair(intention)).filter_map(|intention| {
-            let (from, to) = (&intention["SourceName"], &intention["DestinationName"]);
-            let caller = rows(&answer["Services"]).iter().find(|service| service["Name"] == *from)?;
-            let since = caller["ReportingSince"].as_str()?;
-            let edges = rows(&answer["Edges"]).iter().filter(|edge| edge["From"] == *from && edge["To"] == *to);
-            let last_call = edges.clone().filter_map(|edge| edge["LastCall"].as_str()).max();
-            let is_listed = is(&self.calls.from, from) && is(&self.calls.to, to) && !edges.clone().any(is_used);
-            is_listed.then(|| json!({ "From": from, "To": to, "LastCall": last_call, "ReportingSince": since }))
+        let Json::<EdgesAnswer> { typed: mut answer, raw: mut json } =
+            request.read_json().await.context("Error reading the calls")?;
+        if answer.unused.is_none() {
+            answer.unused_not_known = Some("the server is too old to decide it".to_owned());
+            json["Unused"] = json!([]);
+            json["UnusedNotKnown"] = json!(answer.unused_not_known);
+        }
+        let mut unused = answer.unused.take().unwrap_or_default();
+        let is = |wanted: Option<&str>, name: &ServiceName| wanted.is_none_or(|wanted| name.as_str() == wanted);
+        retain_rows(&mut unused, &mut json["Unused"], |one| {
+            is(self.calls.from.as_deref(), &one.from) && is(self.calls.to.as_deref(), &one.to)
         });
-        let unused: Vec<Value> = unused.collect();
-        let text = unused_listing(&unused, &answer) + &figures::incomplete(&answer);
-        let has_fault = !unused.is_empty();
-        let json = json!({
-            "Window": answer["Window"],
-            "Since": answer["Since"],
-            "Servers": answer["Servers"],
-            "Omitted": answer["Omitted"],
-            "Unused": unused,
-        });
-        Ok(View { json, text, has_fault })
+        let text = match &answer.unused_not_known {
+            Some(reason) => format!("It is not known which intentions are unused: {}.\n", printable(reason)),
+            None => unused_listing(&unused),
+        };
+        Ok(View { json, text: text + &figures::incomplete(&answer), has_fault: !unused.is_empty() })
     }
 }
 
-/// Whether an intention allows calls between two named services of this cluster.
-fn allows_one_pair(intention: &Value) -> bool {
-    let allows = |rule: &Value| rule["Action"] == "allow";
-    (allows(intention) || rows(&intention["Permissions"]).iter().any(allows))
-        && intention["SourceName"] != "*"
-        && intention["DestinationName"] != "*"
-        && plain(&intention["SourcePeer"]).is_empty()
-}
-
-fn is_used(edge: &Value) -> bool {
-    ["Requests", "ConnectionsOpened", "Connections", "Errors"].iter().any(|key| edge[key].as_u64() > Some(0))
-}
-
-fn listing(edges: &[Value]) -> String {
+fn listing(edges: &[EdgeRow]) -> String {
     if edges.is_empty() {
         return "No calls in the last hour. Sidecars report their calls every five seconds.\n".to_owned();
     }
     let heading = ["From", "To", "Requests/s", "Errors", "p95", "Conns", "Allowed by"].map(str::to_owned);
     let rows = edges.iter().map(|edge| {
-        let [from, to, datacenter, peer] = ["From", "To", "Datacenter", "Peer"].map(|key| plain(&edge[key]));
-        let to = match (datacenter.as_str(), peer.as_str()) {
-            ("", "") => to,
+        let (to, calls) = (&edge.to, &edge.calls.figures);
+        let to = match (edge.datacenter.as_str(), edge.peer.as_str()) {
+            ("", "") => to.to_string(),
             (datacenter, "") => format!("{to} in {datacenter}"),
             (_, peer) => format!("{to} at peer {peer}"),
         };
-        let rule = match edge["Allowed"].as_bool() {
-            Some(true) => plain(&edge["AllowedBy"]),
+        let rule = match edge.allowed {
+            Some(true) => edge.allowed_by.clone().unwrap_or_default(),
             Some(false) => "(denied)".to_owned(),
             None => "-".to_owned(),
         };
-        let (p95, open) = (figures::latency(&edge["P95"]), figures::count(&edge["Connections"]));
-        [from, to, figures::rate(edge), figures::errors(edge), p95, open, rule]
+        let (p95, open) = (figures::latency(calls.p95), figures::connections(calls));
+        [edge.from.to_string(), to, figures::rate(calls), figures::errors(calls), p95, open, rule]
     });
     output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
 }
 
-fn refused_listing(answer: &Value) -> String {
-    let pairs = rows(&answer["Pairs"]);
+fn refused_listing(RefusalsAnswer { pairs, omitted, .. }: &RefusalsAnswer) -> String {
     if pairs.is_empty() {
         return "No proxy has reported a refused call.\n".to_owned();
     }
     let heading = ["From", "To", "Tries", "Last", "Rule"].map(str::to_owned);
     let rows = pairs.iter().map(|pair| {
-        let last = plain(&pair["Last"]);
-        let last = last.split_once('.').map_or(last.clone(), |(seconds, _)| format!("{seconds}Z"));
-        [figures::caller(pair), plain(&pair["To"]), plain(&pair["Count"]), last, figures::rule(pair)]
+        let from = labels::caller(pair.from.as_ref(), pair.peer.as_deref());
+        let last = pair.last.split_once('.').map_or(pair.last.clone(), |(seconds, _)| format!("{seconds}Z"));
+        [from, pair.to.to_string(), pair.count.to_string(), last, labels::rule(&pair.rule, pair.revision)]
     });
     let table = output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>());
-    match answer["Omitted"].as_u64().filter(|omitted| *omitted > 0) {
-        Some(omitted) => {
-            format!("{table}Refusals that are left out, because a server has no room for them: {omitted}\n")
-        }
-        None => table,
+    match omitted {
+        0 => table,
+        _ => format!("{table}Refusals that are left out, because a server has no room for them: {omitted}\n"),
     }
 }
 
-fn unused_listing(unused: &[Value], answer: &Value) -> String {
+fn unused_listing(unused: &[UnusedRow]) -> String {
     if unused.is_empty() {
-        return "No caller that reports has an unused intention.\n".to_owned();
+        return "No caller that has reported for the whole window has an unused intention.\n".to_owned();
     }
     let heading = ["From", "To", "Last call", "Caller reports since"].map(str::to_owned);
-    let rows = unused.iter().map(|pair| {
-        ["From", "To", "LastCall", "ReportingSince"].map(|key| pair[key].as_str().unwrap_or("-").to_owned())
+    let rows = unused.iter().map(|UnusedRow { from, to, last_call, reporting_since }| {
+        [from.as_str(), to.as_str(), last_call.as_deref().unwrap_or("-"), reporting_since].map(str::to_owned)
     });
-    let table = output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>());
-    let since = plain(&answer["Since"]);
-    format!("{table}Only the calls of this datacenter's proxies since {since} are known.\n")
+    output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
 }

@@ -1,11 +1,15 @@
 //! `weft stat`: requests, errors and latency of each service.
 
 use serde_json::{Value, json};
+use weft_api::host::Figures;
+use weft_api::verdicts::Health;
+use weft_api::wire::edges::EdgesAnswer;
+use weft_api::wire::topology::{ServiceRow, Topology};
 
-use crate::client::{Client, HttpFlags};
+use crate::client::{Client, HttpFlags, Json};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
-use crate::figures::{self, CallFlags, rows};
+use crate::figures::{self, CallFlags};
 use crate::output::{self, plain};
 use crate::view::{View, ViewFlags};
 
@@ -32,13 +36,19 @@ pub(crate) struct Stat {
     http: HttpFlags,
 }
 
-const FAILING: &str = "failing";
-
 const TCP_HINT: &str =
     "Requests and latency need the protocol http, http2 or grpc in the service's service-defaults.\n";
 
-/// From this share of errors on, a service is degraded, as in the web UI.
-const DEGRADED: f64 = 0.01;
+/// A listed service.
+struct Row {
+    name: String,
+    state: Health,
+    instances: usize,
+    passing: usize,
+    figures: Figures,
+    /// The service's row in the answer about the calls, with the fields above.
+    json: Value,
+}
 
 impl Stat {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
@@ -47,72 +57,65 @@ impl Stat {
     }
 
     async fn read(&self, client: &Client) -> Result<View, Failure> {
-        let edges = self.calls.request(client, "/v1/weft/edges").fetch().await.context("Error reading the calls")?;
-        let topology = client.get("/v1/weft/topology").fetch().await.context("Error listing services")?;
+        let edges =
+            self.calls.request(client, "/v1/weft/edges").read_json().await.context("Error reading the calls")?;
+        let topology = client.get("/v1/weft/topology").read().await.context("Error listing services")?;
         let services = self.services(&edges, &topology)?;
-        let has_fault = services.iter().any(|service| service["State"] == FAILING);
-        let hint = if services.iter().any(figures::is_tcp) { TCP_HINT } else { "" };
-        let text = listing(&services) + hint + &figures::incomplete(&edges);
+        let has_fault = services.iter().any(|service| service.state == Health::Failing);
+        let hint = if services.iter().any(|service| figures::is_tcp(&service.figures)) { TCP_HINT } else { "" };
+        let text = listing(&services) + hint + &figures::incomplete(&edges.typed);
         let json = json!({
-            "Window": edges["Window"],
-            "Since": edges["Since"],
-            "Servers": edges["Servers"],
-            "Omitted": edges["Omitted"],
-            "Services": services,
+            "Window": edges.raw["Window"],
+            "Since": edges.raw["Since"],
+            "Servers": edges.raw["Servers"],
+            "Omitted": edges.raw["Omitted"],
+            "Services": services.into_iter().map(|service| service.json).collect::<Value>(),
         });
         Ok(View { json, text, has_fault })
     }
 
     /// The figures of the selected services, each with its state and instances.
-    fn services(&self, edges: &Value, topology: &Value) -> Result<Vec<Value>, Failure> {
-        let (observed, registered) = (rows(&edges["Services"]), rows(&topology["Services"]));
-        let find = |list: &[Value], name: &str| list.iter().find(|service| service["Name"] == name).cloned();
+    fn services(&self, edges: &Json<EdgesAnswer>, topology: &Topology) -> Result<Vec<Row>, Failure> {
+        let (observed, registered) = (&edges.typed.services, &topology.services);
         let mut names = self.services.clone();
         if names.is_empty() {
             let is_filtered = self.calls.from.is_some() || self.calls.to.is_some();
-            let in_mesh = registered.iter().filter(|service| service["Mesh"] == true && !is_filtered);
-            names = observed.iter().chain(in_mesh).map(|service| plain(&service["Name"])).collect();
+            let in_mesh = registered.iter().filter(|service| service.mesh && !is_filtered).map(|service| &service.name);
+            names = observed.iter().map(|service| &service.name).chain(in_mesh).map(ToString::to_string).collect();
             names.sort();
             names.dedup();
         }
-        let row = |name: &String| {
-            let (figures, service) = (find(observed, name), find(registered, name));
-            if figures.is_none() && service.is_none() {
+        let row = |name: String| {
+            let at = observed.iter().position(|service| service.name.as_str() == name);
+            let service = registered.iter().find(|service| service.name.as_str() == name);
+            if at.is_none() && service.is_none() {
                 return Err(Failure::new(format!("Unknown service {name:?}: \"weft catalog services\" lists all")));
             }
-            let (mut row, service) = (figures.unwrap_or_else(|| json!({ "Name": name })), service.unwrap_or_default());
-            row["State"] = state(&row, &service).into();
-            for key in ["Instances", "Passing"] {
-                row[key] = service[key].as_u64().unwrap_or(0).into();
+            let calls = at.and_then(|at| observed.get(at)).map(|service| &service.calls);
+            let checks = service.map_or(Health::Unknown, ServiceRow::state);
+            let state = calls.map_or(checks, |calls| Health::of_service(checks, calls.state()));
+            let (instances, passing) = service.map_or((0, 0), |service| (service.instances, service.passing));
+            let mut json = at.map_or_else(|| json!({ "Name": name }), |at| edges.raw["Services"][at].clone());
+            for (key, value) in [("State", json!(state)), ("Instances", json!(instances)), ("Passing", json!(passing))]
+            {
+                json[key] = value;
             }
-            Ok(row)
+            let figures = calls.map(|calls| calls.figures.clone()).unwrap_or_default();
+            Ok(Row { name, state, instances, passing, figures, json })
         };
-        names.iter().map(row).collect()
+        names.into_iter().map(row).collect()
     }
 }
 
-fn state(figures: &Value, service: &Value) -> &'static str {
-    match service["Status"].as_str() {
-        _ if figures::is_failing(figures) => FAILING,
-        Some("critical") => FAILING,
-        _ if figures["ErrorRate"].as_f64() >= Some(DEGRADED) => "degraded",
-        Some("passing") => "healthy",
-        Some(_) => "degraded",
-        None => "unknown",
-    }
-}
-
-fn listing(services: &[Value]) -> String {
+fn listing(services: &[Row]) -> String {
     if services.is_empty() {
         return "No service of the mesh matches. Sidecars report their calls every five seconds.\n".to_owned();
     }
     let heading = ["Service", "State", "Instances", "Requests/s", "Errors", "p50", "p95", "p99", "Conns"];
-    let rows = services.iter().map(|service| {
-        let [name, state] = ["Name", "State"].map(|key| plain(&service[key]));
-        let [p50, p95, p99] = ["P50", "P95", "P99"].map(|key| figures::latency(&service[key]));
-        let instances = format!("{}/{}", service["Passing"], service["Instances"]);
-        let (rate, errors) = (figures::rate(service), figures::errors(service));
-        [name, state, instances, rate, errors, p50, p95, p99, figures::count(&service["Connections"])]
+    let rows = services.iter().map(|Row { name, state, instances, passing, figures: calls, .. }| {
+        let [p50, p95, p99] = [calls.p50, calls.p95, calls.p99].map(figures::latency);
+        let (rate, errors, open) = (figures::rate(calls), figures::errors(calls), figures::connections(calls));
+        [name.clone(), plain(&json!(state)), format!("{passing}/{instances}"), rate, errors, p50, p95, p99, open]
     });
     output::table(&std::iter::once(heading.map(str::to_owned)).chain(rows).collect::<Vec<_>>())
 }

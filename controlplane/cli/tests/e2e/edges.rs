@@ -73,7 +73,7 @@ async fn edges_count_every_call(own: OwnProxy) {
     let wanted = json!({
         "api": { "Requests": 200, "Errors": 20, "ErrorRate": 0.1, "ClientErrors": 40, "AllowedBy": "web → api" },
         "spare": { "Requests": 30, "Errors": 0, "AllowedBy": "default policy" },
-        "echo": { "Requests": 4, "Errors": 1, "ErrorRate": 0.25 },
+        "echo": { "Requests": 4, "Errors": 1, "ErrorRate": 0.25, "State": "failing", "Used": true },
         "db": { "Requests": 0, "ErrorRate": 0.0, "Connections": 1, "ConnectionsOpened": 1, "P50": null },
         "gone": { "Requests": 0, "ErrorRate": 1.0 },
     });
@@ -95,8 +95,16 @@ async fn edges_count_every_call(own: OwnProxy) {
         stat.stdout.lines().skip(1).take(2).filter_map(|line| line.split_whitespace().nth(1)).collect();
     assert_eq!((stat.code, states), (0, vec!["healthy"; 2]), "{}{}", stat.stdout, stat.stderr);
     assert!(stat.stdout.contains("Requests and latency need the protocol http"), "{}", stat.stdout);
-    let unused = run(&["edges", "--http-addr", &address, "--unused", "--format", "json"]).await;
-    let unused: Value = serde_json::from_str(&unused.stdout).unwrap();
+    let early = run(&["edges", "--http-addr", &address, "--unused"]).await;
+    let not_known = "It is not known which intentions are unused: a server has started within the window.\n";
+    assert_eq!((early.code, early.stdout.as_str()), (0, not_known), "{}", early.stderr);
+    let (unused, _) = until_ok("web has reported for a whole window", 30 * SECOND, async || {
+        assert_eq!(api.get("/200").await.unwrap().status, 200);
+        let found = run(&["edges", "--http-addr", &address, "--unused", "--window", "10s", "--format", "json"]).await;
+        let answer: Value = serde_json::from_str(&found.stdout).unwrap();
+        if found.code == 2 && answer["Unused"][1].is_null() { Ok(answer) } else { Err(found.stdout) }
+    })
+    .await;
     let since = unused["Unused"][0]["ReportingSince"].as_str().unwrap();
     assert_eq!(unused["Unused"], json!([{ "From": "web", "To": "idle", "LastCall": null, "ReportingSince": since }]));
 }

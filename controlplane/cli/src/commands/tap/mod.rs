@@ -10,7 +10,6 @@ use crate::figures;
 use crate::labels;
 use crate::output::{self, Format, FormatFlag, printable};
 use feed::{FeedFlags, status_line};
-use serde_json::json;
 pub(crate) use top::Top;
 use weft_api::wire::access_logs::{TapLine, TappedRow};
 use weft_model::ServiceName;
@@ -54,7 +53,7 @@ fn request_line(request: &TappedRow) -> String {
     let (from, to) = (labels::caller(request.from.as_ref(), request.peer.as_deref()), called(request));
     let status = request.status.map_or_else(|| "-".to_owned(), |status| status.to_string());
     let refused = request.rule.as_ref().map(|rule| format!("refused by {}", labels::rule(rule, request.revision)));
-    let (took, why) = (figures::latency(&json!(request.duration)), refused.as_ref().unwrap_or(details));
+    let (took, why) = (figures::latency(request.duration), refused.as_ref().unwrap_or(details));
     printable(&format!("{}  {from} → {to}  {method} {path}  {status}  {took}  {why}", time_of_day(time)))
 }
 

@@ -141,7 +141,7 @@ impl Table {
         let heading = heading.map(str::to_owned).to_vec();
         let rows = self.sorted().into_iter().take(SHOWN_MAX).map(|(key, row)| {
             let counts = [row.count, row.errors, row.refused].map(|count| count.to_string());
-            let times = [row.best, row.worst, row.last].map(|millis| figures::latency(&json!(millis)));
+            let times = [row.best, row.worst, row.last].map(figures::latency);
             key.iter().cloned().chain(counts).chain(times).collect()
         });
         let table = output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>());

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 use serde_json::Value;
 use weft_api::host::SyncState;
+use weft_api::verdicts::Health;
 use weft_api::wire::access_logs::{RefusalCountRow, RefusalsAnswer};
+use weft_api::wire::edges::EdgesAnswer;
 use weft_api::wire::explain::{ExplanationRow, TargetRow};
 use weft_api::wire::proxies::{ProxyRow, ResourceRow, UpstreamRow};
 use weft_model::ServiceName;
@@ -242,11 +244,11 @@ fn instances(targets: &[TargetRow]) -> Option<Check> {
 }
 
 /// Judges the answer of `/v1/weft/edges` for the last minute. `None` if there was no call.
-pub(super) fn last_calls(to: &str, edges: &Value) -> Option<Check> {
-    let total = Some(&edges["Total"]).filter(|total| total["ErrorRate"].is_number())?;
-    let message = format!("{} of the calls in the last minute have failed", figures::errors(total));
+pub(super) fn last_calls(to: &str, edges: &EdgesAnswer) -> Option<Check> {
+    let total = Some(&edges.total).filter(|total| total.state() != Health::Unknown)?;
+    let message = format!("{} of the calls in the last minute have failed", figures::errors(&total.figures));
     let advice = format!("Check that {to} listens on its registered port. \"weft tap {to}\" shows its HTTP responses.");
-    Some(if figures::is_failing(total) { Check::failed(message, advice) } else { Check::passed(message) })
+    Some(if total.state() == Health::Failing { Check::failed(message, advice) } else { Check::passed(message) })
 }
 
 /// The newest refusal in the answer of `/v1/weft/refusals`.
@@ -264,7 +266,9 @@ mod tests {
 
     #[test]
     fn calls_that_fail_are_a_fault_although_all_resources_are_there() {
-        let outcome = |rate: Value| Some(last_calls("api", &json!({"Total": {"ErrorRate": rate}}))?.outcome);
+        let outcome = |rate: Value| {
+            Some(last_calls("api", &parse_value(&json!({"Total": {"ErrorRate": rate}})).unwrap())?.outcome)
+        };
         assert_eq!(
             [json!(0.5), json!(0.0), Value::Null].map(outcome),
             [Some(Outcome::Failed), Some(Outcome::Passed), None]

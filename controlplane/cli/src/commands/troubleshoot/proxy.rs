@@ -132,7 +132,7 @@ async fn of_upstream(client: &Client, proxy: &ProxyRow, answer: &ProxyResources,
         Ok(explanation) => checks.extend(checks::call(&from, to, &explanation)),
         Err(error) => checks.push(Check::note(format!("Instances and intentions are not checked: {error}"))),
     }
-    let edges = client.get("/v1/weft/edges").param("from", &from).param("to", to).param("window", "1m").fetch().await;
+    let edges = client.get("/v1/weft/edges").param("from", &from).param("to", to).param("window", "1m").read().await;
     checks.extend(edges.ok().and_then(|edges| checks::last_calls(to, &edges)));
     let refusals = client.get("/v1/weft/refusals").param("from", &from).param("to", to).read().await;
     checks.extend(refusals.ok().and_then(|refusals| checks::last_refusal(&refusals)));

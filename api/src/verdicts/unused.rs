@@ -1,0 +1,155 @@
+//! Which intentions allow calls that nobody makes. Where calls may be missing from the figures, that is not known.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use weft_model::Timestamp;
+use weft_model::acl::{AccessLevel::Read, Permission};
+use weft_model::config_entry::{Kind, ServiceIntentions};
+use weft_model::intention::{Action, Rule};
+use weft_model::names::WILDCARD;
+use weft_state::StateView;
+
+use crate::access;
+use crate::host::{EdgeQuery, EdgeSummary, Figures};
+use crate::wire::edges::UnusedRow;
+use crate::wire::rfc3339;
+
+/// Whether the figures show any traffic. A call that has failed counts too.
+pub(crate) fn is_used(figures: &Figures) -> bool {
+    let Figures { requests, errors, connections, connections_opened, bytes_sent, bytes_received, .. } = *figures;
+    [requests, errors, connections.unwrap_or(0), connections_opened, bytes_sent, bytes_received] != [0; 6]
+}
+
+/// The intentions between two services without traffic in `summary`, the answer to `query`. The intentions of a caller
+/// that has not reported for the whole window are left out.
+///
+/// # Errors
+/// The reason why the summary may lack calls.
+pub(crate) fn intentions(
+    view: &StateView<'_>,
+    (query, summary): (&EdgeQuery, &EdgeSummary),
+    now: Timestamp,
+    allows: &dyn Fn(&Permission) -> bool,
+) -> Result<Vec<UnusedRow>, &'static str> {
+    let is_whole = |since: Timestamp| now.since(since) >= query.window;
+    let gaps = [
+        (
+            query.service.is_some() || query.from.is_some() || query.to.is_some(),
+            "the request selects some of the calls",
+        ),
+        (!view.datacenters().is_empty(), "the calls from other datacenters are not counted"),
+        (!summary.servers.unreported.is_empty(), "a server did not answer"),
+        (summary.omitted > 0, "a server has no room for all pairs of services"),
+        (!is_whole(summary.since), "a server has started within the window"),
+    ];
+    if let Some((_, reason)) = gaps.into_iter().find(|(applies, _)| *applies) {
+        return Err(reason);
+    }
+    let reporting = summary.services.iter().filter_map(|one| Some((&one.name, one.reporting_since?)));
+    let reporting: BTreeMap<_, _> = reporting.filter(|(_, since)| is_whole(*since)).collect();
+    let (mut used, mut last_calls) = (BTreeSet::new(), BTreeMap::new());
+    for edge in &summary.edges {
+        let last_call: &mut Option<Timestamp> = last_calls.entry((&edge.from, &edge.to)).or_default();
+        *last_call = edge.last_call.max(*last_call);
+        if is_used(&edge.figures) || edge.last_call.is_some_and(|at| !is_whole(at)) {
+            used.insert((&edge.from, &edge.to));
+        }
+    }
+    let entries = view.config_entries(Kind::ServiceIntentions).into_iter().map(|entry| entry.value);
+    let readable = entries.filter(|entry| {
+        let name = entry.name();
+        name != WILDCARD
+            && allows(&Permission::Intention(name.to_owned(), Read))
+            && allows(&access::service(name, Read))
+    });
+    let mut unused = Vec::new();
+    for entry in readable {
+        for one in entry.document::<ServiceIntentions>().into_iter().flat_map(|entry| entry.intentions(0, 0)) {
+            let pair = (&one.source, &one.destination);
+            let Some(since) = reporting.get(&one.source) else { continue };
+            let is_judged = one.source_peer.is_empty() && allows(&access::service(&one.source, Read));
+            if is_judged && allows_calls(&one.rule) && !used.contains(&pair) {
+                let last_call = last_calls.get(&pair).copied().flatten().map(rfc3339);
+                let (from, to) = (one.source.clone(), one.destination.clone());
+                unused.push(UnusedRow { from, to, last_call, reporting_since: rfc3339(*since) });
+            }
+        }
+    }
+    Ok(unused)
+}
+
+fn allows_calls(rule: &Rule) -> bool {
+    match rule {
+        Rule::Action(action) => *action == Action::Allow,
+        Rule::Permissions(permissions) => permissions.iter().any(|one| one.action == Some(Action::Allow)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use serde_json::json;
+    use weft_model::config_entry::ConfigEntry;
+    use weft_model::{Command, Envelope, RequestId};
+    use weft_state::{State, apply};
+
+    use super::*;
+    use crate::host::{ObservedEdge, ObservedService};
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    #[test]
+    fn any_traffic_is_use() {
+        let none = Figures { connections: Some(0), ..Figures::default() };
+        assert!(!is_used(&none));
+        assert!(is_used(&Figures { requests: 1, ..none }));
+        assert!(is_used(&Figures { errors: 1, ..none }));
+        assert!(is_used(&Figures { connections: Some(1), ..none }));
+        assert!(is_used(&Figures { connections_opened: 1, ..none }));
+        assert!(is_used(&Figures { bytes_received: 1, ..none }));
+    }
+
+    #[test]
+    fn only_a_reporting_caller_without_a_call_in_a_whole_hour_is_named() {
+        let sources = [("web", "allow"), ("idle", "allow"), ("silent", "allow"), ("new", "allow"), ("denied", "deny")];
+        let sources = sources.map(|(name, action)| json!({"Name": name, "Action": action}));
+        let entry = ConfigEntry::decode(json!({"Kind": "service-intentions", "Name": "api", "Sources": sources}));
+        let command = Command::ConfigUpsert { entry: entry.unwrap().into(), cas: None };
+        let envelope = Envelope::new(RequestId { origin: 1, sequence: 1 }, 1, Timestamp(0), command);
+        let state = apply(&State::default(), 1, &envelope).state;
+        let service = |name: &str| ObservedService {
+            name: name.into(),
+            figures: Figures::default(),
+            trend: Vec::new(),
+            reporting: 1,
+            reporting_since: Some(Timestamp((name == "new").into())),
+        };
+        let edge = ObservedEdge {
+            from: "web".into(),
+            to: "api".into(),
+            datacenter: "".into(),
+            peer: String::new(),
+            figures: Figures::default(),
+            last_call: Some(Timestamp(1)),
+            last_heard: Timestamp(1),
+        };
+        let services = ["web", "idle", "new", "denied"].map(service).into();
+        let mut summary = EdgeSummary { edges: vec![edge], services, ..EdgeSummary::default() };
+        let found = |query: &EdgeQuery, summary: &EdgeSummary, after: Duration| {
+            let unused = intentions(&StateView::new(&state), (query, summary), Timestamp(0).plus(after), &|_| true)?;
+            Ok::<_, &str>(unused.iter().map(|one| format!("{}>{}", one.from, one.to)).collect::<Vec<_>>().join(" "))
+        };
+        let hour = EdgeQuery { window: HOUR, ..EdgeQuery::default() };
+        assert_eq!(found(&hour, &summary, HOUR).unwrap(), "idle>api");
+        assert_eq!(found(&hour, &summary, HOUR / 2), Err("a server has started within the window"));
+        let short = found(&EdgeQuery { window: HOUR / 4, ..hour.clone() }, &summary, HOUR / 2).unwrap();
+        assert_eq!(short.split(' ').collect::<BTreeSet<_>>(), BTreeSet::from(["idle>api", "new>api", "web>api"]));
+        let selected = EdgeQuery { to: Some("idle".into()), ..hour.clone() };
+        assert_eq!(found(&selected, &summary, HOUR), Err("the request selects some of the calls"));
+        summary.omitted = 1;
+        assert_eq!(found(&hour, &summary, HOUR), Err("a server has no room for all pairs of services"));
+        summary.servers.unreported.push("n3".to_owned());
+        assert_eq!(found(&hour, &summary, HOUR), Err("a server did not answer"));
+    }
+}

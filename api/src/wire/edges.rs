@@ -1,0 +1,88 @@
+//! The JSON of `/v1/weft/edges`.
+
+use serde::{Deserialize, Serialize};
+use weft_model::{Datacenter, ServiceName};
+
+use crate::host::{Figures, ServersAsked};
+use crate::verdicts::{Health, unused};
+
+/// The sums of each edge and of each service in a window.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct EdgesAnswer {
+    /// In milliseconds.
+    pub window: u128,
+    pub since: String,
+    pub servers: ServersAsked,
+    pub omitted: usize,
+    pub edges: Vec<EdgeRow>,
+    pub services: Vec<CalledRow>,
+    pub total: FiguresRow,
+    /// `None` from a server of 0.1.0.
+    pub unused: Option<Vec<UnusedRow>>,
+    /// Why `unused` is empty although intentions may be unused.
+    pub unused_not_known: Option<String>,
+}
+
+/// Figures with the verdicts on them.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct FiguresRow {
+    #[serde(flatten)]
+    pub figures: Figures,
+    state: Option<Health>,
+    used: bool,
+}
+
+impl FiguresRow {
+    /// The server's verdict. A server of 0.1.0 sends none, so its figures are judged here by the same rule.
+    #[must_use]
+    pub fn state(&self) -> Health {
+        self.state.unwrap_or_else(|| Health::of_calls(self.figures.error_rate))
+    }
+}
+
+impl From<Figures> for FiguresRow {
+    fn from(figures: Figures) -> Self {
+        Self { state: Some(Health::of_calls(figures.error_rate)), used: unused::is_used(&figures), figures }
+    }
+}
+
+/// The calls from one service to another.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct EdgeRow {
+    pub from: ServiceName,
+    pub to: ServiceName,
+    pub datacenter: Datacenter,
+    pub peer: String,
+    #[serde(flatten)]
+    pub calls: FiguresRow,
+    pub last_call: Option<String>,
+    pub last_heard: String,
+    pub allowed: Option<bool>,
+    pub allowed_by: Option<String>,
+}
+
+/// The calls of all callers to a service.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct CalledRow {
+    pub name: ServiceName,
+    #[serde(flatten)]
+    pub calls: FiguresRow,
+    pub trend: Vec<Option<f64>>,
+    pub reporting: usize,
+    pub reporting_since: Option<String>,
+}
+
+/// An intention that allows calls, and has had none in the window.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct UnusedRow {
+    pub from: ServiceName,
+    pub to: ServiceName,
+    pub last_call: Option<String>,
+    /// Since when the caller's proxies report.
+    pub reporting_since: String,
+}

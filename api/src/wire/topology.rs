@@ -1,0 +1,62 @@
+//! The JSON of `/v1/weft/topology`.
+
+use serde::{Deserialize, Serialize};
+use weft_model::health::CheckStatus;
+use weft_model::intention::DefaultPolicy;
+use weft_model::{Datacenter, ServiceName};
+
+use crate::verdicts::Health;
+
+/// All services, and the calls that are declared between them.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Topology {
+    #[serde(skip_deserializing)]
+    pub(crate) default_policy: Option<DefaultPolicy>,
+    pub services: Vec<ServiceRow>,
+    #[serde(skip_deserializing)]
+    pub(crate) calls: Vec<CallRow>,
+}
+
+/// A registered service.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ServiceRow {
+    pub name: ServiceName,
+    #[serde(skip_deserializing)]
+    pub(crate) kind: &'static str,
+    /// `Meta.group`, else the name up to its first `-`.
+    pub group: String,
+    /// Passing or critical if all instances are, otherwise warning.
+    pub(crate) status: Option<CheckStatus>,
+    pub(crate) state: Option<Health>,
+    pub instances: usize,
+    /// The number of instances whose checks pass, including those of their nodes and sidecars.
+    pub passing: usize,
+    pub mesh: bool,
+    pub protocol: String,
+}
+
+impl ServiceRow {
+    /// The server's verdict on the checks. A server of 0.1.0 sends none, so they are judged here by the same rule.
+    #[must_use]
+    pub fn state(&self) -> Health {
+        self.state.unwrap_or_else(|| Health::of_checks(self.status))
+    }
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct CallRow {
+    pub(crate) from: ServiceName,
+    pub(crate) to: ServiceName,
+    /// The datacenter of `to`; empty for this one, and for a service of a peer.
+    pub(crate) datacenter: Datacenter,
+    pub(crate) peer: String,
+    /// Whether a proxy of the caller has the upstream; otherwise only an intention names the call.
+    pub(crate) upstream: bool,
+    /// `allow`, `deny` or `depends`; `None` if the token may not read the rule.
+    pub(crate) decision: Option<&'static str>,
+    /// `web → api` or `default policy`; `None` if the token may not read the rule, or if a peer decides.
+    pub(crate) rule: Option<String>,
+}
