@@ -183,11 +183,6 @@ const UNTYPED_JSON: &[(&str, &[&str])] = &[
     ("commands/proxies/registered.rs", &["Proxies"]),
     ("commands/proxy/config.rs", &["Resources"]),
     ("commands/troubleshoot/upstreams.rs", &["Upstreams"]),
-    // The figures of `/v1/weft/edges`, whose answer has no public type.
-    ("commands/edges.rs", &[]),
-    ("commands/stat.rs", &[]),
-    ("commands/troubleshoot/checks.rs", &["Total", "ErrorRate"]),
-    ("figures.rs", &[]),
 ];
 
 #[test]
