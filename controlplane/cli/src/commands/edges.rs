@@ -17,8 +17,8 @@ use crate::view::{View, ViewFlags};
 /// Show which services call each other, with requests, errors and latency
 ///
 /// The figures are those that the sidecars of the callers see. Exit code 0 means that nothing is wrong, 2 that at least
-/// 5 % of the calls between two services fail or that --refused or --unused has found something,
-/// 1 an error.
+/// 5 % of the calls between two services fail, that --refused or --unused has found something or that the result of
+/// --unused is not known, 1 an error.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -88,7 +88,11 @@ impl Edges {
             Some(reason) => format!("It is not known which intentions are unused: {}.\n", printable(reason)),
             None => unused_listing(&unused),
         };
-        Ok(View { json, text: text + &figures::incomplete(&answer), has_fault: !unused.is_empty() })
+        if let Some(fields) = json.as_object_mut() {
+            fields.retain(|name, _| !matches!(name.as_str(), "Edges" | "Services" | "Total"));
+        }
+        let has_fault = !unused.is_empty() || answer.unused_not_known.is_some();
+        Ok(View { json, text: text + &figures::incomplete(&answer), has_fault })
     }
 }
 

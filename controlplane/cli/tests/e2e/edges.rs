@@ -97,12 +97,13 @@ async fn edges_count_every_call(own: OwnProxy) {
     assert!(stat.stdout.contains("Requests and latency need the protocol http"), "{}", stat.stdout);
     let early = run(&["edges", "--http-addr", &address, "--unused"]).await;
     let not_known = "It is not known which intentions are unused: a server has started within the window.\n";
-    assert_eq!((early.code, early.stdout.as_str()), (0, not_known), "{}", early.stderr);
+    assert_eq!((early.code, early.stdout.as_str()), (2, not_known), "{}", early.stderr);
     let (unused, _) = until_ok("web has reported for a whole window", 30 * SECOND, async || {
         assert_eq!(api.get("/200").await.unwrap().status, 200);
         let found = run(&["edges", "--http-addr", &address, "--unused", "--window", "10s", "--format", "json"]).await;
         let answer: Value = serde_json::from_str(&found.stdout).unwrap();
-        if found.code == 2 && answer["Unused"][1].is_null() { Ok(answer) } else { Err(found.stdout) }
+        let lists_one = answer["Unused"].as_array().is_some_and(|unused| unused.len() == 1);
+        if found.code == 2 && lists_one { Ok(answer) } else { Err(found.stdout) }
     })
     .await;
     let since = unused["Unused"][0]["ReportingSince"].as_str().unwrap();
