@@ -105,9 +105,9 @@ export function isTroubled({ health }) {
   return health === 'failing' || health === 'degraded';
 }
 
-/** Whether an edge had traffic in its window. Only the API's verdict makes a listed edge unused. */
+/** Whether an edge had traffic in its window. Servers of 0.1.0 send no verdict. */
 export function isUsed(edge) {
-  return Boolean(edge) && edge.Used !== false;
+  return Boolean(edge && (edge.Used ?? (edge.Requests || edge.ConnectionsOpened || edge.Connections)));
 }
 
 /**

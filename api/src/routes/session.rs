@@ -9,7 +9,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route::act(Put, "/v1/session/create", task!(session::create))
         .of_datacenter()
         .access(Access::SessionWrite)
-        .optional_body("SessionRequest")
+        .optional_body("CreateRequest")
         .answers("Identified")
         .about("Create a session"),
     Route::act(Put, "/v1/session/destroy/{session_id}", task!(session::destroy))

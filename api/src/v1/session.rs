@@ -15,7 +15,7 @@ use crate::body;
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::Identified;
-use crate::wire::session::{ServiceCheckRequest, SessionRequest, SessionRows};
+use crate::wire::session::{CreateRequest, ServiceCheckRequest, SessionRows};
 
 const DECODE_FAILED: &str = "Request decode failed";
 
@@ -30,9 +30,9 @@ pub(crate) async fn create(call: Call) -> Outcome {
     Ok(Answer::json(Identified { id: id.to_string() }))
 }
 
-fn request(call: &Call) -> Result<SessionRequest, ApiError> {
+fn request(call: &Call) -> Result<CreateRequest, ApiError> {
     if call.body.is_empty() {
-        return Ok(SessionRequest::default());
+        return Ok(CreateRequest::default());
     }
     let mut document = call.json(DECODE_FAILED)?;
     if let Some(fields) = document.as_object_mut() {
@@ -41,7 +41,7 @@ fn request(call: &Call) -> Result<SessionRequest, ApiError> {
     body::decode_value(document, DECODE_FAILED)
 }
 
-impl SessionRequest {
+impl CreateRequest {
     fn into_session(self, call: &Call) -> Result<Session, ApiError> {
         let node_checks = self.node_checks.or(self.checks).unwrap_or_else(|| vec![SERF_HEALTH.into()]);
         let service_check = |check: ServiceCheckRequest| ServiceCheck { id: check.id, namespace: check.namespace };

@@ -52,10 +52,10 @@ impl<'a> From<&'a Indexed<Session>> for SessionRow<'a> {
 
 super::row_list!(pub(crate) SessionRows of Indexed<Session> as SessionRow);
 
-/// The body of a create request. As in Consul, unknown fields are ignored here.
+/// The body of a create request. As in Consul, unknown fields are ignored here. Decoding errors quote the type's name.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub struct SessionRequest {
+pub struct CreateRequest {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
     #[serde(skip_serializing_if = "NodeName::is_empty")]

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use weft_api::wire::Identified;
-use weft_api::wire::session::SessionRequest;
+use weft_api::wire::session::CreateRequest;
 
 use crate::client::{Client, ClientError};
 use crate::failure::{Context, Failure};
@@ -27,7 +27,7 @@ impl Session {
     /// Creates a session, and renews it in the background.
     pub(super) async fn begin(client: &Client, name: &str) -> Result<Self, Failure> {
         let body =
-            SessionRequest { name: name.to_owned(), ttl: format!("{}s", TTL.as_secs()), ..SessionRequest::default() };
+            CreateRequest { name: name.to_owned(), ttl: format!("{}s", TTL.as_secs()), ..CreateRequest::default() };
         let answer = client.put("/v1/session/create").json(json!(body)).read().await;
         let Identified { id } = answer.context("Lock acquisition failed: failed to create session")?;
         let (sender, ended) = watch::channel(false);

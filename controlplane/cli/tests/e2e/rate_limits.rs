@@ -20,9 +20,14 @@ async fn is_allowed(client: &mut Http1, path: &str, user: &str) -> bool {
 
 /// Waits until a limit refuses one of the requests to this path.
 async fn until_limited(client: &mut Http1, path: &str) {
-    until_ok("a request is refused", 2 * SECOND, async || match is_allowed(client, path, "first").await {
-        true => Err("allowed".to_owned()),
-        false => Ok(()),
+    until_ok("a request is refused", 2 * SECOND, async || {
+        // The pauses between probes alone would keep the requests below the limit.
+        for _ in 0..50 {
+            if !is_allowed(client, path, "first").await {
+                return Ok(());
+            }
+        }
+        Err("50 requests in a row were allowed".to_owned())
     })
     .await;
 }

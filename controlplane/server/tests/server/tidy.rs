@@ -179,9 +179,11 @@ const UNTYPED_JSON: &[(&str, &[&str])] = &[
     ("commands/datacenter/import.rs", &["PrivateKey", "Sources"]),
     ("commands/intention/create.rs", &["Permissions"]),
     // `--format json` prints a part of the answer as it was sent, or adds one.
+    ("commands/edges.rs", &["Unused", "UnusedNotKnown"]),
     ("commands/proxies/mod.rs", &["Federation"]),
     ("commands/proxies/registered.rs", &["Proxies"]),
     ("commands/proxy/config.rs", &["Resources"]),
+    ("commands/stat.rs", &["Window", "Since", "Servers", "Omitted", "Services"]),
     ("commands/troubleshoot/upstreams.rs", &["Upstreams"]),
 ];
 

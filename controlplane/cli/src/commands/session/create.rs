@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use weft_api::wire::Identified;
-use weft_api::wire::session::{ServiceCheckRequest, SessionRequest};
+use weft_api::wire::session::{CreateRequest, ServiceCheckRequest};
 
 use crate::client::HttpFlags;
 use crate::env::Env;
@@ -54,10 +54,10 @@ impl Create {
         Ok(DONE)
     }
 
-    fn body(&self) -> SessionRequest {
+    fn body(&self) -> CreateRequest {
         let text = |flag: &Option<String>| flag.clone().unwrap_or_default();
         let service_check = |id: &String| ServiceCheckRequest { id: id.into(), ..ServiceCheckRequest::default() };
-        SessionRequest {
+        CreateRequest {
             name: text(&self.name),
             node: text(&self.node).into(),
             lock_delay: json!(self.lock_delay),
