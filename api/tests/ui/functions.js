@@ -59,9 +59,9 @@ export function functions(agent) {
       const { line } = await call('parts/charts.js', 'paths', [0, 0, null, 0, 0]);
       assert.equal(line, 'M0.0,100.0L25.0,100.0h0M75.0,100.0L100.0,100.0h0', 'a gap is not a zero');
 
-      const chain = { Namespace: 'default', Datacenter: 'dc 1', ServiceName: "a_b~c!$&()*,;='é%" };
+      const escaped = { Namespace: 'default', Datacenter: 'dc 1', ServiceName: "a_b~c!$&()*,;='é%" };
       const id = 'spiffe://td/ns/default/dc/dc%201/svc/a_b~c%21$&%28%29%2A,;=%27%C3%A9%25';
-      assert.equal(await call('format.js', 'spiffeId', 'td', chain), id, 'the ID that the CA signs');
+      assert.equal(await call('format.js', 'spiffeId', 'td', escaped), id, 'the ID that the CA signs');
 
       const word = `it's "$(echo x)" \`echo y\` *; \\\n!`;
       assert.equal(execFileSync('sh', ['-c', await call('format.js', 'shell', 'printf', '%s', word)]).toString(), word);
