@@ -23,12 +23,13 @@ pub fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap()
 }
 
-/// A running process in its own process group, killed when dropped. If the test fails, the last lines of its log are
-/// printed.
+/// A running process in its own process group, killed when dropped or when the test's process ends. If the test fails,
+/// the last lines of its log are printed.
 pub struct Process {
     name: String,
     command: Command,
     child: Child,
+    watchdog: Child,
     log: PathBuf,
 }
 
@@ -39,13 +40,15 @@ impl Process {
         let file = File::options().create(true).append(true).open(&log).unwrap();
         command.stdin(Stdio::null()).stdout(file.try_clone().unwrap()).stderr(file).process_group(0);
         let child = command.spawn().unwrap_or_else(|error| panic!("cannot start {name} ({command:?}): {error}"));
-        Self { name: name.to_owned(), command: std::mem::replace(command, Command::new("")), child, log }
+        let command = std::mem::replace(command, Command::new(""));
+        Self { name: name.to_owned(), command, watchdog: watchdog(&child), child, log }
     }
 
     /// Kills the process if it runs, and starts its command again.
     pub fn restart(&mut self) {
         self.kill();
         self.child = self.command.spawn().unwrap();
+        self.watchdog = watchdog(&self.child);
     }
 
     pub fn id(&self) -> u32 {
@@ -61,13 +64,16 @@ impl Process {
 
     /// Kills the process and its children with SIGKILL.
     pub fn kill(&mut self) {
-        self.kill_with(&format!("-KILL -{}", self.child.id()));
+        // `wait` closes the watchdog's standard input.
+        self.watchdog.wait().unwrap();
         self.child.wait().unwrap();
     }
 
     /// Sends a signal to this process, not to its children.
     pub fn signal(&self, signal: &str) {
-        self.kill_with(&format!("-{signal} {}", self.child.id()));
+        let command = format!("kill -{signal} {}", self.child.id());
+        // `kill` fails if the process has exited already.
+        Command::new("sh").args(["-c", &command]).stderr(Stdio::null()).status().unwrap();
         // On a busy machine, the other threads run on until the one that gets SIGSTOP is scheduled.
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(5);
         while signal == "STOP" && !self.is_stopped() && std::time::Instant::now() < deadline {
@@ -80,12 +86,6 @@ impl Process {
         let threads = std::fs::read_dir(format!("/proc/{}/task", self.child.id())).into_iter().flatten().flatten();
         let mut lines = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("stat")).ok());
         lines.all(|line| line.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with(['T', 'Z'])))
-    }
-
-    fn kill_with(&self, arguments: &str) {
-        let command = format!("kill {arguments}");
-        // `kill` fails if the process has exited already.
-        Command::new("sh").args(["-c", &command]).stderr(Stdio::null()).status().unwrap();
     }
 
     /// The exit status, if the process has exited.
@@ -117,6 +117,15 @@ impl Drop for Process {
     }
 }
 
+/// Starts a shell that kills the process group of `child` when the shell's standard input is closed. A killed test runs
+/// no destructors, but the kernel closes its end of the pipe. The shell has its own process group, because nextest and
+/// Ctrl-C signal the whole group of the test.
+fn watchdog(child: &Child) -> Child {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &format!("read -r line; kill -KILL -{}", child.id())]).process_group(0);
+    shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
+}
+
 /// The exit code and the output of a `weft` command.
 pub struct Output {
     pub code: i32,
@@ -132,5 +141,21 @@ pub async fn run(arguments: &[&str]) -> Output {
         code: output.status.code().unwrap_or_else(|| -output.status.signal().unwrap()),
         stdout: text(output.stdout),
         stderr: text(output.stderr),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Scratch;
+
+    #[test]
+    fn a_process_is_killed_when_the_pipe_to_its_watchdog_is_closed() {
+        let scratch = Scratch::new();
+        let mut process = Process::start("sleep", Command::new("sleep").arg("60"), scratch.path());
+        process.restart();
+        assert_eq!(process.ended(), None);
+        drop(process.watchdog.stdin.take());
+        assert_eq!(process.child.wait().unwrap().signal(), Some(9));
     }
 }
