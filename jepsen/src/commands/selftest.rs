@@ -60,6 +60,10 @@ const CONTROLS: [Control; 4] = [
     Control { system: "consul-stale", scenario: "control-partition", checkers: &["C1"], holds: false },
 ];
 
+/// cargo's arguments to build weft as `make build` does. Without a test among the targets, cargo would select other
+/// features and compile the dependencies again.
+const BUILD: [&str; 7] = ["build", "--workspace", "--locked", "--test", "published_descriptors", "--bin", "weft"];
+
 impl Selftest {
     pub(super) fn execute(&self) -> Result<u8> {
         let mut lines = Vec::new();
@@ -169,16 +173,8 @@ impl Selftest {
                 .with_context(|| format!("no program {}: set --mutants-bin to its path", program.display()));
         }
         let built = Command::new("cargo")
-            .args([
-                "build",
-                "--workspace",
-                "--bin",
-                "weft",
-                "--features",
-                "weft/mutants",
-                "--message-format",
-                "json-render-diagnostics",
-            ])
+            .args(BUILD)
+            .args(["--features", "weft/mutants", "--message-format", "json-render-diagnostics"])
             .stderr(std::process::Stdio::inherit())
             .output()
             .context("cargo")?;
@@ -189,7 +185,7 @@ impl Selftest {
         std::fs::create_dir_all(&self.options.out)?;
         std::fs::copy(&program, &copy).with_context(|| format!("copy {}", program.display()))?;
         // Put the binary without mutants back into the target directory.
-        let again = Command::new("cargo").args(["build", "--workspace", "--bin", "weft"]).status()?;
+        let again = Command::new("cargo").args(BUILD).status()?;
         ensure!(again.success(), "cargo could not build weft without mutants");
         Ok(copy.canonicalize()?)
     }
