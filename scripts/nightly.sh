@@ -16,7 +16,7 @@ run() {
     case $1 in
         clients | release | upgrades | jepsen | sim | selftest | fuzz | fuzz-api) make "$1" ;;
         ui-endurance) make ui SCRIPT=endurance.js ;;
-        slow-tests) ignored_tests 'not test(/(^|::)alone::/)' ;;
+        slow-tests) export_programs && ignored_tests 'not test(/(^|::)alone::/)' ;;
         measuring-tests) ignored_tests 'test(/(^|::)alone::/)' --no-capture ;;
         kubernetes) make kubernetes FULL=1 ;;
         without-k8s) cargo clippy -p weft --no-default-features --locked --target-dir "$CARGO_TARGET_DIR/check" -- -D warnings ;;
@@ -24,12 +24,16 @@ run() {
     esac
 }
 
+# Installs the other programs that the slow tests run, and exports their paths. h2spec is built with Go.
+export_programs() {
+    scripts/setup.sh jq && { command -v go >/dev/null || scripts/setup.sh golang-go; } &&
+        WEFT_RELEASED=$(scripts/released.sh) && WEFT_CONSUL=$(scripts/consul.sh) && WEFT_H2SPEC=$(scripts/h2spec.sh) &&
+        export WEFT_RELEASED WEFT_CONSUL WEFT_H2SPEC
+}
+
 # Runs the tests marked #[ignore] that need no Kubernetes cluster: ignored_tests FILTER [FLAG...]
 ignored_tests() {
-    scripts/setup.sh jq &&
-        WEFT_RELEASED=$(scripts/released.sh) && WEFT_CONSUL=$(scripts/consul.sh) && WEFT_H2SPEC=$(scripts/h2spec.sh) &&
-        export WEFT_RELEASED WEFT_CONSUL WEFT_H2SPEC &&
-        scripts/test.sh --run-ignored only -E "($1) and not binary(kubernetes)" "${@:2}"
+    scripts/test.sh --run-ignored only -E "($1) and not binary(kubernetes)" "${@:2}"
 }
 
 resume=
