@@ -1,6 +1,7 @@
 //! Lets serde read the items of lists and the fields of objects in a decoded document.
 
-use serde::de::{DeserializeSeed, IntoDeserializer, MapAccess, SeqAccess};
+use serde::de::value::StrDeserializer;
+use serde::de::{DeserializeSeed, MapAccess, SeqAccess};
 use serde_json::{Map, Value};
 
 use super::lenient::Lenient;
@@ -17,22 +18,27 @@ impl<'a> Items<'a> {
     pub(super) fn new(items: Vec<Value>, place: Place<'a>) -> Self {
         Self { items: items.into_iter().enumerate(), place }
     }
+
+    fn next_item(&mut self) -> Option<Lenient<'_>> {
+        let (position, value) = self.items.next()?;
+        Some(Lenient { value, place: self.place.item(position) })
+    }
 }
 
 impl<'de> SeqAccess<'de> for Items<'_> {
     type Error = DecodeError;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, DecodeError> {
-        let Some((position, value)) = self.items.next() else { return Ok(None) };
-        seed.deserialize(Lenient { value, place: self.place.item(position) }).map(Some)
+        let Some(item) = self.next_item() else { return Ok(None) };
+        seed.deserialize(item).map(Some)
     }
 }
 
 /// The fields of an object in a document, as serde reads them.
 pub(super) struct Fields<'a> {
     fields: std::vec::IntoIter<Field>,
-    /// The key, as written in the document, and value of the field whose key serde read last.
-    current: Option<(String, Value)>,
+    /// The field whose key serde read last.
+    current: Option<Field>,
     place: Place<'a>,
 }
 
@@ -73,6 +79,16 @@ impl<'a> Fields<'a> {
         }
         Self { fields: matched.into_iter(), current: None, place }
     }
+
+    fn next_name(&mut self) -> Option<&str> {
+        self.current = self.fields.next();
+        self.current.as_ref().map(|field| field.name.as_str())
+    }
+
+    fn current_value(&mut self) -> Result<Lenient<'_>, DecodeError> {
+        let field = self.current.as_mut().ok_or_else(|| DecodeError::new("a map value was read before its key"))?;
+        Ok(Lenient { value: field.value.take(), place: self.place.field(&field.written) })
+    }
 }
 
 /// The known field name that is most similar to an unknown key.
@@ -88,14 +104,11 @@ impl<'de> MapAccess<'de> for Fields<'_> {
     type Error = DecodeError;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, DecodeError> {
-        let Some(Field { name, written, value }) = self.fields.next() else { return Ok(None) };
-        self.current = Some((written, value));
-        seed.deserialize(IntoDeserializer::<DecodeError>::into_deserializer(name)).map(Some)
+        let Some(name) = self.next_name() else { return Ok(None) };
+        seed.deserialize(StrDeserializer::<DecodeError>::new(name)).map(Some)
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, DecodeError> {
-        let (name, value) =
-            self.current.take().ok_or_else(|| DecodeError::new("a map value was read before its key"))?;
-        seed.deserialize(Lenient { value, place: self.place.field(&name) })
+        seed.deserialize(self.current_value()?)
     }
 }

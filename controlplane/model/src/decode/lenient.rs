@@ -21,7 +21,7 @@ pub(super) struct Lenient<'a> {
     pub(super) place: Place<'a>,
 }
 
-impl Lenient<'_> {
+impl<'a> Lenient<'a> {
     /// Converts a value of a wrong type with the function `wanted`, if the value has only one meaning. Applies only to
     /// config entries and files, because people write them.
     fn converted(mut self, wanted: fn(&Value) -> Option<Value>) -> Self {
@@ -52,6 +52,35 @@ impl Lenient<'_> {
         let number = self.value.as_f64().filter(|number| (1.0..DURATION_MIN).contains(number));
         self.place.flavor != Flavor::Body && number.is_some() && wanted.to_string().starts_with("a duration")
     }
+
+    /// The items of a list. For a single value that is converted to a list, also the error to report if its item does
+    /// not decode.
+    fn into_items(self) -> Result<(Items<'a>, Option<DecodeError>), DecodeError> {
+        match self.value {
+            Value::Array(items) => Ok((Items::new(items, self.place), None)),
+            // In HCL, a list with a single block is decoded as the block itself.
+            block @ Value::Object(_) => Ok((Items::new(vec![block], self.place), None)),
+            _ => {
+                let mismatch = self.mismatch("[]");
+                match self.converted(weak::list) {
+                    Self { value: Value::Array(items), place } => Ok((Items::new(items, place), Some(mismatch))),
+                    Self { .. } => Err(mismatch),
+                }
+            }
+        }
+    }
+
+    /// The fields of an object that is decoded into the struct `name`.
+    fn into_fields(self, name: &'static str, known: &'static [&'static str]) -> Result<Fields<'a>, DecodeError> {
+        match self.value {
+            Value::Object(fields) => Ok(Fields::of_struct(fields, known, self.place)),
+            // HCL parsers also represent a block as a list with one object.
+            Value::Array(mut items) if items.len() == 1 && items[0].is_object() => {
+                Lenient { value: items.remove(0), ..self }.into_fields(name, known)
+            }
+            _ => Err(self.mismatch(name)),
+        }
+    }
 }
 
 macro_rules! integers {
@@ -78,6 +107,7 @@ macro_rules! integers {
     )*};
 }
 
+// These methods are compiled once for each decoded type, so work that does not depend on the type belongs above.
 impl<'de> de::Deserializer<'de> for Lenient<'_> {
     type Error = DecodeError;
 
@@ -144,20 +174,8 @@ impl<'de> de::Deserializer<'de> for Lenient<'_> {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
-        match self.value {
-            Value::Array(items) => visitor.visit_seq(Items::new(items, self.place)),
-            // In HCL, a list with a single block is decoded as the block itself.
-            block @ Value::Object(_) => visitor.visit_seq(Items::new(vec![block], self.place)),
-            _ => {
-                let mismatch = self.mismatch("[]");
-                match self.converted(weak::list) {
-                    Self { value: Value::Array(items), place } => {
-                        visitor.visit_seq(Items::new(items, place)).map_err(|_: DecodeError| mismatch)
-                    }
-                    Self { .. } => Err(mismatch),
-                }
-            }
-        }
+        let (items, mismatch) = self.into_items()?;
+        visitor.visit_seq(items).map_err(|error| mismatch.unwrap_or(error))
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
@@ -173,14 +191,7 @@ impl<'de> de::Deserializer<'de> for Lenient<'_> {
         known: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, DecodeError> {
-        match self.value {
-            Value::Object(fields) => visitor.visit_map(Fields::of_struct(fields, known, self.place)),
-            // HCL parsers also represent a block as a list with one object.
-            Value::Array(mut items) if items.len() == 1 && items[0].is_object() => {
-                Lenient { value: items.remove(0), ..self }.deserialize_struct(name, known, visitor)
-            }
-            _ => Err(self.mismatch(name)),
-        }
+        visitor.visit_map(self.into_fields(name, known)?)
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, DecodeError> {

@@ -126,13 +126,7 @@ impl de::Error for DecodeError {
 /// # Errors
 /// For request bodies, all unknown keys, or else the first value of a wrong type. For other documents, all errors.
 pub fn from_value<T: DeserializeOwned>(document: Value, flavor: Flavor) -> Result<T, DecodeError> {
-    match flavor {
-        Flavor::Body => {
-            let (outcome, notes) = decode_once(document, flavor);
-            if notes.keys.is_empty() { outcome } else { Err(notes.into_error(flavor)) }
-        }
-        Flavor::ConfigEntry | Flavor::File => all_faults(document, flavor).map(|(decoded, _)| decoded),
-    }
+    with_notes(document, flavor).map(|(decoded, _)| decoded)
 }
 
 /// Decodes the document of a file. Converted values replace the original ones in `document`, so that API endpoints,
@@ -141,7 +135,7 @@ pub fn from_value<T: DeserializeOwned>(document: Value, flavor: Flavor) -> Resul
 /// # Errors
 /// All errors of the document.
 pub fn from_file<T: DeserializeOwned>(document: &mut Value) -> Result<T, DecodeError> {
-    let (decoded, notes) = all_faults(document.clone(), Flavor::File)?;
+    let (decoded, notes) = with_notes(document.clone(), Flavor::File)?;
     for (steps, meant) in notes.meant {
         if let Some(value) = place::value_at(document, &steps) {
             *value = meant;
@@ -150,24 +144,38 @@ pub fn from_file<T: DeserializeOwned>(document: &mut Value) -> Result<T, DecodeE
     Ok(decoded)
 }
 
-fn decode_once<T: DeserializeOwned>(document: Value, flavor: Flavor) -> (Result<T, DecodeError>, Notes) {
+/// Decodes a value and keeps the result. It hides the type, so that the functions that call it are compiled once.
+type Decoder<'a> = dyn FnMut(Lenient<'_>) -> Result<(), DecodeError> + 'a;
+
+fn with_notes<T: DeserializeOwned>(document: Value, flavor: Flavor) -> Result<(T, Notes), DecodeError> {
+    let mut decoded = None;
+    let mut decoder = |value: Lenient<'_>| T::deserialize(value).map(|found| decoded = Some(found));
+    let notes = all_faults(document, flavor, &mut decoder)?;
+    Ok((decoded.expect("a document without faults has been decoded"), notes))
+}
+
+fn decode_once(document: Value, flavor: Flavor, decoder: &mut Decoder<'_>) -> (Result<(), DecodeError>, Notes) {
     let notes = RefCell::default();
     let place = Place { path: Path::Root, notes: &notes, flavor };
-    let outcome = T::deserialize(Lenient { value: document, place });
+    let outcome = decoder(Lenient { value: document, place });
     (outcome, notes.into_inner())
 }
 
 /// Collects all decoding errors of a document. Serde stops at the first one, so this function removes the faulty field
-/// and decodes the rest again.
-fn all_faults<T: DeserializeOwned>(mut document: Value, flavor: Flavor) -> Result<(T, Notes), DecodeError> {
+/// and decodes the rest again. A request body is decoded only once.
+fn all_faults(mut document: Value, flavor: Flavor, decoder: &mut Decoder<'_>) -> Result<Notes, DecodeError> {
     /// The number of decoding errors after which the search for more stops.
     const FAULTS_MAX: usize = 32;
+    if flavor == Flavor::Body {
+        let (outcome, notes) = decode_once(document, flavor, decoder);
+        return if notes.keys.is_empty() { outcome.map(|()| notes) } else { Err(notes.into_error(flavor)) };
+    }
     let mut found: Vec<Mismatch> = Vec::new();
     loop {
-        let (outcome, notes) = decode_once::<T>(document.clone(), flavor);
+        let (outcome, notes) = decode_once(document.clone(), flavor, decoder);
         let fault = match outcome {
-            Ok(decoded) if found.is_empty() && notes.keys.is_empty() => return Ok((decoded, notes)),
-            Ok(_) => {
+            Ok(()) if found.is_empty() && notes.keys.is_empty() => return Ok(notes),
+            Ok(()) => {
                 found.splice(0..0, notes.keys);
                 break;
             }
