@@ -30,8 +30,7 @@ impl Request {
     /// Encodes the [`Envelope`] of a command that is to be proposed.
     pub(crate) fn new(envelope: Envelope) -> io::Result<Self> {
         let mut encoded = vec![FORMAT];
-        let body = rmp_serde::to_vec_named(&envelope).map_err(io::Error::other)?;
-        encoded.extend_from_slice(&body);
+        encoded.extend_from_slice(&weft_state::encode_command(&envelope)?);
         Ok(Self { encoded: encoded.into(), decoded: Some(Arc::new(Mutex::new(Some(envelope)))) })
     }
 
@@ -57,7 +56,8 @@ impl Request {
             }
             None => return Err(io::Error::other("the command is empty")),
         };
-        rmp_serde::from_slice(body).map_err(|error| io::Error::other(format!("cannot decode the command: {error}")))
+        weft_state::decode_command(body)
+            .map_err(|error| io::Error::other(format!("cannot decode the command: {error}")))
     }
 }
 

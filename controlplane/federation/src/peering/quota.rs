@@ -24,7 +24,7 @@ impl Quota {
         }
         self.total -= self.sizes.remove(&change.key()).unwrap_or(0);
         if let Change::Set(row) = change {
-            let size = rmp_serde::to_vec_named(row).map_err(|error| error.to_string())?.len();
+            let size = weft_state::row_size(row).map_err(|error| error.to_string())?;
             self.sizes.insert(change.key(), size);
             self.total += size;
         }

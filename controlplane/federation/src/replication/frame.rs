@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use axum::body::Body;
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::{Buf as _, BytesMut};
 use http_body_util::BodyExt as _;
-use serde::{Deserialize, Serialize};
 use weft_model::replication::Change;
+pub(super) use weft_state::Frame;
 
 /// The longest time between two frames of a stream.
 pub(super) const BEAT: Duration = Duration::from_secs(2);
@@ -17,26 +17,6 @@ const BATCH: usize = 512 << 10;
 /// The size limit of a frame in bytes. It allows for a full batch and the largest config entry.
 const FRAME_MAX: usize = 8 << 20;
 
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(super) enum Frame {
-    /// Changes of rows. `index` is the source's log index in the last frame of an update, and `None` in those before.
-    Changes { changes: Vec<Change>, index: Option<u64> },
-    /// The source has a leader, and has sent all changes.
-    Beat,
-    /// The source ends the stream, for this reason.
-    End(String),
-}
-
-impl Frame {
-    pub(super) fn encode(&self) -> Bytes {
-        let mut bytes = vec![0; 4];
-        rmp_serde::encode::write_named(&mut bytes, self).expect("a frame is plain data");
-        let length = u32::try_from(bytes.len() - 4).unwrap_or(u32::MAX);
-        bytes[..4].copy_from_slice(&length.to_be_bytes());
-        bytes.into()
-    }
-}
-
 /// Splits changes into at least one batch, each with `index` if it is the last one.
 pub(super) fn batches(changes: Vec<Change>, index: u64) -> Vec<(Vec<Change>, Option<u64>)> {
     let (mut batches, mut batch, mut size) = (Vec::new(), Vec::new(), 0);
@@ -45,7 +25,7 @@ pub(super) fn batches(changes: Vec<Change>, index: u64) -> Vec<(Vec<Change>, Opt
             batches.push((std::mem::take(&mut batch), None));
             size = 0;
         }
-        size += rmp_serde::to_vec_named(&change).map_or(0, |bytes| bytes.len());
+        size += weft_state::change_size(&change);
         batch.push(change);
     }
     batches.push((batch, Some(index)));
@@ -72,7 +52,7 @@ impl FrameReader {
                 }
                 if self.buffer.len() >= 4 + length {
                     self.buffer.advance(4);
-                    let frame = rmp_serde::from_slice(&self.buffer.split_to(length));
+                    let frame = Frame::decode(&self.buffer.split_to(length));
                     let why = |error| format!("a frame cannot be decoded, perhaps its source is a newer weft: {error}");
                     return Ok((frame.map_err(why)?, length));
                 }
