@@ -1,7 +1,8 @@
 //! Encodes the replicated [`State`] for raft snapshots: a format version, then MessagePack with field names, so that
 //! later versions can add fields.
 
-use std::{fmt, io};
+use std::fmt;
+use std::io::{self, BufWriter};
 
 use weft_model::feature::LEVEL;
 use weft_model::mutant::{self, Mutant};
@@ -11,6 +12,9 @@ use crate::requests::Requests;
 use crate::state::State;
 
 const FORMAT: u8 = 1;
+
+/// MessagePack is written in pieces of a few bytes. They are buffered, because hashing them one by one would be slow.
+const BUFFER_BYTES: usize = 64 << 10;
 
 /// The reason why bytes cannot be decoded as a replicated state.
 #[derive(Debug)]
@@ -58,11 +62,11 @@ impl State {
         bytes
     }
 
-    /// Encodes the state as [`State::encode`] does, in small writes.
+    /// Encodes the state as [`State::encode`] does, as a stream.
     ///
     /// # Errors
     /// Writing to `out` failed.
-    pub fn encode_to(&self, mut out: impl io::Write) -> io::Result<()> {
+    pub fn encode_to(&self, out: &mut dyn io::Write) -> io::Result<()> {
         let without_requests;
         let mut state = self;
         if mutant::active(Mutant::SnapshotWithoutRequestIds) {
@@ -70,7 +74,7 @@ impl State {
             state = &without_requests;
         }
         out.write_all(&[FORMAT])?;
-        rmp_serde::encode::write_named(&mut out, state).map_err(io::Error::other)
+        write_buffered(out, state)
     }
 
     /// Decodes a replicated state that [`State::encode`] has encoded.
@@ -90,4 +94,11 @@ impl State {
         state.derive();
         Ok(state)
     }
+}
+
+/// Writes the state or one of its tables. All callers share one writer type, because the encoder is compiled for each.
+pub(crate) fn write_buffered(out: &mut dyn io::Write, value: &impl serde::Serialize) -> io::Result<()> {
+    let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
+    rmp_serde::encode::write_named(&mut out, value).map_err(io::Error::other)?;
+    out.into_inner().map(drop).map_err(io::IntoInnerError::into_error)
 }

@@ -1,10 +1,9 @@
 //! The hash of the replicated state. Servers that have applied the same log entries have equal hashes.
 
-use std::io;
-
 use sha2::{Digest, Sha256};
 use weft_model::mutant::{self, Mutant};
 
+use crate::codec::write_buffered;
 use crate::requests::Requests;
 use crate::state::State;
 
@@ -20,23 +19,9 @@ impl State {
             false => self.requests.without_messages(),
         };
         let state = Self { requests, ..self.clone() };
-        let mut sink = io::BufWriter::with_capacity(1 << 16, Hasher(Sha256::new()));
+        let mut hasher = Sha256::new();
         // Serializing plain data into a hash cannot fail.
-        rmp_serde::encode::write_named(&mut sink, &state).expect("a state is plain data");
-        let hasher = sink.into_inner().map_err(io::IntoInnerError::into_error).expect("hashing does no IO");
-        hasher.0.finalize().into()
-    }
-}
-
-struct Hasher(Sha256);
-
-impl io::Write for Hasher {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.update(bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+        write_buffered(&mut hasher, &state).expect("a state is plain data");
+        hasher.finalize().into()
     }
 }

@@ -1,5 +1,6 @@
 //! The number of rows and the size in bytes of each table in the replicated state.
 
+use crate::codec::write_buffered;
 use crate::state::State;
 
 /// The number of rows and the size of one table in the replicated state.
@@ -55,7 +56,7 @@ pub fn rows(state: &State) -> usize {
 fn table(name: &'static str, count: usize, rows: &impl serde::Serialize) -> Table {
     let mut counter = Counter(0);
     // Serializing plain data into a byte counter cannot fail.
-    rmp_serde::encode::write_named(&mut counter, rows).expect("a table is plain data");
+    write_buffered(&mut counter, rows).expect("a table is plain data");
     Table { name, count, size: counter.0 }
 }
 

@@ -6,7 +6,7 @@
 //!
 //! Numbers are big-endian; meta is MessagePack with field names; the state has its own format.
 
-use std::io::{self, BufWriter, Write};
+use std::io::{self, Write};
 
 use sha2::{Digest, Sha256};
 use weft_model::mutant::{Mutant, active};
@@ -17,10 +17,6 @@ use crate::types::SnapshotMeta;
 pub(super) const VERSION: u32 = 1;
 const MAGIC: &[u8; 8] = b"weftsnap";
 const DIGEST: usize = 32;
-
-/// The state is written to a raft snapshot in pieces of a few bytes. They are buffered, because hashing them one by one
-/// would be slow.
-const GATHERED: usize = 64 << 10;
 
 /// Why a file cannot be read as a raft snapshot.
 #[derive(Debug, thiserror::Error)]
@@ -40,10 +36,7 @@ pub(super) fn write(meta: &SnapshotMeta, state: &State, out: &mut impl Write) ->
     hashing.write_all(&VERSION.to_be_bytes())?;
     hashing.write_all(&length.to_be_bytes())?;
     hashing.write_all(&meta)?;
-    let mut gathered = BufWriter::with_capacity(GATHERED, &mut hashing);
-    state.encode_to(&mut gathered)?;
-    gathered.flush()?;
-    drop(gathered);
+    state.encode_to(&mut hashing)?;
     let digest = hashing.digest.finalize();
     out.write_all(&digest)
 }
