@@ -73,14 +73,6 @@ pub const BUILTIN_CA: &str = "builtin-ca";
 const CERTIFICATES: [&str; 3] = ["inline-certificate", "file-system-certificate", BUILTIN_CA];
 
 impl Entry for ApiGateway {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn meta(&self) -> &Meta {
-        &self.meta
-    }
-
     fn normalize(&mut self) {
         for listener in &mut self.listeners {
             listener.protocol.make_ascii_lowercase();

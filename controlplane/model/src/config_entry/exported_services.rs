@@ -43,16 +43,6 @@ pub struct Consumer {
 }
 
 impl Entry for ExportedServices {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn meta(&self) -> &Meta {
-        &self.meta
-    }
-
-    fn normalize(&mut self) {}
-
     fn validate(&self, faults: &mut Faults) {
         if self.name != "default" {
             faults.add("Name", format!("must be \"default\", the only partition, not {:?}", self.name));

@@ -21,16 +21,6 @@ pub struct FileSystemCertificate {
 }
 
 impl Entry for FileSystemCertificate {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn meta(&self) -> &Meta {
-        &self.meta
-    }
-
-    fn normalize(&mut self) {}
-
     fn validate(&self, faults: &mut Faults) {
         validate_name(&self.name, faults);
         for (field, path) in [("Certificate", &self.certificate), ("PrivateKey", &self.private_key)] {

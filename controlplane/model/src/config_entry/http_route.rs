@@ -150,14 +150,6 @@ const QUERIES: [&str; 3] = ["exact", "present", "regex"];
 const METHODS: [&str; 10] = ["", "CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT", "TRACE"];
 
 impl Entry for HttpRoute {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn meta(&self) -> &Meta {
-        &self.meta
-    }
-
     fn normalize(&mut self) {
         super::tcp_route::name_parents(&mut self.parents);
         for rule in &mut self.rules {

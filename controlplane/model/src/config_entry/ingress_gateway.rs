@@ -109,14 +109,6 @@ pub struct IngressLimits {
 const PROTOCOLS: [&str; 4] = ["tcp", "http", "http2", "grpc"];
 
 impl Entry for IngressGateway {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn meta(&self) -> &Meta {
-        &self.meta
-    }
-
     fn normalize(&mut self) {
         for listener in &mut self.listeners {
             listener.protocol.make_ascii_lowercase();

@@ -38,16 +38,6 @@ impl InlineCertificate {
 }
 
 impl Entry for InlineCertificate {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn meta(&self) -> &Meta {
-        &self.meta
-    }
-
-    fn normalize(&mut self) {}
-
     fn validate(&self, faults: &mut Faults) {
         validate_name(&self.name, faults);
         if !has_block(&self.certificate, |label| label == "CERTIFICATE") {

@@ -121,14 +121,6 @@ impl Assertion<'_> {
 }
 
 impl Entry for Invariant {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn meta(&self) -> &Meta {
-        &self.meta
-    }
-
     fn normalize(&mut self) {
         for method in self.never.iter_mut().chain(&mut self.always).flat_map(|calls| &mut calls.methods) {
             method.make_ascii_uppercase();

@@ -211,14 +211,6 @@ const CLOCK_SKEW_DEFAULT: u64 = 30;
 const DISCOVERY: [&str; 6] = ["", "STRICT_DNS", "STATIC", "LOGICAL_DNS", "EDS", "ORIGINAL_DST"];
 
 impl Entry for JwtProvider {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn meta(&self) -> &Meta {
-        &self.meta
-    }
-
     fn normalize(&mut self) {
         if self.clock_skew_seconds == 0 {
             self.clock_skew_seconds = CLOCK_SKEW_DEFAULT;

@@ -6,10 +6,11 @@ use serde_json::Value;
 
 use super::{
     ApiGateway, Entry, ExportedServices, FileSystemCertificate, HttpRoute, IngressGateway, InlineCertificate,
-    Invariant, JwtProvider, Mesh, ProxyDefaults, ServiceDefaults, ServiceIntentions, ServiceResolver, ServiceRouter,
-    ServiceSplitter, TcpRoute, TerminatingGateway,
+    Invariant, JwtProvider, MESH_NAME, Mesh, ProxyDefaults, ServiceDefaults, ServiceIntentions, ServiceResolver,
+    ServiceRouter, ServiceSplitter, TcpRoute, TerminatingGateway,
 };
 use crate::acl::{AccessLevel, GlobalResource, NamedResource, Permission};
+use crate::catalog::Meta;
 use crate::decode::{self, DecodeError};
 use crate::filter::schema::{self, Schema};
 
@@ -109,6 +110,24 @@ macro_rules! kinds {
             pub const fn kind(&self) -> Kind {
                 match self {
                     $(Self::$document(_) => Kind::$document,)+
+                }
+            }
+
+            /// The config entry's name, which is unique among the entries of its kind.
+            #[must_use]
+            pub fn name(&self) -> &str {
+                let written = match self {
+                    $(Self::$document(document) => document.name.as_str(),)+
+                };
+                // The name of the mesh entry is optional, and is not stored.
+                if matches!(self, Self::Mesh(_)) { MESH_NAME } else { written }
+            }
+
+            /// The metadata that the user gave the config entry.
+            #[must_use]
+            pub fn meta(&self) -> &Meta {
+                match self {
+                    $(Self::$document(document) => &document.meta,)+
                 }
             }
 

@@ -107,16 +107,6 @@ const ESCAPED_SLASHES: [&str; 6] = [
 const UNDERSCORES: [&str; 4] = ["", "ALLOW", "REJECT_REQUEST", "DROP_HEADER"];
 
 impl Entry for Mesh {
-    fn name(&self) -> &'static str {
-        MESH_NAME
-    }
-
-    fn meta(&self) -> &Meta {
-        &self.meta
-    }
-
-    fn normalize(&mut self) {}
-
     fn validate(&self, faults: &mut Faults) {
         if !matches!(self.name.as_str(), "" | MESH_NAME) {
             faults.say(format!("invalid name ({:?}), only {MESH_NAME:?} is supported", self.name));

@@ -91,9 +91,7 @@ pub use upstream_config::{
 
 /// The functions of each config entry kind, to which [`ConfigEntry`] delegates.
 trait Entry {
-    fn name(&self) -> &str;
-    fn meta(&self) -> &Meta;
-    fn normalize(&mut self);
+    fn normalize(&mut self) {}
     fn validate(&self, faults: &mut Faults);
     /// The services to which this config entry sends the requests for its own service.
     fn destinations(&self) -> Vec<&str> {
@@ -137,12 +135,6 @@ impl ConfigEntry {
         T::of(self)
     }
 
-    /// The config entry's name, which is unique among the entries of its kind.
-    #[must_use]
-    pub fn name(&self) -> &str {
-        self.inner().name()
-    }
-
     /// The services to which this config entry sends the requests for its own service: the targets of its routes,
     /// splits, redirect and failover.
     pub(crate) fn destinations(&self) -> Vec<&str> {
@@ -152,12 +144,6 @@ impl ConfigEntry {
     /// The [feature level](crate::feature) that this config entry needs.
     pub(crate) fn level(&self) -> u32 {
         self.inner().level()
-    }
-
-    /// The metadata that the user gave the config entry.
-    #[must_use]
-    pub fn meta(&self) -> &Meta {
-        self.inner().meta()
     }
 
     /// Checks the whole config entry.

@@ -66,14 +66,6 @@ impl ProxyDefaults {
 }
 
 impl Entry for ProxyDefaults {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn meta(&self) -> &Meta {
-        &self.meta
-    }
-
     fn normalize(&mut self) {
         if self.name.is_empty() {
             PROXY_DEFAULTS_NAME.clone_into(&mut self.name);

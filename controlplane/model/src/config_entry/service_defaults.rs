@@ -87,14 +87,6 @@ impl ServiceDefaults {
 }
 
 impl Entry for ServiceDefaults {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn meta(&self) -> &Meta {
-        &self.meta
-    }
-
     fn normalize(&mut self) {
         self.protocol.make_ascii_lowercase();
         self.port_protocols.values_mut().for_each(|protocol| protocol.make_ascii_lowercase());

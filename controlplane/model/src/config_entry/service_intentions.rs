@@ -150,14 +150,6 @@ impl Source {
 }
 
 impl Entry for ServiceIntentions {
-    fn name(&self) -> &str {
-        self.name.as_str()
-    }
-
-    fn meta(&self) -> &Meta {
-        &self.meta
-    }
-
     fn normalize(&mut self) {
         Self::normalize(self);
     }

@@ -114,16 +114,6 @@ pub struct ResolverTarget {
 }
 
 impl Entry for ServiceResolver {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn meta(&self) -> &Meta {
-        &self.meta
-    }
-
-    fn normalize(&mut self) {}
-
     fn validate(&self, faults: &mut Faults) {
         validate_name(&self.name, faults);
         for (subset, Subset { filter, .. }) in &self.subsets {

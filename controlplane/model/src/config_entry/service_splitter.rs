@@ -95,14 +95,6 @@ pub(crate) fn percent<S: Serializer>(weight: &f64, serializer: S) -> Result<S::O
 }
 
 impl Entry for ServiceSplitter {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn meta(&self) -> &Meta {
-        &self.meta
-    }
-
     fn normalize(&mut self) {
         for split in &mut self.splits {
             split.weight = (split.weight * 100.0).round() / 100.0;

@@ -27,14 +27,6 @@ pub struct TcpRouteService {
 }
 
 impl Entry for TcpRoute {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn meta(&self) -> &Meta {
-        &self.meta
-    }
-
     fn normalize(&mut self) {
         name_parents(&mut self.parents);
     }

@@ -36,16 +36,6 @@ pub struct LinkedService {
 }
 
 impl Entry for TerminatingGateway {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn meta(&self) -> &Meta {
-        &self.meta
-    }
-
-    fn normalize(&mut self) {}
-
     fn validate(&self, faults: &mut Faults) {
         validate_name(&self.name, faults);
         for (position, service) in self.services.iter().enumerate() {

@@ -49,14 +49,6 @@ pub struct Route {
 }
 
 impl Entry for ServiceRouter {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn meta(&self) -> &Meta {
-        &self.meta
-    }
-
     fn normalize(&mut self) {
         for route in &mut self.routes {
             let http = route.criteria.as_mut().and_then(|criteria| criteria.http.as_mut());
