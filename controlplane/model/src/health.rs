@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::is_default;
 use crate::names::{CheckId, NodeName, ServiceId, ServiceName};
 use crate::time::GoDuration;
 
@@ -73,7 +74,7 @@ pub struct Check {
     /// to the catalog.
     pub kind: String,
     /// How the owning agent runs the health check.
-    #[serde(default, skip_serializing_if = "Definition::is_default")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub definition: Definition,
     /// Whether API responses show the check's definition. They do for checks that were registered through the catalog,
     /// not for those that an agent registered.
@@ -93,14 +94,6 @@ impl Check {
 #[derive(Clone, Default, Deserialize)]
 #[serde(from = "CheckDefinition")]
 pub struct Definition(Option<Box<CheckDefinition>>);
-
-impl Definition {
-    /// Whether no field of the check definition is set.
-    #[must_use]
-    pub fn is_default(&self) -> bool {
-        **self == CheckDefinition::default()
-    }
-}
 
 impl Deref for Definition {
     type Target = CheckDefinition;
@@ -176,29 +169,29 @@ pub struct CheckDefinition {
     /// Whether HTTP/2 ping checks use TLS. `None` means true.
     #[serde(rename = "H2PingUseTLS", skip_serializing_if = "Option::is_none")]
     pub h2ping_use_tls: Option<bool>,
-    #[serde(rename = "GRPCUseTLS", skip_serializing_if = "is_false")]
+    #[serde(rename = "GRPCUseTLS", skip_serializing_if = "is_default")]
     pub grpc_use_tls: bool,
-    #[serde(rename = "TCPUseTLS", skip_serializing_if = "is_false")]
+    #[serde(rename = "TCPUseTLS", skip_serializing_if = "is_default")]
     pub tcp_use_tls: bool,
     #[serde(rename = "TLSServerName", skip_serializing_if = "String::is_empty")]
     pub tls_server_name: String,
-    #[serde(rename = "TLSSkipVerify", skip_serializing_if = "is_false")]
+    #[serde(rename = "TLSSkipVerify", skip_serializing_if = "is_default")]
     pub tls_skip_verify: bool,
-    #[serde(skip_serializing_if = "is_false")]
+    #[serde(skip_serializing_if = "is_default")]
     pub disable_redirects: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub script_args: Vec<String>,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub success_before_passing: u32,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub failures_before_warning: u32,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub failures_before_critical: u32,
     /// The maximum size of the check's output. 0 means the agent's default.
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub output_max_size: u32,
     /// Whether the check is defined in a configuration file of its agent, not through the API.
-    #[serde(skip_serializing_if = "is_false")]
+    #[serde(skip_serializing_if = "is_default")]
     pub from_file: bool,
     /// Not supported. Empty values are accepted, because Consul's Go client always sends this field.
     #[serde(rename = "OSService", skip_serializing)]
@@ -237,17 +230,6 @@ impl Visitor<'_> for UnsetVisitor {
     fn visit_str<E: de::Error>(self, text: &str) -> Result<Unset, E> {
         if text.is_empty() { Ok(Unset) } else { Err(E::custom("is not supported: leave it empty")) }
     }
-}
-
-// The parameter is a reference, because serde passes fields by reference.
-#[allow(clippy::trivially_copy_pass_by_ref)]
-const fn is_false(value: &bool) -> bool {
-    !*value
-}
-
-#[allow(clippy::trivially_copy_pass_by_ref)]
-const fn is_zero(value: &u32) -> bool {
-    *value == 0
 }
 
 /// The worst status of a set of health checks; passing if the set is empty.

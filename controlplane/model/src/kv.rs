@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::is_default;
 use crate::session::SessionId;
 
 /// A key of the key/value store: any UTF-8 string. Keys are ordered by their bytes.
@@ -17,11 +18,11 @@ pub struct KvEntry {
     #[serde(default, skip_serializing_if = "Bytes::is_empty")]
     pub value: Bytes,
     /// A number that clients store with the value. Servers do not interpret it.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub flags: u64,
     /// The fencing token: how often the key's lock was acquired, not counting repeated requests of its holder. A plain
     /// write sets it to 0.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub lock_index: u64,
     /// The session that holds the key's lock. `None` if the key is not locked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -142,10 +143,4 @@ impl KvOp {
     pub fn set(key: impl Into<Key>, value: impl Into<Bytes>) -> Self {
         Self { value: value.into(), ..Self::new(KvVerb::Set, key) }
     }
-}
-
-// The parameter is a reference, because serde passes fields by reference.
-#[allow(clippy::trivially_copy_pass_by_ref)]
-fn is_zero(number: &u64) -> bool {
-    *number == 0
 }

@@ -59,3 +59,8 @@ pub use session::{Session, SessionId};
 pub use time::{GoDuration, Timestamp};
 pub use topic::Topic;
 pub use txn::{ConfigOp, TxnError, TxnOp, TxnResult};
+
+/// Whether a field has its default value, so that serde can omit it.
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

@@ -13,6 +13,7 @@ use weft_model::coordinate::NodeCoordinate;
 use weft_model::event::UserEvent;
 use weft_model::health::Check;
 use weft_model::intention::DefaultPolicy;
+use weft_model::is_default;
 use weft_model::prepared_query::PreparedQuery;
 use weft_model::trial::Trial;
 use weft_model::{CheckId, Key, NodeName, ServiceId, ServiceName, Session, SessionId, Topic};
@@ -65,7 +66,7 @@ pub struct State {
     pub(crate) staged: Option<PendingRestore>,
     /// The feature level of the cluster. Level 0 is not encoded, because servers of versions without levels must get
     /// the same bytes and hashes.
-    #[serde(skip_serializing_if = "is_lowest")]
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) level: u32,
     /// The default intention policy of the cluster. `None` is not encoded, because older servers must get the same
     /// bytes and hashes.
@@ -95,11 +96,6 @@ pub struct State {
     pub(crate) derived: Derived,
     #[serde(skip)]
     pub(crate) destinations_changed_at: ChangedAt,
-}
-
-#[allow(clippy::trivially_copy_pass_by_ref)]
-fn is_lowest(level: &u32) -> bool {
-    *level == 0
 }
 
 impl State {

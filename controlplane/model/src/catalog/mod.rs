@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::is_default;
 use crate::names::{Datacenter, NodeName, ServiceId, ServiceName};
 
 pub use locality::{LOCALITY_META, Locality};
@@ -191,9 +192,4 @@ impl Service {
     pub fn port_numbers(&self) -> impl Iterator<Item = u16> {
         std::iter::once(self.port).chain(self.ports.iter().map(|port| port.port)).filter(|port| *port != 0)
     }
-}
-
-/// Whether a field has its default value, so that serde can omit it.
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
 }

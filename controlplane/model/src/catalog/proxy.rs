@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::setting;
+use crate::is_default;
 use crate::names::{Datacenter, ServiceId, ServiceName};
 
 /// Whether applications call the proxy's listeners, or the proxy intercepts all of their connections.
@@ -132,7 +133,7 @@ pub struct Upstream {
     /// The address on which the proxy listens for this upstream. Empty means 127.0.0.1.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub local_bind_address: String,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_default")]
     pub local_bind_port: u16,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub local_bind_socket_path: String,
@@ -157,10 +158,4 @@ impl Upstream {
         let names = setting(&self.config, "server_names").and_then(Value::as_array).into_iter().flatten();
         names.filter_map(Value::as_str).map(str::to_ascii_lowercase).collect()
     }
-}
-
-// The parameter is a reference, because serde passes fields by reference.
-#[allow(clippy::trivially_copy_pass_by_ref)]
-fn is_zero(port: &u16) -> bool {
-    *port == 0
 }

@@ -2,12 +2,8 @@
 
 use crate::catalog::{Expose, MeshGateway};
 use crate::faults::Faults;
+pub(super) use crate::is_default;
 use crate::{re2, regexp};
-
-/// Whether a field has its default value, so that serde can omit it.
-pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
-}
 
 pub(super) fn validate_mutual_tls_mode(mode: &str, faults: &mut Faults) {
     if !matches!(mode, "" | "strict" | "permissive") {

@@ -23,7 +23,7 @@ pub struct CompiledTarget {
     pub namespace: &'static str,
     pub partition: &'static str,
     /// The target's datacenter. Empty for a target of a cluster peer.
-    #[serde(skip_serializing_if = "is_nowhere")]
+    #[serde(skip_serializing_if = "Datacenter::is_empty")]
     pub datacenter: Datacenter,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub peer: String,
@@ -42,11 +42,6 @@ pub struct CompiledTarget {
     /// See [`Target::is_escaped`].
     #[serde(skip)]
     pub is_escaped: bool,
-}
-
-// The parameter is a reference, because serde passes fields by reference.
-fn is_nowhere(datacenter: &Datacenter) -> bool {
-    datacenter.as_str().is_empty()
 }
 
 impl CompiledTarget {
