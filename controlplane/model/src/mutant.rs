@@ -7,7 +7,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
     /// Bug: a log append is acknowledged before it is synced to disk.
-    AckAppendBeforeSync,
+    AckAppendBeforeSync = 1,
     /// Bug: a vote is answered before it is synced to disk.
     AckVoteBeforeSync,
     /// Bug: a write is acknowledged before it is committed.
@@ -64,39 +64,6 @@ pub enum Mutant {
     TokenFromStaleState,
 }
 
-/// The mutants by number, as `WEFT_MUTANT` names them.
-#[cfg(feature = "mutants")]
-const NUMBERS: [(&str, Mutant); 28] = [
-    ("M1", Mutant::AckAppendBeforeSync),
-    ("M2", Mutant::AckVoteBeforeSync),
-    ("M3", Mutant::AckWriteBeforeCommit),
-    ("M4", Mutant::ReadWithoutQuorum),
-    ("M5", Mutant::ReadOnWallClockLease),
-    ("M6", Mutant::LateLogTruncation),
-    ("M7", Mutant::UnsyncedSnapshot),
-    ("M8", Mutant::PurgeBeforeSnapshotSync),
-    ("M9", Mutant::ApplyReadsClock),
-    ("M10", Mutant::ApplyInHashOrder),
-    ("M11", Mutant::SnapshotWithoutRequestIds),
-    ("M12", Mutant::SubscribeAfterCheck),
-    ("M13", Mutant::DropWakeupAfterElection),
-    ("M14", Mutant::EarlySessionExpiry),
-    ("M15", Mutant::AllowWithoutIntentions),
-    ("M16", Mutant::RootWithoutCrossSigning),
-    ("M17", Mutant::QuorumMinusOne),
-    ("M18", Mutant::RestoreResetsIndex),
-    ("M19", Mutant::OpenDamagedLog),
-    ("M20", Mutant::TaskLeakOnReconnect),
-    ("M21", Mutant::EarlyFeatureLevel),
-    ("M22", Mutant::CursorWithoutRows),
-    ("M23", Mutant::CopyKeepsDeletedRows),
-    ("M24", Mutant::CopyAcceptsWrites),
-    ("M25", Mutant::AckOfEarlierSet),
-    ("M26", Mutant::UnconfirmedStream),
-    ("M27", Mutant::AbsentProxyEnforces),
-    ("M28", Mutant::TokenFromStaleState),
-];
-
 /// Whether the mutant is active in this process: never without the feature `mutants`.
 #[cfg(not(feature = "mutants"))]
 #[must_use]
@@ -110,12 +77,9 @@ pub const fn active(_: Mutant) -> bool {
 #[must_use]
 #[allow(clippy::disallowed_methods)]
 pub fn active(mutant: Mutant) -> bool {
-    static ACTIVE: std::sync::OnceLock<Option<Mutant>> = std::sync::OnceLock::new();
-    let active = ACTIVE.get_or_init(|| {
-        let wanted = std::env::var("WEFT_MUTANT").ok()?;
-        NUMBERS.iter().find(|(number, _)| *number == wanted).map(|(_, mutant)| *mutant)
-    });
-    *active == Some(mutant)
+    static ACTIVE: std::sync::OnceLock<Option<u8>> = std::sync::OnceLock::new();
+    let active = ACTIVE.get_or_init(|| std::env::var("WEFT_MUTANT").ok()?.strip_prefix('M')?.parse().ok());
+    *active == Some(mutant as u8)
 }
 
 #[cfg(all(feature = "mutants", not(debug_assertions)))]
