@@ -74,12 +74,6 @@ impl Schedule {
         self.due_at = now.plus(RETRY.pause_after(self.failures, unit));
         self.failures = self.failures.saturating_add(1);
     }
-
-    /// The number of consecutive failed renewals of the leaf.
-    #[must_use]
-    pub fn failures(&self) -> u32 {
-        self.failures
-    }
 }
 
 #[cfg(test)]
@@ -145,6 +139,6 @@ mod tests {
             pauses.push(schedule.due_at().since(start()).as_secs());
         }
         assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300, 300]);
-        assert_eq!(schedule.failures(), 12);
+        assert_eq!(schedule.failures, 12);
     }
 }

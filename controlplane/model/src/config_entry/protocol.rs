@@ -41,10 +41,4 @@ impl Protocol {
     pub const fn is_http(self) -> bool {
         !matches!(self, Self::Tcp)
     }
-
-    /// Whether the protocol uses HTTP/2.
-    #[must_use]
-    pub const fn is_http2(self) -> bool {
-        matches!(self, Self::Http2 | Self::Grpc)
-    }
 }

@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::catalog::{Node, Service};
 use crate::health::Check;
-use crate::names::ServiceId;
 
 pub use check::CheckBody;
 pub use definition::{ConnectBody, ServiceDefinition};
@@ -41,11 +40,4 @@ pub struct ServiceRegistration {
     /// If the service instance has no port, assign the first free one of this inclusive range. An existing instance
     /// keeps its port.
     pub port_range: Option<(u16, u16)>,
-}
-
-impl Registration {
-    /// The ids of the service instances in this registration.
-    pub fn service_ids(&self) -> impl Iterator<Item = &ServiceId> {
-        self.services.iter().map(|registration| &registration.service.id)
-    }
 }

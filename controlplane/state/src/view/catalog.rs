@@ -109,13 +109,6 @@ impl StateView<'_> {
         tags
     }
 
-    /// The number of service instances in the catalog.
-    #[must_use]
-    pub fn instance_count(&self) -> usize {
-        self.note(Topic::Services);
-        self.state.services.len()
-    }
-
     /// The registrations of all service instances, without their nodes and checks. A change of health does not affect them.
     pub fn registered_services(&self) -> impl Iterator<Item = &Service> {
         self.note(Topic::Services);

@@ -89,7 +89,7 @@ fn deregistering_a_service_removes_its_sidecar_and_their_checks() {
     let target = Target::Service(ServiceId::from("web"));
     let (state, _) = accepted(&state, Command::Deregister { node: "n1".into(), target });
     let view = StateView::new(&state);
-    assert_eq!(view.instance_count(), 0);
+    assert_eq!(view.registered_services().count(), 0);
     let left: Vec<_> = view.checks().iter().map(|check| check.value.id.to_string()).collect();
     assert_eq!(left, ["node"]);
 }
