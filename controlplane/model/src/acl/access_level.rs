@@ -25,13 +25,7 @@ impl RulePolicy {
     /// Parses the policy of an ACL rule, such as `read` or `deny`.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        Some(match text {
-            "read" => Self::Read,
-            "list" => Self::List,
-            "write" => Self::Write,
-            "deny" => Self::Deny,
-            _ => return None,
-        })
+        [Self::Read, Self::List, Self::Write, Self::Deny].into_iter().find(|policy| policy.as_str() == text)
     }
 
     /// Whether an ACL rule with this policy grants the access level `wanted`. Write includes list, and list includes

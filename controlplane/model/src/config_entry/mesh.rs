@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Entry;
-use super::shared::validate_tls_versions;
+use super::shared::{not_one_of, validate_tls_versions};
 use crate::catalog::Meta;
 use crate::faults::Faults;
 
@@ -135,17 +135,13 @@ impl RequestNormalization {
         if !ESCAPED_SLASHES.contains(&self.path_with_escaped_slashes_action.as_str()) {
             faults.add(
                 format!("{place}.PathWithEscapedSlashesAction"),
-                format!(
-                    "{:?} is not one of {}",
-                    self.path_with_escaped_slashes_action,
-                    ESCAPED_SLASHES[1..].join(", ")
-                ),
+                not_one_of(&self.path_with_escaped_slashes_action, &ESCAPED_SLASHES),
             );
         }
         if !UNDERSCORES.contains(&self.headers_with_underscores_action.as_str()) {
             faults.add(
                 format!("{place}.HeadersWithUnderscoresAction"),
-                format!("{:?} is not one of {}", self.headers_with_underscores_action, UNDERSCORES[1..].join(", ")),
+                not_one_of(&self.headers_with_underscores_action, &UNDERSCORES),
             );
         }
     }

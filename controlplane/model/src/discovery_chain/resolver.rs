@@ -180,8 +180,7 @@ impl Compiler<'_> {
     fn failover(&mut self, target: &Target, policy: &ResolverFailover) -> Result<Vec<String>, String> {
         let own = Change { service: &policy.service, subset: &policy.service_subset, ..Change::default() };
         let changes: Vec<Change<'_>> = if !policy.targets.is_empty() {
-            let change = |target| named(target);
-            policy.targets.iter().map(change).collect()
+            policy.targets.iter().map(named).collect()
         } else if policy.datacenters.is_empty() {
             vec![own]
         } else {

@@ -47,13 +47,7 @@ impl Condition {
         if !leaf.allows(operator) {
             return Err(format!("Invalid match operator {:?} for selector {shown:?}", operator.as_str()));
         }
-        let value = coerce(value, operator, leaf).map_err(|reason| match reason {
-            Reason::Value(text) => text,
-            Reason::Coercion(value, text) => {
-                format!("Failed to coerce value {value:?} for selector {shown:?}: {text}")
-            }
-        })?;
-        Ok(Self { steps, operator, value })
+        Ok(Self { steps, operator, value: coerce(&value, operator, leaf, &shown)? })
     }
 }
 
@@ -83,36 +77,25 @@ fn resolve(selector: &[String], schema: &'static Schema) -> Result<(Vec<Step>, &
     Ok((steps, here))
 }
 
-enum Reason {
-    Value(String),
-    Coercion(String, String),
-}
-
-fn coerce(text: String, operator: Operator, leaf: &Schema) -> Result<Value, Reason> {
+fn coerce(text: &str, operator: Operator, leaf: &Schema, selector: &str) -> Result<Value, String> {
+    let failed = |reason: String| format!("Failed to coerce value {text:?} for selector {selector:?}: {reason}");
     match operator {
         Operator::IsEmpty | Operator::IsNotEmpty => Ok(Value::Nothing),
-        Operator::In | Operator::NotIn => Ok(Value::Text(text)),
+        Operator::In | Operator::NotIn => Ok(Value::Text(text.to_owned())),
         Operator::Matches | Operator::NotMatches => {
-            let built = RegexBuilder::new(&text).size_limit(REGEX_MAX_BYTES).build();
+            let built = RegexBuilder::new(text).size_limit(REGEX_MAX_BYTES).build();
             built.map(Value::Pattern).map_err(|error| {
                 let reason = error.to_string();
                 let reason = reason.lines().last().unwrap_or_default().trim();
-                Reason::Value(format!("Failed to compile regular expression {text:?}: {reason}"))
+                format!("Failed to compile regular expression {text:?}: {reason}")
             })
         }
         Operator::Equal | Operator::NotEqual => match leaf {
-            Schema::Int => match text.parse() {
-                Ok(number) => Ok(Value::Int(number)),
-                Err(error) => Err(Reason::Coercion(text.clone(), int_error(&text, &error))),
-            },
-            Schema::Bool => match crate::go_text::boolean(&text) {
-                Some(value) => Ok(Value::Bool(value)),
-                None => {
-                    let reason = format!("strconv.ParseBool: parsing {text:?}: invalid syntax");
-                    Err(Reason::Coercion(text, reason))
-                }
-            },
-            Schema::Text | Schema::List(_) | Schema::Map(_) | Schema::Fields(_) => Ok(Value::Text(text)),
+            Schema::Int => text.parse().map(Value::Int).map_err(|error| failed(int_error(text, &error))),
+            Schema::Bool => crate::go_text::boolean(text)
+                .map(Value::Bool)
+                .ok_or_else(|| failed(format!("strconv.ParseBool: parsing {text:?}: invalid syntax"))),
+            Schema::Text | Schema::List(_) | Schema::Map(_) | Schema::Fields(_) => Ok(Value::Text(text.to_owned())),
         },
     }
 }
