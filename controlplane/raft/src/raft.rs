@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use weft_model::Command;
-use weft_state::{Proposal, ProposeError, Store};
+use weft_state::{Proposal, Store};
 
 use crate::cluster_state::{self, ClusterState, LeaderContact};
 use crate::config::Config;
@@ -281,22 +281,6 @@ impl Raft {
         self.core.progress.wait_applied(index).await;
     }
 
-    /// Makes all servers compare the hash of their state with this server's, and returns the log index and
-    /// the hash. A server whose state differs aborts, and does not start again. The leader also does this
-    /// periodically.
-    ///
-    /// # Errors
-    /// The comparison was not committed.
-    pub async fn verify_state(&self) -> Result<Option<(u64, [u8; 32])>, ProposeError> {
-        verify::verify(&self.core).await
-    }
-
-    /// The log index and the hash of the last state that this server has hashed to compare it with other servers.
-    #[must_use]
-    pub fn state_hash(&self) -> Option<(u64, [u8; 32])> {
-        self.core.hashes.last()
-    }
-
     /// Whether this server is the Raft leader, as far as it knows.
     #[must_use]
     pub fn leads(&self) -> bool {
@@ -306,12 +290,6 @@ impl Raft {
     #[must_use]
     pub fn status(&self) -> Status {
         Status::new(&self.core.raft.metrics().borrow_watched(), &self.core.progress, &self.core.peers)
-    }
-
-    /// Waits until a leader is known, and returns its id. `None` when no leader is known within `max_wait`.
-    pub async fn wait_for_leader(&self, max_wait: Duration) -> Option<u64> {
-        let wait = self.core.raft.wait(Some(max_wait));
-        wait.metrics(|metrics| metrics.current_leader.is_some(), "a leader").await.ok()?.current_leader
     }
 
     /// Writes a raft snapshot that covers at least all log entries applied so far, and waits until it is durable.

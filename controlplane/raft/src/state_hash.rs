@@ -91,14 +91,6 @@ impl Hashes {
         *taken.wait_for(Option::is_some).await.ok()?
     }
 
-    /// The last computed hash of the state, and its log index.
-    pub(crate) fn last(&self) -> Option<(u64, Hash)> {
-        let taken = self.taken.lock();
-        let (index, hash) = taken.as_ref()?;
-        let hash = *hash.borrow();
-        Some((*index, hash?))
-    }
-
     async fn diverged(&self, index: u64, ours: &Hash, theirs: &Hash) {
         let (ours, theirs) = (hex(ours), hex(theirs));
         let what = format!("at log index {index} this server's state has the hash {ours}, the leader's has {theirs}");

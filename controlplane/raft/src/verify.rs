@@ -27,7 +27,7 @@ pub(crate) async fn run(core: Arc<Core>, every: Duration) {
 
 /// Runs one comparison of all servers' states. `None` if this server did not hash its state, because it was still
 /// hashing an earlier one.
-pub(crate) async fn verify(core: &Core) -> Result<Option<(u64, Hash)>, ProposeError> {
+async fn verify(core: &Core) -> Result<Option<(u64, Hash)>, ProposeError> {
     let (index, _) = core.store.propose(Command::Mark).await?;
     let Some(hash) = core.hashes.at(index).await else { return Ok(None) };
     core.store.propose(Command::Verify { index, hash }).await?;
@@ -39,6 +39,7 @@ pub(crate) async fn verify(core: &Core) -> Result<Option<(u64, Hash)>, ProposeEr
 mod tests {
     use weft_model::Command;
 
+    use super::verify;
     use crate::StartError;
     use crate::testing::{Cluster, Server, kept};
 
@@ -47,7 +48,7 @@ mod tests {
         let cluster = Cluster::start(3).await;
         let leader = cluster.leader().await;
         cluster.node(leader).write("something").await.unwrap();
-        let (index, hash) = cluster.node(leader).raft.verify_state().await.unwrap().unwrap();
+        let (index, hash) = verify(&cluster.node(leader).raft.core).await.unwrap().unwrap();
         cluster.settle().await;
         for id in 1..=3 {
             let taken = cluster.node(id).raft.core.hashes.at(index).await;
@@ -61,7 +62,7 @@ mod tests {
         const DIR: &str = "WEFT_RAFT_TEST_DIVERGED_DIR";
         if let Some(dir) = std::env::var_os(DIR) {
             let server = Server::start(kept(dir.as_ref())).await.unwrap();
-            let (index, mut hash) = server.raft.verify_state().await.unwrap().unwrap();
+            let (index, mut hash) = verify(&server.raft.core).await.unwrap().unwrap();
             hash[9] ^= 1;
             server.store.propose(Command::Verify { index, hash }).await.unwrap();
             return std::future::pending().await;

@@ -51,7 +51,7 @@ async fn nothing_is_synced_without_a_data_directory() {
     let server = Server::start(Config::default()).await.unwrap();
     server.write("node").await;
     assert_eq!(server.raft.status().log_syncs, 0);
-    assert_eq!(server.raft.wait_for_leader(Duration::from_secs(1)).await, Some(1));
+    assert_eq!(server.raft.status().leader, Some(1));
     server.raft.shutdown().await;
 }
 
