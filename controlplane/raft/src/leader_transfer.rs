@@ -8,8 +8,7 @@ use tokio::time::{Instant, sleep};
 use crate::core::Core;
 use crate::membership::{ChangeError, display_name, metrics, refused, since_last_answer};
 
-/// A leader does not remove or demote itself: it transfers the leadership, and the new leader makes the
-/// change.
+/// A leader does not remove itself: it transfers the leadership, and the new leader makes the change.
 pub(crate) async fn transfer_away(core: &Core, id: u64) -> Result<(), ChangeError> {
     if id != core.id {
         return Ok(());

@@ -37,7 +37,6 @@ type ClientWriteResult = Result<ClientWriteResponse<Types>, RaftError<Types, Cli
 pub(crate) enum Change {
     AddLearner(u64, Server),
     Promote(u64),
-    Demote(u64),
     Remove(u64),
     SetServer(u64, Server),
     /// Transfers the leadership to the server with this id, or with `None` to the most suitable one.
@@ -61,7 +60,7 @@ pub(crate) async fn serve(core: &Core, body: &[u8]) -> Result<(), ChangeError> {
     };
     match &change {
         Change::AddLearner(_, server) => tracing::info!("{server} joins the cluster"),
-        Change::Promote(_) | Change::Demote(_) | Change::Remove(_) | Change::SetServer(..) | Change::Transfer(_) => {
+        Change::Promote(_) | Change::Remove(_) | Change::SetServer(..) | Change::Transfer(_) => {
             tracing::debug!(?change, "changing the cluster membership");
         }
     }
@@ -97,15 +96,6 @@ async fn apply_change(core: &Core, change: Change) -> Result<(), ChangeError> {
             }
             refuse_lagging(&metrics, id)?;
             commit_change(core, ChangeMembers::AddVoterIds(BTreeSet::from([id])), RemovedVoters::Leave).await
-        }
-        Change::Demote(id) => {
-            known(id)?;
-            if !is_voter(id) {
-                return Ok(());
-            }
-            refuse_only_voter(&metrics, id)?;
-            transfer_away(core, id).await?;
-            commit_change(core, ChangeMembers::RemoveVoters(BTreeSet::from([id])), RemovedVoters::BecomeLearners).await
         }
         Change::Remove(id) => {
             if members.get_node(&id).is_none() {

@@ -219,11 +219,6 @@ impl Raft {
         change_membership(&self.core, Change::Promote(id)).await
     }
 
-    /// Makes a voter a learner, which continues to receive the log.
-    pub async fn demote(&self, id: u64) -> Result<(), LeaderError> {
-        change_membership(&self.core, Change::Demote(id)).await
-    }
-
     /// Removes a server from the cluster. Its id cannot be used again.
     pub async fn remove(&self, id: u64) -> Result<(), LeaderError> {
         change_membership(&self.core, Change::Remove(id)).await

@@ -46,10 +46,12 @@ async fn a_server_joins_votes_and_leaves() {
     assert!(state.members.iter().all(|member| member.last_contact.is_some() && member.matched.is_some()), "{state:?}");
     assert_eq!(cluster.node(4).write("by-4").await.unwrap(), cluster.node(4).raft.status().applied_index);
 
-    cluster.node(4).raft.demote(asked).await.unwrap();
+    cluster.run(5).await.unwrap();
+    cluster.node(4).raft.add_learner(5, member(5)).await.unwrap();
     cluster.node(4).raft.remove(asked).await.unwrap();
+    cluster.node(4).raft.remove(5).await.unwrap();
     let left = cluster.node(leader).raft.cluster_state();
-    assert!(left.members.iter().all(|member| member.id != asked), "{left:?}");
+    assert!(left.members.iter().all(|member| member.id != asked && member.id != 5), "{left:?}");
     let back = cluster.node(leader).raft.add_learner(asked, member(asked)).await.unwrap_err();
     assert!(matches!(&back, LeaderError::Refused(why) if why.contains("under a new id")), "{back}");
 }
