@@ -106,7 +106,7 @@ pub(crate) fn leader_contact(core: &Core) -> LeaderContact {
     let alone = core.leads_as_only_voter();
     let metrics = core.raft.metrics();
     let metrics = metrics.borrow_watched();
-    let longest = core.timeouts.election_timeout * 2;
+    let longest = core.config.election_timeout * 2;
     let leads = metrics.state.is_leader();
     let silence = match (&metrics.last_quorum_acked, leads) {
         (_, true) if alone => Duration::ZERO,

@@ -70,6 +70,11 @@ impl Config {
         }
     }
 
+    /// How long a leadership transfer or an election may take before the caller tries something else.
+    pub(crate) fn handover(&self) -> Duration {
+        self.election_timeout * 4 + Duration::from_secs(1)
+    }
+
     pub(crate) fn openraft(&self) -> Result<openraft::Config, StartError> {
         let election = millis(self.election_timeout);
         let config = openraft::Config {

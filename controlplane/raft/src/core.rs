@@ -44,7 +44,7 @@ pub(crate) struct Core {
     /// The term in which this server leads, and the time at which it became leader.
     pub(crate) leading_since: Mutex<Option<(u64, Instant)>>,
     pub(crate) forward: Forward,
-    pub(crate) timeouts: Timeouts,
+    pub(crate) config: Config,
     /// Cancelled to shut this server down.
     pub(crate) stop: CancellationToken,
     /// Answers the calls that this server gets as the leader.
@@ -65,35 +65,12 @@ pub(crate) struct Storage {
     pub(crate) snapshots: Arc<SnapshotStore>,
 }
 
-#[derive(Clone, Copy)]
-pub(crate) struct Timeouts {
-    pub(crate) leader_timeout: Duration,
-    pub(crate) propose_timeout: Duration,
-    pub(crate) election_timeout: Duration,
-}
-
 /// The leader, as far as this server knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Leader {
     Local,
     Remote(PeerAddress),
     Unknown,
-}
-
-impl Timeouts {
-    pub(crate) fn new(config: &Config) -> Self {
-        Self {
-            leader_timeout: config.leader_timeout,
-            propose_timeout: config.propose_timeout,
-            election_timeout: config.election_timeout,
-        }
-    }
-
-    /// How long a leadership transfer or an election may take before the caller tries something
-    /// else.
-    pub(crate) fn handover(&self) -> Duration {
-        self.election_timeout * 4 + Duration::from_secs(1)
-    }
 }
 
 impl Core {

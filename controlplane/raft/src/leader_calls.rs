@@ -35,14 +35,14 @@ pub(crate) enum Reply {
 
 /// Sends a call to the leader. Retries until a leader accepts the call or `leader_timeout` has passed.
 pub(crate) async fn ask(core: &Arc<Core>, call: Call) -> Result<Bytes, LeaderError> {
-    let give_up = Instant::now() + core.timeouts.leader_timeout;
+    let give_up = Instant::now() + core.config.leader_timeout;
     loop {
         let leader = core.leader();
         let reply = match &leader {
             Leader::Local => serve(core, call.clone()).await,
             Leader::Remote(address) => {
                 let body = wire::encode(&call).map_err(|error| LeaderError::Refused(error.to_string()))?;
-                let deadline = core.timeouts.propose_timeout;
+                let deadline = core.config.propose_timeout;
                 match core.peers.call(address.clone(), Method::Leader, body, deadline).await {
                     Ok(reply) => wire::decode(&reply).map_err(|error| LeaderError::Unknown(error.to_string()))?,
                     Err(TransportError::Unreachable(_)) => Reply::NotLeader,

@@ -23,7 +23,7 @@ pub(crate) async fn transfer(core: &Core, to: Option<u64>) -> Result<(), ChangeE
     }
     let to = successor(core, to).await?;
     core.raft.trigger().transfer_leader(to).await.map_err(|fatal| ChangeError::Unknown(fatal.to_string()))?;
-    let until = Instant::now() + core.timeouts.handover();
+    let until = Instant::now() + core.config.handover();
     while Instant::now() < until {
         if core.raft.server_metrics().borrow_watched().current_leader.is_some_and(|leader| leader != core.id) {
             return Ok(());
@@ -37,13 +37,13 @@ pub(crate) async fn transfer(core: &Core, to: Option<u64>) -> Result<(), ChangeE
 /// Chooses the server that is to lead next. A leader that was just elected has no answers from other servers
 /// yet, so it waits a moment.
 async fn successor(core: &Core, to: Option<u64>) -> Result<u64, ChangeError> {
-    let until = Instant::now() + core.timeouts.election_timeout * 2;
+    let until = Instant::now() + core.config.election_timeout * 2;
     loop {
         let metrics = metrics(core);
         let voters: Vec<u64> = metrics.membership_config.voter_ids().collect();
         let fit = |id: &u64| {
             *id != core.id
-                && since_last_answer(&metrics, *id).is_some_and(|elapsed| elapsed < core.timeouts.election_timeout)
+                && since_last_answer(&metrics, *id).is_some_and(|elapsed| elapsed < core.config.election_timeout)
         };
         let matched = |id: &u64| metrics.replication.as_ref().and_then(|replication| *replication.get(id)?);
         let refusal = match to {

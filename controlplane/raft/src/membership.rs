@@ -139,9 +139,9 @@ async fn retire(core: &Core, id: u64) -> Result<(), ChangeError> {
 /// which a new server would not know of. A new leader may not have applied all committed entries, so the
 /// check waits for them first.
 async fn refuse_retired(core: &Core, id: u64) -> Result<(), ChangeError> {
-    let decided = timeout(core.timeouts.handover(), core.raft.get_read_log_id(ReadPolicy::ReadIndex)).await;
+    let decided = timeout(core.config.handover(), core.raft.get_read_log_id(ReadPolicy::ReadIndex)).await;
     let Ok(Ok((read, _))) = decided else { return Err(ChangeError::NotLeader) };
-    let applied = timeout(core.timeouts.handover(), core.progress.wait_applied(read.log_id().index)).await;
+    let applied = timeout(core.config.handover(), core.progress.wait_applied(read.log_id().index)).await;
     applied.map_err(|_| ChangeError::NotLeader)?;
     if core.store.current().is_retired(id) {
         return Err(refused(format!("server {id} was removed from this cluster; it must come back under a new id")));

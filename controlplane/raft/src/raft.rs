@@ -21,7 +21,7 @@ use weft_state::{Proposal, Store};
 
 use crate::cluster_state::{self, ClusterState, LeaderContact};
 use crate::config::Config;
-use crate::core::{Core, Leader, RaftHandle, Storage, Timeouts, leads_with_all_applied};
+use crate::core::{Core, Leader, RaftHandle, Storage, leads_with_all_applied};
 use crate::core_watch::watch;
 use crate::disk;
 use crate::error::{LeaderError, ReadError, StartError};
@@ -122,7 +122,7 @@ impl Raft {
             last_contact: LastContact::new(),
             leading_since: parking_lot::Mutex::default(),
             forward: Forward::default(),
-            timeouts: Timeouts::new(&config),
+            config,
             stop: CancellationToken::new(),
             leader_handler: OnceLock::new(),
             member_handler: OnceLock::new(),
@@ -137,7 +137,7 @@ impl Raft {
         let rounds = AbortOnDropHandle::new(tokio::spawn(rounds.run(Arc::clone(&core))));
         let proposer = Proposer::new(Arc::clone(&core), proposals).run();
         let proposer = AbortOnDropHandle::new(tokio::spawn(proposer));
-        let verifier = AbortOnDropHandle::new(tokio::spawn(verify::run(Arc::clone(&core), config.verify_every)));
+        let verifier = AbortOnDropHandle::new(tokio::spawn(verify::run(Arc::clone(&core), core.config.verify_every)));
         let running = Running { dir_released, proposer, _watch: watch, _rounds: rounds, _verifier: verifier };
         Ok(Self { core, reads: Arc::new(reads), running: Mutex::new(Some(running)) })
     }

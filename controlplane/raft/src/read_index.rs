@@ -94,7 +94,7 @@ impl ReadIndexLoop {
         if active(Mutant::ReadWithoutQuorum) || active(Mutant::ReadOnWallClockLease) && self.is_leased(core) {
             return Ok(core.progress.applied());
         }
-        let give_up = Instant::now() + core.timeouts.leader_timeout;
+        let give_up = Instant::now() + core.config.leader_timeout;
         while Instant::now() < give_up {
             match core.leader() {
                 Leader::Local => {
@@ -146,7 +146,7 @@ impl WaitingRead {
 /// Runs one round of heartbeats, and returns the log index for linearizable reads. `None` unless a quorum answers.
 async fn confirm_leadership(core: &Core) -> Option<u64> {
     let round = core.raft.get_read_log_id(ReadPolicy::ReadIndex);
-    let (read, _) = timeout(core.timeouts.handover(), round).await.ok()?.ok()?;
+    let (read, _) = timeout(core.config.handover(), round).await.ok()?.ok()?;
     Some(read.log_id().index)
 }
 

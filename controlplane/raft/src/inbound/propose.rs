@@ -61,7 +61,7 @@ impl ProposeStream {
             }
         };
         let appended = append(&self.core, requests).await;
-        let deadline = tokio::time::Instant::now() + self.core.timeouts.propose_timeout;
+        let deadline = tokio::time::Instant::now() + self.core.config.propose_timeout;
         let answer = async move {
             let outcomes = appended.outcomes(deadline).await;
             encode_results(number, &outcomes)

@@ -120,7 +120,7 @@ impl SentBatch {
 
     /// Answers the writes whose outcome is known, and returns those that must be sent again.
     async fn answer(self, core: &Core) -> (Vec<PendingWrite>, RequestIds) {
-        let deadline = self.batch.since + core.timeouts.propose_timeout;
+        let deadline = self.batch.since + core.config.propose_timeout;
         let ProposalBatch { writes, request_ids, .. } = self.batch;
         let mut again = Vec::new();
         match self.to {
@@ -207,7 +207,7 @@ fn refuse_expired(writes: Vec<PendingWrite>, leader: &Leader, waited: Duration, 
     let mut again = Vec::new();
     let too_long = |maybe_appended: bool| {
         let without_leader = *leader == Leader::Unknown || !maybe_appended;
-        waited >= core.timeouts.propose_timeout || without_leader && waited >= core.timeouts.leader_timeout
+        waited >= core.config.propose_timeout || without_leader && waited >= core.config.leader_timeout
     };
     for (writes, maybe_appended) in [(maybe_appended, true), (certain, false)] {
         if too_long(maybe_appended) {
