@@ -15,7 +15,7 @@ use weft_model::{Command, Envelope, RequestId, Timestamp};
 use crate::data_dir::DataDir;
 use crate::disk::{Disk, RecordBatch, RecordChange, Records};
 use crate::error::StartError;
-use crate::log_store::{Durability, LogEnds, ends, entry_record, log_membership, vote_record};
+use crate::log_store::{Durability, Recovered, ends, entry_record, log_membership, vote_record};
 use crate::member::Server;
 use crate::request::Request;
 use crate::snapshot::{LogBounds, SnapshotStore};
@@ -90,7 +90,7 @@ impl OfflineDataDir {
         let id = data.node_id();
         let disk = RealDisk::new(Arc::new(data), Durability::Synced);
         let records = disk.records()?;
-        let LogEnds { vote, purged, last } = ends(&*records, disk.metadata())?;
+        let Recovered { vote, purged, last, .. } = ends(&*records, disk.metadata())?;
         let (_, start) = SnapshotStore::open(disk.snapshots(), LogBounds { purged, last })?;
         let (base, base_members) = start
             .map_or_else(Default::default, |(meta, _)| (meta.last_log_id, meta.last_membership.membership().clone()));

@@ -68,7 +68,7 @@ impl DataDir {
 
     fn take(root: PathBuf, node_id: u64, temporary: Option<TempDir>) -> Result<Self, StartError> {
         let raft = root.join("raft");
-        refuse_foreign(&root)?;
+        check_data_dir(&root)?;
         create(&raft)?;
         let lock = lock(&root, &raft.join("LOCK"))?;
         let free = CancellationToken::new().drop_guard();
@@ -132,13 +132,8 @@ fn check_format_text(text: &str, path: &Path, node_id: u64, root: &Path) -> Resu
 /// Checks whether a server may use this data directory, without changing anything.
 ///
 /// # Errors
-/// The directory holds files of another program.
+/// The directory holds files of another program: weft's own directories always hold FORMAT.
 pub fn check_data_dir(root: &Path) -> Result<(), StartError> {
-    refuse_foreign(root)
-}
-
-/// Refuses a data directory with files of another program: weft's own directories always hold FORMAT.
-fn refuse_foreign(root: &Path) -> Result<(), StartError> {
     if root.join("raft/FORMAT").exists() {
         return Ok(());
     }

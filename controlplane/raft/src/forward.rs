@@ -103,7 +103,7 @@ async fn run(peers: Arc<Peers>, to: PeerAddress, mut queue: mpsc::Receiver<Forwa
 async fn open(peers: &Peers, to: PeerAddress) -> Result<(mpsc::Sender<Bytes>, FrameStream), TransportError> {
     // The channel is never full, because at most `WINDOW` batches are unanswered.
     let (frames, outgoing) = mpsc::channel(WINDOW + 1);
-    let opening = peers.stream(to, Method::Propose, Box::pin(ReceiverStream::new(outgoing)));
+    let opening = peers.transport.stream(to, Method::Propose, Box::pin(ReceiverStream::new(outgoing)));
     let opened = timeout(OPEN_MAX, opening).await;
     let timed_out = |_| TransportError::Unreachable(format!("no connection to the leader within {OPEN_MAX:?}"));
     let answers = opened.map_err(timed_out)??;

@@ -25,7 +25,7 @@ impl ForwardResult {
         match result {
             None => Self::Unknown("the server is shutting down".to_owned()),
             Some(Err(fatal)) => Self::Unknown(fatal.to_string()),
-            Some(Ok(Ok(written))) => match written.response.0 {
+            Some(Ok(Ok(written))) => match written.response {
                 Some(reply) => Self::Applied(written.log_id.index, reply),
                 None => Self::Unknown("the entry was applied without a result".to_owned()),
             },

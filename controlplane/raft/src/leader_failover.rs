@@ -86,11 +86,11 @@ async fn on_stream_end(core: Arc<Core>, from: u64) {
 /// Whether the leader's port refuses connections. Checks twice, because an ending process does not close all
 /// its sockets at once.
 async fn has_ended(core: &Core, leader: &PeerAddress) -> bool {
-    if core.peers.refuses_connections(leader.clone()).await {
+    if core.peers.transport.refuses_connections(leader.clone()).await {
         return true;
     }
     sleep(SOCKET_CLOSE_MAX).await;
-    core.peers.refuses_connections(leader.clone()).await
+    core.peers.transport.refuses_connections(leader.clone()).await
 }
 
 /// Releases the lease that this server has granted to the old leader, with a request to transfer the

@@ -10,7 +10,6 @@
 //! memory and in periodic raft snapshots. No openraft type leaves this crate, so an upgrade of openraft
 //! changes only this crate.
 
-mod apply_result;
 mod blocking;
 mod cluster_recovery;
 mod cluster_state;

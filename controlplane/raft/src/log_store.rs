@@ -42,9 +42,9 @@ pub(crate) use codec::decode_entry;
 pub(crate) use db::{Db, Durability};
 #[cfg(test)]
 pub(crate) use offline::replayed;
-pub(crate) use offline::{LogEnds, ends, entry_record, log_membership, purged_record, vote_record};
+pub(crate) use offline::{ends, entry_record, log_membership, purged_record, vote_record};
 use queue::Queue;
-pub(crate) use recover::log_id_text;
+pub(crate) use recover::{Recovered, log_id_text};
 use watermark::{Mark, Watermark};
 use write_group::DelayedWrites;
 use writer::{Job, Writer};

@@ -28,8 +28,9 @@ mod tests;
 use std::time::Duration;
 
 pub use accept::serve;
+pub use connect::connect_stream;
 pub use identity::PeerIdentity;
-pub use other_agents::{ALPN_CLIENT, ALPN_DATACENTER, ALPN_TOKEN, OtherAgents, connect_stream};
+pub use other_agents::{ALPN_CLIENT, ALPN_DATACENTER, ALPN_TOKEN, OtherAgents};
 pub use tls::{CertificateOwner, Tls};
 pub use transport::GrpcTransport;
 

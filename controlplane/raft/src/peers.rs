@@ -5,16 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use crate::transport::{FrameStream, Method, PeerAddress, Transport, TransportError};
+use crate::transport::{Method, PeerAddress, Transport, TransportError};
 use crate::types::{LogId, Vote};
 
 pub(crate) struct Peers {
-    transport: Arc<dyn Transport>,
+    pub(crate) transport: Arc<dyn Transport>,
     /// Addresses of servers that are newer than those in the Raft membership.
     address_overrides: Mutex<HashMap<u64, String>>,
     /// The last log entry that each follower has acknowledged to this server as the leader.
@@ -46,20 +44,6 @@ impl Peers {
     ) -> Result<Bytes, TransportError> {
         let answer = timeout(deadline, self.transport.call(to, method, body, deadline)).await;
         answer.unwrap_or_else(|_| Err(TransportError::Unknown(format!("no answer within {deadline:?}"))))
-    }
-
-    pub(crate) fn stream(
-        &self,
-        to: PeerAddress,
-        method: Method,
-        frames: BoxStream<'static, Bytes>,
-    ) -> BoxFuture<'static, Result<FrameStream, TransportError>> {
-        self.transport.stream(to, method, frames)
-    }
-
-    /// Whether the server's address certainly refuses connections.
-    pub(crate) async fn refuses_connections(&self, server: PeerAddress) -> bool {
-        self.transport.refuses_connections(server).await
     }
 
     /// Records that a follower has acknowledged the log up to `log_id` to the leader with this vote.

@@ -19,12 +19,11 @@ use weft_model::mutant::{Mutant, active};
 use weft_model::{Command, Envelope};
 use weft_state::{Changes, State, Store, apply, rows};
 
-use crate::apply_result::ApplyResult;
 use crate::blocking::blocking;
 use crate::progress::Progress;
 use crate::snapshot::{Snapshot, SnapshotFile, SnapshotStore, is_snapshot_due};
 use crate::state_hash::Hashes;
-use crate::types::{Entry, LogId, SnapshotMeta, StoredMembership, Types};
+use crate::types::{ApplyResult, Entry, LogId, SnapshotMeta, StoredMembership, Types};
 
 /// The maximum number of applied log entries that become visible to readers together, so that the first of them need
 /// not wait for all committed entries.
@@ -93,7 +92,7 @@ impl StateMachine {
             }
         };
         self.applied = Some(entry.log_id);
-        Ok(ApplyResult(result))
+        Ok(result)
     }
 
     /// Computes or compares the hash of the state if the command asks for it.

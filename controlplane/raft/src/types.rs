@@ -1,7 +1,11 @@
 //! This crate's names for openraft's generic types.
 
-use crate::apply_result::ApplyResult;
+use weft_model::{ApplyError, Reply};
+
 use crate::request::Request;
+
+/// The result of applying a log entry; `None` for those that Raft itself writes: blank entries and memberships.
+pub(crate) type ApplyResult = Option<Result<Reply, ApplyError>>;
 
 openraft::declare_raft_types!(
     /// Standard Raft: one leader per term, numbers as server ids, commands as encoded envelopes.

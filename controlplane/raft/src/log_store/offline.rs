@@ -6,24 +6,17 @@ use std::sync::Arc;
 use openraft::EntryPayload;
 
 use super::codec;
-use super::recover::{PURGED, VOTE, recover};
+use super::recover::{PURGED, Recovered, VOTE, recover};
 use super::watermark::Watermark;
 use crate::disk::{Files, RecordChange, Records};
 use crate::error::StartError;
 use crate::types::{Entry, LogId, Membership, Vote};
 
-/// The vote, the last purged entry and the last entry of a log that has been read and checked completely.
-pub(crate) struct LogEnds {
-    pub(crate) vote: Option<Vote>,
-    pub(crate) purged: Option<LogId>,
-    pub(crate) last: Option<LogId>,
-}
-
 /// Reads and checks the whole Raft log.
-pub(crate) fn ends(records: &dyn Records, metadata: Arc<dyn Files>) -> Result<LogEnds, StartError> {
+pub(crate) fn ends(records: &dyn Records, metadata: Arc<dyn Files>) -> Result<Recovered, StartError> {
     let recovered = recover(records)?;
     Watermark::open(metadata)?.check(&recovered, records.path())?;
-    Ok(LogEnds { vote: recovered.vote, purged: recovered.purged, last: recovered.last })
+    Ok(recovered)
 }
 
 /// The newest cluster membership in the Raft log.

@@ -15,12 +15,12 @@ pub(super) const PURGED: &str = "purged";
 /// The vote, the commit index, and the last purged and last entry of the log, as found at the start of a
 /// server.
 #[derive(Debug, Default)]
-pub(super) struct Recovered {
-    pub(super) vote: Option<Vote>,
+pub(crate) struct Recovered {
+    pub(crate) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
-    pub(super) purged: Option<LogId>,
+    pub(crate) purged: Option<LogId>,
     /// The last log entry, or the last purged entry if the log is empty.
-    pub(super) last: Option<LogId>,
+    pub(crate) last: Option<LogId>,
 }
 
 /// Reads the whole Raft log once. This verifies every checksum, and finds a gap or a missing end now, not when a

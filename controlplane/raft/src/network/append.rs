@@ -96,7 +96,7 @@ where
 async fn open(peer: &NetworkClient) -> Result<AppendStream, RPCError<Types>> {
     // The channel is never full, because at most `WINDOW` frames are unanswered.
     let (frames, outgoing) = mpsc::channel(WINDOW + 1);
-    let opening = peer.peers.stream(peer.address(), Method::Append, Box::pin(ReceiverStream::new(outgoing)));
+    let opening = peer.peers.transport.stream(peer.address(), Method::Append, Box::pin(ReceiverStream::new(outgoing)));
     match timeout(OPEN_MAX, opening).await {
         Ok(Ok(answers)) => Ok(AppendStream { frames, answers }),
         Ok(Err(error)) => Err(rpc_error(error)),

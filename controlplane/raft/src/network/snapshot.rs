@@ -54,7 +54,7 @@ pub(super) async fn send(
     let header = wire::encode(&Header { vote, meta: snapshot.meta, length }).map_err(unreadable)?;
     let taken = Arc::new(AtomicU64::new(0));
     let frames = futures::stream::iter([header]).chain(pieces(snapshot.snapshot, length, Arc::clone(&taken)));
-    let opening = peer.peers.stream(peer.address(), Method::Snapshot, frames.boxed());
+    let opening = peer.peers.transport.stream(peer.address(), Method::Snapshot, frames.boxed());
     let answers = match timeout(OPEN_MAX, opening).await {
         Ok(opened) => opened.map_err(|error| StreamingError::from(rpc_error(error)))?,
         Err(_) => return Err(stalled(&format!("no connection within {OPEN_MAX:?}"))),

@@ -24,7 +24,7 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(2);
 /// An error in connecting is never `Unknown`, because no request has been sent. It is `Refused` when one end does not
 /// trust the other.
 pub(super) async fn connect(address: &str, tls: &Tls) -> Result<GrpcClient, TransportError> {
-    let stream = connect_tls(address, tls).await?;
+    let stream = connect_stream(address, tls).await?;
     let owner = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).and_then(tls.owner);
     let mut builder = http2::Builder::new(TokioExecutor::new());
     builder
@@ -46,8 +46,11 @@ pub(super) async fn connect(address: &str, tls: &Tls) -> Result<GrpcClient, Tran
     Ok(GrpcClient::new(sender, owner, AbortOnDropHandle::new(driver)))
 }
 
-/// Opens a TLS connection to a server. Both ends trust each other when this returns.
-pub(super) async fn connect_tls(address: &str, tls: &Tls) -> Result<TlsStream<TcpStream>, TransportError> {
+/// Opens a TLS connection to a server. Both ends trust each other when this returns. `tls` determines the protocol.
+///
+/// # Errors
+/// The error is never `Unknown`, because no request has been sent. `Refused` when one end does not trust the other.
+pub async fn connect_stream(address: &str, tls: &Tls) -> Result<TlsStream<TcpStream>, TransportError> {
     let socket = match timeout(CONNECT_MAX, TcpStream::connect(address)).await {
         Ok(Ok(socket)) => socket,
         Ok(Err(error)) => return Err(unreachable(address, &error.to_string())),

@@ -5,13 +5,8 @@ use std::net::SocketAddr;
 
 use futures::future::BoxFuture;
 use tokio::net::TcpStream;
-use tokio_rustls::client::TlsStream as ClientTlsStream;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
-
-use super::Tls;
-use super::connect::connect_tls;
-use crate::transport::TransportError;
 
 /// The ALPN name of the client agents' protocol.
 pub const ALPN_CLIENT: &[u8] = b"weft-client";
@@ -47,12 +42,4 @@ pub trait OtherAgents: Send + Sync + 'static {
         remote: SocketAddr,
         stop: CancellationToken,
     ) -> BoxFuture<'static, ()>;
-}
-
-/// Opens a TLS connection to a server for one of these protocols, which `tls` determines.
-///
-/// # Errors
-/// The error is never `Unknown`, because no request has been sent. `Refused` when one end does not trust the other.
-pub async fn connect_stream(address: &str, tls: &Tls) -> Result<ClientTlsStream<TcpStream>, TransportError> {
-    connect_tls(address, tls).await
 }
