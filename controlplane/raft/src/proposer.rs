@@ -28,53 +28,37 @@ use crate::core::Core;
 const BATCHES: usize = 8;
 const BATCH_MAX: usize = 512;
 
-/// Receives the proposals of the store and sends them to the leader in batches.
-pub(crate) struct Proposer {
-    core: Arc<Core>,
-    proposals: mpsc::Receiver<Proposal>,
-}
-
-impl Proposer {
-    pub(crate) fn new(core: Arc<Core>, proposals: mpsc::Receiver<Proposal>) -> Self {
-        Self { core, proposals }
-    }
-
-    /// Sends proposals to the leader until every store is dropped or Raft is shut down. Batches in flight are still
-    /// answered.
-    pub(crate) async fn run(mut self) {
-        let mut batches = JoinSet::new();
-        let mut gathered = Vec::new();
-        let allocator = RequestIdAllocator::new();
-        loop {
-            tokio::select! {
-                biased;
-                () = self.core.stop.cancelled() => break,
-                // Removes the tasks of answered batches.
-                Some(_) = batches.join_next() => {}
-                count = self.proposals.recv_many(&mut gathered, BATCH_MAX), if batches.len() < BATCHES => {
-                    if count == 0 {
-                        break;
-                    }
-                    let mut proposals = gathered.drain(..);
-                    while proposals.len() > 0 {
-                        let batch = ProposalBatch::new(&mut proposals, &allocator);
-                        // The batch of proposals is sent here and not in the task that waits for its results, so that
-                        // proposals keep their order.
-                        let sent = batch.send(&self.core).await;
-                        let core = Arc::clone(&self.core);
-                        batches.spawn(async move { sent.finish(&core).await });
-                    }
+/// Sends the proposals of the store to the leader in batches, until every store is dropped or Raft is shut down. Batches
+/// in flight are still answered.
+pub(crate) async fn run(core: Arc<Core>, mut queue: mpsc::Receiver<Proposal>) {
+    let mut batches = JoinSet::new();
+    let mut gathered = Vec::new();
+    let allocator = RequestIdAllocator::new();
+    loop {
+        tokio::select! {
+            biased;
+            () = core.stop.cancelled() => break,
+            // Removes the tasks of answered batches.
+            Some(_) = batches.join_next() => {}
+            count = queue.recv_many(&mut gathered, BATCH_MAX), if batches.len() < BATCHES => {
+                if count == 0 {
+                    break;
+                }
+                let mut proposals = gathered.drain(..);
+                while proposals.len() > 0 {
+                    let batch = ProposalBatch::new(&mut proposals, &allocator);
+                    // The batch of proposals is sent here and not in the task that waits for its results, so that
+                    // proposals keep their order.
+                    let sent = batch.send(&core).await;
+                    let core = Arc::clone(&core);
+                    batches.spawn(async move { sent.finish(&core).await });
                 }
             }
         }
-        self.refuse_rest().await;
-        while batches.join_next().await.is_some() {}
     }
-
-    async fn refuse_rest(&mut self) {
-        self.proposals.close();
-        while let Some(proposal) = self.proposals.recv().await {
-            drop(proposal.reply.send(Err(ProposeError::ShuttingDown)));
-        }
+    queue.close();
+    while let Some(proposal) = queue.recv().await {
+        drop(proposal.reply.send(Err(ProposeError::ShuttingDown)));
     }
+    while batches.join_next().await.is_some() {}
 }

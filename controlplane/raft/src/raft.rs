@@ -35,7 +35,7 @@ use crate::membership::{self, Change};
 use crate::network::NetworkFactory;
 use crate::peers::Peers;
 use crate::progress::Progress;
-use crate::proposer::Proposer;
+use crate::proposer;
 use crate::read_index::ReadIndex;
 use crate::status::Status;
 use crate::storage::{self, OpenedStorage};
@@ -135,8 +135,7 @@ impl Raft {
         }
         let (reads, rounds) = ReadIndex::new();
         let rounds = AbortOnDropHandle::new(tokio::spawn(rounds.run(Arc::clone(&core))));
-        let proposer = Proposer::new(Arc::clone(&core), proposals).run();
-        let proposer = AbortOnDropHandle::new(tokio::spawn(proposer));
+        let proposer = AbortOnDropHandle::new(tokio::spawn(proposer::run(Arc::clone(&core), proposals)));
         let verifier = AbortOnDropHandle::new(tokio::spawn(verify::run(Arc::clone(&core), core.config.verify_every)));
         let running = Running { dir_released, proposer, _watch: watch, _rounds: rounds, _verifier: verifier };
         Ok(Self { core, reads: Arc::new(reads), running: Mutex::new(Some(running)) })
