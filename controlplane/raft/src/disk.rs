@@ -150,10 +150,15 @@ pub(crate) fn read_file(files: &dyn Files, name: &str) -> io::Result<Option<Vec<
 
 /// Reads a whole open file.
 pub(crate) fn read_all(reader: &dyn FileReader) -> io::Result<Vec<u8>> {
-    let mut bytes = vec![0; usize::try_from(reader.length()?).map_err(io::Error::other)?];
+    read_range(reader, 0, usize::try_from(reader.length()?).map_err(io::Error::other)?)
+}
+
+/// Reads `length` bytes of a file from `offset` on, or fewer at its end.
+pub(crate) fn read_range(reader: &dyn FileReader, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; length];
     let mut filled = 0;
     while filled < bytes.len() {
-        match reader.read_at(&mut bytes[filled..], filled as u64)? {
+        match reader.read_at(&mut bytes[filled..], offset + filled as u64)? {
             0 => bytes.truncate(filled),
             count => filled += count,
         }

@@ -93,7 +93,7 @@ impl LogStore {
     /// The log ids of the Raft log's last entry and last purged entry.
     pub(crate) fn ends(&self) -> (Option<LogId>, Option<LogId>) {
         let cache = self.inner.cache.lock();
-        (cache.last(), cache.purged())
+        (cache.last, cache.purged)
     }
 
     /// Rewrites the files of the log without the purged entries.

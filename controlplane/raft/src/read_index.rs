@@ -104,15 +104,13 @@ impl ReadIndexLoop {
                     }
                     sleep(RETRY).await;
                 }
-                leader @ Leader::Remote(_) => {
+                Leader::Remote(address) => {
                     refuse_remote(readers);
-                    if let Leader::Remote(address) = &leader {
-                        let asked = core.peers.call(address.clone(), Method::ReadIndex, bytes::Bytes::new(), ASK_MAX);
-                        if let Some(index) = asked.await.ok().and_then(|index| wire::decode(&index).ok()) {
-                            return Ok(index);
-                        }
+                    let asked = core.peers.call(address.clone(), Method::ReadIndex, bytes::Bytes::new(), ASK_MAX);
+                    if let Some(index) = asked.await.ok().and_then(|index| wire::decode(&index).ok()) {
+                        return Ok(index);
                     }
-                    core.wait_for_leader_change(&leader, RETRY).await;
+                    core.wait_for_leader_change(&Leader::Remote(address), RETRY).await;
                 }
                 Leader::Unknown => {
                     refuse_remote(readers);
@@ -126,9 +124,7 @@ impl ReadIndexLoop {
         }
         Err(ReadError::NoLeader)
     }
-}
 
-impl ReadIndexLoop {
     /// Mutant M5: a server that led a moment ago, by the wall clock, assumes that it still leads.
     fn is_leased(&self, core: &Core) -> bool {
         core.leader() == Leader::Local && self.leased_until.is_some_and(|until| SystemTime::now() < until)

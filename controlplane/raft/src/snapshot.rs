@@ -14,7 +14,7 @@ use std::io;
 
 use bytes::Bytes;
 
-use crate::disk::{FileReader, read_all};
+use crate::disk::{FileReader, read_all, read_range};
 use crate::types::Types;
 
 pub(crate) use policy::is_snapshot_due;
@@ -39,16 +39,7 @@ impl SnapshotFile {
 
     /// Reads `length` bytes of the raft snapshot, or fewer at its end. Blocks.
     pub(crate) fn piece(&self, offset: u64, length: usize) -> io::Result<Bytes> {
-        let mut piece = vec![0; length];
-        let mut filled = 0;
-        while filled < length {
-            match self.0.read_at(&mut piece[filled..], offset + filled as u64)? {
-                0 => break,
-                count => filled += count,
-            }
-        }
-        piece.truncate(filled);
-        Ok(piece.into())
+        read_range(&*self.0, offset, length).map(Bytes::from)
     }
 
     /// Reads the whole raft snapshot. Blocks.

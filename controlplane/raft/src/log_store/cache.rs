@@ -14,8 +14,8 @@ const RECENT_BYTES_MAX: usize = 4 << 20;
 /// The Raft log as its readers see it. Appended entries are visible at once, and stay in memory at least until they can
 /// be read from RocksDB.
 pub(super) struct LogCache {
-    last: Option<LogId>,
-    purged: Option<LogId>,
+    pub(super) last: Option<LogId>,
+    pub(super) purged: Option<LogId>,
     pub(super) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
     /// The last log entry that is durable.
@@ -38,14 +38,6 @@ impl LogCache {
             recent: VecDeque::new(),
             recent_bytes: 0,
         }
-    }
-
-    pub(super) fn last(&self) -> Option<LogId> {
-        self.last
-    }
-
-    pub(super) fn purged(&self) -> Option<LogId> {
-        self.purged
     }
 
     /// The first index of the log, and the index after its last entry.

@@ -17,6 +17,7 @@ use serde::de::DeserializeOwned;
 
 use crate::request::Request;
 use crate::types::{Entry, LeaderId, LogId, Payload};
+use crate::wire::invalid;
 
 const VERSION: u8 = 1;
 const HEADER: usize = 10;
@@ -92,10 +93,6 @@ pub(crate) fn decode_record<T: DeserializeOwned>(name: &str, bytes: &[u8]) -> io
         Some((version, _)) => Err(invalid(format!("record {name:?} has format {version}, expected {VERSION}"))),
         None => Err(invalid(format!("record {name:?} is empty"))),
     }
-}
-
-fn invalid(why: String) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! One open connection to a peer.
 
 use std::error::Error;
-use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -157,16 +156,9 @@ fn innermost<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) 
 #[derive(Clone, Debug)]
 struct SendRequestService(SendRequest<Body>);
 
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the connection is closed")]
 struct NotSent;
-
-impl fmt::Display for NotSent {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the connection is closed")
-    }
-}
-
-impl Error for NotSent {}
 
 type BoxError = Box<dyn Error + Send + Sync>;
 
