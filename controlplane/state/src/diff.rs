@@ -1,6 +1,7 @@
 //! Finds the differences between two versions of the replicated state. The cost depends on the differences alone,
 //! because shared subtrees are skipped.
 
+use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use weft_model::catalog::Indexed;
 use weft_model::health::Check;
@@ -22,17 +23,9 @@ impl State {
     /// All topics that differ from the state `older`, to wake their readers.
     #[must_use]
     pub fn changes_since(&self, older: &Self) -> Changes {
-        let topics =
-            older.touched.diff(&self.touched).chain(older.federation.touched.diff(&self.federation.touched)).map(
-                |item| match item {
-                    DiffItem::Add(topic, _) | DiffItem::Remove(topic, _) => topic.clone(),
-                    DiffItem::Update { new: (topic, _), .. } => topic.clone(),
-                },
-            );
-        let keys = older.kv.entries.diff(&self.kv.entries).map(|item| match item {
-            DiffItem::Add(key, _) | DiffItem::Remove(key, _) => Topic::Kv(key.clone()),
-            DiffItem::Update { new: (key, _), .. } => Topic::Kv(key.clone()),
-        });
+        let of_federation = differences(&older.federation.touched, &self.federation.touched);
+        let topics = differences(&older.touched, &self.touched).chain(of_federation).map(|(topic, ..)| topic.clone());
+        let keys = differences(&older.kv.entries, &self.kv.entries).map(|(key, ..)| Topic::Kv(key.clone()));
         let instances = self.changed_instances(older).map(|(node, id)| Topic::Instance(node.clone(), id.clone()));
         let sessions = self.session_changes(older).map(|(id, _)| Topic::Session(id));
         let policy = (self.default_policy != older.default_policy).then_some(Topic::DefaultPolicy);
@@ -48,31 +41,30 @@ impl State {
         &'a self,
         older: &'a Self,
     ) -> impl Iterator<Item = (SessionId, Option<&'a Indexed<Session>>)> {
-        older.sessions.diff(&self.sessions).map(|item| match item {
-            DiffItem::Add(id, session) => (*id, Some(session)),
-            DiffItem::Update { new: (id, session), .. } => (*id, Some(session)),
-            DiffItem::Remove(id, _) => (*id, None),
-        })
+        differences(&older.sessions, &self.sessions).map(|(id, _, session)| (*id, session))
     }
 
     /// The health checks that were added, changed or removed since the state `older`, in no particular order.
     pub fn check_changes<'a>(&'a self, older: &'a Self) -> impl Iterator<Item = CheckChange<'a>> {
-        older.checks.diff(&self.checks).map(|item| match item {
-            DiffItem::Add(_, after) => CheckChange { before: None, after: Some(after) },
-            DiffItem::Update { old: (_, before), new: (_, after) } => {
-                CheckChange { before: Some(before), after: Some(after) }
-            }
-            DiffItem::Remove(_, before) => CheckChange { before: Some(before), after: None },
-        })
+        differences(&older.checks, &self.checks).map(|(_, before, after)| CheckChange { before, after })
     }
 
     /// The service instances that were added, changed or removed since the state `older`, in no particular order.
     pub fn changed_instances<'a>(&'a self, older: &'a Self) -> impl Iterator<Item = &'a (NodeName, ServiceId)> {
-        older.services.diff(&self.services).map(|item| match item {
-            DiffItem::Add(key, _) | DiffItem::Remove(key, _) => key,
-            DiffItem::Update { new: (key, _), .. } => key,
-        })
+        differences(&older.services, &self.services).map(|(key, ..)| key)
     }
+}
+
+/// The keys whose rows differ between two versions of a table, each with its former and its current row.
+pub(crate) fn differences<'a, K: Ord, V: PartialEq>(
+    older: &'a OrdMap<K, V>,
+    newer: &'a OrdMap<K, V>,
+) -> impl Iterator<Item = (&'a K, Option<&'a V>, Option<&'a V>)> {
+    older.diff(newer).map(|item| match item {
+        DiffItem::Add(key, after) => (key, None, Some(after)),
+        DiffItem::Update { old: (_, before), new: (key, after) } => (key, Some(before), Some(after)),
+        DiffItem::Remove(key, before) => (key, Some(before), None),
+    })
 }
 
 #[cfg(test)]

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use imbl::ordmap::DiffItem;
 use serde::{Deserialize, Serialize};
 use weft_model::{GoDuration, Key};
 
+use crate::diff::differences;
 use crate::state::State;
 
 /// The lock delay of a KV key. Only the leader's timers know when the delay ends.
@@ -33,10 +33,6 @@ impl State {
 
     /// The lock delays that were added or restarted (`Some`) or removed (`None`) since the state `older`.
     pub fn lock_delay_changes<'a>(&'a self, older: &'a Self) -> impl Iterator<Item = (&'a Key, Option<&'a LockDelay>)> {
-        older.delays.diff(&self.delays).map(|item| match item {
-            DiffItem::Add(key, delay) => (key, Some(delay)),
-            DiffItem::Update { new: (key, delay), .. } => (key, Some(delay)),
-            DiffItem::Remove(key, _) => (key, None),
-        })
+        differences(&older.delays, &self.delays).map(|(key, _, delay)| (key, delay))
     }
 }

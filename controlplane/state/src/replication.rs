@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use imbl::ordmap::DiffItem;
 use weft_model::acl::{AclOp, AclTable, Token};
 use weft_model::ca::{CaConfig, CaRoot, CaState, PrivateKeyPem};
 use weft_model::catalog::Indexed;
@@ -20,6 +19,7 @@ use weft_model::mutant::{self, Mutant};
 use weft_model::replication::{Change, Cursor, Feed, Listing, Origin, Row};
 use weft_model::{Command, Datacenter, Topic, TxnOp};
 
+use crate::diff::differences;
 use crate::state::State;
 
 /// The topics of the rows that a primary datacenter owns.
@@ -195,12 +195,7 @@ fn diff<'a, K: Ord + Clone, T: Clone + PartialEq>(
     newer: &'a OrdMap<K, Indexed<T>>,
     row: impl Fn(Indexed<T>) -> Option<Row> + 'a,
 ) -> impl Iterator<Item = Change> + 'a {
-    older.diff(newer).filter_map(move |item| {
-        let (before, after) = match item {
-            DiffItem::Add(_, after) => (None, Some(after)),
-            DiffItem::Update { old: (_, before), new: (_, after) } => (Some(before), Some(after)),
-            DiffItem::Remove(_, before) => (Some(before), None),
-        };
+    differences(older, newer).filter_map(move |(_, before, after)| {
         let removed = || before.cloned().and_then(&row).map(|former| Change::Remove(former.key()));
         after.cloned().and_then(&row).map(Change::Set).or_else(removed)
     })

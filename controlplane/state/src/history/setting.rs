@@ -3,7 +3,6 @@
 use std::fmt;
 use std::sync::Arc;
 
-use imbl::ordmap::DiffItem;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use weft_model::Topic;
@@ -13,6 +12,7 @@ use weft_model::config_entry::{ConfigEntry, InlineCertificate, Kind};
 use weft_model::feature::SEALED_ENTRIES;
 use weft_model::intention::DefaultPolicy;
 
+use crate::diff::differences;
 use crate::state::State;
 
 /// The beginning of the digest that replaces the private key of an inline certificate.
@@ -169,11 +169,7 @@ impl State {
 
     /// As [`State::differences`], and the subjects of which only the indexes differ.
     pub(super) fn differences_with_indexes<'a>(&'a self, older: &'a Self) -> impl Iterator<Item = Difference> + 'a {
-        let entries = older.config.diff(&self.config).map(|item| match item {
-            DiffItem::Add(key, _) | DiffItem::Remove(key, _) | DiffItem::Update { new: (key, _), .. } => {
-                Subject::Entry(key.0, key.1.clone())
-            }
-        });
+        let entries = differences(&older.config, &self.config).map(|(key, ..)| Subject::Entry(key.0, key.1.clone()));
         // The creation of the CA is no change of its settings.
         let ca = (older.ca.is_some() && self.ca.is_some()).then_some(Subject::CaConfig);
         let subjects = entries.chain([Subject::DefaultPolicy]).chain(ca);
