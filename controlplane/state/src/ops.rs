@@ -6,7 +6,7 @@ use std::sync::Arc;
 use weft_model::catalog::{Indexed, Node};
 use weft_model::kv::KvVerb;
 use weft_model::txn::{CatalogVerb, TxnOutcome};
-use weft_model::{Key, KvEntry, KvOp, TxnError, TxnOp, TxnResult};
+use weft_model::{CheckId, Key, KvEntry, KvOp, NodeName, ServiceId, TxnError, TxnOp, TxnResult};
 
 use crate::state::State;
 use crate::view::StateView;
@@ -42,16 +42,8 @@ impl State {
         match op {
             TxnOp::Kv(op) if !op.verb.is_write() => self.read_kv(op),
             TxnOp::Node { verb: CatalogVerb::Get, node } => self.read_node(node),
-            TxnOp::Service { verb: CatalogVerb::Get, node, service } => {
-                let found = self.services.get(&(node.clone(), service.id.clone())).cloned();
-                let result = found.map(|service| vec![TxnResult::Service { node: node.clone(), service }]);
-                result.ok_or_else(|| format!("service {:?} on node {:?} doesn't exist", service.id, node))
-            }
-            TxnOp::Check { verb: CatalogVerb::Get, check } => {
-                let found = self.checks.get(&(check.node.clone(), check.id.clone())).cloned();
-                let result = found.map(|check| vec![TxnResult::Check(check)]);
-                result.ok_or_else(|| format!("check {:?} on node {:?} doesn't exist", check.id, check.node))
-            }
+            TxnOp::Service { verb: CatalogVerb::Get, node, service } => self.read_service(node, &service.id),
+            TxnOp::Check { verb: CatalogVerb::Get, check } => self.read_check(&check.node, &check.id),
             TxnOp::Invalid(what) => Err(what.clone()),
             TxnOp::Kv(_) | TxnOp::Node { .. } | TxnOp::Service { .. } | TxnOp::Check { .. } | TxnOp::Config(_) => {
                 not_read_only()
@@ -122,6 +114,18 @@ impl State {
     pub(crate) fn read_node(&self, node: &Node) -> OpOutcome {
         let found = self.find_node(node).cloned();
         found.map(|node| vec![TxnResult::Node(node)]).ok_or_else(|| format!("node {:?} doesn't exist", node.name))
+    }
+
+    pub(crate) fn read_service(&self, node: &NodeName, id: &ServiceId) -> OpOutcome {
+        let found = self.services.get(&(node.clone(), id.clone())).cloned();
+        let result = found.map(|service| vec![TxnResult::Service { node: node.clone(), service }]);
+        result.ok_or_else(|| format!("service {id:?} on node {node:?} doesn't exist"))
+    }
+
+    pub(crate) fn read_check(&self, node: &NodeName, id: &CheckId) -> OpOutcome {
+        let found = self.checks.get(&(node.clone(), id.clone())).cloned();
+        let result = found.map(|check| vec![TxnResult::Check(check)]);
+        result.ok_or_else(|| format!("check {id:?} on node {node:?} doesn't exist"))
     }
 }
 

@@ -6,7 +6,7 @@ use weft_model::health::Check;
 use weft_model::kv::KvVerb;
 use weft_model::mutant::{self, Mutant};
 use weft_model::txn::{CatalogVerb, TxnOutcome};
-use weft_model::{ApplyError, CheckId, KvOp, NodeName, Reply, ServiceId, TxnError, TxnOp, TxnResult};
+use weft_model::{ApplyError, KvOp, NodeName, Reply, TxnError, TxnOp};
 
 use super::Txn;
 use crate::ops::{OpOutcome, gather, without_value};
@@ -129,7 +129,7 @@ impl Txn {
                 return Ok(vec![]);
             }
         }
-        self.found_service(node, id)
+        self.state.read_service(node, id)
     }
 
     fn check_op(&mut self, verb: CatalogVerb, check: &Check) -> OpOutcome {
@@ -155,20 +155,7 @@ impl Txn {
                 return Ok(vec![]);
             }
         }
-        self.found_check(node, id)
-    }
-
-    fn found_service(&self, node: &NodeName, id: &ServiceId) -> OpOutcome {
-        let found = self.state.services.get(&(node.clone(), id.clone())).cloned();
-        let result = found.map(|service| vec![TxnResult::Service { node: node.clone(), service }]);
-        result.ok_or_else(|| format!("service {id:?} on node {node:?} doesn't exist"))
-    }
-
-    fn found_check(&self, node: &NodeName, id: &CheckId) -> OpOutcome {
-        let found = self.state.checks.get(&(node.clone(), id.clone())).cloned();
-        found
-            .map(|check| vec![TxnResult::Check(check)])
-            .ok_or_else(|| format!("check {id:?} on node {node:?} doesn't exist"))
+        self.state.read_check(node, id)
     }
 
     /// Mutant M10, a deliberate bug for tests: runs the operations of a transaction in the order of a hash map, which

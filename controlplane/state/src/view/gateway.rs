@@ -6,13 +6,9 @@ use weft_model::ServiceName;
 use weft_model::catalog::ServiceKind;
 use weft_model::config_entry::{IngressGateway, IngressListener, Kind, LinkedService, TerminatingGateway};
 use weft_model::discovery_chain::protocol;
-use weft_model::names::SERVERS;
+use weft_model::names::{SERVERS, WILDCARD};
 
 use super::{Instance, StateView};
-
-/// The service name in an ingress listener that stands for all services with the listener's protocol, except proxies
-/// and gateways.
-const WILDCARD: &str = "*";
 
 /// How an ingress listener exposes a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::{ExportedServices, Kind};
-use weft_model::names::WILDCARD;
+use weft_model::names::{SERVERS, WILDCARD};
 use weft_model::peering::{PeerCluster, Peering};
 use weft_model::replication::{Listing, Origin};
 use weft_model::{ServiceName, Topic};
@@ -14,9 +14,6 @@ use super::{Instance, StateView};
 
 /// The name of the only `exported-services` entry.
 const ENTRY: &str = "default";
-
-/// The service name of the servers, which is never exported.
-const SERVERS: &str = "consul";
 
 impl StateView<'_> {
     /// All peerings, sorted by name.

@@ -20,40 +20,26 @@ type Changed = Result<(), String>;
 
 impl Txn {
     pub(super) fn acl(&mut self, op: &AclOp) -> Result<Reply, ApplyError> {
-        let changed = match op {
-            AclOp::Establish { anonymous, initial } => {
-                self.establish(anonymous, initial.as_deref());
-                Ok(())
-            }
-            AclOp::Bootstrap { token, reset } => self.bootstrap(token, *reset),
-            AclOp::TokenSet { token, form } => self.token_set(token, *form),
-            AclOp::TokenDelete(accessor) => self.token_delete(*accessor),
-            AclOp::TokenReap => {
-                self.token_reap();
-                Ok(())
-            }
-            AclOp::PolicySet { policy, create } => self.policy_set(policy, *create),
-            AclOp::PolicyDelete(id) => self.policy_delete(*id),
-            AclOp::RoleSet { role, create } => self.role_set(role, *create),
-            AclOp::RoleDelete(id) => {
-                self.role_delete(*id);
-                Ok(())
-            }
-            AclOp::MethodSet(method) => self.method_set(method),
-            AclOp::MethodDelete(name) => {
-                self.method_delete(name);
-                Ok(())
-            }
-            AclOp::RuleSet { rule, create } => self.rule_set(rule, *create),
-            AclOp::RuleDelete(id) => {
-                self.rule_delete(*id);
-                Ok(())
-            }
+        let refused = ApplyError::Refused;
+        match op {
+            AclOp::Establish { anonymous, initial } => self.establish(anonymous, initial.as_deref()),
+            AclOp::Bootstrap { token, reset } => self.bootstrap(token, *reset).map_err(refused)?,
+            AclOp::TokenSet { token, form } => self.token_set(token, *form).map_err(refused)?,
+            AclOp::TokenDelete(accessor) => self.token_delete(*accessor).map_err(refused)?,
+            AclOp::TokenReap => self.token_reap(),
+            AclOp::PolicySet { policy, create } => self.policy_set(policy, *create).map_err(refused)?,
+            AclOp::PolicyDelete(id) => self.policy_delete(*id).map_err(refused)?,
+            AclOp::RoleSet { role, create } => self.role_set(role, *create).map_err(refused)?,
+            AclOp::RoleDelete(id) => self.role_delete(*id),
+            AclOp::MethodSet(method) => self.method_set(method).map_err(refused)?,
+            AclOp::MethodDelete(name) => self.method_delete(name),
+            AclOp::RuleSet { rule, create } => self.rule_set(rule, *create).map_err(refused)?,
+            AclOp::RuleDelete(id) => self.rule_delete(*id),
             AclOp::MethodReseal { method, expected_modify_index } => {
                 return self.method_reseal(method, *expected_modify_index);
             }
-        };
-        changed.map(|()| Reply::Done).map_err(ApplyError::Refused)
+        }
+        Ok(Reply::Done)
     }
 
     fn touch_acl(&mut self, table: AclTable) {
