@@ -39,6 +39,14 @@ pub struct Indexed<T> {
     pub modify_index: u64,
 }
 
+impl<T> Indexed<T> {
+    /// A value that is written at the log index `index`. It keeps the create index of the row that it replaces.
+    pub fn written(value: T, former: Option<&Self>, index: u64) -> Self {
+        let create_index = former.map_or(index, |former| former.create_index);
+        Self { value: Arc::new(value), create_index, modify_index: index }
+    }
+}
+
 /// A node in the catalog.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

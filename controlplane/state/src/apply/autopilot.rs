@@ -1,7 +1,5 @@
 //! Replaces the Autopilot configuration.
 
-use std::sync::Arc;
-
 use weft_model::autopilot::AutopilotConfig;
 use weft_model::catalog::Indexed;
 use weft_model::{Reply, Topic};
@@ -15,9 +13,7 @@ impl Txn {
             return Reply::Swapped(false);
         }
         if former.is_none_or(|former| *former.value != *config) {
-            let create_index = former.map_or(self.index, |former| former.create_index);
-            let value = Arc::new(config.clone());
-            self.state.autopilot = Some(Indexed { value, create_index, modify_index: self.index });
+            self.state.autopilot = Some(Indexed::written(config.clone(), former, self.index));
             self.touch(Topic::Autopilot);
         }
         Reply::Swapped(true)

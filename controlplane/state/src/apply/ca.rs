@@ -1,7 +1,5 @@
 //! Stores the state of the certificate authority, which is replaced as a whole, and counts certificate serial numbers.
 
-use std::sync::Arc;
-
 use weft_model::ca::CaState;
 use weft_model::catalog::Indexed;
 use weft_model::{ApplyError, Reply, Topic};
@@ -23,11 +21,9 @@ impl Txn {
                 former.value.trust_domain, ca.trust_domain
             )));
         }
-        let create_index = former.map_or(self.index, |former| former.create_index);
-        // New root certificates get their serial numbers from the same counter as leaf certificates.
         let highest = ca.roots.iter().map(|root| root.serial_number).max().unwrap_or(0);
         self.state.serial = self.state.serial.max(highest);
-        self.state.ca = Some(Indexed { value: Arc::new(ca.clone()), create_index, modify_index: self.index });
+        self.state.ca = Some(Indexed::written(ca.clone(), former, self.index));
         self.touch(Topic::Ca);
         Ok(Reply::Done)
     }

@@ -50,10 +50,8 @@ impl Txn {
         }
         self.touch_check(&check);
         self.state.derived.add_check(&check);
-        let create_index = former.map_or(self.index, |former| former.create_index);
         let is_critical = check.status == CheckStatus::Critical;
-        let stored = Indexed { value: Arc::new(check), create_index, modify_index: self.index };
-        self.state.checks.insert(key.clone(), stored);
+        self.state.checks.insert(key.clone(), Indexed::written(check, former.as_ref(), self.index));
         if is_critical {
             self.end_sessions_with(&key.0, &key.1);
         }

@@ -1,7 +1,5 @@
 //! Writes config entries, unless a discovery chain would no longer compile. Writing an unchanged entry changes nothing.
 
-use std::sync::Arc;
-
 use weft_model::catalog::Indexed;
 use weft_model::command::ApplyError;
 use weft_model::config_entry::{ConfigEntry, JwtProvider, Kind, ServiceIntentions};
@@ -136,8 +134,7 @@ impl Txn {
         let uri =
             |entry: &ConfigEntry| Some(entry.document::<JwtProvider>()?.key_set.as_ref()?.remote.as_ref()?.uri.clone());
         let has_other_issuer = former.is_some_and(|former| uri(&former.value) != uri(&entry));
-        let create_index = former.map_or(self.index, |former| former.create_index);
-        let stored = Indexed { value: Arc::new(entry), create_index, modify_index: self.index };
+        let stored = Indexed::written(entry, former, self.index);
         self.touch_config(kind, &name);
         if kind == Kind::JwtProvider && has_other_issuer {
             self.state.jwt_keys.remove(&name);

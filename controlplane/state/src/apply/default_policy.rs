@@ -1,7 +1,5 @@
 //! Sets the default intention policy of the cluster.
 
-use std::sync::Arc;
-
 use weft_model::catalog::Indexed;
 use weft_model::intention::DefaultPolicy;
 use weft_model::{Reply, Topic};
@@ -15,9 +13,7 @@ impl Txn {
             return Reply::Swapped(false);
         }
         if former.is_none_or(|former| *former.value != policy) {
-            let create_index = former.map_or(self.index, |former| former.create_index);
-            let value = Arc::new(policy);
-            self.state.default_policy = Some(Indexed { value, create_index, modify_index: self.index });
+            self.state.default_policy = Some(Indexed::written(policy, former, self.index));
             self.touch(Topic::DefaultPolicy);
         }
         Reply::Swapped(true)

@@ -125,9 +125,8 @@ impl Txn {
     fn put_peering(&mut self, peering: Peering) {
         let peerings = &mut self.state.federation.peerings;
         let former = peerings.get(&peering.name).filter(|former| former.value.id == peering.id);
-        let create_index = former.map_or(self.index, |former| former.create_index);
-        let name = peering.name.clone();
-        peerings.insert(name, Indexed { value: Arc::new(peering), create_index, modify_index: self.index });
+        let stored = Indexed::written(peering, former, self.index);
+        peerings.insert(stored.value.name.clone(), stored);
         self.touch(Topic::Peerings);
     }
 

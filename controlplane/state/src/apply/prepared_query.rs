@@ -1,7 +1,5 @@
 //! Writes prepared queries. Their names are unique, and a query is deleted with the session that it is bound to.
 
-use std::sync::Arc;
-
 use uuid::Uuid;
 use weft_model::catalog::Indexed;
 use weft_model::prepared_query::PreparedQuery;
@@ -59,9 +57,7 @@ impl Txn {
             self.state.derived.remove_query(&former.value);
         }
         self.state.derived.add_query(query);
-        let create_index = former.map_or(self.index, |former| former.create_index);
-        let stored = Indexed { value: Arc::new(query.clone()), create_index, modify_index: self.index };
-        self.state.queries.insert(query.id, stored);
+        self.state.queries.insert(query.id, Indexed::written(query.clone(), former.as_ref(), self.index));
         self.touch(Topic::Queries);
         Ok(Reply::Done)
     }

@@ -1,8 +1,6 @@
 //! Creates and invalidates sessions. Invalidation releases or deletes the locked keys in the same log entry, so that no
 //! reader sees a lock without its session.
 
-use std::sync::Arc;
-
 use uuid::Uuid;
 use weft_model::catalog::Indexed;
 use weft_model::health::CheckStatus;
@@ -29,8 +27,7 @@ impl Txn {
             }
         }
         self.state.derived.add_session(session);
-        let stored = Indexed { value: Arc::new(session.clone()), create_index: self.index, modify_index: self.index };
-        self.state.sessions.insert(session.id, stored);
+        self.state.sessions.insert(session.id, Indexed::written(session.clone(), None, self.index));
         self.touch_session(session);
         Ok(Reply::Done)
     }

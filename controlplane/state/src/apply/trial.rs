@@ -1,7 +1,5 @@
 //! Starts and ends the trial of intentions. A datacenter has one at a time.
 
-use std::sync::Arc;
-
 use weft_model::catalog::Indexed;
 use weft_model::trial::Trial;
 use weft_model::{ApplyError, Reply, Topic};
@@ -16,8 +14,7 @@ impl Txn {
                 "trial {id} is still running: wait for its end, or end it with DELETE /v1/weft/trial/{id}"
             )));
         }
-        let value = Arc::new(trial.clone());
-        self.state.trial = Some(Indexed { value, create_index: self.index, modify_index: self.index });
+        self.state.trial = Some(Indexed::written(trial.clone(), None, self.index));
         self.touch(Topic::Trial);
         Ok(Reply::Done)
     }

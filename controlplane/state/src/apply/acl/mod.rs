@@ -6,8 +6,6 @@ mod policy;
 mod role;
 mod token;
 
-use std::sync::Arc;
-
 use imbl::OrdMap;
 use weft_model::acl::{AclOp, AclTable, Link, Policy};
 use weft_model::catalog::Indexed;
@@ -104,7 +102,7 @@ fn put<K: Ord + Clone, T: Clone + PartialEq>(table: &mut OrdMap<K, Indexed<T>>, 
     if former.is_some_and(|former| *former.value == value) {
         return false;
     }
-    let create_index = former.map_or(index, |former| former.create_index);
-    table.insert(key, Indexed { value: Arc::new(value), create_index, modify_index: index });
+    let stored = Indexed::written(value, former, index);
+    table.insert(key, stored);
     true
 }
