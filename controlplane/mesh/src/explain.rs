@@ -155,19 +155,7 @@ struct Call {
     at_peer: Option<Upstream>,
 }
 
-/// Explains calls from the service `from` to the service `to`: one HTTP request, or all calls without a request.
-#[must_use]
-pub fn explain(
-    mesh: &Mesh,
-    view: &StateView<'_>,
-    from: &ServiceName,
-    to: &ServiceName,
-    request: Option<&Request>,
-) -> Explanation {
-    answer(mesh, view, Question { from, peer: "", to, port: None, request })
-}
-
-/// Like [`explain`], also for a chosen port and for a caller at a peer.
+/// Explains calls from one service to another: one HTTP request, or all calls without a request.
 #[must_use]
 pub fn answer(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> Explanation {
     if !question.peer.is_empty() {

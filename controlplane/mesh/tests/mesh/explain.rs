@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use weft_mesh::authz::{ListedRule, RuleId, Terms, Verdict, verdict};
-use weft_mesh::explain::{Action, Explanation, Leg, explain};
+use weft_mesh::explain::{Action, Explanation, Leg, Question, answer};
 use weft_mesh::request::Request;
 use weft_mesh::{Mesh, Scope};
 use weft_model::catalog::Node;
@@ -109,7 +109,11 @@ fn request(method: &str, path: &str) -> Request {
 
 fn explained(state: &State, from: &str, to: &str, request: Option<&Request>) -> Explanation {
     let mesh = Mesh::new(Scope { datacenter: "dc1".into(), default_policy: DefaultPolicy::Deny, unsealer: None });
-    explain(&mesh, &StateView::new(state), &from.into(), &to.into(), request)
+    answer(
+        &mesh,
+        &StateView::new(state),
+        Question { from: &from.into(), peer: "", to: &to.into(), port: None, request },
+    )
 }
 
 /// The text of the rule that decides.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use weft_mesh::explain::{Action, explain};
+use weft_mesh::explain::{Action, Question, answer};
 use weft_mesh::plan::{Cluster, ListenerForm, plan};
 use weft_mesh::{Part, subscriptions};
 use weft_state::{State, StateView};
@@ -180,7 +180,8 @@ fn every_far_target_of_a_chain_is_subscribed() {
 fn an_explanation_follows_the_upstream_to_its_datacenter() {
     let failed = ("/nodes/0/services/1/Check", json!({"TTL": "1h", "Status": "critical"}));
     let (case, state) = world(&[(UPSTREAM_MODE, mode("local")), failed]);
-    let found = explain(case.shared().mesh(), &StateView::new(&state), &"web".into(), &"api".into(), None);
+    let question = Question { from: &"web".into(), peer: "", to: &"api".into(), port: None, request: None };
+    let found = answer(case.shared().mesh(), &StateView::new(&state), question);
     assert_eq!(found.upstream.configured, 1);
     let Ok(Action::Forward { legs, .. }) = &found.routes.as_ref().unwrap()[0].action else { panic!("{found:?}") };
     let (target, count) = &legs[0].targets[0];
