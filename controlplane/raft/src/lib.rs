@@ -1,7 +1,7 @@
 //! The replicated log: commands in, committed and applied states out.
 //!
 //! ```text
-//! Store::propose ─> Proposer ─> openraft ─> LogStore (RocksDB) ─> StateMachine ─> Store::publish
+//! Store::propose ─> proposer ─> openraft ─> LogStore (RocksDB) ─> StateMachine ─> Store::publish
 //!                       │          │
 //!                    Forward    Network ─> Transport ~~~ Inbound of another server
 //! ```

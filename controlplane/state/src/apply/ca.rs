@@ -21,6 +21,7 @@ impl Txn {
                 former.value.trust_domain, ca.trust_domain
             )));
         }
+        // New root certificates get their serial numbers from the same counter as leaf certificates.
         let highest = ca.roots.iter().map(|root| root.serial_number).max().unwrap_or(0);
         self.state.serial = self.state.serial.max(highest);
         self.state.ca = Some(Indexed::written(ca.clone(), former, self.index));
