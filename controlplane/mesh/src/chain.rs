@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use weft_model::config_entry::Kind;
 use weft_model::discovery_chain::{CompiledChain, Overrides, Request, compile};
 use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
+use crate::delivery::CHAIN_KINDS;
 use crate::routing::{self, Routing};
 use crate::{Notice, no_effect};
 
@@ -42,8 +42,7 @@ pub fn compiled(
 
 pub(crate) fn chain(view: &StateView<'_>, service: &ServiceName, datacenter: &Datacenter) -> Chain {
     let compiled = compiled(view, service, datacenter, Overrides::default());
-    let kinds = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
-    let entries = kinds.into_iter().filter_map(|kind| view.config_entry(kind, service.as_str()));
+    let entries = CHAIN_KINDS.into_iter().filter_map(|kind| view.config_entry(kind, service.as_str()));
     let mut notices: Vec<Notice> = entries.flat_map(|entry| no_effect::entry(&entry.value)).collect();
     let requests = compiled.as_ref().map(|chain| Arc::new(routing::compile(chain, &mut notices))).map_err(Clone::clone);
     let connections = match &compiled {

@@ -207,7 +207,10 @@ fn sidecar(mut plan: Plan, mesh: &Mesh, view: &StateView<'_>, service: &Service,
         let about = format!("upstream {} of {id}", names::upstream(registered));
         no_effect::upstream(&about, registered, &mut plan.notices);
         let add = if upstream.server_names().is_empty() { outbound::add } else { server_names::add };
-        add(&mut plan, mesh, view, &about, &listeners, upstream);
+        match add(&mut plan, mesh, view, &about, &listeners, upstream) {
+            Ok(parts) => plan.parts.extend(parts),
+            Err(reason) => plan.notice(about, format!("{reason}; the upstream has no listener")),
+        }
     }
     if effective.is_transparent() {
         transparent::add(&mut plan, mesh, view, service, &effective, &listeners);

@@ -79,23 +79,18 @@ pub(super) fn add(
     about: &str,
     listeners: &Listeners,
     upstream: &Upstream,
-) {
-    let added = bind(upstream).and_then(|bind| {
-        let (outbound, mut parts) = prepare(plan, mesh, view, about, listeners, upstream, bind)?;
-        plan.check_bind(&outbound.bind)?;
-        let has_name = |part: &Part| matches!(part.inner(), Part::Outbound(known) if known.name == outbound.name);
-        if plan.parts.iter().any(has_name) {
-            return Err("another upstream has the same name".into());
-        }
-        let config = Opaque::new(about, [&upstream.config]);
-        let listener = config.text("envoy_listener_json", &mut plan.notices);
-        parts.push(extensions::replaced(Part::Outbound(Arc::new(outbound)), listener));
-        Ok(parts)
-    });
-    match added {
-        Ok(parts) => plan.parts.extend(parts),
-        Err(reason) => plan.notice(about, format!("{reason}; the upstream has no listener")),
+) -> Result<Vec<Part>, String> {
+    let bind = bind(upstream)?;
+    let (outbound, mut parts) = prepare(plan, mesh, view, about, listeners, upstream, bind)?;
+    plan.check_bind(&outbound.bind)?;
+    let has_name = |part: &Part| matches!(part.inner(), Part::Outbound(known) if known.name == outbound.name);
+    if plan.parts.iter().any(has_name) {
+        return Err("another upstream has the same name".into());
     }
+    let config = Opaque::new(about, [&upstream.config]);
+    let listener = config.text("envoy_listener_json", &mut plan.notices);
+    parts.push(extensions::replaced(Part::Outbound(Arc::new(outbound)), listener));
+    Ok(parts)
 }
 
 /// The listener of an upstream, and the other parts that it needs.

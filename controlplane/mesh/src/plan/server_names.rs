@@ -27,35 +27,30 @@ pub(super) fn add(
     about: &str,
     listeners: &Listeners,
     upstream: &Upstream,
-) {
-    let added = outbound::bind(upstream).and_then(|bind| {
-        let (outbound, parts) = outbound::prepare(plan, mesh, view, about, listeners, upstream, bind.clone())?;
-        if outbound.protocol.is_http() {
-            return Err("server_names needs a service with the protocol tcp".to_owned());
-        }
-        let known = plan.parts.iter().find_map(|part| {
-            let Part::ServerNames(known) = part else { return None };
-            (known.bind == bind).then(|| Arc::clone(known))
-        });
-        if known.is_none() {
-            plan.check_bind(&bind)?;
-        }
-        let mut listener =
-            known.as_deref().cloned().unwrap_or_else(|| ServerNameListener { bind, upstreams: BTreeMap::new() });
-        let names = upstream.server_names();
-        let of_others = listener.upstreams.values().flat_map(|(names, _)| names);
-        if let Some(name) = of_others.into_iter().find(|name| names.contains(name.as_str())) {
-            return Err(format!("another upstream has the server name {name}"));
-        }
-        listener.upstreams.insert(outbound.name.clone(), (names, Arc::new(outbound)));
-        if let Some(known) = known {
-            plan.parts.remove(&Part::ServerNames(known));
-        }
-        plan.parts.insert(Part::ServerNames(Arc::new(listener)));
-        Ok(parts)
-    });
-    match added {
-        Ok(parts) => plan.parts.extend(parts),
-        Err(reason) => plan.notice(about, format!("{reason}; the upstream has no listener")),
+) -> Result<Vec<Part>, String> {
+    let bind = outbound::bind(upstream)?;
+    let (outbound, parts) = outbound::prepare(plan, mesh, view, about, listeners, upstream, bind.clone())?;
+    if outbound.protocol.is_http() {
+        return Err("server_names needs a service with the protocol tcp".to_owned());
     }
+    let known = plan.parts.iter().find_map(|part| {
+        let Part::ServerNames(known) = part else { return None };
+        (known.bind == bind).then(|| Arc::clone(known))
+    });
+    if known.is_none() {
+        plan.check_bind(&bind)?;
+    }
+    let mut listener =
+        known.as_deref().cloned().unwrap_or_else(|| ServerNameListener { bind, upstreams: BTreeMap::new() });
+    let names = upstream.server_names();
+    let of_others = listener.upstreams.values().flat_map(|(names, _)| names);
+    if let Some(name) = of_others.into_iter().find(|name| names.contains(name.as_str())) {
+        return Err(format!("another upstream has the server name {name}"));
+    }
+    listener.upstreams.insert(outbound.name.clone(), (names, Arc::new(outbound)));
+    if let Some(known) = known {
+        plan.parts.remove(&Part::ServerNames(known));
+    }
+    plan.parts.insert(Part::ServerNames(Arc::new(listener)));
+    Ok(parts)
 }

@@ -17,10 +17,8 @@ use weft_state::{MeshDestination, StateView};
 
 use super::{Listeners, Outbound, Part, Plan, outbound};
 use crate::address::Bind;
+use crate::delivery::CHAIN_KINDS;
 use crate::{Mesh, authz, effective};
-
-/// The kinds of config entries that can send the calls of a service to another one.
-const CHAIN_KINDS: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
 
 /// The name of the filter chain that closes connections.
 const REFUSED: &str = "refused";
