@@ -80,7 +80,6 @@ async fn call(
 ) -> Result<Response<ResponseBody>, Failure> {
     let mut built = http_client::request(method.as_str(), uri, &request.header, body)?;
     built.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static("weft health check"));
-    let tls = || tls.config(request.tls.skip_verify);
-    http_client::send(built, Options { dialer: Dialer::Restricted, server_name: &request.tls.server_name, tls: &tls })
-        .await
+    let tls = Box::pin(async move { tls.config(request.tls.skip_verify) });
+    http_client::send(built, Options { dialer: Dialer::Restricted, server_name: &request.tls.server_name, tls }).await
 }

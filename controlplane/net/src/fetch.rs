@@ -79,8 +79,8 @@ async fn exchange(method: Method, url: &str, ca: &str, token: Option<&Secret>, b
         request = request.header(AUTHORIZATION, value);
     }
     let trust = if ca.is_empty() { Trust::System } else { Trust::Pem(ca) };
-    let tls = || tls::config(trust, None).map_err(|error| error.to_string());
-    let options = Options { dialer: Dialer::Plain, server_name: "", tls: &tls };
+    let tls = Box::pin(async move { tls::client(trust).await.map_err(|error| error.to_string()) });
+    let options = Options { dialer: Dialer::Plain, server_name: "", tls };
     let response = http_client::send(request.body(Full::from(body))?, options).await?;
     if !response.status().is_success() {
         return Err(format!("unexpected HTTP status {}", response.status()).into());

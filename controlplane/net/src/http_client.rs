@@ -27,8 +27,8 @@ pub struct Options<'a> {
     pub dialer: Dialer,
     /// The name that the server's certificate must have; empty: the host of the URL.
     pub server_name: &'a str,
-    /// Called only for an `https` URL, so that plain requests work on a system without CA certificates.
-    pub tls: &'a (dyn Fn() -> Result<ClientConfig, String> + Sync),
+    /// Awaited only for an `https` URL, so that plain requests work on a system without CA certificates.
+    pub tls: Pin<Box<dyn Future<Output = Result<ClientConfig, String>> + Send + 'a>>,
 }
 
 /// What opens the TCP connection.
@@ -89,7 +89,7 @@ pub async fn send(mut request: Request<Full<Bytes>>, options: Options<'_>) -> Re
         return Ok(send_over(stream, request).await?);
     }
     let name = if options.server_name.is_empty() { host.trim_matches(['[', ']']) } else { options.server_name };
-    let stream = tls::connect(stream, (options.tls)()?, name, "http/1.1").await?;
+    let stream = tls::connect(stream, options.tls.await?, name, "http/1.1").await?;
     Ok(send_over(stream, request).await?)
 }
 
@@ -162,7 +162,8 @@ mod tests {
             };
             let call = async {
                 let url = format!("http://user@{address}{path}").parse().unwrap();
-                let options = Options { dialer, server_name: "", tls: &|| Err("not needed".to_owned()) };
+                let options =
+                    Options { dialer, server_name: "", tls: Box::pin(async { Err("not needed".to_owned()) }) };
                 let response = send(request("GET", &url, &BTreeMap::new(), String::new()).unwrap(), options).await;
                 response.unwrap().into_body().start(5).await
             };

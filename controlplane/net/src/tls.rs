@@ -60,6 +60,18 @@ pub fn config(trust: Trust<'_>, own: Option<(&Path, &Path)>) -> anyhow::Result<C
     Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(certified))))
 }
 
+/// [`config`] without a client certificate, for tasks of a runtime. The system's CAs are read on a blocking thread, and
+/// for each call, so that a change of them needs no restart.
+///
+/// # Errors
+/// No CA certificate can be used.
+pub async fn client(trust: Trust<'_>) -> anyhow::Result<ClientConfig> {
+    if trust != Trust::System {
+        return config(trust, None);
+    }
+    tokio::task::spawn_blocking(|| config(Trust::System, None)).await?
+}
+
 /// Performs the TLS handshake with a server whose certificate must have `name`. `protocol` is offered by ALPN unless it
 /// is empty.
 ///

@@ -51,9 +51,8 @@ async fn send(
 ) -> Result<(StatusCode, String), Failure> {
     let request = http_client::request(method, &url.parse()?, header, body)?;
     let trust = if skip_verify { Trust::Anyone } else { Trust::System };
-    let tls = || tls::config(trust, None).map_err(|error| format!("tls: {error:#}"));
-    let response =
-        http_client::send(request, Options { dialer: Dialer::Restricted, server_name: "", tls: &tls }).await?;
+    let tls = Box::pin(async move { tls::client(trust).await.map_err(|error| format!("tls: {error:#}")) });
+    let response = http_client::send(request, Options { dialer: Dialer::Restricted, server_name: "", tls }).await?;
     Ok((response.status(), response.into_body().start(ANSWER_MAX).await))
 }
 
