@@ -90,14 +90,6 @@ pub async fn connect(
     TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(|error| format!("tls: {error}"))
 }
 
-/// Checks that a certificate and a key match. Blocks.
-///
-/// # Errors
-/// The certificate or key file cannot be used.
-pub fn check_pair(cert: &Path, key: &Path) -> anyhow::Result<()> {
-    pem_files::certified(cert, key).map(drop)
-}
-
 /// Skips the CA certificates that rustls does not support: bundles may contain some.
 fn usable<'a>(certificates: impl IntoIterator<Item = CertificateDer<'a>>) -> anyhow::Result<RootCertStore> {
     let mut roots = RootCertStore::empty();

@@ -6,7 +6,7 @@ use std::path::Path;
 use rcgen::string::Ia5String;
 use rcgen::{ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType};
 use weft_model::decode;
-use weft_net::tls;
+use weft_net::pem_files;
 
 use super::files::{self, Readers};
 use super::{check_name, params};
@@ -175,7 +175,7 @@ fn issuer(ca: &str, key: &str) -> Result<Issuer<'static, KeyPair>, Failure> {
         Ok::<_, Failure>(String::from_utf8_lossy(&decode::pem(&bytes)).into_owned())
     };
     let (certificate, private) = (read("CA", ca)?, read("CA key", key)?);
-    tls::check_pair(Path::new(ca), Path::new(key)).map_err(|error| Failure::new(format!("{error:#}")))?;
+    pem_files::certified(Path::new(ca), Path::new(key)).map_err(|error| Failure::new(format!("{error:#}")))?;
     // The error's text is left out, because it could contain the private key.
     let pair = KeyPair::from_pem(&private).map_err(|_| Failure::new(format!("{key}: invalid private key")))?;
     Issuer::from_ca_cert_pem(&certificate, pair).context(ca)
