@@ -32,6 +32,19 @@ const DOMAIN_END: &str = ".consul";
 #[error("not the name of a service of the mesh")]
 pub struct NameError;
 
+/// The URI in the certificate that a server issues to itself.
+#[must_use]
+pub fn server_uri(datacenter: &str, raft_id: u64) -> String {
+    format!("weft://{datacenter}/server/{raft_id}")
+}
+
+/// The datacenter and the Raft ID in a [`server_uri`].
+#[must_use]
+pub fn parse_server_uri(uri: &str) -> Option<(&str, u64)> {
+    let (datacenter, raft_id) = uri.strip_prefix("weft://")?.split_once("/server/")?;
+    Some((datacenter, raft_id.parse().ok()?))
+}
+
 /// `<service>.<namespace>.<partition>`, with which the names in discovery chains and of upstreams' statistics begin.
 #[must_use]
 pub fn qualified(service: impl std::fmt::Display) -> String {

@@ -153,8 +153,26 @@ pub fn servers(datacenter: &str) -> String {
     format!("server.{datacenter}{DOMAIN_END}")
 }
 
+/// The datacenter in a name of [`servers`].
+#[must_use]
+pub fn parse_servers(name: &str) -> Option<&str> {
+    name.strip_suffix(DOMAIN_END)?.strip_prefix("server.")
+}
+
+/// The name in the certificates of a datacenter's client agents.
+#[must_use]
+pub fn clients(datacenter: &str) -> String {
+    format!("client.{datacenter}{DOMAIN_END}")
+}
+
 /// The server name with which the dialer of a peering calls the servers of the acceptor.
 #[must_use]
 pub fn peering(datacenter: &str, trust_domain: &str) -> String {
     format!("server.{datacenter}.peering.{trust_domain}")
+}
+
+/// The datacenter and the trust domain in a name of [`peering`].
+#[must_use]
+pub fn parse_peering(name: &str) -> Option<(&str, &str)> {
+    name.strip_prefix("server.")?.split_once(".peering.")
 }

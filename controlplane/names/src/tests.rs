@@ -42,6 +42,12 @@ fn server_names_keep_their_bytes() {
     }
     assert_eq!(server_name::servers("dc1"), "server.dc1.consul");
     assert_eq!(server_name::peering("dc1", DOMAIN), "server.dc1.peering.1-2.consul");
+    assert_eq!(server_name::clients("dc1"), "client.dc1.consul");
+    assert_eq!(crate::server_uri("dc1", 7), "weft://dc1/server/7");
+    assert_eq!(server_name::parse_servers("server.dc1.consul"), Some("dc1"));
+    assert_eq!(server_name::parse_servers("client.dc1.consul"), None);
+    assert_eq!(server_name::parse_peering("server.dc1.peering.1-2.consul"), Some(("dc1", DOMAIN)));
+    assert_eq!(crate::parse_server_uri("weft://dc1/server/7"), Some(("dc1", 7)));
 }
 
 #[test]

@@ -85,7 +85,7 @@ impl PeeringToken {
         addresses.iter().try_for_each(|address| check_address(address))?;
         let name = Some(encoded.server_name).filter(|name| !name.is_empty());
         let name = name.ok_or("peering token server name value is empty")?;
-        let parts = name.strip_prefix("server.").and_then(|rest| rest.split_once(".peering."));
+        let parts = weft_names::server_name::parse_peering(&name);
         let (datacenter, trust_domain) = parts.ok_or("peering token server name value is invalid")?;
         if encoded.peer_id.is_empty() {
             return Err("peering token peer ID value is empty".to_owned());

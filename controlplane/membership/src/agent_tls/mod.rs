@@ -45,9 +45,6 @@ use role::Role;
 
 pub use datacenters::DatacenterTls;
 
-/// The domain in the names of agents' certificates.
-const DOMAIN: &str = "consul";
-
 /// The ALPN protocol between servers: gRPC after a greeting.
 const ALPN: &[u8] = b"weft-peer";
 
@@ -76,7 +73,7 @@ pub struct PeerTls {
 /// # Errors
 /// Certificates and join secret are missing, or the certificates cannot be used. The error says what to do.
 pub fn server_tls(config: &Config, raft_id: u64, alone: bool) -> anyhow::Result<PeerTls> {
-    let role = Role::new(config.node.datacenter.as_str(), DOMAIN);
+    let role = Role::server(config.node.datacenter.as_str());
     let (source, others) = match source(config, alone, &role, &role.clone().with_raft_id(raft_id))? {
         Source::Given(files) => (Source::Given(files), role),
         Source::Issued(issuer) => (Source::Issued(issuer), role.with_any_raft_id()),
@@ -90,9 +87,9 @@ pub fn server_tls(config: &Config, raft_id: u64, alone: bool) -> anyhow::Result<
 /// As [`server_tls`].
 pub fn client_tls(config: &Config) -> anyhow::Result<PeerTls> {
     let datacenter = config.node.datacenter.as_str();
-    let role = Role::client(datacenter, DOMAIN);
+    let role = Role::client(datacenter);
     let source = source(config, false, &role, &role)?;
-    PeerTls::new(source, Role::new(datacenter, DOMAIN), config, peer::ALPN_CLIENT)
+    PeerTls::new(source, Role::server(datacenter), config, peer::ALPN_CLIENT)
 }
 
 /// Checks that other agents would accept this one with the certificate in `files`. Blocks.
@@ -101,7 +98,7 @@ pub fn client_tls(config: &Config) -> anyhow::Result<PeerTls> {
 /// A file cannot be used. The error names the file and the reason.
 pub fn check(config: &Config, files: &CertificateFiles) -> anyhow::Result<()> {
     let datacenter = config.node.datacenter.as_str();
-    let role = if config.server { Role::new(datacenter, DOMAIN) } else { Role::client(datacenter, DOMAIN) };
+    let role = if config.server { Role::server(datacenter) } else { Role::client(datacenter) };
     Files::new(files.clone(), role).credentials().map(drop)
 }
 
@@ -209,7 +206,7 @@ impl PeerTls {
         let client = client_config(credentials.clone(), &credentials, protocol)?;
         let own = &config.node.datacenter;
         let with_role = |role| Arc::new(CallerVerifier { credentials: Arc::clone(&credentials), role });
-        let (role, agents) = (with_role(role), with_role(Role::client(own.as_str(), DOMAIN)));
+        let (role, agents) = (with_role(role), with_role(Role::client(own.as_str())));
         let datacenters = Arc::new(DatacenterVerifier::new(Arc::clone(&credentials), own.clone()));
         let tls = Tls {
             client: Arc::new(client),

@@ -2,40 +2,19 @@
 
 use rustls::pki_types::CertificateDer;
 use weft_model::Datacenter;
+use weft_names::{parse_server_uri, server_name, server_uri};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer;
-
-use super::DOMAIN;
-
-const SCHEME: &str = "weft://";
 
 /// The role that an agent's certificate must have: server or client agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Role {
     datacenter: String,
-    kind: AgentKind,
-    /// `server.<datacenter>.<domain>`, as Consul's `verify_server_hostname` requires, or
-    /// `client.<datacenter>.<domain>`.
+    is_client: bool,
+    /// The DNS name, as Consul's `verify_server_hostname` requires it.
     name: String,
     number: Number,
-}
-
-/// The kind of agent that a certificate is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum AgentKind {
-    Server,
-    /// A client agent.
-    Client,
-}
-
-impl AgentKind {
-    fn as_str(self) -> &'static str {
-        match self {
-            Self::Server => "server",
-            Self::Client => "client",
-        }
-    }
 }
 
 /// Whether a certificate contains the Raft ID of its server.
@@ -48,18 +27,15 @@ enum Number {
 }
 
 impl Role {
-    pub(super) fn new(datacenter: &str, domain: &str) -> Self {
-        Self::of(AgentKind::Server, datacenter, domain)
+    /// The role that the certificates of servers must have.
+    pub(super) fn server(datacenter: &str) -> Self {
+        let name = server_name::servers(datacenter);
+        Self { datacenter: datacenter.to_owned(), is_client: false, name, number: Number::Optional }
     }
 
     /// The role that the certificates of client agents must have.
-    pub(super) fn client(datacenter: &str, domain: &str) -> Self {
-        Self::of(AgentKind::Client, datacenter, domain)
-    }
-
-    fn of(kind: AgentKind, datacenter: &str, domain: &str) -> Self {
-        let name = format!("{}.{datacenter}.{domain}", kind.as_str());
-        Self { datacenter: datacenter.to_owned(), kind, name, number: Number::Optional }
+    pub(super) fn client(datacenter: &str) -> Self {
+        Self { is_client: true, name: server_name::clients(datacenter), ..Self::server(datacenter) }
     }
 
     /// The role that the certificate of the server with this Raft ID must have.
@@ -73,7 +49,7 @@ impl Role {
     }
 
     pub(super) fn is_client(&self) -> bool {
-        self.kind == AgentKind::Client
+        self.is_client
     }
 
     pub(super) fn name(&self) -> &str {
@@ -83,7 +59,7 @@ impl Role {
     /// The URI with the server's Raft ID in its certificate.
     pub(super) fn uri(&self) -> Option<String> {
         let Number::Is(id) = self.number else { return None };
-        Some(format!("{SCHEME}{}/server/{id}", self.datacenter))
+        Some(server_uri(&self.datacenter, id))
     }
 
     /// Checks that a certificate has this role.
@@ -92,20 +68,20 @@ impl Role {
     /// The certificate lacks a name, or contains one that is not allowed.
     pub(super) fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), String> {
         let Names { dns, uris } = Names::read(certificate).ok_or("it cannot be parsed")?;
+        let kind = if self.is_client { "client" } else { "server" };
         if let Some(spiffe) = uris.iter().find(|uri| uri.starts_with(weft_names::spiffe::SCHEME)) {
-            return Err(format!("it belongs to the mesh ({spiffe}), not to a {}", self.kind.as_str()));
+            return Err(format!("it belongs to the mesh ({spiffe}), not to a {kind}"));
         }
         if !dns.iter().any(|name| name.eq_ignore_ascii_case(&self.name)) {
             let found = if dns.is_empty() { "none".to_owned() } else { dns.join(", ") };
             return Err(format!(
-                "it does not belong to a {} of datacenter {:?}: it must name {}, but names {found} (correct \
+                "it does not belong to a {kind} of datacenter {:?}: it must name {}, but names {found} (correct \
                  --datacenter, --retry-join or cert_file)",
-                self.kind.as_str(),
-                self.datacenter,
-                self.name
+                self.datacenter, self.name
             ));
         }
-        let foreign = uris.iter().find(|uri| number(uri).is_none_or(|(datacenter, _)| datacenter != self.datacenter));
+        let foreign =
+            uris.iter().find(|uri| parse_server_uri(uri).is_none_or(|(datacenter, _)| datacenter != self.datacenter));
         match (foreign, uris.is_empty(), self.number) {
             (Some(uri), ..) => {
                 Err(format!("it names {uri}, which is not a server of datacenter {:?}", self.datacenter))
@@ -121,7 +97,7 @@ impl Role {
 /// The Raft ID of the server that a certificate was issued to.
 pub(super) fn owner(certificate: &CertificateDer<'_>) -> Option<u64> {
     let names = Names::read(certificate)?;
-    names.uris.iter().find_map(|uri| number(uri)).map(|(_, id)| id)
+    names.uris.iter().find_map(|uri| parse_server_uri(uri)).map(|(_, id)| id)
 }
 
 /// The one datacenter, other than `own`, for which a certificate can stand: the first that it names.
@@ -130,18 +106,13 @@ pub(super) fn owner(certificate: &CertificateDer<'_>) -> Option<u64> {
 /// The certificate belongs to the mesh, to a client agent, or to a server of `own`.
 pub(super) fn other_datacenter(certificate: &CertificateDer<'_>, own: &Datacenter) -> Result<Datacenter, String> {
     let Names { dns, uris } = Names::read(certificate).ok_or("it cannot be parsed")?;
-    let names = dns.iter().filter_map(|name| name.strip_suffix(DOMAIN)?.strip_suffix('.')?.strip_prefix("server."));
+    let names = dns.iter().filter_map(|name| server_name::parse_servers(name));
     let mut names = names.filter_map(|name| Datacenter::parse(name).ok()).peekable();
     if names.peek().is_none() || uris.iter().any(|uri| uri.starts_with(weft_names::spiffe::SCHEME)) {
         return Err("it does not belong to a server".to_owned());
     }
     let same = || format!("it belongs to a server of {own}, like this one: each datacenter needs a name of its own");
     names.find(|name| name != own).ok_or_else(same)
-}
-
-fn number(uri: &str) -> Option<(&str, u64)> {
-    let (datacenter, id) = uri.strip_prefix(SCHEME)?.split_once("/server/")?;
-    Some((datacenter, id.parse().ok()?))
 }
 
 struct Names {
