@@ -2,7 +2,6 @@
 //! as a whole.
 
 use std::error::Error;
-use std::fmt;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
@@ -153,18 +152,8 @@ impl ClientCertVerifier for CallerVerifier {
     signature_methods!(tls12: false);
 }
 
-/// A certificate of a trusted CA with the wrong role.
-#[derive(Debug)]
-struct WrongRole(String);
-
-impl fmt::Display for WrongRole {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl Error for WrongRole {}
-
+/// The error for a certificate of a trusted CA with the wrong role.
 pub(super) fn refused(why: String) -> rustls::Error {
-    rustls::Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(WrongRole(why)))))
+    let why = Box::<dyn Error + Send + Sync>::from(why);
+    rustls::Error::InvalidCertificate(CertificateError::Other(OtherError(why.into())))
 }

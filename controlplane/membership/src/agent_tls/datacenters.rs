@@ -5,7 +5,6 @@
 //! server of another one.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
 
 use anyhow::Context as _;
@@ -86,11 +85,13 @@ impl DatacenterTls {
 }
 
 /// Verifies the servers of other clusters, as callers and when they are called.
+#[derive(Debug)]
 pub(super) struct DatacenterVerifier {
     credentials: Arc<CredentialStore>,
     trusted: Trusted,
 }
 
+#[derive(Debug)]
 enum Trusted {
     /// The servers of all datacenters except `own`. The store with the registry exists later than the TLS configuration.
     Others { own: Datacenter, store: OnceLock<Weak<Store>> },
@@ -150,12 +151,6 @@ fn verifier_of(roots: &BTreeSet<String>) -> anyhow::Result<Arc<WebPkiServerVerif
     let roots = roots.iter().map(decode).collect::<Option<_>>().context("a CA cannot be decoded")?;
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     Ok(WebPkiServerVerifier::builder_with_provider(Arc::new(RootCertStore { roots }), provider).build()?)
-}
-
-impl fmt::Debug for DatacenterVerifier {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("DatacenterVerifier").finish_non_exhaustive()
-    }
 }
 
 impl ServerCertVerifier for DatacenterVerifier {
