@@ -116,8 +116,11 @@ pub const GONE: &str = "Agent not live or unreachable";
 
 /// The update of `serfHealth` with which an agent announces its restart.
 pub fn restarting(node: &NodeName) -> Command {
-    let (check, output) = (SERF_HEALTH.into(), RESTARTING.to_owned());
-    Command::UpdateCheck { node: node.clone(), check, status: CheckStatus::Passing, output }
+    serf_health_update(node, CheckStatus::Passing, RESTARTING)
+}
+
+pub fn serf_health_update(node: &NodeName, status: CheckStatus, output: &str) -> Command {
+    Command::UpdateCheck { node: node.clone(), check: SERF_HEALTH.into(), status, output: output.to_owned() }
 }
 
 /// Registers this agent's node in the catalog, or updates its registration. An unchanged registration wakes no blocking
@@ -151,13 +154,8 @@ async fn move_registrations(store: &Store, node: &Node, registration: &mut Regis
     );
     let checks = view.node_checks(&former).into_iter().map(|check| (*check.value).clone());
     registration.checks.extend(checks.filter(|check| check.id != SERF_HEALTH));
-    let renamed = Command::UpdateCheck {
-        node: former,
-        check: SERF_HEALTH.into(),
-        status: CheckStatus::Critical,
-        output: format!("The agent's node was renamed to {}", node.name),
-    };
-    match store.propose(renamed).await {
+    let output = format!("The agent's node was renamed to {}", node.name);
+    match store.propose(serf_health_update(&former, CheckStatus::Critical, &output)).await {
         // Without `serfHealth`, the old node does not count as healthy.
         Ok(_) | Err(ProposeError::Refused(ApplyError::NotFound(_))) => Ok(()),
         Err(error) => Err(error).context("cannot mark the old node name as failed"),

@@ -5,7 +5,7 @@ use weft_model::{CheckId, Command};
 use weft_state::StateView;
 
 use super::server_health::{ClusterSnapshot, HealthHistory};
-use crate::node::{ALIVE, GONE, RESTART_MAX, RESTARTING};
+use crate::node::{ALIVE, GONE, RESTART_MAX, RESTARTING, serf_health_update};
 
 /// The updates of the servers' `serfHealth` checks whose status is outdated.
 pub(super) fn commands(view: &StateView<'_>, history: &HealthHistory, snapshot: &ClusterSnapshot) -> Vec<Command> {
@@ -21,8 +21,7 @@ pub(super) fn commands(view: &StateView<'_>, history: &HealthHistory, snapshot: 
             Some(time) if restarting && time < RESTART_MAX => return None,
             Some(_) => (CheckStatus::Critical, GONE),
         };
-        let output = output.to_owned();
-        (known.value.status != status).then(|| Command::UpdateCheck { node, check: check.clone(), status, output })
+        (known.value.status != status).then(|| serf_health_update(&node, status, output))
     });
     differing.collect()
 }

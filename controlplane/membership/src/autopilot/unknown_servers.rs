@@ -14,7 +14,7 @@ use weft_state::StateView;
 
 use super::dead_servers::{GONE_AFTER, LEARNER_AFTER};
 use super::server_health::{FAILED_AFTER, HealthHistory};
-use crate::node::{GONE, SERVER_SERVICE};
+use crate::node::{GONE, SERVER_SERVICE, serf_health_update};
 
 /// Catalog nodes with the `consul` service of a server that match no member of the Raft configuration by ID or name.
 pub(super) fn nodes(view: &StateView<'_>, members: &[Member]) -> BTreeSet<NodeName> {
@@ -44,12 +44,8 @@ pub(super) fn commands(
         if age >= FAILED_AFTER + kept {
             return Some(Command::Deregister { node: node.clone(), target: Target::Node });
         }
-        (age >= FAILED_AFTER && status != CheckStatus::Critical).then(|| Command::UpdateCheck {
-            node: node.clone(),
-            check: SERF_HEALTH.into(),
-            status: CheckStatus::Critical,
-            output: GONE.to_owned(),
-        })
+        (age >= FAILED_AFTER && status != CheckStatus::Critical)
+            .then(|| serf_health_update(node, CheckStatus::Critical, GONE))
     });
     due.collect()
 }

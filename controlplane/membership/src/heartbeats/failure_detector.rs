@@ -9,7 +9,7 @@ use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_model::{CheckId, Command, NodeName};
 use weft_state::StateView;
 
-use crate::node::{ALIVE, GONE, RESTART_MAX, RESTARTING, SEGMENT, SERVER_SERVICE};
+use crate::node::{ALIVE, GONE, RESTART_MAX, RESTARTING, SEGMENT, SERVER_SERVICE, serf_health_update};
 
 /// An agent without a heartbeat for this long has failed. Agents send one every 1.5 seconds.
 pub(super) const FAILED_AFTER: Duration = Duration::from_secs(6);
@@ -75,10 +75,6 @@ fn is_agent(view: &StateView<'_>, node: &Node) -> bool {
     node.meta.contains_key(SEGMENT)
         && view.check(&node.name, &CheckId::from(SERF_HEALTH)).is_some()
         && view.service(&node.name, &SERVER_SERVICE.into()).is_none()
-}
-
-pub fn serf_health_update(node: &NodeName, status: CheckStatus, output: &str) -> Command {
-    Command::UpdateCheck { node: node.clone(), check: SERF_HEALTH.into(), status, output: output.to_owned() }
 }
 
 #[cfg(test)]

@@ -17,7 +17,6 @@ use weft_model::{Command, NodeName};
 use weft_raft::Raft;
 use weft_state::{StateView, Store};
 
-pub use failure_detector::serf_health_update;
 use failure_detector::{FAILED_AFTER, FailureDetector};
 pub use last_seen::LastSeen;
 

@@ -12,8 +12,8 @@ use weft_agent_link::message::{Aliased, Apply, Ask, AskAliased, Heartbeat, Hello
 use weft_api::access::{AccessControl as _, Bearer, UnknownToken};
 use weft_checks::CheckResult;
 use weft_membership::coordinates::Coordinates;
-use weft_membership::heartbeats::{LastSeen, serf_health_update};
-use weft_membership::node::{GONE, RESTARTING};
+use weft_membership::heartbeats::LastSeen;
+use weft_membership::node::{GONE, RESTARTING, serf_health_update};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::catalog::Node;
 use weft_model::command::Target;
