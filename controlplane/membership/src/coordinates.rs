@@ -80,53 +80,39 @@ pub trait CoordinateCatalog: Send + Sync {
     fn publish(&self, own: NodeCoordinate) -> impl Future<Output = bool> + Send;
 }
 
-/// The [`CoordinateCatalog`] of a server, which reads its own state.
-pub struct CatalogCoordinates {
-    pub store: Arc<Store>,
-}
-
-impl CoordinateCatalog for CatalogCoordinates {
+/// A server reads its own state.
+impl CoordinateCatalog for Arc<Store> {
     async fn coordinates(&self, node: &NodeName) -> Option<Coordinates> {
-        Some(Coordinates::of(&StateView::new(&self.store.current()), node))
+        Some(Coordinates::of(&StateView::new(&self.current()), node))
     }
 
     async fn publish(&self, own: NodeCoordinate) -> bool {
-        if let Err(error) = self.store.propose(Command::CoordinatesUpdate(vec![own])).await {
+        if let Err(error) = self.propose(Command::CoordinatesUpdate(vec![own])).await {
             tracing::debug!(%error, "cannot update the network coordinate");
         }
         true
     }
 }
 
-/// Determines the network coordinate of one node.
-pub struct CoordinateUpdater<M> {
-    pub catalog: M,
-    pub node: NodeName,
-}
-
-impl<M: CoordinateCatalog> CoordinateUpdater<M> {
-    /// Measures and publishes the network coordinate for as long as the agent runs.
-    pub async fn run(self) {
-        let mut vivaldi = Vivaldi::default();
-        let mut known = false;
-        loop {
-            let mut is_allowed = true;
-            if let Some(coordinates) = self.catalog.coordinates(&self.node).await {
-                if let Some(stored) = coordinates.own.as_ref().filter(|_| !known) {
-                    vivaldi = Vivaldi::at(stored.clone());
-                }
-                known |= coordinates.own.is_some();
-                measure(&mut vivaldi, &coordinates.servers).await;
-                if coordinates.is_registered
-                    && coordinates.own.is_none_or(|stored| is_notable(&stored, vivaldi.place()))
-                {
-                    let (node, coord) = (self.node.clone(), vivaldi.place().clone());
-                    is_allowed = self.catalog.publish(NodeCoordinate { node, segment: String::new(), coord }).await;
-                }
+/// Measures and publishes the network coordinate of a node for as long as its agent runs.
+pub async fn run(catalog: impl CoordinateCatalog, node: NodeName) {
+    let mut vivaldi = Vivaldi::default();
+    let mut known = false;
+    loop {
+        let mut is_allowed = true;
+        if let Some(coordinates) = catalog.coordinates(&node).await {
+            if let Some(stored) = coordinates.own.as_ref().filter(|_| !known) {
+                vivaldi = Vivaldi::at(stored.clone());
             }
-            let pause = if known || !is_allowed { PAUSE } else { Duration::from_secs(1) };
-            sleep(pause.mul_f64(rand::random_range(1.0..1.25))).await;
+            known |= coordinates.own.is_some();
+            measure(&mut vivaldi, &coordinates.servers).await;
+            if coordinates.is_registered && coordinates.own.is_none_or(|stored| is_notable(&stored, vivaldi.place())) {
+                let (node, coord) = (node.clone(), vivaldi.place().clone());
+                is_allowed = catalog.publish(NodeCoordinate { node, segment: String::new(), coord }).await;
+            }
         }
+        let pause = if known || !is_allowed { PAUSE } else { Duration::from_secs(1) };
+        sleep(pause.mul_f64(rand::random_range(1.0..1.25))).await;
     }
 }
 

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use weft_membership::autopilot::Autopilot;
-use weft_membership::coordinates::{CatalogCoordinates, CoordinateUpdater};
-use weft_membership::heartbeats;
+use weft_membership::{coordinates, heartbeats};
 use weft_proxies::authority;
 use weft_settings::Config;
 use weft_telemetry::span_export;
@@ -47,8 +46,6 @@ pub(super) fn after_registration(
         expect: config.cluster.expect,
         health: member.health.clone(),
     };
-    let coordinates =
-        CoordinateUpdater { catalog: CatalogCoordinates { store: store() }, node: member.cluster.node.name.clone() };
     let (entries, management) = (config.entries.clone(), config.acl.initial_management.clone());
     let sealed_dir = config.data_dir.clone().filter(|_| !config.ca_seal_keys.is_empty());
     vec![
@@ -62,7 +59,7 @@ pub(super) fn after_registration(
             bootstrap_entries::run(store(), raft(), entries, policy, keys()),
         ),
         always("session timers", Arc::clone(&member.timers).run()),
-        when(config.tells_coordinates, "coordinates", coordinates.run()),
+        when(config.tells_coordinates, "coordinates", coordinates::run(store(), member.cluster.node.name.clone())),
         always("health checks", runner.run()),
         when(!config.dev, "CA key encryption", authority::log_key_encryption(store(), raft(), keys())),
         optional("clear text", sealed_dir.map(|dir| clear_text::erase(store(), raft(), dir))),

@@ -16,8 +16,7 @@ use weft_agent_link::forward::{Destination, Forwarder};
 use weft_api::host::Cluster as _;
 use weft_api::{ApiMetrics, Host, Limits, PlainText};
 use weft_checks::Checks;
-use weft_membership::coordinates::CoordinateUpdater;
-use weft_membership::{agent_tls, node};
+use weft_membership::{agent_tls, coordinates, node};
 use weft_metrics::Metrics;
 use weft_model::catalog::Node;
 use weft_settings::Config;
@@ -25,8 +24,6 @@ use weft_state::Store;
 
 use super::checks::{ClientChecks, RemoteNodeHealth};
 use super::cluster::ClientCluster;
-use super::coordinates::RemoteCoordinates;
-use super::dns::RemoteDns;
 use super::greeting::ClientGreeting;
 use super::local_state::{LocalStateWriter, Tokens};
 use super::registration_files::RegistrationFiles;
@@ -91,9 +88,10 @@ impl ClientAgent {
         acl.resolve_with(Arc::new(servers.clone()));
         let others = RemoteNodeHealth { servers: servers.clone(), tokens: tokens.clone(), acl: acl.clone() };
         let runner = runner.with_remote_health(Arc::new(others));
-        let names = Arc::new(RemoteDns { servers: servers.clone(), acl: acl.clone() });
+        let departure = Departure::default();
+        let cluster = ClientCluster { servers: servers.clone(), acl: acl.clone(), departure: departure.clone() };
         let metrics = Arc::<Metrics>::default();
-        let names = weft_dns::Handler::relaying(names, config.dns.clone());
+        let names = weft_dns::Handler::relaying(Arc::new(cluster.clone()), config.dns.clone());
         let limits = host::http_limits(&config);
         let output_every = Arc::new(RwLock::new(config.checks.output_every));
         let definitions = Arc::new(RwLock::new(config.definitions.clone()));
@@ -113,8 +111,6 @@ impl ClientAgent {
             watches: watches.clone(),
         };
         let (reloads, reloader) = Reloader::new(&config, parts);
-        let departure = Departure::default();
-        let cluster = ClientCluster { servers: servers.clone(), acl: acl.clone(), departure: departure.clone() };
         let host = Host {
             store: Arc::clone(&store),
             mesh: host::mesh(&config, &node),
@@ -140,8 +136,7 @@ impl ClientAgent {
             .await
             .context("definitions")?;
 
-        let catalog = RemoteCoordinates { servers: servers.clone(), acl: acl.clone() };
-        let coordinates = CoordinateUpdater { catalog, node: node.name.clone() };
+        let coordinates = coordinates::run(cluster.clone(), node.name.clone());
         let sync = StateSyncer {
             store: Arc::clone(&store),
             node: Arc::clone(&node),
@@ -154,7 +149,7 @@ impl ClientAgent {
             always("health checks", runner.run()),
             always("reloads", reloader.run()),
             always("heartbeats", while_staying(departure.clone(), heartbeat::run(servers.clone()))),
-            when(config.tells_coordinates, "coordinates", while_staying(departure.clone(), coordinates.run())),
+            when(config.tells_coordinates, "coordinates", while_staying(departure.clone(), coordinates)),
             always("anti-entropy", while_staying(departure, sync.run())),
             always("metrics", host::push_metrics(host.clone())),
             optional("span export", weft_telemetry::span_export::start(&host)),

@@ -26,7 +26,7 @@ const LEAVE_MAX: Duration = Duration::from_secs(5);
 /// The time limit for the servers' answer to a question.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
-/// A client agent's cluster operations for the REST API, such as join and leave. Clones share their state.
+/// A client agent's access to the servers, for REST, DNS and network coordinates. Clones share their state.
 #[derive(Clone)]
 pub(super) struct ClientCluster {
     pub(super) servers: Servers,

@@ -2,24 +2,17 @@
 
 use std::time::Duration;
 
-use weft_access::Acl;
-use weft_agent_link::connection::Servers;
 use weft_agent_link::message::{APPLY, Apply, COORDINATES, Heartbeat};
 use weft_membership::coordinates::{CoordinateCatalog, Coordinates};
 use weft_model::coordinate::NodeCoordinate;
 use weft_model::{Command, NodeName};
 
+use super::cluster::ClientCluster;
 use super::state_syncer::WRITE_MAX;
 
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 
-/// A client agent's access to the network coordinates in the servers' catalog.
-pub(super) struct RemoteCoordinates {
-    pub(super) servers: Servers,
-    pub(super) acl: Acl,
-}
-
-impl CoordinateCatalog for RemoteCoordinates {
+impl CoordinateCatalog for ClientCluster {
     async fn coordinates(&self, node: &NodeName) -> Option<Coordinates> {
         let beat = Heartbeat { node: node.clone() };
         let answer = self.servers.ask(COORDINATES, &beat, &self.acl.agent_token(), ANSWER_MAX).await;

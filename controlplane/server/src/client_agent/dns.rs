@@ -9,10 +9,11 @@ use futures::future::BoxFuture;
 use http::{HeaderValue, Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use tokio::time::timeout;
-use weft_access::Acl;
-use weft_agent_link::connection::{RequestError, SendError, Servers};
+use weft_agent_link::connection::SendError;
 use weft_agent_link::message::{DNS, DNS_CLIENT, DNS_SETTINGS, DNS_TRANSPORT, TOKEN};
 use weft_dns::{Relay, Settings, Transport};
+
+use super::cluster::ClientCluster;
 
 /// The time limit for a server's DNS response. It is shorter than the five seconds after which DNS clients retry.
 const ANSWER_MAX: Duration = Duration::from_secs(4);
@@ -23,14 +24,7 @@ const RESPONSE_MAX: usize = 1 << 16;
 /// How many times a DNS query is sent to a server if the connection is lost.
 const TRIES: u32 = 3;
 
-/// Forwards DNS queries to the servers.
-#[derive(Clone)]
-pub(super) struct RemoteDns {
-    pub(super) servers: Servers,
-    pub(super) acl: Acl,
-}
-
-impl Relay for RemoteDns {
+impl Relay for ClientCluster {
     fn ask(
         &self,
         request: Vec<u8>,
@@ -41,19 +35,14 @@ impl Relay for RemoteDns {
         let this = self.clone();
         async move {
             let answered = timeout(ANSWER_MAX, this.look_up(request, way, from, &settings)).await;
-            answered.unwrap_or_else(|_| Err("no server answered in time".to_owned())).map_or_else(
-                |why| {
-                    tracing::debug!(%why, "cannot forward a DNS query");
-                    None
-                },
-                Some,
-            )
+            let answered = answered.unwrap_or_else(|_| Err("no server answered in time".to_owned()));
+            answered.inspect_err(|why| tracing::debug!(%why, "cannot forward a DNS query")).ok()
         }
         .boxed()
     }
 }
 
-impl RemoteDns {
+impl ClientCluster {
     async fn look_up(
         &self,
         asked: Vec<u8>,
@@ -68,7 +57,7 @@ impl RemoteDns {
             Transport::Tcp => "tcp",
         };
         for _ in 0..TRIES {
-            let connection = self.servers.connection().await.map_err(|error: RequestError| error.to_string())?;
+            let connection = self.servers.connection().await.map_err(|error| error.to_string())?;
             let mut request = Request::post(format!("https://server{DNS}"))
                 .header(TOKEN, self.acl.dns_token().reveal())
                 .header(DNS_TRANSPORT, way)

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use weft_agent_link::connection::{Connection, RequestError, Servers};
-use weft_agent_link::message::{HEARTBEAT, Heartbeat, Welcome};
+use weft_agent_link::connection::Servers;
+use weft_agent_link::message::{HEARTBEAT, Heartbeat};
 use weft_model::secret::Secret;
 
 /// The pause between heartbeats. After six seconds without one, the leader marks the agent as failed.
@@ -27,7 +27,8 @@ pub(super) async fn run(servers: Servers) {
             sleep(RETRY).await;
             continue;
         };
-        match send_heartbeat(&servers, &connection, &beat).await {
+        let answer = connection.ask(HEARTBEAT, &beat, &Secret::default(), ANSWER_MAX).await;
+        match answer.inspect(|welcome| servers.update_known(&welcome.servers)) {
             Ok(welcome) if welcome.in_touch => in_touch = Instant::now(),
             Ok(_) if in_touch.max(connection.since).elapsed() > OUT_OF_TOUCH => {
                 tracing::warn!(
@@ -47,10 +48,4 @@ pub(super) async fn run(servers: Servers) {
         }
         sleep(EVERY.mul_f64(0.9 + 0.1 * rand::random::<f64>())).await;
     }
-}
-
-async fn send_heartbeat(servers: &Servers, connection: &Connection, beat: &Heartbeat) -> Result<Welcome, RequestError> {
-    let welcome: Welcome = connection.ask(HEARTBEAT, beat, &Secret::default(), ANSWER_MAX).await?;
-    servers.update_known(&welcome.servers);
-    Ok(welcome)
 }

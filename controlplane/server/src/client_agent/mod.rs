@@ -6,7 +6,7 @@
 //! checks ────────────────────┘      │            │ rows, when they change
 //!                                   └─> plan <───┘
 //!                                         └─> writes ─> a server
-//! REST, xDS, DNS ─> Forwarder, RemoteDns ─> Servers (one connection at a time)
+//! REST, xDS, DNS ─> Forwarder, dns ─> Servers (one connection at a time)
 //! ```
 
 mod anti_entropy;
