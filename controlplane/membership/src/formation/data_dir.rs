@@ -1,7 +1,7 @@
 //! Opens the data directory at start: checks its owner, locks it and increments the counter that reveals older copies
 //! of it.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
@@ -33,7 +33,7 @@ pub enum Rejoin {
 pub fn open(data_dir: Option<&Path>, datacenter: &str, rejoin: Rejoin) -> anyhow::Result<Opened> {
     let identity_file = IdentityFile::new(data_dir);
     data_dir.map(data_dir_check::check).transpose()?;
-    let lock = data_dir.map(lock).transpose()?;
+    let lock = data_dir.map(|dir| data_dir_check::lock(dir, "server.lock")).transpose()?;
     let mut identity = match (identity_file.load()?, data_dir) {
         (Some(identity), Some(dir)) => check(identity, dir, datacenter, rejoin)?,
         (Some(identity), None) => identity,
@@ -70,18 +70,6 @@ fn check(identity: Identity, dir: &Path, datacenter: &str, rejoin: Rejoin) -> an
             Ok(identity)
         }
         (None, Rejoin::No) => Ok(identity),
-    }
-}
-
-fn lock(dir: &Path) -> anyhow::Result<File> {
-    fs::create_dir_all(dir).with_context(|| data_dir_check::unusable(dir))?;
-    let path = dir.join("server.lock");
-    let file = File::options().create(true).truncate(false).write(true).open(&path);
-    let file = file.with_context(|| data_dir_check::unusable(dir))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => bail!("data directory {} is in use by another process", dir.display()),
-        Err(TryLockError::Error(error)) => Err(error).with_context(|| path.display().to_string()),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Checks that a directory can be this server's data directory, before anything is written to it.
 
 use std::ffi::OsStr;
-use std::fs;
+use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::Path;
 
@@ -58,8 +58,23 @@ pub(super) fn check(dir: &Path) -> anyhow::Result<()> {
     weft_raft::check_data_dir(dir).map_err(Into::into)
 }
 
+/// Creates a data directory, and locks its file `name` until the returned file is dropped. Blocks.
+///
+/// # Errors
+/// The directory is in use or not accessible.
+pub fn lock(dir: &Path, name: &str) -> anyhow::Result<File> {
+    fs::create_dir_all(dir).with_context(|| unusable(dir))?;
+    let path = dir.join(name);
+    let file = File::options().create(true).truncate(false).write(true).open(&path).with_context(|| unusable(dir))?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(TryLockError::WouldBlock) => bail!("data directory {} is in use by another process", dir.display()),
+        Err(TryLockError::Error(error)) => Err(error).with_context(|| path.display().to_string()),
+    }
+}
+
 /// The error context of a data directory that cannot be read or written.
-pub fn unusable(dir: &Path) -> String {
+fn unusable(dir: &Path) -> String {
     format!(
         "data directory {} cannot be used: give this process read and write permission, or set another --data-dir",
         dir.display()

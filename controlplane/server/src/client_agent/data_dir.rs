@@ -1,11 +1,11 @@
 //! A client agent's data directory.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File};
 use std::path::Path;
 
 use anyhow::{Context, bail};
 use serde_json::{Value, json};
-use weft_membership::formation::data_dir_check::{CLIENT_FILE, unusable};
+use weft_membership::formation::data_dir_check::{CLIENT_FILE, lock};
 use weft_secret_file::{Durability, replace};
 
 /// Files that only a server's data directory has.
@@ -22,16 +22,9 @@ pub(super) fn acquire(dir: &Path, datacenter: &str) -> anyhow::Result<File> {
             dir.display()
         );
     }
-    fs::create_dir_all(dir).with_context(|| unusable(dir))?;
-    let path = dir.join("client.lock");
-    let lock = File::options().create(true).truncate(false).write(true).open(&path).with_context(|| unusable(dir))?;
-    match lock.try_lock() {
-        Ok(()) => {}
-        Err(TryLockError::WouldBlock) => bail!("data directory {} is in use by another process", dir.display()),
-        Err(TryLockError::Error(error)) => return Err(error).with_context(|| path.display().to_string()),
-    }
+    let locked = lock(dir, "client.lock")?;
     check_datacenter(dir, datacenter)?;
-    Ok(lock)
+    Ok(locked)
 }
 
 fn check_datacenter(dir: &Path, datacenter: &str) -> anyhow::Result<()> {
