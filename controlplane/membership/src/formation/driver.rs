@@ -106,7 +106,7 @@ impl Driver {
         let share = rand::random();
         let due = self.schedule.due(self.machine.targets(), now.monotonic, self.machine.is_settled(), share);
         for address in due {
-            self.ask(address, Question::Greet);
+            self.ask(address, Question::Greet, None);
         }
         Ok(())
     }
@@ -131,7 +131,7 @@ impl Driver {
                 };
                 self.perform(actions).await?;
             }
-            Input::Join { address, reply } => self.join(address, reply),
+            Input::Join { address, reply } => self.ask(address, Question::Invite, Some(reply)),
             Input::Departing(departing) => self.machine.departing = departing,
             Input::Left(reply) => {
                 self.machine.identity.left = true;
@@ -164,7 +164,7 @@ impl Driver {
         self.save().await?;
         for action in actions {
             match action {
-                Action::Ask { address, question } => self.ask(address, question),
+                Action::Ask { address, question } => self.ask(address, question, None),
                 Action::Bootstrap(members) => {
                     tracing::info!(servers = members.len(), "bootstrapping a cluster");
                     if let Err(error) = self.raft.initialize(members).await {
@@ -191,30 +191,14 @@ impl Driver {
         let participation =
             Participation { open: self.machine.is_open(), cluster: self.saved.cluster_or_pledge().map(str::to_owned) };
         self.peer_identity.set_cluster(participation.cluster.as_deref().unwrap_or_default());
-        self.participation.send_if_modified(|shown| {
-            let changed = *shown != participation;
-            *shown = participation;
-            changed
-        });
+        self.participation.send_if_modified(|shown| std::mem::replace(shown, participation) != *shown);
         Ok(())
     }
 
-    fn ask(&mut self, address: String, question: Question) {
+    /// Sends a request to the server at `address`. `reply` tells an operator whether that server has accepted this one.
+    fn ask(&mut self, address: String, question: Question, reply: Option<oneshot::Sender<Result<(), String>>>) {
         let Some(results) = self.results.upgrade() else { return };
         let asked = Asked { hello: self.machine.hello(self.now()), question };
-        let transport = Arc::clone(&self.transport);
-        self.asking.spawn(async move {
-            let result = ask(&*transport, &address, &asked).await.map(Box::new);
-            // Reporting a peer's answer fails if the driver has ended.
-            drop(results.send(Input::Answered { address, asked: asked.question, result }).await);
-        });
-    }
-
-    /// Contacts at once the server at an address that an operator wants to join. The machine keeps the address if the
-    /// server answers.
-    fn join(&mut self, address: String, reply: oneshot::Sender<Result<(), String>>) {
-        let Some(results) = self.results.upgrade() else { return };
-        let asked = Asked { hello: self.machine.hello(self.now()), question: Question::Invite };
         let transport = Arc::clone(&self.transport);
         self.asking.spawn(async move {
             let result = ask(&*transport, &address, &asked).await;
@@ -223,11 +207,9 @@ impl Driver {
                 Ok(_) => Ok(()),
                 Err(error) => Err(error.to_string()),
             };
-            drop(
-                results.send(Input::Answered { address, asked: Question::Invite, result: result.map(Box::new) }).await,
-            );
-            // Sending the reply fails if the caller no longer waits for it.
-            drop(reply.send(said));
+            // Sending fails if the driver has ended, or if the operator no longer waits for the reply.
+            drop(results.send(Input::Answered { address, asked: asked.question, result: result.map(Box::new) }).await);
+            drop(reply.map(|reply| reply.send(said)));
         });
     }
 
@@ -260,22 +242,14 @@ impl Driver {
 
     fn publish_status(&self) {
         let now = self.now();
+        let own = self.machine.hello(now);
         let status = FormationStatus {
             settled: self.machine.is_settled(),
             cluster: self.saved.cluster.clone(),
             stop: self.status.borrow().stop.clone(),
-            builds: self
-                .machine
-                .present(now.monotonic)
-                .chain([&self.machine.hello(now)])
-                .map(feature_level::of)
-                .collect(),
+            builds: self.machine.present(now.monotonic).chain([&own]).map(feature_level::of).collect(),
         };
-        self.status.send_if_modified(|shown| {
-            let changed = *shown != status;
-            *shown = status;
-            changed
-        });
+        self.status.send_if_modified(|shown| std::mem::replace(shown, status) != *shown);
     }
 
     fn warn(&mut self, text: String) {

@@ -23,10 +23,10 @@ use super::hello::{Answer, Asked};
 
 /// Whether Raft may take part in elections and replication, and in which cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Participation {
-    pub open: bool,
+pub(super) struct Participation {
+    pub(super) open: bool,
     /// The cluster whose servers may call Raft: this server's own, or the one that it has pledged to join.
-    pub cluster: Option<String>,
+    pub(super) cluster: Option<String>,
 }
 
 /// Whether an RPC method belongs to elections or log replication.
@@ -38,16 +38,12 @@ fn is_guarded(method: Method) -> bool {
 }
 
 /// Filters Raft's calls to its peers.
-pub struct OutboundFence {
-    transport: Arc<dyn Transport>,
-    participation: watch::Receiver<Participation>,
+pub(super) struct OutboundFence {
+    pub(super) transport: Arc<dyn Transport>,
+    pub(super) participation: watch::Receiver<Participation>,
 }
 
 impl OutboundFence {
-    pub fn new(transport: Arc<dyn Transport>, participation: watch::Receiver<Participation>) -> Self {
-        Self { transport, participation }
-    }
-
     fn refuse(&self, method: Method) -> Result<(), TransportError> {
         if is_guarded(method) && !self.participation.borrow().open {
             return Err(TransportError::Unreachable(

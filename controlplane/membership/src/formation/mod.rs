@@ -23,7 +23,7 @@ mod retry_join;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,11 +35,13 @@ use weft_calls::{Call, Handlers};
 use weft_model::feature::LEVEL;
 use weft_raft::peer::PeerIdentity;
 use weft_raft::{Raft, Server, Transport};
+use weft_settings::ClusterConfig;
 
 pub use data_dir::{Opened, Rejoin, open};
 pub use driver::FormationStatus;
 use driver::{Driver, Input};
-pub use fence::{InboundFence, OutboundFence, Participation};
+pub use fence::InboundFence;
+use fence::{OutboundFence, Participation};
 use hello::{Asked, Hello, Outcome, Question, Verdict};
 use identity::Identity;
 use machine::{LocalServer, Machine, Now};
@@ -53,17 +55,6 @@ const GONE_AFTER: Duration = Duration::from_secs(5);
 
 /// The capacity of the input queue of cluster formation. Senders wait when it is full.
 const QUEUE: usize = 256;
-
-/// The settings of cluster formation.
-#[derive(Clone, Debug)]
-pub struct FormationSettings {
-    pub server: Server,
-    pub version: String,
-    /// `bootstrap_expect`; 0: this server does not bootstrap a cluster.
-    pub expect: u32,
-    pub retry_join: BTreeSet<String>,
-    pub retry_interval: Duration,
-}
 
 /// The parts of cluster formation that exist before Raft starts.
 pub struct Bootstrap {
@@ -85,13 +76,13 @@ impl Bootstrap {
         let (sender, inputs) = mpsc::channel(QUEUE);
         let cluster = identity.cluster_or_pledge().map(str::to_owned);
         let (participation, seen) = watch::channel(Participation { open: false, cluster });
-        let inbound_fence = Arc::new(InboundFence::new(seen, sender.clone()));
-        Self { inputs, sender, participation, inbound: inbound_fence }
+        let inbound = Arc::new(InboundFence::new(seen, sender.clone()));
+        Self { inputs, sender, participation, inbound }
     }
 
-    /// Whether Raft may take part in elections and replication, and in which cluster.
-    pub fn participation(&self) -> watch::Receiver<Participation> {
-        self.participation.subscribe()
+    /// The transport for Raft, which takes part in elections and replication only once the driver allows it.
+    pub fn outbound(&self, transport: Arc<dyn Transport>) -> Arc<dyn Transport> {
+        Arc::new(OutboundFence { transport, participation: self.participation.subscribe() })
     }
 
     /// Connects Raft to its peers and starts the driver of cluster formation.
@@ -100,13 +91,15 @@ impl Bootstrap {
         raft: Arc<Raft>,
         (transport, peer_identity): (Arc<dyn Transport>, Arc<PeerIdentity>),
         opened: Opened,
-        settings: FormationSettings,
+        (server, version): (Server, String),
+        config: &ClusterConfig,
     ) -> (Formation, AbortOnDropHandle<()>) {
         self.inbound.open_to(raft.inbound());
-        let FormationSettings { server, version, expect, retry_join, retry_interval } = settings;
+        let ClusterConfig { expect, retry_interval, ref retry_join, .. } = *config;
         if let Some(words) = bootstrap_expect::warning(expect, !retry_join.is_empty()) {
             tracing::warn!("{words}");
         }
+        let retry_join = retry_join.iter().cloned().collect();
         let local = LocalServer { server, version, level: LEVEL, nonce: rand::random(), expect, retry_join };
         let now = Now { wall: weft_clock::now(), random: rand::random(), ..Now::default() };
         let machine = Machine::new(local, opened.identity.clone(), driver::view(&raft), now);

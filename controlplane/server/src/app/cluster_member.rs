@@ -4,16 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::TcpListener;
+use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
-use weft_api::archive::SealKey;
 use weft_calls::Handlers;
 use weft_membership::agent_tls::{self, DatacenterTls};
 use weft_membership::autopilot::Health;
-use weft_membership::formation::{self, Bootstrap, Opened, OutboundFence, Rejoin};
+use weft_membership::formation::{self, Bootstrap, Rejoin};
 use weft_membership::heartbeats::LastSeen;
 use weft_membership::node;
-use weft_model::catalog::Node;
 use weft_proxies::rate_limits;
 use weft_raft::peer::{self, GrpcTransport, PeerIdentity};
 use weft_raft::{Raft, Server, Transport};
@@ -26,6 +25,7 @@ use crate::cluster::{self, LocalCluster};
 use crate::duties::timers::{LeaderTerm, Timers};
 use crate::listeners::{self, Addresses};
 use crate::self_registration::Departure;
+use crate::snapshot_lint::snapshot_keys;
 use crate::tasks::Tasks;
 
 /// How long a write to the Raft log waits for its result before it fails with an unknown outcome: Consul's
@@ -61,36 +61,38 @@ impl ClusterMember {
         tasks: &mut Tasks,
     ) -> anyhow::Result<Self> {
         let is_alone = is_alone(config);
-        let opened = take_over(config).await?;
+        let (dir, datacenter) = (config.data_dir.clone(), config.node.datacenter.clone());
+        let rejoin = if config.cluster.rejoin_as_new { Rejoin::AsNew } else { Rejoin::No };
+        let opened = spawn_blocking(move || formation::open(dir.as_deref(), datacenter.as_str(), rejoin)).await??;
         let raft_id = opened.identity.raft_id;
         let data_dir = config.data_dir.as_deref();
         let node = Arc::new(node::describe(&config.node, node::id(&config.node, data_dir)?, crate::full_version()));
         let peer_identity = Arc::new(PeerIdentity::new(raft_id, config.node.datacenter.as_str()));
-        let link = make_link(config, raft_id, is_alone).await?;
+        let for_tls = config.clone();
+        let link = spawn_blocking(move || agent_tls::server_tls(&for_tls, raft_id, is_alone)).await??;
         let transport: Arc<dyn Transport> = Arc::new(GrpcTransport::new(link.tls(), Arc::clone(&peer_identity)));
-        let bootstrap_parts = Bootstrap::new(&opened.identity);
+        let bootstrap = Bootstrap::new(&opened.identity);
         let agents = Arc::new(AgentListener::default());
         let peers = server_listener.map(|listener| {
-            let inbound = Arc::clone(&bootstrap_parts.inbound);
+            let (inbound, identity) = (Arc::clone(&bootstrap.inbound), Arc::clone(&peer_identity));
             let clients: Arc<dyn peer::OtherAgents> = agents.clone();
-            AbortOnDropHandle::new(tokio::spawn(peer::serve(
-                listener,
-                link.tls(),
-                inbound,
-                Some(clients),
-                Arc::clone(&peer_identity),
-                stop_peers.clone(),
-            )))
+            let serving = peer::serve(listener, link.tls(), inbound, Some(clients), identity, stop_peers.clone());
+            AbortOnDropHandle::new(tokio::spawn(serving))
         });
         let (store, proposals) = Store::new(State::default());
         let to_datacenters = link.to_datacenters(&store);
         tasks.spawn("agent certificate", link.keep_fresh(stop.clone()));
-        let outbound = Arc::new(OutboundFence::new(Arc::clone(&transport), bootstrap_parts.participation()));
+        let outbound = bootstrap.outbound(Arc::clone(&transport));
         let raft_config = raft_config(config, raft_id, addresses, is_alone);
         let raft = Arc::new(Raft::start(raft_config, Arc::clone(&store), proposals, outbound).await?);
-        let settings = formation_settings(config, &node, addresses);
-        let (formation, driver) =
-            bootstrap_parts.start(Arc::clone(&raft), (transport, peer_identity), opened, settings);
+        let server = Server {
+            name: node.name.as_str().to_owned(),
+            server_id: node.id.clone(),
+            address: addresses.server.clone(),
+            read_replica: config.cluster.read_replica,
+        };
+        let (to_peers, own) = ((transport, peer_identity), (server, VERSION.to_owned()));
+        let (formation, driver) = bootstrap.start(Arc::clone(&raft), to_peers, opened, own, &config.cluster);
         tasks.adopt(driver);
 
         let health = Health::default();
@@ -102,16 +104,10 @@ impl ClusterMember {
         last_seen.serve(&mut leader);
         rate_limits::grant_tokens(&mut leader, Arc::clone(&store));
         raft.serve_as_leader(leader);
-        let cluster = LocalCluster {
-            raft: Arc::clone(&raft),
-            raft_id,
-            store: Arc::clone(&store),
-            node: Arc::clone(&node),
-            formation: formation.clone(),
-            expect: config.cluster.expect,
-            departure: Departure::default(),
-            seal_keys: seal_keys(config),
-        };
+        let (expect, departure) = (config.cluster.expect, Departure::default());
+        // The keys that encrypt snapshots are derived from the join secrets, so a join secret also decrypts a snapshot.
+        let seal_keys = snapshot_keys(config.security.encrypt.as_ref().map_or("", |secrets| secrets.reveal()));
+        let cluster = LocalCluster { raft, raft_id, store, node, formation, expect, departure, seal_keys };
         Ok(Self { cluster, agents, peers, to_datacenters, health, timers, last_seen })
     }
 }
@@ -138,32 +134,6 @@ pub(super) async fn servers_port(config: &Config) -> anyhow::Result<(Option<TcpL
     Ok((listeners.pop(), port))
 }
 
-async fn take_over(config: &Config) -> anyhow::Result<Opened> {
-    let (data_dir, datacenter) = (config.data_dir.clone(), config.node.datacenter.as_str().to_owned());
-    let rejoin = if config.cluster.rejoin_as_new { Rejoin::AsNew } else { Rejoin::No };
-    tokio::task::spawn_blocking(move || formation::open(data_dir.as_deref(), &datacenter, rejoin)).await?
-}
-
-async fn make_link(config: &Config, raft_id: u64, is_alone: bool) -> anyhow::Result<agent_tls::PeerTls> {
-    let config = config.clone();
-    tokio::task::spawn_blocking(move || agent_tls::server_tls(&config, raft_id, is_alone)).await?
-}
-
-fn formation_settings(config: &Config, node: &Node, addresses: &Addresses) -> formation::FormationSettings {
-    formation::FormationSettings {
-        server: Server {
-            name: node.name.as_str().to_owned(),
-            server_id: node.id.clone(),
-            address: addresses.server.clone(),
-            read_replica: config.cluster.read_replica,
-        },
-        version: VERSION.to_owned(),
-        expect: config.cluster.expect,
-        retry_join: config.cluster.retry_join.iter().cloned().collect(),
-        retry_interval: config.cluster.retry_interval,
-    }
-}
-
 fn raft_config(config: &Config, raft_id: u64, addresses: &Addresses, is_alone: bool) -> weft_raft::Config {
     let default = weft_raft::Config::default();
     let config = weft_raft::Config {
@@ -184,10 +154,4 @@ fn raft_config(config: &Config, raft_id: u64, addresses: &Addresses, is_alone: b
         election_timeout: Duration::from_millis(150).min(config.election_timeout),
         ..config
     }
-}
-
-/// The keys that encrypt snapshots. They are derived from the join secrets, so a join secret can also decrypt a
-/// snapshot.
-fn seal_keys(config: &Config) -> Vec<SealKey> {
-    crate::snapshot_lint::snapshot_keys(config.security.encrypt.as_ref().map_or("", |secrets| secrets.reveal()))
 }
