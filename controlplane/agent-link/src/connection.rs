@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -27,7 +26,7 @@ use weft_model::secret::Secret;
 use weft_raft::TransportError;
 use weft_raft::peer::{self, Tls};
 
-use crate::message::{RESOLVE_TOKEN, TOKEN};
+use crate::message::{HELLO, Hello, RESOLVE_TOKEN, TOKEN};
 
 /// The interval and the timeout of HTTP/2 keep-alive pings to the connected server.
 const KEEPALIVE: (Duration, Duration) = (Duration::from_millis(1000), Duration::from_millis(1500));
@@ -52,14 +51,22 @@ const ANSWER_MAX: usize = 64 << 20;
 
 /// How an agent introduces itself to servers.
 pub trait Greeting: Send + Sync {
-    /// The servers, as log messages name them.
-    fn sought(&self) -> String;
-
     /// After no server could be used, attempts to connect within this time get the same error.
     fn pause(&self) -> Duration;
 
     /// Sends the first message on a connection. Returns the addresses of all servers.
     fn greet<'a>(&'a self, connection: &'a Connection) -> BoxFuture<'a, Result<BTreeSet<String>, RequestError>>;
+}
+
+/// A client agent introduces itself with its node.
+impl Greeting for Hello {
+    fn pause(&self) -> Duration {
+        Duration::from_millis(250)
+    }
+
+    fn greet<'a>(&'a self, connection: &'a Connection) -> BoxFuture<'a, Result<BTreeSet<String>, RequestError>> {
+        async move { Ok(connection.ask(HELLO, self, &Secret::default(), GREETING_MAX).await?.servers) }.boxed()
+    }
 }
 
 /// An agent's connection to the servers. Clones share it.
@@ -80,8 +87,8 @@ struct Inner {
     opening: tokio::sync::Mutex<Option<(Instant, RequestError)>>,
     /// Why the last attempt to connect has failed; `None` if it has succeeded.
     failure: Mutex<Option<RequestError>>,
-    /// Whether failures to connect are logged.
-    warns: AtomicBool,
+    /// The servers, as warnings about failures to connect name them; `None` if the caller reports failures itself.
+    sought: Option<String>,
     state: watch::Sender<ConnectionState>,
     /// The last failure to connect to a server that was logged, and when.
     last_logged: Mutex<Option<(Instant, RequestError)>>,
@@ -127,7 +134,13 @@ pub enum RequestError {
 }
 
 impl Servers {
-    pub fn new(tls: Tls, greeting: Arc<dyn Greeting>, node: Arc<Node>, seeds: BTreeSet<String>) -> Self {
+    pub fn new(
+        tls: Tls,
+        greeting: Arc<dyn Greeting>,
+        node: Arc<Node>,
+        seeds: BTreeSet<String>,
+        sought: Option<String>,
+    ) -> Self {
         Self(Arc::new(Inner {
             tls,
             greeting,
@@ -138,16 +151,10 @@ impl Servers {
             last_server: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
             failure: Mutex::default(),
-            warns: AtomicBool::new(true),
+            sought,
             state: watch::Sender::default(),
             last_logged: Mutex::default(),
         }))
-    }
-
-    /// For a caller that reports failures to connect itself.
-    pub fn without_warnings(self) -> Self {
-        self.0.warns.store(false, Ordering::Relaxed);
-        self
     }
 
     pub fn is_connected(&self) -> bool {
@@ -286,9 +293,9 @@ impl Servers {
             let pause = if last == error { REMINDER } else { NEWS };
             at.elapsed() >= pause
         });
-        if (said != state || is_due) && self.0.warns.load(Ordering::Relaxed) {
+        if let Some(sought) = self.0.sought.as_ref().filter(|_| said != state || is_due) {
             *last_logged = Some((Instant::now(), error.clone()));
-            tracing::warn!("not connected to {}: {error}", self.0.greeting.sought());
+            tracing::warn!("not connected to {sought}: {error}");
         }
     }
 

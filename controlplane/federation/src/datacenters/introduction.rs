@@ -169,13 +169,6 @@ impl IntroductionGreeting {
 }
 
 impl Greeting for IntroductionGreeting {
-    fn sought(&self) -> String {
-        match &self.expected {
-            Some(datacenter) => format!("any server of datacenter {datacenter}"),
-            None => "a server of another datacenter".to_owned(),
-        }
-    }
-
     fn pause(&self) -> Duration {
         Duration::from_millis(50)
     }

@@ -90,7 +90,7 @@ impl Datacenters {
         let registry = self.registry();
         let greeting = Arc::new(IntroductionGreeting { registry: registry.clone(), expected: None });
         let tls = registry.tls.of_datacenter(name).map_err(|error| format!("{error:#}"))?;
-        Ok(Servers::new(tls, greeting, Arc::clone(&registry.node), addresses).without_warnings())
+        Ok(Servers::new(tls, greeting, Arc::clone(&registry.node), addresses, None))
     }
 
     /// Exchanges introductions with one of these servers, and returns its datacenter.
@@ -162,7 +162,7 @@ async fn present(registry: &Registry, token: &JoinToken) -> Result<(), String> {
     let tls = registry.tls.with_token(&token.primary, &token.roots, &sni).map_err(|error| format!("{error:#}"))?;
     let addresses = token.addresses.iter().chain(&registry.config.primary_gateways).cloned().collect();
     let greeting = Arc::new(TokenGreeting { registry: registry.clone(), token: token.clone() });
-    let servers = Servers::new(tls, greeting, Arc::clone(&registry.node), addresses).without_warnings();
+    let servers = Servers::new(tls, greeting, Arc::clone(&registry.node), addresses, None);
     servers.connection().await.map(drop).map_err(|error| error.to_string())
 }
 
@@ -173,10 +173,6 @@ struct TokenGreeting {
 }
 
 impl Greeting for TokenGreeting {
-    fn sought(&self) -> String {
-        format!("any server of datacenter {}", self.token.primary)
-    }
-
     fn pause(&self) -> Duration {
         Duration::ZERO
     }

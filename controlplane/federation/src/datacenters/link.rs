@@ -65,7 +65,8 @@ impl Link {
         let is_primary = registry.config.primary.as_ref() == Some(&name);
         let seeds = registry.config.primary_gateways.iter().filter(|_| is_primary).cloned().collect();
         let tls = registry.tls.of_datacenter(Some(&name))?;
-        let servers = Servers::new(tls, greeting.clone(), Arc::clone(&registry.node), seeds);
+        let sought = Some(format!("any server of datacenter {name}"));
+        let servers = Servers::new(tls, greeting.clone(), Arc::clone(&registry.node), seeds, sought);
         servers.update_known(&other.addresses());
         Ok(Self {
             name,

@@ -53,10 +53,6 @@ impl Drop for Dialed {
 struct NoGreeting;
 
 impl Greeting for NoGreeting {
-    fn sought(&self) -> String {
-        "any server of a cluster peer".to_owned()
-    }
-
     fn pause(&self) -> Duration {
         Duration::ZERO
     }
@@ -96,7 +92,7 @@ impl Peerings {
         let tls = self.registry.tls.with_token(&peer.datacenter, &peer.server_roots, &sni);
         let tls = tls.map_err(|error| format!("peering token CA value or server name is invalid: {error:#}"))?;
         let (node, seeds) = (Arc::clone(&self.registry.node), dialer.addresses.clone());
-        let servers = Servers::new(tls, Arc::new(NoGreeting), node, seeds).without_warnings();
+        let servers = Servers::new(tls, Arc::new(NoGreeting), node, seeds, None);
         if !dialer.is_manual {
             servers
                 .update_known(&addresses::of_servers(&self.allowed_networks, &dialer.addresses, &peer.addresses).await);

@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use weft_access::Acl;
 use weft_agent_link::connection::{ConnectionState, Servers};
 use weft_agent_link::forward::{Destination, Forwarder};
+use weft_agent_link::message::{Hello, PROTOCOL};
 use weft_api::host::Cluster as _;
 use weft_api::{ApiMetrics, Host, Limits, PlainText};
 use weft_checks::Checks;
@@ -24,7 +25,6 @@ use weft_state::Store;
 
 use super::checks::{ClientChecks, RemoteNodeHealth};
 use super::cluster::ClientCluster;
-use super::greeting::ClientGreeting;
 use super::local_state::{LocalStateWriter, Tokens};
 use super::registration_files::RegistrationFiles;
 use super::state_syncer::StateSyncer;
@@ -76,9 +76,10 @@ impl ClientAgent {
         let mut tasks = Tasks::default();
         tasks.spawn("local state", orderer.run());
         let stop = CancellationToken::new();
-        let greeting = Arc::new(ClientGreeting::new(Node::clone(&node)));
+        let greeting =
+            Arc::new(Hello { protocol: PROTOCOL, node: Node::clone(&node), version: crate::VERSION.to_owned() });
         let seeds = config.cluster.retry_join.iter().cloned().collect();
-        let servers = Servers::new(link.tls(), greeting, Arc::clone(&node), seeds);
+        let servers = Servers::new(link.tls(), greeting, Arc::clone(&node), seeds, Some("any server".to_owned()));
         tasks.spawn("agent certificate", link.keep_fresh(stop.clone()));
 
         // The local state takes every check output at once; `StateSyncer` limits how often the catalog gets them.

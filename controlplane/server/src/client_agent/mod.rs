@@ -16,7 +16,6 @@ mod cluster;
 mod coordinates;
 mod data_dir;
 mod dns;
-mod greeting;
 mod heartbeat;
 mod local_state;
 mod registration_files;
