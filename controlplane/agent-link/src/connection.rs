@@ -2,6 +2,7 @@
 //! one when the connection is lost.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -377,10 +378,13 @@ pub async fn refusal(response: http::Response<hyper::body::Incoming>) -> String 
 }
 
 /// Why a request to a server got no response.
+#[derive(Debug, thiserror::Error)]
 pub enum SendError {
     /// The request was not sent.
+    #[error("the connection is closed")]
     NotSent(Box<Request<Body>>),
     /// The server may have processed the request.
+    #[error("{0}")]
     ConnectionLost(String),
 }
 
@@ -401,27 +405,24 @@ impl Connection {
         token: &Secret,
         within: Duration,
     ) -> Result<A, RequestError> {
-        let connection_lost = |why: String| RequestError::ConnectionLost(format!("{}: {why}", self.address));
-        let body = question.encode().map_err(connection_lost)?;
-        let request = Request::post(format!("https://server{}", call.name))
-            .header(TOKEN, token.reveal())
-            .body(Body::from(body))
-            .map_err(|error| connection_lost(error.to_string()))?;
-        let answering = async {
-            let response = self.send(request).await.map_err(|unsent| match unsent {
-                SendError::NotSent(_) => connection_lost("the connection is closed".to_owned()),
-                SendError::ConnectionLost(why) => connection_lost(why),
-            })?;
-            let (head, body) = response.into_parts();
-            let bytes =
-                Limited::new(body, ANSWER_MAX).collect().await.map_err(|error| connection_lost(error.to_string()))?;
-            Ok((head.status, bytes.to_bytes()))
-        };
-        let (status, bytes): (_, Bytes) =
-            timeout(within, answering).await.map_err(|_| connection_lost(format!("no answer within {within:?}")))??;
-        if status != StatusCode::OK {
-            return Err(RequestError::Refused(status, String::from_utf8_lossy(&bytes).into_owned()));
+        let question = question.encode().map_err(|why| self.lost(why))?;
+        let answer = timeout(within, self.post(call.name, question, token)).await;
+        let answer = answer.map_err(|_| self.lost(format!("no answer within {within:?}")))??;
+        A::decode(&answer).map_err(|error| self.lost(format!("cannot parse the answer: {error}")))
+    }
+
+    async fn post(&self, path: &str, body: Bytes, token: &Secret) -> Result<Bytes, RequestError> {
+        let request = Request::post(format!("https://server{path}")).header(TOKEN, token.reveal());
+        let request = request.body(Body::from(body)).map_err(|error| self.lost(error))?;
+        let (head, body) = self.send(request).await.map_err(|error| self.lost(error))?.into_parts();
+        let bytes = Limited::new(body, ANSWER_MAX).collect().await.map_err(|error| self.lost(error))?.to_bytes();
+        if head.status != StatusCode::OK {
+            return Err(RequestError::Refused(head.status, String::from_utf8_lossy(&bytes).into_owned()));
         }
-        A::decode(&bytes).map_err(|error| connection_lost(format!("cannot parse the answer: {error}")))
+        Ok(bytes)
+    }
+
+    fn lost(&self, why: impl Display) -> RequestError {
+        RequestError::ConnectionLost(format!("{}: {why}", self.address))
     }
 }

@@ -11,7 +11,7 @@ use serde::Serialize;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, timeout};
 use weft_access::Acl;
-use weft_agent_link::connection::{Connection, RequestError, SendError, Servers, refusal};
+use weft_agent_link::connection::{Connection, RequestError, Servers, refusal};
 use weft_agent_link::forward::{Destination, Forwarder};
 use weft_api::host::DatacenterLink;
 use weft_backoff::Backoff;
@@ -153,11 +153,8 @@ impl Link {
         let connection = self.servers.connection_if_reachable().await.map_err(|error| error.to_string())?;
         let body = serde_json::to_vec(question).map_err(|error| error.to_string())?;
         let request = Request::post(format!("https://server{path}")).body(Body::from(body));
-        let response = match connection.send(request.map_err(|error| error.to_string())?).await {
-            Ok(response) => response,
-            Err(SendError::NotSent(_)) => return Err("the connection is closed".to_owned()),
-            Err(SendError::ConnectionLost(why)) => return Err(why),
-        };
+        let request = request.map_err(|error| error.to_string())?;
+        let response = connection.send(request).await.map_err(|error| error.to_string())?;
         match response.status() {
             StatusCode::OK => Ok((Body::new(response.into_body()), connection)),
             _ => Err(refusal(response).await),

@@ -12,7 +12,7 @@ use http::{Request, StatusCode};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
-use weft_agent_link::connection::{Connection, Greeting, RequestError, SendError, Servers, refusal};
+use weft_agent_link::connection::{Connection, Greeting, RequestError, Servers, refusal};
 use weft_agent_link::message::TOKEN;
 use weft_api::host::PeeringRequest;
 use weft_backoff::Backoff;
@@ -159,12 +159,9 @@ impl Peerings {
         let (session, (dialed, credential)) = (Session::of(peering), self.redial(peering).await?);
         let request = Request::post(format!("https://server{STREAM}")).header(TOKEN, credential.reveal());
         let request = request.body(self.send(&session)).map_err(|error| error.to_string())?;
-        let response = match timeout(ANSWER_MAX, dialed.connection.send(request)).await {
-            Ok(Ok(response)) => response,
-            Ok(Err(SendError::NotSent(_))) => return Err("the connection is closed".to_owned()),
-            Ok(Err(SendError::ConnectionLost(why))) => return Err(why),
-            Err(_) => return Err(format!("no answer within {ANSWER_MAX:?}")),
-        };
+        let response = timeout(ANSWER_MAX, dialed.connection.send(request)).await;
+        let response = response.map_err(|_| format!("no answer within {ANSWER_MAX:?}"))?;
+        let response = response.map_err(|error| error.to_string())?;
         match response.status() {
             StatusCode::OK => Ok(self.receive(&session, Body::new(response.into_body()), dialed.connection.ip).await),
             StatusCode::GONE => {
