@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use axum::body::Body;
+use axum::response::IntoResponse as _;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::header::{CONNECTION, CONTENT_TYPE, EXPECT, HOST, HeaderName, HeaderValue, TE, TRANSFER_ENCODING, UPGRADE};
@@ -86,11 +87,7 @@ impl Forwarder {
             Ok(response) => response,
             // gRPC clients retry after `UNAVAILABLE`.
             Err(why) if is_grpc => Status::unavailable(why).into_http(),
-            Err(why) => {
-                let mut response = Response::new(Body::from(why));
-                *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
-                response
-            }
+            Err(why) => (StatusCode::INTERNAL_SERVER_ERROR, Body::from(why)).into_response(),
         }
     }
 
@@ -99,13 +96,10 @@ impl Forwarder {
         self.adapt(&mut head)?;
         let is_safe = matches!(head.method, Method::GET | Method::HEAD | Method::OPTIONS);
         let is_small = body.size_hint().upper().is_some_and(|most| most <= KEPT_MAX);
-        let mut stream = None;
-        let mut kept = None;
-        if is_small {
-            kept = Some(body.collect().await.map_err(|error| error.to_string())?.to_bytes());
-        } else {
-            stream = Some(body);
-        }
+        let (kept, mut stream) = match is_small {
+            true => (Some(body.collect().await.map_err(|error| error.to_string())?.to_bytes()), None),
+            false => (None, Some(body)),
+        };
         let mut until = Instant::now() + self.to.hold();
         for _ in 0..TRIES_MAX {
             let connection = match self.to {

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use axum::Router;
 use axum::body::Body;
+use axum::response::IntoResponse as _;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
@@ -157,9 +158,7 @@ async fn bytes(request: Request<Body>, limit: usize) -> Result<Bytes, String> {
 }
 
 pub(super) fn text(status: StatusCode, text: &str) -> Response<Body> {
-    let mut response = Response::new(Body::from(text.to_owned()));
-    *response.status_mut() = status;
-    response
+    (status, Body::from(text.to_owned())).into_response()
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::body::Body;
+use axum::response::IntoResponse as _;
 use futures::StreamExt as _;
 use http::{HeaderMap, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
@@ -90,13 +91,10 @@ impl Peerings {
 
     /// Answers a request of a dialer whose connection comes from `remote`.
     pub async fn answer(&self, request: Request<Body>, remote: IpAddr) -> Response<Body> {
-        let (status, body) = match self.answer_or_refuse(request, remote).await {
-            Ok(body) => (StatusCode::OK, body),
-            Err(Refusal(status, why)) => (status, Body::from(why)),
-        };
-        let mut response = Response::new(body);
-        *response.status_mut() = status;
-        response
+        match self.answer_or_refuse(request, remote).await {
+            Ok(body) => Response::new(body),
+            Err(Refusal(status, why)) => (status, Body::from(why)).into_response(),
+        }
     }
 
     async fn answer_or_refuse(&self, request: Request<Body>, remote: IpAddr) -> Result<Body, Refusal> {

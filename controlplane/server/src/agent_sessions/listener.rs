@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
+use axum::response::IntoResponse as _;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::{HeaderMap, Request, Response, StatusCode};
@@ -206,7 +207,8 @@ impl Services {
     async fn answer(mut self, request: Request<Incoming>, remote: IpAddr) -> Response<Body> {
         let path = request.uri().path();
         if path.starts_with(AGENT_MESSAGES) {
-            return self.message(request).await.unwrap_or_else(|AgentError(status, why)| text(status, why));
+            let refusal = |AgentError(status, why)| (status, Body::from(why)).into_response();
+            return self.message(request).await.unwrap_or_else(refusal);
         }
         let mut request = request.map(Body::new);
         if let Some(node) = header(request.headers(), NODE) {
@@ -292,10 +294,4 @@ impl Services {
 
 fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
-}
-
-fn text(status: StatusCode, text: String) -> Response<Body> {
-    let mut response = Response::new(Body::from(text));
-    *response.status_mut() = status;
-    response
 }
