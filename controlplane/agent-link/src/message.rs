@@ -2,13 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use weft_access::Known;
 use weft_calls::Call;
 use weft_membership::coordinates::Coordinates;
 use weft_model::catalog::{Node, Service};
+use weft_model::command::Target;
+use weft_model::coordinate::NodeCoordinate;
 use weft_model::health::{Check, CheckStatus};
-use weft_model::{Command, NodeName, ServiceId, ServiceName};
+use weft_model::registration::Registration;
+use weft_model::{CheckId, Command, NodeName, ServiceId, ServiceName};
 
 /// The version of the protocol between client agents and servers.
 pub const PROTOCOL: u32 = 1;
@@ -96,7 +99,30 @@ pub struct Rows {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Apply {
     pub node: NodeName,
+    #[serde(deserialize_with = "catalog_writes")]
     pub commands: Vec<Command>,
+}
+
+/// The variants of [`Command`] that client agents send. Decoding the whole enum would compile a JSON decoder for most
+/// types of the model.
+#[derive(Deserialize)]
+enum CatalogWrite {
+    Register(Box<Registration>),
+    Deregister { node: NodeName, target: Target },
+    UpdateCheck { node: NodeName, check: CheckId, status: CheckStatus, output: String },
+    CoordinatesUpdate(Vec<NodeCoordinate>),
+}
+
+fn catalog_writes<'de, D: Deserializer<'de>>(writes: D) -> Result<Vec<Command>, D::Error> {
+    let command = |write| match write {
+        CatalogWrite::Register(registration) => Command::Register(registration),
+        CatalogWrite::Deregister { node, target } => Command::Deregister { node, target },
+        CatalogWrite::UpdateCheck { node, check, status, output } => {
+            Command::UpdateCheck { node, check, status, output }
+        }
+        CatalogWrite::CoordinatesUpdate(coordinates) => Command::CoordinatesUpdate(coordinates),
+    };
+    Ok(Vec::<CatalogWrite>::deserialize(writes)?.into_iter().map(command).collect())
 }
 
 /// The outcomes of the catalog writes in an [`Apply`], and the node's catalog entries after it.
@@ -130,6 +156,24 @@ pub struct Aliased {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_commands_of_client_agents_are_decoded() {
+        let (node, check) = (NodeName::from("c1"), CheckId::from("web"));
+        let decode = |commands: &[Command]| {
+            let apply = Apply { node: node.clone(), commands: commands.to_vec() };
+            let decoded = <Apply as weft_calls::Message>::decode(&weft_calls::Message::encode(&apply).unwrap());
+            decoded.map(|apply| apply.commands)
+        };
+        let sent = vec![
+            Command::Register(Box::default()),
+            Command::Deregister { node: node.clone(), target: Target::Check(check.clone()) },
+            Command::UpdateCheck { node: node.clone(), check, status: CheckStatus::Warning, output: "slow".to_owned() },
+            Command::CoordinatesUpdate(Vec::new()),
+        ];
+        assert_eq!(decode(&sent).unwrap(), sent);
+        assert!(decode(&[Command::Level(1)]).is_err());
+    }
 
     #[test]
     fn calls_keep_their_wire_format() {
