@@ -107,25 +107,22 @@ impl Acl {
 
     /// The agent's default ACL token, for requests without a token; empty if it is not set.
     pub fn default_token(&self) -> Secret {
-        self.shared.own.token(AgentToken::Default)
+        self.shared.own.or_default(AgentToken::Default)
     }
 
     /// The ACL token for the agent's own writes.
     pub fn agent_token(&self) -> Secret {
-        let own = self.shared.own.token(AgentToken::Agent);
-        if own.is_empty() { self.default_token() } else { own }
+        self.shared.own.or_default(AgentToken::Agent)
     }
 
     /// The token for registering services from the configuration files.
     pub fn registration_token(&self) -> Secret {
-        let own = self.shared.own.token(AgentToken::Registration);
-        if own.is_empty() { self.default_token() } else { own }
+        self.shared.own.or_default(AgentToken::Registration)
     }
 
     /// The ACL token whose permissions apply to DNS queries.
     pub fn dns_token(&self) -> Secret {
-        let own = self.shared.own.token(AgentToken::Dns);
-        if own.is_empty() { self.default_token() } else { own }
+        self.shared.own.or_default(AgentToken::Dns)
     }
 
     /// For client agents: resolve tokens with `token_source`, because the local state has none.
@@ -143,33 +140,24 @@ impl Acl {
 
     /// The token that applies to a request: its own, the default token, or the anonymous token.
     fn effective(&self, token: &Secret) -> Secret {
-        let default = self.shared.own.token(AgentToken::Default);
-        let tokens = [token.clone(), default, Token::ANONYMOUS_SECRET.into()];
+        let tokens = [token.clone(), self.default_token(), Token::ANONYMOUS_SECRET.into()];
         tokens.into_iter().find(|token| !token.is_empty()).unwrap_or_default()
     }
 
     /// Resolves a token from the cached answers of the servers.
     fn resolve_remote(&self, remote: &RemoteTokens, hash: SecretHash) -> Result<Bearer, UnknownToken> {
         let shared = &*self.shared;
-        let known = match remote.known(&hash) {
-            Some(known) => known,
+        match remote.known(&hash) {
+            Some(Some(Known { accessor, rules })) => Ok(self.with_rules(accessor, rules)),
+            Some(None) if hash == shared.anonymous => Ok(anonymous(shared.fallback)),
+            Some(None) => Err(UnknownToken),
             // No server was reachable: apply `acl.down_policy`.
-            None => {
-                return match shared.down {
-                    DownPolicy::Allow => Ok(shared.off.clone()),
-                    DownPolicy::ExtendCache if hash == shared.anonymous => Ok(anonymous(shared.fallback)),
-                    DownPolicy::Deny if hash == shared.anonymous => Ok(anonymous(Fallback::Deny)),
-                    DownPolicy::Deny | DownPolicy::ExtendCache => Err(UnknownToken),
-                };
-            }
-        };
-        match known {
-            Some(Known { accessor, rules }) => {
-                let fallback = if rules.is_some() { shared.fallback } else { Fallback::Deny };
-                Ok(bearer(rules.unwrap_or_default(), fallback, BearerName::Token(accessor)))
-            }
-            None if hash == shared.anonymous => Ok(anonymous(shared.fallback)),
-            None => Err(UnknownToken),
+            None => match shared.down {
+                DownPolicy::Allow => Ok(shared.off.clone()),
+                DownPolicy::ExtendCache if hash == shared.anonymous => Ok(anonymous(shared.fallback)),
+                DownPolicy::Deny if hash == shared.anonymous => Ok(anonymous(Fallback::Deny)),
+                DownPolicy::Deny | DownPolicy::ExtendCache => Err(UnknownToken),
+            },
         }
     }
 
@@ -189,10 +177,15 @@ impl Acl {
         if grant.expires.is_some_and(|expires| expires <= now()) {
             return Err(UnknownToken);
         }
-        let fallback = if grant.rules.is_some() { shared.fallback } else { Fallback::Deny };
-        let found = bearer(grant.rules.unwrap_or_default(), fallback, BearerName::Token(grant.accessor));
+        let found = self.with_rules(grant.accessor, grant.rules);
         shared.cache.lock().put(hash, state.acl_changed_at(), found.clone(), grant.expires);
         Ok(found)
+    }
+
+    /// A token whose rules cannot be read has no permissions.
+    fn with_rules(&self, accessor: uuid::Uuid, rules: Option<Rules>) -> Bearer {
+        let fallback = if rules.is_some() { self.shared.fallback } else { Fallback::Deny };
+        bearer(rules.unwrap_or_default(), fallback, BearerName::Token(accessor))
     }
 }
 
@@ -203,6 +196,11 @@ fn bearer(rules: Rules, fallback: Fallback, name: BearerName) -> Bearer {
 /// The anonymous token without any policy.
 fn anonymous(fallback: Fallback) -> Bearer {
     bearer(Rules::default(), fallback, BearerName::Token(Token::ANONYMOUS))
+}
+
+/// The permissions of a token. An unknown token has none.
+fn or_nothing(bearer: Result<Bearer, UnknownToken>) -> Arc<Authorizer> {
+    bearer.unwrap_or_else(|UnknownToken| anonymous(Fallback::Deny)).authorizer
 }
 
 /// The recovery token may write to this agent's own endpoints and read all nodes.
@@ -235,7 +233,7 @@ impl AccessControl for Acl {
                 false => self.resolve(hash, state),
             };
         }
-        let hash = shared.own.default_hash().unwrap_or(shared.anonymous);
+        let hash = shared.own.hash(AgentToken::Default).unwrap_or(shared.anonymous);
         self.resolve(hash, state)
     }
 
@@ -287,10 +285,8 @@ impl weft_dns::AccessControl for Acl {
         if !shared.enabled {
             return None;
         }
-        let hash = shared.own.dns_hash().or_else(|| shared.own.default_hash()).unwrap_or(shared.anonymous);
-        let bearer = self.resolve(hash, state);
-        let nothing = || Arc::new(Authorizer::new(Rules::default(), Fallback::Deny));
-        Some(bearer.map_or_else(|UnknownToken| nothing(), |bearer| bearer.authorizer))
+        let hash = shared.own.hash(AgentToken::Dns).or_else(|| shared.own.hash(AgentToken::Default));
+        Some(or_nothing(self.resolve(hash.unwrap_or(shared.anonymous), state)))
     }
 
     fn token(&self) -> Secret {
@@ -313,10 +309,7 @@ struct TokenAuthorizer {
 
 impl weft_dns::AccessControl for TokenAuthorizer {
     fn authorizer(&self, state: &State) -> Option<Arc<Authorizer>> {
-        self.acl.enabled().then(|| match self.acl.bearer(&self.token, state) {
-            Ok(bearer) => bearer.authorizer,
-            Err(UnknownToken) => Arc::new(Authorizer::new(Rules::default(), Fallback::Deny)),
-        })
+        self.acl.enabled().then(|| or_nothing(self.acl.bearer(&self.token, state)))
     }
 
     fn token(&self) -> Secret {
