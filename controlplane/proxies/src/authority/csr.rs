@@ -2,7 +2,7 @@
 //! this agent manages. The agent tracks when such a leaf is due for renewal, but stores neither its key nor the
 //! certificate.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use weft_api::host::AuthorityError;
 use weft_ca::cert::CertificateInfo;
@@ -10,12 +10,12 @@ use weft_ca::csr::{self, Grant};
 use weft_ca::renewal::Schedule;
 use weft_model::ca::{CaState, Leaf, PrivateKeyPem};
 use weft_model::{ServiceName, Timestamp, Topic};
-use weft_state::{StateView, Subscription};
+use weft_state::Subscription;
 
-use super::LocalAuthority;
 use super::issue::{KeyHolder, identity, issue};
 use super::leaf_renewal::due;
-use super::leaves::WeakShared;
+use super::leaves::Leaves;
+use super::{LocalAuthority, current_ca};
 use weft_clock::now;
 
 /// The last line of a certificate in PEM.
@@ -26,7 +26,7 @@ pub(crate) struct CsrResponse {
     /// The new leaf with its intermediates, in PEM. `None`: the requester's current leaf is still valid.
     pub(crate) chain: Option<String>,
     schedule: Schedule,
-    leaves: WeakShared,
+    leaves: Weak<Leaves>,
     roots: Subscription,
     _counted: Arc<()>,
 }
@@ -43,19 +43,18 @@ impl LocalAuthority {
         request: &str,
         current: &str,
     ) -> Result<CsrResponse, AuthorityError> {
-        let shared = &self.leaves.shared;
-        let roots = shared.store.subscribe([Topic::Ca].into());
+        let leaves = &self.leaves;
+        let roots = leaves.store.subscribe([Topic::Ca].into());
         let answer = |chain, schedule| CsrResponse {
             chain,
             schedule,
-            leaves: Arc::downgrade(shared),
+            leaves: Arc::downgrade(leaves),
             roots,
-            _counted: Arc::clone(&shared.requested),
+            _counted: Arc::clone(&leaves.requested),
         };
-        let ca = StateView::new(&shared.store.current()).ca();
-        let ca = ca.ok_or_else(|| AuthorityError::Unavailable("CA is uninitialized".to_owned()))?.value;
+        let ca = current_ca(&leaves.store)?.value;
         let invalid = |error: String| AuthorityError::Invalid(error);
-        let identity = identity(&ca, &shared.datacenter, service).map_err(|error| invalid(error.to_string()))?;
+        let identity = identity(&ca, &leaves.datacenter, service).map_err(|error| invalid(error.to_string()))?;
         let uri = identity.to_string();
         let checked = csr::check_key(request, Grant::of(identity));
         let checked = checked.map_err(|fault| invalid(format!("invalid CSR: {fault}")))?;
@@ -65,9 +64,9 @@ impl LocalAuthority {
         }
         let late =
             || tracing::debug!(%service, "a proxy's certificate is delayed by CSRMaxPerSecond or CSRMaxConcurrent");
-        let _permit = shared.rate_limiter.acquire(|| Some(shared.csr_limit()), late).await;
+        let _permit = leaves.rate_limiter.acquire(|| Some(leaves.csr_limit()), late).await;
         let holder = KeyHolder::Requester(checked);
-        let issued = issue(&shared.store, &shared.keys, &shared.datacenter, service, holder).await?;
+        let issued = issue(leaves, service, holder).await?;
         Ok(answer(Some(issued.leaf.cert_pem.clone()), Schedule::of(&issued.leaf, rand::random())))
     }
 }

@@ -18,8 +18,8 @@ use weft_model::catalog::Indexed;
 use weft_model::{NodeName, ServiceId, Timestamp, Topic};
 use weft_raft::Raft;
 
-use super::LocalAuthority;
 use super::root_rotation::refused;
+use super::{LocalAuthority, current_ca};
 
 /// How long one attempt to activate a root waits for the proxies. After a promotion, the root is activated after this
 /// time in any case: the other datacenters get no intermediates until then, and the former primary may never answer.
@@ -80,7 +80,7 @@ impl LocalAuthority {
             let seen =
                 |ca: Indexed<CaState>| Some(self.first_seen.of(&rotation::staged(&ca.value)?.id, ca.modify_index));
             // Followers note the time too, so that a change of the leader does not extend the wait for absent proxies.
-            let is_staged = self.ca().ok().and_then(seen).is_some();
+            let is_staged = current_ca(&self.store).ok().and_then(seen).is_some();
             let attempt = if is_staged && raft.leads() { self.activate_if_trusted().await } else { Ok(None) };
             if raft.leads() && Instant::now() >= warn_at && self.warn(attempt) {
                 warn_at = Instant::now() + WARN_EVERY;
@@ -91,7 +91,7 @@ impl LocalAuthority {
 
     /// Logs what keeps the CA from a new root. Returns whether there is such a thing.
     fn warn(&self, attempt: Result<Option<RootDistribution>, AuthorityError>) -> bool {
-        let Ok(ca) = self.ca().map(|ca| ca.value) else { return false };
+        let Ok(ca) = current_ca(&self.store).map(|ca| ca.value) else { return false };
         match attempt {
             Err(error) => tracing::warn!(%error, "cannot activate the new CA root"),
             Ok(Some(open)) if rotation::staged(&ca).is_some() => tracing::warn!(
@@ -109,7 +109,7 @@ impl LocalAuthority {
 
     /// Asks who trusts the staged root, and waits for the others for at most `max_wait`. `None` if no root is staged.
     pub(super) async fn distribution(&self, max_wait: Duration) -> Result<Option<RootDistribution>, AuthorityError> {
-        let ca = self.ca()?;
+        let ca = current_ca(&self.store)?;
         let Some(root) = rotation::staged(&ca.value) else { return Ok(None) };
         let leaf_life = config::settings(&ca.value.config).map_err(|error| refused(&error))?.leaf_cert_ttl.0;
         let change = Change { index: ca.modify_index, since: self.first_seen.of(&root.id, ca.modify_index).index };
@@ -138,7 +138,7 @@ impl LocalAuthority {
         let Some(distribution) = self.distribution(max_wait).await? else { return Ok(None) };
         let waited = now().since(self.first_seen.0.lock().at);
         let is_overdue = self.rotation_wait_max.is_some_and(|limit| waited >= limit);
-        let verdict = judge(&self.ca()?.value, &distribution, now(), waited, is_overdue);
+        let verdict = judge(&current_ca(&self.store)?.value, &distribution, now(), waited, is_overdue);
         self.activate(&distribution, verdict.map_err(|error| refused(&error))?).await?;
         Ok(Some(distribution))
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -19,7 +19,7 @@ use weft_state::{StateView, Subscription};
 
 use super::issue::{KeyHolder, identity, issue};
 use super::leaf_renewal::{LeafState, due};
-use super::leaves::{Shared, WeakShared};
+use super::leaves::Leaves;
 use super::{LeafWatch, LocalAuthority};
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
@@ -28,7 +28,7 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_s
 struct Renewal {
     service: ServiceName,
     hosts: BTreeSet<String>,
-    shared: WeakShared,
+    leaves: Weak<Leaves>,
     leaf_state: watch::Sender<LeafState>,
 }
 
@@ -36,7 +36,7 @@ impl LocalAuthority {
     /// Issues a leaf of the service that is also valid for `hosts`, and renews it until the watch is dropped.
     pub(crate) fn watch_with_hosts(&self, service: ServiceName, hosts: BTreeSet<String>) -> LeafWatch {
         let (sender, leaf_state) = watch::channel(LeafState::default());
-        let renewal = Renewal { service, hosts, shared: Arc::downgrade(&self.leaves.shared), leaf_state: sender };
+        let renewal = Renewal { service, hosts, leaves: Arc::downgrade(&self.leaves), leaf_state: sender };
         let roots = self.store.subscribe([Topic::Ca].into());
         tokio::spawn(async move {
             tokio::select! {
@@ -53,13 +53,13 @@ impl Renewal {
     async fn run(&self, mut roots: Subscription) -> Option<()> {
         let mut backoff = RETRY;
         loop {
-            let issued = self.issue(&*self.shared.upgrade()?).await;
+            let issued = self.issue(&*self.leaves.upgrade()?).await;
             match issued {
                 Ok(issued) => {
                     let mut schedule = Schedule::of(&issued.leaf, rand::random());
                     self.leaf_state.send_replace(LeafState { issued: Some(issued), failure: None });
                     backoff.reset();
-                    drop(due(&mut schedule, &self.shared, &mut roots).await?);
+                    drop(due(&mut schedule, &self.leaves, &mut roots).await?);
                 }
                 Err(error) => {
                     tracing::warn!(service = %self.service, %error, "cannot issue the certificate for a gateway's hosts");
@@ -69,19 +69,19 @@ impl Renewal {
         }
     }
 
-    async fn issue(&self, shared: &Shared) -> Result<IssuedLeaf, AuthorityError> {
+    async fn issue(&self, leaves: &Leaves) -> Result<IssuedLeaf, AuthorityError> {
         let (request, private_key_pem) =
-            self.request(shared).map_err(|error| AuthorityError::Unavailable(error.to_string()))?;
-        let _permit = shared.rate_limiter.acquire(|| Some(shared.csr_limit()), || ()).await;
+            self.request(leaves).map_err(|error| AuthorityError::Unavailable(error.to_string()))?;
+        let _permit = leaves.rate_limiter.acquire(|| Some(leaves.csr_limit()), || ()).await;
         let holder = KeyHolder::Requester(request);
-        let issued = issue(&shared.store, &shared.keys, &shared.datacenter, &self.service, holder).await?;
+        let issued = issue(leaves, &self.service, holder).await?;
         Ok(IssuedLeaf { leaf: Arc::new(Leaf { private_key_pem, ..Leaf::clone(&issued.leaf) }), ..issued })
     }
 
     /// A new key, of the type that all TLS clients support, and its CSR.
-    fn request(&self, shared: &Shared) -> Result<(CheckedCsr, PrivateKeyPem), CaError> {
-        let ca = StateView::new(&shared.store.current()).ca().ok_or(CaError::NoActiveRoot)?;
-        let mut grant = Grant::of(identity(&ca.value, &shared.datacenter, &self.service)?);
+    fn request(&self, leaves: &Leaves) -> Result<(CheckedCsr, PrivateKeyPem), CaError> {
+        let ca = StateView::new(&leaves.store.current()).ca().ok_or(CaError::NoActiveRoot)?;
+        let mut grant = Grant::of(identity(&ca.value, &leaves.datacenter, &self.service)?);
         for host in &self.hosts {
             match host.trim_matches(['[', ']']).parse::<IpAddr>() {
                 Ok(ip) => grant.ip_addresses.push(ip),

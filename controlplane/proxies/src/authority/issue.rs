@@ -9,9 +9,9 @@ use weft_ca::{CaError, CaKey, config};
 use weft_model::ca::{CaRoot, CaState, Leaf, PrivateKeyPem};
 use weft_model::{Command, Datacenter, Reply, ServiceName};
 use weft_names::SpiffeId;
-use weft_state::{StateView, Store};
 
-use super::unavailable;
+use super::leaves::Leaves;
+use super::{current_ca, unavailable};
 use weft_clock::now;
 
 /// The SPIFFE ID of a service in this datacenter. An error if the service name is not valid in a SPIFFE ID.
@@ -29,32 +29,24 @@ pub(super) enum KeyHolder {
 
 /// Issues a new leaf. Its index is that of its record in the Raft log, so that it stays the same after a restart.
 pub(super) async fn issue(
-    store: &Store,
-    keys: &Keyring,
-    datacenter: &Datacenter,
+    leaves: &Leaves,
     service: &ServiceName,
     holder: KeyHolder,
 ) -> Result<IssuedLeaf, AuthorityError> {
-    let missing = || AuthorityError::Unavailable("CA is uninitialized".to_owned());
-    let ca = || StateView::new(&store.current()).ca().map(|ca| ca.value);
+    let Leaves { store, keys, datacenter, .. } = leaves;
     // Check the CA's signing key first, so that failed attempts use up no serial numbers.
-    let before = ca().ok_or_else(missing)?;
-    open_root(&before, keys).map_err(|error| failed(&error))?;
+    open_root(&current_ca(store)?.value, keys).map_err(|error| unavailable(&error))?;
     let command = Command::CaIssue { service: service.clone() };
     let (index, reply) = store.propose(command).await.map_err(|error| unavailable(&error))?;
     let Reply::Serial(serial_number) = reply else {
         return Err(AuthorityError::Unavailable("the servers returned no serial number".to_owned()));
     };
-    let (ca, keys) = (ca().ok_or_else(missing)?, keys.clone());
+    let (ca, keys) = (current_ca(store)?.value, keys.clone());
     let (datacenter, service) = (datacenter.clone(), service.clone());
     let signing = tokio::task::spawn_blocking(move || sign(&ca, &keys, &datacenter, &service, holder, serial_number));
-    let leaf = signing.await.map_err(|error| AuthorityError::Unavailable(error.to_string()))?;
-    let leaf = leaf.map_err(|error| failed(&error))?;
+    let leaf = signing.await.map_err(|error| unavailable(&error))?;
+    let leaf = leaf.map_err(|error| unavailable(&error))?;
     Ok(IssuedLeaf { leaf: leaf.into(), index, create_index: index })
-}
-
-fn failed(error: &CaError) -> AuthorityError {
-    AuthorityError::Unavailable(error.to_string())
 }
 
 /// The active CA root with its decrypted private key.

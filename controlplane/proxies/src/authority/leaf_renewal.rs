@@ -2,7 +2,7 @@
 //! active root has changed. The old leaf stays in use until the new one is issued.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -14,7 +14,7 @@ use weft_model::{ServiceName, Topic};
 use weft_state::{StateView, Store, Subscription};
 
 use super::issue::{KeyHolder, issue};
-use super::leaves::{Shared, WeakShared};
+use super::leaves::Leaves;
 use super::rate_limit::{Permit, RATE_LIMITED};
 use weft_clock::now;
 
@@ -25,18 +25,22 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_s
 
 /// Waits until a leaf is due for renewal: by its schedule, or because the active root has changed. `None`: the last
 /// handle on the leaves was dropped.
-pub(super) async fn due(schedule: &mut Schedule, shared: &WeakShared, roots: &mut Subscription) -> Option<Arc<Shared>> {
+pub(super) async fn due(
+    schedule: &mut Schedule,
+    leaves: &Weak<Leaves>,
+    roots: &mut Subscription,
+) -> Option<Arc<Leaves>> {
     loop {
-        let shared = shared.upgrade()?;
-        if let Some(ca) = StateView::new(&shared.store.current()).ca()
+        let leaves = leaves.upgrade()?;
+        if let Some(ca) = StateView::new(&leaves.store.current()).ca()
             && let Some(active) = ca.value.active_root()
         {
-            schedule.note_active_root(&active.id, now(), shared.jitter());
+            schedule.note_active_root(&active.id, now(), leaves.jitter());
         }
         if schedule.is_due(now()) {
-            return Some(shared);
+            return Some(leaves);
         }
-        drop(shared);
+        drop(leaves);
         let pause = schedule.due_at().since(now()).min(SLEEP_MAX);
         tokio::select! {
             () = sleep(pause) => {}
@@ -56,7 +60,7 @@ pub(super) struct LeafState {
 /// The task that renews the leaf certificate of one service.
 pub(super) struct LeafRenewal {
     pub(super) service: ServiceName,
-    pub(super) shared: WeakShared,
+    pub(super) leaves: Weak<Leaves>,
     pub(super) leaf_state: watch::Sender<LeafState>,
 }
 
@@ -66,11 +70,11 @@ impl LeafRenewal {
         let mut roots = store.subscribe(BTreeSet::from([Topic::Ca]));
         drop(store);
         let Some(mut schedule) = self.load_or_issue(&mut roots).await else { return };
-        while let Some(shared) = due(&mut schedule, &self.shared, &mut roots).await {
-            if shared.remove_if_unused(&self.service, &self.leaf_state) {
-                return self.remove_file(&shared).await;
+        while let Some(leaves) = due(&mut schedule, &self.leaves, &mut roots).await {
+            if leaves.remove_if_unused(&self.service, &self.leaf_state) {
+                return self.remove_file(&leaves).await;
             }
-            drop(shared);
+            drop(leaves);
             match self.renew().await {
                 Some(renewed) => schedule = renewed,
                 None => schedule.note_failure(now(), rand::random()),
@@ -80,7 +84,7 @@ impl LeafRenewal {
 
     /// Loads or issues the first leaf certificate of a service; retries until that succeeds.
     async fn load_or_issue(&self, roots: &mut Subscription) -> Option<Schedule> {
-        if let Some(issued) = self.load(&*self.shared.upgrade()?).await {
+        if let Some(issued) = self.load(&*self.leaves.upgrade()?).await {
             let schedule = Schedule::of(&issued.leaf, rand::random());
             self.publish(issued);
             return Some(schedule);
@@ -91,7 +95,7 @@ impl LeafRenewal {
                 return Some(schedule);
             }
             // Stop issuing the leaf if the last handle on the leaves was dropped.
-            drop(self.shared.upgrade()?);
+            drop(self.leaves.upgrade()?);
             tokio::select! {
                 () = sleep(backoff.pause()) => {}
                 _ = roots.changed() => {}
@@ -99,18 +103,18 @@ impl LeafRenewal {
         }
     }
 
-    async fn load(&self, shared: &Shared) -> Option<IssuedLeaf> {
-        let disk = shared.disk.clone()?;
-        let ca = StateView::new(&shared.store.current()).ca()?.value;
-        let (service, datacenter) = (self.service.clone(), shared.datacenter.clone());
+    async fn load(&self, leaves: &Leaves) -> Option<IssuedLeaf> {
+        let disk = leaves.disk.clone()?;
+        let ca = StateView::new(&leaves.store.current()).ca()?.value;
+        let (service, datacenter) = (self.service.clone(), leaves.datacenter.clone());
         tokio::task::spawn_blocking(move || disk.load(&service, &datacenter, &ca, now())).await.ok()?
     }
 
     /// Waits until the CA's rate limit allows another signature. If that takes long, requests for this leaf are refused
     /// meanwhile.
     async fn permit(&self) -> Option<Permit> {
-        let limit = self.shared.upgrade()?.rate_limiter.clone();
-        let allowed = || Some(self.shared.upgrade()?.csr_limit());
+        let limit = self.leaves.upgrade()?.rate_limiter.clone();
+        let allowed = || Some(self.leaves.upgrade()?.csr_limit());
         let late = || {
             tracing::debug!(service = %self.service, "a new leaf is delayed by CSRMaxPerSecond or CSRMaxConcurrent");
             let failure = Some(AuthorityError::Unavailable(RATE_LIMITED.to_owned()));
@@ -122,13 +126,13 @@ impl LeafRenewal {
     /// Issues and saves a new leaf, and notifies its watchers. Failures are logged and return `None`.
     async fn renew(&self) -> Option<Schedule> {
         let _permit = self.permit().await?;
-        let shared = &*self.shared.upgrade()?;
-        match issue(&shared.store, &shared.keys, &shared.datacenter, &self.service, KeyHolder::Agent).await {
+        let leaves = &*self.leaves.upgrade()?;
+        match issue(leaves, &self.service, KeyHolder::Agent).await {
             Ok(mut issued) => {
                 if let Some(former) = &self.leaf_state.borrow().issued {
                     issued.create_index = former.create_index;
                 }
-                self.save(shared, &issued).await;
+                self.save(leaves, &issued).await;
                 let schedule = Schedule::of(&issued.leaf, rand::random());
                 self.publish(issued);
                 Some(schedule)
@@ -141,8 +145,8 @@ impl LeafRenewal {
         }
     }
 
-    async fn save(&self, shared: &Shared, issued: &IssuedLeaf) {
-        let Some(disk) = shared.disk.clone() else { return };
+    async fn save(&self, leaves: &Leaves, issued: &IssuedLeaf) {
+        let Some(disk) = leaves.disk.clone() else { return };
         let issued = issued.clone();
         let saved = tokio::task::spawn_blocking(move || disk.save(&issued)).await;
         if let Err(error) = saved.map_err(std::io::Error::other).flatten() {
@@ -151,8 +155,8 @@ impl LeafRenewal {
         }
     }
 
-    async fn remove_file(&self, shared: &Shared) {
-        let Some(disk) = shared.disk.clone() else { return };
+    async fn remove_file(&self, leaves: &Leaves) {
+        let Some(disk) = leaves.disk.clone() else { return };
         let service = self.service.clone();
         // If the leaf's file cannot be deleted, it does no harm: leaves are validated again when they are loaded.
         drop(tokio::task::spawn_blocking(move || disk.remove(&service)).await);

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -14,6 +14,7 @@ use weft_ca::seal::Keyring;
 use weft_model::{Datacenter, ServiceName};
 use weft_state::{StateView, Store};
 
+use super::current_ca;
 use super::issue::identity;
 use super::leaf_files::LeafFiles;
 use super::leaf_renewal::{LeafRenewal, LeafState};
@@ -44,14 +45,9 @@ impl LeafWatch {
     }
 }
 
-#[derive(Clone)]
-pub(super) struct Leaves {
-    pub(super) shared: Arc<Shared>,
-}
-
 /// The data that the renewal tasks of all leaf certificates share. The tasks hold weak references, so that they end
 /// when the last handle on the leaves is dropped.
-pub(super) struct Shared {
+pub(super) struct Leaves {
     pub(super) store: Arc<Store>,
     pub(super) datacenter: Datacenter,
     pub(super) disk: Option<LeafFiles>,
@@ -71,14 +67,19 @@ struct ManagedLeaf {
 }
 
 impl Leaves {
-    pub(super) fn new(store: Arc<Store>, datacenter: Datacenter, data_dir: Option<PathBuf>, keys: Keyring) -> Self {
+    pub(super) fn new(
+        store: Arc<Store>,
+        datacenter: Datacenter,
+        data_dir: Option<PathBuf>,
+        keys: Keyring,
+    ) -> Arc<Self> {
         let disk = data_dir.map(LeafFiles::new);
         let (rate_limiter, requested, managed) = (RateLimiter::default(), Arc::default(), Mutex::default());
-        Self { shared: Arc::new(Shared { store, datacenter, disk, keys, rate_limiter, requested, managed }) }
+        Arc::new(Self { store, datacenter, disk, keys, rate_limiter, requested, managed })
     }
 
     /// The current leaf certificate of a service, or why it could not be issued.
-    pub(super) async fn current(&self, service: ServiceName) -> Result<IssuedLeaf, AuthorityError> {
+    pub(super) async fn current(self: &Arc<Self>, service: ServiceName) -> Result<IssuedLeaf, AuthorityError> {
         let mut leaf_state = self.leaf_state(service)?;
         let leaf_state = leaf_state
             .wait_for(|leaf_state| leaf_state.issued.is_some() || leaf_state.failure.is_some())
@@ -92,7 +93,11 @@ impl Leaves {
     }
 
     /// Waits for a leaf certificate of the service with a Raft index above `index`.
-    pub(super) async fn after(&self, service: ServiceName, index: u64) -> Result<IssuedLeaf, AuthorityError> {
+    pub(super) async fn after(
+        self: &Arc<Self>,
+        service: ServiceName,
+        index: u64,
+    ) -> Result<IssuedLeaf, AuthorityError> {
         let mut leaf_state = self.leaf_state(service)?;
         let newer = |leaf_state: &LeafState| leaf_state.issued.as_ref().is_some_and(|issued| issued.index > index);
         let leaf_state = leaf_state.wait_for(newer).await.map_err(|_| gone())?;
@@ -100,35 +105,29 @@ impl Leaves {
     }
 
     /// Watches the leaf.
-    pub(super) fn watch(&self, service: ServiceName) -> Result<LeafWatch, AuthorityError> {
+    pub(super) fn watch(self: &Arc<Self>, service: ServiceName) -> Result<LeafWatch, AuthorityError> {
         let mut leaf_state = self.leaf_state(service)?;
         leaf_state.mark_changed();
         Ok(LeafWatch { leaf_state })
     }
 
-    fn leaf_state(&self, service: ServiceName) -> Result<watch::Receiver<LeafState>, AuthorityError> {
-        let mut managed = self.shared.managed.lock();
+    fn leaf_state(self: &Arc<Self>, service: ServiceName) -> Result<watch::Receiver<LeafState>, AuthorityError> {
+        let mut managed = self.managed.lock();
         if let Some(managed) = managed.get_mut(&service) {
             managed.asked = true;
             return Ok(managed.leaf_state.clone());
         }
-        self.shared.admit(&service)?;
+        self.admit(&service)?;
         let (sender, leaf_state) = watch::channel(LeafState::default());
-        let renewal =
-            LeafRenewal { service: service.clone(), shared: Arc::downgrade(&self.shared), leaf_state: sender };
-        let renewal = AbortOnDropHandle::new(tokio::spawn(renewal.run(Arc::clone(&self.shared.store))));
+        let renewal = LeafRenewal { service: service.clone(), leaves: Arc::downgrade(self), leaf_state: sender };
+        let renewal = AbortOnDropHandle::new(tokio::spawn(renewal.run(Arc::clone(&self.store))));
         managed.insert(service, ManagedLeaf { leaf_state: leaf_state.clone(), asked: true, _renewal: renewal });
         Ok(leaf_state)
     }
-}
 
-impl Shared {
     /// Checks that the service name is valid in a SPIFFE ID, before a renewal task starts.
     fn admit(&self, service: &ServiceName) -> Result<(), AuthorityError> {
-        let Some(ca) = StateView::new(&self.store.current()).ca() else {
-            return Err(AuthorityError::Unavailable("CA is uninitialized".to_owned()));
-        };
-        let found = identity(&ca.value, &self.datacenter, service);
+        let found = identity(&current_ca(&self.store)?.value, &self.datacenter, service);
         found.map(drop).map_err(|error| AuthorityError::Invalid(error.to_string()))
     }
 
@@ -160,8 +159,6 @@ impl Shared {
         SPREAD_EACH.saturating_mul(count).min(SPREAD_MAX).mul_f64(rand::random())
     }
 }
-
-pub(super) type WeakShared = Weak<Shared>;
 
 fn gone() -> AuthorityError {
     AuthorityError::Unavailable("the agent is shutting down".to_owned())

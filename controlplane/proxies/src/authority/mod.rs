@@ -30,9 +30,10 @@ use futures::future::BoxFuture;
 use weft_api::host::{Authority, AuthorityError, Authorship, IssuedLeaf, RootChange, RootDistribution};
 use weft_ca::seal::Keyring;
 use weft_ca::seal::state::{Condition, condition};
-use weft_model::ca::CaConfig;
+use weft_model::ca::{CaConfig, CaState};
+use weft_model::catalog::Indexed;
 use weft_model::{Datacenter, ServiceName};
-use weft_state::{ProposeError, StateView, Store};
+use weft_state::{StateView, Store};
 
 pub use bootstrap::create_first_root;
 pub(crate) use csr::CsrResponse;
@@ -59,7 +60,7 @@ pub struct LocalAuthority {
     rotation_wait_max: Option<Duration>,
     first_seen: FirstSeen,
     keys: Keyring,
-    leaves: Leaves,
+    leaves: Arc<Leaves>,
 }
 
 impl LocalAuthority {
@@ -141,6 +142,10 @@ impl Authority for LocalAuthority {
     }
 }
 
-fn unavailable(error: &ProposeError) -> AuthorityError {
+fn current_ca(store: &Store) -> Result<Indexed<CaState>, AuthorityError> {
+    StateView::new(&store.current()).ca().ok_or_else(|| AuthorityError::Unavailable("CA is uninitialized".to_owned()))
+}
+
+fn unavailable(error: &impl std::fmt::Display) -> AuthorityError {
     AuthorityError::Unavailable(error.to_string())
 }

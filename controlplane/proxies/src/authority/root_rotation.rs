@@ -14,9 +14,9 @@ use weft_clock::now;
 use weft_model::ca::{CaConfig, CaState};
 use weft_model::catalog::Indexed;
 use weft_model::{ApplyError, Command};
-use weft_state::{ProposeError, StateView};
+use weft_state::ProposeError;
 
-use super::{LocalAuthority, unavailable};
+use super::{LocalAuthority, current_ca, unavailable};
 
 /// The maximum number of attempts if the CA changes concurrently.
 const TRIES: usize = 8;
@@ -68,7 +68,7 @@ impl LocalAuthority {
             Ok(Some(seal::state::seal(&keys, ca, next)?))
         })
         .await?;
-        let ca = self.ca()?.value;
+        let ca = current_ca(&self.store)?.value;
         let key = seal::state::open_request(&self.keys, &ca).map_err(|error| refused(&error.into()))?;
         let key = CaKey::from_pem(&key.ok_or_else(contended)?).map_err(AuthorityError::Unavailable)?;
         let request = || outside::request(&ca.trust_domain.parse()?, &key);
@@ -105,9 +105,9 @@ impl LocalAuthority {
     ) -> Result<Option<u64>, AuthorityError> {
         let plan = Arc::new(plan);
         for _ in 0..TRIES {
-            let (Indexed { value, modify_index, .. }, plan) = (self.ca()?, Arc::clone(&plan));
+            let (Indexed { value, modify_index, .. }, plan) = (current_ca(&self.store)?, Arc::clone(&plan));
             let next = tokio::task::spawn_blocking(move || plan(&value)).await;
-            let next = next.map_err(|error| AuthorityError::Unavailable(error.to_string()))?;
+            let next = next.map_err(|error| unavailable(&error))?;
             let Some(next) = next.map_err(|error| refused(&error))? else { return Ok(None) };
             let command = Command::CaUpdate { expected_modify_index: modify_index, ca: Box::new(next) };
             match self.store.propose_proven(by.author.clone(), by.note.clone(), command, None).await {
@@ -117,11 +117,6 @@ impl LocalAuthority {
             }
         }
         Err(contended())
-    }
-
-    pub(super) fn ca(&self) -> Result<Indexed<CaState>, AuthorityError> {
-        let missing = || AuthorityError::Unavailable("CA is uninitialized".to_owned());
-        StateView::new(&self.store.current()).ca().ok_or_else(missing)
     }
 }
 
