@@ -14,9 +14,11 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 use weft_api::Network;
-use weft_model::health::{Check, CheckStatus, Definition};
+use weft_model::health::{Check, CheckStatus};
 use weft_model::peering::ADDRESS_CHECK;
-use weft_model::replication::{Change, ImportedInstance, Listing, Row};
+use weft_model::replication::{Change, Listing, Row};
+
+use super::export::check_of;
 
 /// The time limit for resolving a host name, and the pause after which the names of gateways are resolved again.
 const RESOLVE_MAX: Duration = Duration::from_secs(2);
@@ -170,8 +172,9 @@ impl AddressGuard {
             if *listing == Listing::MeshGateways {
                 tracing::warn!(gateway = %instance.service.id, "{reason}");
             }
-            let check = refusal(instance, reason);
-            instance.checks.push(Arc::new(check));
+            let named = (ADDRESS_CHECK.into(), "Address of the mesh gateway");
+            let check = check_of(&instance.node, &instance.service, named, CheckStatus::Critical);
+            instance.checks.push(Arc::new(Check { output: reason, ..check }));
         }
         Ok(())
     }
@@ -207,23 +210,6 @@ impl AddressGuard {
                 }
             }
         }
-    }
-}
-
-fn refusal(instance: &ImportedInstance, reason: String) -> Check {
-    Check {
-        node: instance.node.name.clone(),
-        id: ADDRESS_CHECK.into(),
-        name: "Address of the mesh gateway".to_owned(),
-        status: CheckStatus::Critical,
-        notes: String::new(),
-        output: reason,
-        service_id: instance.service.id.clone(),
-        service_name: instance.service.name.clone(),
-        service_tags: instance.service.tags.clone(),
-        kind: String::new(),
-        definition: Definition::default(),
-        definition_public: false,
     }
 }
 

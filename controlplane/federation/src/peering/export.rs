@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use weft_mesh::Mesh;
 use weft_mesh::memo::Memo;
-use weft_model::ServiceName;
 use weft_model::catalog::{Locality, Meta, Node, Proxy, Service, ServiceKind, ServicePort};
 use weft_model::health::{Check, CheckStatus, Definition, aggregate};
 use weft_model::peering::PeerCluster;
 use weft_model::replication::{Change, ImportedInstance, Listing, Row};
+use weft_model::{CheckId, ServiceName};
 use weft_state::{Instance, State, StateView};
 
 use super::Peerings;
@@ -149,10 +149,17 @@ fn status(instance: &Instance) -> CheckStatus {
 }
 
 fn with_check(node: Arc<Node>, service: Service, status: CheckStatus) -> ImportedInstance {
-    let check = Check {
+    let id = format!("{}:overall-check", service.id).into();
+    let check = check_of(&node, &service, (id, "overall-check"), status);
+    ImportedInstance { node, service: Arc::new(service), checks: vec![Arc::new(check)] }
+}
+
+/// A check that weft adds to an instance, with its ID and its name.
+pub(super) fn check_of(node: &Node, service: &Service, (id, name): (CheckId, &str), status: CheckStatus) -> Check {
+    Check {
         node: node.name.clone(),
-        id: format!("{}:overall-check", service.id).into(),
-        name: "overall-check".to_owned(),
+        id,
+        name: name.to_owned(),
         status,
         notes: String::new(),
         output: String::new(),
@@ -162,6 +169,5 @@ fn with_check(node: Arc<Node>, service: Service, status: CheckStatus) -> Importe
         kind: String::new(),
         definition: Definition::default(),
         definition_public: false,
-    };
-    ImportedInstance { node, service: Arc::new(service), checks: vec![Arc::new(check)] }
+    }
 }
