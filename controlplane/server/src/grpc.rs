@@ -5,45 +5,26 @@ use std::time::Duration;
 
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
-use weft_proxies::rate_limits::RateLimits;
-use weft_proxies::streams::Certificates;
-use weft_telemetry::access_logs::ProxyAccessLogs;
-use weft_telemetry::edges::ProxyMetrics;
-use weft_xds::ads::Ads;
-use weft_xds::source::ResourceSource;
 
 use crate::listener_tls::{self, TlsListener};
 
 /// The interval and the timeout of HTTP/2 keepalive pings to gRPC clients.
 const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(20));
 
-/// The gRPC services besides ADS. Cheap to clone.
-#[derive(Clone)]
-pub(crate) struct Services {
-    pub(crate) metrics: ProxyMetrics,
-    pub(crate) access_logs: ProxyAccessLogs,
-    pub(crate) certificates: Certificates,
-    pub(crate) rate_limits: RateLimits,
-}
-
 /// Serves gRPC on a listener until `stop` is cancelled; then streams end and connections drain.
-pub(crate) async fn serve<S: ResourceSource>(
+pub(crate) async fn serve(
     listener: TcpListener,
     tls_listener: Option<Arc<TlsListener>>,
-    ads: Ads<S>,
-    services: Services,
+    routes: Routes,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
     let server = Server::builder()
         .http2_keepalive_interval(Some(KEEPALIVE.0))
         .http2_keepalive_timeout(Some(KEEPALIVE.1))
-        .add_service(ads)
-        .add_service(services.metrics)
-        .add_service(services.access_logs)
-        .add_service(services.certificates)
-        .add_service(services.rate_limits);
+        .add_routes(routes);
     match tls_listener {
         Some(tls_listener) => {
             let incoming = listener_tls::incoming(listener, tls_listener);

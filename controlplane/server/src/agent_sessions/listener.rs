@@ -22,7 +22,8 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
-use tower::{Service as _, ServiceExt as _};
+use tonic::service::Routes;
+use tower::ServiceExt as _;
 use weft_agent_link::message::{
     ALIAS_HEALTH, APPLY, COORDINATES, DNS, DNS_CLIENT, DNS_SETTINGS, DNS_TRANSPORT, HEADERS_MAX, HEARTBEAT, HELLO,
     LEAVE, MESH_GATEWAY, NODE, NODE_ENTRIES, RESOLVE_TOKEN, TOKEN,
@@ -34,27 +35,12 @@ use weft_federation::datacenters::{Datacenters, Inside};
 use weft_federation::peering::{self, Peerings};
 use weft_model::NodeName;
 use weft_model::secret::Secret;
-use weft_proxies::streams::Proxies;
 use weft_raft::peer::OtherAgents;
-use weft_xds::ads::Ads;
 
 use super::handler::{AgentError, AgentHandler};
-use crate::grpc;
 
-/// The HTTP path prefix of xDS.
-const XDS: &str = "/envoy.";
-
-/// The HTTP path prefix of questions about shared rate limits.
-const RATE_LIMITS: &str = "/envoy.service.ratelimit.";
-
-/// The HTTP path prefix of the access logs of proxies.
-const ACCESS_LOGS: &str = "/envoy.service.accesslog.";
-
-/// The HTTP path prefix of certificate requests for weft's own proxies.
-const CERTIFICATES: &str = "/weft.certificate.";
-
-/// The HTTP path prefix of the reports of proxies about their calls.
-const METRICS: &str = "/opentelemetry.proto.collector.metrics.";
+/// The HTTP path prefixes of the gRPC services for proxies.
+const GRPC: [&str; 3] = ["/envoy.", "/weft.certificate.", "/opentelemetry.proto.collector.metrics."];
 
 /// The HTTP path prefix of client agents' own messages, such as heartbeats.
 const AGENT_MESSAGES: &str = "/weft/client/";
@@ -88,8 +74,7 @@ pub(crate) struct AgentListener(OnceLock<Services>);
 #[derive(Clone)]
 pub(crate) struct Services {
     pub(crate) rest: Router,
-    pub(crate) ads: Ads<Proxies>,
-    pub(crate) grpc: grpc::Services,
+    pub(crate) grpc: Routes,
     pub(crate) names: Handler,
     pub(crate) handler: AgentHandler,
     pub(crate) datacenters: Datacenters,
@@ -204,7 +189,7 @@ async fn converse<A>(
 }
 
 impl Services {
-    async fn answer(mut self, request: Request<Incoming>, remote: IpAddr) -> Response<Body> {
+    async fn answer(self, request: Request<Incoming>, remote: IpAddr) -> Response<Body> {
         let path = request.uri().path();
         if path.starts_with(AGENT_MESSAGES) {
             let refusal = |AgentError(status, why)| (status, Body::from(why)).into_response();
@@ -214,27 +199,9 @@ impl Services {
         if let Some(node) = header(request.headers(), NODE) {
             OnBehalf { node: NodeName::from(node) }.mark(remote, &mut request);
         }
-        if request.uri().path().starts_with(RATE_LIMITS) {
-            let Ok(response) = self.grpc.rate_limits.call(request).await;
-            return response.map(Body::new);
-        }
-        if request.uri().path().starts_with(ACCESS_LOGS) {
-            let Ok(response) = self.grpc.access_logs.call(request).await;
-            return response.map(Body::new);
-        }
-        if request.uri().path().starts_with(XDS) {
-            let Ok(response) = self.ads.call(request).await;
-            return response.map(Body::new);
-        }
-        if request.uri().path().starts_with(CERTIFICATES) {
-            let Ok(response) = self.grpc.certificates.call(request).await;
-            return response.map(Body::new);
-        }
-        if request.uri().path().starts_with(METRICS) {
-            let Ok(response) = self.grpc.metrics.call(request).await;
-            return response.map(Body::new);
-        }
-        let Ok(response) = self.rest.oneshot(request).await;
+        let is_grpc = GRPC.iter().any(|prefix| request.uri().path().starts_with(*prefix));
+        let router = if is_grpc { self.grpc.into_axum_router() } else { self.rest };
+        let Ok(response) = router.oneshot(request).await;
         response
     }
 

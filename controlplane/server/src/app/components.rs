@@ -7,6 +7,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
 use weft_access::Acl;
 use weft_api::host::{Change, Enforcement, ServerParts};
 use weft_api::{ApiMetrics, Host, Limits};
@@ -54,7 +55,7 @@ pub(super) struct Components {
     pub(super) watches: Watches,
     pub(super) reloads: Reloads,
     pub(super) reloader: Reloader,
-    grpc: grpc::Services,
+    pub(super) grpc: Routes,
     names: weft_dns::Handler,
     acl: Acl,
     limits: Limits,
@@ -105,18 +106,17 @@ impl Components {
         access_logs.serve(&mut member);
         raft.serve_as_member(member);
         let planner = proxies.planner();
-        let grpc = grpc::Services {
-            metrics: edges::service(edges, proxies.authenticator(), Arc::clone(&store), Arc::clone(&mesh)),
-            access_logs: access_logs::service(
-                access_logs.clone(),
-                proxies.authenticator(),
-                Arc::clone(&store),
-                Arc::clone(&mesh),
-            ),
-            certificates: proxies.certificates(),
-            rate_limits: rate_limits::service(Arc::clone(&store), Arc::clone(&raft)),
-        };
+        let reports = edges::service(edges, proxies.authenticator(), Arc::clone(&store), Arc::clone(&mesh));
+        let logs =
+            access_logs::service(access_logs.clone(), proxies.authenticator(), Arc::clone(&store), Arc::clone(&mesh));
+        let certificates = proxies.certificates();
         let ads = Ads::new(proxies, ledger.clone(), ads::Config::default());
+        let grpc = Routes::new(ads.clone())
+            .add_service(reports)
+            .add_service(logs)
+            .add_service(certificates)
+            .add_service(rate_limits::service(Arc::clone(&store), Arc::clone(&raft)))
+            .prepare();
         let limits = host::http_limits(config);
         let definitions = Arc::new(RwLock::new(config.definitions.clone()));
         let monitors = log.monitors.clone();
@@ -190,7 +190,6 @@ impl Components {
         let LocalCluster { raft, store, .. } = member.cluster.clone();
         Services {
             rest: self.rest.clone(),
-            ads: self.ads.clone(),
             grpc: self.grpc.clone(),
             names: self.names.clone(),
             handler: AgentHandler { store, raft, acl: self.acl.clone(), last_seen: member.last_seen.clone() },
@@ -202,13 +201,11 @@ impl Components {
 
     /// What the HTTP, gRPC and DNS ports serve.
     pub(super) fn for_clients(&self, config: &Config, stop: &CancellationToken) -> listeners::Services {
-        let (ads, services, stop) = (self.ads.clone(), self.grpc.clone(), stop.clone());
+        let (routes, stop) = (self.grpc.clone(), stop.clone());
         listeners::Services {
             rest: listeners::with_ui(&config.http, self.rest.clone()),
             limits: self.limits.clone(),
-            grpc: Box::new(move |listener, tls| {
-                grpc::serve(listener, tls, ads.clone(), services.clone(), stop.clone()).boxed()
-            }),
+            grpc: Box::new(move |listener, tls| grpc::serve(listener, tls, routes.clone(), stop.clone()).boxed()),
             names: self.names.clone().with_metrics(Arc::new(dns::DnsMetrics::new(&self.host.metrics.all))),
         }
     }

@@ -20,36 +20,24 @@ use weft_xds::ads::Ads;
 /// proxies, and rejects everything else, as a server does. Calls `opened` for each xDS stream.
 pub(super) fn router(way: Arc<Forwarder>, opened: impl Fn() + Clone + Send + Sync + 'static) -> Router {
     let path = |service: &str| format!("/{service}/{{method}}");
-    let (certificates, rate_limits) = (Arc::clone(&way), Arc::clone(&way));
-    let (metrics, access_logs) = (Arc::clone(&way), Arc::clone(&way));
-    let pass_on = move |request: Request<Body>| {
+    let (of_xds, of_certificates) = (Arc::clone(&way), Arc::clone(&way));
+    let xds = move |request: Request<Body>| {
         opened();
-        way.pass_on(request)
+        of_xds.pass_on(request)
     };
+    let certificates = async move |request: Request<Body>| match of_certificates.pass_on(request).await {
+        // An older server does not have this gRPC service, and answers from its REST API instead.
+        response if !is_grpc(response.headers()) => {
+            Status::unimplemented("the server does not support certificate requests of proxies: upgrade it").into_http()
+        }
+        response => response,
+    };
+    let pass_on = move |request: Request<Body>| way.pass_on(request);
     Router::new()
-        .route(&path(<Ads<Proxies> as NamedService>::NAME), post(pass_on))
-        .route(
-            &path(<RateLimits as NamedService>::NAME),
-            post(async move |request: Request<Body>| rate_limits.pass_on(request).await),
-        )
-        .route(
-            &path(<Certificates as NamedService>::NAME),
-            post(async move |request: Request<Body>| match certificates.pass_on(request).await {
-                // An older server does not have this gRPC service, and answers from its REST API instead.
-                response if !is_grpc(response.headers()) => {
-                    Status::unimplemented("the server does not support certificate requests of proxies: upgrade it")
-                        .into_http()
-                }
-                response => response,
-            }),
-        )
-        .route(
-            &path(<ProxyMetrics as NamedService>::NAME),
-            post(async move |request: Request<Body>| metrics.pass_on(request).await),
-        )
-        .route(
-            &path(<ProxyAccessLogs as NamedService>::NAME),
-            post(async move |request: Request<Body>| access_logs.pass_on(request).await),
-        )
+        .route(&path(<Ads<Proxies> as NamedService>::NAME), post(xds))
+        .route(&path(<Certificates as NamedService>::NAME), post(certificates))
+        .route(&path(<RateLimits as NamedService>::NAME), post(pass_on.clone()))
+        .route(&path(<ProxyMetrics as NamedService>::NAME), post(pass_on.clone()))
+        .route(&path(<ProxyAccessLogs as NamedService>::NAME), post(pass_on))
         .fallback(async || Status::unimplemented("this port serves xDS only").into_http::<Body>())
 }
