@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustls::pki_types::CertificateDer;
-use tokio_util::sync::CancellationToken;
 use weft_membership::agent_tls;
 use weft_model::Timestamp;
 use weft_settings::{CertificateFiles, Config, TlsSettings};
@@ -116,11 +115,7 @@ pub fn is_certificate_file(file: &Path) -> bool {
 
 /// Logs warnings about the agent's own certificates before they expire. Each warning is repeated daily, because it
 /// contains the number of days left.
-pub(crate) async fn log_expiry(
-    tls_listeners: TlsListeners,
-    servers: Option<CertificateFiles>,
-    stop: CancellationToken,
-) {
+pub(crate) async fn log_expiry(tls_listeners: TlsListeners, servers: Option<CertificateFiles>) {
     let (mut logged, mut short_lived) = (BTreeSet::new(), ShortLived::Always);
     loop {
         let own = tls_listeners
@@ -138,9 +133,7 @@ pub(crate) async fn log_expiry(
         let words: BTreeSet<_> = report.warnings.into_iter().chain(report.faults).collect();
         words.difference(&logged).for_each(|words| tracing::warn!("{words}"));
         (logged, short_lived) = (words, ShortLived::Late);
-        if stop.run_until_cancelled(tokio::time::sleep(CHECK_INTERVAL)).await.is_none() {
-            return;
-        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 

@@ -1,12 +1,11 @@
-//! Runs the DNS listeners of this agent, and measures how old the state is that they read.
+//! Connects DNS to a server's state and to the agent's metrics.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tokio_util::sync::CancellationToken;
 use weft_access::Acl;
-use weft_dns::{Freshness, Handler, Settings, Sockets, Source};
+use weft_dns::{Freshness, Handler, Settings, Source};
 use weft_metrics::{Metrics, Timer};
 use weft_raft::Raft;
 use weft_state::Store;
@@ -15,12 +14,6 @@ use weft_state::Store;
 pub(crate) fn handler(settings: Settings, store: Arc<Store>, raft: Arc<Raft>, acl: Acl) -> Handler {
     let source = Source { store, freshness: Arc::new(RaftFreshness(raft)), access: Arc::new(acl) };
     Handler::new(source, settings)
-}
-
-/// Serves DNS until `stop` is cancelled.
-pub(crate) async fn serve(sockets: Sockets, handler: Handler, stop: CancellationToken) -> anyhow::Result<()> {
-    weft_dns::serve(sockets, handler, stop).await;
-    Ok(())
 }
 
 /// Measures how old the state of a server is, by its last contact with the Raft leader.

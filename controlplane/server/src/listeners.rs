@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use anyhow::{Context, anyhow};
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::task::JoinSet;
@@ -14,10 +15,10 @@ use weft_api::{Handshake, Limits, PlainText};
 use weft_dns::{Handler, Sockets};
 use weft_settings::{Config, Endpoint, Http, Port};
 
+use crate::certificates;
 use crate::listener_tls::{Https, TlsListener, TlsListeners};
 use crate::tasks::{Tasks, always};
 use crate::unix_socket::{self, SocketFile};
-use crate::{certificates, dns};
 
 /// The bound listeners.
 pub(crate) struct Listeners {
@@ -115,11 +116,10 @@ impl Listeners {
             running.spawn(grpc(listener, self.tls.grpc.clone()));
         }
         for sockets in self.dns {
-            running.spawn(dns::serve(sockets, names.clone(), stop.clone()));
+            running.spawn(weft_dns::serve(sockets, names.clone(), stop.clone()).map(Ok));
         }
-        tasks.start(self.tls.iter().map(|tls| always("listener certificate", tls.keep_fresh(stop.clone()))));
-        let expiry = certificates::log_expiry(self.tls, config.security.certificates.clone(), stop.clone());
-        tasks.spawn("certificate expiry", expiry);
+        tasks.start(self.tls.iter().map(|tls| always("listener certificate", tls.keep_fresh())));
+        tasks.spawn("certificate expiry", certificates::log_expiry(self.tls, config.security.certificates.clone()));
         running
     }
 }

@@ -31,7 +31,6 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ServerConfig};
-use tokio_util::sync::CancellationToken;
 use weft_raft::peer::{self, Tls};
 use weft_settings::join_secret::JoinSecret;
 use weft_settings::{CertificateFiles, Config};
@@ -233,9 +232,10 @@ impl PeerTls {
     }
 
     /// Renews this agent's certificate before it expires, or reloads changed files. Open connections stay unchanged.
-    pub async fn keep_fresh(self, stop: CancellationToken) {
+    pub async fn keep_fresh(self) {
         let peer_tls = Arc::new(self);
-        while stop.run_until_cancelled(tokio::time::sleep(REFRESH)).await.is_some() {
+        loop {
+            tokio::time::sleep(REFRESH).await;
             let refreshing = Arc::clone(&peer_tls);
             let refreshed = tokio::task::spawn_blocking(move || refreshing.refresh()).await;
             if let Err(error) = refreshed.unwrap_or_else(|error| Err(error.into())) {

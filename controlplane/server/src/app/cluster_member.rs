@@ -56,7 +56,6 @@ impl ClusterMember {
         config: &Config,
         addresses: &Addresses,
         server_listener: Option<TcpListener>,
-        stop: &CancellationToken,
         stop_peers: &CancellationToken,
         tasks: &mut Tasks,
     ) -> anyhow::Result<Self> {
@@ -81,7 +80,7 @@ impl ClusterMember {
         });
         let (store, proposals) = Store::new(State::default());
         let to_datacenters = link.to_datacenters(&store);
-        tasks.spawn("agent certificate", link.keep_fresh(stop.clone()));
+        tasks.spawn("agent certificate", link.keep_fresh());
         let outbound = bootstrap.outbound(Arc::clone(&transport));
         let raft_config = raft_config(config, raft_id, addresses, is_alone);
         let raft = Arc::new(Raft::start(raft_config, Arc::clone(&store), proposals, outbound).await?);

@@ -76,7 +76,7 @@ impl Agent {
         let addresses = listeners.addresses(SocketAddr::new(config.node.address, server_port).to_string())?;
         let (stop, stop_peers) = (CancellationToken::new(), CancellationToken::new());
         let mut tasks = Tasks::default();
-        let member = ClusterMember::start(&config, &addresses, server_listener, &stop, &stop_peers, &mut tasks).await?;
+        let member = ClusterMember::start(&config, &addresses, server_listener, &stop_peers, &mut tasks).await?;
         let components = Components::new(&config, &member, &addresses, &listeners, log)?;
         member.agents.open(components.for_agents(&member, &stop));
         let registration = components.self_registration(&config, &member.cluster, server_port);

@@ -80,7 +80,7 @@ impl ClientAgent {
             Arc::new(Hello { protocol: PROTOCOL, node: Node::clone(&node), version: crate::VERSION.to_owned() });
         let seeds = config.cluster.retry_join.iter().cloned().collect();
         let servers = Servers::new(link.tls(), greeting, Arc::clone(&node), seeds, Some("any server".to_owned()));
-        tasks.spawn("agent certificate", link.keep_fresh(stop.clone()));
+        tasks.spawn("agent certificate", link.keep_fresh());
 
         // The local state takes every check output at once; `StateSyncer` limits how often the catalog gets them.
         let local = weft_settings::checks::CheckSettings { output_every: Duration::ZERO, ..config.checks.clone() };

@@ -27,7 +27,6 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
-use tokio_util::sync::CancellationToken;
 use weft_net::pem_files::{self, Changed};
 use weft_settings::{ListenerTls, TlsSettings, TlsVersion};
 
@@ -113,8 +112,9 @@ impl TlsListener {
     }
 
     /// Reloads the certificate files periodically if they have changed.
-    pub(crate) async fn keep_fresh(self: Arc<Self>, stop: CancellationToken) {
-        while stop.run_until_cancelled(tokio::time::sleep(REFRESH)).await.is_some() {
+    pub(crate) async fn keep_fresh(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(REFRESH).await;
             let listener = Arc::clone(&self);
             let refreshed = tokio::task::spawn_blocking(move || listener.refresh()).await;
             if let Err(error) = refreshed.unwrap_or_else(|error| Err(error.into())) {
