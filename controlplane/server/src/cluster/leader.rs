@@ -3,17 +3,17 @@
 use std::sync::{Arc, Weak};
 
 use weft_api::host::{AutopilotHealth, ClusterError, RaftConfiguration, RaftServer};
-use weft_calls::{Call, Empty, Handlers};
+use weft_calls::{Call, Empty, Handlers, Message};
 use weft_membership::autopilot::Health;
 use weft_model::SessionId;
 use weft_raft::{ClusterState, LeaderError, Raft};
 
 use crate::duties::timers::{NotTimekeeper, Timers};
 
-const CONFIGURATION: Call<Empty, RaftConfiguration> = Call::new("cluster/configuration");
-const HEALTH: Call<Empty, AutopilotHealth> = Call::new("cluster/health");
+pub(super) const CONFIGURATION: Call<Empty, RaftConfiguration> = Call::new("cluster/configuration");
+pub(super) const HEALTH: Call<Empty, AutopilotHealth> = Call::new("cluster/health");
 /// Renews a session. The answer says whether the session exists.
-const RENEW: Call<SessionId, bool> = Call::new("cluster/renew-session");
+pub(super) const RENEW: Call<SessionId, bool> = Call::new("cluster/renew-session");
 
 /// Adds these calls to those that this server answers as the leader.
 pub(crate) fn serve(leader: &mut Handlers, raft: &Arc<Raft>, health: &Health, timers: Arc<Timers>) {
@@ -36,16 +36,8 @@ async fn confirmed(raft: &Weak<Raft>) -> Result<Arc<Raft>, String> {
     Ok(raft)
 }
 
-pub(super) async fn configuration(raft: &Raft) -> Result<RaftConfiguration, ClusterError> {
-    raft.call_leader(CONFIGURATION, &Empty).await.map_err(failed)
-}
-
-pub(super) async fn health(raft: &Raft) -> Result<AutopilotHealth, ClusterError> {
-    raft.call_leader(HEALTH, &Empty).await.map_err(failed)
-}
-
-pub(super) async fn renew(raft: &Raft, session: SessionId) -> Result<bool, ClusterError> {
-    raft.call_leader(RENEW, &session).await.map_err(failed)
+pub(super) async fn ask<Q: Message, A: Message>(raft: &Raft, call: Call<Q, A>, question: Q) -> Result<A, ClusterError> {
+    raft.call_leader(call, &question).await.map_err(failed)
 }
 
 /// The Raft configuration as this server knows it.

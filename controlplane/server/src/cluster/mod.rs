@@ -20,6 +20,7 @@ use weft_api::host::{
     AutopilotHealth, Cluster, ClusterError, Contact, Member, MemberStatus, NoLeader, PeerRef, RaftConfiguration,
     RaftStats, ReadFrom, ServerCluster,
 };
+use weft_calls::Empty;
 use weft_membership::formation::Formation;
 use weft_membership::node;
 use weft_model::catalog::Node;
@@ -125,7 +126,7 @@ impl ServerCluster for LocalCluster {
 
     fn raft_configuration(&self, from: ReadFrom) -> BoxFuture<'_, Result<RaftConfiguration, ClusterError>> {
         match from {
-            ReadFrom::Leader => leader::configuration(&self.raft).boxed(),
+            ReadFrom::Leader => leader::ask(&self.raft, leader::CONFIGURATION, Empty).boxed(),
             ReadFrom::Local => ready(Ok(leader::of_state(&self.raft.cluster_state()))).boxed(),
         }
     }
@@ -176,11 +177,11 @@ impl ServerCluster for LocalCluster {
     }
 
     fn autopilot_health(&self) -> BoxFuture<'_, Result<AutopilotHealth, ClusterError>> {
-        leader::health(&self.raft).boxed()
+        leader::ask(&self.raft, leader::HEALTH, Empty).boxed()
     }
 
     fn renew_session(&self, session: Uuid) -> BoxFuture<'_, Result<bool, ClusterError>> {
-        leader::renew(&self.raft, SessionId(session)).boxed()
+        leader::ask(&self.raft, leader::RENEW, SessionId(session)).boxed()
     }
 
     fn below(&self, level: u32) -> Vec<String> {
@@ -254,7 +255,7 @@ impl LocalCluster {
 
     /// Whether the leader's health report lists this server as failed.
     async fn has_failed(&self, member: &weft_raft::Member) -> bool {
-        let health = leader::health(&self.raft).await;
+        let health = self.autopilot_health().await;
         health.is_ok_and(|health| {
             let mut servers = health.servers.iter();
             servers.any(|server| server.id == member.server.server_id && server.status == MemberStatus::Failed)
