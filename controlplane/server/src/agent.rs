@@ -1,22 +1,16 @@
 //! The process of `weft agent`: logging, the async runtime, signals and the exit.
 
-use std::future::ready;
+use std::sync::Arc;
 
 use anyhow::Context;
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::task::AbortOnDropHandle;
 use weft_api::host::Reload;
-use weft_model::catalog::Node;
 use weft_settings::{ClusterConfig, Config};
 
 use crate::app::Agent;
-use crate::client_agent::ClientAgent;
-use crate::listeners::Addresses;
 use crate::log::Logging;
 use crate::pid_file::PidFile;
-use crate::reload::Reloads;
 use crate::{banner, log, systemd};
 
 /// Runs an agent until a signal stops it. The agent has its own runtime; if this is called within another runtime, it
@@ -45,7 +39,7 @@ async fn serve(config: Config, log: Logging) -> anyhow::Result<()> {
     let mut signals = Signals::new().context("signals")?;
     let hangup = signal(SignalKind::hangup()).context("signals")?;
     let mut agent = tokio::select! {
-        agent = Running::start(config.clone(), log) => agent?,
+        agent = Agent::start_with_log(&config, log) => agent?,
         _ = signals.stop() => return Ok(()),
     };
     banner::print(&config, agent.node(), agent.addresses());
@@ -80,73 +74,8 @@ async fn serve(config: Config, log: Logging) -> anyhow::Result<()> {
     }
 }
 
-/// A running server or client agent.
-enum Running {
-    Server(Box<Agent>),
-    Client(Box<ClientAgent>),
-}
-
-impl Running {
-    async fn start(config: Config, log: Logging) -> anyhow::Result<Self> {
-        Ok(match config.server {
-            true => Self::Server(Box::new(Agent::start_with_log(config, log).await?)),
-            false => Self::Client(Box::new(ClientAgent::start(config, log).await?)),
-        })
-    }
-
-    /// Waits until the agent is ready: a server is at once, a client agent once it has found a server.
-    fn joined(&self) -> BoxFuture<'static, ()> {
-        match self {
-            Self::Server(_) => ready(()).boxed(),
-            Self::Client(agent) => agent.joined().boxed(),
-        }
-    }
-
-    fn node(&self) -> &Node {
-        match self {
-            Self::Server(agent) => agent.node(),
-            Self::Client(agent) => agent.node(),
-        }
-    }
-
-    fn addresses(&self) -> &Addresses {
-        match self {
-            Self::Server(agent) => agent.addresses(),
-            Self::Client(agent) => agent.addresses(),
-        }
-    }
-
-    fn reloads(&self) -> &Reloads {
-        match self {
-            Self::Server(agent) => agent.reloads(),
-            Self::Client(agent) => agent.reloads(),
-        }
-    }
-
-    async fn ended(&mut self) -> anyhow::Result<()> {
-        match self {
-            Self::Server(agent) => agent.ended().await,
-            Self::Client(agent) => agent.ended().await,
-        }
-    }
-
-    async fn leave(&self) -> anyhow::Result<()> {
-        match self {
-            Self::Server(agent) => agent.leave().await,
-            Self::Client(agent) => agent.leave().await,
-        }
-    }
-
-    async fn shutdown(self) {
-        match self {
-            Self::Server(agent) => agent.shutdown().await,
-            Self::Client(agent) => agent.shutdown().await,
-        }
-    }
-}
-
 /// Reloads the configuration on every SIGHUP, including signals that arrived while the agent was starting.
-async fn reload_on(mut hangup: Signal, reloads: Reloads) {
+async fn reload_on(mut hangup: Signal, reloads: Arc<dyn Reload>) {
     while hangup.recv().await.is_some() {
         tracing::info!("received SIGHUP, reloading the configuration");
         // The reloader logs whether the reload has succeeded.

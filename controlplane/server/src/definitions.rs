@@ -16,6 +16,8 @@ use weft_secret_file::Durability;
 use weft_settings::Definitions;
 use weft_state::{StateView, Store};
 
+use crate::common::Common;
+
 /// The services and checks that the configuration files defined at the last registration, without those registered over
 /// the API.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -26,21 +28,16 @@ struct Named {
 
 /// Updates the catalog to match the services and checks in the configuration files. `former` are earlier definitions
 /// that the caller knows, in addition to those recorded in the data directory.
-pub(crate) async fn register(
-    store: &Store,
-    node: &Node,
-    sidecar_ports: (u16, u16),
-    definitions: &Definitions,
-    former: &[Definitions],
-    data_dir: Option<&Path>,
-) -> anyhow::Result<()> {
-    let path = data_dir.map(|dir| dir.join("definitions.json"));
+pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> anyhow::Result<()> {
+    let (store, node) = (&common.store, &common.node.get());
+    let definitions = common.definitions.read().clone();
+    let path = common.config.data_dir.as_ref().map(|dir| dir.join("definitions.json"));
     let kept: Named = path.as_deref().and_then(read).unwrap_or_default();
-    let former = former.iter().map(|former| Named::by(former, node)).fold(kept.clone(), Named::and);
+    let former = former.map(|former| Named::by(former, node)).unwrap_or_default().and(kept.clone());
     let mut named = Named::default();
     for definition in &definitions.services {
         named.services.insert(definition.service_id());
-        let mut registration = definition.clone().into_registration(node, sidecar_ports, true)?;
+        let mut registration = definition.clone().into_registration(node, common.config.listen.sidecar_ports, true)?;
         StateView::new(&store.current()).settle_ports(&mut registration);
         registration.checks.iter_mut().for_each(|check| check.definition.from_file = true);
         let written = registration.services.iter().map(|service| service.service.id.clone());

@@ -22,9 +22,9 @@ use weft_state::{State, Store};
 use crate::VERSION;
 use crate::agent_sessions::AgentListener;
 use crate::cluster::{self, LocalCluster};
+use crate::departure::Departure;
 use crate::duties::timers::{LeaderTerm, Timers};
 use crate::listeners::{self, Addresses};
-use crate::self_registration::Departure;
 use crate::snapshot_lint::snapshot_keys;
 use crate::tasks::Tasks;
 

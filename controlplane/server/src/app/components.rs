@@ -5,45 +5,39 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use parking_lot::RwLock;
-use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use weft_access::Acl;
+use weft_api::Host;
 use weft_api::host::{Change, Enforcement, ServerParts};
-use weft_api::{ApiMetrics, Host, Limits};
 use weft_calls::{AllServers, Handlers};
-use weft_checks::Checks;
 use weft_federation::datacenters::{self, Datacenters, LocalRollouts, Registry, WeakDatacenters};
 use weft_federation::peering::Peerings;
 use weft_membership::agent_tls::DatacenterTls;
-use weft_membership::node;
 use weft_mesh::Mesh;
-use weft_metrics::Metrics;
 use weft_model::Datacenter;
 use weft_proxies::authority::{LocalAuthority, Secondaries};
 use weft_proxies::rate_limits;
 use weft_proxies::rollout::Rollouts;
 use weft_proxies::streams::{CatchUp, LedgerView, Proxies};
 use weft_raft::{Raft, ReadError};
-use weft_settings::{Config, Definitions};
+use weft_settings::Config;
 use weft_telemetry::access_logs::{self, LocalAccessLogs, TapSessions};
 use weft_telemetry::edges::{self, ClusterEdges, LocalEdges};
 use weft_xds::ads::{self, Ads};
 use weft_xds::ledger::Ledger;
 
 use super::cluster_member::ClusterMember;
-use super::host;
 use crate::agent_sessions::{AgentHandler, Services};
 use crate::cluster::LocalCluster;
-use crate::listeners::{self, Addresses, Listeners};
+use crate::common::{self, Common};
+use crate::dns;
+use crate::listeners::{Addresses, Listeners};
 use crate::log::Logging;
-use crate::reload::{self, Reloader, Reloads};
-use crate::self_registration::SelfRegistration;
-use crate::watches::Watches;
-use crate::{dns, grpc};
+use crate::reload::Reloader;
 
 /// The components of a server that its tasks and its listeners need.
 pub(super) struct Components {
+    pub(super) common: Common,
     pub(super) host: Host,
     pub(super) rest: axum::Router,
     pub(super) ads: Ads<Proxies>,
@@ -52,15 +46,8 @@ pub(super) struct Components {
     pub(super) authority: LocalAuthority,
     pub(super) access_logs: LocalAccessLogs,
     pub(super) runner: weft_checks::Runner,
-    pub(super) watches: Watches,
-    pub(super) reloads: Reloads,
     pub(super) reloader: Reloader,
     pub(super) grpc: Routes,
-    names: weft_dns::Handler,
-    acl: Acl,
-    limits: Limits,
-    own: node::OwnNode,
-    definitions: Arc<RwLock<Definitions>>,
 }
 
 impl Components {
@@ -76,26 +63,27 @@ impl Components {
         let ledger = Ledger::default();
         let datacenter = node.datacenter.clone();
         let (data_dir, seal_keys) = (config.data_dir.clone(), config.ca_seal_keys.clone());
-        let (checks, runner) = Checks::new(node.name.clone(), Arc::clone(&store), config.checks.clone());
         let acl = Acl::new(config)?;
-        let mesh = host::mesh(config, &node);
+        let mesh = common::mesh(config, &node);
         let all = AllServers::new(&raft);
         let rollouts = Rollouts::new(all.clone(), Arc::clone(&store), Arc::clone(&mesh));
         let datacenters = datacenters(config, cluster, member.to_datacenters.clone(), &acl, &mesh, rollouts.clone());
         let peerings = Peerings::new(config, datacenters.registry().clone(), Arc::clone(&mesh));
+        let names = dns::handler(config.dns.clone(), Arc::clone(&store), Arc::clone(&raft), acl.clone())
+            .with_datacenters(Arc::new(datacenters.clone()));
+        let (common, runner) = Common::new(config, &node, &store, &acl, names, listeners, log);
         let edges = LocalEdges::default();
-        let metrics = Arc::<Metrics>::default();
-        let access_logs = LocalAccessLogs::new(Arc::clone(&store), ledger.clone(), Arc::clone(&metrics));
+        let access_logs = LocalAccessLogs::new(Arc::clone(&store), ledger.clone(), Arc::clone(&common.metrics));
         let authority = LocalAuthority::new(Arc::clone(&store), rollouts.clone(), datacenter, data_dir, seal_keys)
             .with_rotation(Arc::new(SecondariesThere(datacenters.downgrade())), config.ca_rotation_wait_max);
-        let sidecar_checks = checks.clone();
+        let sidecar_checks = common.checks.clone();
         let proxies = Proxies::new(
             Arc::clone(&store),
             &node,
             Arc::clone(&mesh),
             authority.clone(),
             Box::new(move || sidecar_checks.probe_sidecars_soon()),
-            Arc::new(acl.clone()),
+            Arc::new(acl),
             catch_up(&raft),
         )
         .with_taps(access_logs.switches());
@@ -117,119 +105,34 @@ impl Components {
             .add_service(certificates)
             .add_service(rate_limits::service(Arc::clone(&store), Arc::clone(&raft)))
             .prepare();
-        let limits = host::http_limits(config);
-        let definitions = Arc::new(RwLock::new(config.definitions.clone()));
-        let monitors = log.monitors.clone();
-        let watches = Watches::default();
-        let own = node::OwnNode::new(Arc::clone(&node));
-        let names = dns::handler(config.dns.clone(), Arc::clone(&store), Arc::clone(&raft), acl.clone())
-            .with_datacenters(Arc::new(datacenters.clone()));
-        let parts = reload::Parts {
-            store: Arc::clone(&store),
-            node: own.clone(),
-            checks: checks.clone(),
-            output_every: None,
-            names: names.clone(),
-            tls_listeners: listeners.tls.clone(),
-            acl: acl.clone(),
-            log,
-            http_connections: limits.connections_per_address.clone(),
-            definitions: Arc::clone(&definitions),
-            watches: watches.clone(),
-        };
-        let (reloads, reloader) = Reloader::new(config, parts);
-        let host = Host {
-            store: Arc::clone(&store),
-            mesh,
-            agent: Arc::new(host::describe(config, &node, addresses)),
-            checks: Arc::new(checks),
+        let (reloads, reloader) = Reloader::new(common.clone());
+        let parts = ServerParts {
+            all: all.clone(),
+            authority: Arc::new(authority.clone()),
             cluster: Arc::new(cluster.clone()),
-            server: Some(Arc::new(ServerParts {
-                all: all.clone(),
-                authority: Arc::new(authority.clone()),
-                cluster: Arc::new(cluster.clone()),
-                datacenters: Arc::new(datacenters.clone()),
-                edges: Arc::new(ClusterEdges(all.clone())),
-                taps: Arc::new(TapSessions::new(all.clone(), Arc::clone(&store))),
-                peerings: Arc::new(peerings.clone()),
-                proxies: Arc::new(LedgerView { ledger, store: Arc::clone(&store), all, rollouts, planner }),
-            })),
-            access: Arc::new(acl.clone()),
-            reload: Arc::new(reloads.clone()),
-            logs: Arc::new(monitors),
-            event_streams: weft_api::EventStreams::default(),
-            change_waits: weft_api::ChangeWaits::default(),
-            provers: weft_api::Provers::default(),
-            metrics: Arc::new(ApiMetrics::new(Arc::clone(&metrics))),
+            datacenters: Arc::new(datacenters.clone()),
+            edges: Arc::new(ClusterEdges(all.clone())),
+            taps: Arc::new(TapSessions::new(all.clone(), Arc::clone(&store))),
+            peerings: Arc::new(peerings.clone()),
+            proxies: Arc::new(LedgerView { ledger, store: Arc::clone(&store), all, rollouts, planner }),
         };
-
+        let host = common.host(addresses, mesh, Arc::new(cluster.clone()), reloads);
+        let host = Host { server: Some(Arc::new(parts)), ..host };
         let rest = weft_api::router(host.clone());
-        Ok(Self {
-            host,
-            rest,
-            ads,
-            datacenters,
-            peerings,
-            authority,
-            access_logs,
-            runner,
-            watches,
-            reloads,
-            reloader,
-            grpc,
-            names,
-            acl,
-            limits,
-            own,
-            definitions,
-        })
+        Ok(Self { common, host, rest, ads, datacenters, peerings, authority, access_logs, runner, reloader, grpc })
     }
 
     /// What the server port serves to client agents and to other clusters.
-    pub(super) fn for_agents(&self, member: &ClusterMember, stop: &CancellationToken) -> Services {
+    pub(super) fn for_agents(&self, member: &ClusterMember) -> Services {
         let LocalCluster { raft, store, .. } = member.cluster.clone();
         Services {
             rest: self.rest.clone(),
             grpc: self.grpc.clone(),
-            names: self.names.clone(),
-            handler: AgentHandler { store, raft, acl: self.acl.clone(), last_seen: member.last_seen.clone() },
+            names: self.common.names.clone(),
+            handler: AgentHandler { store, raft, acl: self.common.acl.clone(), last_seen: member.last_seen.clone() },
             datacenters: self.datacenters.clone(),
             peerings: self.peerings.clone(),
-            stop: stop.clone(),
-        }
-    }
-
-    /// What the HTTP, gRPC and DNS ports serve.
-    pub(super) fn for_clients(&self, config: &Config, stop: &CancellationToken) -> listeners::Services {
-        let (routes, stop) = (self.grpc.clone(), stop.clone());
-        listeners::Services {
-            rest: listeners::with_ui(&config.http, self.rest.clone()),
-            limits: self.limits.clone(),
-            grpc: Box::new(move |listener, tls| grpc::serve(listener, tls, routes.clone(), stop.clone()).boxed()),
-            names: self.names.clone().with_metrics(Arc::new(dns::DnsMetrics::new(&self.host.metrics.all))),
-        }
-    }
-
-    pub(super) fn self_registration(
-        &self,
-        config: &Config,
-        cluster: &LocalCluster,
-        server_port: u16,
-    ) -> SelfRegistration {
-        SelfRegistration {
-            store: Arc::clone(&cluster.store),
-            raft: Arc::clone(&cluster.raft),
-            formation: cluster.formation.clone(),
-            node: self.own.clone(),
-            server_port,
-            sidecar_ports: config.listen.sidecar_ports,
-            definitions: Arc::clone(&self.definitions),
-            default_policy: config.default_policy,
-            primary: config.federation.primary.clone(),
-            ca: config.ca.clone(),
-            ca_seal_keys: config.ca_seal_keys.clone(),
-            data_dir: config.data_dir.clone(),
-            departure: cluster.departure.clone(),
+            stop: self.common.stop.clone(),
         }
     }
 }

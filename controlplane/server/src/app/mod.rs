@@ -1,5 +1,5 @@
-//! Assembles a server agent. In [`Agent::start`], later components depend on earlier ones; [`Agent::shutdown`] stops
-//! them in reverse order.
+//! Starts and stops an agent. In the start of a server, later components depend on earlier ones; its shutdown stops them
+//! in reverse order.
 //!
 //! ```text
 //! listeners ─> cluster_member: Raft ─> components ─> tasks ─> listeners are served
@@ -7,152 +7,171 @@
 
 mod cluster_member;
 mod components;
-pub(crate) mod host;
 mod tasks;
 
+use std::future::ready;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{anyhow, bail};
-use tokio::task::JoinSet;
-use tokio::time::timeout;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Either};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
-use weft_api::host::Cluster;
+use weft_api::host::Reload;
 use weft_model::catalog::Node;
 use weft_proxies::streams::Proxies;
 use weft_settings::Config;
 use weft_state::Store;
 use weft_xds::ads::Ads;
 
+use crate::client_agent::ClientAgent;
 use crate::cluster::LocalCluster;
-use crate::listeners::{self, Addresses, Listeners};
+use crate::common::Serving;
+use crate::listeners::{self, Addresses, Listeners, ServeGrpc};
 use crate::log::Logging;
-use crate::reload::Reloads;
 use crate::self_registration::SelfRegistration;
 use crate::tasks::Tasks;
-use crate::{bootstrap_entries, duties};
+use crate::{bootstrap_entries, duties, grpc};
 use cluster_member::{ClusterMember, is_alone, servers_port};
 use components::Components;
 
 /// The maximum time for ending all requests and xDS streams when a server shuts down.
 const DRAIN_MAX: Duration = Duration::from_secs(9);
 
-/// A running server agent. Dropping it stops it like a crash; use [`Agent::shutdown`] for an orderly stop.
+/// A running server or client agent. Dropping it stops it like a crash; use [`Agent::shutdown`] for an orderly stop.
 pub struct Agent {
-    addresses: Addresses,
+    serving: Serving,
+    role: Role,
+}
+
+enum Role {
+    Server(Server),
+    Client(ClientAgent),
+}
+
+/// The parts that only a server has.
+struct Server {
     cluster: LocalCluster,
     ads: Ads<Proxies>,
-    reloads: Reloads,
-    stop: CancellationToken,
     /// Stops the listener for other agents, only after Raft has stopped.
     stop_peers: CancellationToken,
     _peers: Option<AbortOnDropHandle<()>>,
-    /// The listeners.
-    listeners: JoinSet<anyhow::Result<()>>,
-    tasks: Tasks,
 }
 
 impl Agent {
     /// Starts an agent, which accepts requests when this returns. A single server then also has a leader, a CA root and
     /// its catalog registration. With other servers, these follow once the cluster is formed; until then requests fail
-    /// with "No cluster leader".
+    /// with "No cluster leader". A client agent may not have connected to a server yet.
     ///
     /// # Errors
-    /// A port is taken, the data directory cannot be used, or the first writes fail.
+    /// A port is taken, the data directory or the certificates cannot be used, or the first writes fail.
     pub async fn start(config: Config) -> anyhow::Result<Self> {
-        Self::start_with_log(config, Logging::default()).await
+        Self::start_with_log(&config, Logging::default()).await
     }
 
-    /// Starts an agent as [`Agent::start`] does, with a handle on the process's log, so that a reload can change the
-    /// log level.
-    ///
-    /// # Errors
-    /// As [`Agent::start`].
-    pub(crate) async fn start_with_log(config: Config, log: Logging) -> anyhow::Result<Self> {
-        let listeners = Listeners::bind(&config).await?;
-        let (server_listener, server_port) = servers_port(&config).await?;
-        let addresses = listeners.addresses(SocketAddr::new(config.node.address, server_port).to_string())?;
-        let (stop, stop_peers) = (CancellationToken::new(), CancellationToken::new());
-        let mut tasks = Tasks::default();
-        let member = ClusterMember::start(&config, &addresses, server_listener, &stop_peers, &mut tasks).await?;
-        let components = Components::new(&config, &member, &addresses, &listeners, log)?;
-        member.agents.open(components.for_agents(&member, &stop));
-        let registration = components.self_registration(&config, &member.cluster, server_port);
-        tasks.start(tasks::before_registration(&components, &member));
-        if is_alone(&config) {
-            first_writes(&config, &registration).await?;
+    /// Starts an agent with a handle on the process's log, so that a reload can change the log level.
+    pub(crate) async fn start_with_log(config: &Config, log: Logging) -> anyhow::Result<Self> {
+        let listeners = Listeners::bind(config).await?;
+        if config.server {
+            let (serving, server) = Server::start(config, listeners, log).await?;
+            return Ok(Self { serving, role: Role::Server(server) });
         }
-        components.watches.start(components.rest.clone(), &config.watches);
-        let for_clients = components.for_clients(&config, &stop);
-        let (ads, reloads) = (components.ads.clone(), components.reloads.clone());
-        tasks.start(tasks::after_registration(&config, components, &member, registration));
-        let listeners = listeners.serve(for_clients, &config, &stop, &mut tasks);
-        let ClusterMember { cluster, peers, .. } = member;
-        Ok(Self { addresses, cluster, ads, reloads, stop, stop_peers, _peers: peers, listeners, tasks })
+        let (serving, client) = ClientAgent::start(config, listeners, log).await?;
+        Ok(Self { serving, role: Role::Client(client) })
     }
 
     #[must_use]
     pub fn addresses(&self) -> &Addresses {
-        &self.addresses
+        &self.serving.addresses
     }
 
     /// This agent's node, as registered in the catalog.
     #[must_use]
     pub fn node(&self) -> &Node {
-        &self.cluster.node
+        &self.serving.host.agent.node
     }
 
     #[must_use]
     pub fn store(&self) -> &Arc<Store> {
-        &self.cluster.store
+        &self.serving.host.store
     }
 
     /// The handle for requesting configuration reloads.
-    pub(crate) fn reloads(&self) -> &Reloads {
-        &self.reloads
+    pub(crate) fn reloads(&self) -> &Arc<dyn Reload> {
+        &self.serving.host.reload
     }
 
-    /// Waits until the agent must end: a listener has failed, the cluster has refused this server, or the server has
-    /// left the cluster.
-    ///
-    /// # Errors
-    /// The listener has failed, or the cluster has refused this server.
-    pub async fn ended(&mut self) -> anyhow::Result<()> {
-        let LocalCluster { formation, departure, .. } = &self.cluster;
+    /// Waits until the agent is ready: a server is at once, a client agent once it has found a server.
+    pub(crate) fn joined(&self) -> BoxFuture<'static, ()> {
+        match &self.role {
+            Role::Server(_) => ready(()).boxed(),
+            Role::Client(client) => client.joined(),
+        }
+    }
+
+    /// Waits until the agent must end: it has left the cluster, or, with an error, a listener has failed or the cluster
+    /// has refused the agent.
+    pub(crate) async fn ended(&mut self) -> anyhow::Result<()> {
+        let (refused, departure) = match &self.role {
+            Role::Server(Server { cluster, .. }) => (Either::Left(cluster.formation.refused()), &cluster.departure),
+            Role::Client(client) => (Either::Right(client.refused()), client.departure()),
+        };
         tokio::select! {
-            error = listeners::failed(&mut self.listeners) => Err(error),
-            why = formation.refused() => Err(anyhow!(why)),
+            error = listeners::failed(&mut self.serving.listeners) => Err(error),
+            why = refused => Err(anyhow!(why)),
             () = departure.finished() => Ok(()),
         }
     }
 
     /// Leaves the cluster.
-    ///
-    /// # Errors
-    /// The leader could not be reached.
-    pub async fn leave(&self) -> anyhow::Result<()> {
-        Ok(self.cluster.leave().await?)
+    pub(crate) async fn leave(&self) -> anyhow::Result<()> {
+        Ok(self.serving.host.cluster.leave().await?)
     }
 
-    /// Shuts down in order: transfer the leadership, accept no new connections, end the streams, wait for running
-    /// requests up to a deadline, then stop the background tasks, and Raft last.
-    pub async fn shutdown(mut self) {
+    /// Announces a restart to the cluster, and shuts down in order.
+    pub async fn shutdown(self) {
+        match self.role {
+            Role::Server(server) => server.shutdown(self.serving).await,
+            Role::Client(client) => client.shutdown(self.serving).await,
+        }
+    }
+}
+
+impl Server {
+    async fn start(config: &Config, listeners: Listeners, log: Logging) -> anyhow::Result<(Serving, Self)> {
+        let (server_listener, server_port) = servers_port(config).await?;
+        let addresses = listeners.addresses(SocketAddr::new(config.node.address, server_port).to_string())?;
+        let (stop_peers, mut tasks) = (CancellationToken::new(), Tasks::default());
+        let member = ClusterMember::start(config, &addresses, server_listener, &stop_peers, &mut tasks).await?;
+        let components = Components::new(config, &member, &addresses, &listeners, log)?;
+        member.agents.open(components.for_agents(&member));
+        tasks.start(tasks::before_registration(&components, &member));
+
+        let Components { common, host, rest, ads, grpc: routes, runner, reloader, .. } = components;
+        let registration = SelfRegistration { common: common.clone(), cluster: member.cluster.clone(), server_port };
+        if is_alone(config) {
+            first_writes(config, &registration).await?;
+        }
+        tasks.start(tasks::after_registration(config, &member, &host, registration, runner, reloader));
+
+        let stop = common.stop.clone();
+        let grpc: ServeGrpc =
+            Box::new(move |listener, tls| grpc::serve(listener, tls, routes.clone(), stop.clone()).boxed());
+        let serving = common.serve(listeners, addresses, host, rest, grpc, tasks);
+        Ok((serving, Self { cluster: member.cluster, ads, stop_peers, _peers: member.peers }))
+    }
+
+    /// Transfers the leadership, accepts no new connections, ends the streams, waits for running requests up to a
+    /// deadline, then stops the background tasks, and Raft last.
+    async fn shutdown(self, serving: Serving) {
         self.cluster.announce_restart().await;
         self.cluster.transfer_leadership().await;
-        self.stop.cancel();
-        self.cluster.store.end_waits();
-        let drained = async {
-            self.ads.close().await;
-            while self.listeners.join_next().await.is_some() {}
-        };
-        if timeout(DRAIN_MAX, drained).await.is_err() {
+        if !serving.shutdown(self.ads.close(), DRAIN_MAX).await {
             tracing::warn!("shutdown deadline reached: cancelling the remaining requests");
-            self.listeners.abort_all();
         }
         tracing::debug!("all listeners are closed");
-        drop(std::mem::take(&mut self.tasks));
         self.cluster.raft.shutdown().await;
         self.stop_peers.cancel();
         tracing::debug!("Raft has stopped");
@@ -162,10 +181,10 @@ impl Agent {
 /// Writes what a single server has before it accepts requests: its registration, a CA root, the first tokens and the
 /// bootstrap entries.
 async fn first_writes(config: &Config, registration: &SelfRegistration) -> anyhow::Result<()> {
-    let store = &registration.store;
+    let store = &registration.common.store;
     tokio::select! {
         begun = registration.begin() => begun?,
-        why = registration.formation.refused() => bail!("{why}"),
+        why = registration.cluster.formation.refused() => bail!("{why}"),
     }
     if config.acl.enabled {
         duties::acl_tokens::create_initial_tokens(store, config.acl.initial_management.as_ref()).await?;

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use futures::FutureExt as _;
+use weft_api::Host;
+use weft_checks::Runner;
 use weft_membership::autopilot::Autopilot;
 use weft_membership::{coordinates, heartbeats};
 use weft_proxies::authority;
@@ -11,7 +13,8 @@ use weft_telemetry::span_export;
 
 use super::cluster_member::{ClusterMember, is_alone};
 use super::components::Components;
-use super::host::push_metrics;
+use crate::common::push_metrics;
+use crate::reload::Reloader;
 use crate::self_registration::SelfRegistration;
 use crate::tasks::{Task, always, optional, when};
 use crate::{bootstrap_entries, clear_text, duties};
@@ -31,11 +34,12 @@ pub(super) fn before_registration(components: &Components, member: &ClusterMembe
 /// All other tasks.
 pub(super) fn after_registration(
     config: &Config,
-    components: Components,
     member: &ClusterMember,
+    host: &Host,
     registration: SelfRegistration,
+    runner: Runner,
+    reloader: Reloader,
 ) -> Vec<Task> {
-    let Components { host, runner, reloader, .. } = components;
     let (store, raft) = (|| Arc::clone(&member.cluster.store), || Arc::clone(&member.cluster.raft));
     let (keys, policy) = (|| config.ca_seal_keys.clone(), config.default_policy);
     let registration = if is_alone(config) { registration.keep().boxed() } else { registration.run().boxed() };
@@ -66,7 +70,7 @@ pub(super) fn after_registration(
         always("default policy", duties::default_policy::log_difference(store(), policy)),
         always("JWT keys", duties::jwt_keys::run(store(), raft())),
         always("duties", duties::run(store(), raft(), member.cluster.formation.clone(), policy, keys())),
-        always("metrics", push_metrics(host)),
+        always("metrics", push_metrics(host.clone())),
         always("reloads", reloader.run()),
     ]
 }

@@ -18,7 +18,7 @@ use weft_model::ServiceName;
 use weft_model::secret::Secret;
 
 use crate::cluster::{ANNOUNCE_MAX, join_error, stats};
-use crate::self_registration::Departure;
+use crate::departure::Departure;
 
 /// How long a client agent that leaves the cluster tries to deregister its node.
 const LEAVE_MAX: Duration = Duration::from_secs(5);

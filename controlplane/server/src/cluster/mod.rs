@@ -32,7 +32,7 @@ use weft_raft::{ClusterState, Raft};
 use weft_settings::join;
 use weft_state::{ProposeError, StateView, Store};
 
-use crate::self_registration::Departure;
+use crate::departure::Departure;
 pub(crate) use leader::serve;
 
 /// The time limit for transferring leadership before this server stops.

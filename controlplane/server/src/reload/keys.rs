@@ -1,6 +1,6 @@
 //! Which configuration keys a reload applies, and which need a restart.
 
-use weft_settings::{CertificateFiles, Config, ListenerTls, SetKeys};
+use weft_settings::Config;
 
 /// Configuration keys that a reload applies. A trailing dot stands for all keys of a block.
 const RELOADED: &[&str] = &[
@@ -36,34 +36,20 @@ const TLS: &[&str] = &[
     "verify_server_hostname",
 ];
 
-/// The settings with which the agent was started.
-pub(super) struct StartupConfig {
-    written: SetKeys,
-    servers: Option<CertificateFiles>,
-    client_tls: ListenerTls,
-}
-
-impl StartupConfig {
-    pub(super) fn with(config: &Config) -> Self {
-        let (servers, client_tls) = (config.security.certificates.clone(), config.client_tls.clone());
-        Self { written: config.written.clone(), servers, client_tls }
+/// The changed settings that apply only after a restart.
+pub(super) fn need_restart(started: &Config, config: &Config) -> Vec<String> {
+    let differing = config.written.differing(&started.written).into_iter();
+    let mut keys: Vec<_> =
+        differing.filter(|key| !is_in(RELOADED, key) && !is_in(TLS, key)).map(str::to_owned).collect();
+    if config.security.certificates != started.security.certificates {
+        keys.push("tls.internal_rpc (certificate files)".to_owned());
     }
-
-    /// The changed settings that apply only after a restart.
-    pub(super) fn need_restart(&self, config: &Config) -> Vec<String> {
-        let differing = config.written.differing(&self.written).into_iter();
-        let mut keys: Vec<_> =
-            differing.filter(|key| !is_in(RELOADED, key) && !is_in(TLS, key)).map(str::to_owned).collect();
-        if config.security.certificates != self.servers {
-            keys.push("tls.internal_rpc (certificate files)".to_owned());
-        }
-        let opens = |former: bool, now: bool, port: &str| (former != now).then(|| port.to_owned());
-        keys.extend(opens(self.client_tls.https.is_some(), config.client_tls.https.is_some(), "ports.https"));
-        keys.extend(opens(self.client_tls.grpc.is_some(), config.client_tls.grpc.is_some(), "ports.grpc_tls"));
-        keys.sort();
-        keys.dedup();
-        keys
-    }
+    let opens = |former: bool, now: bool, port: &str| (former != now).then(|| port.to_owned());
+    keys.extend(opens(started.client_tls.https.is_some(), config.client_tls.https.is_some(), "ports.https"));
+    keys.extend(opens(started.client_tls.grpc.is_some(), config.client_tls.grpc.is_some(), "ports.grpc_tls"));
+    keys.sort();
+    keys.dedup();
+    keys
 }
 
 fn is_in(table: &[&str], key: &str) -> bool {

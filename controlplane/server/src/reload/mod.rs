@@ -12,67 +12,32 @@ mod keys;
 #[allow(clippy::unwrap_used)]
 mod tests;
 
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::anyhow;
 use futures::future::BoxFuture;
-use parking_lot::RwLock;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
-use weft_access::Acl;
-use weft_api::ConnectionLimit;
 use weft_api::host::Reload;
-use weft_checks::Checks;
-use weft_membership::node::OwnNode;
-use weft_settings::{Config, Definitions, Flags};
-use weft_state::Store;
+use weft_settings::Definitions;
 
-use crate::listener_tls::TlsListeners;
-use crate::log::Logging;
-use crate::watches::Watches;
+use crate::common::{Common, check_settings};
 use crate::{definitions, systemd};
-use keys::StartupConfig;
 
 /// The capacity of the queue of reload requests; senders wait while it is full.
 const QUEUE: usize = 16;
 
 const GONE: &str = "the agent is shutting down";
 
-/// A cheaply cloned handle for requesting configuration reloads.
-#[derive(Clone)]
-pub(crate) struct Reloads {
+/// The handle for requesting configuration reloads.
+struct Reloads {
     requests: mpsc::Sender<oneshot::Sender<Result<(), String>>>,
-}
-
-/// The agent's components that a reload updates.
-pub(crate) struct Parts {
-    pub(crate) store: Arc<Store>,
-    pub(crate) node: OwnNode,
-    pub(crate) checks: Checks,
-    /// `check_update_interval` on client agents, which apply it when they synchronize checks with the catalog.
-    pub(crate) output_every: Option<Arc<RwLock<Duration>>>,
-    pub(crate) names: weft_dns::Handler,
-    pub(crate) tls_listeners: TlsListeners,
-    pub(crate) acl: Acl,
-    pub(crate) log: Logging,
-    pub(crate) http_connections: ConnectionLimit,
-    /// The services and checks from the configuration files, which the agent keeps registered.
-    pub(crate) definitions: Arc<RwLock<Definitions>>,
-    pub(crate) watches: Watches,
 }
 
 /// Processes reload requests one at a time.
 pub(crate) struct Reloader {
     requests: mpsc::Receiver<oneshot::Sender<Result<(), String>>>,
-    parts: Parts,
-    source: Flags,
-    started: StartupConfig,
-    sidecar_ports: (u16, u16),
-    data_dir: Option<PathBuf>,
-    /// The current settings of health checks.
-    checks: weft_settings::checks::CheckSettings,
+    common: Common,
     /// The services and checks in the configuration files as of the last successful reload.
     definitions: Definitions,
 }
@@ -89,19 +54,10 @@ impl Reload for Reloads {
 
 impl Reloader {
     /// Creates the reloader, which the caller must run, and its handle.
-    pub(crate) fn new(config: &Config, parts: Parts) -> (Reloads, Self) {
+    pub(crate) fn new(common: Common) -> (Arc<dyn Reload>, Self) {
         let (sender, requests) = mpsc::channel(QUEUE);
-        let reloader = Self {
-            requests,
-            parts,
-            source: config.source.clone(),
-            started: StartupConfig::with(config),
-            sidecar_ports: config.listen.sidecar_ports,
-            data_dir: config.data_dir.clone(),
-            checks: config.checks.clone(),
-            definitions: config.definitions.clone(),
-        };
-        (Reloads { requests: sender }, reloader)
+        let definitions = common.config.definitions.clone();
+        (Arc::new(Reloads { requests: sender }), Self { requests, common, definitions })
     }
 
     pub(crate) async fn run(mut self) {
@@ -119,41 +75,28 @@ impl Reloader {
     }
 
     async fn reload(&mut self) -> anyhow::Result<()> {
-        let source = self.source.clone();
+        let (common, started) = (&self.common, &self.common.config);
+        let source = started.source.clone();
         let config =
             spawn_blocking(move || weft_settings::load(&source)).await?.map_err(|faults| anyhow!("{faults}"))?;
-        let tls_listeners = self.parts.tls_listeners.clone();
+        let tls_listeners = common.tls_listeners.clone();
         let client_tls = config.client_tls.clone();
         // Reading the certificate files can fail, so it comes first: a reload applies everything or nothing.
         spawn_blocking(move || tls_listeners.change(&client_tls)).await??;
-        self.parts.acl.configure(&config.acl.tokens);
-        self.parts.log.set(config.log.level);
-        self.parts.http_connections.set(config.listen.http_connections_per_client);
-        self.parts.watches.set(&config.watches);
-        match &self.parts.output_every {
-            Some(every) => {
-                *every.write() = config.checks.output_every;
-                self.checks.output_every = Duration::ZERO;
-            }
-            None => self.checks.output_every = config.checks.output_every,
-        }
-        self.checks.discard_output = config.checks.discard_output;
-        self.parts.checks.configure(self.checks.clone()).await;
-        self.parts.names.configure(config.dns.clone());
-        for key in self.started.need_restart(&config) {
+        common.acl.configure(&config.acl.tokens);
+        common.log.set(config.log.level);
+        common.limits.connections_per_address.set(config.listen.http_connections_per_client);
+        common.watches.set(&config.watches);
+        *common.output_every.write() = config.checks.output_every;
+        common.checks.configure(check_settings(started, &config)).await;
+        common.names.configure(config.dns.clone());
+        for key in keys::need_restart(started, &config) {
             tracing::warn!("{key} has changed, and applies only after a restart of the agent");
         }
-        self.parts.node.set_meta(&self.parts.store, &config.node.meta).await?;
-        self.register(config.definitions).await
-    }
-
-    /// Updates the catalog to match the services and checks in the configuration files.
-    async fn register(&mut self, new: Definitions) -> anyhow::Result<()> {
-        *self.parts.definitions.write() = new.clone();
-        let former = std::slice::from_ref(&self.definitions);
-        let Parts { store, node, .. } = &self.parts;
-        definitions::register(store, &node.get(), self.sidecar_ports, &new, former, self.data_dir.as_deref()).await?;
-        self.definitions = new;
+        common.node.set_meta(&common.store, &config.node.meta).await?;
+        *common.definitions.write() = config.definitions.clone();
+        definitions::register(common, Some(&self.definitions)).await?;
+        self.definitions = config.definitions;
         Ok(())
     }
 }

@@ -7,6 +7,7 @@ use rcgen::{CertificateParams, KeyPair};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use weft_settings::Flags;
 use weft_state::StateView;
 
 use super::*;
@@ -143,14 +144,14 @@ fn changes_that_need_a_restart_are_listed() {
         fs::write(dir.path().join("weft.hcl"), text).unwrap();
         weft_settings::load(&Flags { config: vec![dir.path().to_owned()], ..Flags::ephemeral() }).unwrap()
     };
-    let started = StartupConfig::with(&load("node_name = \"a\" domain = \"x\""));
-    assert!(started.need_restart(&load("node_name = \"a\" domain = \"x\" log_level = \"debug\"")).is_empty());
+    let started = load("node_name = \"a\" domain = \"x\"");
+    assert!(keys::need_restart(&started, &load("node_name = \"a\" domain = \"x\" log_level = \"debug\"")).is_empty());
     let other = load(
         "node_name = \"b\" dns_config { only_passing = true } service { name = \"web\" } acl { tokens { default = \"t\" } }
          ca_file = \"a\" cert_file = \"b\" key_file = \"c\" limits { http_max_conns_per_client = 7 }",
     );
     let expected = ["domain", "node_name", "ports.grpc_tls", "tls.internal_rpc (certificate files)"];
-    assert_eq!(started.need_restart(&other), expected);
+    assert_eq!(keys::need_restart(&started, &other), expected);
 }
 
 #[tokio::test]

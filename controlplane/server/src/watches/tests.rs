@@ -30,7 +30,7 @@ async fn a_command_handles_each_change_and_a_reload_replaces_the_watches() {
     put(&agent, "x").await;
     until(&out, |told| told.lines().count() == 2 && told.contains("\"Value\":\"eA==\"")).await;
     fs::write(&file, watch("two")).unwrap();
-    weft_api::host::Reload::reload(agent.reloads()).await.unwrap();
+    agent.reloads().reload().await.unwrap();
     until(&out, |told| told.lines().last().is_some_and(|line| line.starts_with("two "))).await;
     put(&agent, "y").await;
     let told = until(&out, |told| told.contains("\"Value\":\"eQ==\"")).await;
