@@ -219,6 +219,7 @@ mod tests {
     use weft_model::catalog::{Node, Service};
 
     use super::*;
+    use weft_model::replication::ImportedInstance;
 
     fn networks(texts: &[&str]) -> Arc<[Network]> {
         texts.iter().map(|text| Network::parse(text).unwrap()).collect()
