@@ -27,10 +27,9 @@ mod sync_state;
 mod tap;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use tokio::time::timeout;
 use tonic::Extensions;
 use weft_api::OnBehalf;
@@ -72,9 +71,6 @@ pub const OWN_PROXY_FORM: &str = "own-proxy";
 /// state of this server, so that proxies start without a leader too. Any other proxy keeps its resources.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 
-/// Waits until the store has every Raft entry that was committed before the wait began.
-pub type CatchUp = Box<dyn Fn() -> BoxFuture<'static, Result<(), ReadError>> + Send + Sync>;
-
 /// The source of the resources on all ADS streams.
 pub struct Proxies {
     shared: Arc<Shared>,
@@ -93,7 +89,8 @@ struct Shared {
     deregistered: Deregistered,
     /// This agent's node.
     node: NodeName,
-    catch_up: CatchUp,
+    /// A weak reference, because open xDS streams must not keep the Raft of a stopped server alive.
+    raft: Weak<Raft>,
 }
 
 impl Proxies {
@@ -104,13 +101,13 @@ impl Proxies {
         authority: LocalAuthority,
         probe_sidecars: Box<dyn Fn() + Send + Sync>,
         acl: Arc<dyn AccessControl>,
-        catch_up: CatchUp,
+        raft: &Arc<Raft>,
     ) -> Self {
         let resources = SharedResources::new(mesh);
         let (logged_notices, node) = (LoggedNotices::default(), node.name.clone());
-        let deregistered = Deregistered::default();
+        let (deregistered, raft) = (Deregistered::default(), Arc::downgrade(raft));
         let shared =
-            Shared { store, authority, probe_sidecars, acl, resources, logged_notices, deregistered, node, catch_up };
+            Shared { store, authority, probe_sidecars, acl, resources, logged_notices, deregistered, node, raft };
         Self { shared: Arc::new(shared), taps: None }
     }
 
@@ -125,11 +122,11 @@ impl Proxies {
     }
 
     /// Tells other servers about the proxies of this one, whose streams are in `ledger`.
-    pub fn serve(&self, member: &mut Handlers, ledger: &Ledger, raft: &Arc<Raft>) {
+    pub fn serve(&self, member: &mut Handlers, ledger: &Ledger) {
         member.add(PROXY_RESOURCES, ledger, resources::answer);
         member.add(sync_state::PROXY_STREAMS, ledger, async |ledger, query| Ok(sync_state::answer(&ledger, query)));
-        let parts =
-            (Arc::downgrade(raft), Arc::clone(&self.shared.store), ledger.clone(), self.shared.deregistered.clone());
+        let Shared { raft, store, deregistered, .. } = &*self.shared;
+        let parts = (raft.clone(), Arc::clone(store), ledger.clone(), deregistered.clone());
         member.add(acknowledgements::PROXY_ACKS, &parts, async |(raft, store, ledger, deregistered), question| {
             acknowledgements::answer(&raft, &store, (&ledger, &deregistered), question).await
         });
@@ -198,8 +195,9 @@ impl Shared {
         if mutant::active(Mutant::UnconfirmedStream) {
             return Ok(());
         }
-        let why = match timeout(CATCH_UP_MAX, (self.catch_up)()).await {
-            Ok(Ok(())) => return Ok(()),
+        let caught_up = async { self.raft.upgrade().ok_or(ReadError::ShuttingDown)?.read_index().await };
+        let why = match timeout(CATCH_UP_MAX, caught_up).await {
+            Ok(Ok(_)) => return Ok(()),
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("no confirmation within {CATCH_UP_MAX:?}"),
         };

@@ -18,8 +18,7 @@ use weft_model::Datacenter;
 use weft_proxies::authority::{LocalAuthority, Secondaries};
 use weft_proxies::rate_limits;
 use weft_proxies::rollout::Rollouts;
-use weft_proxies::streams::{CatchUp, LedgerView, Proxies};
-use weft_raft::{Raft, ReadError};
+use weft_proxies::streams::{LedgerView, Proxies};
 use weft_settings::Config;
 use weft_telemetry::access_logs::{self, LocalAccessLogs, TapSessions};
 use weft_telemetry::edges::{self, ClusterEdges, LocalEdges};
@@ -84,11 +83,11 @@ impl Components {
             authority.clone(),
             Box::new(move || sidecar_checks.probe_sidecars_soon()),
             Arc::new(acl),
-            catch_up(&raft),
+            &raft,
         )
         .with_taps(access_logs.switches());
         let mut member = Handlers::default();
-        proxies.serve(&mut member, &ledger, &raft);
+        proxies.serve(&mut member, &ledger);
         peerings.serve(&mut member);
         edges.serve(&mut member);
         access_logs.serve(&mut member);
@@ -182,20 +181,4 @@ impl Secondaries for SecondariesThere {
             }
         })
     }
-}
-
-/// Waits until this server has applied every Raft entry that was committed before the wait began.
-fn catch_up(raft: &Arc<Raft>) -> CatchUp {
-    // A weak reference, because open xDS streams must not keep the Raft of a stopped server alive.
-    let raft = Arc::downgrade(raft);
-    Box::new(move || {
-        let raft = raft.upgrade();
-        async move {
-            match raft {
-                Some(raft) => raft.read_index().await.map(drop),
-                None => Err(ReadError::ShuttingDown),
-            }
-        }
-        .boxed()
-    })
 }
