@@ -4,29 +4,25 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
 
+use super::session_ttl::Expired;
+
 /// One deadline for each timer. Setting and removing one takes logarithmic time.
-#[derive(Debug)]
-pub(super) struct Deadlines<K> {
-    at: BTreeMap<K, Instant>,
-    order: BTreeSet<(Instant, K)>,
+#[derive(Debug, Default)]
+pub(super) struct Deadlines {
+    at: BTreeMap<Expired, Instant>,
+    order: BTreeSet<(Instant, Expired)>,
 }
 
-impl<K> Default for Deadlines<K> {
-    fn default() -> Self {
-        Self { at: BTreeMap::new(), order: BTreeSet::new() }
-    }
-}
-
-impl<K: Clone + Ord> Deadlines<K> {
+impl Deadlines {
     /// Sets the deadline of a timer, or moves it.
-    pub(super) fn set(&mut self, key: K, at: Instant) {
+    pub(super) fn set(&mut self, key: Expired, at: Instant) {
         if let Some(former) = self.at.insert(key.clone(), at) {
             self.order.remove(&(former, key.clone()));
         }
         self.order.insert((at, key));
     }
 
-    pub(super) fn remove(&mut self, key: &K) {
+    pub(super) fn remove(&mut self, key: &Expired) {
         if let Some(former) = self.at.remove(key) {
             self.order.remove(&(former, key.clone()));
         }
@@ -38,7 +34,7 @@ impl<K: Clone + Ord> Deadlines<K> {
     }
 
     /// Removes and returns a timer whose deadline is not after `now`.
-    pub(super) fn pop_due(&mut self, now: Instant) -> Option<K> {
+    pub(super) fn pop_due(&mut self, now: Instant) -> Option<Expired> {
         if self.next()? > now {
             return None;
         }

@@ -33,7 +33,7 @@ pub(super) enum Expired {
 /// The timers of sessions, lock delays and tombstones while one server leads.
 pub(super) struct SessionTimers {
     keeper: Uuid,
-    deadlines: Deadlines<Expired>,
+    deadlines: Deadlines,
     /// Modify index and TTL of each session that has a TTL.
     sessions: BTreeMap<SessionId, (u64, Duration)>,
     delays: BTreeMap<Key, LockDelay>,
