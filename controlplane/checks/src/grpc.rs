@@ -35,8 +35,7 @@ async fn check(target: &str, tls_options: Option<&TlsOptions>, tls: &Tls) -> Res
     let stream = dial::tcp(address).await.map_err(|why| unavailable(format!("Error while dialing {why}")))?;
     match tls_options {
         Some(tls_options) => {
-            let host = dial::split(address).map_or(address, |(host, _)| host);
-            let stream = tls.connect(stream, host, tls_options, "h2").await.map_err(unavailable)?;
+            let stream = tls.connect(stream, address, tls_options, "h2").await.map_err(unavailable)?;
             call(stream, "https", address, service).await
         }
         None => call(stream, "http", address, service).await,

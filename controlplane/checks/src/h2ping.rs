@@ -30,10 +30,7 @@ pub(super) async fn run(address: &str, tls_options: Option<&TlsOptions>, tls: &T
 async fn connect(address: &str, tls_options: Option<&TlsOptions>, tls: &Tls) -> Result<(), String> {
     let stream = dial::tcp(address).await?;
     let answer = match tls_options {
-        Some(tls_options) => {
-            let host = dial::split(address).map_or(address, |(host, _)| host);
-            ping(tls.connect(stream, host, tls_options, "h2").await?).await
-        }
+        Some(tls_options) => ping(tls.connect(stream, address, tls_options, "h2").await?).await,
         None => ping(stream).await,
     };
     answer.map_err(|error| dial::reason(&error))
@@ -49,7 +46,7 @@ async fn ping(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> std::io::Resul
         let [high, middle, low, kind, flags, ..] = header;
         let length = u32::from_be_bytes([0, high, middle, low]) as usize;
         let Some(payload) = payload.get_mut(..length) else {
-            return Err(protocol_error("the server does not speak HTTP/2"));
+            return Err(std::io::Error::other("the server does not speak HTTP/2"));
         };
         stream.read_exact(payload).await?;
         match (kind, flags & ACK) {
@@ -58,13 +55,9 @@ async fn ping(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> std::io::Resul
                 stream.write_all(SETTINGS_ACK).await?;
                 stream.flush().await?;
             }
-            (GOAWAY, _) => return Err(protocol_error("the server closed the connection (GOAWAY)")),
+            (GOAWAY, _) => return Err(std::io::Error::other("the server closed the connection (GOAWAY)")),
             _ => {}
         }
     }
-    Err(protocol_error("the server did not answer the ping"))
-}
-
-fn protocol_error(why: &str) -> std::io::Error {
-    std::io::Error::other(why)
+    Err(std::io::Error::other("the server did not answer the ping"))
 }

@@ -15,8 +15,7 @@ pub(super) async fn run(address: &str, tls_options: Option<&TlsOptions>, tls: &T
 async fn connect(address: &str, tls_options: Option<&TlsOptions>, tls: &Tls) -> Result<(), String> {
     let stream = dial::tcp(address).await?;
     if let Some(tls_options) = tls_options {
-        let host = dial::split(address).map_or(address, |(host, _)| host);
-        tls.connect(stream, host, tls_options, "").await?;
+        tls.connect(stream, address, tls_options, "").await?;
     }
     Ok(())
 }

@@ -5,6 +5,7 @@ use std::sync::OnceLock;
 use rustls::ClientConfig;
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
+use weft_net::dial;
 use weft_net::tls::{self, Trust};
 use weft_settings::checks::Certificates;
 
@@ -28,17 +29,18 @@ impl Tls {
         Self { certificates, verifying: OnceLock::new(), trusting: OnceLock::new() }
     }
 
-    /// Performs the TLS handshake on `stream`. `protocol` is offered by ALPN unless it is empty.
+    /// Performs the TLS handshake with `address`. `protocol` is offered by ALPN unless it is empty.
     ///
     /// # Errors
     /// The certificate files or the server name are invalid, or the handshake failed.
     pub(super) async fn connect(
         &self,
         stream: TcpStream,
-        host: &str,
+        address: &str,
         tls_options: &TlsOptions,
         protocol: &str,
     ) -> Result<TlsStream<TcpStream>, String> {
+        let host = dial::split(address).map_or(address, |(host, _)| host);
         let name = if tls_options.server_name.is_empty() { host } else { &tls_options.server_name };
         tls::connect(stream, self.config(tls_options.skip_verify)?, name, protocol).await
     }
