@@ -29,7 +29,7 @@ impl Runner {
         drop(reply.send(Err(refusal)));
     }
 
-    /// Makes a check critical whose TTL ended without a heartbeat.
+    /// Makes a check critical whose TTL expired without a heartbeat.
     pub(super) fn expire(&mut self, id: &CheckId) {
         const EXPIRED: &str = "TTL expired";
         let Some(check) = self.stored(id) else { return };

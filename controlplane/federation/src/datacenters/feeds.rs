@@ -101,12 +101,12 @@ impl Datacenters {
         let mut worked_at = Instant::now();
         loop {
             let has_worked = AtomicBool::new(false);
-            let in_step = || {
+            let caught_up = || {
                 if !has_worked.swap(true, Ordering::Relaxed) {
                     self.report(&subject, Ok(()));
                 }
             };
-            let why = self.copy(&stream, in_step).await;
+            let why = self.copy(&stream, caught_up).await;
             // A stream ends with each change of servers. Only one that cannot be opened again is a problem.
             if has_worked.into_inner() {
                 worked_at = Instant::now();
@@ -119,7 +119,7 @@ impl Datacenters {
     }
 
     /// Copies the rows of a stream until it ends, and returns the reason.
-    async fn copy(&self, stream: &Stream, in_step: impl Fn()) -> String {
+    async fn copy(&self, stream: &Stream, caught_up: impl Fn()) -> String {
         let (Stream::Primary(name) | Stream::Instances(name, _)) = stream;
         let Some(link) = self.link(name) else { return "the datacenter is not known".to_owned() };
         let (feed, opened) = match stream {
@@ -132,7 +132,7 @@ impl Datacenters {
             Ok(opened) => opened,
             Err(why) => return why,
         };
-        let why = replication::receive(&self.registry().store, feed, body, replication::Trusted, in_step).await;
+        let why = replication::receive(&self.registry().store, feed, body, replication::Trusted, caught_up).await;
         // The server may be cut off from its leader, so the next stream goes to another one.
         link.servers.retire(&connection);
         why

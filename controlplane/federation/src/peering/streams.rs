@@ -116,7 +116,7 @@ struct Working<'a> {
 }
 
 impl Working<'_> {
-    fn in_step(&self) {
+    fn caught_up(&self) {
         let is_first = !self.has_begun.swap(true, Ordering::Relaxed);
         if is_first {
             tracing::info!(peer = self.session.name, "the stream with a cluster peer works");
@@ -176,7 +176,7 @@ impl Peerings {
         };
         let guard = AddressGuard::new(&session.name, &self.allowed_networks, server);
         let admission = PeerAdmission { quota: Quota::default(), guard: &guard };
-        let copying = replication::receive(store, feed, body, admission, || working.in_step());
+        let copying = replication::receive(store, feed, body, admission, || working.caught_up());
         tokio::select! {
             // Nothing of a former peer may be stored under a name that another one has got.
             biased;

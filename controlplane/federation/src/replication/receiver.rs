@@ -32,16 +32,16 @@ impl Admission for Trusted {
     }
 }
 
-/// Copies the rows of a stream until it ends, and returns the reason for the end. `in_step` is called whenever the copy
+/// Copies the rows of a stream until it ends, and returns the reason for the end. `caught_up` is called whenever the copy
 /// has all changes that have arrived. A change that `admission` refuses ends the stream.
 pub(crate) async fn receive(
     store: &Store,
     feed: Feed,
     body: Body,
     admission: impl Admission,
-    in_step: impl Fn(),
+    caught_up: impl Fn(),
 ) -> String {
-    let Err(why) = copy(store, &feed, FrameReader::new(body), admission, in_step).await;
+    let Err(why) = copy(store, &feed, FrameReader::new(body), admission, caught_up).await;
     why
 }
 
@@ -50,7 +50,7 @@ async fn copy(
     feed: &Feed,
     mut frames: FrameReader,
     mut admission: impl Admission,
-    in_step: impl Fn(),
+    caught_up: impl Fn(),
 ) -> Result<Infallible, String> {
     // The value of `Cursor::written_at` after the last command of this stream; `None` until all rows have arrived.
     let mut written_at = None;
@@ -76,7 +76,7 @@ async fn copy(
             }
             written_at = Some(after);
         }
-        in_step();
+        caught_up();
     }
 }
 

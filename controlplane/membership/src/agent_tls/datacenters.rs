@@ -1,6 +1,6 @@
 //! TLS with the servers of other clusters.
 //!
-//! A certificate is believed for a datacenter if it has the name `server.<datacenter>.consul`, and comes from a CA of
+//! A certificate is trusted for a datacenter if it has the name `server.<datacenter>.consul`, and comes from a CA of
 //! this datacenter or from one that the registry has for that datacenter. So the CA of one datacenter never makes a
 //! server of another one.
 
@@ -65,7 +65,7 @@ impl DatacenterTls {
         self.verifier.credentials.current().roots.roots.iter().map(encode).collect()
     }
 
-    /// The other datacenter for which a certificate chain is believed now.
+    /// The other datacenter for which a certificate chain is trusted now.
     ///
     /// # Errors
     /// The chain belongs to no other datacenter, or its CA is not trusted for that datacenter.

@@ -31,7 +31,7 @@ const REPORT_MAX: Duration = Duration::from_secs(2);
 /// The report of a server to the leader: the milliseconds since the last heartbeat of each client agent.
 type HeartbeatAges = BTreeMap<NodeName, u64>;
 
-/// Runs for ever.
+/// Runs forever.
 pub async fn run(store: Arc<Store>, raft: Arc<Raft>, last_seen: LastSeen) {
     let started = Instant::now();
     let mut ticks = interval(EVERY);

@@ -1,7 +1,7 @@
 //! Activates a staged root when every registered proxy of every server and of every secondary datacenter trusts it, so
 //! that no proxy meets a leaf of a root that it does not know.
 //!
-//! A proxy that is not connected stops counting after `LeafCertTTL`: its leaf has ended by then, and it gets the new root
+//! A proxy that is not connected stops counting after `LeafCertTTL`: its leaf has expired by then, and it gets the new root
 //! with its next leaf.
 
 use std::collections::BTreeSet;
@@ -29,7 +29,7 @@ pub(super) const ATTEMPT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_secs(1);
 const WARN_EVERY: Duration = Duration::from_secs(600);
 
-const ABSENT_TOO_LONG: &str = "the open proxies and datacenters have not answered within LeafCertTTL";
+const ABSENT_TOO_LONG: &str = "some proxies or datacenters have not acknowledged it within LeafCertTTL";
 
 /// The number of unconfirmed proxies that a line of the log names.
 const LOGGED_MAX: usize = 20;
@@ -94,13 +94,15 @@ impl LocalAuthority {
         let Ok(ca) = current_ca(&self.store).map(|ca| ca.value) else { return false };
         match attempt {
             Err(error) => tracing::warn!(%error, "cannot activate the new CA root"),
-            Ok(Some(open)) if rotation::staged(&ca).is_some() => tracing::warn!(
-                proxies = ?names(&open),
-                datacenters = ?open.datacenters,
+            Ok(Some(distribution)) if rotation::staged(&ca).is_some() => tracing::warn!(
+                proxies = ?names(&distribution),
+                datacenters = ?distribution.datacenters,
                 "the new CA root does not sign until these trust it: see \"weft connect ca rotation\""
             ),
             Ok(_) if !rotation::replaces_itself(&ca) && rotation::is_root_ageing(&ca, now()) == Ok(true) => {
-                tracing::warn!("the CA root ends soon, and weft does not replace it: see \"weft connect ca rotation\"");
+                tracing::warn!(
+                    "the CA root expires soon, and weft does not replace it: see \"weft connect ca rotation\""
+                );
             }
             Ok(_) => return false,
         }
@@ -184,18 +186,18 @@ fn judge(
     waited: Duration,
     is_overdue: bool,
 ) -> Result<Verdict, CaError> {
-    let open = &distribution.proxies.open;
+    let unconfirmed = &distribution.proxies.open;
     let active = ca.active_root().ok_or(CaError::NoActiveRoot)?;
-    Ok(if open.is_empty() && distribution.datacenters.is_empty() {
+    Ok(if unconfirmed.is_empty() && distribution.datacenters.is_empty() {
         Verdict::Proven
-    } else if now >= distribution.absent_count_until && !open.iter().any(|open| is_connected(open.standing)) {
+    } else if now >= distribution.absent_count_until && !unconfirmed.iter().any(|one| is_connected(one.standing)) {
         Verdict::Unproven(ABSENT_TOO_LONG)
     } else if is_overdue {
         Verdict::Unproven("connect.ca_rotation_wait_max has passed")
     } else if intermediate::of_root(active).is_some() && waited >= ATTEMPT {
         Verdict::Unproven("this datacenter was promoted, and needs a root of its own")
     } else if active.not_after.since(now) < rotation::retention(ca)? {
-        Verdict::Unproven("the old root ends within twice LeafCertTTL")
+        Verdict::Unproven("the old root expires within twice LeafCertTTL")
     } else {
         Verdict::Wait
     })

@@ -18,7 +18,7 @@ const ANSWER_MAX: Duration = Duration::from_millis(1500);
 /// After its server has had no contact to the leader for this long, the agent switches to another server.
 const OUT_OF_TOUCH: Duration = Duration::from_secs(3);
 
-/// Runs for ever.
+/// Runs forever.
 pub(super) async fn run(servers: Servers) {
     let mut in_touch = Instant::now();
     let beat = Heartbeat { node: servers.node().name.clone() };

@@ -64,7 +64,7 @@ struct SyncState {
 }
 
 impl StateSyncer {
-    /// Runs for ever.
+    /// Runs forever.
     pub(super) async fn run(self) {
         let mut state = SyncState { remote: None, outputs: BTreeMap::new(), failures: 0, last_logged: None };
         let mut changes = self.store.subscribe(BTreeSet::from([Topic::Node(self.node.name.clone())]));

@@ -102,7 +102,7 @@ impl Taps {
         }
     }
 
-    /// Removes a tap when its lease has ended.
+    /// Removes a tap when its lease has expired.
     async fn expire(self: Arc<Self>, id: Uuid) {
         while let Some(ends) = self.remove_if_ended(id) {
             sleep_until(ends).await;
