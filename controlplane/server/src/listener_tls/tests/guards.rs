@@ -11,9 +11,7 @@ use weft_settings::Flags;
 
 use super::support::{BOTH, Operator};
 use crate::app::Agent;
-use crate::client_agent::ClientAgent;
 use crate::listeners::Addresses;
-use crate::log::Logging;
 
 const GUARDS: &str = r#"http_config { block_endpoints = ["/v1/agent/self"] allow_write_http_from = ["10.0.0.0/8"] }"#;
 
@@ -72,7 +70,7 @@ async fn http_config_applies_to_every_port_of_servers_and_client_agents() {
         assert_eq!(server.addresses().http.is_some(), http_port == 0);
         assert_guards(&operator, server.addresses()).await;
         server.shutdown().await;
-        let client = ClientAgent::start(weft_settings::load(&client).unwrap(), Logging::default()).await.unwrap();
+        let client = Agent::start(weft_settings::load(&client).unwrap()).await.unwrap();
         assert_guards(&operator, client.addresses()).await;
         client.shutdown().await;
     }
