@@ -346,6 +346,11 @@ impl Route {
         self.parameters() > 0 && ["/v1/agent/", "/v1/kv/"].iter().any(|area| self.path.starts_with(area))
     }
 
+    /// Whether the endpoint answers with 401 while ACLs are disabled.
+    pub(crate) fn needs_acls(&self) -> bool {
+        self.path.starts_with("/v1/acl/") || self.path.starts_with("/v1/agent/token/")
+    }
+
     /// The part of the route's path after the last parameter.
     pub(crate) fn suffix(&self) -> &'static str {
         self.path.rfind('}').map_or("", |at| &self.path[at + 1..])

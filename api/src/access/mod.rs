@@ -65,8 +65,7 @@ pub(crate) async fn await_current_state(route: &Route, call: &Call) -> Result<()
 pub(crate) fn authorize(route: &Route, call: &Call, state: &State) -> Result<(), ApiError> {
     call.authorization.reset();
     if !call.host.access.enabled() {
-        let is_about_access = route.path.starts_with("/v1/acl/") || route.path.starts_with("/v1/agent/token/");
-        return if is_about_access { Err(ApiError::acl_disabled()) } else { Ok(()) };
+        return if route.needs_acls() { Err(ApiError::acl_disabled()) } else { Ok(()) };
     }
     match rule(route, call) {
         Rule::Open => {

@@ -80,6 +80,9 @@ fn responses(route: &Route) -> Value {
     for status in route.statuses {
         responses.insert(status.to_string(), other(route, *status));
     }
+    if route.needs_acls() {
+        responses.insert("401".into(), text("ACLs are disabled."));
+    }
     if as_of::is_taken_by(route) {
         responses.insert("410".into(), other(route, 410));
     }
@@ -150,7 +153,6 @@ fn other(route: &Route, status: u16) -> Value {
     text(match status {
         403 => "Only clients on the server's own host may call this endpoint.",
         404 => "The requested object does not exist.",
-        401 => "ACLs are disabled.",
         410 => "The history does not reach back that far.",
         415 => "Prometheus metrics are disabled.",
         _ => "The request was refused.",
