@@ -12,7 +12,7 @@ use weft_state::StateView;
 use crate::answer::{EncodedAnswer, Layout, Outcome};
 use crate::call::Call;
 use crate::query::Query;
-use crate::route::Route;
+use crate::route::{Route, View};
 
 /// Larger responses are not cached: they would cost more memory than they save time.
 const MAX_BYTES: usize = 64 * 1024;
@@ -55,13 +55,7 @@ impl Default for ResponseCache {
 
 impl ResponseCache {
     /// Returns the response that `view` computes from `state`, from the cache if possible.
-    pub(crate) fn answer(
-        &self,
-        route: &Route,
-        call: &Call,
-        state: &StateView<'_>,
-        view: fn(&Call, &StateView<'_>) -> Outcome,
-    ) -> Outcome {
+    pub(crate) fn answer(&self, route: &Route, call: &Call, state: &StateView<'_>, view: View) -> Outcome {
         // `near=_agent` depends on the client agent, which is not part of the cache key.
         if !route.shared || (call.node.is_some() && call.query.has("near")) {
             return view(call, state);

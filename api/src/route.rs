@@ -28,17 +28,22 @@ impl Verb {
     }
 }
 
+/// A handler that is a pure function of the state.
+pub(crate) type View = fn(&Call, &StateView<'_>) -> Outcome;
+type Task = fn(Call) -> BoxFuture<'static, Outcome>;
+type UploadTask = fn(Call, Body) -> BoxFuture<'static, Outcome>;
+
 /// The handler function of an endpoint. Its type decides how the router calls it.
 #[derive(Clone, Copy)]
 pub(crate) enum Run {
     /// A read of the replicated state with all query options. It can block, and its response has an index.
-    Read(fn(&Call, &StateView<'_>) -> Outcome),
+    Read(View),
     /// A read of the local state without query options and index.
-    Look(fn(&Call, &StateView<'_>) -> Outcome),
+    Look(View),
     /// An async handler: writes, and reads of other parts of the agent.
-    Act(fn(Call) -> BoxFuture<'static, Outcome>),
+    Act(Task),
     /// A write that streams its request body.
-    Upload(fn(Call, Body) -> BoxFuture<'static, Outcome>),
+    Upload(UploadTask),
 }
 
 /// The common query options that an endpoint accepts.
@@ -224,12 +229,12 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    const fn new(verb: Verb, path: &'static str, run: Run, options: Options) -> Self {
+    const fn new(verb: Verb, path: &'static str, access: Access, run: Run, options: Options) -> Self {
         Self {
             verb,
             path,
             run,
-            access: Access::Open,
+            access,
             options,
             params: &[],
             body: Payload::Nothing,
@@ -243,43 +248,40 @@ impl Route {
         }
     }
 
-    pub(crate) const fn read(path: &'static str, view: fn(&Call, &StateView<'_>) -> Outcome) -> Self {
-        Self::new(Verb::Get, path, Run::Read(view), Options::Blocking)
+    pub(crate) const fn read(path: &'static str, access: Access, view: View) -> Self {
+        Self::new(Verb::Get, path, access, Run::Read(view), Options::Blocking)
     }
 
     /// Defines the route of a read with a request body.
-    pub(crate) const fn ask(path: &'static str, view: fn(&Call, &StateView<'_>) -> Outcome) -> Self {
-        Self::new(Verb::Post, path, Run::Read(view), Options::Blocking)
+    pub(crate) const fn ask(path: &'static str, access: Access, view: View) -> Self {
+        Self::new(Verb::Post, path, access, Run::Read(view), Options::Blocking)
     }
 
-    pub(crate) const fn look(path: &'static str, view: fn(&Call, &StateView<'_>) -> Outcome) -> Self {
-        Self::new(Verb::Get, path, Run::Look(view), Options::Agent)
+    pub(crate) const fn look(path: &'static str, access: Access, view: View) -> Self {
+        Self::new(Verb::Get, path, access, Run::Look(view), Options::Datacenter)
     }
 
-    pub(crate) const fn act(verb: Verb, path: &'static str, task: fn(Call) -> BoxFuture<'static, Outcome>) -> Self {
-        Self::new(verb, path, Run::Act(task), Options::Agent)
+    /// As [`Route::look`], without the query parameter `dc` and the consistency modes.
+    pub(crate) const fn local_look(path: &'static str, access: Access, view: View) -> Self {
+        Self::new(Verb::Get, path, access, Run::Look(view), Options::Agent)
     }
 
-    pub(crate) const fn upload(
-        verb: Verb,
-        path: &'static str,
-        task: fn(Call, Body) -> BoxFuture<'static, Outcome>,
-    ) -> Self {
-        Self::new(verb, path, Run::Upload(task), Options::Agent)
+    pub(crate) const fn act(verb: Verb, path: &'static str, access: Access, task: Task) -> Self {
+        Self::new(verb, path, access, Run::Act(task), Options::Datacenter)
     }
 
-    /// Lets the endpoint accept the query parameter `dc`, and for reads the consistency mode.
-    pub(crate) const fn of_datacenter(self) -> Self {
-        Self { options: Options::Datacenter, ..self }
+    /// As [`Route::act`], without the query parameter `dc` and the consistency modes.
+    pub(crate) const fn local_act(verb: Verb, path: &'static str, access: Access, task: Task) -> Self {
+        Self::new(verb, path, access, Run::Act(task), Options::Agent)
+    }
+
+    pub(crate) const fn upload(verb: Verb, path: &'static str, access: Access, task: UploadTask) -> Self {
+        Self::new(verb, path, access, Run::Upload(task), Options::Datacenter)
     }
 
     /// Lets the endpoint accept the query options of blocking queries. Its handler must implement the waiting itself.
     pub(crate) const fn blocking(self) -> Self {
         Self { options: Options::Blocking, ..self }
-    }
-
-    pub(crate) const fn access(self, access: Access) -> Self {
-        Self { access, ..self }
     }
 
     pub(crate) const fn params(self, params: &'static [Param]) -> Self {

@@ -45,7 +45,7 @@ use crate::notice::Notices;
 use crate::options::{self, QueryOptions};
 use crate::query::{Plus, Query, unescape};
 use crate::response_cache::ResponseCache;
-use crate::route::{Options, Payload, Route, Run, Verb};
+use crate::route::{Options, Payload, Route, Run, Verb, View};
 use crate::routes::routes;
 use crate::serve::Caller;
 use crate::spans::Work;
@@ -370,12 +370,7 @@ fn declared_length(headers: &HeaderMap) -> Option<u64> {
 }
 
 /// Runs a read with its consistency mode and blocking options, and adds the index and consistency headers.
-async fn read(
-    route: &Route,
-    shared: &ResponseCache,
-    call: &Call,
-    view: fn(&Call, &StateView<'_>) -> Outcome,
-) -> Outcome {
+async fn read(route: &Route, shared: &ResponseCache, call: &Call, view: View) -> Outcome {
     let cluster = &*call.host.cluster;
     let fresh = Freshness::reach(cluster, &call.options).await?;
     let (store, asked) = (&call.host.store, call.options.index);

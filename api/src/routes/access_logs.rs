@@ -1,17 +1,16 @@
 //! Routes: single calls between services.
 
 use super::{param, task};
+use crate::route::Access::{ServiceRead, ServiceWrite};
 use crate::route::Verb::Get;
-use crate::route::{Access, Form, Param, Route};
+use crate::route::{Form, Param, Route};
 use crate::v1::access_logs;
 
 const FROM: Param = param("from", Form::Text, "Only calls from this service.");
 const TO: Param = param("to", Form::Text, "Only calls to this service.");
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::act(Get, "/v1/weft/refusals", task!(access_logs::refusals))
-        .of_datacenter()
-        .access(Access::ServiceRead)
+    Route::act(Get, "/v1/weft/refusals", ServiceRead, task!(access_logs::refusals))
         .params(&[
             param("window", Form::Duration, "The time until now, from 10s to 1h; by default 1h."),
             param("service", Form::Text, "Only calls from or to this service."),
@@ -20,9 +19,7 @@ pub(super) const ROUTES: &[Route] = &[
         ])
         .answers("Refusals")
         .about("Show which callers the proxies have refused, and by which rule"),
-    Route::act(Get, "/v1/weft/tap", task!(access_logs::tap))
-        .of_datacenter()
-        .access(Access::ServiceWrite)
+    Route::act(Get, "/v1/weft/tap", ServiceWrite, task!(access_logs::tap))
         .params(&[
             param("service", Form::Required, "The service whose proxies are tapped."),
             FROM,

@@ -2,36 +2,30 @@
 
 use super::{REGISTRATION_MAX_BYTES, param, task};
 use crate::limits::BodyLimit;
+use crate::route::Access::{AclRead, AclWrite, AgentWrite, Open, Own};
 use crate::route::Verb::{Delete, Post, Put};
-use crate::route::{Access, Form, Route};
+use crate::route::{Form, Route};
 use crate::v1::{acl, agent};
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::act(Put, "/v1/acl/bootstrap", task!(acl::bootstrap))
-        .of_datacenter()
+    Route::act(Put, "/v1/acl/bootstrap", Open, task!(acl::bootstrap))
         .optional_body("AclBootstrapRequest")
         .answers("AclToken")
         .about("Create the first management token; possible only once"),
-    Route::act(Post, "/v1/acl/login", task!(acl::login))
-        .of_datacenter()
+    Route::act(Post, "/v1/acl/login", Open, task!(acl::login))
         .body("AclLoginRequest")
         .answers("AclToken")
         .about("Log in through an auth method and get a token"),
-    Route::act(Post, "/v1/acl/logout", task!(acl::logout))
-        .of_datacenter()
-        .access(Access::Own)
+    Route::act(Post, "/v1/acl/logout", Own, task!(acl::logout))
         .about("Log out: delete the request's token, which a login created"),
-    Route::look("/v1/acl/replication", acl::replication)
-        .of_datacenter()
+    Route::look("/v1/acl/replication", Open, acl::replication)
         .answers("Anything")
         .about("Show the status of ACL replication; always disabled, as there is one datacenter"),
-    Route::act(Post, "/v1/acl/rules/translate", task!(acl::translate))
-        .access(Access::AclRead)
+    Route::local_act(Post, "/v1/acl/rules/translate", AclRead, task!(acl::translate))
         .bytes("text/plain")
         .answers_bytes("text/plain")
         .about("Translate ACL rules from the syntax used before Consul 1.4 to the current one"),
-    Route::read("/v1/acl/tokens", acl::tokens)
-        .access(Access::AclRead)
+    Route::read("/v1/acl/tokens", AclRead, acl::tokens)
         .params(&[
             param("policy", Form::Text, "Only tokens linked to the policy with this ID."),
             param("role", Form::Text, "Only tokens linked to the role with this ID."),
@@ -40,178 +34,121 @@ pub(super) const ROUTES: &[Route] = &[
         ])
         .answers("AclTokens")
         .about("List all tokens, without their secrets"),
-    Route::read("/v1/acl/token/self", acl::itself)
-        .access(Access::Own)
+    Route::read("/v1/acl/token/self", Own, acl::itself)
         .params(&[param("hide-secret", Form::Flag, "Leave out the token's secret. Not part of Consul.")])
         .answers("AclToken")
         .about("Show the token of the request"),
-    Route::act(Put, "/v1/acl/token", task!(acl::put_token))
-        .of_datacenter()
-        .access(Access::AclWrite)
+    Route::act(Put, "/v1/acl/token", AclWrite, task!(acl::put_token))
         .body("AclTokenRequest")
         .answers("AclToken")
         .about("Create a token"),
-    Route::read("/v1/acl/token/{accessor_id}", acl::token)
-        .access(Access::AclRead)
+    Route::read("/v1/acl/token/{accessor_id}", AclRead, acl::token)
         .params(&[param("expanded", Form::Bool, "Include the token's policies and roles in full.")])
         .answers("AclToken")
         .about("Show a token"),
-    Route::act(Put, "/v1/acl/token/{accessor_id}", task!(acl::put_token))
-        .of_datacenter()
-        .access(Access::AclWrite)
+    Route::act(Put, "/v1/acl/token/{accessor_id}", AclWrite, task!(acl::put_token))
         .body("AclTokenRequest")
         .answers("AclToken")
         .about("Update a token"),
-    Route::act(Put, "/v1/acl/token/{accessor_id}/clone", task!(acl::clone_token))
-        .of_datacenter()
-        .access(Access::AclWrite)
+    Route::act(Put, "/v1/acl/token/{accessor_id}/clone", AclWrite, task!(acl::clone_token))
         .body("AclCloneRequest")
         .answers("AclToken")
         .about("Clone a token: create one with the same permissions"),
-    Route::act(Delete, "/v1/acl/token/{accessor_id}", task!(acl::delete_token))
-        .of_datacenter()
-        .access(Access::AclWrite)
+    Route::act(Delete, "/v1/acl/token/{accessor_id}", AclWrite, task!(acl::delete_token))
         .answers("True")
         .about("Delete a token"),
-    Route::read("/v1/acl/policies", acl::policies)
-        .access(Access::AclRead)
+    Route::read("/v1/acl/policies", AclRead, acl::policies)
         .answers("AclPolicies")
         .about("List all policies, without their rules"),
-    Route::act(Put, "/v1/acl/policy", task!(acl::put_policy))
-        .of_datacenter()
-        .access(Access::AclWrite)
+    Route::act(Put, "/v1/acl/policy", AclWrite, task!(acl::put_policy))
         .body("AclPolicyRequest")
         .body_max(BodyLimit::Bytes(REGISTRATION_MAX_BYTES))
         .answers("AclPolicy")
         .about("Create a policy"),
-    Route::read("/v1/acl/policy/{policy_id}", acl::policy)
-        .access(Access::AclRead)
-        .answers("AclPolicy")
-        .about("Show a policy"),
-    Route::act(Put, "/v1/acl/policy/{policy_id}", task!(acl::put_policy))
-        .of_datacenter()
-        .access(Access::AclWrite)
+    Route::read("/v1/acl/policy/{policy_id}", AclRead, acl::policy).answers("AclPolicy").about("Show a policy"),
+    Route::act(Put, "/v1/acl/policy/{policy_id}", AclWrite, task!(acl::put_policy))
         .body("AclPolicyRequest")
         .body_max(BodyLimit::Bytes(REGISTRATION_MAX_BYTES))
         .answers("AclPolicy")
         .about("Update a policy"),
-    Route::act(Delete, "/v1/acl/policy/{policy_id}", task!(acl::delete_policy))
-        .of_datacenter()
-        .access(Access::AclWrite)
+    Route::act(Delete, "/v1/acl/policy/{policy_id}", AclWrite, task!(acl::delete_policy))
         .answers("True")
         .about("Delete a policy"),
-    Route::read("/v1/acl/policy/name/{name}", acl::policy_by_name)
-        .access(Access::AclRead)
+    Route::read("/v1/acl/policy/name/{name}", AclRead, acl::policy_by_name)
         .answers("AclPolicy")
         .about("Show a policy, given by name"),
-    Route::read("/v1/acl/roles", acl::roles)
-        .access(Access::AclRead)
+    Route::read("/v1/acl/roles", AclRead, acl::roles)
         .params(&[param("policy", Form::Text, "Only roles linked to the policy with this ID.")])
         .answers("AclRoles")
         .about("List all roles"),
-    Route::act(Put, "/v1/acl/role", task!(acl::put_role))
-        .of_datacenter()
-        .access(Access::AclWrite)
+    Route::act(Put, "/v1/acl/role", AclWrite, task!(acl::put_role))
         .body("AclRoleRequest")
         .answers("AclRole")
         .about("Create a role"),
-    Route::read("/v1/acl/role/{role_id}", acl::role)
-        .access(Access::AclRead)
-        .answers("AclRole")
-        .statuses(&[404])
-        .about("Show a role"),
-    Route::act(Put, "/v1/acl/role/{role_id}", task!(acl::put_role))
-        .of_datacenter()
-        .access(Access::AclWrite)
+    Route::read("/v1/acl/role/{role_id}", AclRead, acl::role).answers("AclRole").statuses(&[404]).about("Show a role"),
+    Route::act(Put, "/v1/acl/role/{role_id}", AclWrite, task!(acl::put_role))
         .body("AclRoleRequest")
         .answers("AclRole")
         .about("Update a role"),
-    Route::act(Delete, "/v1/acl/role/{role_id}", task!(acl::delete_role))
-        .of_datacenter()
-        .access(Access::AclWrite)
+    Route::act(Delete, "/v1/acl/role/{role_id}", AclWrite, task!(acl::delete_role))
         .answers("True")
         .about("Delete a role"),
-    Route::read("/v1/acl/role/name/{name}", acl::role_by_name)
-        .access(Access::AclRead)
+    Route::read("/v1/acl/role/name/{name}", AclRead, acl::role_by_name)
         .answers("AclRole")
         .statuses(&[404])
         .about("Show a role, given by name"),
-    Route::read("/v1/acl/auth-methods", acl::methods)
-        .access(Access::AclRead)
+    Route::read("/v1/acl/auth-methods", AclRead, acl::methods)
         .answers("AclAuthMethods")
         .about("List all auth methods, without their configuration"),
-    Route::act(Put, "/v1/acl/auth-method", task!(acl::put_method))
-        .of_datacenter()
-        .access(Access::AclWrite)
+    Route::act(Put, "/v1/acl/auth-method", AclWrite, task!(acl::put_method))
         .body("AclAuthMethodRequest")
         .answers("AclAuthMethod")
         .about("Create an auth method"),
-    Route::read("/v1/acl/auth-method/{name}", acl::method)
-        .access(Access::AclRead)
+    Route::read("/v1/acl/auth-method/{name}", AclRead, acl::method)
         .answers("AclAuthMethod")
         .statuses(&[404])
         .about("Show an auth method, without its secrets"),
-    Route::act(Put, "/v1/acl/auth-method/{name}", task!(acl::put_method))
-        .of_datacenter()
-        .access(Access::AclWrite)
+    Route::act(Put, "/v1/acl/auth-method/{name}", AclWrite, task!(acl::put_method))
         .body("AclAuthMethodRequest")
         .answers("AclAuthMethod")
         .about("Update an auth method"),
-    Route::act(Delete, "/v1/acl/auth-method/{name}", task!(acl::delete_method))
-        .of_datacenter()
-        .access(Access::AclWrite)
+    Route::act(Delete, "/v1/acl/auth-method/{name}", AclWrite, task!(acl::delete_method))
         .answers("True")
         .about("Delete an auth method with its binding rules and tokens"),
-    Route::read("/v1/acl/binding-rules", acl::rules)
-        .access(Access::AclRead)
+    Route::read("/v1/acl/binding-rules", AclRead, acl::rules)
         .params(&[param("authmethod", Form::Text, "Only the binding rules of this auth method.")])
         .answers("AclBindingRules")
         .about("List all binding rules"),
-    Route::act(Put, "/v1/acl/binding-rule", task!(acl::put_rule))
-        .of_datacenter()
-        .access(Access::AclWrite)
+    Route::act(Put, "/v1/acl/binding-rule", AclWrite, task!(acl::put_rule))
         .body("AclBindingRuleRequest")
         .answers("AclBindingRule")
         .about("Create a binding rule"),
-    Route::read("/v1/acl/binding-rule/{rule_id}", acl::rule)
-        .access(Access::AclRead)
+    Route::read("/v1/acl/binding-rule/{rule_id}", AclRead, acl::rule)
         .answers("AclBindingRule")
         .statuses(&[404])
         .about("Show a binding rule"),
-    Route::act(Put, "/v1/acl/binding-rule/{rule_id}", task!(acl::put_rule))
-        .of_datacenter()
-        .access(Access::AclWrite)
+    Route::act(Put, "/v1/acl/binding-rule/{rule_id}", AclWrite, task!(acl::put_rule))
         .body("AclBindingRuleRequest")
         .answers("AclBindingRule")
         .about("Update a binding rule"),
-    Route::act(Delete, "/v1/acl/binding-rule/{rule_id}", task!(acl::delete_rule))
-        .of_datacenter()
-        .access(Access::AclWrite)
+    Route::act(Delete, "/v1/acl/binding-rule/{rule_id}", AclWrite, task!(acl::delete_rule))
         .answers("True")
         .about("Delete a binding rule"),
-    Route::look("/v1/acl/templated-policies", acl::templates)
-        .of_datacenter()
-        .access(Access::AclRead)
+    Route::look("/v1/acl/templated-policies", AclRead, acl::templates)
         .answers("Anything")
         .about("List the templated policies by name"),
-    Route::look("/v1/acl/templated-policy/name/{template}", acl::template)
-        .of_datacenter()
-        .access(Access::AclRead)
+    Route::look("/v1/acl/templated-policy/name/{template}", AclRead, acl::template)
         .answers("Anything")
         .about("Show a templated policy"),
-    Route::act(Post, "/v1/acl/templated-policy/preview/{template}", task!(acl::preview_template))
-        .of_datacenter()
-        .access(Access::AclRead)
+    Route::act(Post, "/v1/acl/templated-policy/preview/{template}", AclRead, task!(acl::preview_template))
         .optional_body("AclVariables")
         .answers("AclPolicy")
         .about("Preview the policy that a templated policy generates"),
-    Route::act(Post, "/v1/internal/acl/authorize", task!(acl::authorize))
-        .access(Access::Own)
+    Route::local_act(Post, "/v1/internal/acl/authorize", Own, task!(acl::authorize))
         .body("AclQuestions")
         .answers("Anything")
         .about("Check which of several permissions the request's token has"),
-    Route::act(Put, "/v1/agent/token/{kind}", task!(agent::set_token))
-        .access(Access::AgentWrite)
+    Route::local_act(Put, "/v1/agent/token/{kind}", AgentWrite, task!(agent::set_token))
         .body("AgentTokenRequest")
         .statuses(&[404])
         .about("Set one of this agent's own ACL tokens"),

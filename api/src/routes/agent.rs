@@ -2,8 +2,12 @@
 
 use super::{FILTER, PEM, REGISTRATION_MAX_BYTES, param, task};
 use crate::limits::BodyLimit;
+use crate::route::Access::{
+    AgentRead, AgentWrite, CheckWrite, NodeRead, NodeWrite, Open, OperatorRead, OperatorWrite, ServiceRead,
+    ServiceWrite,
+};
 use crate::route::Verb::{Get, Post, Put};
-use crate::route::{Access, Form, Param, Route};
+use crate::route::{Form, Param, Route};
 use crate::v1::agent;
 
 const NOTE: Param = param("note", Form::Text, "The check's new output.");
@@ -13,20 +17,19 @@ const WAN: Param = param("wan", Form::Bool, "`true`: the request is about a serv
 const TEXT: Param = param("format", Form::OneOf(&["text"]), "Return the aggregated status as plain text.");
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::look("/v1/agent/self", agent::itself)
-        .access(Access::AgentRead)
+    Route::local_look("/v1/agent/self", AgentRead, agent::itself)
         .answers("AgentSelf")
         .about("Show this agent's configuration, cluster member and statistics"),
-    Route::look("/v1/agent/xds", agent::xds).access(Access::ServiceWrite).answers("Anything").about(
+    Route::local_look("/v1/agent/xds", ServiceWrite, agent::xds).answers("Anything").about(
         "Show this agent's node name and xDS ports, for starting a sidecar; needs service:write for any service",
     ),
-    Route::look("/v1/agent/version", agent::version).answers("AgentVersion").about("Show the version of this agent"),
-    Route::act(Get, "/v1/agent/host", task!(agent::host))
-        .access(Access::OperatorRead)
+    Route::local_look("/v1/agent/version", Open, agent::version)
+        .answers("AgentVersion")
+        .about("Show the version of this agent"),
+    Route::local_act(Get, "/v1/agent/host", OperatorRead, task!(agent::host))
         .answers("AgentHost")
         .about("Show memory, CPUs, operating system and disk of this agent's host"),
-    Route::look("/v1/agent/members", agent::members)
-        .access(Access::NodeRead)
+    Route::local_look("/v1/agent/members", NodeRead, agent::members)
         .params(&[
             param("wan", Form::Text, "Any value: list the servers of all datacenters, each as `node.datacenter`."),
             param("segment", Form::OneOf(&["", "_all"]), "The only network segment has an empty name."),
@@ -34,32 +37,25 @@ pub(super) const ROUTES: &[Route] = &[
         ])
         .answers("Members")
         .about("List the agents of the cluster"),
-    Route::act(Put, "/v1/agent/join/{address}", task!(agent::join))
-        .access(Access::AgentWrite)
+    Route::local_act(Put, "/v1/agent/join/{address}", AgentWrite, task!(agent::join))
         .params(&[WAN])
         .about("Join the cluster of the agent at this address"),
-    Route::act(Put, "/v1/agent/leave", task!(agent::leave))
-        .access(Access::AgentWrite)
+    Route::local_act(Put, "/v1/agent/leave", AgentWrite, task!(agent::leave))
         .about("Leave the cluster and stop this agent"),
-    Route::act(Put, "/v1/agent/reload", task!(agent::reload))
-        .access(Access::AgentWrite)
+    Route::local_act(Put, "/v1/agent/reload", AgentWrite, task!(agent::reload))
         .about("Reload this agent's configuration files"),
-    Route::act(Put, "/v1/agent/force-leave/{node}", task!(agent::force_leave))
-        .access(Access::OperatorWrite)
+    Route::local_act(Put, "/v1/agent/force-leave/{node}", OperatorWrite, task!(agent::force_leave))
         .params(&[WAN, param("prune", Form::Flag, "Also remove the member from the list of members.")])
         .about("Mark a failed member as left"),
-    Route::act(Get, "/v1/agent/metrics", task!(agent::metrics))
-        .access(Access::AgentRead)
+    Route::local_act(Get, "/v1/agent/metrics", AgentRead, task!(agent::metrics))
         .params(&[param("format", Form::Text, "`prometheus`: the Prometheus text format.")])
         .answers_or("Metrics", "text/plain; version=0.0.4; charset=utf-8")
         .statuses(&[415])
         .about("Show this agent's metrics"),
-    Route::act(Get, "/v1/agent/metrics/stream", task!(agent::metrics_stream))
-        .access(Access::AgentRead)
+    Route::local_act(Get, "/v1/agent/metrics/stream", AgentRead, task!(agent::metrics_stream))
         .answers_bytes("text/plain; charset=utf-8")
         .about("Stream this agent's metrics, one line of JSON every ten seconds"),
-    Route::act(Get, "/v1/agent/monitor", task!(agent::monitor))
-        .access(Access::AgentRead)
+    Route::local_act(Get, "/v1/agent/monitor", AgentRead, task!(agent::monitor))
         .params(&[
             param("loglevel", Form::Text, "The lowest level to show: trace, debug, info (the default), warn or error."),
             param("logjson", Form::Bool, "Write each line as a JSON object."),
@@ -67,13 +63,11 @@ pub(super) const ROUTES: &[Route] = &[
         .answers_bytes("text/plain; charset=utf-8")
         .statuses(&[429])
         .about("Stream this agent's log, beginning with the next line"),
-    Route::look("/v1/agent/services", agent::services)
-        .access(Access::ServiceRead)
+    Route::local_look("/v1/agent/services", ServiceRead, agent::services)
         .params(&[FILTER])
         .answers("AgentServices")
         .about("List the service instances registered with this agent"),
-    Route::act(Get, "/v1/agent/service/{service_id}", task!(agent::service))
-        .access(Access::ServiceRead)
+    Route::local_act(Get, "/v1/agent/service/{service_id}", ServiceRead, task!(agent::service))
         .params(&[
             param("hash", Form::Text, "The last ContentHash seen: wait until the instance has a different one."),
             param("wait", Form::Duration, "The longest time to wait for a change."),
@@ -81,82 +75,72 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("AgentServiceWithHash")
         .statuses(&[404])
         .about("Show one service instance registered with this agent"),
-    Route::act(Put, "/v1/agent/service/register", task!(agent::register_service))
-        .access(Access::ServiceWrite)
+    Route::local_act(Put, "/v1/agent/service/register", ServiceWrite, task!(agent::register_service))
         .params(&[param("replace-existing-checks", Form::Bool, "Remove checks that the request does not list.")])
         .body("ServiceDefinition")
         .body_max(BodyLimit::Bytes(REGISTRATION_MAX_BYTES))
         .about("Register or replace a service instance with its checks and its sidecar"),
-    Route::act(Put, "/v1/agent/service/deregister/{service_id}", task!(agent::deregister_service))
-        .access(Access::ServiceWrite)
+    Route::local_act(Put, "/v1/agent/service/deregister/{service_id}", ServiceWrite, task!(agent::deregister_service))
         .statuses(&[404])
         .about("Deregister a service instance with its checks and its sidecar"),
-    Route::act(Put, "/v1/agent/service/maintenance/{service_id}", task!(agent::service_maintenance))
-        .access(Access::ServiceWrite)
-        .params(&[ENABLE, REASON])
-        .statuses(&[404])
-        .about("Start or end maintenance mode of a service instance"),
-    Route::act(Put, "/v1/agent/maintenance", task!(agent::node_maintenance))
-        .access(Access::NodeWrite)
+    Route::local_act(
+        Put,
+        "/v1/agent/service/maintenance/{service_id}",
+        ServiceWrite,
+        task!(agent::service_maintenance),
+    )
+    .params(&[ENABLE, REASON])
+    .statuses(&[404])
+    .about("Start or end maintenance mode of a service instance"),
+    Route::local_act(Put, "/v1/agent/maintenance", NodeWrite, task!(agent::node_maintenance))
         .params(&[ENABLE, REASON])
         .about("Start or end maintenance mode of this node"),
-    Route::look("/v1/agent/health/service/id/{service_id}", agent::health_by_id)
-        .access(Access::ServiceRead)
+    Route::local_look("/v1/agent/health/service/id/{service_id}", ServiceRead, agent::health_by_id)
         .params(&[TEXT])
         .answers_or("ServiceHealth", "text/plain")
         .statuses(&[404, 429, 503])
         .about("Show the aggregated health of one service instance"),
-    Route::look("/v1/agent/health/service/name/{service}", agent::health_by_name)
-        .access(Access::ServiceRead)
+    Route::local_look("/v1/agent/health/service/name/{service}", ServiceRead, agent::health_by_name)
         .params(&[TEXT])
         .answers_or("ServiceHealths", "text/plain")
         .statuses(&[404, 429, 503])
         .about("Show the aggregated health of a service's instances on this agent"),
-    Route::look("/v1/agent/checks", agent::checks)
-        .access(Access::ServiceRead)
+    Route::local_look("/v1/agent/checks", ServiceRead, agent::checks)
         .params(&[FILTER])
         .answers("AgentChecks")
         .about("List the checks registered with this agent"),
-    Route::act(Put, "/v1/agent/check/register", task!(agent::register_check))
-        .access(Access::CheckWrite)
+    Route::local_act(Put, "/v1/agent/check/register", CheckWrite, task!(agent::register_check))
         .body("CheckDefinition")
         .body_max(BodyLimit::Bytes(REGISTRATION_MAX_BYTES))
         .about("Register or replace a check"),
-    Route::act(Put, "/v1/agent/check/deregister/{check_id}", task!(agent::deregister_check))
-        .access(Access::CheckWrite)
+    Route::local_act(Put, "/v1/agent/check/deregister/{check_id}", CheckWrite, task!(agent::deregister_check))
         .statuses(&[404])
         .about("Deregister a check"),
-    Route::act(Put, "/v1/agent/check/pass/{check_id}", task!(agent::pass))
-        .access(Access::CheckWrite)
+    Route::local_act(Put, "/v1/agent/check/pass/{check_id}", CheckWrite, task!(agent::pass))
         .params(&[NOTE])
         .statuses(&[404])
         .about("Set a TTL check to passing and restart its timer"),
-    Route::act(Put, "/v1/agent/check/warn/{check_id}", task!(agent::warn))
-        .access(Access::CheckWrite)
+    Route::local_act(Put, "/v1/agent/check/warn/{check_id}", CheckWrite, task!(agent::warn))
         .params(&[NOTE])
         .statuses(&[404])
         .about("Set a TTL check to warning and restart its timer"),
-    Route::act(Put, "/v1/agent/check/fail/{check_id}", task!(agent::fail))
-        .access(Access::CheckWrite)
+    Route::local_act(Put, "/v1/agent/check/fail/{check_id}", CheckWrite, task!(agent::fail))
         .params(&[NOTE])
         .statuses(&[404])
         .about("Set a TTL check to critical and restart its timer"),
-    Route::act(Put, "/v1/agent/check/update/{check_id}", task!(agent::update))
-        .access(Access::CheckWrite)
+    Route::local_act(Put, "/v1/agent/check/update/{check_id}", CheckWrite, task!(agent::update))
         .body("CheckUpdate")
         .statuses(&[404])
         .about("Set status and output of a TTL check and restart its timer"),
-    Route::read("/v1/agent/connect/ca/roots", agent::roots)
+    Route::read("/v1/agent/connect/ca/roots", Open, agent::roots)
         .params(&[PEM])
         .answers_or("Roots", "application/pem-certificate-chain")
         .about("List the CA root certificates that this agent trusts"),
-    Route::act(Get, "/v1/agent/connect/ca/leaf/{service}", task!(agent::leaf))
+    Route::act(Get, "/v1/agent/connect/ca/leaf/{service}", ServiceWrite, task!(agent::leaf))
         .blocking()
-        .access(Access::ServiceWrite)
         .answers("Leaf")
         .about("Get a service's leaf certificate and its private key"),
-    Route::act(Post, "/v1/agent/connect/authorize", task!(agent::authorize))
-        .access(Access::ServiceWrite)
+    Route::local_act(Post, "/v1/agent/connect/authorize", ServiceWrite, task!(agent::authorize))
         .body("AuthorizeRequest")
         .answers("Authorization")
         .about("Check whether the owner of a client certificate may call a service"),

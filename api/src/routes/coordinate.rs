@@ -1,31 +1,28 @@
 //! Routes: coordinates.
 
 use super::{param, task};
+use crate::route::Access::{NodeRead, NodeWrite, Open};
 use crate::route::Verb::Put;
-use crate::route::{Access, Form, Param, Route};
+use crate::route::{Form, Param, Route};
 use crate::v1::coordinate;
 
 const SEGMENT: Param =
     param("segment", Form::Text, "Only nodes of this network segment; the only segment has an empty name.");
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::look("/v1/coordinate/datacenters", coordinate::datacenters)
+    Route::local_look("/v1/coordinate/datacenters", Open, coordinate::datacenters)
         .answers("DatacenterCoordinates")
         .about("List the network coordinates of the servers, by datacenter"),
-    Route::read("/v1/coordinate/nodes", coordinate::nodes)
-        .access(Access::NodeRead)
+    Route::read("/v1/coordinate/nodes", NodeRead, coordinate::nodes)
         .params(&[SEGMENT])
         .answers("NodeCoordinates")
         .about("List the network coordinates of all nodes"),
-    Route::read("/v1/coordinate/node/{node}", coordinate::node)
-        .access(Access::NodeRead)
+    Route::read("/v1/coordinate/node/{node}", NodeRead, coordinate::node)
         .params(&[SEGMENT])
         .answers("NodeCoordinates")
         .statuses(&[404])
         .about("Show the network coordinate of a node"),
-    Route::act(Put, "/v1/coordinate/update", task!(coordinate::update))
-        .of_datacenter()
-        .access(Access::NodeWrite)
+    Route::act(Put, "/v1/coordinate/update", NodeWrite, task!(coordinate::update))
         .body("NodeCoordinate")
         .about("Update the network coordinate of a node"),
 ];

@@ -1,14 +1,13 @@
 //! Routes: events.
 
 use super::{param, task};
+use crate::route::Access::{EventRead, EventWrite};
 use crate::route::Verb::{Get, Put};
-use crate::route::{Access, Form, Route};
+use crate::route::{Form, Route};
 use crate::v1::event;
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::act(Put, "/v1/event/fire/{event}", task!(event::fire))
-        .of_datacenter()
-        .access(Access::EventWrite)
+    Route::act(Put, "/v1/event/fire/{event}", EventWrite, task!(event::fire))
         .params(&[
             param("node", Form::Text, "Only for agents whose node name matches this regular expression."),
             param("service", Form::Text, "Only for agents with a service whose name matches this regular expression."),
@@ -17,9 +16,8 @@ pub(super) const ROUTES: &[Route] = &[
         .bytes("application/octet-stream")
         .answers("Event")
         .about("Fire a user event"),
-    Route::act(Get, "/v1/event/list", task!(event::list))
+    Route::act(Get, "/v1/event/list", EventRead, task!(event::list))
         .blocking()
-        .access(Access::EventRead)
         .params(&[param("name", Form::Text, "Only events with this name.")])
         .answers("Events")
         .about("List the latest user events for this agent, oldest first"),

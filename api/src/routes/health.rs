@@ -1,22 +1,20 @@
 //! Routes: health.
 
 use super::{FILTER, MERGE, NEAR, NODE_META, PEER, TAG, param};
-use crate::route::{Access, Form, Route};
+use crate::route::Access::{NodeRead, ServiceRead};
+use crate::route::{Form, Route};
 use crate::v1::health;
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::read("/v1/health/node/{node}", health::node)
-        .access(Access::NodeRead)
+    Route::read("/v1/health/node/{node}", NodeRead, health::node)
         .params(&[FILTER, PEER])
         .answers("Checks")
         .about("List the checks of a node"),
-    Route::read("/v1/health/checks/{service}", health::checks)
-        .access(Access::ServiceRead)
+    Route::read("/v1/health/checks/{service}", ServiceRead, health::checks)
         .params(&[NEAR, NODE_META, FILTER, PEER])
         .answers("Checks")
         .about("List the checks of a service's instances"),
-    Route::read("/v1/health/service/{service}", health::service)
-        .access(Access::ServiceRead)
+    Route::read("/v1/health/service/{service}", ServiceRead, health::service)
         .params(&[
             TAG,
             NEAR,
@@ -30,8 +28,7 @@ pub(super) const ROUTES: &[Route] = &[
         .cacheable()
         .shared()
         .about("List the instances of a service with their nodes and checks"),
-    Route::read("/v1/health/connect/{service}", health::connect)
-        .access(Access::ServiceRead)
+    Route::read("/v1/health/connect/{service}", ServiceRead, health::connect)
         .params(&[
             TAG,
             NEAR,
@@ -45,8 +42,7 @@ pub(super) const ROUTES: &[Route] = &[
         .cacheable()
         .shared()
         .about("List the mesh endpoints of a service with their nodes and checks"),
-    Route::read("/v1/health/ingress/{service}", health::ingress)
-        .access(Access::ServiceRead)
+    Route::read("/v1/health/ingress/{service}", ServiceRead, health::ingress)
         .params(&[
             TAG,
             NEAR,
@@ -60,8 +56,7 @@ pub(super) const ROUTES: &[Route] = &[
         .cacheable()
         .shared()
         .about("List the ingress gateways that expose a service, with their nodes and checks"),
-    Route::read("/v1/health/state/{state}", health::state)
-        .access(Access::NodeRead)
+    Route::read("/v1/health/state/{state}", NodeRead, health::state)
         .params(&[NEAR, NODE_META, FILTER, PEER])
         .answers("Checks")
         .about("List the checks with this status: any, passing, warning or critical"),

@@ -2,8 +2,9 @@
 
 use super::{param, task};
 use crate::limits::BodyLimit;
+use crate::route::Access::{KeyRead, KeyWrite};
 use crate::route::Verb::{Delete, Put};
-use crate::route::{Access, Form, Param, Route};
+use crate::route::{Form, Param, Route};
 use crate::v1::kv;
 
 const INDEX: Param = param(
@@ -13,8 +14,7 @@ const INDEX: Param = param(
 );
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::read("/v1/kv/{key}", kv::get)
-        .access(Access::KeyRead)
+    Route::read("/v1/kv/{key}", KeyRead, kv::get)
         .params(&[
             param("raw", Form::Flag, "Return only the value, without JSON."),
             param("recurse", Form::Flag, "Return all keys with this prefix."),
@@ -24,9 +24,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers_or("KeysOrNames", "text/plain")
         .statuses(&[404])
         .about("Read a key, all keys with a prefix, or only their names"),
-    Route::act(Put, "/v1/kv/{key}", task!(kv::put))
-        .of_datacenter()
-        .access(Access::KeyWrite)
+    Route::act(Put, "/v1/kv/{key}", KeyWrite, task!(kv::put))
         .params(&[
             param("flags", Form::Number, "A number stored with the key, for use by clients."),
             INDEX,
@@ -37,9 +35,7 @@ pub(super) const ROUTES: &[Route] = &[
         .body_max(BodyLimit::Value)
         .answers("Bool")
         .about("Write a key; optionally check its ModifyIndex, or acquire or release its lock"),
-    Route::act(Delete, "/v1/kv/{key}", task!(kv::delete))
-        .of_datacenter()
-        .access(Access::KeyWrite)
+    Route::act(Delete, "/v1/kv/{key}", KeyWrite, task!(kv::delete))
         .params(&[INDEX, param("recurse", Form::Flag, "Delete all keys with this prefix.")])
         .answers("Bool")
         .about("Delete a key, or all keys with a prefix"),

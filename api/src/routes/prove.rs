@@ -1,13 +1,12 @@
 //! Routes: proofs about intentions.
 
 use super::{param, task};
+use crate::route::Access::IntentionRead;
 use crate::route::Verb::Get;
-use crate::route::{Access, Form, Route};
+use crate::route::{Form, Route};
 use crate::v1::prove;
 
-pub(super) const ROUTES: &[Route] = &[Route::act(Get, "/v1/weft/prove", task!(prove::run))
-    .of_datacenter()
-    .access(Access::IntentionRead)
+pub(super) const ROUTES: &[Route] = &[Route::act(Get, "/v1/weft/prove", IntentionRead, task!(prove::run))
     .params(&[
         param(
             "from",

@@ -1,37 +1,26 @@
 //! Routes: prepared queries.
 
 use super::{param, task};
+use crate::route::Access::{QueryRead, QueryWrite, ServiceRead};
 use crate::route::Verb::{Delete, Post, Put};
-use crate::route::{Access, Form, Route};
+use crate::route::{Form, Route};
 use crate::v1::query;
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::read("/v1/query", query::list)
-        .access(Access::QueryRead)
-        .answers("PreparedQueries")
-        .about("List all prepared queries"),
-    Route::act(Post, "/v1/query", task!(query::create))
-        .of_datacenter()
-        .access(Access::QueryWrite)
+    Route::read("/v1/query", QueryRead, query::list).answers("PreparedQueries").about("List all prepared queries"),
+    Route::act(Post, "/v1/query", QueryWrite, task!(query::create))
         .body("PreparedQueryRequest")
         .answers("Identified")
         .about("Create a prepared query"),
-    Route::read("/v1/query/{query_id}", query::get)
-        .access(Access::QueryRead)
+    Route::read("/v1/query/{query_id}", QueryRead, query::get)
         .answers("PreparedQueries")
         .statuses(&[404])
         .about("Show a prepared query"),
-    Route::act(Put, "/v1/query/{query_id}", task!(query::update))
-        .of_datacenter()
-        .access(Access::QueryWrite)
+    Route::act(Put, "/v1/query/{query_id}", QueryWrite, task!(query::update))
         .body("PreparedQueryRequest")
         .about("Replace a prepared query"),
-    Route::act(Delete, "/v1/query/{query_id}", task!(query::delete))
-        .of_datacenter()
-        .access(Access::QueryWrite)
-        .about("Delete a prepared query"),
-    Route::read("/v1/query/{query}/execute", query::execute)
-        .access(Access::ServiceRead)
+    Route::act(Delete, "/v1/query/{query_id}", QueryWrite, task!(query::delete)).about("Delete a prepared query"),
+    Route::read("/v1/query/{query}/execute", ServiceRead, query::execute)
         .params(&[
             param(
                 "near",
@@ -45,8 +34,7 @@ pub(super) const ROUTES: &[Route] = &[
         .statuses(&[404])
         .cacheable()
         .about("Execute a prepared query, given by ID or name"),
-    Route::read("/v1/query/{query}/explain", query::explain)
-        .access(Access::QueryRead)
+    Route::read("/v1/query/{query}/explain", QueryRead, query::explain)
         .answers("QueryExplained")
         .statuses(&[404])
         .about("Show a prepared query as it would be executed, with its template rendered"),

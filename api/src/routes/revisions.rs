@@ -1,13 +1,13 @@
 //! Routes: the history of policy.
 
 use super::{DRY_RUN, param, task};
+use crate::route::Access::{ConfigRead, ConfigWrite};
 use crate::route::Verb::Put;
-use crate::route::{Access, Form, Route};
+use crate::route::{Form, Route};
 use crate::v1::revisions;
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::read("/v1/weft/revisions", revisions::list)
-        .access(Access::ConfigRead)
+    Route::read("/v1/weft/revisions", ConfigRead, revisions::list)
         .params(&[
             param("kind", Form::Text, "Only objects of this kind of config entry, `default-policy` or `ca-config`."),
             param("name", Form::Text, "Only config entries with this name."),
@@ -16,13 +16,11 @@ pub(super) const ROUTES: &[Route] = &[
         ])
         .answers("Revisions")
         .about("List who changed config entries, intentions, the default policy or the CA's settings, newest first"),
-    Route::read("/v1/weft/revisions/{revision}", revisions::get)
-        .access(Access::ConfigRead)
+    Route::read("/v1/weft/revisions/{revision}", ConfigRead, revisions::get)
         .answers("Revision")
         .statuses(&[404, 410])
         .about("Show a revision with the values before and after it"),
-    Route::read("/v1/weft/diff", revisions::diff)
-        .access(Access::ConfigRead)
+    Route::read("/v1/weft/diff", ConfigRead, revisions::diff)
         .params(&[
             param("from", Form::Required, "A revision, or a time (RFC 3339)."),
             param("to", Form::Text, "A revision, or a time (RFC 3339); by default now."),
@@ -30,10 +28,8 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("PolicyDiff")
         .statuses(&[410])
         .about("Show the differences between the policy at two revisions or times"),
-    Route::act(Put, "/v1/weft/rollback/{revision}", task!(revisions::rollback))
-        .of_datacenter()
+    Route::act(Put, "/v1/weft/rollback/{revision}", ConfigWrite, task!(revisions::rollback))
         .policy()
-        .access(Access::ConfigWrite)
         .params(&[param("force", Form::Bool, "Also overwrite the changes of later revisions."), DRY_RUN])
         .answers("Plan")
         .statuses(&[404, 409, 410, 503])

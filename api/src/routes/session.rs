@@ -1,38 +1,28 @@
 //! Routes: sessions.
 
 use super::task;
+use crate::route::Access::{SessionRead, SessionWrite};
+use crate::route::Route;
 use crate::route::Verb::Put;
-use crate::route::{Access, Route};
 use crate::v1::session;
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::act(Put, "/v1/session/create", task!(session::create))
-        .of_datacenter()
-        .access(Access::SessionWrite)
+    Route::act(Put, "/v1/session/create", SessionWrite, task!(session::create))
         .optional_body("CreateRequest")
         .answers("Identified")
         .about("Create a session"),
-    Route::act(Put, "/v1/session/destroy/{session_id}", task!(session::destroy))
-        .of_datacenter()
-        .access(Access::SessionWrite)
+    Route::act(Put, "/v1/session/destroy/{session_id}", SessionWrite, task!(session::destroy))
         .answers("True")
         .about("Destroy a session and release its locks"),
-    Route::act(Put, "/v1/session/renew/{session_id}", task!(session::renew))
-        .of_datacenter()
-        .access(Access::SessionWrite)
+    Route::act(Put, "/v1/session/renew/{session_id}", SessionWrite, task!(session::renew))
         .answers("Sessions")
         .statuses(&[404])
         .about("Renew a session: restart its TTL"),
-    Route::read("/v1/session/info/{session_id}", session::info)
-        .access(Access::SessionRead)
+    Route::read("/v1/session/info/{session_id}", SessionRead, session::info)
         .answers("Sessions")
         .about("Show a session, as a list that is empty if it does not exist"),
-    Route::read("/v1/session/node/{node}", session::of_node)
-        .access(Access::SessionRead)
+    Route::read("/v1/session/node/{node}", SessionRead, session::of_node)
         .answers("Sessions")
         .about("List the sessions of a node"),
-    Route::read("/v1/session/list", session::list)
-        .access(Access::SessionRead)
-        .answers("Sessions")
-        .about("List all sessions"),
+    Route::read("/v1/session/list", SessionRead, session::list).answers("Sessions").about("List all sessions"),
 ];

@@ -1,19 +1,16 @@
 //! Routes: snapshots.
 
 use super::{task, upload};
+use crate::route::Access::Management;
+use crate::route::Route;
 use crate::route::Verb::{Get, Put};
-use crate::route::{Access, Route};
 use crate::v1::snapshot;
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::act(Get, "/v1/snapshot", task!(snapshot::save))
-        .of_datacenter()
-        .access(Access::Management)
+    Route::act(Get, "/v1/snapshot", Management, task!(snapshot::save))
         .answers_bytes("application/x-gzip")
         .about("Save the cluster's state as a snapshot archive"),
-    Route::upload(Put, "/v1/snapshot", upload!(snapshot::restore))
-        .of_datacenter()
-        .access(Access::Management)
+    Route::upload(Put, "/v1/snapshot", Management, upload!(snapshot::restore))
         .bytes("application/x-gzip")
         .about("Replace the cluster's state with that of a snapshot archive"),
 ];

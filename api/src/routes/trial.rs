@@ -1,14 +1,13 @@
 //! Routes: the trial of intentions on live traffic.
 
 use super::{param, task};
+use crate::route::Access::{IntentionRead, IntentionWrite};
 use crate::route::Verb::{Delete, Get};
-use crate::route::{Access, Form, Route};
+use crate::route::{Form, Route};
 use crate::v1::trial;
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::act(Get, "/v1/weft/trial/{id}", task!(trial::get))
-        .of_datacenter()
-        .access(Access::IntentionRead)
+    Route::act(Get, "/v1/weft/trial/{id}", IntentionRead, task!(trial::get))
         .params(&[
             param("max-refused", Form::Text, "The number of calls that may be refused, or a share such as `0.1%`."),
             param("per-pair", Form::Bool, "Apply `max-refused` to each pair of services, instead of all together."),
@@ -17,9 +16,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("Trial")
         .statuses(&[404])
         .about("Show which calls the intentions of the running trial would refuse or allow"),
-    Route::act(Delete, "/v1/weft/trial/{id}", task!(trial::end))
-        .of_datacenter()
-        .access(Access::IntentionWrite)
+    Route::act(Delete, "/v1/weft/trial/{id}", IntentionWrite, task!(trial::end))
         .answers("Bool")
         .statuses(&[404])
         .about("End the running trial of intentions"),

@@ -2,14 +2,13 @@
 
 use super::{DRY_RUN, param, task};
 use crate::limits::BodyLimit;
+use crate::route::Access::Transaction;
 use crate::route::Verb::Put;
-use crate::route::{Access, Form, Route};
+use crate::route::{Form, Route};
 use crate::v1::txn;
 
-pub(super) const ROUTES: &[Route] = &[Route::act(Put, "/v1/txn", task!(txn::run))
+pub(super) const ROUTES: &[Route] = &[Route::act(Put, "/v1/txn", Transaction, task!(txn::run))
     .policy()
-    .of_datacenter()
-    .access(Access::Transaction)
     .params(&[
         DRY_RUN,
         param("trial", Form::Duration, "Write nothing, and try the intentions on live traffic for this time."),

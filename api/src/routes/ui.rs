@@ -1,45 +1,38 @@
 //! Routes: the endpoints for Consul's web UI.
 
 use super::{FILTER, PEER, param, task};
+use crate::route::Access::{NodeRead, OperatorRead, ServiceRead};
 use crate::route::Verb::Get;
-use crate::route::{Access, Form, Route};
+use crate::route::{Form, Route};
 use crate::v1::internal_ui;
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::read("/v1/internal/ui/nodes", internal_ui::nodes)
-        .access(Access::NodeRead)
+    Route::read("/v1/internal/ui/nodes", NodeRead, internal_ui::nodes)
         .params(&[FILTER])
         .answers("Anything")
         .about("List all nodes with their service instances and checks"),
-    Route::read("/v1/internal/ui/node/{node}", internal_ui::node)
-        .access(Access::NodeRead)
+    Route::read("/v1/internal/ui/node/{node}", NodeRead, internal_ui::node)
         .answers("Anything")
         .statuses(&[404])
         .about("Show a node with its service instances and checks"),
-    Route::read("/v1/internal/ui/services", internal_ui::services)
-        .access(Access::ServiceRead)
+    Route::read("/v1/internal/ui/services", ServiceRead, internal_ui::services)
         .params(&[FILTER, PEER])
         .answers("Anything")
         .about("Summarize all services: instances, checks, gateways and external sources"),
-    Route::read("/v1/internal/ui/exported-services", internal_ui::exported)
-        .access(Access::OperatorRead)
+    Route::read("/v1/internal/ui/exported-services", OperatorRead, internal_ui::exported)
         .params(&[FILTER, param("peer", Form::Text, "Only services exported to this peer.")])
         .answers("Anything")
         .about("Summarize the services exported to a peer"),
-    Route::read("/v1/internal/ui/catalog-overview", internal_ui::overview)
-        .access(Access::OperatorRead)
+    Route::read("/v1/internal/ui/catalog-overview", OperatorRead, internal_ui::overview)
         .answers("Anything")
         .about("Count nodes, services and checks by status"),
-    Route::read("/v1/internal/ui/gateway-services-nodes/{gateway}", internal_ui::behind)
-        .access(Access::ServiceRead)
+    Route::read("/v1/internal/ui/gateway-services-nodes/{gateway}", ServiceRead, internal_ui::behind)
         .answers("Anything")
         .about("Summarize the services of a gateway"),
-    Route::read("/v1/internal/ui/gateway-intentions/{gateway}", internal_ui::intentions)
-        .access(Access::ServiceRead)
+    Route::read("/v1/internal/ui/gateway-intentions/{gateway}", ServiceRead, internal_ui::intentions)
         .answers("Anything")
         .about("List the intentions whose destination is a service of a gateway"),
-    Route::read("/v1/internal/ui/service-topology/{service}", internal_ui::topology)
-        .access(Access::ServiceRead)
+    Route::read("/v1/internal/ui/service-topology/{service}", ServiceRead, internal_ui::topology)
         .params(&[param(
             "kind",
             Form::RequiredOneOf(internal_ui::KINDS),
@@ -47,8 +40,7 @@ pub(super) const ROUTES: &[Route] = &[
         )])
         .answers("Anything")
         .about("Show the upstreams and downstreams of a service, derived from registrations and intentions"),
-    Route::act(Get, "/v1/internal/ui/metrics-proxy/{path}", task!(internal_ui::metrics))
-        .access(Access::OperatorRead)
+    Route::local_act(Get, "/v1/internal/ui/metrics-proxy/{path}", OperatorRead, task!(internal_ui::metrics))
         .statuses(&[404])
         .about("Always refused: a metrics proxy cannot be configured"),
 ];

@@ -2,14 +2,13 @@
 
 use super::{param, task};
 use crate::limits::BodyLimit;
+use crate::route::Access::{ConfigRead, NodeRead, ServiceRead, ServiceWrite};
 use crate::route::Verb::{Get, Post};
-use crate::route::{Access, Form, Route};
+use crate::route::{Form, Route};
 use crate::v1::{changes, lint, nodes, proxies, stream, topology};
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::act(Get, "/v1/weft/stream", task!(stream::stream))
-        .of_datacenter()
-        .access(Access::ServiceRead)
+    Route::act(Get, "/v1/weft/stream", ServiceRead, task!(stream::stream))
         .params(&[
             param(
                 "topics",
@@ -21,19 +20,15 @@ pub(super) const ROUTES: &[Route] = &[
         .answers_bytes("text/event-stream")
         .statuses(&[429])
         .about("Stream server-sent events that name the topics that have changed"),
-    Route::read("/v1/weft/nodes", nodes::nodes)
-        .access(Access::NodeRead)
+    Route::read("/v1/weft/nodes", NodeRead, nodes::nodes)
         .shared()
         .answers("Anything")
         .about("List all nodes with the numbers of their instances, proxies and checks"),
-    Route::read("/v1/weft/topology", topology::topology)
-        .access(Access::ServiceRead)
+    Route::read("/v1/weft/topology", ServiceRead, topology::topology)
         .shared()
         .answers("Anything")
         .about("List all services, and the calls that upstreams and intentions declare, each with its decision"),
-    Route::act(Get, "/v1/weft/proxies", task!(proxies::proxies))
-        .of_datacenter()
-        .access(Access::ServiceRead)
+    Route::act(Get, "/v1/weft/proxies", ServiceRead, task!(proxies::proxies))
         .params(&[
             param("all", Form::Flag, "List all registered proxies. Without it, the token needs `operator:read`."),
             param("index", Form::Number, "With `all`: the change to count as in force; by default the newest."),
@@ -44,16 +39,12 @@ pub(super) const ROUTES: &[Route] = &[
         .about(
             "Show the xDS versions that the proxies of this server accepted or rejected, or the state of all proxies",
         ),
-    Route::act(Get, "/v1/weft/proxies/{node}/{id}/resources", task!(proxies::resources))
-        .of_datacenter()
-        .access(Access::ServiceWrite)
+    Route::act(Get, "/v1/weft/proxies/{node}/{id}/resources", ServiceWrite, task!(proxies::resources))
         .params(&[param("full", Form::Flag, "Add the bodies of the resources, without secrets.")])
         .answers("Anything")
         .statuses(&[404])
         .about("List the xDS resources that a proxy was sent, and the versions that it holds"),
-    Route::act(Get, "/v1/weft/changes/{index}", task!(changes::get))
-        .of_datacenter()
-        .access(Access::ServiceRead)
+    Route::act(Get, "/v1/weft/changes/{index}", ServiceRead, task!(changes::get))
         .params(&[
             param("wait", Form::Duration, "Wait this long for the proxies; by default not at all, at most 10m."),
             param("since", Form::Number, "The header `X-Weft-Change-Since` of the write, if it had one."),
@@ -61,14 +52,10 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("ChangeReport")
         .statuses(&[404])
         .about("Show which of the proxies that a change of policy concerns enforce it"),
-    Route::act(Get, "/v1/weft/lint", task!(lint::lint))
-        .of_datacenter()
-        .access(Access::ServiceRead)
+    Route::act(Get, "/v1/weft/lint", ServiceRead, task!(lint::lint))
         .answers("Anything")
         .about("List likely mistakes in config entries and registrations"),
-    Route::act(Post, "/v1/weft/lint", task!(lint::lint_entries))
-        .of_datacenter()
-        .access(Access::ConfigRead)
+    Route::act(Post, "/v1/weft/lint", ConfigRead, task!(lint::lint_entries))
         .body("Anything")
         .body_max(BodyLimit::Bytes(1 << 20))
         .answers("Anything")

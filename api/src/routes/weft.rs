@@ -1,15 +1,14 @@
 //! Routes: weft's own endpoints.
 
 use super::{AS_OF, param, task};
+use crate::route::Access::{IntentionRead, Open, OperatorRead, OperatorWrite};
 use crate::route::Verb::{Get, Post, Put};
-use crate::route::{Access, Form, Route};
+use crate::route::{Form, Route};
 use crate::v1::connect::rotation;
 use crate::v1::{explain, weft};
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::look("/v1/weft/explain", explain::explain)
-        .of_datacenter()
-        .access(Access::IntentionRead)
+    Route::look("/v1/weft/explain", IntentionRead, explain::explain)
         .params(&[
             param("from", Form::Required, "The calling service or gateway; `peer/service` for a service of a peer."),
             param("to", Form::Required, "The called service."),
@@ -23,46 +22,37 @@ pub(super) const ROUTES: &[Route] = &[
         ])
         .answers("Explanation")
         .about("Explain which rule allows or refuses a request between two services, and which route it takes"),
-    Route::look("/v1/weft/operator/default-policy", weft::default_policy)
-        .of_datacenter()
-        .access(Access::OperatorRead)
+    Route::look("/v1/weft/operator/default-policy", OperatorRead, weft::default_policy)
         .answers("DefaultPolicy")
         .about("Show the default intention policy, which decides if no intention matches"),
-    Route::act(Put, "/v1/weft/operator/default-policy", task!(weft::set_default_policy))
+    Route::act(Put, "/v1/weft/operator/default-policy", OperatorWrite, task!(weft::set_default_policy))
         .policy()
-        .of_datacenter()
-        .access(Access::OperatorWrite)
         .body("DefaultPolicy")
         .answers("Bool")
         .about("Change the default intention policy of the cluster"),
-    Route::act(Get, "/v1/weft/rotation", task!(rotation::get))
-        .of_datacenter()
-        .access(Access::OperatorRead)
+    Route::act(Get, "/v1/weft/rotation", OperatorRead, task!(rotation::get))
         .answers("Rotation")
         .about("Show the CA roots, and the proxies that do not trust a new one yet"),
-    Route::act(Post, "/v1/weft/rotation", task!(rotation::rotate))
-        .of_datacenter()
-        .access(Access::OperatorWrite)
+    Route::act(Post, "/v1/weft/rotation", OperatorWrite, task!(rotation::rotate))
         .params(&[param("force", Form::Bool, "Activate the staged root now, although proxies may not trust it.")])
         .answers("Rotation")
         .about("Replace the CA root by a generated one, once all proxies trust that"),
-    Route::act(Post, "/v1/weft/ca/request", task!(rotation::request))
-        .of_datacenter()
-        .access(Access::OperatorWrite)
+    Route::act(Post, "/v1/weft/ca/request", OperatorWrite, task!(rotation::request))
         .params(&[param("new-key", Form::Bool, "Replace the key of the pending request.")])
         .answers_bytes("application/pkcs10")
         .about("Create the request for a CA certificate from an outside CA, in PEM"),
-    Route::act(Put, "/v1/weft/ca/chain", task!(rotation::install))
-        .of_datacenter()
-        .access(Access::OperatorWrite)
+    Route::act(Put, "/v1/weft/ca/chain", OperatorWrite, task!(rotation::install))
         .bytes("application/pem-certificate-chain")
         .answers("Rotation")
         .about("Replace the CA root by the certificate that an outside CA has signed, once all proxies trust that"),
-    Route::look("/v1/weft/debug/raft", weft::debug_raft)
-        .access(Access::OperatorRead)
+    Route::local_look("/v1/weft/debug/raft", OperatorRead, weft::debug_raft)
         .answers("Anything")
         .statuses(&[403])
         .about("Show this server's internal Raft state, for tests; only for clients on this host"),
-    Route::look("/v1/weft/openapi.json", weft::description).answers("Anything").about("Show this OpenAPI document"),
-    Route::look("/v1/openapi.json", weft::description).answers("Anything").about("Show this OpenAPI document"),
+    Route::local_look("/v1/weft/openapi.json", Open, weft::description)
+        .answers("Anything")
+        .about("Show this OpenAPI document"),
+    Route::local_look("/v1/openapi.json", Open, weft::description)
+        .answers("Anything")
+        .about("Show this OpenAPI document"),
 ];
