@@ -152,6 +152,10 @@ pub(crate) struct Param {
     pub(crate) about: &'static str,
 }
 
+pub(crate) const fn param(name: &'static str, form: Form, about: &'static str) -> Param {
+    Param { name, form, about }
+}
+
 /// The type of a query parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {

@@ -2,11 +2,32 @@
 
 use serde_json::{Value, json};
 
-use crate::route::{Form, Options, Param, Route, Verb};
+use crate::route::{Form, Options, Param, Route, Verb, param};
 
 /// The pattern of text parameters: weft refuses a URL that contains a zero byte.
 const TEXT: &str = r"^[^\u0000]*$";
 const DURATION: &str = r"^([0-9]{1,5}(\.[0-9]{1,5})?(ns|us|µs|ms|s|m|h)){1,3}$";
+
+const PRETTY: Param = param("pretty", Form::Flag, "Indent the JSON of the response.");
+const DC: Param = param("dc", Form::Text, "The datacenter to query; by default this agent's.");
+const STALE: Param = param("stale", Form::Flag, "Let any server answer, even if its data is older than the leader's.");
+const CONSISTENT: Param =
+    param("consistent", Form::Flag, "Linearizable read, as without this parameter. Cannot be combined with `stale`.");
+const INDEX: Param =
+    param("index", Form::Number, "Blocking query: wait until the result's `X-Consul-Index` exceeds this index.");
+const WAIT: Param = param("wait", Form::Duration, "The longest time to wait; default 5m, maximum 10m.");
+const MAX_STALE: Param =
+    param("max_stale", Form::Duration, "Let any server answer that heard from the leader at most this long ago.");
+const ENFORCED: Param = param(
+    "enforced",
+    Form::Duration,
+    "Answer when all concerned proxies enforce the write, or with 202 after this time; at most 10m.",
+);
+const CUT: Param = param("cut", Form::Flag, "Then close the open connections to the destinations of the intentions.");
+const OVERRIDE: Param =
+    param("override", Form::Texts, "An invariant that the write may break; needs `operator:write`.");
+const CACHED: Param =
+    param("cached", Form::Flag, "Allow a response from the agent's cache. Cannot be combined with `consistent`.");
 
 pub(super) fn of(route: &Route) -> Vec<Value> {
     let mut parameters: Vec<Value> = in_path(route.path).map(path_parameter).collect();
@@ -30,54 +51,21 @@ fn path_parameter(name: &str) -> Value {
 }
 
 fn options(route: &Route) -> Vec<Param> {
-    const fn param(name: &'static str, form: Form, about: &'static str) -> Param {
-        Param { name, form, about }
-    }
-    let mut options = vec![param("pretty", Form::Flag, "Indent the JSON of the response.")];
+    let mut options = vec![PRETTY];
     if route.options != Options::Agent {
-        options.push(param("dc", Form::Text, "The datacenter to query; by default this agent's."));
+        options.push(DC);
     }
     if route.options != Options::Agent && route.verb == Verb::Get {
-        options.extend([
-            param("stale", Form::Flag, "Let any server answer, even if its data is older than the leader's."),
-            param(
-                "consistent",
-                Form::Flag,
-                "Linearizable read, as without this parameter. Cannot be combined with `stale`.",
-            ),
-        ]);
+        options.extend([STALE, CONSISTENT]);
     }
     if route.options == Options::Blocking {
-        options.extend([
-            param(
-                "index",
-                Form::Number,
-                "Blocking query: wait until the result's `X-Consul-Index` exceeds this index.",
-            ),
-            param("wait", Form::Duration, "The longest time to wait; default 5m, maximum 10m."),
-            param(
-                "max_stale",
-                Form::Duration,
-                "Let any server answer that heard from the leader at most this long ago.",
-            ),
-        ]);
+        options.extend([INDEX, WAIT, MAX_STALE]);
     }
     if route.policy {
-        let about = "Answer when all concerned proxies enforce the write, or with 202 after this time; at most 10m.";
-        options.push(param("enforced", Form::Duration, about));
-        options.push(param(
-            "cut",
-            Form::Flag,
-            "Then close the open connections to the destinations of the intentions.",
-        ));
-        options.push(param("override", Form::Texts, "An invariant that the write may break; needs `operator:write`."));
+        options.extend([ENFORCED, CUT, OVERRIDE]);
     }
     if route.cacheable {
-        options.push(param(
-            "cached",
-            Form::Flag,
-            "Allow a response from the agent's cache. Cannot be combined with `consistent`.",
-        ));
+        options.push(CACHED);
     }
     options
 }

@@ -1,19 +1,16 @@
 //! Routes: single calls between services.
 
-use super::{param, task};
+use super::{FROM, SERVICE, TO, param, task};
 use crate::route::Access::{ServiceRead, ServiceWrite};
 use crate::route::Verb::Get;
-use crate::route::{Form, Param, Route};
+use crate::route::{Form, Route};
 use crate::v1::access_logs;
-
-const FROM: Param = param("from", Form::Text, "Only calls from this service.");
-const TO: Param = param("to", Form::Text, "Only calls to this service.");
 
 pub(super) const ROUTES: &[Route] = &[
     Route::act(Get, "/v1/weft/refusals", ServiceRead, task!(access_logs::refusals))
         .params(&[
             param("window", Form::Duration, "The time until now, from 10s to 1h; by default 1h."),
-            param("service", Form::Text, "Only calls from or to this service."),
+            SERVICE,
             FROM,
             TO,
         ])

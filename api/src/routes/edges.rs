@@ -1,14 +1,10 @@
 //! Routes: the calls between services.
 
-use super::{param, task};
+use super::{FROM, SERVICE, TO, param, task};
 use crate::route::Access::ServiceRead;
 use crate::route::Verb::Get;
-use crate::route::{Form, Param, Route};
+use crate::route::{Form, Route};
 use crate::v1::edges;
-
-const SERVICE: Param = param("service", Form::Text, "Only calls from or to this service.");
-const FROM: Param = param("from", Form::Text, "Only calls from this service.");
-const TO: Param = param("to", Form::Text, "Only calls to this service.");
 
 pub(super) const ROUTES: &[Route] = &[
     Route::act(Get, "/v1/weft/edges", ServiceRead, task!(edges::summary))

@@ -2,8 +2,12 @@
 
 use super::{FILTER, MERGE, NEAR, NODE_META, PEER, TAG, param};
 use crate::route::Access::{NodeRead, ServiceRead};
-use crate::route::{Form, Route};
+use crate::route::{Form, Param, Route};
 use crate::v1::health;
+
+const PASSING_INSTANCES: Param = param("passing", Form::Bool, "Only instances whose checks are all passing.");
+const PASSING_ENDPOINTS: Param = param("passing", Form::Bool, "Only endpoints whose checks are all passing.");
+const PASSING_GATEWAYS: Param = param("passing", Form::Bool, "Only gateways whose checks are all passing.");
 
 pub(super) const ROUTES: &[Route] = &[
     Route::read("/v1/health/node/{node}", NodeRead, health::node)
@@ -15,43 +19,19 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("Checks")
         .about("List the checks of a service's instances"),
     Route::read("/v1/health/service/{service}", ServiceRead, health::service)
-        .params(&[
-            TAG,
-            NEAR,
-            NODE_META,
-            FILTER,
-            PEER,
-            MERGE,
-            param("passing", Form::Bool, "Only instances whose checks are all passing."),
-        ])
+        .params(&[TAG, NEAR, NODE_META, FILTER, PEER, MERGE, PASSING_INSTANCES])
         .answers("HealthServices")
         .cacheable()
         .shared()
         .about("List the instances of a service with their nodes and checks"),
     Route::read("/v1/health/connect/{service}", ServiceRead, health::connect)
-        .params(&[
-            TAG,
-            NEAR,
-            NODE_META,
-            FILTER,
-            PEER,
-            MERGE,
-            param("passing", Form::Bool, "Only endpoints whose checks are all passing."),
-        ])
+        .params(&[TAG, NEAR, NODE_META, FILTER, PEER, MERGE, PASSING_ENDPOINTS])
         .answers("HealthServices")
         .cacheable()
         .shared()
         .about("List the mesh endpoints of a service with their nodes and checks"),
     Route::read("/v1/health/ingress/{service}", ServiceRead, health::ingress)
-        .params(&[
-            TAG,
-            NEAR,
-            NODE_META,
-            FILTER,
-            PEER,
-            MERGE,
-            param("passing", Form::Bool, "Only gateways whose checks are all passing."),
-        ])
+        .params(&[TAG, NEAR, NODE_META, FILTER, PEER, MERGE, PASSING_GATEWAYS])
         .answers("HealthServices")
         .cacheable()
         .shared()

@@ -28,7 +28,7 @@ mod virtual_ip;
 mod weft;
 
 use crate::as_of::PARAM as AS_OF;
-use crate::route::{Form, Param, Route};
+use crate::route::{Form, Param, Route, param};
 
 /// Wraps an async handler for [`Route::act`].
 macro_rules! task {
@@ -44,10 +44,6 @@ macro_rules! upload {
     };
 }
 use {task, upload};
-
-const fn param(name: &'static str, form: Form, about: &'static str) -> Param {
-    Param { name, form, about }
-}
 
 /// The size limit of a registration's request body, a hundred times the size of most. A list of all checks of a busy
 /// node also fits.
@@ -69,6 +65,9 @@ const CAS: Param =
     param("cas", Form::Number, "Write only if the ModifyIndex still has this value; 0: only if nothing is stored yet.");
 const DRY_RUN: Param = param("dry-run", Form::Bool, "Write nothing, and answer with the plan of what would change.");
 const PEM: Param = param("pem", Form::Bool, "Return only the certificates, PEM-encoded.");
+const SERVICE: Param = param("service", Form::Text, "Only calls from or to this service.");
+const FROM: Param = param("from", Form::Text, "Only calls from this service.");
+const TO: Param = param("to", Form::Text, "Only calls to this service.");
 
 /// The rows of the route table, by area of the API.
 static AREAS: &[&[Route]] = &[
