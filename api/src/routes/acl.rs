@@ -5,27 +5,31 @@ use crate::limits::BodyLimit;
 use crate::route::Access::{AclRead, AclWrite, AgentWrite, Open, Own};
 use crate::route::Verb::{Delete, Post, Put};
 use crate::route::{Form, Route};
-use crate::v1::{acl, agent};
+use crate::v1::acl::{
+    auth_method, authorize, binding_rule, bootstrap, login, policy, replication, role, templated_policy, token,
+    translate,
+};
+use crate::v1::agent;
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::act(Put, "/v1/acl/bootstrap", Open, task!(acl::bootstrap))
+    Route::act(Put, "/v1/acl/bootstrap", Open, task!(bootstrap::bootstrap))
         .optional_body("AclBootstrapRequest")
         .answers("AclToken")
         .about("Create the first management token; possible only once"),
-    Route::act(Post, "/v1/acl/login", Open, task!(acl::login))
+    Route::act(Post, "/v1/acl/login", Open, task!(login::login))
         .body("AclLoginRequest")
         .answers("AclToken")
         .about("Log in through an auth method and get a token"),
-    Route::act(Post, "/v1/acl/logout", Own, task!(acl::logout))
+    Route::act(Post, "/v1/acl/logout", Own, task!(login::logout))
         .about("Log out: delete the request's token, which a login created"),
-    Route::look("/v1/acl/replication", Open, acl::replication)
+    Route::look("/v1/acl/replication", Open, replication::replication)
         .answers("Anything")
         .about("Show the status of ACL replication; always disabled, as there is one datacenter"),
-    Route::local_act(Post, "/v1/acl/rules/translate", AclRead, task!(acl::translate))
+    Route::local_act(Post, "/v1/acl/rules/translate", AclRead, task!(translate::translate))
         .bytes("text/plain")
         .answers_bytes("text/plain")
         .about("Translate ACL rules from the syntax used before Consul 1.4 to the current one"),
-    Route::read("/v1/acl/tokens", AclRead, acl::tokens)
+    Route::read("/v1/acl/tokens", AclRead, token::list)
         .params(&[
             param("policy", Form::Text, "Only tokens linked to the policy with this ID."),
             param("role", Form::Text, "Only tokens linked to the role with this ID."),
@@ -34,117 +38,115 @@ pub(super) const ROUTES: &[Route] = &[
         ])
         .answers("AclTokens")
         .about("List all tokens, without their secrets"),
-    Route::read("/v1/acl/token/self", Own, acl::itself)
+    Route::read("/v1/acl/token/self", Own, token::itself)
         .params(&[param("hide-secret", Form::Flag, "Leave out the token's secret. Not part of Consul.")])
         .answers("AclToken")
         .about("Show the token of the request"),
-    Route::act(Put, "/v1/acl/token", AclWrite, task!(acl::put_token))
+    Route::act(Put, "/v1/acl/token", AclWrite, task!(token::put))
         .body("AclTokenRequest")
         .answers("AclToken")
         .about("Create a token"),
-    Route::read("/v1/acl/token/{accessor_id}", AclRead, acl::token)
+    Route::read("/v1/acl/token/{accessor_id}", AclRead, token::get)
         .params(&[param("expanded", Form::Bool, "Include the token's policies and roles in full.")])
         .answers("AclToken")
         .about("Show a token"),
-    Route::act(Put, "/v1/acl/token/{accessor_id}", AclWrite, task!(acl::put_token))
+    Route::act(Put, "/v1/acl/token/{accessor_id}", AclWrite, task!(token::put))
         .body("AclTokenRequest")
         .answers("AclToken")
         .about("Update a token"),
-    Route::act(Put, "/v1/acl/token/{accessor_id}/clone", AclWrite, task!(acl::clone_token))
+    Route::act(Put, "/v1/acl/token/{accessor_id}/clone", AclWrite, task!(token::clone))
         .body("AclCloneRequest")
         .answers("AclToken")
         .about("Clone a token: create one with the same permissions"),
-    Route::act(Delete, "/v1/acl/token/{accessor_id}", AclWrite, task!(acl::delete_token))
+    Route::act(Delete, "/v1/acl/token/{accessor_id}", AclWrite, task!(token::delete))
         .answers("True")
         .about("Delete a token"),
-    Route::read("/v1/acl/policies", AclRead, acl::policies)
+    Route::read("/v1/acl/policies", AclRead, policy::list)
         .answers("AclPolicies")
         .about("List all policies, without their rules"),
-    Route::act(Put, "/v1/acl/policy", AclWrite, task!(acl::put_policy))
+    Route::act(Put, "/v1/acl/policy", AclWrite, task!(policy::put))
         .body("AclPolicyRequest")
         .body_max(BodyLimit::Bytes(REGISTRATION_MAX_BYTES))
         .answers("AclPolicy")
         .about("Create a policy"),
-    Route::read("/v1/acl/policy/{policy_id}", AclRead, acl::policy).answers("AclPolicy").about("Show a policy"),
-    Route::act(Put, "/v1/acl/policy/{policy_id}", AclWrite, task!(acl::put_policy))
+    Route::read("/v1/acl/policy/{policy_id}", AclRead, policy::get).answers("AclPolicy").about("Show a policy"),
+    Route::act(Put, "/v1/acl/policy/{policy_id}", AclWrite, task!(policy::put))
         .body("AclPolicyRequest")
         .body_max(BodyLimit::Bytes(REGISTRATION_MAX_BYTES))
         .answers("AclPolicy")
         .about("Update a policy"),
-    Route::act(Delete, "/v1/acl/policy/{policy_id}", AclWrite, task!(acl::delete_policy))
+    Route::act(Delete, "/v1/acl/policy/{policy_id}", AclWrite, task!(policy::delete))
         .answers("True")
         .about("Delete a policy"),
-    Route::read("/v1/acl/policy/name/{name}", AclRead, acl::policy_by_name)
+    Route::read("/v1/acl/policy/name/{name}", AclRead, policy::by_name)
         .answers("AclPolicy")
         .about("Show a policy, given by name"),
-    Route::read("/v1/acl/roles", AclRead, acl::roles)
+    Route::read("/v1/acl/roles", AclRead, role::list)
         .params(&[param("policy", Form::Text, "Only roles linked to the policy with this ID.")])
         .answers("AclRoles")
         .about("List all roles"),
-    Route::act(Put, "/v1/acl/role", AclWrite, task!(acl::put_role))
+    Route::act(Put, "/v1/acl/role", AclWrite, task!(role::put))
         .body("AclRoleRequest")
         .answers("AclRole")
         .about("Create a role"),
-    Route::read("/v1/acl/role/{role_id}", AclRead, acl::role).answers("AclRole").statuses(&[404]).about("Show a role"),
-    Route::act(Put, "/v1/acl/role/{role_id}", AclWrite, task!(acl::put_role))
+    Route::read("/v1/acl/role/{role_id}", AclRead, role::get).answers("AclRole").statuses(&[404]).about("Show a role"),
+    Route::act(Put, "/v1/acl/role/{role_id}", AclWrite, task!(role::put))
         .body("AclRoleRequest")
         .answers("AclRole")
         .about("Update a role"),
-    Route::act(Delete, "/v1/acl/role/{role_id}", AclWrite, task!(acl::delete_role))
-        .answers("True")
-        .about("Delete a role"),
-    Route::read("/v1/acl/role/name/{name}", AclRead, acl::role_by_name)
+    Route::act(Delete, "/v1/acl/role/{role_id}", AclWrite, task!(role::delete)).answers("True").about("Delete a role"),
+    Route::read("/v1/acl/role/name/{name}", AclRead, role::by_name)
         .answers("AclRole")
         .statuses(&[404])
         .about("Show a role, given by name"),
-    Route::read("/v1/acl/auth-methods", AclRead, acl::methods)
+    Route::read("/v1/acl/auth-methods", AclRead, auth_method::list)
         .answers("AclAuthMethods")
         .about("List all auth methods, without their configuration"),
-    Route::act(Put, "/v1/acl/auth-method", AclWrite, task!(acl::put_method))
+    Route::act(Put, "/v1/acl/auth-method", AclWrite, task!(auth_method::put))
         .body("AclAuthMethodRequest")
         .answers("AclAuthMethod")
         .about("Create an auth method"),
-    Route::read("/v1/acl/auth-method/{name}", AclRead, acl::method)
+    Route::read("/v1/acl/auth-method/{name}", AclRead, auth_method::get)
         .answers("AclAuthMethod")
         .statuses(&[404])
         .about("Show an auth method, without its secrets"),
-    Route::act(Put, "/v1/acl/auth-method/{name}", AclWrite, task!(acl::put_method))
+    Route::act(Put, "/v1/acl/auth-method/{name}", AclWrite, task!(auth_method::put))
         .body("AclAuthMethodRequest")
         .answers("AclAuthMethod")
         .about("Update an auth method"),
-    Route::act(Delete, "/v1/acl/auth-method/{name}", AclWrite, task!(acl::delete_method))
+    Route::act(Delete, "/v1/acl/auth-method/{name}", AclWrite, task!(auth_method::delete))
         .answers("True")
         .about("Delete an auth method with its binding rules and tokens"),
-    Route::read("/v1/acl/binding-rules", AclRead, acl::rules)
+    Route::read("/v1/acl/binding-rules", AclRead, binding_rule::list)
         .params(&[param("authmethod", Form::Text, "Only the binding rules of this auth method.")])
         .answers("AclBindingRules")
         .about("List all binding rules"),
-    Route::act(Put, "/v1/acl/binding-rule", AclWrite, task!(acl::put_rule))
+    Route::act(Put, "/v1/acl/binding-rule", AclWrite, task!(binding_rule::put))
         .body("AclBindingRuleRequest")
         .answers("AclBindingRule")
         .about("Create a binding rule"),
-    Route::read("/v1/acl/binding-rule/{rule_id}", AclRead, acl::rule)
+    Route::read("/v1/acl/binding-rule/{rule_id}", AclRead, binding_rule::get)
         .answers("AclBindingRule")
         .statuses(&[404])
         .about("Show a binding rule"),
-    Route::act(Put, "/v1/acl/binding-rule/{rule_id}", AclWrite, task!(acl::put_rule))
+    Route::act(Put, "/v1/acl/binding-rule/{rule_id}", AclWrite, task!(binding_rule::put))
         .body("AclBindingRuleRequest")
         .answers("AclBindingRule")
         .about("Update a binding rule"),
-    Route::act(Delete, "/v1/acl/binding-rule/{rule_id}", AclWrite, task!(acl::delete_rule))
+    Route::act(Delete, "/v1/acl/binding-rule/{rule_id}", AclWrite, task!(binding_rule::delete))
         .answers("True")
         .about("Delete a binding rule"),
-    Route::look("/v1/acl/templated-policies", AclRead, acl::templates)
+    Route::look("/v1/acl/templated-policies", AclRead, templated_policy::list)
         .answers("Anything")
         .about("List the templated policies by name"),
-    Route::look("/v1/acl/templated-policy/name/{template}", AclRead, acl::template)
+    Route::look("/v1/acl/templated-policy/name/{template}", AclRead, templated_policy::get)
         .answers("Anything")
         .about("Show a templated policy"),
-    Route::act(Post, "/v1/acl/templated-policy/preview/{template}", AclRead, task!(acl::preview_template))
+    Route::act(Post, "/v1/acl/templated-policy/preview/{template}", AclRead, task!(templated_policy::preview))
         .optional_body("AclVariables")
         .answers("AclPolicy")
         .about("Preview the policy that a templated policy generates"),
-    Route::local_act(Post, "/v1/internal/acl/authorize", Own, task!(acl::authorize))
+    Route::local_act(Post, "/v1/internal/acl/authorize", Own, task!(authorize::authorize))
         .body("AclQuestions")
         .answers("Anything")
         .about("Check which of several permissions the request's token has"),

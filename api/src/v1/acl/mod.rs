@@ -1,18 +1,18 @@
 //! `/v1/acl`: tokens, policies, roles, auth methods and binding rules.
 
-mod auth_method;
-mod authorize;
+pub(crate) mod auth_method;
+pub(crate) mod authorize;
 mod binding;
-mod binding_rule;
+pub(crate) mod binding_rule;
 mod body;
-mod bootstrap;
-mod login;
-mod policy;
-mod replication;
-mod role;
-mod templated_policy;
-mod token;
-mod translate;
+pub(crate) mod bootstrap;
+pub(crate) mod login;
+pub(crate) mod policy;
+pub(crate) mod replication;
+pub(crate) mod role;
+pub(crate) mod templated_policy;
+pub(crate) mod token;
+pub(crate) mod translate;
 
 use uuid::Uuid;
 use weft_model::acl::AclOp;
@@ -21,22 +21,6 @@ use weft_model::{Command, Timestamp};
 
 use crate::call::Call;
 use crate::error::ApiError;
-
-pub(crate) use auth_method::{delete as delete_method, get as method, list as methods, put as put_method};
-pub(crate) use authorize::authorize;
-pub(crate) use binding_rule::{delete as delete_rule, get as rule, list as rules, put as put_rule};
-pub(crate) use bootstrap::bootstrap;
-pub(crate) use login::{login, logout};
-pub(crate) use policy::{
-    by_name as policy_by_name, delete as delete_policy, get as policy, list as policies, put as put_policy,
-};
-pub(crate) use replication::replication;
-pub(crate) use role::{by_name as role_by_name, delete as delete_role, get as role, list as roles, put as put_role};
-pub(crate) use templated_policy::{get as template, list as templates, preview as preview_template};
-pub(crate) use token::{
-    clone as clone_token, delete as delete_token, get as token, itself, list as tokens, put as put_token,
-};
-pub(crate) use translate::translate;
 
 /// Parses the ID of an ACL object in the path, with the error texts of Consul's lookups.
 fn id(call: &Call, noun: &str, missing: &str) -> Result<Uuid, ApiError> {
