@@ -77,21 +77,21 @@ pub struct TokenBody {
     pub expiration_time: Option<String>,
     #[serde(rename = "ID", skip_serializing)]
     pub _id: Value,
-    #[serde(rename = "Rules", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _rules: Value,
-    #[serde(rename = "Namespace", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _namespace: Value,
-    #[serde(rename = "Partition", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _partition: Value,
-    #[serde(rename = "AuthMethodNamespace", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _auth_method_namespace: Value,
-    #[serde(rename = "CreateTime", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _create_time: Value,
-    #[serde(rename = "Hash", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _hash: Value,
-    #[serde(rename = "CreateIndex", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _create_index: Value,
-    #[serde(rename = "ModifyIndex", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _modify_index: Value,
 }
 
@@ -99,7 +99,7 @@ pub struct TokenBody {
 #[serde(rename_all = "PascalCase", default)]
 pub struct CloneBody {
     pub description: String,
-    #[serde(rename = "Namespace", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _namespace: Value,
 }
 
@@ -120,15 +120,15 @@ pub struct RoleBody {
     pub node_identities: Vec<NodeIdentityBody>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub templated_policies: Vec<TemplatedPolicyBody>,
-    #[serde(rename = "Namespace", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _namespace: Value,
-    #[serde(rename = "Partition", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _partition: Value,
-    #[serde(rename = "Hash", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _hash: Value,
-    #[serde(rename = "CreateIndex", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _create_index: Value,
-    #[serde(rename = "ModifyIndex", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _modify_index: Value,
 }
 
@@ -145,15 +145,15 @@ pub struct PolicyBody {
     pub rules: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub datacenters: Vec<String>,
-    #[serde(rename = "Namespace", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _namespace: Value,
-    #[serde(rename = "Partition", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _partition: Value,
-    #[serde(rename = "Hash", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _hash: Value,
-    #[serde(rename = "CreateIndex", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _create_index: Value,
-    #[serde(rename = "ModifyIndex", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _modify_index: Value,
 }
 
@@ -169,9 +169,9 @@ pub struct LoginRequest {
     pub auth_method: String,
     pub bearer_token: Secret,
     pub meta: BTreeMap<String, String>,
-    #[serde(rename = "Namespace", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _namespace: Value,
-    #[serde(rename = "Partition", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _partition: Value,
 }
 

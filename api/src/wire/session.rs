@@ -82,6 +82,6 @@ pub struct ServiceCheckRequest {
     pub id: CheckId,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub namespace: String,
-    #[serde(rename = "Name", skip_serializing)]
+    #[serde(skip_serializing)]
     pub _name: Value,
 }

@@ -27,15 +27,10 @@ struct MethodBody {
     max_token_ttl: GoDuration,
     token_locality: String,
     config: Map<String, Value>,
-    #[serde(rename = "NamespaceRules")]
     namespace_rules: Value,
-    #[serde(rename = "Namespace")]
     _namespace: Value,
-    #[serde(rename = "Partition")]
     _partition: Value,
-    #[serde(rename = "CreateIndex")]
     _create_index: Value,
-    #[serde(rename = "ModifyIndex")]
     _modify_index: Value,
 }
 

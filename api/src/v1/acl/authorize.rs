@@ -18,9 +18,7 @@ struct Question {
     resource: String,
     segment: String,
     access: String,
-    #[serde(rename = "Namespace")]
     _namespace: Value,
-    #[serde(rename = "Partition")]
     _partition: Value,
 }
 

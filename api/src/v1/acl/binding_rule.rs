@@ -28,13 +28,9 @@ struct RuleBody {
     bind_type: String,
     bind_name: String,
     bind_vars: Option<VariablesBody>,
-    #[serde(rename = "Namespace")]
     _namespace: Value,
-    #[serde(rename = "Partition")]
     _partition: Value,
-    #[serde(rename = "CreateIndex")]
     _create_index: Value,
-    #[serde(rename = "ModifyIndex")]
     _modify_index: Value,
 }
 

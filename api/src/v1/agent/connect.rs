@@ -57,9 +57,7 @@ struct AuthorizeRequest {
     target: String,
     #[serde(rename = "ClientCertURI")]
     client_cert_uri: String,
-    #[serde(rename = "ClientCertSerial")]
     _client_cert_serial: String,
-    #[serde(rename = "Namespace")]
     _namespace: String,
 }
 

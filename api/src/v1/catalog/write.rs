@@ -36,11 +36,8 @@ struct RegisterRequest {
     checks: Vec<HealthCheck>,
     skip_node_update: bool,
     locality: Option<Locality>,
-    #[serde(rename = "PeerName")]
     _peer_name: String,
-    #[serde(rename = "WriteRequest")]
     _write_request: Option<Value>,
-    #[serde(rename = "Partition")]
     _partition: String,
 }
 
@@ -66,14 +63,10 @@ pub(crate) struct ServiceBody {
     connect: ConnectRequest,
     namespace: String,
     partition: String,
-    #[serde(rename = "ContentHash")]
     _content_hash: String,
-    #[serde(rename = "Datacenter")]
     _datacenter: String,
     locality: Option<Locality>,
-    #[serde(rename = "PeerName")]
     _peer_name: String,
-    #[serde(rename = "CreateIndex")]
     _create_index: u64,
     /// The `ModifyIndex` that `cas` operations of transactions compare with the stored one.
     pub(crate) modify_index: u64,
@@ -99,22 +92,15 @@ pub(crate) struct HealthCheck {
     output: String,
     #[serde(rename = "ServiceID")]
     service_id: String,
-    #[serde(rename = "ServiceName")]
     _service_name: String,
-    #[serde(rename = "ServiceTags")]
     _service_tags: Vec<String>,
     #[serde(rename = "Type")]
     kind: String,
     definition: CheckDefinition,
-    #[serde(rename = "ExposedPort")]
     _exposed_port: u32,
-    #[serde(rename = "PeerName")]
     _peer_name: String,
-    #[serde(rename = "Namespace")]
     _namespace: String,
-    #[serde(rename = "Partition")]
     _partition: String,
-    #[serde(rename = "CreateIndex")]
     _create_index: u64,
     /// The `ModifyIndex` that `cas` operations of transactions compare with the stored one.
     pub(crate) modify_index: u64,
@@ -130,13 +116,9 @@ struct DeregisterRequest {
     service_id: String,
     #[serde(rename = "CheckID")]
     check_id: String,
-    #[serde(rename = "Address")]
     _address: String,
-    #[serde(rename = "Namespace")]
     _namespace: String,
-    #[serde(rename = "Partition")]
     _partition: String,
-    #[serde(rename = "WriteRequest")]
     _write_request: Option<Value>,
 }
 

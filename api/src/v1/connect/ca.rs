@@ -45,11 +45,8 @@ struct ConfigureRequest {
     provider: String,
     config: Map<String, Value>,
     force_without_cross_signing: bool,
-    #[serde(rename = "State")]
     _state: Value,
-    #[serde(rename = "CreateIndex")]
     _create_index: Value,
-    #[serde(rename = "ModifyIndex")]
     _modify_index: Value,
 }
 

@@ -37,21 +37,13 @@ struct IntentionRequest {
     meta: Meta,
     #[serde(rename = "ID")]
     id: Value,
-    #[serde(rename = "DefaultAddr")]
     _default_addr: Value,
-    #[serde(rename = "DefaultPort")]
     _default_port: Value,
-    #[serde(rename = "Precedence")]
     _precedence: Value,
-    #[serde(rename = "CreatedAt")]
     _created_at: Value,
-    #[serde(rename = "UpdatedAt")]
     _updated_at: Value,
-    #[serde(rename = "Hash")]
     _hash: Value,
-    #[serde(rename = "CreateIndex")]
     _create_index: Value,
-    #[serde(rename = "ModifyIndex")]
     _modify_index: Value,
 }
 

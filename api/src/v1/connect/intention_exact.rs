@@ -31,31 +31,19 @@ struct ExactRequest {
     _id: Value,
     #[serde(rename = "SourceNS")]
     _source_ns: Value,
-    #[serde(rename = "SourceName")]
     _source_name: Value,
-    #[serde(rename = "SourcePartition")]
     _source_partition: Value,
     #[serde(rename = "DestinationNS")]
     _destination_ns: Value,
-    #[serde(rename = "DestinationName")]
     _destination_name: Value,
-    #[serde(rename = "DestinationPartition")]
     _destination_partition: Value,
-    #[serde(rename = "DefaultAddr")]
     _default_addr: Value,
-    #[serde(rename = "DefaultPort")]
     _default_port: Value,
-    #[serde(rename = "Precedence")]
     _precedence: Value,
-    #[serde(rename = "CreatedAt")]
     _created_at: Value,
-    #[serde(rename = "UpdatedAt")]
     _updated_at: Value,
-    #[serde(rename = "Hash")]
     _hash: Value,
-    #[serde(rename = "CreateIndex")]
     _create_index: Value,
-    #[serde(rename = "ModifyIndex")]
     _modify_index: Value,
 }
 

@@ -30,14 +30,10 @@ struct NodeBody {
     tagged_addresses: BTreeMap<String, String>,
     meta: Meta,
     modify_index: u64,
-    #[serde(rename = "Datacenter")]
     _datacenter: Value,
-    #[serde(rename = "Partition")]
     _partition: Value,
-    #[serde(rename = "PeerName")]
     _peer_name: Value,
     locality: Option<Locality>,
-    #[serde(rename = "CreateIndex")]
     _create_index: Value,
 }
 

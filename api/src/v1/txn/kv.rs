@@ -17,9 +17,7 @@ pub(super) struct KvRequest {
     flags: u64,
     index: u64,
     session: String,
-    #[serde(rename = "Namespace")]
     _namespace: String,
-    #[serde(rename = "Partition")]
     _partition: String,
 }
 
