@@ -27,9 +27,7 @@ pub trait AccessControl: Send + Sync {
     fn bearer(&self, token: &Secret, state: &State) -> Result<Bearer, UnknownToken>;
 
     /// On a client agent, asks a server to resolve the token, unless a cached answer is still valid.
-    fn prepare<'a>(&'a self, _token: &'a Secret) -> BoxFuture<'a, ()> {
-        futures::future::ready(()).boxed()
-    }
+    fn prepare<'a>(&'a self, token: &'a Secret) -> BoxFuture<'a, ()>;
 
     /// Replaces one of the agent's own ACL tokens.
     ///
@@ -106,6 +104,10 @@ impl AccessControl for AccessOff {
     fn bearer(&self, _: &Secret, _: &State) -> Result<Bearer, UnknownToken> {
         let authorizer = Arc::new(Authorizer::new(Rules::default(), Fallback::Off));
         Ok(Bearer { authorizer, name: BearerName::Token(Token::ANONYMOUS) })
+    }
+
+    fn prepare<'a>(&'a self, _: &'a Secret) -> BoxFuture<'a, ()> {
+        futures::future::ready(()).boxed()
     }
 
     fn set_token(&self, _: AgentToken, _: Secret) -> Result<(), String> {

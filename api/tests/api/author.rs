@@ -68,6 +68,10 @@ impl AccessControl for OneToken {
         Ok(Bearer { authorizer, name: BearerName::Token(ACCESSOR) })
     }
 
+    fn prepare<'a>(&'a self, token: &'a Secret) -> BoxFuture<'a, ()> {
+        AccessOff.prepare(token)
+    }
+
     fn set_token(&self, kind: AgentToken, token: Secret) -> Result<(), String> {
         AccessOff.set_token(kind, token)
     }
