@@ -1,30 +1,22 @@
 //! Serves a router on a listener: one task per connection, limits per connection, and a graceful shutdown.
 
+mod connections;
 mod handshake;
 mod per_address;
-mod unix;
 
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::time::Duration;
 
 use axum::Router;
-use axum::body::Body;
-use hyper::body::Incoming;
-use hyper::service::Service;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper_util::server::conn::auto;
-use hyper_util::server::graceful::{GracefulShutdown, Watcher};
-use hyper_util::service::TowerToHyperService;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
-use tokio::task::JoinSet;
-use tower::util::MapRequest;
+use futures::FutureExt as _;
+use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tracing::{debug, warn};
 
+use connections::{Connections, Transport};
 pub use handshake::{Handshake, PlainText};
 pub use per_address::{ConnectionLimit, ConnectionPermit, PerAddress};
-pub use unix::serve_unix;
 
 /// The connection and request limits of one HTTP or gRPC listener.
 #[derive(Clone, Debug)]
@@ -74,10 +66,7 @@ pub async fn serve_with<H: Handshake>(
     limits: Limits,
 ) {
     let addresses = PerAddress::new(limits.connections_per_address.clone(), limits.counts_loopback);
-    let builder = builder(&limits);
-    let graceful = GracefulShutdown::new();
-    let (opened, open) = watch::channel(());
-    let mut connections = JoinSet::new();
+    let mut connections = Connections::new(router, &limits);
     let mut shutdown = pin!(shutdown);
     loop {
         let (stream, from) = tokio::select! {
@@ -88,107 +77,68 @@ pub async fn serve_with<H: Handshake>(
             refuse(&stream, H::REFUSAL);
             continue;
         };
-        let service = MapRequest::new(router.clone(), move |request| from_caller(request, from.ip()));
-        let connection = Connection {
-            builder: builder.clone(),
-            service: TowerToHyperService::new(service),
-            watcher: graceful.watcher(),
-            open: open.clone(),
-            _permit: permit,
+        connections.spawn(shake(handshake.clone(), stream).boxed(), Some((from.ip(), permit)));
+    }
+    drop(listener);
+    connections.close().await;
+}
+
+/// As [`serve_with`], on a Unix domain socket. The permissions of the socket file decide who may connect.
+pub async fn serve_unix(
+    listener: UnixListener,
+    router: Router,
+    shutdown: impl Future<Output = ()> + Send,
+    limits: Limits,
+) {
+    let mut connections = Connections::new(router, &limits);
+    let mut shutdown = pin!(shutdown);
+    loop {
+        let accepted = tokio::select! {
+            accepted = listener.accept() => accepted,
+            () = &mut shutdown => break,
         };
-        while connections.try_join_next().is_some() {}
-        connections.spawn(connection.run(handshake.clone(), stream));
+        match accepted {
+            Ok((stream, _)) => {
+                let stream: Box<dyn Transport> = Box::new(stream);
+                connections.spawn(std::future::ready(Ok(stream)).boxed(), None);
+            }
+            Err(error) => pause_after(error).await,
+        }
     }
-    drop((listener, opened));
-    if tokio::time::timeout(limits.shutdown_grace, graceful.shutdown()).await.is_err() {
-        debug!("closing connections whose requests did not finish within the shutdown grace period");
-    }
-    connections.shutdown().await;
+    drop(listener);
+    connections.close().await;
 }
 
 /// Request extension: the client's IP address.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Caller(pub(crate) IpAddr);
 
-fn from_caller(mut request: http::Request<Incoming>, address: IpAddr) -> http::Request<Incoming> {
-    request.extensions_mut().insert(Caller(address.to_canonical()));
-    request
+async fn shake<H: Handshake>(handshake: H, stream: TcpStream) -> io::Result<Box<dyn Transport>> {
+    let stream = handshake.shake(stream).await?;
+    Ok(Box::new(stream))
 }
 
-fn builder(limits: &Limits) -> auto::Builder<TokioExecutor> {
-    // The smallest buffer that hyper accepts for HTTP/1.
-    const HEAD_LEAST_BYTES: usize = 8192;
-    const STREAMS_MAX: u32 = 200;
-    let head_max_bytes = limits.head_max_bytes.max(HEAD_LEAST_BYTES);
-    let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder
-        .http1()
-        .timer(TokioTimer::new())
-        .header_read_timeout(limits.header_read_timeout)
-        .max_buf_size(head_max_bytes);
-    builder
-        .http2()
-        .timer(TokioTimer::new())
-        .max_concurrent_streams(STREAMS_MAX)
-        .max_header_list_size(u32::try_from(head_max_bytes).unwrap_or(u32::MAX))
-        .keep_alive_interval(Some(limits.header_read_timeout));
-    if limits.http1 { builder } else { builder.http2_only() }
-}
-
-/// An accepted connection before its handshake, such as TLS.
-struct Connection<S> {
-    builder: auto::Builder<TokioExecutor>,
-    service: S,
-    watcher: Watcher,
-    /// A channel that closes when the listener stops.
-    open: watch::Receiver<()>,
-    _permit: ConnectionPermit,
-}
-
-impl<S> Connection<S>
-where
-    S: Service<http::Request<Incoming>, Response = http::Response<Body>> + Send + 'static,
-    S::Future: Send + 'static,
-    S::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
-{
-    /// Serves one connection. Errors end only this connection.
-    async fn run<H: Handshake>(mut self, handshake: H, stream: TcpStream) {
-        let shaken = tokio::select! {
-            shaken = handshake.shake(stream) => shaken,
-            // On shutdown, drop connections that are still in the TLS handshake: they have no running requests.
-            _ = self.open.changed() => return,
-        };
-        let stream = match shaken {
-            Ok(stream) => stream,
-            Err(error) => return debug!(%error, "connection handshake failed"),
-        };
-        let connection = self.builder.serve_connection(TokioIo::new(stream), self.service).into_owned();
-        if let Err(error) = self.watcher.watch(connection).await {
-            debug!(%error, "connection closed with an error");
-        }
-    }
-}
-
-/// Accepts the next connection. Errors concern a single connection or a temporary lack of file descriptors, so the
-/// listener continues.
 async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
-    const PAUSE: Duration = Duration::from_millis(50);
     loop {
         match listener.accept().await {
             Ok((stream, from)) => match stream.set_nodelay(true) {
                 Ok(()) => return (stream, from),
                 Err(error) => debug!(%error, "connection closed by the client before it was served"),
             },
-            Err(error) => {
-                warn!(%error, "cannot accept a connection");
-                tokio::time::sleep(PAUSE).await;
-            }
+            Err(error) => pause_after(error).await,
         }
     }
+}
+
+/// An error of `accept` concerns a single connection or a temporary lack of file descriptors, so the listener continues.
+async fn pause_after(error: io::Error) {
+    const PAUSE: Duration = Duration::from_millis(50);
+    warn!(%error, "cannot accept a connection");
+    tokio::time::sleep(PAUSE).await;
 }
 
 /// Sends a refusal to a client with too many connections, as far as the socket buffer accepts it. The caller closes the
 /// connection.
 fn refuse(stream: &TcpStream, text: &[u8]) {
-    let _: Result<usize, std::io::Error> = stream.try_write(text);
+    let _: Result<usize, io::Error> = stream.try_write(text);
 }
