@@ -12,7 +12,11 @@ use serde::Serialize;
 use serde_json::ser::PrettyFormatter;
 
 use crate::error::ApiError;
+use crate::host::Contact;
 
+pub(crate) const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
+const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
+const LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
 const CACHE: HeaderName = HeaderName::from_static("x-cache");
 const NOTICE: HeaderName = HeaderName::from_static("x-weft-notice");
 
@@ -100,6 +104,13 @@ impl Answer {
     #[must_use]
     pub(crate) fn status(self, status: StatusCode) -> Self {
         Self { status, ..self }
+    }
+
+    /// Adds the headers about the server's last contact with the leader.
+    #[must_use]
+    pub(crate) fn contact(self, contact: Contact) -> Self {
+        self.constant(KNOWN_LEADER, if contact.known_leader { "true" } else { "false" })
+            .number(LAST_CONTACT, contact.last_contact_ms())
     }
 
     /// Adds the headers of a cache hit with age 0: the replicated state is in this process and always current.

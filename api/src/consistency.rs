@@ -11,7 +11,7 @@ use crate::host::{Cluster, Contact, ReadFrom};
 use crate::options::QueryOptions;
 
 /// The last contact with the leader, as reported for a read that the leader has just confirmed.
-const CONFIRMED: Contact = Contact { known_leader: true, last_contact: Duration::ZERO };
+pub(crate) const CONFIRMED: Contact = Contact { known_leader: true, last_contact: Duration::ZERO };
 
 /// The consistency mode of a read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

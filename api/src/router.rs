@@ -25,7 +25,7 @@ use weft_state::StateView;
 
 use crate::accept::Accept;
 use crate::access;
-use crate::answer::{Answer, Layout, Outcome};
+use crate::answer::{Answer, INDEX, Layout, Outcome};
 use crate::as_of;
 use crate::author;
 use crate::blocking;
@@ -50,9 +50,6 @@ use crate::routes::routes;
 use crate::serve::Caller;
 use crate::spans::Work;
 
-const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
-const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
-const LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
 const CONSISTENCY: HeaderName = HeaderName::from_static("x-consul-effective-consistency");
 const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
 const TRANSLATES: HeaderName = HeaderName::from_static("x-consul-translate-addresses");
@@ -390,8 +387,7 @@ async fn read(route: &Route, shared: &ResponseCache, call: &Call, view: View) ->
         .completed()
         .await
         .number(INDEX, reads.index)
-        .constant(KNOWN_LEADER, if contact.known_leader { "true" } else { "false" })
-        .number(LAST_CONTACT, u64::try_from(contact.last_contact.as_millis()).unwrap_or(u64::MAX))
+        .contact(contact)
         .constant(CONSISTENCY, fresh.consistency.as_str());
     Ok(if route.cacheable && call.options.cached { answer.cache_hit() } else { answer })
 }

@@ -364,6 +364,12 @@ pub struct Contact {
     pub last_contact: Duration,
 }
 
+impl Contact {
+    pub(crate) fn last_contact_ms(self) -> u64 {
+        u64::try_from(self.last_contact.as_millis()).unwrap_or(u64::MAX)
+    }
+}
+
 /// A member of the cluster, in the terms of Consul's API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {

@@ -2,7 +2,6 @@
 //! services.
 
 use bytes::Bytes;
-use http::header::HeaderName;
 use uuid::Uuid;
 use weft_model::Command;
 use weft_model::acl::{AccessLevel, NamedResource};
@@ -11,13 +10,11 @@ use weft_model::regexp;
 use weft_state::StateView;
 
 use crate::access::{self, AclFilter};
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, INDEX, Outcome};
 use crate::blocking;
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::wire::event::{EventRow, EventRows};
-
-const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
 
 /// Fires a user event.
 pub(crate) async fn fire(call: Call) -> Outcome {

@@ -10,6 +10,8 @@ use weft_state::{Instance, StateView};
 
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
+use crate::consistency::CONFIRMED;
+use crate::wire::QueryMeta;
 use crate::wire::federation::{FederationState, Gateways, WholeState};
 
 /// Lists all datacenters.
@@ -28,7 +30,7 @@ pub(crate) fn state(call: &Call, view: &StateView<'_>) -> Outcome {
     };
     let index = view.reads().index;
     let state = FederationState::new(datacenter, Gateways(gateways), index);
-    Ok(Answer::json(WholeState { state, index, last_contact: 0, known_leader: true, consistency_level: "" }))
+    Ok(Answer::json(WholeState { state, meta: QueryMeta::new(index, CONFIRMED, "") }))
 }
 
 /// Lists the mesh gateways that the token may read, by datacenter. A datacenter without any is omitted.

@@ -16,7 +16,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use axum::body::Body;
 use bytes::Bytes;
 use futures::StreamExt as _;
-use http::{HeaderName, StatusCode};
+use http::StatusCode;
 use sha2::{Digest as _, Sha256};
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::mpsc;
@@ -28,7 +28,7 @@ use weft_model::Command;
 use weft_model::feature::LEVEL;
 use weft_state::{DecodeError, State};
 
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, INDEX, Outcome};
 use crate::archive::{self, Content, Damage, Meta, STATE_MAX_BYTES, SealKey};
 use crate::call::Call;
 use crate::consistency::Freshness;
@@ -43,10 +43,6 @@ const UPLOAD_PATIENCE: Duration = Duration::from_secs(30);
 /// The number of buffered parts of a snapshot that a client downloads.
 const QUEUE: usize = 8;
 const PIECE_BYTES: usize = 64 * 1024;
-
-const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
-const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
-const LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
 
 /// Streams a snapshot archive. With `stale`, it contains the state of this server, which works without a leader.
 pub(crate) async fn save(call: Call) -> Outcome {
@@ -69,8 +65,7 @@ pub(crate) async fn save(call: Call) -> Outcome {
     });
     Ok(Answer::stream("application/x-gzip", Body::from_stream(ReceiverStream::new(receiver)))
         .number(INDEX, index.max(1))
-        .constant(KNOWN_LEADER, if contact.known_leader { "true" } else { "false" })
-        .number(LAST_CONTACT, u64::try_from(contact.last_contact.as_millis()).unwrap_or(u64::MAX)))
+        .contact(contact))
 }
 
 fn meta(call: &Call, state: &State, configuration: RaftConfiguration) -> Meta {

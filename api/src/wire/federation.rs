@@ -4,6 +4,7 @@ use serde::{Serialize, Serializer};
 use weft_model::Datacenter;
 use weft_state::Instance;
 
+use super::QueryMeta;
 use super::health::HealthRow;
 
 /// Go's zero time, because the time of the last update is not stored.
@@ -34,10 +35,8 @@ impl FederationState {
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct WholeState {
     pub(crate) state: FederationState,
-    pub(crate) index: u64,
-    pub(crate) last_contact: u64,
-    pub(crate) known_leader: bool,
-    pub(crate) consistency_level: &'static str,
+    #[serde(flatten)]
+    pub(crate) meta: QueryMeta,
 }
 
 /// Mesh gateways with their nodes and checks.

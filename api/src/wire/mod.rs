@@ -42,12 +42,30 @@ pub(crate) use weft_state::wire::{
     Nothing, OpenEnum, check, health, is_zero, node, or_default, proxy, service, stable_hash,
 };
 
+use crate::host::Contact;
+
 /// The response with the ID of a created object.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Identified {
     #[serde(rename = "ID")]
     pub id: String,
+}
+
+/// The query metadata that Consul adds to the body of some responses.
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct QueryMeta {
+    index: u64,
+    last_contact: u64,
+    known_leader: bool,
+    consistency_level: &'static str,
+}
+
+impl QueryMeta {
+    pub(crate) fn new(index: u64, contact: Contact, consistency_level: &'static str) -> Self {
+        Self { index, last_contact: contact.last_contact_ms(), known_leader: contact.known_leader, consistency_level }
+    }
 }
 
 /// Serializes a time as RFC 3339 in UTC, as in Go.

@@ -8,7 +8,7 @@ use weft_model::GoDuration;
 use weft_model::autopilot::AutopilotConfig;
 use weft_model::catalog::Indexed;
 
-use super::{or_default, rfc3339};
+use super::{QueryMeta, or_default, rfc3339};
 use crate::host::{AutopilotHealth, RaftConfiguration, RaftServer, ServerHealth};
 
 /// The Raft configuration.
@@ -211,10 +211,8 @@ fn state_row(server: &ServerHealth) -> StateRow {
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct UsageAnswer {
     pub(crate) usage: BTreeMap<String, Usage>,
-    pub(crate) index: u64,
-    pub(crate) last_contact: u64,
-    pub(crate) known_leader: bool,
-    pub(crate) consistency_level: &'static str,
+    #[serde(flatten)]
+    pub(crate) meta: QueryMeta,
 }
 
 /// The numbers of nodes, services and instances in a datacenter.

@@ -9,7 +9,7 @@ use weft_state::Instance;
 
 use super::health::HealthRow;
 use super::node::or_null;
-use super::row_list;
+use super::{QueryMeta, row_list};
 
 /// A prepared query.
 #[derive(Serialize)]
@@ -92,17 +92,6 @@ fn unless_empty<T>(list: &[T]) -> Option<&[T]> {
 
 row_list!(pub(crate) QueryRows of Indexed<PreparedQuery> as QueryRow);
 
-/// The query metadata in the response body.
-#[derive(Clone, Copy, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct AnswerMeta {
-    /// The index is always 0 in the response body; a response header has the real one.
-    pub(crate) index: u64,
-    pub(crate) last_contact: u64,
-    pub(crate) known_leader: bool,
-    pub(crate) consistency_level: &'static str,
-}
-
 /// The result of a prepared query.
 pub(crate) struct Execution {
     pub(crate) query: Indexed<PreparedQuery>,
@@ -112,7 +101,7 @@ pub(crate) struct Execution {
     pub(crate) peer: Option<String>,
     /// The number of datacenters queried before one had instances.
     pub(crate) failovers: u32,
-    pub(crate) meta: AnswerMeta,
+    pub(crate) meta: QueryMeta,
 }
 
 impl Serialize for Execution {
@@ -129,7 +118,7 @@ impl Serialize for Execution {
             peer_name: Option<&'a str>,
             failovers: u32,
             #[serde(flatten)]
-            meta: AnswerMeta,
+            meta: QueryMeta,
         }
         let query = &self.query.value;
         Row {
@@ -148,7 +137,7 @@ impl Serialize for Execution {
 /// A prepared query as it would be executed.
 pub(crate) struct Explanation {
     pub(crate) query: Indexed<PreparedQuery>,
-    pub(crate) meta: AnswerMeta,
+    pub(crate) meta: QueryMeta,
 }
 
 impl Serialize for Explanation {
@@ -158,7 +147,7 @@ impl Serialize for Explanation {
         struct Row<'a> {
             query: QueryRow<'a>,
             #[serde(flatten)]
-            meta: AnswerMeta,
+            meta: QueryMeta,
         }
         Row { query: (&self.query).into(), meta: self.meta }.serialize(serializer)
     }

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use weft_model::{TxnError, TxnResult};
 
+use super::QueryMeta;
 use super::check::CheckRow;
 use super::kv::KvRow;
 use super::node::NodeRow;
@@ -18,18 +19,7 @@ pub struct TxnAnswer<R> {
     pub errors: Option<Vec<ErrorRow>>,
     /// The query metadata, only for read-only transactions.
     #[serde(flatten, skip_serializing_if = "Option::is_none", skip_deserializing)]
-    pub(crate) read: Option<ReadMeta>,
-}
-
-/// The query metadata that Consul adds for read-only transactions.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct ReadMeta {
-    /// The index is always 0, because transactions cannot block.
-    pub(crate) index: u64,
-    pub(crate) last_contact: u64,
-    pub(crate) known_leader: bool,
-    pub(crate) consistency_level: &'static str,
+    pub(crate) read: Option<QueryMeta>,
 }
 
 /// The results of a transaction's operations.

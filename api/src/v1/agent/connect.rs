@@ -1,7 +1,6 @@
 //! `/v1/agent/connect`: certificates for applications that implement mutual TLS themselves, and authorization of their
 //! clients.
 
-use http::header::HeaderName;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout_at;
 use weft_mesh::authz::deciding;
@@ -12,14 +11,12 @@ use weft_names::{Identity, SpiffeId};
 use weft_state::StateView;
 
 use crate::access;
-use crate::answer::{Answer, Outcome};
+use crate::answer::{Answer, INDEX, Outcome};
 use crate::blocking;
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::v1::connect::{ca, decide};
 use crate::wire::ca::LeafRow;
-
-const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
 
 /// Lists the CA root certificates that the agent trusts.
 pub(crate) fn roots(call: &Call, view: &StateView<'_>) -> Outcome {
@@ -47,8 +44,8 @@ pub(crate) async fn leaf(call: Call) -> Outcome {
             None => authority.leaf(service).await?,
         };
     }
-    let index = issued.index.max(1).to_string();
-    Ok(Answer::json(LeafRow::from(issued)).header(INDEX, &index).cache_hit())
+    let index = issued.index.max(1);
+    Ok(Answer::json(LeafRow::from(issued)).number(INDEX, index).cache_hit())
 }
 
 #[derive(Debug, Default, Deserialize)]

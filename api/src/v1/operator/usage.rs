@@ -8,19 +8,15 @@ use weft_state::StateView;
 
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
+use crate::wire::QueryMeta;
 use crate::wire::operator::{Usage, UsageAnswer};
 
 /// Returns how many nodes, services and instances this datacenter has.
 pub(crate) fn usage(call: &Call, view: &StateView<'_>) -> Outcome {
     let datacenter = call.host.agent.node.datacenter.as_str().to_owned();
-    let contact = call.host.cluster.contact();
-    Ok(Answer::json(UsageAnswer {
-        usage: BTreeMap::from([(datacenter, count(view))]),
-        index: view.state_index(),
-        last_contact: u64::try_from(contact.last_contact.as_millis()).unwrap_or(u64::MAX),
-        known_leader: contact.known_leader,
-        consistency_level: call.options.consistency.as_str(),
-    }))
+    let usage = BTreeMap::from([(datacenter, count(view))]);
+    let meta = QueryMeta::new(view.state_index(), call.host.cluster.contact(), call.options.consistency.as_str());
+    Ok(Answer::json(UsageAnswer { usage, meta }))
 }
 
 /// Counts nodes, services and instances.

@@ -14,8 +14,9 @@ use crate::call::Call;
 use crate::error::ApiError;
 use crate::query::go_int;
 use crate::v1::catalog::tagged;
+use crate::wire::QueryMeta;
 use crate::wire::peering::OfPeer;
-use crate::wire::prepared_query::{AnswerMeta, Execution, Explanation};
+use crate::wire::prepared_query::{Execution, Explanation};
 
 /// The only network segment has an empty name.
 const SEGMENT: &str = "";
@@ -102,12 +103,7 @@ fn connect(call: &Call) -> Result<bool, ApiError> {
     }
 }
 
-fn meta(call: &Call) -> AnswerMeta {
-    let contact = call.host.cluster.contact();
-    AnswerMeta {
-        index: 0,
-        last_contact: u64::try_from(contact.last_contact.as_millis()).unwrap_or(u64::MAX),
-        known_leader: contact.known_leader,
-        consistency_level: call.options.consistency.as_str(),
-    }
+/// The index is always 0 in the response body; a response header has the real one.
+fn meta(call: &Call) -> QueryMeta {
+    QueryMeta::new(0, call.host.cluster.contact(), call.options.consistency.as_str())
 }

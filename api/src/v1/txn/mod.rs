@@ -7,7 +7,7 @@ mod config;
 mod kv;
 mod request;
 
-use http::{HeaderName, StatusCode};
+use http::StatusCode;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::feature::CONDITIONS;
 use weft_model::txn::TxnOutcome;
@@ -20,10 +20,8 @@ use crate::consistency::Freshness;
 use crate::error::ApiError;
 use crate::options;
 use crate::v1::{plan, trial};
-use crate::wire::txn::{ReadMeta, Results, TxnAnswer};
-
-const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
-const LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
+use crate::wire::QueryMeta;
+use crate::wire::txn::{Results, TxnAnswer};
 
 /// Runs a transaction. A read-only one is evaluated on this server with the requested consistency; others go through
 /// the Raft log.
@@ -38,17 +36,13 @@ pub(crate) async fn run(call: Call) -> Outcome {
     call.mark_authorized();
     let fresh = Freshness::reach(&*call.host.cluster, &options).await?;
     let contact = fresh.contact(&*call.host.cluster, false);
-    let last_contact = u64::try_from(contact.last_contact.as_millis()).unwrap_or(u64::MAX);
     let state = call.host.store.current();
-    let read = ReadMeta { index: 0, last_contact, known_leader: contact.known_leader, consistency_level: "" };
     let outcome = match authorize::denied(&call, &state, &ops)? {
         denied if denied.is_empty() => authorize::filter(&call, &state, StateView::new(&state).read_txn(&ops))?,
         denied => Err(denied),
     };
-    let answer = answer(outcome, Some(read));
-    Ok(answer
-        .constant(KNOWN_LEADER, if contact.known_leader { "true" } else { "false" })
-        .number(LAST_CONTACT, last_contact))
+    // The index is always 0, because transactions cannot block.
+    Ok(answer(outcome, Some(QueryMeta::new(0, contact, ""))).contact(contact))
 }
 
 async fn write(call: &Call, ops: Vec<request::Op>) -> Outcome {
@@ -127,7 +121,7 @@ async fn dry_run(call: &Call, ops: &[TxnOp]) -> Outcome {
     }
 }
 
-fn answer(outcome: TxnOutcome, read: Option<ReadMeta>) -> Answer {
+fn answer(outcome: TxnOutcome, read: Option<QueryMeta>) -> Answer {
     match outcome {
         Ok(results) => Answer::json(TxnAnswer { results: Some(Results(results)), errors: None, read }),
         Err(errors) => {
