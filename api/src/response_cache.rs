@@ -2,7 +2,6 @@
 //! the response, and the others with the same permissions reuse it. An entry is valid until a topic that it was built
 //! from changes.
 
-use std::cmp::Ordering;
 use std::sync::Arc;
 
 use weft_mesh::memo::Memo;
@@ -32,7 +31,8 @@ struct CacheKey {
     rest: String,
     query: Query,
     layout: Layout,
-    permissions: TokenPermissions,
+    /// The address of the permissions of the request's token; `None` if ACLs are disabled.
+    authorizer: Option<usize>,
 }
 
 /// A cached response.
@@ -40,12 +40,9 @@ struct CachedAnswer {
     answer: EncodedAnswer,
     /// Whether ACLs removed elements from the response.
     filtered: bool,
+    /// Keeps the permissions in memory, so that no other token's permissions get the address in the key.
+    _authorizer: Option<Arc<Authorizer>>,
 }
-
-/// The permissions of a request's token; `None` if ACLs are disabled. Compared by address: the key holds the `Arc`, so
-/// that its address cannot be reused.
-#[derive(Clone)]
-struct TokenPermissions(Option<Arc<Authorizer>>);
 
 impl Default for ResponseCache {
     fn default() -> Self {
@@ -60,16 +57,19 @@ impl ResponseCache {
         if !route.shared || (call.node.is_some() && call.query.has("near")) {
             return view(call, state);
         }
+        let bearer = call.host.access.enabled().then(|| call.bearer(state.state())).transpose()?;
+        let authorizer = bearer.map(|bearer| bearer.authorizer);
         let key = CacheKey {
             path: route.path,
             rest: call.rest.clone(),
             query: call.query.without(IGNORED_PARAMETERS),
             layout: call.layout,
-            permissions: TokenPermissions::of(call, state)?,
+            authorizer: authorizer.as_ref().map(|authorizer| Arc::as_ptr(authorizer).addr()),
         };
         let found = self.0.read(state, &key, |state| {
             let answer = view(call, state).ok()?.encode(call.layout)?;
-            (answer.len() <= MAX_BYTES).then(|| CachedAnswer { answer, filtered: call.authorization.is_filtered() })
+            let filtered = call.authorization.is_filtered();
+            (answer.len() <= MAX_BYTES).then(|| CachedAnswer { answer, filtered, _authorizer: authorizer.clone() })
         });
         match &found.value {
             Some(cached) => {
@@ -78,38 +78,5 @@ impl ResponseCache {
             }
             None => view(call, state),
         }
-    }
-}
-
-impl TokenPermissions {
-    fn of(call: &Call, state: &StateView<'_>) -> Result<Self, crate::error::ApiError> {
-        if !call.host.access.enabled() {
-            return Ok(Self(None));
-        }
-        call.bearer(state.state()).map(|bearer| Self(Some(bearer.authorizer)))
-    }
-
-    fn address(&self) -> Option<*const Authorizer> {
-        self.0.as_ref().map(Arc::as_ptr)
-    }
-}
-
-impl PartialEq for TokenPermissions {
-    fn eq(&self, other: &Self) -> bool {
-        self.address() == other.address()
-    }
-}
-
-impl Eq for TokenPermissions {}
-
-impl PartialOrd for TokenPermissions {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for TokenPermissions {
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.address().cmp(&other.address())
     }
 }
