@@ -7,7 +7,7 @@ use weft_model::acl::{AclOp, AuthMethod};
 use weft_model::catalog::Indexed;
 use weft_state::StateView;
 
-use super::propose;
+use super::{check_same, propose};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
@@ -37,8 +37,8 @@ struct MethodBody {
 /// Creates or replaces an auth method.
 pub(crate) async fn put(call: Call) -> Outcome {
     let body: MethodBody = call.decode_as(DECODE_FAILED)?;
-    if !call.rest.is_empty() && !body.name.is_empty() && body.name != call.rest {
-        return Err(ApiError::bad_request("Bad request: AuthMethod Name in URL and payload do not match"));
+    if !call.rest.is_empty() {
+        check_same(&call, "AuthMethod Name", &body.name)?;
     }
     if body.namespace_rules.as_array().is_some_and(|rules| !rules.is_empty()) {
         return Err(ApiError::bad_request(

@@ -2,13 +2,11 @@
 
 use serde::Deserialize;
 use serde_json::Value;
-use uuid::Uuid;
 use weft_model::acl::{AclOp, BindingRule};
 use weft_model::catalog::Indexed;
-use weft_model::names::parse_uuid;
 use weft_state::StateView;
 
-use super::{binding, id, propose};
+use super::{binding, check_same, id, propose, written_id};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
@@ -37,14 +35,8 @@ struct RuleBody {
 /// Creates a binding rule, or replaces the one whose ID is in the path.
 pub(crate) async fn put(call: Call) -> Outcome {
     let body: RuleBody = call.decode_as(DECODE_FAILED)?;
-    if !body.id.is_empty() && body.id != call.rest {
-        return Err(ApiError::bad_request("Bad request: BindingRule ID in URL and payload do not match"));
-    }
-    let create = call.rest.is_empty();
-    let id = match create {
-        true => Uuid::new_v4(),
-        false => parse_uuid(&call.rest).map_err(|_| ApiError::failed("Binding Rule ID invalid UUID"))?,
-    };
+    check_same(&call, "BindingRule ID", &body.id)?;
+    let (id, create) = (written_id(&call, "Binding Rule")?, call.rest.is_empty());
     let mut rule = BindingRule {
         id,
         description: body.description,

@@ -1,11 +1,12 @@
 //! Creates the first ACL token.
 
 use uuid::Uuid;
+use weft_clock::now;
 use weft_model::acl::{AclOp, Token, is_reserved};
 use weft_model::secret::Secret;
 use weft_state::{StateView, secret_hash};
 
-use super::{now, propose};
+use super::propose;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use uuid::Uuid;
+use weft_clock::now;
 use weft_model::acl::{AclOp, Token, TokenForm};
 use weft_model::secret::Secret;
 use weft_state::{StateView, secret_hash};
 
-use super::{binding, now, propose, token};
+use super::{binding, propose, token};
 use crate::access::LoginError;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
@@ -25,8 +26,7 @@ pub(crate) async fn login(call: Call) -> Outcome {
             "Bad request: Node metadata cannot contain more than {META_MAX} key pairs"
         )));
     }
-    call.host.cluster.read_index().await.map_err(|_| ApiError::no_leader())?;
-    let state = call.host.store.current();
+    let state = call.caught_up().await?;
     let method = StateView::new(&state).auth_method(&request.auth_method);
     let method = method.ok_or_else(|| ApiError::forbidden("ACL not found"))?.value;
     let verified = call.host.access.verify((*method).clone(), request.bearer_token).await;

@@ -15,9 +15,9 @@ pub(crate) mod token;
 pub(crate) mod translate;
 
 use uuid::Uuid;
+use weft_model::Command;
 use weft_model::acl::AclOp;
 use weft_model::names::parse_uuid;
-use weft_model::{Command, Timestamp};
 
 use crate::call::Call;
 use crate::error::ApiError;
@@ -28,6 +28,22 @@ fn id(call: &Call, noun: &str, missing: &str) -> Result<Uuid, ApiError> {
     parse_uuid(text).map_err(|error| ApiError::failed(format!("failed acl {noun} lookup: {error}")))
 }
 
+/// Refuses a request whose body names another object than its path.
+fn check_same(call: &Call, field: &str, in_body: &str) -> Result<(), ApiError> {
+    if in_body.is_empty() || in_body == call.rest {
+        return Ok(());
+    }
+    Err(ApiError::bad_request(format!("Bad request: {field} in URL and payload do not match")))
+}
+
+/// The ID of the object that a request writes: the one in the path, or else a new one.
+fn written_id(call: &Call, noun: &str) -> Result<Uuid, ApiError> {
+    match call.rest.as_str() {
+        "" => Ok(Uuid::new_v4()),
+        text => parse_uuid(text).map_err(|_| ApiError::failed(format!("{noun} ID invalid UUID"))),
+    }
+}
+
 async fn propose(call: &Call, op: AclOp) -> Result<(), ApiError> {
     let outcome = call.propose(Command::Acl(Box::new(op))).await;
     outcome.map(drop).map_err(|refusal| match refusal.text.as_str() {
@@ -35,8 +51,4 @@ async fn propose(call: &Call, op: AclOp) -> Result<(), ApiError> {
         text if text.starts_with("Permission denied: ACL bootstrap") => ApiError::forbidden(refusal.text),
         _ => refusal,
     })
-}
-
-fn now() -> Timestamp {
-    Timestamp(i64::try_from(jiff::Timestamp::now().as_nanosecond()).unwrap_or(i64::MAX))
 }

@@ -1,12 +1,10 @@
 //! Policies.
 
-use uuid::Uuid;
 use weft_model::acl::{AclOp, Policy};
 use weft_model::catalog::Indexed;
-use weft_model::names::parse_uuid;
 use weft_state::StateView;
 
-use super::{id, propose};
+use super::{check_same, id, propose, written_id};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
@@ -19,16 +17,11 @@ const DECODE_FAILED: &str = "Bad request: Policy decoding failed";
 pub(crate) async fn put(call: Call) -> Outcome {
     let body: PolicyBody = call.decode_as(DECODE_FAILED)?;
     let create = call.rest.is_empty();
-    let id = match create {
-        true if !body.id.is_empty() => {
-            return Err(ApiError::bad_request("Bad request: Cannot specify the ID when creating a new policy"));
-        }
-        true => Uuid::new_v4(),
-        false if !body.id.is_empty() && body.id != call.rest => {
-            return Err(ApiError::bad_request("Bad request: Policy ID in URL and payload do not match"));
-        }
-        false => parse_uuid(&call.rest).map_err(|_| ApiError::failed("Policy ID invalid UUID"))?,
-    };
+    if create && !body.id.is_empty() {
+        return Err(ApiError::bad_request("Bad request: Cannot specify the ID when creating a new policy"));
+    }
+    check_same(&call, "Policy ID", &body.id)?;
+    let id = written_id(&call, "Policy")?;
     let PolicyBody { name, description, rules, datacenters, .. } = body;
     let policy = Policy { id, name, description, rules, datacenters };
     // An attempt to change a built-in policy is refused later, with a more specific error.

@@ -1,16 +1,13 @@
 //! Roles.
 
-use uuid::Uuid;
 use weft_model::acl::{AclOp, Role};
 use weft_model::catalog::Indexed;
-use weft_model::names::parse_uuid;
 use weft_state::StateView;
 
 use super::body::{identities, links};
-use super::{id, propose};
+use super::{check_same, id, propose, written_id};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
-use crate::error::ApiError;
 use crate::wire::acl::RoleRow;
 use crate::wire::acl_body::RoleBody;
 
@@ -19,14 +16,8 @@ const DECODE_FAILED: &str = "Bad request: Role decoding failed";
 /// Creates an ACL role, or replaces the one whose ID is in the path.
 pub(crate) async fn put(call: Call) -> Outcome {
     let body: RoleBody = call.decode_as(DECODE_FAILED)?;
-    if !body.id.is_empty() && body.id != call.rest {
-        return Err(ApiError::bad_request("Bad request: Role ID in URL and payload do not match"));
-    }
-    let create = call.rest.is_empty();
-    let id = match create {
-        true => Uuid::new_v4(),
-        false => parse_uuid(&call.rest).map_err(|_| ApiError::failed("Role ID invalid UUID"))?,
-    };
+    check_same(&call, "Role ID", &body.id)?;
+    let (id, create) = (written_id(&call, "Role")?, call.rest.is_empty());
     let role = Role {
         id,
         name: body.name,

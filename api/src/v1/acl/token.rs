@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use uuid::Uuid;
+use weft_clock::now;
 use weft_model::acl::{AclOp, Link, Token, TokenForm, is_reserved};
 use weft_model::catalog::Indexed;
 use weft_model::names::parse_uuid;
@@ -10,7 +11,7 @@ use weft_model::{GoDuration, Timestamp};
 use weft_state::{StateView, secret_hash};
 
 use super::body::{identities, links};
-use super::{id, now, propose};
+use super::{check_same, id, propose};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
@@ -113,9 +114,7 @@ fn checked_secret(text: &str) -> Result<&str, ApiError> {
 
 async fn update(call: &Call) -> Outcome {
     let body: TokenBody = call.decode_as(DECODE_FAILED)?;
-    if !body.accessor_id.is_empty() && body.accessor_id != call.rest {
-        return Err(ApiError::bad_request("Bad request: Token Accessor ID in URL and payload do not match"));
-    }
+    check_same(call, "Token Accessor ID", &body.accessor_id)?;
     let accessor = accessor(&call.rest)?;
     // A client may send back a token in which the response replaced the secret by `HIDDEN`: then the secret stays as it
     // is.
