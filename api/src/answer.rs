@@ -66,6 +66,11 @@ impl Answer {
         Self::of(Content::Empty)
     }
 
+    /// A response with status 404 and no body.
+    pub(crate) fn missing() -> Self {
+        Self::empty().status(StatusCode::NOT_FOUND)
+    }
+
     /// A response with status 200 and this value as JSON.
     pub(crate) fn json(value: impl Serialize + Send + 'static) -> Self {
         Self::of(Content::Json(Box::new(value)))

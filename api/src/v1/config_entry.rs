@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use serde_json::Value;
 use weft_mesh::restrictions;
+use weft_model::Command;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::{ConfigEntry, ENTERPRISE_KINDS, InlineCertificate, Kind, ServiceIntentions};
 use weft_model::decode::DecodeError;
-use weft_model::{Command, Reply};
 use weft_state::StateView;
 
 use super::api_gateway::{self, BOUND};
@@ -17,6 +17,7 @@ use crate::body;
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::filter::{self, retain};
+use crate::notice::took_effect;
 use crate::query::go_uint;
 use crate::wire::Nothing;
 use crate::wire::config_entry::{Entry, entry_value};
@@ -34,7 +35,7 @@ pub(crate) async fn put(call: Call) -> Outcome {
         api_gateway::check_certificate(certificate).map_err(ApiError::failed)?;
     }
     let reply = call.propose(Command::ConfigUpsert { entry: Box::new(entry), cas }).await?;
-    Ok(Answer::json(swapped(&reply)))
+    Ok(Answer::json(took_effect(&reply)))
 }
 
 /// Decodes and validates the document of a config entry. `place` describes where an error is in the request's body.
@@ -176,7 +177,7 @@ pub(crate) async fn delete(call: Call) -> Outcome {
     let state = call.host.store.current();
     ask(&call, &StateView::new(&state), kind, name, AccessLevel::Write)?;
     let reply = call.propose(Command::ConfigDelete { kind, name: name.to_owned(), cas }).await?;
-    Ok(if cas.is_some() { Answer::json(swapped(&reply)) } else { Answer::json(Nothing {}) })
+    Ok(if cas.is_some() { Answer::json(took_effect(&reply)) } else { Answer::json(Nothing {}) })
 }
 
 /// Checks the permission to read or write a config entry.
@@ -188,13 +189,6 @@ fn ask(call: &Call, view: &StateView<'_>, kind: Kind, name: &str, wanted: Access
 
 pub(super) fn kind(name: &str) -> Result<Kind, String> {
     Kind::parse(name).ok_or_else(|| format!("invalid config entry kind: {name}"))
-}
-
-fn swapped(reply: &Reply) -> bool {
-    match reply {
-        Reply::Swapped(swapped) => *swapped,
-        Reply::Done | Reply::Serial(_) | Reply::Txn(_) | Reply::Assigned(_) => true,
-    }
 }
 
 fn cas(call: &Call) -> Result<Option<u64>, ApiError> {

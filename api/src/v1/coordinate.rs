@@ -56,10 +56,7 @@ pub(crate) fn nodes(call: &Call, view: &StateView<'_>) -> Outcome {
 pub(crate) fn node(call: &Call, view: &StateView<'_>) -> Outcome {
     call.require(view.state(), &access::node(&call.rest, AccessLevel::Read))?;
     let place = view.coordinate(&call.rest.as_str().into()).filter(|place| in_segment(call, place));
-    Ok(match place {
-        Some(place) => Answer::json(NodeCoordinateRows(vec![place])),
-        None => Answer::empty().status(http::StatusCode::NOT_FOUND),
-    })
+    Ok(place.map_or_else(Answer::missing, |place| Answer::json(NodeCoordinateRows(vec![place]))))
 }
 
 fn in_segment(call: &Call, place: &NodeCoordinate) -> bool {

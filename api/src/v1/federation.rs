@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use http::StatusCode;
 use weft_model::Datacenter;
 use weft_model::catalog::ServiceKind;
 use weft_model::replication::{Listing, Origin};
@@ -26,7 +25,7 @@ pub(crate) fn states(call: &Call, view: &StateView<'_>) -> Outcome {
 pub(crate) fn state(call: &Call, view: &StateView<'_>) -> Outcome {
     let name = call.path_name("Bad request: Missing datacenter name")?;
     let Some((datacenter, gateways)) = all_gateways(call, view).remove_entry(name) else {
-        return Ok(Answer::empty().status(StatusCode::NOT_FOUND));
+        return Ok(Answer::missing());
     };
     let index = view.reads().index;
     let state = FederationState::new(datacenter, Gateways(gateways), index);

@@ -86,10 +86,7 @@ fn keep_hidden(config: &mut Map<String, Value>, former: &Map<String, Value>) {
 }
 
 fn shown(method: Option<Indexed<AuthMethod>>) -> Answer {
-    match method {
-        Some(method) => Answer::json(MethodRow::whole(&method)),
-        None => Answer::empty().status(http::StatusCode::NOT_FOUND),
-    }
+    method.map_or_else(Answer::missing, |method| Answer::json(MethodRow::whole(&method)))
 }
 
 /// Returns an auth method.

@@ -68,10 +68,7 @@ fn check(call: &Call, rule: &mut BindingRule) -> Result<(), ApiError> {
 }
 
 fn shown(rule: Option<Indexed<BindingRule>>) -> Answer {
-    match rule {
-        Some(rule) => Answer::json(RuleRow::from(&rule)),
-        None => Answer::empty().status(http::StatusCode::NOT_FOUND),
-    }
+    rule.map_or_else(Answer::missing, |rule| Answer::json(RuleRow::from(&rule)))
 }
 
 /// Returns a binding rule.

@@ -32,10 +32,7 @@ pub(crate) async fn put(call: Call) -> Outcome {
 }
 
 fn shown(view: &StateView<'_>, role: Option<Indexed<Role>>) -> Answer {
-    match role {
-        Some(role) => Answer::json(RoleRow::new(view, &role)),
-        None => Answer::empty().status(http::StatusCode::NOT_FOUND),
-    }
+    role.map_or_else(Answer::missing, |role| Answer::json(RoleRow::new(view, &role)))
 }
 
 /// Returns a role.

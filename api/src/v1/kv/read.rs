@@ -1,6 +1,5 @@
 //! Reads a key, all keys with a prefix, or only their names.
 
-use http::StatusCode;
 use http::header::CONTENT_SECURITY_POLICY;
 use weft_model::acl::AccessLevel;
 use weft_state::StateView;
@@ -20,11 +19,11 @@ pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
         let mut rows = view.kv_list(&call.rest);
         let acl_filter = call.acl_filter(view.state())?;
         acl_filter.retain(&mut rows, |(key, _)| access::key(key, AccessLevel::Read));
-        return Ok(if rows.is_empty() { missing() } else { Answer::json(KvRows(rows)) });
+        return Ok(if rows.is_empty() { Answer::missing() } else { Answer::json(KvRows(rows)) });
     }
     let key = call.path_name("Missing key name")?;
     Ok(match view.kv(key) {
-        None => missing(),
+        None => Answer::missing(),
         // The `sandbox` policy keeps browsers from executing a script that is stored as a value.
         Some(entry) if call.query.has("raw") => {
             Answer::bytes("text/plain", entry.value.value.clone()).constant(CONTENT_SECURITY_POLICY, "sandbox")
@@ -39,9 +38,5 @@ fn keys(call: &Call, view: &StateView<'_>) -> Outcome {
     let mut keys = view.kv_keys(&call.rest, separator);
     let acl_filter = call.acl_filter(view.state())?;
     acl_filter.retain(&mut keys, |key| access::key(key, AccessLevel::Read));
-    Ok(if keys.is_empty() && !call.rest.is_empty() { missing() } else { Answer::json(keys) })
-}
-
-fn missing() -> Answer {
-    Answer::empty().status(StatusCode::NOT_FOUND)
+    Ok(if keys.is_empty() && !call.rest.is_empty() { Answer::missing() } else { Answer::json(keys) })
 }

@@ -1,12 +1,13 @@
 //! Writes and deletes keys.
 
 use bytes::Bytes;
-use weft_model::{Command, KvOp, KvVerb, Reply, SessionId};
+use weft_model::{Command, KvOp, KvVerb, SessionId};
 
 use super::refuse_conflicts;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::notice::took_effect;
 use crate::query::go_uint;
 
 /// Writes a key; optionally only if its index is unchanged, or while acquiring or releasing its lock.
@@ -42,10 +43,8 @@ pub(crate) async fn delete(call: Call) -> Outcome {
 }
 
 async fn write(call: &Call, op: KvOp) -> Outcome {
-    match call.propose_once(Command::Kv(op)).await? {
-        Reply::Swapped(done) => Ok(Answer::json(done)),
-        Reply::Done | Reply::Serial(_) | Reply::Txn(_) | Reply::Assigned(_) => Ok(Answer::json(true)),
-    }
+    let reply = call.propose_once(Command::Kv(op)).await?;
+    Ok(Answer::json(took_effect(&reply)))
 }
 
 fn number(call: &Call, name: &str) -> Result<Option<u64>, ApiError> {

@@ -1,14 +1,15 @@
 //! Autopilot: its configuration, and the health of the servers.
 
 use http::StatusCode;
+use weft_model::Command;
 use weft_model::autopilot::AutopilotConfig;
-use weft_model::{Command, Reply};
 use weft_state::StateView;
 
 use crate::answer::{Answer, Outcome};
 use crate::body;
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::notice::took_effect;
 use crate::query::go_uint;
 use crate::wire::operator::{AutopilotRow, HealthAnswer, StateAnswer};
 
@@ -21,13 +22,8 @@ pub(crate) fn configuration(_: &Call, view: &StateView<'_>) -> Outcome {
 
 /// Replaces the autopilot configuration. Omitted fields get their defaults.
 pub(crate) async fn configure(call: Call) -> Outcome {
-    let cas = match call.query.get("cas") {
-        None => None,
-        Some(text) => Some(
-            go_uint(text)
-                .map_err(|why| ApiError::bad_request(format!("Bad request: Error parsing cas value: {why}")))?,
-        ),
-    };
+    let invalid = |why: String| ApiError::bad_request(format!("Bad request: Error parsing cas value: {why}"));
+    let cas = call.query.get("cas").map(go_uint).transpose().map_err(invalid)?;
     let mut document = call.json(PARSE_FAILED)?;
     if let Some(fields) = document.as_object_mut() {
         // Remove the index fields of a response, which clients may send back.
@@ -35,10 +31,7 @@ pub(crate) async fn configure(call: Call) -> Outcome {
     }
     let config: AutopilotConfig = body::decode_value(document, PARSE_FAILED)?;
     let reply = call.propose(Command::AutopilotSet { config, cas }).await?;
-    Ok(Answer::json(match reply {
-        Reply::Swapped(swapped) => swapped,
-        Reply::Done | Reply::Serial(_) | Reply::Txn(_) | Reply::Assigned(_) => true,
-    }))
+    Ok(Answer::json(took_effect(&reply)))
 }
 
 /// Returns the health of each server. The status is 429 if one is unhealthy, for load balancers; the body has the same
