@@ -1,7 +1,7 @@
 //! What proxies report about single calls: those that they refuse, and all requests while they are tapped.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 use weft_model::{NodeName, ServiceName, Timestamp};
 
-use super::ServersAsked;
+use super::{EdgeQuery, ServersAsked};
 
 /// The taps of this server's clients.
 pub trait Taps: Send + Sync {
@@ -20,17 +20,8 @@ pub trait Taps: Send + Sync {
     fn tap(&self, query: TapQuery) -> Result<BoxStream<'static, TapEvent>, TooManyTaps>;
 }
 
-/// Selects refusals.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct RefusalQuery {
-    pub window: Duration,
-    /// The caller or the called service.
-    pub service: Option<ServiceName>,
-    pub from: Option<ServiceName>,
-    pub to: Option<ServiceName>,
-    /// The services that the token may read; `None`: all. A recent refusal needs one of them at either end.
-    pub readable: Option<BTreeSet<ServiceName>>,
-}
+/// Selects refusals as an [`EdgeQuery`] selects edges. The permissions apply to the recent refusals.
+pub type RefusalQuery = EdgeQuery;
 
 /// The refusals in a window.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -17,9 +17,7 @@ use crate::access::{self, AclFilter};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::{
-    EdgeQuery, Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, TapEvent, TapQuery, TappedRequest,
-};
+use crate::host::{Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, TapEvent, TapQuery, TappedRequest};
 use crate::wire::access_logs::{RefusalCountRow, RefusalsAnswer, TapLine, TappedRow};
 use crate::wire::rfc3339;
 
@@ -35,8 +33,7 @@ const RATE_MAX: u16 = 1000;
 
 /// Returns who was refused by which rule.
 pub(crate) async fn refusals(call: Call) -> Outcome {
-    let EdgeQuery { window, service, from, to, readable } = edges::query(&call, WINDOW_USUAL)?;
-    let query = RefusalQuery { window, service, from, to, readable };
+    let query = edges::query(&call, WINDOW_USUAL)?;
     let (refusals, servers) = call.host.server()?.all.ask(REFUSALS, &query, ANSWER_MAX).await.split();
     let refusals = Refusals::merge(refusals);
     let filter = call.acl_filter(&call.host.store.current())?;
