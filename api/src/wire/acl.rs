@@ -14,7 +14,7 @@ use weft_model::catalog::Indexed;
 use weft_state::StateView;
 
 use super::acl_body::{LinkBody, NodeIdentityBody, ServiceIdentityBody, TemplatedPolicyBody, VariablesBody};
-use super::{or_default, rfc3339};
+use super::{NEVER, or_default, rfc3339};
 
 /// The text that replaces secrets in responses.
 pub(crate) const HIDDEN: &str = "<hidden>";
@@ -344,5 +344,5 @@ pub(crate) struct Replication {
 // serde requires a reference to the field.
 #[allow(clippy::ref_option)]
 fn time_or_never<S: Serializer>(time: &Option<weft_model::Timestamp>, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(&time.map_or_else(|| "0001-01-01T00:00:00Z".to_owned(), super::rfc3339))
+    serializer.serialize_str(&time.map_or_else(|| NEVER.to_owned(), rfc3339))
 }

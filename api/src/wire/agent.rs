@@ -152,8 +152,8 @@ impl Serialize for ServiceHealth {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let shown = Verdict {
             aggregated_status: self.aggregated_status,
-            service: Some(AgentService::from(&*self.service)),
-            checks: Some(self.checks.iter().map(|check| CheckRow::from(&**check)).collect()),
+            service: AgentService::from(&*self.service),
+            checks: self.checks.iter().map(|check| CheckRow::from(&**check)).collect(),
         };
         shown.serialize(serializer)
     }
@@ -163,15 +163,6 @@ impl Serialize for ServiceHealth {
 #[serde(rename_all = "PascalCase")]
 struct Verdict<'a> {
     aggregated_status: &'static str,
-    service: Option<AgentService<'a>>,
-    checks: Option<Vec<CheckRow<'a>>>,
-}
-
-/// The health of a service instance that does not exist.
-pub(crate) struct NoService;
-
-impl Serialize for NoService {
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Verdict { aggregated_status: "critical", service: None, checks: None }.serialize(serializer)
-    }
+    service: AgentService<'a>,
+    checks: Vec<CheckRow<'a>>,
 }

@@ -134,11 +134,3 @@ pub struct NodeServicesRow<'a, T> {
     node: NodeRow<'a>,
     pub services: T,
 }
-
-/// The response of `/v1/catalog/node-services` for a node that does not exist.
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct NoNodeServices {
-    pub(crate) node: (),
-    pub(crate) services: (),
-}

@@ -14,21 +14,17 @@ use super::row_list;
 pub(crate) struct NodeCoordinateRow<'a> {
     node: &'a NodeName,
     segment: &'a str,
-    coord: CoordinateRow<'a>,
+    coord: CoordinateRow,
 }
 
 /// A network coordinate.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct CoordinateRow<'a> {
-    #[serde(serialize_with = "numbers")]
-    vec: &'a [f64],
-    #[serde(serialize_with = "number")]
-    error: f64,
-    #[serde(serialize_with = "number")]
-    adjustment: f64,
-    #[serde(serialize_with = "number")]
-    height: f64,
+pub(crate) struct CoordinateRow {
+    vec: Vec<Number>,
+    error: Number,
+    adjustment: Number,
+    height: Number,
 }
 
 impl<'a> From<&'a NodeCoordinate> for NodeCoordinateRow<'a> {
@@ -37,13 +33,13 @@ impl<'a> From<&'a NodeCoordinate> for NodeCoordinateRow<'a> {
     }
 }
 
-impl<'a> From<&'a Coordinate> for CoordinateRow<'a> {
-    fn from(coordinate: &'a Coordinate) -> Self {
+impl From<&Coordinate> for CoordinateRow {
+    fn from(coordinate: &Coordinate) -> Self {
         Self {
-            vec: &coordinate.vec,
-            error: coordinate.error,
-            adjustment: coordinate.adjustment,
-            height: coordinate.height,
+            vec: coordinate.vec.iter().copied().map(Number).collect(),
+            error: Number(coordinate.error),
+            adjustment: Number(coordinate.adjustment),
+            height: Number(coordinate.height),
         }
     }
 }
@@ -60,23 +56,13 @@ pub struct DatacenterRow<C> {
     pub coordinates: C,
 }
 
-fn numbers<S: Serializer>(list: &[f64], serializer: S) -> Result<S::Ok, S::Error> {
-    struct Number(f64);
-    impl Serialize for Number {
-        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-            number(&self.0, serializer)
-        }
-    }
-    serializer.collect_seq(list.iter().copied().map(Number))
-}
+struct Number(f64);
 
-// serde requires a reference here, even to a small value. A whole number below 1e15 converts to an integer without
-// loss.
-#[allow(clippy::trivially_copy_pass_by_ref, clippy::cast_possible_truncation)]
-fn number<S: Serializer>(number: &f64, serializer: S) -> Result<S::Ok, S::Error> {
-    if number.fract() == 0.0 && number.abs() < 1e15 {
-        serializer.serialize_i64(*number as i64)
-    } else {
-        serializer.serialize_f64(*number)
+impl Serialize for Number {
+    // A whole number below 1e15 converts to an integer without loss.
+    #[allow(clippy::cast_possible_truncation)]
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let is_whole = self.0.fract() == 0.0 && self.0.abs() < 1e15;
+        if is_whole { serializer.serialize_i64(self.0 as i64) } else { serializer.serialize_f64(self.0) }
     }
 }

@@ -4,11 +4,8 @@ use serde::{Serialize, Serializer};
 use weft_model::Datacenter;
 use weft_state::Instance;
 
-use super::QueryMeta;
 use super::health::HealthRow;
-
-/// Go's zero time, because the time of the last update is not stored.
-const NEVER: &str = "0001-01-01T00:00:00Z";
+use super::{NEVER, QueryMeta};
 
 /// A datacenter and its mesh gateways.
 #[derive(Serialize)]
@@ -17,6 +14,7 @@ pub(crate) struct FederationState {
     datacenter: Datacenter,
     #[serde(skip_serializing_if = "Gateways::is_empty")]
     mesh_gateways: Gateways,
+    /// Go's zero time, because the time of the last update is not stored.
     updated_at: &'static str,
     primary_modify_index: u64,
     create_index: u64,

@@ -10,10 +10,7 @@ use weft_model::ServiceName;
 use weft_model::catalog::Meta;
 use weft_model::intention::{Action, DefaultPolicy, Intention, Permission, Rule};
 
-use super::{OpenEnum, or_default, rfc3339, row_list, stable_hash};
-
-/// Go's zero time, for intentions without timestamps.
-const NEVER: &str = "0001-01-01T00:00:00Z";
+use super::{NEVER, OpenEnum, or_default, rfc3339, row_list, stable_hash};
 
 /// An intention. `P` is the list of its permissions.
 #[derive(Default, Serialize, Deserialize)]

@@ -44,6 +44,9 @@ pub(crate) use weft_state::wire::{
 
 use crate::host::Contact;
 
+/// Go's zero time, which stands for no time.
+pub(crate) const NEVER: &str = "0001-01-01T00:00:00Z";
+
 /// The response with the ID of a created object.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -82,7 +85,7 @@ pub fn rfc3339(time: Timestamp) -> String {
         Ok(time) => {
             let _ = DateTimePrinter::new().print_timestamp(&time, &mut text);
         }
-        Err(_) => text.push_str("0001-01-01T00:00:00Z"),
+        Err(_) => text.push_str(NEVER),
     }
     text
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use serde::{Serialize, Serializer};
-use serde_json::Value;
 use weft_model::NodeName;
 use weft_model::catalog::{Indexed, Meta, Node, Service};
 use weft_model::health::Check;
@@ -48,11 +47,6 @@ impl Serialize for NodeDump {
         };
         row.serialize(serializer)
     }
-}
-
-/// The JSON of a node with its instances and checks, on which filter expressions are evaluated.
-pub(crate) fn dump_value(dump: &NodeDump) -> serde_json::Result<Value> {
-    serde_json::to_value(dump)
 }
 
 /// The summary of a service.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use http::header::HeaderName;
+use serde_json::json;
 use weft_model::ServiceId;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::{Indexed, Service};
@@ -16,7 +17,7 @@ use crate::access;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::wire::agent::{NoService, ServiceHealth};
+use crate::wire::agent::ServiceHealth;
 
 const REASON: HeaderName = HeaderName::from_static("x-consul-reason");
 
@@ -26,7 +27,8 @@ pub(crate) fn health_by_id(call: &Call, view: &StateView<'_>) -> Outcome {
     call.mark_authorized();
     let Some(service) = local::service(call, view, &id) else {
         let reason = format!("ServiceId {id} not found");
-        return Ok(not_found(call, &reason, Answer::json(NoService)));
+        let health = json!({ "AggregatedStatus": "critical", "Service": null, "Checks": null });
+        return Ok(not_found(call, &reason, Answer::json(health)));
     };
     call.require(view.state(), &access::service(service.value.name.as_str(), AccessLevel::Read))?;
     let health = health(service, &local::checks(call, view));

@@ -1,5 +1,6 @@
 //! Reads of the catalog.
 
+use serde_json::json;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::{Indexed, Node};
 use weft_model::{NodeName, ServiceName};
@@ -11,7 +12,7 @@ use crate::call::Call;
 use crate::filter::{CATALOG_ROW, NODE, SERVICE, retain};
 use crate::v1::imported::Catalog;
 use crate::v1::select::{node_fits, sort_near, tags_fit};
-use crate::wire::catalog::{CatalogRows, Form, NoNodeServices, NodeServices, catalog_value};
+use crate::wire::catalog::{CatalogRows, Form, NodeServices, catalog_value};
 use crate::wire::node::{NodeRows, node_value};
 use crate::wire::service::service_value;
 
@@ -82,7 +83,7 @@ pub(crate) fn node(call: &Call, view: &StateView<'_>) -> Outcome {
 pub(crate) fn node_services(call: &Call, view: &StateView<'_>) -> Outcome {
     match on_node(call, view, Form::List)? {
         Some(found) => Ok(Catalog::of(call, view).answer(found)),
-        None => Ok(Answer::json(NoNodeServices { node: (), services: () })),
+        None => Ok(Answer::json(json!({ "Node": null, "Services": null }))),
     }
 }
 

@@ -9,14 +9,14 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::filter::{NODE_DUMP, retain};
-use crate::wire::ui::{NodeDump, dump_value};
+use crate::wire::ui::NodeDump;
 
 /// Lists all nodes.
 pub(crate) fn nodes(call: &Call, view: &StateView<'_>) -> Outcome {
     let filter = call.filter(&NODE_DUMP)?;
     let acl_filter = call.acl_filter(view.state())?;
     let mut dumps: Vec<_> = view.nodes().into_iter().filter_map(|node| dump(&acl_filter, view, node)).collect();
-    retain(filter.as_ref(), &mut dumps, dump_value);
+    retain(filter.as_ref(), &mut dumps, |dump| serde_json::to_value(dump));
     Ok(Answer::json(dumps))
 }
 
