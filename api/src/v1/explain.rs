@@ -215,10 +215,7 @@ impl Reader<'_> {
             upstream: (self.may_read(from) && peer.is_empty()).then_some(upstream),
             routes,
             fault,
-            revision: None,
-            routed: None,
-            before: None,
-            in_force: None,
+            ..ExplanationRow::default()
         }
     }
 

@@ -76,15 +76,9 @@ fn registered(call: &Call, view: &StateView<'_>) -> Result<Vec<ProxyRow>, ApiErr
             service: service.clone(),
             kind: proxy.kind.as_str(),
             health: worst(&view.instance(node, &proxy.id)?.checks).into(),
-            server: None,
-            program: None,
-            version: None,
             state: SyncState::Away.into(),
-            since: None,
-            in_force: false,
-            refusal: None,
             shows_refusal: reads_all || acl_filter.allows(&access::service(service, AccessLevel::Write)),
-            streams: Vec::new(),
+            ..ProxyRow::default()
         })
     };
     let mut rows = Vec::new();

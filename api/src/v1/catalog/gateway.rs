@@ -16,14 +16,14 @@ use crate::call::Call;
 
 const ALL: &str = "*";
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Name {
     name: String,
 }
 
 /// A service to which a gateway gives access.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Link {
     gateway: Name,
@@ -154,16 +154,9 @@ impl Link {
             gateway: Name { name: gateway.to_owned() },
             service: Name { name: service.to_string() },
             gateway_kind: kind.as_str(),
-            port: 0,
-            protocol: String::new(),
-            hosts: Vec::new(),
-            ca_file: String::new(),
-            cert_file: String::new(),
-            key_file: String::new(),
-            sni: String::new(),
-            from_wildcard: false,
             create_index,
             modify_index,
+            ..Self::default()
         }
     }
 }
