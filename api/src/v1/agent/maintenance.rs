@@ -19,33 +19,14 @@ pub(crate) async fn service_maintenance(call: Call) -> Outcome {
     let enable = enable(&call)?;
     let service = local::existing_service(&call, &id).await?;
     call.require_now(&access::service(service.value.name.as_str(), AccessLevel::Write))?;
-    switch(
-        &call,
-        enable,
-        Subject {
-            check: format!("{SERVICE_MAINTENANCE_PREFIX}{id}").into(),
-            name: "Service Maintenance Mode",
-            noun: "service",
-            service: id,
-        },
-    )
-    .await
+    let check = format!("{SERVICE_MAINTENANCE_PREFIX}{id}").into();
+    switch(&call, enable, Subject { check, name: "Service Maintenance Mode", noun: "service", service: id }).await
 }
 
 /// Starts or ends maintenance mode of this node.
 pub(crate) async fn node_maintenance(call: Call) -> Outcome {
-    let enable = enable(&call)?;
-    switch(
-        &call,
-        enable,
-        Subject {
-            check: NODE_MAINTENANCE.into(),
-            name: "Node Maintenance Mode",
-            noun: "node",
-            service: ServiceId::default(),
-        },
-    )
-    .await
+    let (enable, check, service) = (enable(&call)?, NODE_MAINTENANCE.into(), ServiceId::default());
+    switch(&call, enable, Subject { check, name: "Node Maintenance Mode", noun: "node", service }).await
 }
 
 /// The service instance or node whose maintenance mode changes.

@@ -22,15 +22,3 @@ pub(super) fn read(call: &Call, view: &StateView<'_>, [source, destination]: [&s
 pub(super) fn write(call: &Call, destination: &str) -> Result<(), ApiError> {
     call.require_now(&need(destination, AccessLevel::Write))
 }
-
-/// Checks the permission to write the existing intention with this ID. Succeeds if it does not exist.
-pub(super) fn write_by_id(call: &Call, id: &str) -> Result<(), ApiError> {
-    let state = call.host.store.current();
-    call.mark_authorized();
-    let intentions = StateView::new(&state).intentions();
-    let named = |legacy: &weft_model::intention::Legacy| legacy.id.eq_ignore_ascii_case(id);
-    match intentions.iter().find(|intention| intention.legacy.as_ref().is_some_and(named)) {
-        Some(intention) => call.require(&state, &need(intention.destination.as_str(), AccessLevel::Write)),
-        None => Ok(()),
-    }
-}

@@ -6,7 +6,7 @@ use uuid::Uuid;
 use weft_model::Command;
 use weft_model::catalog::Meta;
 use weft_model::command::{IntentionForm, IntentionKey, IntentionWrite};
-use weft_model::intention::Action;
+use weft_model::intention::{Action, Intention};
 use weft_model::names::WILDCARD;
 use weft_state::StateView;
 
@@ -57,28 +57,25 @@ pub(crate) async fn create(call: Call) -> Outcome {
     }
     let id = Uuid::new_v4().to_string();
     let audit = request.audit;
-    let (write, meta) = request.into_write()?;
+    let write = request.into_write(|meta| IntentionForm::LegacyCreate { id: id.clone(), meta })?;
     authorize::write(&call, write.destination.as_str())?;
     check_audit(&call, &write, audit)?;
-    let form = IntentionForm::LegacyCreate { id: id.clone(), meta };
-    call.propose(Command::IntentionUpsert(Box::new(IntentionWrite { form, ..write }))).await?;
+    call.propose(Command::IntentionUpsert(Box::new(write))).await?;
     Ok(Answer::json(Identified { id }))
 }
 
 /// Returns an intention.
 pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
     let id = id(call).map_err(|text| ApiError::bad_request(format!("Bad request: {text}")))?;
-    let found = view
-        .intentions()
-        .into_iter()
-        .find(|intention| intention.legacy.as_ref().is_some_and(|legacy| legacy.id.eq_ignore_ascii_case(id)));
-    match found {
-        Some(intention) => {
-            authorize::read(call, view, [intention.source.as_str(), intention.destination.as_str()])?;
-            Ok(Answer::json(One(intention)))
-        }
-        None => Err(ApiError::not_found("Intention not found")),
-    }
+    let intention = find(view, id).ok_or_else(|| ApiError::not_found("Intention not found"))?;
+    authorize::read(call, view, [intention.source.as_str(), intention.destination.as_str()])?;
+    Ok(Answer::json(One(intention)))
+}
+
+fn find(view: &StateView<'_>, id: &str) -> Option<Intention> {
+    let has_id =
+        |intention: &Intention| intention.legacy.as_ref().is_some_and(|legacy| legacy.id.eq_ignore_ascii_case(id));
+    view.intentions().into_iter().find(has_id)
 }
 
 /// Replaces an intention. Its source and destination may change.
@@ -86,21 +83,27 @@ pub(crate) async fn update(call: Call) -> Outcome {
     let request: IntentionRequest = call.decode_as("Bad request: Request decode failed")?;
     let id = id(&call).map_err(lookup_failed)?.to_owned();
     let audit = request.audit;
-    let (write, meta) = request.into_write()?;
+    let write = request.into_write(|meta| IntentionForm::LegacyUpdate { id: id.clone(), meta })?;
     authorize::write(&call, write.destination.as_str())?;
-    authorize::write_by_id(&call, &id)?;
+    authorize_stored(&call, &id)?;
     check_audit(&call, &write, audit)?;
-    let form = IntentionForm::LegacyUpdate { id: id.clone(), meta };
-    call.propose(Command::IntentionUpsert(Box::new(IntentionWrite { form, ..write }))).await?;
+    call.propose(Command::IntentionUpsert(Box::new(write))).await?;
     Ok(Answer::json(Identified { id }))
 }
 
 /// Deletes an intention.
 pub(crate) async fn delete(call: Call) -> Outcome {
     let id = id(&call).map_err(lookup_failed)?.to_owned();
-    authorize::write_by_id(&call, &id)?;
+    authorize_stored(&call, &id)?;
     call.propose(Command::IntentionDelete(IntentionKey::Legacy(id))).await?;
     Ok(Answer::json(true))
+}
+
+/// Checks the permission to write the stored intention with this ID. Succeeds if it does not exist.
+fn authorize_stored(call: &Call, id: &str) -> Result<(), ApiError> {
+    call.mark_authorized();
+    let stored = find(&StateView::new(&call.host.store.current()), id);
+    stored.map_or(Ok(()), |stored| authorize::write(call, stored.destination.as_str()))
 }
 
 fn id(call: &Call) -> Result<&str, &'static str> {
@@ -117,9 +120,8 @@ fn lookup_failed(text: &str) -> ApiError {
 }
 
 impl IntentionRequest {
-    /// Converts the request to an intention to store, and returns its metadata separately. The caller must replace
-    /// `form` by the one for creating or updating an intention by ID, which contains the metadata.
-    fn into_write(self) -> Result<(IntentionWrite, Meta), ApiError> {
+    /// Converts the request to an intention to store. `form` gets its metadata.
+    fn into_write(self, form: impl FnOnce(Meta) -> IntentionForm) -> Result<IntentionWrite, ApiError> {
         let action = match self.action.as_str() {
             "allow" => Some(Action::Allow),
             "deny" => Some(Action::Deny),
@@ -131,15 +133,14 @@ impl IntentionRequest {
             let lines: String = faults.iter().map(|fault| format!("\n\t* {fault}")).collect();
             return Err(ApiError::failed(format!("{} {noun} occurred:{lines}\n\n", faults.len())));
         }
-        let write = IntentionWrite {
+        Ok(IntentionWrite {
             source: self.source_name.into(),
             destination: self.destination_name.into(),
             action,
             permissions: Vec::new(),
             description: self.description,
-            form: IntentionForm::Exact,
-        };
-        Ok((write, self.meta))
+            form: form(self.meta),
+        })
     }
 
     fn faults(&self, action: Option<Action>) -> Vec<String> {
