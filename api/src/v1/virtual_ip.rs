@@ -3,12 +3,12 @@
 use std::net::IpAddr;
 
 use serde::Deserialize;
+use serde_json::{Value, json};
 use weft_model::{Command, Reply, ServiceName};
 
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::wire::virtual_ip::Assigned;
 
 /// The largest number of manual virtual IPs per service.
 const MOST: usize = 8;
@@ -39,9 +39,16 @@ pub(crate) async fn assign(call: Call) -> Outcome {
     }
     let service = ServiceName::from(wanted.service);
     match call.propose_once(Command::VirtualIpsAssign { service, addresses }).await? {
-        Reply::Assigned(unassigned) => Ok(Answer::json(Assigned::new(unassigned))),
+        Reply::Assigned(unassigned) => Ok(Answer::json(assigned(unassigned))),
         Reply::Done | Reply::Swapped(_) | Reply::Serial(_) | Reply::Txn(_) => {
             Err(ApiError::failed("internal error: the assignment returned no result"))
         }
     }
+}
+
+/// `owners` are the services that lost a virtual IP; `None` means that the assigned service does not exist.
+fn assigned(owners: Option<Vec<ServiceName>>) -> Value {
+    let row = |name: &ServiceName| json!({ "ServiceName": { "Name": name }, "Peer": "" });
+    let rows: Vec<_> = owners.iter().flatten().map(row).collect();
+    json!({ "Found": owners.is_some(), "UnassignedFrom": (!rows.is_empty()).then_some(rows) })
 }

@@ -32,7 +32,6 @@ pub mod topology;
 pub mod trial;
 pub mod txn;
 pub(crate) mod ui;
-pub(crate) mod virtual_ip;
 
 use jiff::fmt::temporal::DateTimePrinter;
 use serde::{Deserialize, Serialize, Serializer};
