@@ -113,27 +113,18 @@ fn worth_compressing() -> impl tower_http::compression::Predicate {
 /// The routes whose paths are equal up to the first parameter, in the order of the route table.
 struct Pattern {
     fixed: &'static str,
-    routes: Vec<&'static Route>,
-    /// How long the requests to each route took.
-    timers: Vec<Timer>,
+    /// Each route with the timer of its requests.
+    routes: Vec<(&'static Route, Timer)>,
     shared: ResponseCache,
 }
 
 fn patterns(metrics: &ApiMetrics) -> Vec<Pattern> {
     let mut patterns: Vec<Pattern> = Vec::new();
     for route in routes() {
-        let timer = metrics.requests(route);
-        match patterns.iter_mut().find(|pattern| pattern.fixed == route.fixed()) {
-            Some(pattern) => {
-                pattern.routes.push(route);
-                pattern.timers.push(timer);
-            }
-            None => patterns.push(Pattern {
-                fixed: route.fixed(),
-                routes: vec![route],
-                timers: vec![timer],
-                shared: ResponseCache::default(),
-            }),
+        let (fixed, timed) = (route.fixed(), (route, metrics.requests(route)));
+        match patterns.iter_mut().find(|pattern| pattern.fixed == fixed) {
+            Some(pattern) => pattern.routes.push(timed),
+            None => patterns.push(Pattern { fixed, routes: vec![timed], shared: ResponseCache::default() }),
         }
     }
     patterns
@@ -194,8 +185,7 @@ async fn handle(host: Arc<Host>, pattern: Arc<Pattern>, mut request: Request) ->
 
 impl Pattern {
     fn record(&self, route: &'static Route, took: Duration) {
-        let timers = self.routes.iter().zip(&self.timers);
-        timers.filter(|(known, _)| std::ptr::eq(**known, route)).for_each(|(_, timer)| timer.record(took));
+        self.routes.iter().filter(|(known, _)| std::ptr::eq(*known, route)).for_each(|(_, timer)| timer.record(took));
     }
 
     fn route_of(&self, request: &Request) -> Option<&'static Route> {
@@ -208,8 +198,9 @@ impl Pattern {
 
     /// The routes whose suffix matches the end of the path; if none does, those without a suffix.
     fn ending_as(&self, rest: &str) -> impl Iterator<Item = &'static Route> + Clone {
-        let named = self.routes.iter().map(|route| route.suffix()).find(|end| !end.is_empty() && rest.ends_with(end));
-        self.routes.iter().copied().filter(move |route| route.suffix() == named.unwrap_or_default())
+        let routes = self.routes.iter().map(|(route, _)| *route);
+        let named = routes.clone().map(Route::suffix).find(|end| !end.is_empty() && rest.ends_with(end));
+        routes.filter(move |route| route.suffix() == named.unwrap_or_default())
     }
 
     /// Responds to `OPTIONS` with the allowed methods, and to any other unsupported method with 405.
