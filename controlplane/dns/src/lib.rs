@@ -30,5 +30,5 @@ pub use hickory_proto::rr::Name;
 pub use relay::Relay;
 pub use serve::{Sockets, serve};
 pub use settings::{Order, Settings, Soa, Staleness, Ttls};
-pub use source::{AccessControl, Freshness, Source, Unrestricted};
+pub use source::{AccessControl, Freshness, Source};
 pub use truncate::Transport;

@@ -35,19 +35,7 @@ pub trait AccessControl: Send + Sync {
     fn authorizer(&self, state: &State) -> Option<Arc<Authorizer>>;
 
     /// The token with these permissions, with which other datacenters are asked; empty: the anonymous token.
-    fn token(&self) -> Secret {
-        Secret::default()
-    }
-}
-
-/// Read permission for all nodes and services in DNS answers, for agents without ACLs.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Unrestricted;
-
-impl AccessControl for Unrestricted {
-    fn authorizer(&self, _: &State) -> Option<Arc<Authorizer>> {
-        None
-    }
+    fn token(&self) -> Secret;
 }
 
 /// Decides which nodes and services a DNS answer may contain.

@@ -20,7 +20,7 @@ use weft_state::{State, Store, apply};
 use crate::handle::Handler;
 use crate::question::{ParsedName, parse_name};
 use crate::settings::{Settings, Staleness, Ttls};
-use crate::source::{Freshness, Source, Unrestricted};
+use crate::source::{Freshness, Source};
 use crate::truncate::Transport;
 
 fn settings() -> Settings {
@@ -466,6 +466,19 @@ async fn stale_answers_follow_the_settings() {
     assert_eq!(ask(&newest, "consul.", RecordType::SOA).await.metadata.response_code, ResponseCode::NoError);
 }
 
+/// Read permission for all nodes and services.
+struct Unrestricted;
+
+impl crate::source::AccessControl for Unrestricted {
+    fn authorizer(&self, _: &State) -> Option<Arc<weft_model::acl::Authorizer>> {
+        None
+    }
+
+    fn token(&self) -> weft_model::secret::Secret {
+        weft_model::secret::Secret::default()
+    }
+}
+
 /// The permissions of a token that may read all nodes, and all services except one.
 struct Restricted;
 
@@ -474,6 +487,10 @@ impl crate::source::AccessControl for Restricted {
         let rules = r#"service "down" { policy = "deny" } service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }"#;
         let rules = weft_model::acl::Rules::parse(rules).unwrap();
         Some(Arc::new(weft_model::acl::Authorizer::new(rules, weft_model::acl::Fallback::Deny)))
+    }
+
+    fn token(&self) -> weft_model::secret::Secret {
+        weft_model::secret::Secret::default()
     }
 }
 

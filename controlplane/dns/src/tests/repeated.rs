@@ -8,11 +8,11 @@ use weft_model::health::CheckStatus;
 use weft_model::{Command, Envelope, RequestId, Timestamp};
 use weft_state::{State, Store, apply};
 
-use super::{Leader, Row, registration, request, row, settings, texts};
+use super::{Leader, Row, Unrestricted, registration, request, row, settings, texts};
 use crate::handle::{Handler, Next};
 use crate::response_cache::{ResponseCache, SIZE_MAX};
 use crate::settings::Ttls;
-use crate::source::{Source, Unrestricted};
+use crate::source::Source;
 use crate::truncate::Transport;
 
 /// A DNS server with one task that reads UDP datagrams.
