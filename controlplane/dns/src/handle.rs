@@ -244,59 +244,45 @@ impl Handler {
     /// Handles a DNS request, and waits for the response if necessary. `from` is the client's address: prepared queries
     /// with `Near` set to `_ip` sort by the distance from it.
     pub async fn respond(&self, request: &[u8], transport: Transport, from: Option<IpAddr>) -> Option<Vec<u8>> {
-        match self.begin(request, transport, from) {
-            Next::Done(response) => response,
-            Next::Cacheable(response, _) => Some(response),
-            Next::Pending(pending) => self.finish(*pending).await,
-        }
+        self.end(self.begin(request, transport, from)).await
     }
 
     /// Waits for the leader, a server or a recursor, and then completes the response.
     pub(crate) async fn finish(&self, pending: Pending) -> Option<Vec<u8>> {
-        let _timing = pending.timing;
-        match pending.reason {
+        let Pending { request, transport, reason, timing: _timing } = pending;
+        match reason {
             Reason::StaleState(source, from) if source.freshness.catch_up().await => {
-                let bytes = pending.request.to_vec().ok()?;
+                let bytes = request.to_vec().ok()?;
                 // This server's state is current now, so only a recursor can delay the answer further.
-                self.end(self.answer(&source, pending.request, &bytes, pending.transport, (from, None))).await
+                self.end(self.answer(&source, request, &bytes, transport, (from, None))).await
             }
-            Reason::StaleState(..) => self.failure(&pending.request, pending.transport),
+            Reason::StaleState(..) => self.failure(&request, transport),
             Reason::Relay(relay, bytes, from) => {
-                let response =
-                    relay.ask(bytes.clone(), pending.transport, from, Settings::clone(&self.settings.load())).await;
-                match response {
-                    Some(response) => {
-                        self.end(self.complete(pending.request, &bytes, pending.transport, response)).await
-                    }
-                    None => self.failure(&pending.request, pending.transport),
-                }
+                let response = relay.ask(bytes.clone(), transport, from, Settings::clone(&self.settings.load())).await;
+                self.end(self.complete(request, &bytes, transport, response)).await
             }
             Reason::Datacenter(name, source, bytes, from) => {
                 let settings = Settings { datacenter: name.to_string(), ..Settings::clone(&self.settings.load()) };
                 let (datacenters, token) = (self.datacenters.as_ref()?, source.access.token());
-                match datacenters.ask(bytes.clone(), pending.transport, from, settings, token).await {
-                    Some(response) => {
-                        self.end(self.complete(pending.request, &bytes, pending.transport, response)).await
-                    }
-                    None => self.failure(&pending.request, pending.transport),
-                }
+                let response = datacenters.ask(bytes.clone(), transport, from, settings, token).await;
+                self.end(self.complete(request, &bytes, transport, response)).await
             }
             Reason::Failover(query, source, from) => {
                 let found = self.datacenters.as_ref()?.fail_over(*query, source.access.token()).await;
-                let bytes = pending.request.to_vec().ok()?;
-                self.end(self.answer(&source, pending.request, &bytes, pending.transport, (from, Some(&found)))).await
+                let bytes = request.to_vec().ok()?;
+                self.end(self.answer(&source, request, &bytes, transport, (from, Some(&found)))).await
             }
             Reason::Recurse(bytes) => {
-                let size_limit = self.size_limit(&pending.request, pending.transport).length;
-                match recursor::ask(&self.settings.load_full(), &bytes, pending.transport, size_limit).await {
+                let size_limit = self.size_limit(&request, transport).length;
+                match recursor::ask(&self.settings.load_full(), &bytes, transport, size_limit).await {
                     Some(response) => Some(response),
-                    None => self.failure(&pending.request, pending.transport),
+                    None => self.failure(&request, transport),
                 }
             }
             Reason::Alias(mut answer, host) => {
-                let kind = pending.request.queries.first().map_or(RecordType::A, |query| query.query_type);
+                let kind = request.queries.first().map_or(RecordType::A, |query| query.query_type);
                 answer.answers.extend(recursor::resolve(&self.settings.load_full(), host, kind).await);
-                self.truncate(*answer, &pending.request, pending.transport)
+                self.truncate(*answer, &request, transport)
             }
         }
     }
@@ -362,8 +348,9 @@ impl Handler {
     }
 
     /// Completes the response that this client agent got from a server: if a part needs a recursor, the agent asks its
-    /// own recursors, because servers do not ask them.
-    fn complete(&self, request: Message, bytes: &[u8], transport: Transport, mut response: Vec<u8>) -> Next {
+    /// own recursors, because servers do not ask them. `None`: no server has answered.
+    fn complete(&self, request: Message, bytes: &[u8], transport: Transport, response: Option<Vec<u8>>) -> Next {
+        let Some(mut response) = response else { return Next::Done(self.failure(&request, transport)) };
         if self.settings.load().recursors.is_empty() {
             return Next::Done(Some(response));
         }
