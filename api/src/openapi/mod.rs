@@ -164,6 +164,8 @@ fn other(route: &Route, status: u16) -> Value {
 mod tests {
     use std::collections::BTreeSet;
 
+    use weft_names::{Identity, SpiffeId};
+
     use super::*;
 
     #[test]
@@ -187,6 +189,19 @@ mod tests {
         let mut named = BTreeSet::new();
         collect_references(&document("1.0.0"), &mut named);
         assert_eq!(named, known);
+    }
+
+    #[test]
+    fn the_pattern_of_a_client_certificate_matches_the_ids_of_services_only() {
+        let schemas = schemas();
+        let pattern = schemas["AuthorizeRequest"]["properties"]["ClientCertURI"]["pattern"].as_str().unwrap();
+        let pattern = regex::Regex::new(pattern).unwrap();
+        let matches = |identity: Identity| {
+            let id = SpiffeId::new("td.consul".parse().unwrap(), identity).unwrap();
+            pattern.is_match(&id.to_string())
+        };
+        assert!(matches(Identity::Service { datacenter: "dc1".to_owned(), service: "web".to_owned() }));
+        assert!(!matches(Identity::Server { datacenter: "dc1".to_owned() }));
     }
 
     #[test]
