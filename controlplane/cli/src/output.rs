@@ -47,6 +47,11 @@ pub(crate) fn print(text: &str) -> Result<(), Failure> {
     print_if_read(text).map(drop)
 }
 
+/// Prints the last text of a command that has succeeded.
+pub(crate) fn finish(text: &str) -> CommandResult {
+    print(text).map(|()| DONE)
+}
+
 /// Like [`print()`], and returns whether the pipe still has a reader.
 pub(crate) fn print_if_read(text: &str) -> Result<bool, Failure> {
     let end: &[u8] = if text.is_empty() || text.ends_with('\n') { b"" } else { b"\n" };

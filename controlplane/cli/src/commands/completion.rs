@@ -3,7 +3,7 @@
 use clap_complete::{Shell, generate};
 
 use crate::cli::Cli;
-use crate::failure::{CommandResult, DONE};
+use crate::failure::CommandResult;
 use crate::output;
 
 /// Print a completion script for a shell
@@ -23,7 +23,6 @@ impl Completion {
     pub(crate) fn run(&self) -> CommandResult {
         let mut script = Vec::new();
         generate(self.shell, &mut <Cli as clap::CommandFactory>::command(), "weft", &mut script);
-        output::print(&String::from_utf8_lossy(&script))?;
-        Ok(DONE)
+        output::finish(&String::from_utf8_lossy(&script))
     }
 }

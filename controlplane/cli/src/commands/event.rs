@@ -4,7 +4,7 @@ use weft_api::wire::event::EventRow;
 
 use crate::client::{HttpFlags, encode_segment};
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 
 const EXAMPLES: &str = "\
@@ -50,7 +50,6 @@ impl Event {
             filters.into_iter().fold(request, |request, (name, value)| request.param_if(name, value.as_deref()));
         let request = request.bytes(self.payload.clone().unwrap_or_default());
         let event: EventRow<'_> = request.read().await.context("Error firing event")?;
-        output::print(&format!("Event ID: {}", event.id))?;
-        Ok(DONE)
+        output::finish(&format!("Event ID: {}", event.id))
     }
 }

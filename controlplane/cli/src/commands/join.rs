@@ -2,7 +2,7 @@
 
 use crate::client::{HttpFlags, encode_segment};
 use crate::env::Env;
-use crate::failure::{CommandResult, DONE, Failure};
+use crate::failure::{CommandResult, Failure};
 use crate::output;
 
 /// Join an agent to a cluster
@@ -40,7 +40,6 @@ impl Join {
         if joined == 0 {
             return Err(Failure::new("Failed to join any nodes."));
         }
-        output::print(&format!("Successfully joined cluster by contacting {joined} nodes."))?;
-        Ok(DONE)
+        output::finish(&format!("Successfully joined cluster by contacting {joined} nodes."))
     }
 }

@@ -1,6 +1,6 @@
 //! `weft keygen`.
 
-use crate::failure::{CommandResult, DONE};
+use crate::failure::CommandResult;
 use crate::output;
 
 const EXAMPLES: &str = "\
@@ -16,7 +16,6 @@ pub(crate) struct Keygen {}
 
 impl Keygen {
     pub(crate) fn run(&self) -> CommandResult {
-        output::print(&weft_settings::join_secret::generate())?;
-        Ok(DONE)
+        output::finish(&weft_settings::join_secret::generate())
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use crate::failure::{CommandResult, Context};
 use crate::output;
 
 /// Make an agent leave its cluster and shut down
@@ -17,7 +17,6 @@ impl Leave {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let left = self.http.client(env)?.put("/v1/agent/leave").send().await;
         left.context("Error leaving")?;
-        output::print("Graceful leave complete")?;
-        Ok(DONE)
+        output::finish("Graceful leave complete")
     }
 }

@@ -6,7 +6,7 @@ use weft_state::wire::check::CheckRow;
 
 use crate::client::{HttpFlags, encode_segment};
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 
 const EXAMPLES: &str = "\
@@ -65,15 +65,13 @@ impl Maint {
         let reason = Some(self.reason.as_str()).filter(|reason| !reason.is_empty());
         request.param_if("reason", reason).send().await.context(format!("Error {doing} {noun} maintenance"))?;
         let noun = if self.service.is_some() { "Service" } else { "Node" };
-        output::print(&format!("{noun} maintenance is now {done}{subject}"))?;
-        Ok(DONE)
+        output::finish(&format!("{noun} maintenance is now {done}{subject}"))
     }
 
     async fn list(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
         let checks = client.get("/v1/agent/checks").read().await.context("Error getting checks")?;
-        output::print(&listing(&checks))?;
-        Ok(DONE)
+        output::finish(&listing(&checks))
     }
 }
 

@@ -5,7 +5,7 @@ use weft_api::wire::agent::Member;
 
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, NO_ANSWER};
+use crate::failure::{CommandResult, Context, NO_ANSWER};
 use crate::output;
 
 /// List the members of the cluster, which are its agents
@@ -46,8 +46,7 @@ impl Members {
         if members.is_empty() {
             return Ok(NO_ANSWER);
         }
-        output::print(&if self.detailed { detailed(&members) } else { standard(&members) })?;
-        Ok(DONE)
+        output::finish(&if self.detailed { detailed(&members) } else { standard(&members) })
     }
 }
 

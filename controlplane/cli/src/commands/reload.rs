@@ -2,7 +2,7 @@
 
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use crate::failure::{CommandResult, Context};
 use crate::output;
 
 /// Reload the configuration files of an agent, as SIGHUP does
@@ -17,7 +17,6 @@ impl Reload {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let reloaded = self.http.client(env)?.put("/v1/agent/reload").send().await;
         reloaded.context("Error reloading")?;
-        output::print("Configuration reload triggered")?;
-        Ok(DONE)
+        output::finish("Configuration reload triggered")
     }
 }

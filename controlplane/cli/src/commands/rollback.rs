@@ -5,7 +5,7 @@ use weft_api::wire::revision::RollbackAnswer;
 use crate::changes::{self, NoteFlag};
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use crate::failure::{CommandResult, Context};
 use crate::output;
 use crate::wait::WaitFlags;
 
@@ -42,8 +42,7 @@ impl Rollback {
         let request = client.put(format!("/v1/weft/rollback/{revision}")).param_if("force", self.force.then_some(""));
         let doing = format!("Error rolling back revision {revision}");
         if self.dry_run {
-            output::print(&changes::plan(&request.param("dry-run", "").read().await.context(doing)?))?;
-            return Ok(DONE);
+            return output::finish(&changes::plan(&request.param("dry-run", "").read().await.context(doing)?));
         }
         let undone: RollbackAnswer = request.read().await.context(doing)?;
         output::print(&match undone.changes.as_slice() {

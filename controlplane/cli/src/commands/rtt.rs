@@ -6,7 +6,7 @@ use weft_model::coordinate::{Coordinate, NodeCoordinate};
 
 use crate::client::{Client, HttpFlags};
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 
 /// Estimate the round trip time between two nodes
@@ -47,8 +47,7 @@ impl Rtt {
             ("LAN", lan_coordinates(&client, [first, &second]).await?)
         };
         let millis = from.distance(&to).as_secs_f64() * 1000.0;
-        output::print(&format!("Estimated {first} <-> {second} rtt: {millis:.3} ms (using {source} coordinates)"))?;
-        Ok(DONE)
+        output::finish(&format!("Estimated {first} <-> {second} rtt: {millis:.3} ms (using {source} coordinates)"))
     }
 
     async fn own_name(&self, client: &Client) -> Result<String, Failure> {

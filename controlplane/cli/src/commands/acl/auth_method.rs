@@ -8,7 +8,7 @@ use weft_model::hcl;
 use super::{arguments, grants, show};
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 
 /// Manage ACL auth methods, which let users and services log in for a token
@@ -167,8 +167,7 @@ impl AuthMethod {
                 let gone =
                     delete.http.client(env)?.delete(arguments::api_path("auth-method", &delete.name)).send().await;
                 gone.context(format!("Error deleting auth method {:?}", delete.name))?;
-                output::print(&format!("Auth-method {:?} deleted successfully", delete.name))?;
-                Ok(DONE)
+                output::finish(&format!("Auth-method {:?} deleted successfully", delete.name))
             }
             Self::List(list) => {
                 let all = list.http.client(env)?.get("/v1/acl/auth-methods").read_json().await;

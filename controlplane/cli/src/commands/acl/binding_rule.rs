@@ -8,7 +8,7 @@ use weft_api::wire::acl_body::VariablesBody;
 use super::{arguments, grants, show};
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 
 const NOUN: arguments::Noun<RuleRow> = ("binding rule", "binding-rules", |rule| [&rule.id, ""]);
@@ -152,8 +152,7 @@ impl BindingRule {
                 let id = arguments::resolve_id(&client, NOUN, (Some(&delete.id), None)).await?;
                 let gone = client.delete(arguments::api_path("binding-rule", &id)).send().await;
                 gone.context(format!("Error deleting binding rule {id:?}"))?;
-                output::print(&format!("Binding rule {id:?} deleted successfully"))?;
-                Ok(DONE)
+                output::finish(&format!("Binding rule {id:?} deleted successfully"))
             }
             Self::List(list) => {
                 let client = list.http.client(env)?;

@@ -8,7 +8,7 @@ use weft_api::wire::acl_body::PolicyBody;
 use super::{arguments, legacy, show};
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 
 const NOUN: arguments::Noun<PolicyRow> = ("policy", "policies", |policy| [&policy.id, &policy.name]);
@@ -153,8 +153,7 @@ impl Policy {
                 let id = delete.selector.id(&client).await?;
                 let gone = client.delete(arguments::api_path("policy", &id)).send().await;
                 gone.context(format!("Error deleting policy {id:?}"))?;
-                output::print(&format!("Policy {id:?} deleted successfully"))?;
-                Ok(DONE)
+                output::finish(&format!("Policy {id:?} deleted successfully"))
             }
             Self::List(list) => {
                 let all = list.http.client(env)?.get("/v1/acl/policies").read_json().await;

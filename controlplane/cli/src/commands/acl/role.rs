@@ -8,7 +8,7 @@ use weft_api::wire::acl_body::RoleBody;
 use super::{arguments, grants, show};
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 
 const NOUN: arguments::Noun<RoleRow> = ("role", "roles", |role| [&role.id, &role.name]);
@@ -122,8 +122,7 @@ impl Role {
                 let id = arguments::resolve_id(&client, NOUN, (delete.id.as_deref(), delete.name.as_deref())).await?;
                 let gone = client.delete(arguments::api_path("role", &id)).send().await;
                 gone.context(format!("Error deleting role {id:?}"))?;
-                output::print(&format!("Role {id:?} deleted successfully"))?;
-                Ok(DONE)
+                output::finish(&format!("Role {id:?} deleted successfully"))
             }
             Self::List(list) => {
                 let all = list.http.client(env)?.get("/v1/acl/roles").read_json().await;

@@ -6,7 +6,7 @@ use weft_api::wire::acl_body::AgentTokenRequest;
 use super::arguments;
 use crate::client::{HttpFlags, encode_segment};
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use crate::failure::{CommandResult, Context};
 use crate::output;
 
 /// Set a token that the agent uses for its own requests
@@ -37,7 +37,6 @@ impl SetAgentToken {
         let sent =
             request.json(json!(AgentTokenRequest { token: arguments::text(&self.secret)?.trim().into() })).send().await;
         sent.context(format!("Failed to set ACL token {:?}", self.kind))?;
-        output::print(&format!("ACL token {:?} set successfully", self.kind))?;
-        Ok(DONE)
+        output::finish(&format!("ACL token {:?} set successfully", self.kind))
     }
 }

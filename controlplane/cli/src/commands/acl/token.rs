@@ -8,7 +8,7 @@ use weft_api::wire::acl_body::{CloneBody, TokenBody};
 use super::{arguments, grants, legacy, show};
 use crate::client::{Client, HttpFlags};
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 
 const NOUN: arguments::Noun<TokenRow> = ("token", "tokens", |token| [&token.accessor_id, ""]);
@@ -208,8 +208,7 @@ impl Token {
                 let id = delete.selector.id(&client).await?;
                 let gone = client.delete(arguments::api_path("token", &id)).send().await;
                 gone.context(format!("Error deleting token {id:?}"))?;
-                output::print(&format!("Token {id:?} deleted successfully"))?;
-                Ok(DONE)
+                output::finish(&format!("Token {id:?} deleted successfully"))
             }
             Self::List(list) => {
                 let all = list.http.client(env)?.get("/v1/acl/tokens").read_json().await;

@@ -3,7 +3,7 @@
 use super::{arguments, legacy};
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use crate::failure::{CommandResult, Context};
 use crate::output;
 
 /// Translate legacy ACL rules, from before Consul 1.4, to the current syntax
@@ -26,7 +26,6 @@ impl TranslateRules {
         let request = client.post("/v1/acl/rules/translate").bytes(arguments::text(&self.rules)?);
         let mut translated = Vec::new();
         request.download(&mut translated).await.context("Failed to translate rules")?;
-        output::print(&String::from_utf8_lossy(&translated))?;
-        Ok(DONE)
+        output::finish(&String::from_utf8_lossy(&translated))
     }
 }

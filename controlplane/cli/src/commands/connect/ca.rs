@@ -6,7 +6,7 @@ use super::rotation::{Install, Request, Rotate, Rotation};
 use crate::client::HttpFlags;
 use crate::document;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use crate::failure::{CommandResult, Context};
 use crate::output;
 use crate::wait::WaitFlags;
 
@@ -68,8 +68,7 @@ impl GetConfig {
         let client = self.http.client(env)?;
         let config = client.get("/v1/connect/ca/configuration").fetch().await;
         let config = config.context("Error querying CA configuration")?;
-        output::print(&output::json_text(&config, "\t"))?;
-        Ok(DONE)
+        output::finish(&output::json_text(&config, "\t"))
     }
 }
 

@@ -90,8 +90,7 @@ impl Request {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
         let request = client.post("/v1/weft/ca/request").param_if("new-key", self.new_key.then_some("")).send().await;
-        output::print(&request.context("Error creating the certificate request")?.text())?;
-        Ok(DONE)
+        output::finish(&request.context("Error creating the certificate request")?.text())
     }
 }
 

@@ -5,7 +5,7 @@ use weft_api::wire::datacenters::{DatacenterRole, Overview};
 use super::OVERVIEW;
 use crate::client::{HttpFlags, encode_segment};
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 
 /// Remove a datacenter that is gone or was built anew
@@ -37,7 +37,6 @@ impl Forget {
         }
         let request = client.delete(format!("{OVERVIEW}/{}", encode_segment(&self.name)));
         request.send().await.context("Error removing the datacenter")?;
-        output::print(&format!("Removed datacenter {}", self.name))?;
-        Ok(DONE)
+        output::finish(&format!("Removed datacenter {}", self.name))
     }
 }

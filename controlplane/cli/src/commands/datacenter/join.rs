@@ -52,8 +52,7 @@ impl Join {
         let overview: Overview = client.get(OVERVIEW).read().await.context("Error reading the datacenters")?;
         let (own, primary) = (overview.datacenter, overview.configured_primary);
         if overview.role.is(DatacenterRole::Secondary) {
-            output::print(&format!("Datacenter {own} is a secondary of {} already", overview.primary))?;
-            return Ok(DONE);
+            return output::finish(&format!("Datacenter {own} is a secondary of {} already", overview.primary));
         }
         if primary == own {
             return Err(Failure::new(format!(
@@ -94,13 +93,11 @@ impl Join {
         } else if self.dry_run {
             let domain = "the trust domain: all certificates are issued again".to_owned();
             let lines: Vec<_> = entries.iter().map(import::object).chain(lost).chain([policy_line, domain]).collect();
-            output::print(&format!("The data of {primary} would replace:{}", list(&lines)))?;
-            return Ok(DONE);
+            return output::finish(&format!("The data of {primary} would replace:{}", list(&lines)));
         } else {
             join(&client).await.context("Error joining")?;
         }
-        output::print(&format!("Datacenter {own} is a secondary of {primary}"))?;
-        Ok(DONE)
+        output::finish(&format!("Datacenter {own} is a secondary of {primary}"))
     }
 
     /// Whether to import and join although the data `left` is not imported. A dry run does neither.

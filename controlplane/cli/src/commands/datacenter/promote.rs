@@ -8,7 +8,7 @@ use super::OVERVIEW;
 use super::list::copy_age;
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use crate::failure::{CommandResult, Context};
 use crate::output;
 
 /// How long the datacenters may take to hand over.
@@ -40,7 +40,6 @@ impl Promote {
         if self.force && before.role.is(DatacenterRole::Secondary) {
             output::print(&copy_age(&before))?;
         }
-        output::print(&format!("Datacenter {} is the primary", self.name))?;
-        Ok(DONE)
+        output::finish(&format!("Datacenter {} is the primary", self.name))
     }
 }

@@ -5,7 +5,7 @@ use weft_api::wire::datacenters::{JoinTokenAnswer, JoinTokenRequest};
 
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use crate::failure::{CommandResult, Context};
 use crate::output;
 
 /// Create a token with which a new datacenter joins the primary once
@@ -29,7 +29,6 @@ impl Token {
         let client = self.http.client(env)?;
         let body = JoinTokenRequest { datacenter: self.secondary.clone(), ttl: self.ttl.clone() };
         let answer = client.post("/v1/weft/federation/token").json(json!(body)).read::<JoinTokenAnswer>().await;
-        output::print(&answer.context("Error creating a join token")?.token)?;
-        Ok(DONE)
+        output::finish(&answer.context("Error creating a join token")?.token)
     }
 }

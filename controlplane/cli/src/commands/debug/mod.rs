@@ -22,7 +22,7 @@ use weft_model::GoDuration;
 
 use crate::client::{Client, HttpFlags};
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 use capture::CaptureDir;
 
@@ -110,8 +110,7 @@ impl Debug {
         self.gather(&client, &folder, &targets).await?;
         let shown = folder.path().display().to_string();
         let kept = if self.archive { archive::create(folder.path())?.display().to_string() } else { shown };
-        output::print(&format!("Saved debug archive: {kept}"))?;
-        Ok(DONE)
+        output::finish(&format!("Saved debug archive: {kept}"))
     }
 
     fn targets(&self) -> Result<BTreeSet<CaptureTarget>, Failure> {

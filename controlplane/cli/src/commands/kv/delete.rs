@@ -2,7 +2,7 @@
 
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, Failure};
 use crate::kv::path;
 use crate::output;
 
@@ -51,7 +51,6 @@ impl Delete {
             return Err(Failure::new(format!("Error! Did not delete key {key}: CAS failed")));
         }
         let what = if self.recurse { "keys with prefix" } else { "key" };
-        output::print(&format!("Success! Deleted {what}: {key}"))?;
-        Ok(DONE)
+        output::finish(&format!("Success! Deleted {what}: {key}"))
     }
 }

@@ -7,7 +7,7 @@ use weft_api::wire::kv::KvRow;
 
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use crate::failure::{CommandResult, Context};
 use crate::kv::{entries, path};
 use crate::output;
 
@@ -28,7 +28,6 @@ impl Export {
         let request = client.get(path(self.prefix.trim_start_matches('/'))).param("recurse", "");
         let entries = entries(request).await.context("Error! Failed querying Consul agent")?;
         let row = |entry: &KvRow<'_>| json!({"key": entry.key, "flags": entry.flags, "value": STANDARD.encode(&*entry.value)});
-        output::print(&output::json_text(&Value::Array(entries.iter().map(row).collect()), "\t"))?;
-        Ok(DONE)
+        output::finish(&output::json_text(&Value::Array(entries.iter().map(row).collect()), "\t"))
     }
 }

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use super::data;
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, Failure};
 use crate::kv::path;
 use crate::output;
 
@@ -76,8 +76,7 @@ impl Put {
             (Some("release"), true) => format!("Success! Lock released on: {key}"),
             (_, true) => format!("Success! Data written to: {key}"),
         };
-        output::print(&text)?;
-        Ok(DONE)
+        output::finish(&text)
     }
 
     fn condition(&self) -> Result<Option<(&'static str, String)>, Failure> {

@@ -8,7 +8,7 @@ use weft_api::wire::peering::EstablishRequest;
 use crate::client::HttpFlags;
 use crate::commands::key_value;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use crate::failure::{CommandResult, Context};
 use crate::output;
 
 /// Establish a peering with the cluster that has generated a token
@@ -38,7 +38,6 @@ impl Establish {
             ..EstablishRequest::default()
         });
         client.post("/v1/peering/establish").json(body).send().await.context("Error establishing the peering")?;
-        output::print(&format!("Successfully established peering connection with {}", self.name))?;
-        Ok(DONE)
+        output::finish(&format!("Successfully established peering connection with {}", self.name))
     }
 }

@@ -6,7 +6,7 @@ use weft_api::wire::session::{CreateRequest, ServiceCheckRequest};
 
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 
 /// Create a session and print its ID
@@ -50,8 +50,7 @@ impl Create {
         if id.is_empty() {
             return Err(Failure::new("Error creating session: no ID in the answer"));
         }
-        output::print(&id)?;
-        Ok(DONE)
+        output::finish(&id)
     }
 
     fn body(&self) -> CreateRequest {

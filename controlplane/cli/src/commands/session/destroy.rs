@@ -2,7 +2,7 @@
 
 use crate::client::{HttpFlags, encode_segment};
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use crate::failure::{CommandResult, Context};
 use crate::output;
 
 /// Destroy a session and release its locks
@@ -21,7 +21,6 @@ impl Destroy {
         let client = self.http.client(env)?;
         let request = client.put(format!("/v1/session/destroy/{}", encode_segment(&self.id)));
         request.send().await.context(format!("Error destroying session {:?}", self.id))?;
-        output::print(&format!("Session destroyed: {}", self.id))?;
-        Ok(DONE)
+        output::finish(&format!("Session destroyed: {}", self.id))
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::client::{HttpFlags, encode_segment};
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use crate::failure::{CommandResult, Context};
 use crate::output;
 
 /// Renew a session, which restarts its time to live
@@ -21,7 +21,6 @@ impl Renew {
         let client = self.http.client(env)?;
         let request = client.put(format!("/v1/session/renew/{}", encode_segment(&self.id)));
         request.send().await.context(format!("Error renewing session {:?}", self.id))?;
-        output::print(&format!("Session renewed: {}", self.id))?;
-        Ok(DONE)
+        output::finish(&format!("Session renewed: {}", self.id))
     }
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::verify;
-use crate::failure::{CommandResult, DONE};
+use crate::failure::CommandResult;
 use crate::output;
 
 /// Verify a snapshot file and print its metadata
@@ -26,7 +26,6 @@ impl Inspect {
             ("Version", meta.version.to_string()),
             ("Sealed", meta.sealed.to_string()),
         ];
-        output::print(&lines.map(|(name, value)| format!("{name:<13}{value}\n")).concat())?;
-        Ok(DONE)
+        output::finish(&lines.map(|(name, value)| format!("{name:<13}{value}\n")).concat())
     }
 }

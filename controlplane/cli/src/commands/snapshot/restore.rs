@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure, plain_io};
+use crate::failure::{CommandResult, Context, Failure, plain_io};
 use crate::output;
 
 /// The timeout of a snapshot's restore request: a large state takes long to pass through the Raft log.
@@ -31,7 +31,6 @@ impl Restore {
         let client = self.http.client(env)?;
         let request = client.put("/v1/snapshot").file(file).timeout(RESTORE_TIMEOUT);
         request.send().await.context("Error restoring snapshot")?;
-        output::print("Restored snapshot")?;
-        Ok(DONE)
+        output::finish("Restored snapshot")
     }
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::save_to;
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, DONE};
+use crate::failure::CommandResult;
 use crate::output;
 
 /// Save the state of a cluster to a snapshot file
@@ -25,7 +25,6 @@ pub(crate) struct Save {
 impl Save {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let meta = save_to(&self.http.client(env)?, &self.file).await?;
-        output::print(&format!("Saved and verified snapshot to index {}", meta.index))?;
-        Ok(DONE)
+        output::finish(&format!("Saved and verified snapshot to index {}", meta.index))
     }
 }

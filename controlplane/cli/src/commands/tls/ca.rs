@@ -4,7 +4,7 @@ use rcgen::{BasicConstraints, GeneralSubtree, IsCa, KeyPair, KeyUsagePurpose, Na
 
 use super::files::{self, Readers};
 use super::{check_name, params};
-use crate::failure::{CommandResult, Context, DONE};
+use crate::failure::{CommandResult, Context};
 use crate::output;
 
 const EXAMPLES: &str = "\
@@ -55,7 +55,6 @@ impl Create {
         files::create(&cert, &certificate.pem(), Readers::All)?;
         output::print(&format!("==> Saved {cert}"))?;
         files::create(&key, &pair.serialize_pem(), Readers::Owner)?;
-        output::print(&format!("==> Saved {key}"))?;
-        Ok(DONE)
+        output::finish(&format!("==> Saved {key}"))
     }
 }

@@ -10,7 +10,7 @@ use weft_net::pem_files;
 
 use super::files::{self, Readers};
 use super::{check_name, params};
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, Failure};
 use crate::input;
 use crate::output;
 
@@ -118,8 +118,7 @@ impl Create {
         files::create(&cert, &certificate.pem(), Readers::All)?;
         output::print(&format!("==> Saved {cert}"))?;
         files::create(&key, &pair.serialize_pem(), Readers::Owner)?;
-        output::print(&format!("==> Saved {key}"))?;
-        Ok(DONE)
+        output::finish(&format!("==> Saved {key}"))
     }
 
     fn role(&self) -> Result<CertificateRole, Failure> {

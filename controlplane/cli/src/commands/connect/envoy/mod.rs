@@ -11,7 +11,7 @@ use super::sidecar::{ResolvedProxy, SidecarFlags, admin_address};
 use crate::client::{Address, non_empty};
 use crate::env::Env;
 use crate::envoy_bootstrap::{self, ControlPlaneTls, EnvoySettings};
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 use gateway::GatewayFlags;
 
@@ -69,8 +69,7 @@ impl Envoy {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let bootstrap = self.build(env).await.map_err(|failure| Failure::new(format!("==> {failure}")))?;
         if self.bootstrap {
-            output::print(&bootstrap)?;
-            return Ok(DONE);
+            return output::finish(&bootstrap);
         }
         let binary = non_empty(&self.envoy_binary).unwrap_or("envoy");
         if !self.ignore_envoy_compatibility {

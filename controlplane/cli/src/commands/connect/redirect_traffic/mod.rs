@@ -85,8 +85,7 @@ impl RedirectTraffic {
         let rules = if self.remove { None } else { Some(self.rules(env).await?) };
         let script = rules.as_ref().map_or_else(|| removal(self.refuse_ipv6), Rules::script);
         if self.print {
-            output::print(&script)?;
-            return Ok(DONE);
+            return output::finish(&script);
         }
         self.run_with("nft", &["-f", "-"], Some(&script))?;
         // Errors mean that there is no such rule and no such route.

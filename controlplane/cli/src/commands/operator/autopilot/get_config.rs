@@ -6,7 +6,7 @@ use weft_api::wire::operator::AutopilotRow;
 use super::CONFIGURATION;
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use crate::failure::{CommandResult, Context};
 use crate::output;
 
 /// Print the Autopilot configuration
@@ -32,7 +32,6 @@ impl GetConfig {
             format!("DisableUpgradeMigration = {}", config.disable_upgrade_migration),
             format!("UpgradeVersionTag = {}", json!(config.upgrade_version_tag)),
         ];
-        output::print(&lines.join("\n"))?;
-        Ok(DONE)
+        output::finish(&lines.join("\n"))
     }
 }

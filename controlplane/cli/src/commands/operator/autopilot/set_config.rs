@@ -7,7 +7,7 @@ use weft_model::autopilot::AutopilotConfig;
 use super::CONFIGURATION;
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 
 /// Change the Autopilot configuration
@@ -56,8 +56,7 @@ impl SetConfig {
         if !written.context("Error setting Autopilot configuration")?.is_true() {
             return Err(Failure::new("Configuration could not be atomically updated, please try again"));
         }
-        output::print("Configuration updated!")?;
-        Ok(DONE)
+        output::finish("Configuration updated!")
     }
 
     fn change(&self, config: &mut AutopilotConfig) {

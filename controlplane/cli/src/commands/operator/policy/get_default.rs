@@ -5,7 +5,7 @@ use weft_api::wire::intention::DefaultPolicyDocument;
 use super::DEFAULT_POLICY;
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use crate::failure::{CommandResult, Context};
 use crate::output;
 
 /// Print the default intention policy: allow or deny
@@ -20,7 +20,6 @@ impl GetDefault {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let document = self.http.client(env)?.get(DEFAULT_POLICY).read::<DefaultPolicyDocument<String>>().await;
         let document = document.context("Error querying the default intention policy")?;
-        output::print(&document.default_policy)?;
-        Ok(DONE)
+        output::finish(&document.default_policy)
     }
 }

@@ -46,8 +46,7 @@ impl Recover {
             return Ok(DONE);
         }
         weft_raft::recover(&self.data_dir, members).context("Error recovering")?;
-        output::print("The members were replaced. Start this server first.")?;
-        Ok(DONE)
+        output::finish("The members were replaced. Start this server first.")
     }
 }
 

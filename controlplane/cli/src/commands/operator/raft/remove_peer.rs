@@ -2,7 +2,7 @@
 
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 
 /// Remove a server from the Raft peers, even if it does not respond
@@ -36,7 +36,6 @@ impl RemovePeer {
         let request = self.http.client(env)?;
         let request = request.delete("/v1/operator/raft/peer").param(name, value);
         request.send().await.context("Error removing peer")?;
-        output::print(&format!("Removed peer with {name} {value:?}"))?;
-        Ok(DONE)
+        output::finish(&format!("Removed peer with {name} {value:?}"))
     }
 }

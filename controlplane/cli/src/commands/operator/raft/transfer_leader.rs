@@ -2,7 +2,7 @@
 
 use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE};
+use crate::failure::{CommandResult, Context};
 use crate::output;
 
 /// Transfer leadership to another server
@@ -24,7 +24,6 @@ impl TransferLeader {
         let client = self.http.client(env)?;
         let request = client.post("/v1/operator/raft/transfer-leader").param_if("id", self.id.as_deref());
         request.send().await.context("Error transferring leadership")?;
-        output::print("Success")?;
-        Ok(DONE)
+        output::finish("Success")
     }
 }
