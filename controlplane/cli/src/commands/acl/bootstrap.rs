@@ -3,8 +3,8 @@
 use serde_json::json;
 use weft_api::wire::acl_body::BootstrapRequest;
 
+use super::object::AclFlags;
 use super::{arguments, show};
-use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context};
 
@@ -19,20 +19,18 @@ pub(crate) struct Bootstrap {
     #[arg(value_name = "SECRET")]
     secret: Option<String>,
     #[command(flatten)]
-    format: show::OutputFlags,
-    #[command(flatten)]
-    http: HttpFlags,
+    flags: AclFlags,
 }
 
 impl Bootstrap {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let client = self.http.client(env)?;
+        let client = self.flags.http.client(env)?;
         let mut request = client.put("/v1/acl/bootstrap");
         if let Some(secret) = &self.secret {
             request =
                 request.json(json!(BootstrapRequest { bootstrap_secret: arguments::text(secret)?.trim().to_owned() }));
         }
         let answer = request.read_json().await.context("Failed ACL bootstrapping")?;
-        show::print(self.format, &answer, show::token)
+        self.flags.print(&answer, show::token)
     }
 }

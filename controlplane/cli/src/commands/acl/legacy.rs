@@ -13,7 +13,7 @@ pub(super) struct TokenUpdateFlags {
 
 /// Legacy flags of `policy create`.
 #[derive(Debug, clap::Args)]
-pub(super) struct PolicyCreateFlags {
+pub(crate) struct PolicyCreateFlags {
     #[arg(long, hide = true)]
     from_token: Option<String>,
     #[arg(long, hide = true)]

@@ -6,6 +6,7 @@ mod binding_rule;
 mod bootstrap;
 mod grants;
 mod legacy;
+mod object;
 mod policy;
 mod role;
 mod set_agent_token;

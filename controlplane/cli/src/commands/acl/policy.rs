@@ -5,42 +5,75 @@ use serde_json::{Value, json};
 use weft_api::wire::acl::PolicyRow;
 use weft_api::wire::acl_body::PolicyBody;
 
+use super::object::{AclFlags, Kind};
 use super::{arguments, legacy, show};
-use crate::client::HttpFlags;
+use crate::client::{Client, HttpFlags, Json};
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, Failure};
-use crate::output;
+use crate::failure::{CommandResult, Failure};
 
-const NOUN: arguments::Noun<PolicyRow> = ("policy", "policies", |policy| [&policy.id, &policy.name]);
+const POLICY: Kind<PolicyRow> = Kind {
+    noun: "policy",
+    title: "Policy",
+    list_path: "/v1/acl/policies",
+    id_and_name: |policy| [&policy.id, &policy.name],
+    show: show::policy,
+};
 
 /// Manage ACL policies, which are named sets of rules
 #[derive(Debug, Subcommand)]
 pub(crate) enum Policy {
-    Create(Create),
-    Delete(Delete),
-    List(List),
-    Read(Read),
-    Update(Update),
-}
-
-/// Create a policy
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
+    /// Create a policy
+    #[command(after_help = "\
 Examples:
   weft acl policy create --name readers --rules 'key_prefix \"\" { policy = \"read\" }'
   weft acl policy create --name readers --rules @rules.hcl")]
-pub(crate) struct Create {
-    /// Name of the policy
-    #[arg(long, value_name = "NAME")]
-    name: String,
-    #[command(flatten)]
-    fields: Fields,
-    #[command(flatten)]
-    legacy: legacy::PolicyCreateFlags,
-    #[command(flatten)]
-    format: show::OutputFlags,
-    #[command(flatten)]
-    http: HttpFlags,
+    Create {
+        /// Name of the policy
+        #[arg(long, value_name = "NAME")]
+        name: String,
+        #[command(flatten)]
+        fields: Fields,
+        #[command(flatten)]
+        legacy: legacy::PolicyCreateFlags,
+        #[command(flatten)]
+        flags: AclFlags,
+    },
+    /// Delete a policy; tokens with this policy lose its permissions
+    #[command(after_help = "Examples:\n  weft acl policy delete --name readers")]
+    Delete {
+        #[command(flatten)]
+        selector: PolicySelector,
+        #[command(flatten)]
+        http: HttpFlags,
+    },
+    /// List policies
+    #[command(after_help = "Examples:\n  weft acl policy list --format json")]
+    List(AclFlags),
+    /// Print a policy
+    #[command(after_help = "Examples:\n  weft acl policy read --name global-management")]
+    Read {
+        #[command(flatten)]
+        selector: PolicySelector,
+        #[command(flatten)]
+        flags: AclFlags,
+    },
+    /// Update a policy; fields that are not given keep their values
+    #[command(after_help = "Examples:\n  weft acl policy update --name readers --rules @rules.hcl")]
+    Update {
+        /// ID of the policy, or a unique prefix of it
+        #[arg(long, value_name = "ID")]
+        id: Option<String>,
+        /// Name of the policy; with --id its new name
+        #[arg(long, value_name = "NAME")]
+        name: Option<String>,
+        #[command(flatten)]
+        fields: Fields,
+        /// Clear the policy's fields that are not given
+        #[arg(long)]
+        no_merge: bool,
+        #[command(flatten)]
+        flags: AclFlags,
+    },
 }
 
 /// The fields of an ACL policy besides its name.
@@ -68,16 +101,6 @@ impl Fields {
     }
 }
 
-/// Delete a policy; tokens with this policy lose its permissions
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  weft acl policy delete --name readers")]
-pub(crate) struct Delete {
-    #[command(flatten)]
-    selector: PolicySelector,
-    #[command(flatten)]
-    http: HttpFlags,
-}
-
 /// Selects a policy.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct PolicySelector {
@@ -90,101 +113,36 @@ pub(crate) struct PolicySelector {
 }
 
 impl PolicySelector {
-    async fn id(&self, client: &crate::client::Client) -> Result<String, Failure> {
-        arguments::resolve_id(client, NOUN, (self.id.as_deref(), self.name.as_deref())).await
+    async fn id(&self, client: &Client) -> Result<String, Failure> {
+        POLICY.find(client, self.id.as_deref(), self.name.as_deref()).await
     }
-}
-
-/// List policies
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  weft acl policy list --format json")]
-pub(crate) struct List {
-    #[command(flatten)]
-    format: show::OutputFlags,
-    #[command(flatten)]
-    http: HttpFlags,
-}
-
-/// Print a policy
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  weft acl policy read --name global-management")]
-pub(crate) struct Read {
-    #[command(flatten)]
-    selector: PolicySelector,
-    #[command(flatten)]
-    format: show::OutputFlags,
-    #[command(flatten)]
-    http: HttpFlags,
-}
-
-/// Update a policy; fields that are not given keep their values
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  weft acl policy update --name readers --rules @rules.hcl")]
-pub(crate) struct Update {
-    /// ID of the policy, or a unique prefix of it
-    #[arg(long, value_name = "ID")]
-    id: Option<String>,
-    /// Name of the policy; with --id its new name
-    #[arg(long, value_name = "NAME")]
-    name: Option<String>,
-    #[command(flatten)]
-    fields: Fields,
-    /// Clear the policy's fields that are not given
-    #[arg(long)]
-    no_merge: bool,
-    #[command(flatten)]
-    format: show::OutputFlags,
-    #[command(flatten)]
-    http: HttpFlags,
 }
 
 impl Policy {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         match self {
-            Self::Create(create) => {
-                create.legacy.refuse()?;
-                let client = create.http.client(env)?;
-                let body = create.fields.body(create.name.clone(), PolicyRow::default())?;
-                let made = client.put("/v1/acl/policy").json(body).read_json().await;
-                show::print(create.format, &made.context("Failed to create new policy")?, show::policy)
+            Self::Create { name, fields, legacy, flags } => {
+                legacy.refuse()?;
+                POLICY.create(&flags.http.client(env)?, flags, fields.body(name.clone(), PolicyRow::default())?).await
             }
-            Self::Delete(delete) => {
-                let client = delete.http.client(env)?;
-                let id = delete.selector.id(&client).await?;
-                let gone = client.delete(arguments::api_path("policy", &id)).send().await;
-                gone.context(format!("Error deleting policy {id:?}"))?;
-                output::finish(&format!("Policy {id:?} deleted successfully"))
+            Self::Delete { selector, http } => {
+                let client = http.client(env)?;
+                POLICY.delete(&client, &selector.id(&client).await?).await
             }
-            Self::List(list) => {
-                let all = list.http.client(env)?.get("/v1/acl/policies").read_json().await;
-                show::print_named(
-                    list.format,
-                    &all.context("Failed to retrieve the policy list")?,
-                    |row: &PolicyRow| &row.name,
-                    show::policy,
-                )
+            Self::List(flags) => POLICY.list_by_name(&flags.http.client(env)?, flags).await,
+            Self::Read { selector, flags } => {
+                let client = flags.http.client(env)?;
+                POLICY.read(&client, flags, &selector.id(&client).await?).await
             }
-            Self::Read(read) => {
-                let client = read.http.client(env)?;
-                let id = read.selector.id(&client).await?;
-                let found = client.get(arguments::api_path("policy", &id)).read_json().await;
-                show::print(read.format, &found.context(format!("Error reading policy {id:?}"))?, show::policy)
+            Self::Update { id, name, fields, no_merge, flags } => {
+                let client = flags.http.client(env)?;
+                let id = POLICY.find(&client, id.as_deref(), name.as_deref()).await?;
+                let change = |former: Json<PolicyRow>| {
+                    let name = name.clone().unwrap_or_else(|| former.typed.name.clone());
+                    fields.body(name, if *no_merge { PolicyRow::default() } else { former.typed })
+                };
+                POLICY.update(&client, flags, &id, change).await
             }
-            Self::Update(update) => update.run(env).await,
         }
-    }
-}
-
-impl Update {
-    async fn run(&self, env: &Env) -> CommandResult {
-        let client = self.http.client(env)?;
-        let id = arguments::resolve_id(&client, NOUN, (self.id.as_deref(), self.name.as_deref())).await?;
-        let path = arguments::api_path("policy", &id);
-        let doing = format!("Error updating policy {id:?}");
-        let former: PolicyRow = client.get(&path).read().await.context(&doing)?;
-        let name = self.name.clone().unwrap_or_else(|| former.name.clone());
-        let body = self.fields.body(name, if self.no_merge { PolicyRow::default() } else { former })?;
-        let made = client.put(&path).json(body).read_json().await.context(&doing)?;
-        show::print(self.format, &made, show::policy)
     }
 }

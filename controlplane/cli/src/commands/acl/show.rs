@@ -1,23 +1,11 @@
-//! Prints tokens, policies, roles, auth methods and binding rules.
+//! Formats tokens, policies, roles, auth methods and binding rules.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use weft_api::wire::acl::{IdentityRows, MethodRow, PolicyRow, RoleRow, RuleRow, TokenRow};
 use weft_api::wire::acl_body::LinkBody;
 
-use crate::client::Json;
-use crate::failure::CommandResult;
-use crate::output::{self, FormatFlag, joined};
-
-/// The output flags of ACL commands.
-#[derive(Clone, Copy, Debug, clap::Args)]
-pub(super) struct OutputFlags {
-    #[command(flatten)]
-    format: FormatFlag,
-    /// Also show the content hash and the Raft indexes
-    #[arg(long)]
-    meta: bool,
-}
+use crate::output::{self, joined};
 
 /// Whether and how the content hash and the Raft indexes of an ACL object are shown.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -27,40 +15,6 @@ pub(super) enum MetaFields {
     Hex,
     /// With the hash in base64, as the API returns it.
     Base64,
-}
-
-/// A function that formats one ACL object.
-type Show<T> = fn(&T, MetaFields) -> String;
-
-impl OutputFlags {
-    fn meta(self) -> MetaFields {
-        if self.meta { MetaFields::Hex } else { MetaFields::Hidden }
-    }
-}
-
-/// Prints an ACL object.
-pub(super) fn print<T>(flags: OutputFlags, answer: &Json<T>, show: Show<T>) -> CommandResult {
-    flags.format.print(answer, |object| show(object, flags.meta()))
-}
-
-/// Prints a list of ACL objects, with an empty line between them.
-pub(super) fn print_all<T>(flags: OutputFlags, answer: &Json<Vec<T>>, show: Show<T>) -> CommandResult {
-    flags.format.print(answer, |rows| joined(rows.iter().map(|object| show(object, flags.meta())), "\n"))
-}
-
-/// Prints a list of ACL objects: each name, and the other fields indented below it.
-pub(super) fn print_named<T>(
-    flags: OutputFlags,
-    answer: &Json<Vec<T>>,
-    name: fn(&T) -> &String,
-    show: Show<T>,
-) -> CommandResult {
-    let row = |object: &T| {
-        let text = show(object, flags.meta());
-        let below = text.lines().filter(|line| !line.starts_with("Name:")).map(|line| format!("   {line}\n"));
-        format!("{}:\n{}", name(object), below.collect::<String>())
-    };
-    flags.format.print(answer, |rows| rows.iter().map(row).collect())
 }
 
 /// The names and the values of fields. A field without a value has no line.

@@ -1,0 +1,119 @@
+//! The requests and the output that tokens, policies, roles, auth methods and binding rules have in common.
+
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::show::MetaFields;
+use crate::client::{Client, HttpFlags, Json, Request, encode_segment};
+use crate::failure::{CommandResult, Context, Failure};
+use crate::output::{self, FormatFlag, joined};
+
+/// The flags of commands that print ACL objects.
+#[derive(Debug, clap::Args)]
+pub(crate) struct AclFlags {
+    #[command(flatten)]
+    format: FormatFlag,
+    /// Also show the content hash and the Raft indexes
+    #[arg(long)]
+    meta: bool,
+    #[command(flatten)]
+    pub(super) http: HttpFlags,
+}
+
+impl AclFlags {
+    /// Prints an answer as JSON, or as the text that `show` makes of it.
+    pub(super) fn print<T>(&self, answer: &Json<T>, show: impl FnOnce(&T, MetaFields) -> String) -> CommandResult {
+        let meta = if self.meta { MetaFields::Hex } else { MetaFields::Hidden };
+        self.format.print(answer, |object| show(object, meta))
+    }
+}
+
+/// A kind of ACL object, whose JSON has the type `T`.
+pub(super) struct Kind<T> {
+    /// The kind's name in messages. With dashes for spaces, it is a segment of the path of each object.
+    pub(super) noun: &'static str,
+    /// The kind's name at the start of a message.
+    pub(super) title: &'static str,
+    pub(super) list_path: &'static str,
+    /// The name is empty for tokens and binding rules.
+    pub(super) id_and_name: fn(&T) -> [&str; 2],
+    pub(super) show: fn(&T, MetaFields) -> String,
+}
+
+impl<T: DeserializeOwned + Default> Kind<T> {
+    fn base_path(&self) -> String {
+        format!("/v1/acl/{}", self.noun.replace(' ', "-"))
+    }
+
+    pub(super) fn path(&self, id: &str) -> String {
+        format!("{}/{}", self.base_path(), encode_segment(id))
+    }
+
+    /// Finds the ID of an object by its ID, a unique prefix of its ID, or its name.
+    pub(super) async fn find(&self, client: &Client, id: Option<&str>, name: Option<&str>) -> Result<String, Failure> {
+        let noun = self.noun;
+        let (field, wanted) = match (id, name) {
+            (Some(id), _) if id.len() == 36 => return Ok(id.to_owned()),
+            (Some(id), _) => ("id", id),
+            (None, Some(name)) => ("name", name),
+            (None, None) => return Err(Failure::new(format!("Must specify the {noun} by --id or --name"))),
+        };
+        let all: Vec<T> = client.get(self.list_path).read().await.context(format!("Error determining {noun} ID"))?;
+        let fits = |[id, name]: &[&str; 2]| if field == "id" { id.starts_with(wanted) } else { *name == wanted };
+        let found: Vec<_> = all.iter().map(self.id_and_name).filter(fits).collect();
+        match found.as_slice() {
+            [[id, _]] => Ok((*id).to_owned()),
+            [] => Err(Failure::new(format!("Error determining {noun} ID: No such {noun} with {field} {wanted}"))),
+            _ => Err(Failure::new(format!("Error determining {noun} ID: {wanted} matches several"))),
+        }
+    }
+
+    pub(super) async fn create(&self, client: &Client, flags: &AclFlags, body: Value) -> CommandResult {
+        let created = client.put(self.base_path()).json(body).read_json::<T>().await;
+        flags.print(&created.context(format!("Failed to create new {}", self.noun))?, self.show)
+    }
+
+    pub(super) async fn read(&self, client: &Client, flags: &AclFlags, id: &str) -> CommandResult {
+        let found = client.get(self.path(id)).read_json::<T>().await;
+        flags.print(&found.context(format!("Error reading {} {id:?}", self.noun))?, self.show)
+    }
+
+    /// Replaces an object with the body that `change` makes of the stored one.
+    pub(super) async fn update(
+        &self,
+        client: &Client,
+        flags: &AclFlags,
+        id: &str,
+        change: impl FnOnce(Json<T>) -> Result<Value, Failure>,
+    ) -> CommandResult {
+        let (path, doing) = (self.path(id), format!("Error updating {} {id:?}", self.noun));
+        let body = change(client.get(&path).read_json().await.context(&doing)?)?;
+        flags.print(&client.put(&path).json(body).read_json::<T>().await.context(&doing)?, self.show)
+    }
+
+    pub(super) async fn delete(&self, client: &Client, id: &str) -> CommandResult {
+        client.delete(self.path(id)).send().await.context(format!("Error deleting {} {id:?}", self.noun))?;
+        output::finish(&format!("{} {id:?} deleted successfully", self.title))
+    }
+
+    /// Prints the objects that `request` lists, with an empty line between them.
+    pub(super) async fn list(&self, request: Request<'_>, flags: &AclFlags) -> CommandResult {
+        let all = self.fetch_list(request).await?;
+        flags.print(&all, |all, meta| joined(all.iter().map(|object| (self.show)(object, meta)), "\n"))
+    }
+
+    /// Prints all objects: each name, and the other fields indented below it.
+    pub(super) async fn list_by_name(&self, client: &Client, flags: &AclFlags) -> CommandResult {
+        let paragraph = |object: &T, meta: MetaFields| {
+            let ([_, name], text) = ((self.id_and_name)(object), (self.show)(object, meta));
+            let below = text.lines().filter(|line| !line.starts_with("Name:")).map(|line| format!("   {line}\n"));
+            format!("{name}:\n{}", below.collect::<String>())
+        };
+        let all = self.fetch_list(client.get(self.list_path)).await?;
+        flags.print(&all, |all, meta| all.iter().map(|object| paragraph(object, meta)).collect())
+    }
+
+    async fn fetch_list(&self, request: Request<'_>) -> Result<Json<Vec<T>>, Failure> {
+        request.read_json().await.context(format!("Failed to retrieve the {} list", self.noun))
+    }
+}
