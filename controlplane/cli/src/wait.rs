@@ -1,4 +1,4 @@
-//! The flags `--wait` and `--cut` of commands that write policy.
+//! The flags of commands that write policy, and the wait for the proxies that `--wait` and `--cut` ask for.
 //!
 //! The command writes first, and then asks `/v1/weft/changes/N`. Unlike the write, a client agent can repeat this request
 //! with another server.
@@ -9,7 +9,9 @@ use tokio::time::Instant;
 use weft_api::wire::changes::{ChangeReport, DatacenterReport, OpenRow};
 use weft_model::GoDuration;
 
-use crate::client::{Client, ClientError, Json};
+use crate::changes::NoteFlag;
+use crate::client::{Client, ClientError, HttpFlags, Json};
+use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::output::{self, Format, printable};
 use crate::view::FOUND_FAULT;
@@ -25,26 +27,45 @@ pub(crate) struct WaitFlags {
     timeout: GoDuration,
 }
 
-/// The flag `--cut` of commands that write intentions.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct CutFlag {
+/// The flags of commands that write policy.
+#[derive(Debug, clap::Args)]
+pub(crate) struct WriteFlags {
+    #[command(flatten)]
+    note: NoteFlag,
+    #[command(flatten)]
+    pub(crate) wait: WaitFlags,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+/// The flags of commands that write intentions.
+#[derive(Debug, clap::Args)]
+pub(crate) struct CutFlags {
+    #[command(flatten)]
+    write: WriteFlags,
     /// Then close all open connections and streams to the destination; allowed callers connect again. Implies --wait
-    #[arg(long)]
+    #[arg(long, help_heading = None::<&str>)]
     cut: bool,
 }
 
-impl CutFlag {
-    pub(crate) fn add_to(&self, client: Client) -> Client {
-        client.writing_with("cut", self.cut.then(String::new).as_slice())
+impl WriteFlags {
+    pub(crate) fn client(&self, env: &Env) -> Result<Client, Failure> {
+        Ok(self.note.add_to(self.http.client(env)?))
+    }
+}
+
+impl CutFlags {
+    pub(crate) fn client(&self, env: &Env) -> Result<Client, Failure> {
+        Ok(self.write.client(env)?.writing_with("cut", self.cut.then(String::new).as_slice()))
     }
 
-    /// Like [`WaitFlags::finish`]. A command that cuts always waits, because a proxy that is open has cut nothing.
-    pub(crate) async fn finish(&self, wait: &WaitFlags, client: &Client) -> CommandResult {
+    /// Like [`WaitFlags::finish`]. `--cut` always waits, because a proxy closes connections only once it has the change.
+    pub(crate) async fn finish(&self, client: &Client) -> CommandResult {
         if self.cut && client.changes().cuts.is_empty() {
             let why = "the server is too old, or has failed";
             return Err(Failure::new(format!("Committed, but no connection was cut: {why}")).with_code(FOUND_FAULT));
         }
-        WaitFlags { wait: wait.wait || self.cut, ..wait.clone() }.finish(client).await
+        WaitFlags { wait: self.write.wait.wait || self.cut, ..self.write.wait }.finish(client).await
     }
 }
 

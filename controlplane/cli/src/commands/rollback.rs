@@ -2,12 +2,11 @@
 
 use weft_api::wire::revision::RollbackAnswer;
 
-use crate::changes::{self, NoteFlag};
-use crate::client::HttpFlags;
+use crate::changes;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context};
 use crate::output;
-use crate::wait::WaitFlags;
+use crate::wait::WriteFlags;
 
 /// Undo a revision of config entries, intentions or the default policy
 ///
@@ -29,16 +28,12 @@ pub(crate) struct Rollback {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    note: NoteFlag,
-    #[command(flatten)]
-    wait: WaitFlags,
-    #[command(flatten)]
-    http: HttpFlags,
+    write: WriteFlags,
 }
 
 impl Rollback {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let (client, revision) = (self.note.add_to(self.http.client(env)?), self.revision);
+        let (client, revision) = (self.write.client(env)?, self.revision);
         let request = client.put(format!("/v1/weft/rollback/{revision}")).param_if("force", self.force.then_some(""));
         let doing = format!("Error rolling back revision {revision}");
         if self.dry_run {
@@ -49,6 +44,6 @@ impl Rollback {
             [] => format!("No changes: revision {revision} is undone already."),
             changes => format!("{}Rolled back revision {revision}.", changes::listing(changes)),
         })?;
-        self.wait.finish(&client).await
+        self.write.wait.finish(&client).await
     }
 }

@@ -1,12 +1,10 @@
 //! `weft config delete`.
 
 use super::{CasFlags, EntryFlags};
-use crate::changes::NoteFlag;
-use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
-use crate::wait::WaitFlags;
+use crate::wait::WriteFlags;
 
 /// Delete a config entry
 #[derive(Debug, clap::Args)]
@@ -17,17 +15,13 @@ pub(crate) struct Delete {
     #[command(flatten)]
     cas: CasFlags,
     #[command(flatten)]
-    note: NoteFlag,
-    #[command(flatten)]
-    wait: WaitFlags,
-    #[command(flatten)]
-    http: HttpFlags,
+    write: WriteFlags,
 }
 
 impl Delete {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let title = self.entry.title();
-        let client = self.note.add_to(self.http.client(env)?);
+        let client = self.write.client(env)?;
         let cas = self.cas.index();
         let request = client.delete(self.entry.path()).param_if("cas", cas.as_deref());
         let answer = request.send().await.context(format!("Error deleting config entry {title}"))?;
@@ -36,6 +30,6 @@ impl Delete {
             return Err(Failure::new(format!("Config entry not deleted: {title}")));
         }
         output::print(&format!("Config entry deleted: {title}"))?;
-        self.wait.finish(&client).await
+        self.write.wait.finish(&client).await
     }
 }

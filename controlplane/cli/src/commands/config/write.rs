@@ -5,13 +5,11 @@ use weft_model::Faults;
 use weft_model::config_entry::ConfigEntry;
 
 use super::CasFlags;
-use crate::changes::NoteFlag;
-use crate::client::HttpFlags;
 use crate::document;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
-use crate::wait::{CutFlag, WaitFlags};
+use crate::wait::CutFlags;
 
 /// Create or replace a config entry
 #[derive(Debug, clap::Args)]
@@ -35,13 +33,7 @@ pub(crate) struct Write {
     #[command(flatten)]
     cas: CasFlags,
     #[command(flatten)]
-    note: NoteFlag,
-    #[command(flatten)]
-    wait: WaitFlags,
-    #[command(flatten)]
-    cut: CutFlag,
-    #[command(flatten)]
-    http: HttpFlags,
+    write: CutFlags,
 }
 
 /// Validates a config entry as the agent does.
@@ -70,7 +62,7 @@ impl Write {
             )
         })?;
         let title = format!("{kind}/{}", document::text(&entry.value, "Name").unwrap_or_default());
-        let client = self.cut.add_to(self.note.add_to(self.http.client(env)?));
+        let client = self.write.client(env)?;
         let request = client.put("/v1/config").param_if("cas", self.cas.index().as_deref()).json(entry.value.clone());
         let answer = request.send().await.map_err(|error| entry.explain(&error, validate));
         let answer = answer.context(format!("Error writing config entry {title}"))?;
@@ -78,6 +70,6 @@ impl Write {
             return Err(Failure::new(format!("Config entry not updated: {title}")));
         }
         output::print(&format!("Config entry written: {title}"))?;
-        self.cut.finish(&self.wait, &client).await
+        self.write.finish(&client).await
     }
 }

@@ -6,14 +6,13 @@ use serde_json::{Map, Value, json};
 
 use super::selector::{IntentionSelector, service, with_services};
 use super::show;
-use crate::changes::NoteFlag;
-use crate::client::{Client, ClientError, HttpFlags, parse_value};
+use crate::client::{Client, ClientError, parse_value};
 use crate::commands::key_value;
 use crate::document;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
-use crate::wait::{CutFlag, WaitFlags};
+use crate::wait::CutFlags;
 
 /// Create an intention that allows connections, or denies them with --deny
 ///
@@ -52,13 +51,7 @@ pub(crate) struct Create {
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
-    note: NoteFlag,
-    #[command(flatten)]
-    wait: WaitFlags,
-    #[command(flatten)]
-    cut: CutFlag,
-    #[command(flatten)]
-    http: HttpFlags,
+    write: CutFlags,
 }
 
 impl Create {
@@ -67,14 +60,14 @@ impl Create {
             return Err(Failure::new("Only one of -allow or -deny may be specified."));
         }
         let intentions = if self.file { from_files(&self.words)? } else { vec![(String::new(), self.described()?)] };
-        let client = self.cut.add_to(self.note.add_to(self.http.client(env)?));
+        let client = self.write.client(env)?;
         for (origin, intention) in intentions {
             let line = show::line(&shown(&intention));
             let created = create(&client, intention, self.replace).await;
             created.context(format!("Error creating intention {line:?}{origin}"))?;
             output::print(&format!("Created: {line}"))?;
         }
-        self.cut.finish(&self.wait, &client).await
+        self.write.finish(&client).await
     }
 
     /// Builds the intention from the command's arguments and flags.

@@ -4,12 +4,10 @@ use serde_json::json;
 use weft_api::wire::intention::DefaultPolicyDocument;
 
 use super::DEFAULT_POLICY;
-use crate::changes::NoteFlag;
-use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context};
 use crate::output;
-use crate::wait::WaitFlags;
+use crate::wait::WriteFlags;
 
 /// Change the default intention policy of the cluster, for all sidecars at once
 #[derive(Debug, clap::Args)]
@@ -22,19 +20,15 @@ pub(crate) struct SetDefault {
     #[arg(value_name = "POLICY", value_parser = ["allow", "deny"])]
     policy: String,
     #[command(flatten)]
-    note: NoteFlag,
-    #[command(flatten)]
-    wait: WaitFlags,
-    #[command(flatten)]
-    http: HttpFlags,
+    write: WriteFlags,
 }
 
 impl SetDefault {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let client = self.note.add_to(self.http.client(env)?);
+        let client = self.write.client(env)?;
         let request = client.put(DEFAULT_POLICY).json(json!(DefaultPolicyDocument { default_policy: &self.policy }));
         request.send().await.context("Error setting the default intention policy")?;
         output::print(&format!("Default intention policy set to {}", self.policy))?;
-        self.wait.finish(&client).await
+        self.write.wait.finish(&client).await
     }
 }
