@@ -4,11 +4,13 @@ use std::fmt::Display;
 use std::io::{ErrorKind, Write};
 
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_json::ser::{PrettyFormatter, Serializer};
 use weft_model::catalog::Meta;
 
-use crate::client::Json;
+use crate::client::{HttpFlags, Json};
+use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
 
 /// The output format of commands that print data of the API.
@@ -37,6 +39,29 @@ impl FormatFlag {
             Format::Pretty => print(&text(&answer.typed))?,
         }
         Ok(DONE)
+    }
+}
+
+/// The flags of commands that print the answer to one request.
+#[derive(Debug, clap::Args)]
+pub(crate) struct QueryFlags {
+    #[command(flatten)]
+    pub(crate) format: FormatFlag,
+    #[command(flatten)]
+    pub(crate) http: HttpFlags,
+}
+
+impl QueryFlags {
+    /// Reads `path`, and prints the answer as [`FormatFlag::print`] does. An error begins with `doing`.
+    pub(crate) async fn print<T: DeserializeOwned + Default>(
+        &self,
+        env: &Env,
+        path: &str,
+        doing: &str,
+        text: impl FnOnce(&T) -> String,
+    ) -> CommandResult {
+        let answer = self.http.client(env)?.get(path).read_json::<T>().await;
+        self.format.print(&answer.context(doing)?, text)
     }
 }
 

@@ -9,22 +9,17 @@ use weft_api::wire::acl_body::VariablesBody;
 
 use super::object::AclFlags;
 use super::show;
-use crate::client::{HttpFlags, encode_segment};
+use crate::client::encode_segment;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context};
-use crate::output::{FormatFlag, joined};
+use crate::output::{QueryFlags, joined};
 
 /// List, print and preview templated ACL policies
 #[derive(Debug, Subcommand)]
 pub(crate) enum TemplatedPolicy {
     /// List templated policies
     #[command(after_help = "Examples:\n  weft acl templated-policy list")]
-    List {
-        #[command(flatten)]
-        format: FormatFlag,
-        #[command(flatten)]
-        http: HttpFlags,
-    },
+    List(QueryFlags),
     /// Preview the policy that a template generates
     #[command(after_help = "Examples:\n  weft acl templated-policy preview --name builtin/service --var name:web")]
     Preview {
@@ -51,10 +46,9 @@ pub(crate) enum TemplatedPolicy {
 impl TemplatedPolicy {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         match self {
-            Self::List { format, http } => {
-                let client = http.client(env)?;
-                let all = client.get("/v1/acl/templated-policies").read_json::<BTreeMap<String, TemplateRow>>().await;
-                format.print(&all.context("Failed to list templated policies")?, |all| joined(all.keys(), "\n"))
+            Self::List(query) => {
+                let names = |all: &BTreeMap<String, TemplateRow>| joined(all.keys(), "\n");
+                query.print(env, "/v1/acl/templated-policies", "Failed to list templated policies", names).await
             }
             Self::Preview { name, var, flags } => {
                 let client = flags.http.client(env)?;

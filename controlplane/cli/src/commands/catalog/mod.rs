@@ -1,6 +1,5 @@
 //! `weft catalog`: datacenters, nodes and services.
 
-mod datacenters;
 mod nodes;
 mod services;
 
@@ -9,11 +8,14 @@ use clap::Subcommand;
 use crate::client::Request;
 use crate::env::Env;
 use crate::failure::CommandResult;
+use crate::output::QueryFlags;
 
 /// List datacenters, nodes and services
 #[derive(Debug, Subcommand)]
 pub(crate) enum Catalog {
-    Datacenters(datacenters::Datacenters),
+    /// List the known datacenters, the nearest first
+    #[command(after_help = "Examples:\n  weft catalog datacenters")]
+    Datacenters(QueryFlags),
     Nodes(nodes::Nodes),
     Services(services::Services),
 }
@@ -21,7 +23,10 @@ pub(crate) enum Catalog {
 impl Catalog {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         match self {
-            Self::Datacenters(datacenters) => datacenters.run(env).await,
+            Self::Datacenters(query) => {
+                let lines = |names: &Vec<String>| names.join("\n");
+                query.print(env, "/v1/catalog/datacenters", "Error listing datacenters", lines).await
+            }
             Self::Nodes(nodes) => nodes.run(env).await,
             Self::Services(services) => services.run(env).await,
         }

@@ -2,30 +2,10 @@
 
 use weft_api::wire::datacenters::{DatacenterRole, Overview};
 
-use super::OVERVIEW;
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
-use crate::output::{self, FormatFlag, joined};
+use crate::output::{self, joined};
 
-/// List the datacenters with their roles, and what fails between them
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  weft datacenter list\n  weft datacenter list --datacenter dc2 --format json")]
-pub(crate) struct List {
-    #[command(flatten)]
-    format: FormatFlag,
-    #[command(flatten)]
-    http: HttpFlags,
-}
-
-impl List {
-    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let overview = self.http.client(env)?.get(OVERVIEW).read_json().await.context("Error listing datacenters")?;
-        self.format.print(&overview, text)
-    }
-}
-
-fn text(overview: &Overview) -> String {
+/// The table of the datacenters, and below it their problems.
+pub(super) fn text(overview: &Overview) -> String {
     let own = [overview.datacenter.to_string(), overview.role.to_string(), "this one".to_owned(), String::new()];
     let mut rows = vec![["Datacenter", "Role", "Status", "Addresses"].map(str::to_owned), own];
     let mut lines = Vec::new();

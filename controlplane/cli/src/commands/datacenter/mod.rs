@@ -10,6 +10,7 @@ mod token;
 
 use crate::env::Env;
 use crate::failure::CommandResult;
+use crate::output::QueryFlags;
 
 /// The description of the agent's datacenter and of all others.
 const OVERVIEW: &str = "/v1/weft/datacenters";
@@ -17,7 +18,9 @@ const OVERVIEW: &str = "/v1/weft/datacenters";
 /// Manage the federation of datacenters
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Datacenter {
-    List(list::List),
+    /// List the datacenters with their roles, and what fails between them
+    #[command(after_help = "Examples:\n  weft datacenter list\n  weft datacenter list --datacenter dc2 --format json")]
+    List(QueryFlags),
     Token(token::Token),
     Join(join::Join),
     Promote(promote::Promote),
@@ -28,7 +31,7 @@ pub(crate) enum Datacenter {
 impl Datacenter {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         match self {
-            Self::List(list) => list.run(env).await,
+            Self::List(query) => query.print(env, OVERVIEW, "Error listing datacenters", list::text).await,
             Self::Token(token) => token.run(env).await,
             Self::Join(join) => join.run(env).await,
             Self::Promote(promote) => promote.run(env).await,

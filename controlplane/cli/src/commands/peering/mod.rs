@@ -1,45 +1,125 @@
 //! `weft peering`.
 
-mod delete;
-mod establish;
-mod generate_token;
-mod list;
-mod read;
+mod show;
 
-use weft_api::wire::peering::PeeringRow;
+use serde_json::json;
+use weft_api::wire::peering::{EstablishRequest, PeeringRow, PeeringTokenAnswer, PeeringTokenRequest};
 
-use crate::client::encode_segment;
+use crate::client::{Client, HttpFlags, encode_segment};
+use crate::commands::key_value;
 use crate::env::Env;
-use crate::failure::CommandResult;
-use crate::output::joined;
+use crate::failure::{CommandResult, Context};
+use crate::output::{self, FormatFlag, QueryFlags};
 
 /// Manage peerings with other clusters
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Peering {
-    GenerateToken(generate_token::GenerateToken),
-    Establish(establish::Establish),
-    Read(read::Read),
-    List(list::List),
-    Delete(delete::Delete),
+    /// Generate a token with which another cluster establishes a peering once
+    #[command(after_help = "Examples:
+  weft peering generate-token --name west > west.token
+  weft peering generate-token --name west --server-external-addresses east.example.com:8300")]
+    GenerateToken {
+        /// This cluster's name for the peer
+        #[arg(long, value_name = "NAME")]
+        name: String,
+        /// Metadata of the peering; may be given several times
+        #[arg(long, value_name = "KEY=VALUE", value_parser = key_value::parse)]
+        meta: Vec<(String, String)>,
+        /// Addresses that the peer dials instead of those of the servers, separated by commas
+        #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+        server_external_addresses: Vec<String>,
+        #[command(flatten)]
+        format: FormatFlag,
+        #[command(flatten)]
+        http: HttpFlags,
+    },
+    /// Establish a peering with the cluster that has generated a token
+    #[command(after_help = "Examples:\n  weft peering establish --name east --peering-token \"$(cat west.token)\"")]
+    Establish {
+        /// This cluster's name for the peer
+        #[arg(long, value_name = "NAME")]
+        name: String,
+        /// Token from `weft peering generate-token` in the other cluster
+        #[arg(long, value_name = "TOKEN")]
+        peering_token: String,
+        /// Metadata of the peering; may be given several times
+        #[arg(long, value_name = "KEY=VALUE", value_parser = key_value::parse)]
+        meta: Vec<(String, String)>,
+        #[command(flatten)]
+        http: HttpFlags,
+    },
+    /// Show a peering with the state of its stream
+    #[command(after_help = "Examples:\n  weft peering read --name west")]
+    Read {
+        /// This cluster's name for the peer
+        #[arg(long, value_name = "NAME")]
+        name: String,
+        #[command(flatten)]
+        query: QueryFlags,
+    },
+    /// List the peerings with their states
+    #[command(after_help = "Examples:\n  weft peering list\n  weft peering list --format json")]
+    List(QueryFlags),
+    /// Delete a peering with all that was imported from the peer
+    #[command(after_help = "Examples:\n  weft peering delete --name west")]
+    Delete {
+        /// This cluster's name for the peer
+        #[arg(long, value_name = "NAME")]
+        name: String,
+        #[command(flatten)]
+        http: HttpFlags,
+    },
 }
 
 impl Peering {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         match self {
-            Self::GenerateToken(generate) => generate.run(env).await,
-            Self::Establish(establish) => establish.run(env).await,
-            Self::Read(read) => read.run(env).await,
-            Self::List(list) => list.run(env).await,
-            Self::Delete(delete) => delete.run(env).await,
+            Self::GenerateToken { name, meta, server_external_addresses, format, http } => {
+                let body = json!(PeeringTokenRequest {
+                    peer_name: name.clone(),
+                    meta: meta.iter().cloned().collect(),
+                    server_external_addresses: server_external_addresses.clone(),
+                    ..PeeringTokenRequest::default()
+                });
+                let client = http.client(env)?;
+                let answer = client.post("/v1/peering/token").json(body).read_json::<PeeringTokenAnswer>().await;
+                format
+                    .print(&answer.context("Error generating a peering token")?, |answer| answer.peering_token.clone())
+            }
+            Self::Establish { name, peering_token, meta, http } => {
+                let body = json!(EstablishRequest {
+                    peer_name: name.clone(),
+                    meta: meta.iter().cloned().collect(),
+                    peering_token: peering_token.as_str().into(),
+                    ..EstablishRequest::default()
+                });
+                let sent = http.client(env)?.post("/v1/peering/establish").json(body).send().await;
+                sent.context("Error establishing the peering")?;
+                output::finish(&format!("Successfully established peering connection with {name}"))
+            }
+            Self::Read { name, query } => {
+                query.print(env, &path(name), "Error reading the peering", show::details).await
+            }
+            Self::List(query) => {
+                query
+                    .print(env, "/v1/peerings", "Error listing peerings", |all: &Vec<PeeringRow>| show::table(all))
+                    .await
+            }
+            Self::Delete { name, http } => delete(&http.client(env)?, name).await,
         }
     }
 }
 
-fn path(name: &str) -> String {
-    format!("/v1/peering/{}", encode_segment(name))
+async fn delete(client: &Client, name: &str) -> CommandResult {
+    let before: Vec<PeeringRow> = client.get("/v1/peerings").read().await.context("Error deleting the peering")?;
+    client.delete(path(name)).send().await.context("Error deleting the peering")?;
+    // As in Consul, a missing peering is no error.
+    if before.iter().all(|peering| peering.name != name) {
+        return output::finish(&format!("Nothing was deleted: there is no peering named {name}"));
+    }
+    output::finish(&format!("Successfully submitted peering connection, {name}, for deletion"))
 }
 
-/// The metadata of a peering as `key=value` pairs.
-fn meta(peering: &PeeringRow) -> String {
-    joined(peering.meta.iter().map(|(key, value)| format!("{key}={value}")), ",")
+fn path(name: &str) -> String {
+    format!("/v1/peering/{}", encode_segment(name))
 }

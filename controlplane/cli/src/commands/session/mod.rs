@@ -1,31 +1,78 @@
 //! `weft session`: sessions, which hold locks. Consul has no such command; the flags are the fields of its session API.
 
 mod create;
-mod destroy;
-mod list;
-mod renew;
 
 use clap::Subcommand;
+use weft_api::wire::session::SessionRow;
 
+use crate::client::{HttpFlags, encode_segment};
 use crate::env::Env;
-use crate::failure::CommandResult;
+use crate::failure::{CommandResult, Context};
+use crate::output::{self, QueryFlags};
 
 /// Create, renew, list and destroy sessions, which hold locks
 #[derive(Debug, Subcommand)]
 pub(crate) enum Session {
     Create(create::Create),
-    Destroy(destroy::Destroy),
-    List(list::List),
-    Renew(renew::Renew),
+    /// Destroy a session and release its locks
+    #[command(after_help = "Examples:\n  weft session destroy 84e34cd5-90ff-de04-43ed-5520a997731f")]
+    Destroy {
+        /// ID of the session
+        #[arg(value_name = "ID")]
+        id: String,
+        #[command(flatten)]
+        http: HttpFlags,
+    },
+    /// List sessions
+    #[command(after_help = "Examples:\n  weft session list\n  weft session list --node n1 --format json")]
+    List {
+        /// List only the sessions of the given node
+        #[arg(long, value_name = "NODE")]
+        node: Option<String>,
+        #[command(flatten)]
+        query: QueryFlags,
+    },
+    /// Renew a session, which restarts its time to live
+    #[command(after_help = "Examples:\n  weft session renew 84e34cd5-90ff-de04-43ed-5520a997731f")]
+    Renew {
+        /// ID of the session
+        #[arg(value_name = "ID")]
+        id: String,
+        #[command(flatten)]
+        http: HttpFlags,
+    },
 }
 
 impl Session {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         match self {
             Self::Create(create) => create.run(env).await,
-            Self::Destroy(destroy) => destroy.run(env).await,
-            Self::List(list) => list.run(env).await,
-            Self::Renew(renew) => renew.run(env).await,
+            Self::Destroy { id, http } => {
+                let sent = http.client(env)?.put(format!("/v1/session/destroy/{}", encode_segment(id))).send().await;
+                sent.context(format!("Error destroying session {id:?}"))?;
+                output::finish(&format!("Session destroyed: {id}"))
+            }
+            Self::List { node, query } => {
+                let path = match node {
+                    Some(node) => format!("/v1/session/node/{}", encode_segment(node)),
+                    None => "/v1/session/list".to_owned(),
+                };
+                query.print(env, &path, "Error listing sessions", |all: &Vec<SessionRow<'static>>| table(all)).await
+            }
+            Self::Renew { id, http } => {
+                let sent = http.client(env)?.put(format!("/v1/session/renew/{}", encode_segment(id))).send().await;
+                sent.context(format!("Error renewing session {id:?}"))?;
+                output::finish(&format!("Session renewed: {id}"))
+            }
         }
     }
+}
+
+fn table(sessions: &[SessionRow<'_>]) -> String {
+    let heading = ["ID", "Name", "Node", "TTL", "Behavior"].map(str::to_owned);
+    let rows = sessions
+        .iter()
+        .map(|one| [one.id.as_str(), &one.name, one.node.as_str(), &one.ttl, &one.behavior].map(str::to_owned));
+    let rows: Vec<_> = rows.collect();
+    if rows.is_empty() { String::new() } else { output::table(&[vec![heading], rows].concat()) }
 }

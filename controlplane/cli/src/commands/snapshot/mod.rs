@@ -1,48 +1,98 @@
 //! `weft snapshot`: saves the state of a cluster to a file, and restores it.
 
 mod agent;
-mod inspect;
-mod restore;
-mod save;
 
 use std::fs::File;
 use std::io::{self, BufReader};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::Subcommand;
 use weft_api::archive::{Meta, unpack};
 
-use crate::client::Client;
+use crate::client::{Client, HttpFlags};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure, plain_io};
+use crate::output;
+
+/// The timeout of a snapshot's restore request: a large state takes long to pass through the Raft log.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Save, restore and inspect snapshots
 #[derive(Debug, Subcommand)]
 pub(crate) enum Snapshot {
     Agent(agent::Agent),
-    Inspect(inspect::Inspect),
-    Restore(restore::Restore),
-    Save(save::Save),
+    /// Verify a snapshot file and print its metadata
+    #[command(after_help = "Examples:\n  weft snapshot inspect backup.snap")]
+    Inspect {
+        /// Snapshot file to verify
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+    },
+    /// Restore a snapshot, which replaces the state of the cluster
+    #[command(after_help = "Examples:\n  weft snapshot restore backup.snap")]
+    Restore {
+        /// Snapshot file to restore
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+        #[command(flatten)]
+        http: HttpFlags,
+    },
+    /// Save the state of a cluster to a snapshot file
+    #[command(after_help = "\
+Examples:
+  weft snapshot save backup.snap
+  weft snapshot save --stale backup.snap               # works without a leader, may be slightly old")]
+    Save {
+        /// Snapshot file to create
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+        #[command(flatten)]
+        http: HttpFlags,
+    },
 }
 
 impl Snapshot {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         match self {
             Self::Agent(agent) => agent.run(env).await,
-            Self::Inspect(inspect) => inspect.run(),
-            Self::Restore(restore) => restore.run(env).await,
-            Self::Save(save) => save.run(env).await,
+            Self::Inspect { file } => inspect(file),
+            Self::Restore { file, http } => {
+                let (file, client) = (open(file)?, http.client(env)?);
+                let request = client.put("/v1/snapshot").file(file).timeout(RESTORE_TIMEOUT);
+                request.send().await.context("Error restoring snapshot")?;
+                output::finish("Restored snapshot")
+            }
+            Self::Save { file, http } => {
+                let meta = save_to(&http.client(env)?, file).await?;
+                output::finish(&format!("Saved and verified snapshot to index {}", meta.index))
+            }
         }
     }
 }
 
+fn inspect(path: &Path) -> CommandResult {
+    let meta = verify(path)?;
+    let lines = [
+        ("ID", meta.id),
+        ("Size", meta.size.to_string()),
+        ("Index", meta.index.to_string()),
+        ("Term", meta.term.to_string()),
+        ("Version", meta.version.to_string()),
+        ("Sealed", meta.sealed.to_string()),
+    ];
+    output::finish(&lines.map(|(name, value)| format!("{name:<13}{value}\n")).concat())
+}
+
+fn open(path: &Path) -> Result<File, Failure> {
+    File::open(path)
+        .map_err(|error| plain_io(&error))
+        .context(format!("Error opening snapshot file: {}", path.display()))
+}
+
 /// Verifies the whole snapshot file, and returns its metadata.
 fn verify(path: &Path) -> Result<Meta, Failure> {
-    let file = File::open(path).map_err(|error| {
-        Failure::new(format!("Error opening snapshot file: {}: {}", path.display(), plain_io(&error)))
-    })?;
-    let archive = unpack(BufReader::new(file), io::sink(), u64::MAX).context("Error verifying snapshot")?;
-    Ok(archive.meta)
+    Ok(unpack(BufReader::new(open(path)?), io::sink(), u64::MAX).context("Error verifying snapshot")?.meta)
 }
 
 /// Saves a snapshot and returns its metadata. The file is created only after the snapshot was verified.

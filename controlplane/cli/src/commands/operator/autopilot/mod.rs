@@ -1,33 +1,53 @@
 //! `weft operator autopilot`: server health, and the automatic removal of failed servers.
 
-mod get_config;
-mod health;
 mod set_config;
-mod state;
+mod show;
 
 use clap::Subcommand;
+use weft_api::wire::operator::{AutopilotRow, StateAnswer};
 
+use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::CommandResult;
+use crate::failure::{CommandResult, Context, DONE, FAILED};
+use crate::output::{self, QueryFlags};
 
 const CONFIGURATION: &str = "/v1/operator/autopilot/configuration";
+const STATE: &str = "/v1/operator/autopilot/state";
 
 /// Show the health of servers, and configure Autopilot
 #[derive(Debug, Subcommand)]
 pub(crate) enum Autopilot {
-    GetConfig(get_config::GetConfig),
-    Health(health::Health),
+    /// Print the Autopilot configuration
+    #[command(after_help = "Examples:\n  weft operator autopilot get-config")]
+    GetConfig(HttpFlags),
+    /// Print the health of each server; exit with 1 if one is unhealthy
+    #[command(after_help = "\
+Examples:
+  weft operator autopilot health
+  until weft operator autopilot health; do sleep 1; done            # wait before stopping the next server")]
+    Health(QueryFlags),
     SetConfig(set_config::SetConfig),
-    State(state::State),
+    /// Print the state of Autopilot and of each server
+    #[command(after_help = "Examples:\n  weft operator autopilot state\n  weft operator autopilot state --format json")]
+    State(QueryFlags),
 }
 
 impl Autopilot {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         match self {
-            Self::GetConfig(get) => get.run(env).await,
-            Self::Health(health) => health.run(env).await,
+            Self::GetConfig(http) => {
+                let row = http.client(env)?.get(CONFIGURATION).read::<AutopilotRow>().await;
+                output::finish(&show::config(&row.context("Error querying Autopilot configuration")?.config))
+            }
+            Self::Health(query) => {
+                // `/v1/operator/autopilot/health` has an error status if a server is unhealthy, which would end this command.
+                let state = query.http.client(env)?.get(STATE).read_json::<StateAnswer>().await;
+                let state = state.context("Error querying Autopilot health")?;
+                query.format.print(&state, show::health)?;
+                Ok(if state.typed.healthy { DONE } else { FAILED })
+            }
             Self::SetConfig(set) => set.run(env).await,
-            Self::State(state) => state.run(env).await,
+            Self::State(query) => query.print(env, STATE, "Error querying Autopilot state", show::state).await,
         }
     }
 }

@@ -1,31 +1,62 @@
 //! `weft operator raft`: the Raft peers.
 
-mod list_peers;
 mod recover;
 mod remove_peer;
-mod transfer_leader;
 
 use clap::Subcommand;
+use weft_api::wire::operator::RaftAnswer;
 
+use crate::client::HttpFlags;
 use crate::env::Env;
-use crate::failure::CommandResult;
+use crate::failure::{CommandResult, Context};
+use crate::output::{self, QueryFlags};
 
 /// Show and change the Raft peers
 #[derive(Debug, Subcommand)]
 pub(crate) enum Raft {
-    ListPeers(list_peers::ListPeers),
+    /// List the Raft peers, which are the servers of the cluster
+    #[command(after_help = "Examples:\n  weft operator raft list-peers\n  weft operator raft list-peers --stale")]
+    ListPeers(QueryFlags),
     Recover(recover::Recover),
     RemovePeer(remove_peer::RemovePeer),
-    TransferLeader(transfer_leader::TransferLeader),
+    /// Transfer leadership to another server
+    #[command(after_help = "\
+Examples:
+  weft operator raft transfer-leader
+  weft operator raft transfer-leader --id 84e34cd5-90ff-de04-43ed-5520a997731f")]
+    TransferLeader {
+        /// Node ID of the new leader [default: any server]
+        #[arg(long, value_name = "ID")]
+        id: Option<String>,
+        #[command(flatten)]
+        http: HttpFlags,
+    },
 }
 
 impl Raft {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         match self {
-            Self::ListPeers(list) => list.run(env).await,
+            Self::ListPeers(query) => {
+                let doing = "Error getting peers: Failed to retrieve raft configuration";
+                query.print(env, "/v1/operator/raft/configuration", doing, table).await
+            }
             Self::Recover(recover) => recover.run(),
             Self::RemovePeer(remove) => remove.run(env).await,
-            Self::TransferLeader(transfer) => transfer.run(env).await,
+            Self::TransferLeader { id, http } => {
+                let client = http.client(env)?;
+                let request = client.post("/v1/operator/raft/transfer-leader").param_if("id", id.as_deref());
+                request.send().await.context("Error transferring leadership")?;
+                output::finish("Success")
+            }
         }
     }
+}
+
+fn table(answer: &RaftAnswer) -> String {
+    let heading = ["Node", "ID", "Address", "State", "Voter", "RaftProtocol"].map(str::to_owned);
+    let rows = answer.servers.iter().map(|server| {
+        let (state, voter) = (if server.leader { "leader" } else { "follower" }, server.voter.to_string());
+        [server.node.as_str(), &server.id, &server.address, state, &voter, &server.protocol_version].map(str::to_owned)
+    });
+    output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
 }

@@ -1,35 +1,24 @@
-//! `weft peering read`.
+//! Formats peerings.
 
 use weft_api::wire::peering::PeeringRow;
 
-use super::meta;
-use crate::client::HttpFlags;
-use crate::env::Env;
-use crate::failure::{CommandResult, Context};
-use crate::output::{self, FormatFlag, joined};
+use crate::output::{self, joined};
 
-/// Show a peering with the state of its stream
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  weft peering read --name west")]
-pub(crate) struct Read {
-    /// This cluster's name for the peer
-    #[arg(long, value_name = "NAME")]
-    name: String,
-    #[command(flatten)]
-    format: FormatFlag,
-    #[command(flatten)]
-    http: HttpFlags,
-}
-
-impl Read {
-    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let client = self.http.client(env)?;
-        let peering = client.get(super::path(&self.name)).read_json().await.context("Error reading the peering")?;
-        self.format.print(&peering, text)
+pub(super) fn table(peerings: &[PeeringRow]) -> String {
+    if peerings.is_empty() {
+        return "There are no peering connections.".to_owned();
     }
+    let mut rows = vec![["Name", "State", "Imported Svcs", "Exported Svcs", "Meta"].map(str::to_owned)];
+    for peering in peerings {
+        let stream = &peering.stream_status;
+        let [imported, exported] =
+            [stream.imported_services.len(), stream.exported_services.len()].map(|count| count.to_string());
+        rows.push([peering.name.clone(), peering.state.to_string(), imported, exported, meta(peering)]);
+    }
+    output::table(&rows)
 }
 
-fn text(peering: &PeeringRow) -> String {
+pub(super) fn details(peering: &PeeringRow) -> String {
     let stream = &peering.stream_status;
     let text = |value: &Option<String>| value.clone().unwrap_or_default();
     let lines = [
@@ -51,4 +40,9 @@ fn text(peering: &PeeringRow) -> String {
     ];
     let shown = lines.into_iter().filter(|(_, value)| !value.is_empty());
     output::table(&shown.map(|(name, value)| [format!("{name}:"), value]).collect::<Vec<_>>())
+}
+
+/// The metadata of a peering as `key=value` pairs.
+fn meta(peering: &PeeringRow) -> String {
+    joined(peering.meta.iter().map(|(key, value)| format!("{key}={value}")), ",")
 }

@@ -1,0 +1,51 @@
+//! `weft operator policy`: the default intention policy of the cluster.
+
+use clap::Subcommand;
+use serde_json::json;
+use weft_api::wire::intention::DefaultPolicyDocument;
+
+use crate::client::HttpFlags;
+use crate::env::Env;
+use crate::failure::{CommandResult, Context};
+use crate::output;
+use crate::wait::WriteFlags;
+
+const DEFAULT_POLICY: &str = "/v1/weft/operator/default-policy";
+
+/// Show and change the default intention policy, which decides if no intention matches
+#[derive(Debug, Subcommand)]
+pub(crate) enum Policy {
+    /// Print the default intention policy: allow or deny
+    #[command(after_help = "Examples:\n  weft operator policy get-default")]
+    GetDefault(HttpFlags),
+    /// Change the default intention policy of the cluster, for all sidecars at once
+    #[command(after_help = "\
+Examples:
+  weft operator policy set-default deny      # only intentions allow connections
+  weft operator policy set-default allow     # only intentions deny connections")]
+    SetDefault {
+        /// Action if no intention matches
+        #[arg(value_name = "POLICY", value_parser = ["allow", "deny"])]
+        policy: String,
+        #[command(flatten)]
+        write: WriteFlags,
+    },
+}
+
+impl Policy {
+    pub(crate) async fn run(&self, env: &Env) -> CommandResult {
+        match self {
+            Self::GetDefault(http) => {
+                let document = http.client(env)?.get(DEFAULT_POLICY).read::<DefaultPolicyDocument<String>>().await;
+                output::finish(&document.context("Error querying the default intention policy")?.default_policy)
+            }
+            Self::SetDefault { policy, write } => {
+                let client = write.client(env)?;
+                let request = client.put(DEFAULT_POLICY).json(json!(DefaultPolicyDocument { default_policy: policy }));
+                request.send().await.context("Error setting the default intention policy")?;
+                output::print(&format!("Default intention policy set to {policy}"))?;
+                write.wait.finish(&client).await
+            }
+        }
+    }
+}
