@@ -110,17 +110,6 @@ pub(crate) fn json_text(value: &Value, indent: &str) -> String {
     if written { String::from_utf8_lossy(&text).into_owned() } else { value.to_string() }
 }
 
-/// Formats an API value for a table. Go's zero time becomes "unknown", and a duration of -1ns becomes "never".
-pub(crate) fn plain(value: &Value) -> String {
-    match value {
-        Value::String(text) if text.starts_with("0001-01-01T00:00:00") => "unknown".to_owned(),
-        Value::String(text) if text == "-1ns" => "never".to_owned(),
-        Value::String(text) => text.clone(),
-        Value::Null => String::new(),
-        Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => value.to_string(),
-    }
-}
-
 /// Formats a time or a duration of the API. Go's zero time becomes "unknown", and a duration of -1ns becomes "never".
 pub(crate) fn time(text: &str) -> String {
     match text {
@@ -151,6 +140,14 @@ pub(crate) fn pairs(meta: &Meta) -> Vec<String> {
 /// Escapes control characters, so that a text of a user cannot control the terminal.
 pub(crate) fn printable(text: &str) -> String {
     text.chars().map(|one| if one.is_control() { one.escape_default().to_string() } else { one.to_string() }).collect()
+}
+
+/// Like [`table`], with the names of the columns in the first line.
+pub(crate) fn table_with_heading<const N: usize>(
+    heading: [&str; N],
+    rows: impl Iterator<Item = [String; N]>,
+) -> String {
+    table(&std::iter::once(heading.map(str::to_owned)).chain(rows).collect::<Vec<_>>())
 }
 
 /// Formats rows as a table, with two spaces between columns, and without control characters.

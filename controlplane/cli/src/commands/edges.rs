@@ -100,7 +100,6 @@ fn listing(edges: &[EdgeRow]) -> String {
     if edges.is_empty() {
         return "No calls in the last hour. Sidecars report their calls every five seconds.\n".to_owned();
     }
-    let heading = ["From", "To", "Requests/s", "Errors", "p95", "Conns", "Allowed by"].map(str::to_owned);
     let rows = edges.iter().map(|edge| {
         let (to, calls) = (&edge.to, &edge.calls.figures);
         let to = match (edge.datacenter.as_str(), edge.peer.as_str()) {
@@ -116,20 +115,19 @@ fn listing(edges: &[EdgeRow]) -> String {
         let (p95, open) = (figures::latency(calls.p95), figures::connections(calls));
         [edge.from.to_string(), to, figures::rate(calls), figures::errors(calls), p95, open, rule]
     });
-    output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
+    output::table_with_heading(["From", "To", "Requests/s", "Errors", "p95", "Conns", "Allowed by"], rows)
 }
 
 fn refused_listing(RefusalsAnswer { pairs, omitted, .. }: &RefusalsAnswer) -> String {
     if pairs.is_empty() {
         return "No proxy has reported a refused call.\n".to_owned();
     }
-    let heading = ["From", "To", "Tries", "Last", "Rule"].map(str::to_owned);
     let rows = pairs.iter().map(|pair| {
         let from = labels::caller(pair.from.as_ref(), pair.peer.as_deref());
         let last = pair.last.split_once('.').map_or(pair.last.clone(), |(seconds, _)| format!("{seconds}Z"));
         [from, pair.to.to_string(), pair.count.to_string(), last, labels::rule(&pair.rule, pair.revision)]
     });
-    let table = output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>());
+    let table = output::table_with_heading(["From", "To", "Tries", "Last", "Rule"], rows);
     match omitted {
         0 => table,
         _ => format!("{table}Refusals that are left out, because a server has no room for them: {omitted}\n"),
@@ -140,9 +138,8 @@ fn unused_listing(unused: &[UnusedRow]) -> String {
     if unused.is_empty() {
         return "No caller that has reported for the whole window has an unused intention.\n".to_owned();
     }
-    let heading = ["From", "To", "Last call", "Caller reports since"].map(str::to_owned);
     let rows = unused.iter().map(|UnusedRow { from, to, last_call, reporting_since }| {
         [from.as_str(), to.as_str(), last_call.as_deref().unwrap_or("-"), reporting_since].map(str::to_owned)
     });
-    output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
+    output::table_with_heading(["From", "To", "Last call", "Caller reports since"], rows)
 }

@@ -66,8 +66,7 @@ fn address(member: &Member) -> String {
 }
 
 fn standard(members: &[Member]) -> String {
-    let heading =
-        ["Node", "Address", "Status", "Type", "Build", "Protocol", "DC", "Segment", "Weft"].map(str::to_owned);
+    let heading = ["Node", "Address", "Status", "Type", "Build", "Protocol", "DC", "Segment", "Weft"];
     let rows = members.iter().map(|member| {
         let tag = |name: &str| member.tags.get(name).map_or("", String::as_str);
         let server = tag("role") == "consul";
@@ -85,14 +84,13 @@ fn standard(members: &[Member]) -> String {
             tag("weft_version").to_owned(),
         ]
     });
-    output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
+    output::table_with_heading(heading, rows)
 }
 
 fn detailed(members: &[Member]) -> String {
-    let heading = ["Node", "Address", "Status", "Tags"].map(str::to_owned);
     let rows = members.iter().map(|member| {
         let tags = output::pairs(&member.tags);
         [member.name.clone(), address(member), status(member).to_owned(), tags.join(",")]
     });
-    output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
+    output::table_with_heading(["Node", "Address", "Status", "Tags"], rows)
 }

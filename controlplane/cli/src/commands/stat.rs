@@ -10,7 +10,7 @@ use crate::client::{Client, HttpFlags, Json};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
 use crate::figures::{self, CallFlags};
-use crate::output::{self, plain};
+use crate::output::{self, or_empty};
 use crate::view::{View, ViewFlags};
 
 /// Show requests, errors and latency of each service
@@ -115,7 +115,8 @@ fn listing(services: &[Row]) -> String {
     let rows = services.iter().map(|Row { name, state, instances, passing, figures: calls, .. }| {
         let [p50, p95, p99] = [calls.p50, calls.p95, calls.p99].map(figures::latency);
         let (rate, errors, open) = (figures::rate(calls), figures::errors(calls), figures::connections(calls));
-        [name.clone(), plain(&json!(state)), format!("{passing}/{instances}"), rate, errors, p50, p95, p99, open]
+        let state = or_empty(json!(state).as_str());
+        [name.clone(), state, format!("{passing}/{instances}"), rate, errors, p50, p95, p99, open]
     });
-    output::table(&std::iter::once(heading.map(str::to_owned)).chain(rows).collect::<Vec<_>>())
+    output::table_with_heading(heading, rows)
 }

@@ -112,13 +112,13 @@ fn print(rotation: Json<RotationAnswer>) -> CommandResult {
 }
 
 fn view(Json { typed: rotation, raw: json }: Json<RotationAnswer>) -> View {
-    let heading = ["Root", "Role", "Signed by", "Ends", "Trusted until"].map(str::to_owned);
+    let heading = ["Root", "Role", "Signed by", "Ends", "Trusted until"];
     let roots = rotation.roots.iter().map(|root| {
         let signer = if root.outside_ca { "outside CA" } else { "itself" }.to_owned();
         let trusted_until = time(root.trusted_until.as_deref().unwrap_or_default());
         [root.id.clone(), root.role.to_string(), signer, time(&root.not_after), trusted_until]
     });
-    let mut text = output::table(&std::iter::once(heading).chain(roots).collect::<Vec<_>>());
+    let mut text = output::table_with_heading(heading, roots);
     let is_staged = rotation.phase.is(RotationPhase::Staged);
     if let Some(distribution) = &rotation.distribution {
         text += &describe(distribution, is_staged);

@@ -36,10 +36,9 @@ fn table(intentions: &[show::Intention]) -> String {
     if intentions.is_empty() {
         return "There are no intentions.".to_owned();
     }
-    let heading = ["ID", "Source", "Action", "Destination", "Precedence"].map(str::to_owned);
     let rows = intentions.iter().map(|intention| {
         let (destination, precedence) = (intention.destination_name.to_string(), intention.precedence.to_string());
         [intention.id.to_string(), show::source(intention), show::action(intention), destination, precedence]
     });
-    output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
+    output::table_with_heading(["ID", "Source", "Action", "Destination", "Precedence"], rows)
 }

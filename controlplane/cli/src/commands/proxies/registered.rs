@@ -31,7 +31,7 @@ fn table(proxies: &[ProxyRow]) -> String {
     if proxies.is_empty() {
         return String::new();
     }
-    let heading = ["Proxy", "Node", "Service", "Server", "Program", "State", "Since", "In force"].map(str::to_owned);
+    let heading = ["Proxy", "Node", "Service", "Server", "Program", "State", "Since", "In force"];
     let rows = proxies.iter().map(|proxy| {
         let [id, node, service] = [proxy.id.as_str(), proxy.node.as_str(), proxy.service.as_str()].map(str::to_owned);
         let [server, program, version, since] =
@@ -50,7 +50,7 @@ fn table(proxies: &[ProxyRow]) -> String {
         ];
         cells.map(|cell| if cell.is_empty() { "-".to_owned() } else { cell })
     });
-    output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
+    output::table_with_heading(heading, rows)
 }
 
 fn refusal(proxy: &ProxyRow) -> Option<String> {

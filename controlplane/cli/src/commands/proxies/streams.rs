@@ -23,18 +23,17 @@ pub(super) fn listing(proxies: &[Stream], detailed: bool) -> String {
 }
 
 fn summary(proxies: &[Stream]) -> String {
-    let heading = ["Proxy", "Service", "Peer", "Protocol", "Health", "State"].map(str::to_owned);
     let rows = proxies.iter().map(|proxy| {
         let Identity { node, cluster, peer, protocol, .. } = &proxy.record.identity;
         let [id, service, peer, protocol] = [node, cluster, peer, protocol].map(|shown| text(shown));
         let health = text(&or_empty(proxy.health.as_ref()));
         [id, service, peer, protocol, health, state(proxy)]
     });
-    output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
+    output::table_with_heading(["Proxy", "Service", "Peer", "Protocol", "Health", "State"], rows)
 }
 
 fn details(proxies: &[Stream]) -> String {
-    let heading = ["Proxy", "Type", "Sent", "Acknowledged", "Index", "Refusals", "State"].map(str::to_owned);
+    let heading = ["Proxy", "Type", "Sent", "Acknowledged", "Index", "Refusals", "State"];
     let rows = proxies.iter().flat_map(|proxy| {
         proxy.record.types.iter().map(|(name, of_type)| {
             let [sent, acked] = [text(&of_type.sent_version), text(&of_type.acked_version)];
@@ -50,7 +49,7 @@ fn details(proxies: &[Stream]) -> String {
             ]
         })
     });
-    output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
+    output::table_with_heading(heading, rows)
 }
 
 /// Whether a proxy has accepted the xDS resources of one type.

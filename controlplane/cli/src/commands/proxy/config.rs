@@ -131,10 +131,9 @@ fn state(resource: &ResourceRow) -> &'static str {
 }
 
 fn table(resources: &[ResourceRow]) -> String {
-    let heading = ["Type", "Name", "State", "Details"].map(str::to_owned);
     let rows =
         resources.iter().map(|one| [one.r#type.to_string(), one.name.clone(), state(one).to_owned(), details(one)]);
-    output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
+    output::table_with_heading(["Type", "Name", "State", "Details"], rows)
 }
 
 /// The number of a resource's endpoints, or its first certificate.

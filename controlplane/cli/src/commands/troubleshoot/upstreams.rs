@@ -43,8 +43,7 @@ fn listing(upstreams: &[UpstreamRow]) -> String {
         return "The proxy has no upstreams. A transparent proxy has those that intentions allow it to call.\n"
             .to_owned();
     }
-    let heading = ["Upstream", "Listener", "IPs"].map(str::to_owned);
     let lines =
         upstreams.iter().map(|upstream| [upstream.id.clone(), upstream.listener.clone(), joined(&upstream.ips, " ")]);
-    output::table(&std::iter::once(heading).chain(lines).collect::<Vec<_>>())
+    output::table_with_heading(["Upstream", "Listener", "IPs"], lines)
 }

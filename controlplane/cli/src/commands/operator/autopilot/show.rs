@@ -24,7 +24,7 @@ pub(super) fn config(config: &AutopilotConfig) -> String {
 }
 
 pub(super) fn health(state: &StateAnswer) -> String {
-    let heading = ["Node", "ID", "Address", "Status", "Healthy", "LastContact", "LastIndex"].map(str::to_owned);
+    let heading = ["Node", "ID", "Address", "Status", "Healthy", "LastContact", "LastIndex"];
     let rows = state.servers.iter().map(|(id, server)| {
         [
             server.name.clone(),
@@ -36,7 +36,7 @@ pub(super) fn health(state: &StateAnswer) -> String {
             server.last_index.to_string(),
         ]
     });
-    output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
+    output::table_with_heading(heading, rows)
 }
 
 pub(super) fn state(state: &StateAnswer) -> String {

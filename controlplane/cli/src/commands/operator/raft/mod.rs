@@ -53,10 +53,9 @@ impl Raft {
 }
 
 fn table(answer: &RaftAnswer) -> String {
-    let heading = ["Node", "ID", "Address", "State", "Voter", "RaftProtocol"].map(str::to_owned);
     let rows = answer.servers.iter().map(|server| {
         let (state, voter) = (if server.leader { "leader" } else { "follower" }, server.voter.to_string());
         [server.node.as_str(), &server.id, &server.address, state, &voter, &server.protocol_version].map(str::to_owned)
     });
-    output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
+    output::table_with_heading(["Node", "ID", "Address", "State", "Voter", "RaftProtocol"], rows)
 }

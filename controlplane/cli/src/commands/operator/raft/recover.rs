@@ -87,11 +87,10 @@ fn check_address(address: &str) -> Result<(), Failure> {
 }
 
 fn table(members: &BTreeMap<u64, Server>) -> String {
-    let heading = ["Node", "ID", "Address", "Voter"].map(str::to_owned);
     let rows = members.values().map(|server| {
         [server.name.clone(), server.server_id.clone(), server.address.clone(), (!server.read_replica).to_string()]
     });
-    output::table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>())
+    output::table_with_heading(["Node", "ID", "Address", "Voter"], rows)
 }
 
 #[cfg(test)]
