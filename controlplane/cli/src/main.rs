@@ -19,6 +19,7 @@ mod kv;
 mod labels;
 mod lock;
 mod output;
+mod process;
 mod usage;
 mod view;
 mod wait;

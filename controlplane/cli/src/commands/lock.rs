@@ -1,12 +1,13 @@
 //! `weft lock`: runs a command while a lock is held.
 
 use std::ffi::{OsStr, OsString};
+use std::pin::pin;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::process::{Child, Command};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::signal;
 use tokio::time::{Instant, timeout};
 use weft_model::GoDuration;
 
@@ -14,6 +15,7 @@ use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, FAILED, Failure, NO_ANSWER};
 use crate::lock::{Lock as HeldLock, LockOptions};
+use crate::process::{stop_signal, user_command};
 
 /// How long the command that `weft lock` started may take to exit after SIGTERM, before it gets SIGKILL.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -92,20 +94,16 @@ impl Lock {
         });
         let lock = HeldLock::begin(&client, options).await?;
         self.print_verbose("Attempting lock acquisition");
-        let (mut interrupted, mut terminated) = signals()?;
+        let mut stop = pin!(stop_signal()?);
         let deadline = self.timeout.filter(|timeout| !timeout.is_zero()).map(|timeout| Instant::now() + timeout);
         let acquired = tokio::select! {
             acquired = lock.acquire(deadline) => acquired,
-            _ = interrupted.recv() => Ok(false),
-            _ = terminated.recv() => Ok(false),
+            _ = &mut stop => Ok(false),
         };
         let outcome = match acquired {
             Ok(true) => {
                 self.print_verbose("Starting handler");
-                let end = self.handle(env, &lock, async {
-                    tokio::select! { _ = interrupted.recv() => {}, _ = terminated.recv() => {} }
-                });
-                self.report(end.await)
+                self.report(self.handle(env, &lock, stop).await)
             }
             Ok(false) => Err(Failure::new("Shutdown triggered or timeout during lock acquisition")),
             Err(failure) => Err(failure),
@@ -136,17 +134,12 @@ impl Lock {
     }
 
     /// Runs the user's command until it ends, the lock is lost, or a signal interrupts this process.
-    async fn handle(
-        &self,
-        env: &Env,
-        lock: &HeldLock,
-        interrupted: impl Future<Output = ()>,
-    ) -> Result<CommandEnd, Failure> {
+    async fn handle(&self, env: &Env, lock: &HeldLock, stop: impl Future) -> Result<CommandEnd, Failure> {
         let mut child = self.command(env).spawn().context(self.running())?;
         let end = tokio::select! {
             status = child.wait() => CommandEnd::ByItself(status.context(self.running())?),
             () = lock.lost() => CommandEnd::LockLost,
-            () = interrupted => CommandEnd::Interrupted,
+            _ = stop => CommandEnd::Interrupted,
         };
         if !matches!(end, CommandEnd::ByItself(_)) {
             self.end_child(&mut child).await;
@@ -159,19 +152,8 @@ impl Lock {
     }
 
     fn command(&self, env: &Env) -> Command {
-        let mut command = if self.shell {
-            let mut command = Command::new(env.plain("SHELL").unwrap_or("/bin/sh"));
-            command.arg("-c").arg(self.child.join(OsStr::new(" ")));
-            command
-        } else {
-            // The command has at least one word, because clap requires it.
-            let (program, args) =
-                self.child.split_first().map_or((OsStr::new(""), &[][..]), |(first, rest)| (first.as_os_str(), rest));
-            let mut command = Command::new(program);
-            command.args(args);
-            command
-        };
-        command.env("CONSUL_LOCK_HELD", "true").env("WEFT_LOCK_HELD", "true").kill_on_drop(true);
+        let mut command = user_command(&self.child, self.shell, env);
+        command.env("CONSUL_LOCK_HELD", "true").env("WEFT_LOCK_HELD", "true");
         if self.pass_stdin {
             command.stdin(Stdio::inherit());
         } else {
@@ -221,11 +203,6 @@ impl Lock {
             }
         }
     }
-}
-
-pub(super) fn signals() -> Result<(tokio::signal::unix::Signal, tokio::signal::unix::Signal), Failure> {
-    let watch = |kind| signal(kind).context("cannot watch for signals");
-    Ok((watch(SignalKind::interrupt())?, watch(SignalKind::terminate())?))
 }
 
 fn describe(status: ExitStatus) -> String {

@@ -1,13 +1,12 @@
 //! `weft watch`: prints data of the cluster, or runs a command with every change of it.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use clap::ArgAction;
 use serde_json::Value;
 use tokio::io::AsyncWriteExt;
-use tokio::process::Command;
 use tokio::time::sleep;
 use weft_backoff::Backoff;
 
@@ -15,6 +14,7 @@ use crate::client::{Client, ClientError, HttpFlags, Request, encode_key, encode_
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, FAILED, Failure};
 use crate::output;
+use crate::process::user_command;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -131,16 +131,8 @@ impl Watch {
     }
 
     async fn handle(&self, env: &Env, index: u64, found: &Value) -> Result<ExitStatus, Failure> {
-        let mut command = if self.shell {
-            let mut shell = Command::new(env.plain("SHELL").unwrap_or("/bin/sh"));
-            shell.arg("-c").arg(self.child.join(OsStr::new(" ")));
-            shell
-        } else {
-            let mut command = Command::new(&self.child[0]);
-            command.args(&self.child[1..]);
-            command
-        };
-        let started = command.env("CONSUL_INDEX", index.to_string()).stdin(Stdio::piped()).kill_on_drop(true).spawn();
+        let mut command = user_command(&self.child, self.shell, env);
+        let started = command.env("CONSUL_INDEX", index.to_string()).stdin(Stdio::piped()).spawn();
         let mut child = started.context("Error executing handler")?;
         if let Some(mut input) = child.stdin.take() {
             // The command may exit without reading its input, so a failed write is not an error.

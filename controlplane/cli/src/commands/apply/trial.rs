@@ -8,10 +8,10 @@ use weft_model::GoDuration;
 use weft_state::wire::OpenEnum;
 
 use crate::client::{Client, Json, Request};
-use crate::commands::lock::signals;
 use crate::failure::{Context, Failure};
 use crate::labels;
 use crate::output;
+use crate::process::stop_signal;
 
 /// How long the proxies may take to begin reporting, and how often the command asks for that.
 const START_MAX: Duration = Duration::from_secs(15);
@@ -48,7 +48,7 @@ impl TrialFlags {
     /// request that would write the entries.
     pub(super) async fn run(&self, client: &Client, transaction: Request<'_>) -> Result<Option<Report>, Failure> {
         let Some(duration) = self.trial else { return Ok(None) };
-        let (mut interrupted, mut terminated) = signals()?;
+        let stop = stop_signal()?;
         // A server that knows no trials would write the entries without `dry-run`.
         let start = self.with_budget(transaction).param("dry-run", "").param("trial", &duration.to_string());
         let start = start.param_if("primary-only", self.primary_only.then_some("true"));
@@ -65,8 +65,7 @@ impl TrialFlags {
         let path = format!("/v1/weft/trial/{id}");
         let report = tokio::select! {
             report = self.watch(client, &path, duration.0) => report,
-            _ = interrupted.recv() => Err(Failure::new("The trial was interrupted; nothing was written")),
-            _ = terminated.recv() => Err(Failure::new("The trial was terminated; nothing was written")),
+            how = stop => Err(Failure::new(format!("The trial was {how}; nothing was written"))),
         };
         if let Err(error) = client.delete(&path).send_optional().await {
             eprintln!("Error ending the trial, which ends by itself at {until}: {error}");

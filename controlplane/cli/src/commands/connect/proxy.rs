@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::thread::available_parallelism;
 use std::time::Duration;
 
-use tokio::signal::unix::{SignalKind, signal};
+use futures::FutureExt as _;
 use tokio::time::timeout;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -28,6 +28,7 @@ use crate::client::Address;
 use crate::env::Env;
 use crate::envoy_bootstrap;
 use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::process::stop_signal;
 
 const ADMIN: &str = "127.0.0.1:19000";
 
@@ -120,11 +121,7 @@ impl Proxy {
             state,
             predecessor,
         };
-        let mut terminated = signal(SignalKind::terminate()).context("cannot watch for signals")?;
-        let mut interrupted = signal(SignalKind::interrupt()).context("cannot watch for signals")?;
-        let stop = async {
-            tokio::select! { _ = terminated.recv() => {}, _ = interrupted.recv() => {} }
-        };
+        let stop = stop_signal()?.map(drop);
         let outcome = weft_proxy_lite::run(settings, stop).await;
         outcome.map_err(|error| Failure::new(format!("==> {error:#}")))?;
         Ok(DONE)

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
@@ -22,6 +23,7 @@ use super::lookup::Services;
 use crate::client::{Client, ClientError, encode_segment};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::process::stop_signal;
 
 /// The interval between queries of the agent, and the minimum time before a proxy process is restarted.
 const EVERY: Duration = Duration::from_secs(1);
@@ -59,8 +61,7 @@ struct Supervisor {
 
 /// Runs a proxy process for each sidecar until SIGTERM or SIGINT.
 pub(super) async fn run(wanted: Sidecars, env: &Env) -> CommandResult {
-    let mut terminated = signal(SignalKind::terminate()).context("cannot watch for signals")?;
-    let mut interrupted = signal(SignalKind::interrupt()).context("cannot watch for signals")?;
+    let mut stop = pin!(stop_signal()?);
     let mut upgrade_requested = signal(SignalKind::user_defined2()).context("cannot watch for signals")?;
     // The path of this program is read at the start, before an upgrade can replace the file.
     let path = std::env::current_exe().context("cannot find the path of this program")?;
@@ -83,8 +84,7 @@ pub(super) async fn run(wanted: Sidecars, env: &Env) -> CommandResult {
                 let error = supervisor.upgrade().await;
                 tracing::warn!("cannot upgrade the proxies: {error}");
             }
-            _ = terminated.recv() => break,
-            _ = interrupted.recv() => break,
+            _ = &mut stop => break,
         }
     }
     supervisor.end().await;

@@ -15,7 +15,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::{ArgAction, ValueEnum};
 use serde_json::json;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep_until};
 use weft_api::wire::agent::SelfRow;
 use weft_model::GoDuration;
@@ -24,6 +23,7 @@ use crate::client::{Client, HttpFlags};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
+use crate::process::stop_signal;
 use capture::CaptureDir;
 
 /// The minimum of `--duration` and `--interval`: capturing the data takes some time itself.
@@ -139,8 +139,7 @@ impl Debug {
         targets: &BTreeSet<CaptureTarget>,
     ) -> Result<(), Failure> {
         let end = Instant::now() + self.duration;
-        let mut interrupted = signal(SignalKind::interrupt()).context("cannot watch for signals")?;
-        let mut terminated = signal(SignalKind::terminate()).context("cannot watch for signals")?;
+        let stop = stop_signal()?;
         for (target, path, file) in [
             (CaptureTarget::Agent, "/v1/agent/self", "agent.json"),
             (CaptureTarget::Host, "/v1/agent/host", "host.json"),
@@ -164,8 +163,7 @@ impl Debug {
         };
         tokio::select! {
             _ = futures::future::join(metrics, async { drop(tokio::time::timeout_at(end, logs).await) }) => {}
-            _ = interrupted.recv() => eprintln!("Interrupted: keeping the data so far"),
-            _ = terminated.recv() => eprintln!("Interrupted: keeping the data so far"),
+            _ = stop => eprintln!("Interrupted: keeping the data so far"),
         }
         Ok(())
     }

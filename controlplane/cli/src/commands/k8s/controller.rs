@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tokio::signal::unix::{SignalKind, signal};
+use futures::FutureExt as _;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -15,6 +15,7 @@ use super::ContextFlag;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::input;
+use crate::process::stop_signal;
 
 /// Run the controller that injects sidecars, registers pods and writes config entries; the chart runs this command
 #[derive(Debug, clap::Args)]
@@ -50,11 +51,7 @@ impl Controller {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
         let runtime = runtime.context("cannot start the async runtime")?;
         let outcome = runtime.block_on(async {
-            let mut terminated = signal(SignalKind::terminate()).context("cannot watch for signals")?;
-            let mut interrupted = signal(SignalKind::interrupt()).context("cannot watch for signals")?;
-            let stop = async {
-                tokio::select! { _ = terminated.recv() => {}, _ = interrupted.recv() => {} }
-            };
+            let stop = stop_signal()?.map(drop);
             let replica = Replica { name, listen: self.listen };
             weft_k8s::run(self.context.connect().await?, settings, replica, stop).await.map_err(Failure::new)
         });

@@ -3,15 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 use weft_model::GoDuration;
 
 use super::save_to;
 use crate::client::{Client, HttpFlags};
 use crate::env::Env;
-use crate::failure::{CommandResult, Context, DONE, Failure, plain_io};
+use crate::failure::{CommandResult, DONE, Failure, plain_io};
 use crate::lock::{Lock, LockOptions};
+use crate::process::stop_signal;
 
 const ENDING: &str = ".snap";
 
@@ -58,12 +58,10 @@ impl Agent {
             self.save(&client).await?;
             return Ok(DONE);
         }
-        let watch = |kind| signal(kind).context("cannot watch for signals");
-        let (mut interrupted, mut terminated) = (watch(SignalKind::interrupt())?, watch(SignalKind::terminate())?);
+        let stop = stop_signal()?;
         tokio::select! {
             never = self.keep_saving(&client) => never,
-            _ = interrupted.recv() => Ok(DONE),
-            _ = terminated.recv() => Ok(DONE),
+            _ = stop => Ok(DONE),
         }
     }
 
