@@ -15,7 +15,8 @@ pub(crate) const NO_COMMAND: u8 = 127;
 pub(crate) type CommandResult = Result<u8, Failure>;
 
 /// The error message of a failed command, with the exit code.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
 pub(crate) struct Failure {
     pub(crate) message: String,
     pub(crate) code: u8,
@@ -42,12 +43,6 @@ pub(crate) trait Context<T> {
 impl<T, E: fmt::Display> Context<T> for Result<T, E> {
     fn context(self, doing: impl fmt::Display) -> Result<T, Failure> {
         self.map_err(|why| Failure::new(format!("{doing}: {why}")))
-    }
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
     }
 }
 

@@ -24,10 +24,8 @@ pub(crate) struct ForceLeave {
 impl ForceLeave {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
-        let mut request = client.put(format!("/v1/agent/force-leave/{}", encode_segment(&self.node)));
-        if self.prune {
-            request = request.param("prune", "");
-        }
+        let request = client.put(format!("/v1/agent/force-leave/{}", encode_segment(&self.node)));
+        let request = request.param_if("prune", self.prune.then_some(""));
         request.param_if("wan", self.wan.then_some("1")).send().await.context("Error force leaving")?;
         Ok(DONE)
     }

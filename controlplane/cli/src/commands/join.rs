@@ -28,11 +28,8 @@ impl Join {
                 eprintln!("Error joining address '{address}': expected HOST or HOST:PORT");
                 continue;
             }
-            let mut request = client.put(format!("/v1/agent/join/{}", encode_segment(address)));
-            if self.wan {
-                request = request.param("wan", "1");
-            }
-            match request.send().await {
+            let request = client.put(format!("/v1/agent/join/{}", encode_segment(address)));
+            match request.param_if("wan", self.wan.then_some("1")).send().await {
                 Ok(_) => joined += 1,
                 Err(error) => eprintln!("Error joining address '{address}': {error}"),
             }

@@ -57,17 +57,13 @@ pub(crate) struct Lock {
         default_missing_value = "true", action = clap::ArgAction::Set)]
     shell: bool,
     /// How long to wait for the lock; 0 waits forever
-    #[arg(long, value_name = "DURATION", visible_alias = "try", value_parser = duration)]
-    timeout: Option<Duration>,
+    #[arg(long, value_name = "DURATION", visible_alias = "try", value_parser = GoDuration::parse)]
+    timeout: Option<GoDuration>,
     /// Print progress messages
     #[arg(long)]
     verbose: bool,
     #[command(flatten)]
     http: HttpFlags,
-}
-
-fn duration(text: &str) -> Result<Duration, String> {
-    GoDuration::parse(text).map(|duration| duration.0)
 }
 
 /// How the command that `weft lock` started has ended.
@@ -95,7 +91,7 @@ impl Lock {
         let lock = HeldLock::begin(&client, options).await?;
         self.print_verbose("Attempting lock acquisition");
         let mut stop = pin!(stop_signal()?);
-        let deadline = self.timeout.filter(|timeout| !timeout.is_zero()).map(|timeout| Instant::now() + timeout);
+        let deadline = self.timeout.filter(|timeout| !timeout.is_zero()).map(|timeout| Instant::now() + timeout.0);
         let acquired = tokio::select! {
             acquired = lock.acquire(deadline) => acquired,
             _ = &mut stop => Ok(false),

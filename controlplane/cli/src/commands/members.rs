@@ -36,10 +36,8 @@ impl Members {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let wanted = Regex::new(&self.status).context("Failed to compile status regexp")?;
         let client = self.http.client(env)?;
-        let mut request = client.get("/v1/agent/members").param("segment", &self.segment);
-        if self.wan {
-            request = request.param("wan", "1");
-        }
+        let request = client.get("/v1/agent/members").param("segment", &self.segment);
+        let request = request.param_if("wan", self.wan.then_some("1"));
         let mut members: Vec<Member> = request.read().await.context("Error retrieving members")?;
         members.retain(|member| wanted.is_match(status(member)));
         members.sort_by(|one, other| one.name.cmp(&other.name));

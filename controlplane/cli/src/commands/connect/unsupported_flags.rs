@@ -5,14 +5,6 @@ use crate::failure::Failure;
 const UNREGISTERED: &str =
     "a proxy is configured by its registration: register the service with a sidecar, and give --sidecar-for ID";
 
-/// Returns an error with the reason `why` if one of the unsupported `flags` is given.
-fn refuse(flags: &[(&str, bool)], why: &str) -> Result<(), Failure> {
-    match flags.iter().find(|(_, is_given)| *is_given) {
-        Some((flag, _)) => Err(Failure::new(format!("{flag}: {why}"))),
-        None => Ok(()),
-    }
-}
-
 /// Flags with which Consul's built-in proxy runs without a registration.
 #[derive(Debug, clap::Args)]
 pub(super) struct UnregisteredFlags {
@@ -41,6 +33,9 @@ impl UnregisteredFlags {
             ("--register", self.register),
             ("--register-id", self.register_id.is_some()),
         ];
-        refuse(&given, UNREGISTERED)
+        match given.iter().find(|(_, is_given)| *is_given) {
+            Some((flag, _)) => Err(Failure::new(format!("{flag}: {UNREGISTERED}"))),
+            None => Ok(()),
+        }
     }
 }

@@ -22,12 +22,7 @@ const PASSED_ON: [Signal; 6] = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::
 const ENDED_BY_SIGNAL: i32 = 128;
 
 /// Runs the container's command and returns its exit code, which becomes that of the container.
-pub(super) fn run(command: Command) -> CommandResult {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.context("cannot start the async runtime")?.block_on(supervise(command))
-}
-
-async fn supervise(mut command: Command) -> CommandResult {
+pub(super) async fn run(mut command: Command) -> CommandResult {
     let mut child_ended = signal(SignalKind::child()).context("cannot watch for signals")?;
     let stream = |number: Signal| Ok((number, signal(SignalKind::from_raw(number.as_raw()))?));
     let signals: Vec<_> =

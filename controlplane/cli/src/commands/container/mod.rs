@@ -14,6 +14,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
+use crate::cli::run_async;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure, plain_io};
 
@@ -41,7 +42,7 @@ impl Container {
         let mut command = Command::new(std::env::current_exe().context("cannot find the weft binary")?);
         command.args(command_line(&self.arguments, env));
         if std::process::id() == 1 {
-            return init::run(command);
+            return run_async(init::run(command));
         }
         Err(Failure::new(format!("cannot run weft: {}", plain_io(&command.exec()))))
     }

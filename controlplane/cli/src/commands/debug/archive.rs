@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use super::capture;
 use crate::failure::{Failure, plain_io};
 
 /// The path of the archive for an output directory: the directory's path with `.tar.gz`.
@@ -21,7 +20,7 @@ pub(super) fn path(folder: &Path) -> PathBuf {
 /// Packs an output directory into its archive, and removes the directory.
 pub(super) fn create(folder: &Path) -> Result<PathBuf, Failure> {
     let file = path(folder);
-    let written = write(folder, &file).and_then(|()| capture::remove(folder));
+    let written = write(folder, &file).and_then(|()| std::fs::remove_dir_all(folder));
     written.map_err(|error| Failure::new(format!("{}: {}", file.display(), plain_io(&error))))?;
     Ok(file)
 }

@@ -1,6 +1,6 @@
 //! Saves the data that `weft debug` captures as files in a directory that only its owner can read.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{DirBuilder, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
@@ -74,9 +74,4 @@ impl CaptureDir {
         }
         OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)
     }
-}
-
-/// Removes the output directory of `weft debug`.
-pub(super) fn remove(path: &Path) -> io::Result<()> {
-    fs::remove_dir_all(path)
 }

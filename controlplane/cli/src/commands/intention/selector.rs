@@ -39,24 +39,21 @@ impl IntentionSelector {
 
     /// Queries the selected intention; `None` if it does not exist.
     pub(super) async fn fetch(&self, client: &Client) -> Result<Option<Json<Intention>>, ClientError> {
-        let request = match self {
-            Self::Id(id) => client.get(format!("/v1/connect/intentions/{}", encode_segment(id))),
-            Self::Pair { source, destination } => {
-                with_services(client.get("/v1/connect/intentions/exact"), source, destination)
-            }
-        };
-        request.fetch_optional().await?.map(Json::of).transpose()
+        self.request(|path| client.get(path)).fetch_optional().await?.map(Json::of).transpose()
     }
 
     /// Deletes the selected intention.
     pub(super) async fn delete(&self, client: &Client) -> Result<(), ClientError> {
-        let request = match self {
-            Self::Id(id) => client.delete(format!("/v1/connect/intentions/{}", encode_segment(id))),
+        self.request(|path| client.delete(path)).send().await.map(drop)
+    }
+
+    fn request<'a>(&self, to: impl FnOnce(String) -> Request<'a>) -> Request<'a> {
+        match self {
+            Self::Id(id) => to(format!("/v1/connect/intentions/{}", encode_segment(id))),
             Self::Pair { source, destination } => {
-                with_services(client.delete("/v1/connect/intentions/exact"), source, destination)
+                with_services(to("/v1/connect/intentions/exact".to_owned()), source, destination)
             }
-        };
-        request.send().await.map(drop)
+        }
     }
 
     /// The error for a selected intention that does not exist.

@@ -24,8 +24,8 @@ Examples:
   weft snapshot agent --interval 0 --local-path /var/backups/weft     # once")]
 pub(crate) struct Agent {
     /// Time between two snapshots; 0 saves one snapshot and exits
-    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration)]
-    interval: Duration,
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = GoDuration::parse)]
+    interval: GoDuration,
     /// Directory for the snapshots
     #[arg(long, value_name = "DIR", default_value = ".")]
     local_path: PathBuf,
@@ -45,15 +45,10 @@ pub(crate) struct Agent {
     http: HttpFlags,
 }
 
-fn duration(text: &str) -> Result<Duration, String> {
-    GoDuration::parse(text).map(|duration| duration.0)
-}
-
 impl Agent {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
-        std::fs::create_dir_all(&self.local_path)
-            .map_err(|error| self.cannot("cannot create", &self.local_path, &error))?;
+        std::fs::create_dir_all(&self.local_path).map_err(|error| cannot("cannot create", &self.local_path, &error))?;
         if self.interval.is_zero() {
             self.save(&client).await?;
             return Ok(DONE);
@@ -96,7 +91,7 @@ impl Agent {
         if !lock.acquire(None).await? {
             return Ok(());
         }
-        println!("Holding the lock {}, saving every {}", self.lock_key, GoDuration(self.interval));
+        println!("Holding the lock {}, saving every {}", self.lock_key, self.interval);
         tokio::select! {
             () = lock.lost() => Err(Failure::new("Lock lost: another snapshot agent takes over")),
             outcome = self.save_until_failing(client) => outcome,
@@ -116,7 +111,7 @@ impl Agent {
                     eprintln!("{failure}");
                 }
             }
-            sleep(self.interval).await;
+            sleep(self.interval.0).await;
         }
     }
 
@@ -135,13 +130,13 @@ impl Agent {
             return Ok(());
         }
         let folder = &self.local_path;
-        let entries = std::fs::read_dir(folder).map_err(|error| self.cannot("cannot read", folder, &error))?;
+        let entries = std::fs::read_dir(folder).map_err(|error| cannot("cannot read", folder, &error))?;
         let mut ours: Vec<PathBuf> =
             entries.filter_map(|entry| Some(entry.ok()?.path())).filter(|path| self.is_ours(path)).collect();
         ours.sort();
         let old = ours.len().saturating_sub(self.retain);
         for path in &ours[..old] {
-            std::fs::remove_file(path).map_err(|error| self.cannot("cannot remove", path, &error))?;
+            std::fs::remove_file(path).map_err(|error| cannot("cannot remove", path, &error))?;
         }
         Ok(())
     }
@@ -151,9 +146,8 @@ impl Agent {
         let number = name.strip_prefix(&format!("{}-", self.prefix)).and_then(|rest| rest.strip_suffix(ENDING));
         number.is_some_and(|number| number.len() == 20 && number.bytes().all(|byte| byte.is_ascii_digit()))
     }
+}
 
-    #[allow(clippy::unused_self)] // reads better beside its callers
-    fn cannot(&self, what: &str, path: &Path, error: &std::io::Error) -> Failure {
-        Failure::new(format!("{what} {}: {}", path.display(), plain_io(error)))
-    }
+fn cannot(what: &str, path: &Path, error: &std::io::Error) -> Failure {
+    Failure::new(format!("{what} {}: {}", path.display(), plain_io(error)))
 }

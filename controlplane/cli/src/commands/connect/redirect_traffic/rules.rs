@@ -1,7 +1,10 @@
 //! The rules of nftables that redirect the connections of applications to their proxy.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
+
+use crate::output::joined;
 
 /// The name of the table, and the mark and the routing table of connections that reach the proxy by TPROXY.
 const TABLE: &str = "weft";
@@ -43,7 +46,7 @@ impl Rules {
             .dns
             .into_iter()
             .flat_map(|dns| ["tcp", "udp"].map(|protocol| format!("{protocol} dport 53 dnat to {dns}")));
-        let own = format!("meta skuid {{ {} }} return", list(&self.uids));
+        let own = format!("meta skuid {{ {} }} return", joined(&self.uids, ", "));
         let local = "ip daddr 127.0.0.0/8 return".to_owned();
         let ports = excluded("tcp dport", &self.excluded_outbound_ports);
         let cidrs = excluded("ip daddr", &self.excluded_cidrs);
@@ -87,12 +90,8 @@ impl Rules {
     }
 }
 
-fn excluded<T: ToString>(what: &str, values: &[T]) -> Option<String> {
-    (!values.is_empty()).then(|| format!("{what} {{ {} }} return", list(values)))
-}
-
-fn list<T: ToString>(values: &[T]) -> String {
-    values.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+fn excluded<T: Display>(what: &str, values: &[T]) -> Option<String> {
+    (!values.is_empty()).then(|| format!("{what} {{ {} }} return", joined(values, ", ")))
 }
 
 fn chain(name: &str, hook: &str, rules: impl IntoIterator<Item = String>) -> String {
