@@ -15,7 +15,7 @@ pub(crate) struct CallFlags {
     /// Only calls to this service
     #[arg(long, value_name = "SERVICE")]
     pub(crate) to: Option<String>,
-    /// The time until now, from 10s to 1h [default: 5m]
+    /// Time window that ends now, from 10s to 1h [default: 5m]
     #[arg(long, value_name = "DURATION")]
     pub(crate) window: Option<String>,
 }
@@ -70,7 +70,7 @@ pub(crate) fn latency(millis: Option<f64>) -> String {
 pub(crate) fn incomplete(EdgesAnswer { servers, omitted, .. }: &EdgesAnswer) -> String {
     let mut lines = labels::unreported(servers);
     if *omitted > 0 {
-        lines += &format!("Pairs of services that are left out, because a server has no room for them: {omitted}\n");
+        lines += &format!("Pairs of services that are omitted, because a server has reached its limit: {omitted}\n");
     }
     lines
 }

@@ -123,7 +123,7 @@ pub(crate) async fn report(
 }
 
 fn describe(verb: &str, report: &ChangeReport, took: Duration) -> String {
-    let (seconds, open, unreported) = (took.as_secs_f64(), open_proxies(report), unreported_datacenters(report));
+    let (seconds, pending, unreported) = (took.as_secs_f64(), pending_proxies(report), unreported_datacenters(report));
     let count = format!("{} of {} proxies", report.enforced, report.concerned);
     let result = match (report.concerned == 0, unreported.is_empty()) {
         (true, true) => "The change concerns no proxy.".to_owned(),
@@ -132,7 +132,7 @@ fn describe(verb: &str, report: &ChangeReport, took: Duration) -> String {
             format!("Not known to be enforced. The datacenters that have answered: {count}.")
         }
     };
-    format!("{verb} as {}. {result}\n{open}{unreported}", report.change)
+    format!("{verb} as {}. {result}\n{pending}{unreported}", report.change)
 }
 
 /// One line for each datacenter that has not reported its proxies.
@@ -147,7 +147,7 @@ pub(crate) fn unreported_datacenters(report: &ChangeReport) -> String {
 }
 
 /// One line for each proxy in the report about a change that does not enforce the change.
-pub(crate) fn open_proxies(report: &ChangeReport) -> String {
+pub(crate) fn pending_proxies(report: &ChangeReport) -> String {
     let row = |OpenRow { datacenter, node, proxy, standing, why, .. }: &OpenRow| {
         let place = datacenter.as_ref().map(|name| format!(" in {name}")).unwrap_or_default();
         [format!("  {node}/{proxy}{place}"), standing.to_string(), why.trim_end().to_owned()]
@@ -155,6 +155,6 @@ pub(crate) fn open_proxies(report: &ChangeReport) -> String {
     let named: Vec<_> = report.open.iter().map(row).collect();
     match report.concerned.saturating_sub(report.enforced + named.len()) {
         0 => output::table(&named),
-        more => format!("{}  Open proxies that are not named: {more}\n", output::table(&named)),
+        more => format!("{}  More proxies that have not acknowledged the change: {more}\n", output::table(&named)),
     }
 }

@@ -38,7 +38,7 @@ fn forbidden(target: &str, text: &str, token_source: &TokenSource) -> String {
             )
         }
         Some(_) if missing => format!(
-            "The token from {} is not known in this cluster: it was deleted, has expired or belongs to another \
+            "The token from {} is not known in this cluster: it was deleted, has expired or is from another \
              cluster. Give another one {ANOTHER_TOKEN}.",
             token_source.source
         ),

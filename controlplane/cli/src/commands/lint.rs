@@ -20,8 +20,8 @@ use crate::view::{View, ViewFlags};
 
 /// Find likely mistakes in config entries and registrations
 ///
-/// Without files, the command checks what the cluster has stored. With files, it checks what writing these config
-/// entries would bring, and writes nothing. Codes in the Meta key "weft-lint-ignore" of an entry or a service are not
+/// Without files, the command checks what the cluster has stored. With files, it checks the state after these config
+/// entries are written, but writes nothing. Codes in the Meta key "weft-lint-ignore" of an entry or a service are not
 /// reported for it. Exit code 0 means that there is no error and no warning, 2 that there is one, 1 that the check
 /// was not possible.
 #[derive(Debug, clap::Args)]

@@ -31,7 +31,7 @@ pub(crate) struct Prove {
     /// Also follow chains of calls through other services
     #[arg(long, requires = "words")]
     through: bool,
-    /// Service that counts neither as a caller nor as a link of a chain; may be given several times
+    /// Service that counts neither as a caller nor as a hop in a chain of calls; may be given several times
     #[arg(long, value_name = "SERVICE", requires = "words")]
     except: Vec<String>,
     /// Only requests with this method; may be given several times

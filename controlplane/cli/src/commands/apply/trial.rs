@@ -26,19 +26,19 @@ type Report = Json<Option<TrialReport>>;
 /// The flags for a trial and its budget.
 #[derive(Debug, clap::Args)]
 pub(super) struct TrialFlags {
-    /// First let the sidecars judge live requests by the new intentions for this time; write only if the budget is kept
+    /// First evaluate the new intentions on live requests for this long; write only if --max-refused is not exceeded
     #[arg(long, value_name = "DURATION", value_parser = GoDuration::parse)]
     trial: Option<GoDuration>,
-    /// Number of calls that the trial may find refused, or a share such as 0.1% [default: 0]
+    /// Maximum number of calls that the new intentions would refuse, or a share such as 0.1% [default: 0]
     #[arg(long, value_name = "BUDGET", requires = "trial")]
     max_refused: Option<String>,
     /// Apply the budget to each pair of services, instead of all together
     #[arg(long, requires = "trial")]
     per_pair: bool,
-    /// Number of calls that the trial has to judge [default: 1000]
+    /// Minimum number of calls that the trial must evaluate [default: 1000]
     #[arg(long, value_name = "NUMBER", requires = "trial")]
     min_requests: Option<u64>,
-    /// Accept that the trial judges no call in secondary datacenters
+    /// Accept that the trial evaluates no call in secondary datacenters
     #[arg(long, requires = "trial")]
     primary_only: bool,
 }

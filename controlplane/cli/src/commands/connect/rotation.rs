@@ -14,7 +14,7 @@ const ROTATION: &str = "/v1/weft/rotation";
 
 /// Replace the CA root by a generated one
 ///
-/// The new root signs when all proxies trust it. Exit code 2 means that some do not yet; the servers go on without this
+/// The new root signs when all proxies trust it. Exit code 2 means that some do not yet; the servers continue without this
 /// command.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -56,7 +56,7 @@ pub(crate) struct Request {
 
 /// Replace the CA root by the certificate that an outside CA has signed
 ///
-/// The certificate signs when all proxies trust it. Exit code 2 means that some do not yet; the servers go on without
+/// The certificate signs when all proxies trust it. Exit code 2 means that some do not yet; the servers continue without
 /// this command.
 #[derive(Debug, clap::Args)]
 #[command(
@@ -112,7 +112,7 @@ fn print(rotation: Json<RotationAnswer>) -> CommandResult {
 }
 
 fn view(Json { typed: rotation, raw: json }: Json<RotationAnswer>) -> View {
-    let heading = ["Root", "Role", "Signed by", "Ends", "Trusted until"];
+    let heading = ["Root", "Role", "Signed by", "Expires", "Trusted until"];
     let roots = rotation.roots.iter().map(|root| {
         let signer = if root.outside_ca { "outside CA" } else { "itself" }.to_owned();
         let trusted_until = time(root.trusted_until.as_deref().unwrap_or_default());
@@ -131,18 +131,19 @@ fn view(Json { typed: rotation, raw: json }: Json<RotationAnswer>) -> View {
 
 fn describe(distribution: &Distribution, is_staged: bool) -> String {
     let proxies = &distribution.proxies;
-    let mut open = wait::open_proxies(proxies);
+    let mut pending = wait::pending_proxies(proxies);
     for datacenter in &distribution.open_datacenters {
-        open += &format!("  The datacenter {} has not confirmed it for its proxies.\n", printable(datacenter.as_str()));
+        pending +=
+            &format!("  The datacenter {} has not confirmed it for its proxies.\n", printable(datacenter.as_str()));
     }
     let trust = format!("{} of {} proxies trust the new root", proxies.enforced, proxies.concerned);
     let until = time(&distribution.absent_count_until);
-    match (is_staged, open.is_empty()) {
+    match (is_staged, pending.is_empty()) {
         (true, true) => format!("\nStaged: {trust}.\n"),
         (false, true) => format!("\nActive: {trust}.\n"),
         (true, false) => {
-            format!("\nStaged: {trust}. Waiting for:\n{open}Proxies that are not connected count until {until}.\n")
+            format!("\nStaged: {trust}. Waiting for:\n{pending}Proxies that are not connected count until {until}.\n")
         }
-        (false, false) => format!("\nActive: {trust}. Calls of these may fail until they have it:\n{open}"),
+        (false, false) => format!("\nActive: {trust}. Calls of these may fail until they have it:\n{pending}"),
     }
 }

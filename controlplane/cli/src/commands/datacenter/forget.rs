@@ -8,7 +8,7 @@ use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
 
-/// Remove a datacenter that is gone or was built anew
+/// Remove a datacenter that no longer exists or was rebuilt
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  weft datacenter forget dc3")]
 pub(crate) struct Forget {

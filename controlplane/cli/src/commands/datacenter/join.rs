@@ -86,7 +86,7 @@ impl Join {
                     "Warning: imported routes of API gateways have the same age: of two that conflict, the first name wins"
                 );
             }
-            if !self.goes_on(&[&import.left[..], &lost[..]].concat())? {
+            if !self.should_proceed(&[&import.left[..], &lost[..]].concat())? {
                 return Ok(DONE);
             }
             import_and_join(&client, &there, &import).await?;
@@ -101,7 +101,7 @@ impl Join {
     }
 
     /// Whether to import and join although the data `left` is not imported. A dry run does neither.
-    fn goes_on(&self, left: &[String]) -> Result<bool, Failure> {
+    fn should_proceed(&self, left: &[String]) -> Result<bool, Failure> {
         let is_refused = !left.is_empty() && !self.discard;
         let remedy = "Run the command with --import --discard to join without it.";
         if is_refused && !self.dry_run {

@@ -11,7 +11,7 @@ const SET_ASIDE: &str = "/v1/weft/federation/set-aside";
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  weft datacenter set-aside > replaced.json\n  weft datacenter set-aside --delete")]
 pub(crate) struct SetAside {
-    /// Delete them for good
+    /// Delete these config entries and ACLs permanently
     #[arg(long)]
     delete: bool,
     #[command(flatten)]

@@ -16,7 +16,7 @@ use crate::output::{self, Format, FormatFlag, printable};
 /// The number of details that are printed for one check.
 const DETAILS_MAX: usize = 10;
 
-/// Check the cluster, the control plane and the pods of the mesh, and say how to mend each fault
+/// Check the cluster, the control plane and the pods of the mesh, and say how to fix each problem
 ///
 /// The exit code is 1 if a check fails. Warnings do not change it.
 #[derive(Debug, clap::Args)]

@@ -18,16 +18,15 @@ use crate::labels;
 use crate::view::{View, ViewFlags};
 use crate::wait;
 
-/// Show whether each proxy has accepted its configuration
+/// Show whether each proxy has acknowledged its configuration
 ///
-/// The state "in step" means that the proxy has accepted all resources, "waiting" that it has not answered yet,
-/// "refused" that it has rejected resources (NACK), and "away" that it is registered but connected to no server. A
-/// rejection is shown with the proxy's error message, and the proxy keeps its previous configuration. A notice names a
-/// setting that has no effect, or a different one than requested. Requests are sent only to proxies whose health is
-/// passing or warning.
+/// A proxy has acknowledged all resources (the state "in step"), has not acknowledged them yet ("waiting"), has rejected
+/// some (NACK, "refused"), or is registered but connected to no server ("away"). A rejection is shown with the proxy's
+/// error message, and the proxy keeps its previous configuration. A notice names a setting that has no effect, or a
+/// different one than requested. Requests are sent only to proxies whose health is passing or warning.
 ///
-/// With --all or --lagging, exit code 2 means that a proxy lags; with --wait, that the time is over. Without these
-/// flags, the list has the connected proxies, and --format json prints those of one server.
+/// With --all or --lagging, exit code 2 means that a proxy has not acknowledged its configuration; with --wait, a
+/// timeout. Without these flags, the list has the connected proxies, and --format json prints those of one server.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -35,18 +34,18 @@ Examples:
   weft proxies --detailed
   weft proxies --all --format json
   weft proxies --lagging --watch
-  weft proxies --wait 0 --service api     # until the newest change is in force on all proxies of api")]
+  weft proxies --wait 0 --service api     # until all proxies of api enforce the newest change")]
 pub(crate) struct Proxies {
     /// Show the state of each type of xDS resource
     #[arg(long, conflicts_with_all = ["all", "lagging", "wait", "service"])]
     detailed: bool,
-    /// List all registered proxies, and on how many the newest change of intentions or config entries is in force
+    /// List all registered proxies, and how many enforce the newest change of intentions or config entries
     #[arg(long)]
     all: bool,
-    /// Like --all, but list only the proxies that are not in step
+    /// Like --all, but list only the proxies that have not acknowledged their configuration
     #[arg(long)]
     lagging: bool,
-    /// Wait until the change with this index is in force on all registered proxies; 0 is the newest change
+    /// Wait until all registered proxies enforce the change with this index; 0 is the newest change
     #[arg(long, value_name = "INDEX", conflicts_with = "watch")]
     wait: Option<u64>,
     /// How long --wait waits at most
@@ -142,7 +141,9 @@ impl Proxies {
         let Json { typed: report, raw } = report.context("Error asking the other datacenters")?;
         view.has_fault = !report.complete;
         view.text += &match view.has_fault {
-            true => format!("Not confirmed:\n{}{}", wait::open_proxies(&report), wait::unreported_datacenters(&report)),
+            true => {
+                format!("Not confirmed:\n{}{}", wait::pending_proxies(&report), wait::unreported_datacenters(&report))
+            }
             false => "The other datacenters have confirmed it for the proxies that it concerns.\n".to_owned(),
         };
         view.json["Federation"] = raw;

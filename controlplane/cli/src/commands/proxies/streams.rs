@@ -55,7 +55,7 @@ fn details(proxies: &[Stream]) -> String {
 /// Whether a proxy has accepted the xDS resources of one type.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SyncState {
-    InStep,
+    Acknowledged,
     Waiting,
     Refused,
 }
@@ -65,12 +65,13 @@ impl SyncState {
         if of_type.last_nack.as_ref().is_some_and(|nack| nack.nonce == of_type.sent_nonce) {
             return Self::Refused;
         }
-        if of_type.sent_version == of_type.acked_version { Self::InStep } else { Self::Waiting }
+        if of_type.sent_version == of_type.acked_version { Self::Acknowledged } else { Self::Waiting }
     }
 
     fn word(self) -> &'static str {
         match self {
-            Self::InStep => "in step",
+            // The API's name of the state, which scripts search for.
+            Self::Acknowledged => "in step",
             Self::Waiting => "waiting",
             Self::Refused => "refused",
         }
@@ -90,7 +91,7 @@ fn state(proxy: &Stream) -> String {
         (!names.is_empty()).then(|| format!("{}: {}", sync_state.word(), names.join(", ")))
     };
     let worst: Vec<_> = [SyncState::Refused, SyncState::Waiting].into_iter().filter_map(named).collect();
-    let state = if worst.is_empty() { SyncState::InStep.word().to_owned() } else { worst.join("; ") };
+    let state = if worst.is_empty() { SyncState::Acknowledged.word().to_owned() } else { worst.join("; ") };
     match own_notices(proxy).count() {
         0 => state,
         1 => format!("{state}, 1 notice"),

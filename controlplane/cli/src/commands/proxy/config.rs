@@ -12,7 +12,7 @@ use crate::labels;
 use crate::output::{self, or_empty, printable};
 use crate::view::{View, ViewFlags};
 
-/// Show the xDS resources that a proxy was sent, and which of them it holds
+/// Show the xDS resources that a proxy was sent, and which of them it has acknowledged
 ///
 /// A proxy holds the version of a resource that it has last acknowledged. Private keys, inline files, credentials and
 /// the values of added request headers are never shown. Exit code 0 means that the proxy holds all listed resources, 2
@@ -36,7 +36,7 @@ pub(crate) struct Config {
     /// Print each resource as JSON
     #[arg(long, conflicts_with = "diff")]
     full: bool,
-    /// Print the fields in which the held resources (-) differ from the sent ones (+)
+    /// Print the fields in which the acknowledged resources (-) differ from the sent ones (+)
     #[arg(long)]
     diff: bool,
     #[command(flatten)]

@@ -121,8 +121,8 @@ async fn of_upstream(client: &Client, proxy: &ProxyRow, answer: &ProxyResources,
     let (from, to) = (proxy.service.to_string(), id.split('?').next().unwrap_or_default());
     let port_of = |id: &str| id.split(['?', '&']).find_map(|part| part.strip_prefix("port=")).map(str::to_owned);
     let port = port_of(&id);
-    let is_namesake = |other: &UpstreamRow| other.id.split('?').next() == Some(to) && port_of(&other.id) == port;
-    if id != to && answer.upstreams.iter().filter(|other| is_namesake(other)).count() > 1 {
+    let has_same_name = |other: &UpstreamRow| other.id.split('?').next() == Some(to) && port_of(&other.id) == port;
+    if id != to && answer.upstreams.iter().filter(|other| has_same_name(other)).count() > 1 {
         checks.push(Check::note(format!("Instances and intentions are not checked: several upstreams call {to}")));
         return checks;
     }

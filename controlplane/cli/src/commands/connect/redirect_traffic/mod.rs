@@ -35,26 +35,26 @@ pub(crate) struct RedirectTraffic {
     /// Numeric ID of the user that runs the proxy
     #[arg(long, value_name = "UID", required_unless_present = "remove")]
     proxy_uid: Option<u32>,
-    /// Port of the proxy for connections from others [default: that of the registration]
+    /// Port of the proxy for inbound connections [default: that of the registration]
     #[arg(long, value_name = "PORT")]
     proxy_inbound_port: Option<u16>,
-    /// Port of the proxy for the connections of others to one port of the application; may be given several times [default:
+    /// Port of the proxy for inbound connections to one port of the application; may be given several times [default:
     /// the named ports of the registration]
     #[arg(long, value_name = "PORT:PROXY PORT", value_parser = port_pair)]
     inbound_port: Vec<(u16, u16)>,
-    /// Port of the proxy for connections to others [default: that of the registration, else 15001]
+    /// Port of the proxy for outbound connections [default: that of the registration, else 15001]
     #[arg(long, value_name = "PORT")]
     proxy_outbound_port: Option<u16>,
-    /// Port whose connections from others stay; may be given several times
+    /// Port whose inbound connections are not redirected; may be given several times
     #[arg(long, value_name = "PORT")]
     exclude_inbound_port: Vec<u16>,
-    /// Port to which connections stay; may be given several times
+    /// Port to which outbound connections are not redirected; may be given several times
     #[arg(long, value_name = "PORT")]
     exclude_outbound_port: Vec<u16>,
-    /// Network to which connections stay, such as 10.0.0.0/8; may be given several times
+    /// Network to which connections are not redirected, such as 10.0.0.0/8; may be given several times
     #[arg(long, value_name = "NETWORK")]
     exclude_outbound_cidr: Vec<String>,
-    /// Numeric ID of another user whose connections stay; may be given several times
+    /// Numeric ID of another user whose connections are not redirected; may be given several times
     #[arg(long, value_name = "UID")]
     exclude_uid: Vec<u32>,
     /// IP address of the agent's DNS, to which queries are redirected
@@ -63,7 +63,7 @@ pub(crate) struct RedirectTraffic {
     /// Port of the agent's DNS, to which queries are redirected [default: 8600 with --consul-dns-ip]
     #[arg(long, value_name = "PORT")]
     consul_dns_port: Option<u16>,
-    /// Drop the connections of others over IPv6, which would reach the application without the proxy; with --remove, also
+    /// Drop inbound connections over IPv6, which would reach the application without the proxy; with --remove, also
     /// remove this rule
     #[arg(long)]
     refuse_ipv6: bool,
