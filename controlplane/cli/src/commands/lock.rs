@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::process::{Child, Command};
-use tokio::signal::unix::signal;
 use tokio::time::{Instant, timeout};
 use weft_model::GoDuration;
 
