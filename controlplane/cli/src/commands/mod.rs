@@ -1,6 +1,7 @@
 //! One module for each command or group of commands.
 //!
-//! A command is a struct of its flags. The method `run` queries the agent, prints the result and returns the exit code.
+//! A command is a struct of its flags, or a variant of its group's enum if it is short. The method `run` queries the
+//! agent, prints the result and returns the exit code.
 
 pub(crate) mod acl;
 pub(crate) mod agent;

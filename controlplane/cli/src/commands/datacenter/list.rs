@@ -1,4 +1,4 @@
-//! `weft datacenter list`.
+//! Formats the output of `weft datacenter list`.
 
 use weft_api::wire::datacenters::{DatacenterRole, Overview};
 

@@ -83,8 +83,8 @@ impl Peering {
                 });
                 let client = http.client(env)?;
                 let answer = client.post("/v1/peering/token").json(body).read_json::<PeeringTokenAnswer>().await;
-                format
-                    .print(&answer.context("Error generating a peering token")?, |answer| answer.peering_token.clone())
+                let answer = answer.context("Error generating a peering token")?;
+                format.print(&answer, |answer| answer.peering_token.clone())
             }
             Self::Establish { name, peering_token, meta, http } => {
                 let body = json!(EstablishRequest {
@@ -101,9 +101,8 @@ impl Peering {
                 query.print(env, &path(name), "Error reading the peering", show::details).await
             }
             Self::List(query) => {
-                query
-                    .print(env, "/v1/peerings", "Error listing peerings", |all: &Vec<PeeringRow>| show::table(all))
-                    .await
+                let table = |all: &Vec<PeeringRow>| show::table(all);
+                query.print(env, "/v1/peerings", "Error listing peerings", table).await
             }
             Self::Delete { name, http } => delete(&http.client(env)?, name).await,
         }

@@ -69,10 +69,9 @@ impl Session {
 }
 
 fn table(sessions: &[SessionRow<'_>]) -> String {
-    let heading = ["ID", "Name", "Node", "TTL", "Behavior"].map(str::to_owned);
+    let heading = ["ID", "Name", "Node", "TTL", "Behavior"];
     let rows = sessions
         .iter()
         .map(|one| [one.id.as_str(), &one.name, one.node.as_str(), &one.ttl, &one.behavior].map(str::to_owned));
-    let rows: Vec<_> = rows.collect();
-    if rows.is_empty() { String::new() } else { output::table(&[vec![heading], rows].concat()) }
+    if sessions.is_empty() { String::new() } else { output::table_with_heading(heading, rows) }
 }
