@@ -3,34 +3,26 @@
 
 use crate::{ClusterName, NAMESPACE, Place, qualified};
 
-/// A part of the dotted name of an Envoy cluster or listener; `end` is the regular expression of the separator after
-/// it.
-struct NamePart {
-    end: &'static str,
-    /// The quantifier of a part that may be missing; otherwise empty.
-    quantifier: &'static str,
-}
+/// A regular expression for one label of a dotted name.
+const LABEL: &str = "[^.]+";
+/// A regular expression for the label of a named port, which few names have.
+const PORT: &str = r"(?:_[^.]+\.)??";
 
-const DOT: NamePart = NamePart { end: r"\.", quantifier: "" };
-/// Most names have no subset. Envoy's expressions backtrack, so they try that first.
-const CLUSTER: &[NamePart] =
-    &[NamePart { end: "~", quantifier: "?" }, NamePart { end: r"\.", quantifier: "??" }, DOT, DOT, DOT, DOT, DOT];
-const UPSTREAM: &[NamePart] = &[DOT, DOT, DOT, DOT];
-
-/// Tags of cluster statistics, each with the positions in [`CLUSTER`] of the first and the last name part in its value.
-const CLUSTER_TAGS: [(&str, usize, usize); 9] = [
-    ("consul_destination_custom_hash", 0, 0),
-    ("consul_destination_service_subset", 1, 1),
-    ("consul_destination_service", 2, 2),
-    ("consul_destination_namespace", 3, 3),
-    ("consul_destination_datacenter", 4, 4),
-    ("consul_destination_routing_type", 5, 5),
-    ("consul_destination_trust_domain", 6, 6),
-    ("consul_destination_target", 0, 4),
-    ("consul_destination_full_target", 0, 6),
+/// Tags of cluster statistics.
+const CLUSTER_TAGS: [&str; 9] = [
+    "consul_destination_custom_hash",
+    "consul_destination_service_subset",
+    SERVICE_TAG,
+    "consul_destination_namespace",
+    "consul_destination_datacenter",
+    "consul_destination_routing_type",
+    "consul_destination_trust_domain",
+    "consul_destination_target",
+    "consul_destination_full_target",
 ];
+const SERVICE_TAG: &str = "consul_destination_service";
 
-/// Tags of the statistics of an upstream's listener, one for each part of [`UPSTREAM`].
+/// Tags of the statistics of an upstream's listener, one for each label of its [`upstream_prefix`].
 const UPSTREAM_TAGS: [&str; 4] =
     ["consul_upstream_service", "consul_upstream_namespace", "consul_upstream_partition", "consul_upstream_datacenter"];
 
@@ -43,11 +35,30 @@ pub fn service_cluster() -> String {
     format!(r"cluster\..+\.{NAMESPACE}\.[^.]+\.(?:internal|external)\.[^.]+\.consul\.")
 }
 
-/// The tags of clusters with their regular expressions.
+/// The tags of clusters with their regular expressions. Envoy removes the first group from the name of a statistic, and
+/// takes the second group as the tag's value. Of several expressions for one tag, the first one that matches counts.
 pub fn cluster_tags() -> impl Iterator<Item = (&'static str, String)> {
-    CLUSTER_TAGS
-        .into_iter()
-        .map(|(tag, first, last)| (tag, tag_regex(r"^cluster\.", CLUSTER, r"consul\.", (first, last))))
+    // The name of a service has several labels only after `_.`, which one group cannot express.
+    let escaped = format!(
+        r"^cluster\.((?:{LABEL}~)?{PORT}_\.(.+?)\.{NAMESPACE}\.{LABEL}\.(?:internal|external)\.{LABEL}\.consul\.)"
+    );
+    CLUSTER_TAGS.into_iter().flat_map(move |tag| {
+        let escaped = (tag == SERVICE_TAG).then(|| (tag, escaped.clone()));
+        escaped.into_iter().chain([(tag, cluster_regex(tag))])
+    })
+}
+
+/// Most names have neither a port nor a subset. Envoy's expressions backtrack (`std::regex`), so they try that first.
+fn cluster_regex(tag: &str) -> String {
+    let part = |name: &str, regex: &str| group_if(tag.strip_prefix("consul_destination_") == Some(name), regex);
+    let [prefixes, service, namespace, datacenter, routing, cluster_id] =
+        ["custom_hash", "service", "namespace", "datacenter", "routing_type", "trust_domain"]
+            .map(|name| part(name, LABEL));
+    let subset = part("service_subset", "[^._][^.]*");
+    let labels = format!(r"{PORT}(?:(?:{subset}\.)??{service}|_\..+?)");
+    let target = part("target", &format!(r"(?:{prefixes}~)?{labels}\.{namespace}\.{datacenter}"));
+    let full_target = part("full_target", &format!(r"{target}\.{routing}\.{cluster_id}"));
+    format!(r"^cluster\.({full_target}\.consul\.)")
 }
 
 /// The tags of a cluster with their values.
@@ -62,7 +73,7 @@ pub fn of_cluster(name: &ClusterName) -> Vec<(&'static str, String)> {
     let (subset, service) = (&name.labels.subset, &name.labels.service);
     let values = [prefixes.as_str(), subset, service, NAMESPACE, place, routing, cluster_id, target, full_target];
     let tags = CLUSTER_TAGS.into_iter().zip(values).filter(|(_, value)| !value.is_empty());
-    tags.map(|((tag, ..), value)| (tag, value.to_owned())).collect()
+    tags.map(|(tag, value)| (tag, value.to_owned())).collect()
 }
 
 /// The prefix of the statistics of an upstream's listener. `place` is a datacenter or a peer.
@@ -73,10 +84,9 @@ pub fn upstream_prefix(service: &str, place: &str) -> String {
 
 /// The tags of upstreams with their regular expressions, one for each of `filters`: the scopes before the prefix.
 pub fn upstream_tags(filters: &[&str]) -> impl Iterator<Item = (&'static str, String)> {
-    UPSTREAM_TAGS.into_iter().enumerate().flat_map(move |(part, tag)| {
-        filters
-            .iter()
-            .map(move |filter| (tag, tag_regex(&format!(r"^{filter}\.upstream\."), UPSTREAM, "", (part, part))))
+    UPSTREAM_TAGS.into_iter().flat_map(move |tag| {
+        let labels = UPSTREAM_TAGS.map(|other| group_if(other == tag, LABEL)).join(r"\.");
+        filters.iter().map(move |filter| (tag, format!(r"^{filter}\.upstream\.({labels}\.)")))
     })
 }
 
@@ -84,24 +94,13 @@ pub fn upstream_tags(filters: &[&str]) -> impl Iterator<Item = (&'static str, St
 #[must_use]
 pub fn of_upstream(prefix: &str) -> Option<Vec<(&'static str, String)>> {
     let mut parts: Vec<String> =
-        prefix.strip_prefix("upstream.")?.rsplitn(UPSTREAM.len(), '.').map(Into::into).collect();
+        prefix.strip_prefix("upstream.")?.rsplitn(UPSTREAM_TAGS.len(), '.').map(Into::into).collect();
     parts.reverse();
-    (parts.len() == UPSTREAM.len()).then(|| UPSTREAM_TAGS.into_iter().zip(parts).collect())
+    (parts.len() == UPSTREAM_TAGS.len()).then(|| UPSTREAM_TAGS.into_iter().zip(parts).collect())
 }
 
-/// Builds the regular expression of a statistics tag. Envoy removes the first group from the statistic's name and takes
-/// the second group as the tag's value: here the parts from `shown.0` to `shown.1`.
-fn tag_regex(before: &str, parts: &[NamePart], after: &str, shown: (usize, usize)) -> String {
-    let part = |(position, NamePart { end, quantifier }): (usize, &NamePart)| {
-        let (single, optional) = (shown == (position, position), !quantifier.is_empty());
-        let open = if single || (position == shown.0 && !optional) { "(" } else { "" };
-        let outer = if !single && position == shown.0 && optional { "(" } else { "" };
-        let close = if position == shown.1 { ")" } else { "" };
-        let text = format!("{open}[^.]+{close}{end}");
-        if optional { format!("{outer}(?:{text}){quantifier}") } else { text }
-    };
-    let parts: String = parts.iter().enumerate().map(part).collect();
-    format!("{before}({parts}{after})")
+fn group_if(is_value: bool, regex: &str) -> String {
+    if is_value { format!("({regex})") } else { regex.to_owned() }
 }
 
 #[cfg(test)]
@@ -110,12 +109,12 @@ mod tests {
 
     #[test]
     fn the_second_group_is_the_value_of_the_tag() {
-        let cluster = |shown| tag_regex(r"^cluster\.", CLUSTER, r"consul\.", shown);
-        let hash = r"^cluster\.((?:([^.]+)~)?(?:[^.]+\.)??[^.]+\.[^.]+\.[^.]+\.[^.]+\.[^.]+\.consul\.)";
-        assert_eq!(cluster((0, 0)), hash);
-        let service = r"^cluster\.((?:[^.]+~)?(?:[^.]+\.)??([^.]+)\.[^.]+\.[^.]+\.[^.]+\.[^.]+\.consul\.)";
-        assert_eq!(cluster((2, 2)), service);
-        let target = r"^cluster\.(((?:[^.]+~)?(?:[^.]+\.)??[^.]+\.[^.]+\.[^.]+)\.[^.]+\.[^.]+\.consul\.)";
-        assert_eq!(cluster((0, 4)), target);
+        let cluster = |tag: &str| cluster_regex(&format!("consul_destination_{tag}"));
+        let hash = r"^cluster\.((?:([^.]+)~)?(?:_[^.]+\.)??(?:(?:[^._][^.]*\.)??[^.]+|_\..+?)\.[^.]+\.[^.]+\.[^.]+\.[^.]+\.consul\.)";
+        assert_eq!(cluster("custom_hash"), hash);
+        let service = r"^cluster\.((?:[^.]+~)?(?:_[^.]+\.)??(?:(?:[^._][^.]*\.)??([^.]+)|_\..+?)\.[^.]+\.[^.]+\.[^.]+\.[^.]+\.consul\.)";
+        assert_eq!(cluster("service"), service);
+        let target = r"^cluster\.(((?:[^.]+~)?(?:_[^.]+\.)??(?:(?:[^._][^.]*\.)??[^.]+|_\..+?)\.[^.]+\.[^.]+)\.[^.]+\.[^.]+\.consul\.)";
+        assert_eq!(cluster("target"), target);
     }
 }

@@ -121,13 +121,14 @@ proptest! {
 proptest! {
     #![proptest_config(seeded(40))]
 
-    /// Envoy's tags cannot read a dot or `~` in the name of a service, nor a port among the labels.
+    /// Envoy's tags can read a dot or `~` in the name of a service only after `_.`.
     #[test]
     fn envoy_reads_the_same_tags_from_the_name_of_a_cluster(
-        prefixes in prefixes(), subset in "(v1)?", service in "[a-z_-]{1,4}|default|consul", is_peer: bool,
+        prefixes in prefixes(), port in "(admin)?", subset in "(v1)?", service in "[a-z_-]{1,4}|default|consul",
+        is_peer: bool,
     ) {
         let (place, subset) = if is_peer { (east(), "") } else { (dc1(), subset.as_str()) };
-        let name = cluster(prefixes, labels("", subset, false, &service), place);
+        let name = cluster(prefixes, labels(&port, subset, false, &service), place);
         let (text, statistic) = (name.to_string(), format!("cluster.{name}.upstream_rq_total"));
         prop_assert_eq!(found(stats::cluster_tags(), &statistic), stats::of_cluster(&name));
         prop_assert_eq!(split_statistic(&statistic), Some((text.as_str(), "upstream_rq_total")));
@@ -136,6 +137,27 @@ proptest! {
             prop_assert!(pattern.is_match(&statistic));
             prop_assert!(!pattern.is_match(&statistic.replace(".upstream_rq", ".external.upstream_rq")));
         }
+    }
+}
+
+#[test]
+fn envoy_takes_ports_and_escapes_for_neither_subset_nor_service() {
+    for (target, subset, service) in [
+        ("_admin.api", None, "api"),
+        ("passthrough~_admin.api", None, "api"),
+        ("_admin.v1.api", Some("v1"), "api"),
+        ("_.v1.api", None, "v1.api"),
+        ("_admin._.v1.api", None, "v1.api"),
+        ("_admin~_.v1.a.b", None, "v1.a.b"),
+        ("_.passthrough~api", None, "passthrough~api"),
+        ("_admin", None, "_admin"),
+    ] {
+        let name = format!("{target}.default.dc1.internal.{DOMAIN}");
+        let tags = found(stats::cluster_tags(), &format!("cluster.{name}.upstream_rq_total"));
+        let value = |wanted: &str| tags.iter().find(|(tag, _)| *tag == wanted).map(|(_, value)| value.as_str());
+        assert_eq!(value("consul_destination_service_subset"), subset, "{name}");
+        assert_eq!(value("consul_destination_service"), Some(service), "{name}");
+        assert_eq!(tags, stats::of_cluster(&name.parse().unwrap()));
     }
 }
 
