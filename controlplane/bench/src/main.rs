@@ -85,9 +85,9 @@ enum Bench {
     Failover,
     /// Measure memory and restart time of three servers with many instances
     Footprint,
-    /// Measure calls through two sidecars: weft's own proxy, Envoy, and HAProxy if it is on PATH. `--case reporting`
-    /// measures instead what reports of calls and refusals cost an Envoy, and `--case names` what names on
-    /// refusals cost it
+    /// Measure calls through two sidecars: weft's own proxy, Envoy with weft's and a minimal configuration, and
+    /// HAProxy if it is on PATH. `--case reporting` measures instead what reports of calls and refusals cost an Envoy,
+    /// and `--case names` what names on refusals cost it
     Proxy,
     /// Run all benchmarks
     All,

@@ -1,53 +1,27 @@
-//! HAProxy as both sidecars, for comparison with a fast proxy without mesh features. The two use HTTP/2 over mutual TLS
-//! 1.3 between each other, with certificates from the agent's CA.
+//! HAProxy as a sidecar.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use anyhow::Context;
-use serde_json::Value;
-
 use super::Protocol;
-use crate::http::Connection;
+use super::hand_configured::Side;
 
 pub(super) fn is_installed() -> bool {
     Command::new("haproxy").arg("-v").stdout(Stdio::null()).status().is_ok_and(|status| status.success())
 }
 
-/// The commands that start the caller's and the backend's HAProxy.
-pub(super) async fn commands(
-    api: &mut Connection,
-    protocol: Protocol,
-    [entry, public, backend]: [u16; 3],
-    home: &Path,
-) -> anyhow::Result<Vec<Command>> {
-    let authority = home.join("authority.pem");
-    let (_, roots) = api.get("/v1/agent/connect/ca/roots").await?;
-    std::fs::write(&authority, text(&roots["Roots"][0], "RootCert")?)?;
-    let mut commands = Vec::new();
-    for (side, service) in ["caller", "callee"].into_iter().enumerate() {
-        let (_, leaf) = api.get(&format!("/v1/agent/connect/ca/leaf/{service}")).await?;
-        let certificate = home.join(format!("{service}.pem"));
-        std::fs::write(&certificate, [text(&leaf, "CertPEM")?, text(&leaf, "PrivateKeyPEM")?].join("\n"))?;
-        let between = if protocol == Protocol::Tcp { "" } else { "alpn h2" };
-        let tls =
-            format!("ssl crt {} ca-file {} verify required {between}", certificate.display(), authority.display());
-        let plain = if protocol == Protocol::Http2 { "proto h2" } else { "" };
-        let (bind, server) = match side {
-            0 => (format!("{entry} {plain}"), format!("{public} {tls}")),
-            _ => (format!("{public} {tls}"), format!("{backend} {plain}")),
-        };
-        let file = home.join(format!("{service}.cfg"));
-        std::fs::write(&file, configuration(protocol, &bind, &server))?;
-        let mut command = Command::new("haproxy");
-        command.arg("-db").arg("-f").arg(file);
-        commands.push(command);
-    }
-    Ok(commands)
-}
-
-fn text<'a>(value: &'a Value, field: &str) -> anyhow::Result<&'a str> {
-    value[field].as_str().with_context(|| format!("the agent's response has no field {field}"))
+/// Writes the configuration into `file`, and returns the command that starts HAProxy with it.
+pub(super) fn command(protocol: Protocol, side: &Side, file: &Path) -> anyhow::Result<Command> {
+    let between = if protocol == Protocol::Tcp { "" } else { "alpn h2" };
+    let (certificate, authority) = (side.certificate.display(), side.authority.display());
+    let tls = format!("ssl crt {certificate} ca-file {authority} verify required {between}");
+    let plain = if protocol == Protocol::Http2 { "proto h2" } else { "" };
+    let (bind, server) = if side.is_caller { (plain, tls.as_str()) } else { (tls.as_str(), plain) };
+    let (bind, server) = (format!("{} {bind}", side.listen_port), format!("{} {server}", side.upstream_port));
+    std::fs::write(file, configuration(protocol, &bind, &server))?;
+    let mut command = Command::new("haproxy");
+    command.arg("-db").arg("-f").arg(file);
+    Ok(command)
 }
 
 fn configuration(protocol: Protocol, bind: &str, server: &str) -> String {

@@ -11,7 +11,7 @@ use weft_testkit::free_port;
 
 use super::cores::Cores;
 use super::load::Caller;
-use super::{Protocol, haproxy, loopback};
+use super::{Protocol, envoy, hand_configured, haproxy, loopback};
 use crate::agent::Agent;
 use crate::http::Connection;
 use crate::{server_log, stats};
@@ -28,13 +28,16 @@ pub(super) enum ProxyKind {
     SilentEnvoy(PathBuf),
     /// Like the silent Envoy, but it names the rule of each refusal, and reports refusals.
     NamingEnvoy(PathBuf),
+    /// Envoy with a static configuration that only forwards.
+    MinimalEnvoy(PathBuf),
     HaProxy,
 }
 
 impl ProxyKind {
     /// The proxies to measure: weft's own, Envoy if its path is given, and HAProxy if it is installed.
     pub(super) fn all(envoy: Option<&Path>) -> Vec<Self> {
-        let envoy = envoy.map(|path| Self::Envoy(path.to_owned()));
+        let envoy =
+            envoy.into_iter().flat_map(|path| [Self::Envoy(path.to_owned()), Self::MinimalEnvoy(path.to_owned())]);
         let haproxy = haproxy::is_installed().then_some(Self::HaProxy);
         std::iter::once(Self::Weft).chain(envoy).chain(haproxy).collect()
     }
@@ -45,6 +48,7 @@ impl ProxyKind {
             Self::Envoy(_) => "envoy",
             Self::SilentEnvoy(_) => "silent",
             Self::NamingEnvoy(_) => "naming",
+            Self::MinimalEnvoy(_) => "minimal",
             Self::HaProxy => "haproxy",
         }
     }
@@ -80,7 +84,18 @@ impl Pair {
         let [entry, public, unused] = std::array::from_fn(|_| free_port());
         let mut api = Connection::open(setup.agent.http).await?;
         let commands = match kind {
-            ProxyKind::HaProxy => haproxy::commands(&mut api, protocol, [entry, public, backend.port()], home).await?,
+            ProxyKind::HaProxy | ProxyKind::MinimalEnvoy(_) => {
+                let mut commands = Vec::new();
+                for side in hand_configured::sides(&mut api, [entry, public, backend.port()], home).await? {
+                    commands.push(if let ProxyKind::MinimalEnvoy(binary) = kind {
+                        let file = side.certificate.with_extension("json");
+                        envoy::command(binary, &envoy::minimal_bootstrap(protocol, &side), &file)?
+                    } else {
+                        haproxy::command(protocol, &side, &side.certificate.with_extension("cfg"))?
+                    });
+                }
+                commands
+            }
             ProxyKind::Weft | ProxyKind::Envoy(_) | ProxyKind::SilentEnvoy(_) | ProxyKind::NamingEnvoy(_) => {
                 let speaks = if protocol == Protocol::Http1 { "http" } else { protocol.name() };
                 api.put("/v1/config", &json!({"Kind": "service-defaults", "Name": name, "Protocol": speaks})).await?;
@@ -130,7 +145,7 @@ fn sidecar(setup: &BenchSetup<'_>, kind: &ProxyKind, service: &str, home: &Path)
     let (agent, admin) = (setup.agent.http.to_string(), loopback(admin).to_string());
     let of = ["--sidecar-for", service, "--http-addr", &agent, "--admin-bind", &admin];
     let mut weft = Command::new(setup.weft);
-    let (ProxyKind::Envoy(envoy) | ProxyKind::SilentEnvoy(envoy) | ProxyKind::NamingEnvoy(envoy)) = kind else {
+    let (ProxyKind::Envoy(binary) | ProxyKind::SilentEnvoy(binary) | ProxyKind::NamingEnvoy(binary)) = kind else {
         weft.args(["connect", "proxy"]).args(of).args(["--concurrency", "1"]).env("STATE_DIRECTORY", home);
         return Ok(weft);
     };
@@ -140,7 +155,6 @@ fn sidecar(setup: &BenchSetup<'_>, kind: &ProxyKind, service: &str, home: &Path)
         "weft connect envoy --bootstrap failed: {}",
         String::from_utf8_lossy(&printed.stderr)
     );
-    let bootstrap = home.join(format!("{service}.json"));
     let mut config: serde_json::Value = serde_json::from_slice(&printed.stdout)?;
     if !matches!(kind, ProxyKind::Envoy(_)) {
         config["stats_sinks"] = json!([]);
@@ -149,11 +163,7 @@ fn sidecar(setup: &BenchSetup<'_>, kind: &ProxyKind, service: &str, home: &Path)
         // The same filters, without those for refusals and taps.
         config["node"]["metadata"]["listener_form"] = json!(1);
     }
-    std::fs::write(&bootstrap, config.to_string())?;
-    let mut command = Command::new(envoy);
-    command.arg("--config-path").arg(bootstrap);
-    command.args(["--concurrency", "1", "--disable-hot-restart", "--log-level", "error"]);
-    Ok(command)
+    envoy::command(binary, &config, &home.join(format!("{service}.json")))
 }
 
 /// A running proxy; killed when dropped.
