@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::body::Body;
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, WeakShared};
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use hyper::client::conn::http2::{self, SendRequest};
@@ -84,8 +84,7 @@ struct Inner {
     current: Mutex<Option<Arc<Connection>>>,
     /// The server of the last abandoned connection. It is tried after all others.
     last_server: Mutex<Option<String>>,
-    /// Locked while a connection to a server is opened. Contains the last failure to open one, and when it happened.
-    opening: tokio::sync::Mutex<Option<(Instant, RequestError)>>,
+    attempt: Mutex<Attempt>,
     /// Why the last attempt to connect has failed; `None` if it has succeeded.
     failure: Mutex<Option<RequestError>>,
     /// The servers, as warnings about failures to connect name them; `None` if the caller reports failures itself.
@@ -93,6 +92,17 @@ struct Inner {
     state: watch::Sender<ConnectionState>,
     /// The last failure to connect to a server that was logged, and when.
     last_logged: Mutex<Option<(Instant, RequestError)>>,
+}
+
+/// The latest attempt to connect to a server.
+#[derive(Default)]
+enum Attempt {
+    #[default]
+    None,
+    /// Each caller that waits for the attempt also drives it. With a lock in its place, a caller whose future is kept
+    /// but not polled, as in a loop around `select!`, would block all others.
+    Running(WeakShared<BoxFuture<'static, Result<Arc<Connection>, RequestError>>>),
+    Failed(Instant, RequestError),
 }
 
 /// An open connection.
@@ -150,7 +160,7 @@ impl Servers {
             known: Mutex::default(),
             current: Mutex::default(),
             last_server: Mutex::default(),
-            opening: tokio::sync::Mutex::default(),
+            attempt: Mutex::default(),
             failure: Mutex::default(),
             sought,
             state: watch::Sender::default(),
@@ -203,20 +213,31 @@ impl Servers {
         if let Some(open) = self.open() {
             return Ok(open);
         }
-        let mut last = self.0.opening.lock().await;
-        if let Some(open) = self.open() {
-            return Ok(open);
-        }
-        if let Some((_, error)) = last.as_ref().filter(|(at, _)| at.elapsed() < self.0.greeting.pause()) {
-            return Err(error.clone());
-        }
+        let running = {
+            let mut attempt = self.0.attempt.lock();
+            if let Some(open) = self.open() {
+                return Ok(open);
+            }
+            let running = match &*attempt {
+                Attempt::Failed(at, error) if at.elapsed() < self.0.greeting.pause() => return Err(error.clone()),
+                Attempt::Running(running) => running.upgrade(),
+                Attempt::None | Attempt::Failed(..) => None,
+            };
+            let running = running.unwrap_or_else(|| self.clone().connect_to_any().boxed().shared());
+            *attempt = running.downgrade().map_or(Attempt::None, Attempt::Running);
+            running
+        };
+        running.await
+    }
+
+    async fn connect_to_any(self) -> Result<Arc<Connection>, RequestError> {
         let mut error = RequestError::Unreachable("no address is known, set --retry-join".to_owned());
         for address in self.candidates() {
             match self.connect(&address).await {
                 Ok(connection) => {
                     let connection = Arc::new(connection);
                     *self.0.current.lock() = Some(Arc::clone(&connection));
-                    *last = None;
+                    *self.0.attempt.lock() = Attempt::None;
                     *self.0.failure.lock() = None;
                     tracing::info!(server = address, "connected to a server");
                     self.0.state.send_replace(ConnectionState::Connected(address));
@@ -230,7 +251,7 @@ impl Servers {
         }
         self.report_failure(&error);
         *self.0.failure.lock() = Some(error.clone());
-        *last = Some((Instant::now(), error.clone()));
+        *self.0.attempt.lock() = Attempt::Failed(Instant::now(), error.clone());
         Err(error)
     }
 
@@ -424,5 +445,46 @@ impl Connection {
 
     fn lost(&self, why: impl Display) -> RequestError {
         RequestError::ConnectionLost(format!("{}: {why}", self.address))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::server::ResolvesServerCertUsingSni;
+    use rustls::{ClientConfig, RootCertStore, ServerConfig};
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::message::PROTOCOL;
+
+    fn servers(address: String) -> Servers {
+        let client = ClientConfig::builder().with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+        let no_certificates = Arc::new(ResolvesServerCertUsingSni::new());
+        let server = Arc::new(ServerConfig::builder().with_no_client_auth().with_cert_resolver(no_certificates));
+        let tls = Tls {
+            client: Arc::new(client),
+            agents: Arc::clone(&server),
+            datacenters: Arc::clone(&server),
+            tokens: Arc::clone(&server),
+            server,
+            name: "server".try_into().unwrap(),
+            owner: |_| None,
+        };
+        let hello = Hello { protocol: PROTOCOL, node: Node::default(), version: String::new() };
+        Servers::new(tls, Arc::new(hello), Arc::default(), BTreeSet::from([address]), None)
+    }
+
+    #[tokio::test]
+    async fn a_caller_that_is_not_polled_blocks_no_other_caller() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let servers = servers(listener.local_addr().unwrap().to_string());
+        let mut suspended = servers.connection().boxed();
+        assert!((&mut suspended).now_or_never().is_none());
+        drop(listener);
+
+        let second =
+            timeout(Duration::from_secs(60), servers.connection()).await.expect("the second caller is blocked");
+        assert!(matches!(second, Err(RequestError::Unreachable(_))));
+        assert_eq!(suspended.await.err(), second.err());
     }
 }
