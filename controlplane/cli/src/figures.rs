@@ -70,7 +70,7 @@ pub(crate) fn latency(millis: Option<f64>) -> String {
 pub(crate) fn incomplete(EdgesAnswer { servers, omitted, .. }: &EdgesAnswer) -> String {
     let mut lines = labels::unreported(servers);
     if *omitted > 0 {
-        lines += &format!("Pairs of services that are omitted, because a server has reached its limit: {omitted}\n");
+        lines += &format!("Pairs of services that are left out, because a server has no room for them: {omitted}\n");
     }
     lines
 }

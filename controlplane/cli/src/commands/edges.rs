@@ -130,7 +130,7 @@ fn refused_listing(RefusalsAnswer { pairs, omitted, .. }: &RefusalsAnswer) -> St
     let table = output::table_with_heading(["From", "To", "Tries", "Last", "Rule"], rows);
     match omitted {
         0 => table,
-        _ => format!("{table}Refusals that are omitted, because a server has reached its limit: {omitted}\n"),
+        _ => format!("{table}Refusals that are left out, because a server has no room for them: {omitted}\n"),
     }
 }
 
