@@ -79,14 +79,10 @@ pub trait Records: Send + Sync + 'static {
     ///
     /// # Errors
     /// The disk failed.
-    fn compact(&self) -> io::Result<()> {
-        Ok(())
-    }
+    fn compact(&self) -> io::Result<()>;
 
     /// The duration of the next sync on a simulated disk.
-    fn latency(&self) -> Duration {
-        Duration::ZERO
-    }
+    fn latency(&self) -> Duration;
 }
 
 /// One directory of a server's disk, whose files are always written as a whole.

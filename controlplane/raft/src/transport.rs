@@ -147,9 +147,7 @@ pub trait Transport: Send + Sync + 'static {
     ) -> BoxFuture<'static, Result<FrameStream, TransportError>>;
 
     /// Whether the server's address certainly refuses connections. `false` when the transport cannot tell.
-    fn refuses_connections(&self, _server: PeerAddress) -> BoxFuture<'static, bool> {
-        Box::pin(std::future::ready(false))
-    }
+    fn refuses_connections(&self, server: PeerAddress) -> BoxFuture<'static, bool>;
 }
 
 /// Answers the requests of other servers.
@@ -177,6 +175,10 @@ impl NoTransport {
 }
 
 impl Transport for NoTransport {
+    fn refuses_connections(&self, _server: PeerAddress) -> BoxFuture<'static, bool> {
+        Box::pin(std::future::ready(false))
+    }
+
     fn call(
         &self,
         to: PeerAddress,

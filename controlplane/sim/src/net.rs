@@ -186,6 +186,11 @@ impl SimTransport {
 }
 
 impl Transport for SimTransport {
+    /// A simulated server is silent after a crash, like a host that has lost its power.
+    fn refuses_connections(&self, _server: PeerAddress) -> BoxFuture<'static, bool> {
+        Box::pin(std::future::ready(false))
+    }
+
     fn call(
         &self,
         to: PeerAddress,

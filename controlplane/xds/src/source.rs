@@ -52,21 +52,15 @@ pub trait Subscription: Send + 'static {
     fn changed(&mut self) -> impl Future<Output = Result<Offer, StreamRefused>> + Send;
 
     /// The catalog node on which the proxy is registered.
-    fn node_name(&self) -> String {
-        String::new()
-    }
+    fn node_name(&self) -> String;
 
     /// Returns the latest Raft index at which the last returned resource set is known to be current. With it, the
     /// ledger also counts changes that do not affect the proxy's set as enforced. After `changed` has returned a new
     /// set, the index remains that of the former set until `changed` is called again.
-    fn freshness(&self) -> Option<Freshness> {
-        None
-    }
+    fn freshness(&self) -> Option<Freshness>;
 
     /// Returns a function for notices about settings that the latest resource set ignores or applies differently.
-    fn notices(&self) -> Option<Notices> {
-        None
-    }
+    fn notices(&self) -> Option<Notices>;
 }
 
 /// Tells until which Raft index a stream's last resource set is known to be current; see [`Subscription::freshness`].

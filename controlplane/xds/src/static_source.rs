@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use crate::session::Offer;
 use crate::set::{Resource, ResourceSet, ResourceType};
-use crate::source::{Freshness, Opening, ResourceSource, StreamRefused, Subscription};
+use crate::source::{Freshness, Notices, Opening, ResourceSource, StreamRefused, Subscription};
 
 /// A source that gives every proxy the same resource set. Clones share the set.
 #[derive(Debug, Clone)]
@@ -116,7 +116,15 @@ impl Subscription for StaticSubscription {
         }
     }
 
+    fn node_name(&self) -> String {
+        String::new()
+    }
+
     fn freshness(&self) -> Option<Freshness> {
+        None
+    }
+
+    fn notices(&self) -> Option<Notices> {
         None
     }
 }

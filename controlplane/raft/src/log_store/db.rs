@@ -4,6 +4,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use rocksdb::{
     BlockBasedOptions, BottommostLevelCompaction, Cache, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB,
@@ -151,6 +152,10 @@ impl Records for Db {
         options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
         self.rocks.compact_range_cf_opt(self.logs(), None::<&[u8]>, None::<&[u8]>, &options);
         Ok(())
+    }
+
+    fn latency(&self) -> Duration {
+        Duration::ZERO
     }
 }
 

@@ -54,6 +54,11 @@ impl Records for SimRecords {
         self.with(DiskState::flush)
     }
 
+    /// A simulated disk keeps no removed entries.
+    fn compact(&self) -> io::Result<()> {
+        Ok(())
+    }
+
     fn latency(&self) -> Duration {
         self.disk_state.lock().latency()
     }
