@@ -1,4 +1,5 @@
-//! Exponential backoff with jitter: the pauses of a loop that retries.
+//! Exponential backoff with jitter: the pauses of a loop that retries. The crate `backon` draws its own random
+//! numbers and can only lengthen a pause, so it serves neither the simulation nor the retries of Envoy's routes.
 
 use std::time::Duration;
 

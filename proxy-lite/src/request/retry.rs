@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use weft_backoff::Backoff;
+
 use super::failure::Failure;
 use super::forward::Forwarding;
 use super::wait::before;
@@ -66,8 +68,7 @@ impl Forwarding<'_> {
 pub(super) struct Retries {
     pub(super) policy: Arc<RetryPolicy>,
     left: u32,
-    /// The upper bound of the next pause.
-    bound: Duration,
+    backoff: Backoff,
     /// The pause before the retry that was decided last.
     pub(super) pause: Duration,
     /// Count the current retries for the circuit breaker of the cluster.
@@ -81,7 +82,7 @@ impl Retries {
         Self {
             policy: Arc::clone(policy),
             left: policy.count,
-            bound: policy.pause,
+            backoff: Backoff::new(policy.pause, policy.pause_max).with_jitter(0.0, 1.0),
             pause: Duration::ZERO,
             active: Vec::new(),
             flags: Flags::NONE,
@@ -113,8 +114,7 @@ impl Retries {
         self.active.push(active);
         target.stats.happened(UpstreamEvent::Retry);
         self.left -= 1;
-        self.pause = self.bound.mul_f64(rand::random());
-        self.bound = (self.bound * 2).min(self.policy.pause_max);
+        self.pause = self.backoff.pause();
         true
     }
 }

@@ -1,7 +1,7 @@
 //! Random route tables, which this proxy and a real Envoy have to obey in the same way.
 
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Command;
 
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -33,6 +33,7 @@ use weft_proto::envoy::route::{
 };
 use weft_proto::google::protobuf::BoolValue;
 use weft_proto::{Message as _, any, envoy};
+use weft_testkit::{Process, SMALL_ENVOY, envoy_binary};
 
 use super::harness::{Endpoint, Proxy, cluster, message, run, table, to, until};
 
@@ -225,39 +226,29 @@ impl Random {
     }
 }
 
-/// A running Envoy, which has a listener for each table on the Unix socket `DIRECTORY/INDEX`.
-struct Envoy(Child);
-
-impl Envoy {
-    async fn start(tables: &[RouteConfiguration], clusters: Vec<envoy::cluster::Cluster>, directory: &Path) -> Self {
-        let listeners = tables.iter().enumerate().map(|(index, table)| {
-            let path = directory.join(index.to_string()).display().to_string();
-            listener(Pipe { path, mode: 0 }, table)
-        });
-        let resources = StaticResources { listeners: listeners.collect(), clusters, ..StaticResources::default() };
-        let bootstrap = Bootstrap { static_resources: Some(resources), ..Bootstrap::default() };
-        let file = directory.join("bootstrap.pb");
-        std::fs::write(&file, bootstrap.encode_to_vec()).unwrap();
-        let envoy = std::env::var("WEFT_ENVOY").unwrap_or_else(|_| "envoy".to_owned());
-        let mut command = Command::new(envoy);
-        command.args(["--concurrency", "1", "--disable-hot-restart", "--log-level", "error", "-c"]).arg(file);
-        let mut envoy = Self(command.spawn().expect("cannot run Envoy: set WEFT_ENVOY, or put envoy on PATH"));
-        let last = directory.join((tables.len() - 1).to_string());
-        until(async || {
-            assert!(envoy.0.try_wait().unwrap().is_none(), "Envoy has rejected the configuration");
-            UnixStream::connect(&last).await.is_ok()
-        })
-        .await;
-        envoy
-    }
-}
-
-impl Drop for Envoy {
-    fn drop(&mut self) {
-        // An error means that the process has ended already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+/// Starts an Envoy with a listener for each table on the Unix socket `DIRECTORY/INDEX`.
+async fn start_envoy(
+    tables: &[RouteConfiguration],
+    clusters: Vec<envoy::cluster::Cluster>,
+    directory: &Path,
+) -> Process {
+    let listeners = tables.iter().enumerate().map(|(index, table)| {
+        let path = directory.join(index.to_string()).display().to_string();
+        listener(Pipe { path, mode: 0 }, table)
+    });
+    let resources = StaticResources { listeners: listeners.collect(), clusters, ..StaticResources::default() };
+    let bootstrap = Bootstrap { static_resources: Some(resources), ..Bootstrap::default() };
+    let file = directory.join("bootstrap.pb");
+    std::fs::write(&file, bootstrap.encode_to_vec()).unwrap();
+    let mut envoy =
+        Process::start("envoy", Command::new(envoy_binary()).args(SMALL_ENVOY).arg("-c").arg(file), directory);
+    let last = directory.join((tables.len() - 1).to_string());
+    until(async || {
+        assert!(envoy.ended().is_none(), "Envoy has rejected the configuration");
+        UnixStream::connect(&last).await.is_ok()
+    })
+    .await;
+    envoy
 }
 
 fn listener(pipe: Pipe, table: &RouteConfiguration) -> Listener {
@@ -322,7 +313,7 @@ fn random_route_tables_have_the_same_effect_as_in_envoy() {
         let (directory, endpoint) = (tempfile::tempdir().unwrap(), Endpoint::with_body("ok").await);
         let tables: Vec<_> = (0..TABLES).map(|_| random.table()).collect();
         let clusters = vec![cluster("up", &[endpoint.address])];
-        let _envoy = Envoy::start(&tables, clusters, directory.path()).await;
+        let _envoy = start_envoy(&tables, clusters, directory.path()).await;
         for (index, table) in tables.iter().enumerate() {
             let proxy = Proxy::new(table, &[("up", &[endpoint.address])]);
             for _ in 0..REQUESTS {
