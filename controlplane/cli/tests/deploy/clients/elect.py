@@ -1,11 +1,13 @@
 """Tests a leader election among three programs while the Raft leader of their three servers is killed with SIGKILL:
 elect.py WEFT ELECT FOLDER, where ELECT is the binary built from go/elect."""
 import os
+import random
 import sys
 
 from tools import Program, request, until
 
-ADDRESSES = [f"127.43.9.{number}" for number in (1, 2, 3)]
+SUBNET = f"127.{random.randrange(1, 255)}.{random.randrange(256)}"
+ADDRESSES = [f"{SUBNET}.{number}" for number in (1, 2, 3)]
 # Seconds to wait for a new leader. A session with a TTL of 10 s expires after at most 20 s.
 ELECTION_TIMEOUT = 60
 

@@ -54,15 +54,16 @@ done
 
 build go federation ./federation
 token=3f1c9a52-7d0e-4b6a-8c21-5e9d4f7a0b13
+subnet=127.$((RANDOM % 254 + 1)).$((RANDOM % 256))
 for number in 1 2; do
     "$weft" agent --server --bootstrap-expect 1 --datacenter "dc$number" --node "s-dc$number" \
-        --bind "127.0.18.$number" --client "127.0.18.$number" --data-dir "$work/dc$number" --retry-join-wan 127.0.18.1 \
+        --bind "$subnet.$number" --client "$subnet.$number" --data-dir "$work/dc$number" --retry-join-wan "$subnet.1" \
         --hcl 'primary_datacenter = "dc1"' \
         --hcl "acl { enabled = true  default_policy = \"deny\"  tokens { initial_management = \"$token\" } }" \
         >"$work/dc$number.log" 2>&1 &
     datacenters+=($!)
 done
-"$work/federation" 127.0.18.2:8500 "$token" || { cat "$work"/dc?.log; exit 1; }
+"$work/federation" "$subnet.2:8500" "$token" || { cat "$work"/dc?.log; exit 1; }
 kill "${datacenters[@]}"
 wait "${datacenters[@]}"
 datacenters=()
