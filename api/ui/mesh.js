@@ -107,7 +107,8 @@ export function isTroubled({ health }) {
 
 /** Whether an edge had traffic in its window. Servers of 0.1.0 send no verdict. */
 export function isUsed(edge) {
-  return Boolean(edge && (edge.Used ?? (edge.Requests || edge.ConnectionsOpened || edge.Connections)));
+  const counts = ['Requests', 'Errors', 'Connections', 'ConnectionsOpened', 'BytesSent', 'BytesReceived'];
+  return Boolean(edge && (edge.Used ?? counts.some((name) => edge[name])));
 }
 
 /**

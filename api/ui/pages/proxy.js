@@ -86,7 +86,7 @@ function resourceTable({ Node, ID }, resources) {
       {
         name: 'State',
         cell: ({ Sent, Held }) =>
-          Sent === Held ? mark('healthy', 'held') : mark('degraded', Held ? 'older version held' : 'not held'),
+          Sent === Held ? mark('healthy', 'acknowledged') : mark('degraded', Held ? 'older version' : 'not acknowledged'),
       },
       { name: 'Sent', cell: (resource) => version(resource.Sent) },
       { name: 'Held', cell: (resource) => version(resource.Held) },
