@@ -12,6 +12,7 @@ mod edges;
 mod event;
 mod health;
 mod kv;
+mod mesh;
 mod operator;
 mod peering;
 mod prove;
@@ -23,7 +24,6 @@ mod status;
 mod trial;
 mod txn;
 mod ui;
-mod views;
 mod virtual_ip;
 mod weft;
 
@@ -91,7 +91,7 @@ static AREAS: &[&[Route]] = &[
     access_logs::ROUTES,
     virtual_ip::ROUTES,
     ui::ROUTES,
-    views::ROUTES,
+    mesh::ROUTES,
     snapshot::ROUTES,
     operator::ROUTES,
     status::ROUTES,
