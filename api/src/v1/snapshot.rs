@@ -93,9 +93,7 @@ struct Whole(Arc<State>);
 
 impl Content for Whole {
     fn write_to(&self, out: &mut dyn io::Write) -> io::Result<()> {
-        let mut out = BufWriter::with_capacity(PIECE_BYTES, out);
-        self.0.encode_to(&mut out)?;
-        io::Write::flush(&mut out)
+        self.0.encode_to(out)
     }
 }
 

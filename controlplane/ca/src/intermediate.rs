@@ -80,7 +80,7 @@ fn inactive(root: &CaRoot) -> Result<CaRoot, CaError> {
 pub fn is_wanted(own: &CaState, primary: &CaState, now: Timestamp) -> bool {
     let Some(wanted) = primary.active_root() else { return false };
     let Some(active) = own.active_root().filter(|active| active.id == wanted.id) else { return true };
-    // An intermediate ends with its root at the latest, so a new one may last no longer.
+    // An intermediate expires with its root at the latest, so a new one may last no longer.
     let renewable = of_root(active).filter(|info| info.not_after < active.not_after);
     renewable.is_some_and(|info| now >= info.not_before.plus(info.not_after.since(info.not_before) / 2))
 }

@@ -87,12 +87,6 @@ impl Signer {
         })
     }
 
-    /// The id of the CA root that signs the leaves.
-    #[must_use]
-    pub fn root_id(&self) -> &str {
-        &self.root_id
-    }
-
     /// Signs a leaf that carries the names granted to the CSR's author. The leaf expires no later than its root.
     ///
     /// # Errors

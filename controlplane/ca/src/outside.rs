@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Proxies do not trust the outside root: every other CA below it could then issue identities of the mesh. They trust a
-//! self-signed certificate with the name and the key of the signed one, which ends when the chain ends. A verifier
+//! self-signed certificate with the name and the key of the signed one, which expires with the chain. A verifier
 //! outside the mesh finds its way to the outside root through the chain that each leaf carries.
 
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, KeyUsagePurpose, SanType};

@@ -105,7 +105,7 @@ pub fn plan(
 }
 
 /// Plans a new generated root under the current configuration, because an operator asks for one or
-/// the current root is near its end ([`is_root_ageing`]). The operator's key and certificate are
+/// the current root expires soon ([`is_root_ageing`]). The operator's key and certificate are
 /// removed from the configuration, because they belong to the old root.
 ///
 /// # Errors
@@ -197,7 +197,7 @@ pub fn has_operator_root(state: &CaState) -> bool {
     state.config.config.contains_key("PrivateKey")
 }
 
-/// Whether weft may replace the active root by a generated one before it ends. A root of the operator or of an outside CA
+/// Whether weft may replace the active root by a generated one before it expires. A root of the operator or of an outside CA
 /// is replaced by the operator.
 #[must_use]
 pub fn replaces_itself(state: &CaState) -> bool {

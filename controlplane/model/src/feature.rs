@@ -27,7 +27,7 @@ pub struct Feature {
 /// The feature level from which the state may contain the default intention policy.
 pub const DEFAULT_POLICY: u32 = 2;
 
-/// The feature level from which config entries may contain fields that version 0.1.0 does not know.
+/// The feature level from which config entries may contain fields that early 0.1.0 does not know.
 pub const ENTRY_ADDITIONS: u32 = 3;
 
 /// The feature level from which services may have several ports, and connections may arrive at proxies by TPROXY.
@@ -66,7 +66,7 @@ pub const FEATURES: &[Feature] = &[
     },
     Feature {
         level: ENTRY_ADDITIONS,
-        name: "fields of config entries that weft 0.1.0 does not know",
+        name: "fields of config entries that early 0.1.0 does not know",
         is_written_by: |command| {
             matches!(command, Command::ConfigUpsert { entry, .. } if entry.level() >= ENTRY_ADDITIONS)
                 || matches!(command, Command::IntentionUpsert(write) if write.permissions.iter().any(Permission::has_additions))

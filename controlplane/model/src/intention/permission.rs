@@ -23,7 +23,7 @@ pub struct Permission {
 }
 
 impl Permission {
-    /// Whether the permission has fields that version 0.1.0 does not know.
+    /// Whether the permission has fields that early 0.1.0 does not know.
     #[must_use]
     pub const fn has_additions(&self) -> bool {
         self.jwt.is_some() || self.audit

@@ -203,7 +203,7 @@ async fn lags(dc1: &Server, dc2: &Server, count: u32, interval: Duration) -> Vec
 mod alone {
     use super::*;
 
-    /// Prints the figures of the manual's page "Several datacenters".
+    /// Prints the lags that it compares.
     #[tokio::test(flavor = "multi_thread")]
     #[ignore = "measures for a minute: make nightly"]
     async fn the_lag_does_not_depend_on_the_number_of_entries() {
