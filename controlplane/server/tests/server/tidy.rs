@@ -340,6 +340,17 @@ fn indexed_fields(line: &str) -> impl Iterator<Item = &str> {
 }
 
 #[test]
+fn the_maps_of_the_source_name_files_that_exist() {
+    let files: Vec<_> = members().iter().flat_map(|(directory, _)| sources(directory)).collect();
+    for page in ["docs/ARCHITECTURE.md", "CONTRIBUTING.md"] {
+        let text = fs::read_to_string(root().join(page)).unwrap();
+        let named = text.split('`').filter(|code| code.ends_with(".rs") && !code.contains(['<', ' ']));
+        let missing: Vec<_> = named.filter(|name| !files.iter().any(|file| file.ends_with(name))).collect();
+        assert!(missing.is_empty(), "{page} names {missing:?}");
+    }
+}
+
+#[test]
 fn the_book_names_the_supported_versions_of_envoy() {
     use weft_model::envoy::{NEWEST, OLDEST};
     let range = format!("{OLDEST} to {NEWEST}");
