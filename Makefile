@@ -7,6 +7,7 @@ MAKEFLAGS += --no-print-directory
 ENV := source scripts/env.sh
 # With a test among its targets, cargo selects the features of `cargo test`, so that builds and tests share all crates.
 BUILD := cargo build --workspace --locked --test published_descriptors
+OPTIMIZED := cargo build --workspace --locked --release
 # cargo locks a target directory, so checks have their own and can run beside builds and tests.
 CHECKED := --workspace --locked --target-dir "$$CARGO_TARGET_DIR/check"
 DEPLOY_TESTS := controlplane/cli/tests/deploy
@@ -29,7 +30,7 @@ build: setup ## build the weft binary (dev profile) and print its path
 build-tests: setup ## build the dev binaries and all tests
 	@$(ENV); $(BUILD) --bins --tests
 
-dist: setup ## build the release binary (dist profile) and print its path
+dist: setup ## build the binary for packages, reproducibly and with debug information, and print its path
 	@$(ENV); scripts/dist.sh weft; echo "built $$CARGO_TARGET_DIR/dist/stripped/weft"
 
 package: build ## build a Debian package of the dev build and test it on a minimal Debian under systemd
@@ -44,10 +45,12 @@ image: dist ## build the container image (OCI layout, for Docker and Podman) and
 release: setup ## build and test the release: package, archive, image; FULL=1: reproducible build, cargo install
 	@$(ENV); deploy/release/release.sh "$${OUT:-$$WEFT_CACHE/release}" $(if $(FULL),full)
 
-install: dist ## install the release binary, completions and man pages into PREFIX (/usr/local); DESTDIR=
-	@$(ENV); scripts/install.sh "$$CARGO_TARGET_DIR/dist/stripped/weft" "$(DESTDIR)$(or $(PREFIX),/usr/local)"
+install: setup ## build and install the optimized binary, completions and man pages into PREFIX (/usr/local); DESTDIR=
+	@$(ENV); $(OPTIMIZED) --bin weft
+	@$(ENV); scripts/install.sh "$$CARGO_TARGET_DIR/release/weft" "$(DESTDIR)$(or $(PREFIX),/usr/local)"
 
-demo: build ## run two services with sidecars, deny and allow calls; ONCE=1 exits at the end, PROXY=envoy uses Envoy
+demo: setup ## run two services with sidecars, deny and allow calls; ONCE=1 exits at the end, PROXY=envoy uses Envoy
+	@$(ENV); $(BUILD) --bin weft --no-default-features
 	@$(ENV); PROXY='$(PROXY)'; [ "$$PROXY" != envoy ] || WEFT_ENVOY=$$(scripts/envoy.sh); export PROXY WEFT_ENVOY; WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft deploy/demo/demo.sh $(if $(ONCE),--once)
 
 demo-federation: build ## run two datacenters, call across them, kill one and fail over; ONCE=1 exits at the end
@@ -102,7 +105,8 @@ upgrades: setup ## test rolling upgrades from each released commit, downgrades, 
 	    WEFT_BIN=$$debug/weft $$debug/weft-jepsen ci --out $$WEFT_CACHE/jepsen --only upgrade $(if $(SEED),--seed $(SEED)); done
 
 selftest: setup ## verify that the jepsen tests detect deliberate bugs, and judge etcd and Consul right; MUTANTS=M1,M4
-	@$(ENV); WEFT_RELEASED=$$(scripts/released.sh); export WEFT_RELEASED; \
+	@$(ENV); WEFT_RELEASED=$$(scripts/released.sh); WEFT_JEPSEN_CONSUL=$$(scripts/consul.sh); \
+	    WEFT_JEPSEN_ETCD=$$(scripts/kubernetes.sh)/etcd; export WEFT_RELEASED WEFT_JEPSEN_CONSUL WEFT_JEPSEN_ETCD; \
 	    $(BUILD) --bin weft --bin weft-jepsen; \
 	    debug=$$CARGO_TARGET_DIR/debug; WEFT_BIN=$$debug/weft $$debug/weft-jepsen selftest --out $$WEFT_CACHE/jepsen \
 	    --controls $(if $(MUTANTS),--mutants $(MUTANTS))
@@ -125,7 +129,7 @@ fix: setup ## format the code and apply clippy's automatic fixes
 	@$(ENV); cargo fmt --all
 
 bench: setup ## run short benchmarks of the release build and Envoy; HAProxy, etcd and Consul if on PATH
-	@$(ENV); scripts/dist.sh weft weft-bench
-	@$(ENV); built=$$CARGO_TARGET_DIR/dist/stripped; etcd=$$(command -v etcd || true); consul=$$(command -v consul || true); \
+	@$(ENV); $(OPTIMIZED) --bin weft --bin weft-bench
+	@$(ENV); built=$$CARGO_TARGET_DIR/release; etcd=$$(command -v etcd || true); consul=$$(command -v consul || true); \
 	    WEFT_ENVOY=$$(scripts/envoy.sh); export WEFT_ENVOY; \
 	    $$built/weft-bench --short --weft $$built/weft $${etcd:+--etcd $$etcd} $${consul:+--consul $$consul} all

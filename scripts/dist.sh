@@ -7,6 +7,8 @@ cd "$(dirname "$0")/.."
 source scripts/env.sh
 
 cargo fetch --locked --quiet
+scripts/rocksdb-compile.sh "$WEFT_COMPILED_ROCKSDB"
+export ROCKSDB_LIB_DIR=$WEFT_COMPILED_ROCKSDB
 cargo_home=${CARGO_HOME:-$HOME/.cargo}
 places=("$CARGO_TARGET_DIR=/target" "$cargo_home=/cargo" "$PWD=/weft")
 for registry in "$cargo_home"/registry/src/*/; do places+=("${registry%/}=/crates"); done

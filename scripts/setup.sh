@@ -1,14 +1,15 @@
 #!/usr/bin/env bash
 # Installs the missing build tools on a Debian machine: a C++ compiler and libclang (RocksDB's bindings), python3-venv
 # (Envoy), e2fsprogs and mount (the disks of `make jepsen`), iproute2 and dig (the tests that run the book's commands),
-# nftables (the tests of transparent proxies), curl, git, and Rust through rustup, because Debian's rustc is older than
-# rust-toolchain.toml requires.
+# nftables (the tests of transparent proxies), bzip2, unzip and zstd (packages of conda-forge), curl, git, and Rust through
+# rustup, because Debian's rustc is older than rust-toolchain.toml requires. Then it provides RocksDB.
 # usage: setup.sh [PACKAGE...]        PACKAGE: more Debian packages to install. Prints nothing when nothing is missing
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/env.sh
 
-packages=(bind9-dnsutils build-essential ca-certificates curl e2fsprogs git iproute2 libclang-dev mount nftables pkg-config python3-venv "$@")
+packages=(bind9-dnsutils build-essential bzip2 ca-certificates curl e2fsprogs git iproute2 libclang-dev libsnappy-dev
+    libzstd-dev mount nftables pkg-config python3-venv unzip zlib1g-dev zstd "$@")
 
 missing_packages() {
     for package in "${packages[@]}"; do
@@ -45,6 +46,16 @@ install_rust() {
     rustc --version >/dev/null 2>&1 || rustup toolchain install
 }
 
+install_rocksdb() {
+    flock 9
+    [ ! -s "$ROCKSDB_LIB_DIR/librocksdb.a" ] || return 0
+    mkdir -p "$ROCKSDB_LIB_DIR"
+    if [ "$(uname -m)" != x86_64 ] || ! scripts/rocksdb-download.sh "$ROCKSDB_LIB_DIR"; then
+        scripts/rocksdb-compile.sh "$WEFT_COMPILED_ROCKSDB"
+        cp "$WEFT_COMPILED_ROCKSDB"/{libstdc++,librocksdb}.a "$ROCKSDB_LIB_DIR"
+    fi
+}
+
 install_packages 9<scripts/setup.sh
 install_rust
-scripts/rocksdb-prebuild.sh "$ROCKSDB_LIB_DIR"
+install_rocksdb 9<scripts/rocksdb-download.sh

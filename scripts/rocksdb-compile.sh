@@ -1,9 +1,8 @@
 #!/usr/bin/env bash
-# Builds librocksdb.a once, outside the clone, from the sources of the pinned
-# librocksdb-sys crate: four translation units instead of 342, about a fifth of
-# the CPU time of cargo's own build, and one library for dev and release alike.
+# Builds librocksdb.a once, outside the clone, from the sources of the pinned librocksdb-sys crate: four translation units
+# instead of 342, in about a fifth of the CPU time of cargo's own build. Packages link it.
 # OUTDIR also gets a static libstdc++, so that the binary runs on systems where libstdc++ is older or missing.
-# usage: rocksdb-prebuild.sh OUTDIR     prints nothing when OUTDIR is complete
+# usage: rocksdb-compile.sh OUTDIR     prints nothing when OUTDIR is complete
 set -euo pipefail
 out=$1
 units=4
@@ -33,8 +32,8 @@ mkdir -p "$out"
 exec 9<"$out"
 flock 9
 
-[ -s "$out/libstdc++.a" ] || static_libstdcxx
 [ -s "$out/librocksdb.a" ] && exit 0
+static_libstdcxx
 
 cargo fetch --locked --quiet
 manifest=$(cargo metadata --locked --format-version 1 | python3 -c '
