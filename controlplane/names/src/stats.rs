@@ -5,6 +5,8 @@ use crate::{ClusterName, NAMESPACE, Place, qualified};
 
 /// A regular expression for one label of a dotted name.
 const LABEL: &str = "[^.]+";
+/// A regular expression for the label of a subset.
+const SUBSET: &str = "[^._][^.~]*";
 /// A regular expression for the label of a named port, which few names have.
 const PORT: &str = r"(?:_[^.]+\.)??";
 
@@ -38,13 +40,13 @@ pub fn service_cluster() -> String {
 /// The tags of clusters with their regular expressions. Envoy removes the first group from the name of a statistic, and
 /// takes the second group as the tag's value. Of several expressions for one tag, the first one that matches counts.
 pub fn cluster_tags() -> impl Iterator<Item = (&'static str, String)> {
-    // The name of a service has several labels only after `_.`, which one group cannot express.
-    let escaped = format!(
-        r"^cluster\.((?:{LABEL}~)?{PORT}_\.(.+?)\.{NAMESPACE}\.{LABEL}\.(?:internal|external)\.{LABEL}\.consul\.)"
+    // The name of a service can have several labels after `_.` or a subset, which one group cannot express.
+    let prefixed = format!(
+        r"^cluster\.((?:{LABEL}~)?{PORT}(?:_|{SUBSET})\.(.+?)\.{NAMESPACE}\.{LABEL}\.(?:internal|external)\.{LABEL}\.consul\.)"
     );
     CLUSTER_TAGS.into_iter().flat_map(move |tag| {
-        let escaped = (tag == SERVICE_TAG).then(|| (tag, escaped.clone()));
-        escaped.into_iter().chain([(tag, cluster_regex(tag))])
+        let prefixed = (tag == SERVICE_TAG).then(|| (tag, prefixed.clone()));
+        prefixed.into_iter().chain([(tag, cluster_regex(tag))])
     })
 }
 
@@ -54,8 +56,8 @@ fn cluster_regex(tag: &str) -> String {
     let [prefixes, service, namespace, datacenter, routing, cluster_id] =
         ["custom_hash", "service", "namespace", "datacenter", "routing_type", "trust_domain"]
             .map(|name| part(name, LABEL));
-    let subset = part("service_subset", "[^._][^.]*");
-    let labels = format!(r"{PORT}(?:(?:{subset}\.)??{service}|_\..+?)");
+    let subset = part("service_subset", SUBSET);
+    let labels = format!(r"{PORT}(?:{service}|(?:_|{subset})\..+?)");
     let target = part("target", &format!(r"(?:{prefixes}~)?{labels}\.{namespace}\.{datacenter}"));
     let full_target = part("full_target", &format!(r"{target}\.{routing}\.{cluster_id}"));
     format!(r"^cluster\.({full_target}\.consul\.)")
@@ -110,11 +112,11 @@ mod tests {
     #[test]
     fn the_second_group_is_the_value_of_the_tag() {
         let cluster = |tag: &str| cluster_regex(&format!("consul_destination_{tag}"));
-        let hash = r"^cluster\.((?:([^.]+)~)?(?:_[^.]+\.)??(?:(?:[^._][^.]*\.)??[^.]+|_\..+?)\.[^.]+\.[^.]+\.[^.]+\.[^.]+\.consul\.)";
+        let hash = r"^cluster\.((?:([^.]+)~)?(?:_[^.]+\.)??(?:[^.]+|(?:_|[^._][^.~]*)\..+?)\.[^.]+\.[^.]+\.[^.]+\.[^.]+\.consul\.)";
         assert_eq!(cluster("custom_hash"), hash);
-        let service = r"^cluster\.((?:[^.]+~)?(?:_[^.]+\.)??(?:(?:[^._][^.]*\.)??([^.]+)|_\..+?)\.[^.]+\.[^.]+\.[^.]+\.[^.]+\.consul\.)";
+        let service = r"^cluster\.((?:[^.]+~)?(?:_[^.]+\.)??(?:([^.]+)|(?:_|[^._][^.~]*)\..+?)\.[^.]+\.[^.]+\.[^.]+\.[^.]+\.consul\.)";
         assert_eq!(cluster("service"), service);
-        let target = r"^cluster\.(((?:[^.]+~)?(?:_[^.]+\.)??(?:(?:[^._][^.]*\.)??[^.]+|_\..+?)\.[^.]+\.[^.]+)\.[^.]+\.[^.]+\.consul\.)";
+        let target = r"^cluster\.(((?:[^.]+~)?(?:_[^.]+\.)??(?:[^.]+|(?:_|[^._][^.~]*)\..+?)\.[^.]+\.[^.]+)\.[^.]+\.[^.]+\.consul\.)";
         assert_eq!(cluster("target"), target);
     }
 }

@@ -121,7 +121,7 @@ proptest! {
 proptest! {
     #![proptest_config(seeded(40))]
 
-    /// Envoy's tags can read a dot or `~` in the name of a service only after `_.`.
+    /// Envoy's tags can read a dot or `~` in the name of a service only after `_.` or a subset.
     #[test]
     fn envoy_reads_the_same_tags_from_the_name_of_a_cluster(
         prefixes in prefixes(), port in "(admin)?", subset in "(v1)?", service in "[a-z_-]{1,4}|default|consul",
@@ -146,6 +146,8 @@ fn envoy_takes_ports_and_escapes_for_neither_subset_nor_service() {
         ("_admin.api", None, "api"),
         ("passthrough~_admin.api", None, "api"),
         ("_admin.v1.api", Some("v1"), "api"),
+        ("v1.billing.eu", Some("v1"), "billing.eu"),
+        ("_admin~v1.billing.eu", Some("v1"), "billing.eu"),
         ("_.v1.api", None, "v1.api"),
         ("_admin._.v1.api", None, "v1.api"),
         ("_admin~_.v1.a.b", None, "v1.a.b"),
