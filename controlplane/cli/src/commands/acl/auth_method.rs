@@ -91,7 +91,7 @@ pub(crate) struct Fields {
     /// Scope of the tokens from this auth method: local or global
     #[arg(long, value_name = "WORD")]
     token_locality: Option<String>,
-    /// Configuration of the auth method in JSON: the text itself, @FILE, or `-` for standard input
+    /// Whole configuration of the auth method in JSON: the text itself, @FILE, or `-` for standard input
     #[arg(long, value_name = "JSON")]
     config: Option<String>,
     /// Kubernetes: URL of the API server

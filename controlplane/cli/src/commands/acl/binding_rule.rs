@@ -110,6 +110,9 @@ impl Fields {
         ] {
             grants::set(&mut document, field, value.as_deref());
         }
+        if self.bind_type.as_deref().is_some_and(|given| given != "templated-policy") {
+            document.shift_remove("BindVars");
+        }
         if let Some(given) = &self.bind_vars {
             let (name, value) = given.split_once('=').unwrap_or_default();
             if !name.eq_ignore_ascii_case("name") {
@@ -149,6 +152,21 @@ impl BindingRule {
                 };
                 RULE.update(&client, flags, &RULE.find(&client, Some(id.as_str()), None).await?, change).await
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_templated_policy_keeps_its_variables() {
+        for (bind_type, keeps) in [(None, true), (Some("templated-policy"), true), (Some("service"), false)] {
+            let bind_type = bind_type.map(str::to_owned);
+            let fields = Fields { description: None, bind_type, bind_name: None, bind_vars: None, selector: None };
+            let stored = Map::from_iter([("BindVars".to_owned(), json!({ "Name": "web" }))]);
+            assert_eq!(fields.body(stored).is_ok_and(|body| body.get("BindVars").is_some()), keeps);
         }
     }
 }
