@@ -29,7 +29,7 @@ use std::process::ExitCode;
 use crate::env::Env;
 use crate::usage::Parsed;
 
-/// mimalloc speeds up the many small allocations of the agent; `docs/book/performance.md` has measurements.
+/// mimalloc speeds up the many small allocations of the agent.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
