@@ -55,11 +55,16 @@ async fn pods_call_another_datacenter_and_outlive_an_upgrade() {
     // No call fails while the servers, the controller and then the called pods are replaced.
     let calls = "until [ -e /tmp/stop ] || [ $((count += 1)) -gt 6000 ]; do curl -sS --max-time 10 http://api/ 2>&1; sleep 0.1; done";
     let calling = format!("kubectl -n shop exec deployment/web -c app -- busybox sh -c '{calls}' | sort | uniq -c");
+    // `kubectl delete` of version 1.34 may wait for ever if a pod is replaced by one with the same name.
     let replacing = format!(
         "weft k8s install --set global.logLevel=warn --wait 0s; kubectl -n weft rollout status statefulset,deployment --timeout 300s
          helm -n weft rollback weft 1; kubectl -n weft rollout status statefulset,deployment --timeout 300s
          kubectl -n shop rollout restart deployment/api; kubectl -n shop rollout status deployment/api --timeout 180s
-         kubectl -n weft delete pods -l app.kubernetes.io/component=server; weft k8s check -n weft --wait 3m
+         servers() {{ kubectl -n weft \"$@\" -l app.kubernetes.io/component=server; }}
+         uids() {{ servers get pods --no-headers -o custom-columns=:metadata.uid; }}
+         former=$(uids); servers delete pods --wait=false
+         while uids | grep -F \"$former\" >/dev/null; do sleep 1; done
+         timeout 4m weft k8s check -n weft --wait 3m
          {}",
         "kubectl -n shop exec deployment/web -c app -- busybox touch /tmp/stop"
     );
