@@ -28,7 +28,8 @@ run() {
 export_programs() {
     scripts/setup.sh jq && { command -v go >/dev/null || scripts/setup.sh golang-go; } &&
         WEFT_RELEASED=$(scripts/released.sh) && WEFT_CONSUL=$(scripts/consul.sh) && WEFT_H2SPEC=$(scripts/h2spec.sh) &&
-        export WEFT_RELEASED WEFT_CONSUL WEFT_H2SPEC
+        WEFT_RELEASED_PROXY=$(WEFT_RELEASED='' scripts/released.sh f6b08cca) &&
+        export WEFT_RELEASED WEFT_RELEASED_PROXY WEFT_CONSUL WEFT_H2SPEC
 }
 
 # Runs the tests marked #[ignore] that need no Kubernetes cluster: ignored_tests FILTER [FLAG...]

@@ -76,7 +76,7 @@ impl Proxy {
         let (connected, control_plane) = watch::channel(None);
         limit::serve(control_plane);
         Ok(Self {
-            threads: Threads::start(threads.max(1), &node.cluster)?,
+            threads: Threads::start(threads.max(1), &node.cluster, &stats)?,
             node,
             session: Session::default(),
             credentials: None,

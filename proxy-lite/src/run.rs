@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
@@ -47,6 +48,7 @@ pub struct Settings {
 /// The proxy cannot start, or does not replace its predecessor in time.
 pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
     let Settings { node, control_plane, admin, threads, set_log_level, state, mut predecessor } = settings;
+    raise_file_limit();
     let mut inherited = predecessor.as_mut().map(Predecessor::take_sockets).unwrap_or_default();
     let admin = admin_socket(admin, &mut inherited)?;
     let addresses = inherited.keys().cloned().collect();
@@ -101,6 +103,14 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
     lifecycle.send_modify(|now| now.is_unhealthy = true);
     proxy.end().await?;
     outcome
+}
+
+/// Raises the soft limit of open files to the hard one, as Envoy does. The usual 1,024 allow about 500 connections.
+fn raise_file_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
+        tracing::warn!(%error, "the limit of open files cannot be raised");
+    }
 }
 
 /// The listening socket of the admin interface. The socket of the previous process is reused if it has the wanted

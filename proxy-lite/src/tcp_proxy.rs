@@ -14,6 +14,7 @@ use crate::config::{Discovery, Protocol};
 use crate::conn::{Conn, Connection, tunnel};
 use crate::listener::{ActiveListener, ListenerHandle, Service, Tcp};
 use crate::request::Check;
+use crate::stats::WorkerStats;
 use crate::tls::Peer;
 use crate::upstream::{Choice, Connected, PoolError, Pools, TRIES_MAX, Target, Want, connect};
 
@@ -30,7 +31,7 @@ pub(crate) async fn serve_tunnels(conn: Conn, caller: Option<Rc<Peer>>, current:
             }
         });
     };
-    Connection::accept(conn, current.until_drained(), serve).await;
+    Connection::accept(conn, pools.threads, current.until_drained(), serve).await;
 }
 
 /// Accepts the `CONNECT` request of an HTTP/2 stream; `false`: the stream has none. The stream delivers the head of the
@@ -61,6 +62,7 @@ pub(crate) async fn serve(
     let Some(live) = current.get() else { return };
     let Service::Tcp(tcp) = &live.service else { return };
     let Some(target) = tcp.target() else { return };
+    WorkerStats::called();
     if matches!(target.cluster.discovery, Discovery::Called) {
         return serve_called(down, ends, (&live, target), tcp).await;
     }

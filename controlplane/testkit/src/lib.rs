@@ -5,6 +5,7 @@
 //! |---|---|
 //! | one agent on free ports | [`Agent`] |
 //! | an agent, and two services with sidecars | [`Plan`] |
+//! | several pairs of sidecars in front of a test's own application | [`Paths`] |
 //! | servers and client agents on a subnet of their own | [`Cluster`] |
 //! | datacenters with mesh gateways | [`Federation`] |
 //! | Envoy or weft's own proxy | [`Sidecar`] |
@@ -34,6 +35,7 @@ pub mod kubernetes;
 pub mod like;
 mod mesh;
 mod pair;
+mod path;
 mod process;
 mod scratch;
 mod server;
@@ -56,6 +58,7 @@ pub use datacenter::{Datacenter, Federation};
 pub use isolation::{in_own_network, in_own_process, skip, test_name};
 pub use mesh::{Instance, Mesh, OwnProxy, Plan, Protocol, callee, caller};
 pub use pair::{first_call, pair};
+pub use path::{Paths, Program, SidecarPath, serve};
 pub use process::{Output, Process, binary, envoy_binary, repository, run};
 pub use scratch::Scratch;
 pub use server::{Server, Setup};

@@ -51,6 +51,13 @@ impl Sidecar {
         Self::launch_own_at(former.admin.port(), scratch, agent, id, &["--hot-restart"])
     }
 
+    /// Starts the own proxy of this weft binary with this number of worker threads, and waits until it is live.
+    pub async fn own_with(weft: &Path, scratch: &Scratch, agent: &Agent, id: &str, threads: usize) -> Self {
+        let (address, threads) = (agent.address(), threads.to_string());
+        let flags = ["--sidecar-for", id, "--http-addr", &address, "--state-dir", "", "--concurrency", &threads];
+        Self::own_by(weft, scratch.path(), id, free_port(), &flags).live().await
+    }
+
     fn launch_own_at(admin: u16, scratch: &Scratch, agent: &Agent, id: &str, more: &[&str]) -> Self {
         let (address, state) = (agent.address(), state_dir(scratch, id));
         let flags = ["--sidecar-for", id, "--http-addr", &address, "--state-dir", state.to_str().unwrap()];
@@ -143,7 +150,11 @@ impl Sidecar {
 
     /// Starts `weft connect proxy` with these flags.
     pub(crate) fn own(dir: &Path, name: &str, admin: u16, flags: &[&str]) -> Self {
-        let mut command = Command::new(binary());
+        Self::own_by(&binary(), dir, name, admin, flags)
+    }
+
+    fn own_by(weft: &Path, dir: &Path, name: &str, admin: u16, flags: &[&str]) -> Self {
+        let mut command = Command::new(weft);
         command.args(["connect", "proxy", "--admin-bind", &format!("127.0.0.1:{admin}")]).args(flags);
         // Without this setting, the allocator keeps freed memory, so that the process would seem to use it.
         command.env("MIMALLOC_PURGE_DELAY", "0");

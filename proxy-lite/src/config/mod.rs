@@ -17,8 +17,8 @@ mod tracer;
 #[cfg(test)]
 pub(crate) use cluster::RetryLimit;
 pub(crate) use cluster::{
-    Cluster, ConnectionSettings, Discovery, HealthCheck, HealthRequest, Keepalive, Limits, Outliers, Pings, Policy,
-    Protocol, Rate,
+    Cluster, ConnectionSettings, Discovery, HealthCheck, HealthRequest, Keepalive, Limits, Outliers, Policy, Protocol,
+    Rate,
 };
 pub(crate) use endpoints::{Endpoint, Endpoints};
 pub(crate) use kind::Kind;

@@ -4,17 +4,14 @@ use std::cell::RefCell;
 use std::io;
 use std::rc::Rc;
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::Conn;
-use crate::buffer;
-use crate::config::Pings;
-use crate::http2::{PREFACE, Role, Session, Stream};
-
-/// While more bytes than this wait to be written to the socket of an HTTP/2 connection, nothing is read from it.
-const OUTPUT_MAX: usize = 1 << 20;
+use super::deadline::Deadline;
+use crate::clock;
+use crate::http2::{Keepalive, Liveness, PREFACE, Session, Stream};
 
 /// The maximum number of reads from the socket of an HTTP/2 connection before the output is written.
 const READS_MAX: usize = 16;
@@ -26,6 +23,26 @@ const END_MAX: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub(crate) struct Connection(Rc<RefCell<Session>>);
 
+/// What the owner of an HTTP/2 connection is told.
+pub(crate) enum Event {
+    /// The settings of the peer have arrived.
+    Ready,
+    /// The client has opened a stream.
+    Stream(Stream),
+    /// The server has not answered a ping in time.
+    Silent,
+}
+
+/// The task of an HTTP/2 connection. Its streams are reset when it is dropped.
+struct Task<F> {
+    connection: Connection,
+    conn: Conn,
+    on_event: F,
+    liveness: Deadline,
+    /// The socket has not accepted the current output at once.
+    has_waited: bool,
+}
+
 /// Whether the input of a connection begins with the preface of HTTP/2; `None`: more input is needed.
 pub(crate) fn is_preface(input: &[u8]) -> Option<bool> {
     let known = input.len().min(PREFACE.len());
@@ -36,44 +53,31 @@ pub(crate) fn is_preface(input: &[u8]) -> Option<bool> {
 impl Connection {
     /// An HTTP/2 connection on which this proxy sends the requests, and the future that runs the connection until its
     /// end.
-    pub(crate) fn open(conn: Conn, pings: Option<Pings>) -> (Self, impl Future<Output = io::Result<()>>) {
-        let connection = Self(Rc::new(RefCell::new(Session::new(Role::Client))));
-        let own = connection.clone();
-        let running = async move {
-            tokio::select! {
-                // Input that has arrived counts before the time limit of a ping.
-                biased;
-                ended = own.clone().run(conn, |_| {}) => ended,
-                () = own.until_silent(pings) => Err(io::Error::new(io::ErrorKind::TimedOut, "a ping has no answer")),
-            }
-        };
-        (connection, running)
-    }
-
-    /// Sends pings until the peer does not answer in time. Any frame counts as an answer.
-    async fn until_silent(&self, pings: Option<Pings>) {
-        let Some(Pings { interval, timeout }) = pings else { return std::future::pending().await };
-        let first_look = interval.min(timeout);
-        loop {
-            let received = self.0.borrow().received;
-            let is_silent = || self.0.borrow().received == received;
-            self.0.borrow_mut().send_keepalive();
-            sleep(first_look).await;
-            if is_silent() {
-                sleep(timeout - first_look).await;
-                if is_silent() {
-                    return;
-                }
-            }
-            sleep(interval - first_look).await;
-        }
+    pub(crate) fn open(
+        conn: Conn,
+        keepalive: Option<Keepalive>,
+        on_event: impl FnMut(Event),
+    ) -> (Self, impl Future<Output = io::Result<()>>) {
+        let connection = Self(Rc::new(RefCell::new(Session::client(keepalive, clock::now()))));
+        (connection.clone(), Task::new(connection, conn, on_event).run())
     }
 
     /// Passes each HTTP/2 stream that the client opens to `serve`, until the connection ends. Once `gone` is ready, the
-    /// connection is drained.
-    pub(crate) async fn accept(conn: Conn, gone: impl Future<Output = ()>, serve: impl FnMut(Stream)) {
-        let connection = Self(Rc::new(RefCell::new(Session::new(Role::Server))));
-        let mut running = std::pin::pin!(connection.clone().run(conn, serve));
+    /// connection is drained. Other proxies are told the number of worker `threads`.
+    pub(crate) async fn accept(
+        conn: Conn,
+        threads: usize,
+        gone: impl Future<Output = ()>,
+        mut serve: impl FnMut(Stream),
+    ) {
+        let threads = conn.is_secured().then_some(threads);
+        let connection = Self(Rc::new(RefCell::new(Session::server(threads, clock::now()))));
+        let on_event = |event| {
+            if let Event::Stream(stream) = event {
+                serve(stream);
+            }
+        };
+        let mut running = Box::pin(Task::new(connection.clone(), conn, on_event).run());
         let ended = tokio::select! {
             ended = &mut running => ended,
             () = gone => {
@@ -96,13 +100,13 @@ impl Connection {
 
     /// Opens an HTTP/2 stream; `None`: the peer accepts no more streams now.
     pub(crate) fn stream(&self) -> Option<Stream> {
-        let id = self.0.borrow_mut().open()?;
+        let id = self.0.borrow_mut().open(clock::now())?;
         Some(Stream::new(Rc::clone(&self.0), id))
     }
 
     /// Opens an HTTP/2 stream that is a tunnel for a TCP connection to the cluster `name`.
     pub(crate) fn tunnel(&self, name: &str) -> Option<Stream> {
-        let id = self.0.borrow_mut().open()?;
+        let id = self.0.borrow_mut().open(clock::now())?;
         self.0.borrow_mut().tunnel(id, name);
         Some(Stream::new(Rc::clone(&self.0), id))
     }
@@ -112,92 +116,131 @@ impl Connection {
         self.0.borrow().is_draining
     }
 
+    /// Whether the HTTP/2 connection takes a new stream now.
+    pub(crate) fn has_room(&self) -> bool {
+        self.0.borrow().has_room()
+    }
+
     /// The number of open streams on the HTTP/2 connection.
     pub(crate) fn load(&self) -> usize {
         self.0.borrow().streams.len()
+    }
+
+    /// The number of the peer's worker threads, or 1 if it does not name them; `None`: its settings have not arrived.
+    pub(crate) fn peer_threads(&self) -> Option<usize> {
+        let session = self.0.borrow();
+        session.has_settings.then(|| session.peer_threads.unwrap_or(1))
     }
 
     /// Drains the HTTP/2 connection: open streams go on until they end, and no new ones are opened.
     pub(crate) fn drain(&self) {
         self.0.borrow_mut().drain();
     }
+}
 
-    async fn run(self, mut conn: Conn, mut serve: impl FnMut(Stream)) -> io::Result<()> {
-        let _ending = Ending(self.clone());
-        let mut since = Instant::now();
-        let ended = std::future::poll_fn(|cx| self.poll(cx, &mut conn, &mut since, &mut serve)).await;
-        self.0.borrow_mut().break_all();
-        // The rest of the output may hold a GOAWAY with the reason why the connection ends: write it.
-        let _ = timeout(END_MAX, conn.finish()).await;
+impl<F: FnMut(Event)> Task<F> {
+    fn new(connection: Connection, conn: Conn, on_event: F) -> Self {
+        Self { connection, conn, on_event, liveness: Deadline::default(), has_waited: false }
+    }
+
+    async fn run(mut self) -> io::Result<()> {
+        // A server has read the preface to recognize the protocol, and perhaps all that the client sends.
+        self.receive();
+        let ended = std::future::poll_fn(|cx| self.poll(cx)).await;
+        if ended.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::TimedOut) {
+            // A write may have failed because the peer has closed the connection after whole responses.
+            let rest = async {
+                while self.connection.0.borrow().wants_input() && self.conn.fill().await.is_ok_and(|read| read > 0) {
+                    self.receive();
+                }
+            };
+            let _ = timeout(END_MAX, rest).await;
+        }
+        self.connection.0.borrow_mut().break_all();
+        if ended.is_ok() {
+            let _ = timeout(END_MAX, self.conn.linger()).await;
+        }
         ended
     }
 
-    fn poll(
-        &self,
-        cx: &mut Context<'_>,
-        conn: &mut Conn,
-        since: &mut Instant,
-        serve: &mut impl FnMut(Stream),
-    ) -> Poll<io::Result<()>> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // The streams that this task wakes run after it, and then wake it again.
+        self.connection.0.borrow_mut().writer = None;
         loop {
             // Several reads come before a write, so that the responses on several streams are sent together.
-            let mut reads = 0;
-            let is_held = || self.0.borrow().output.len() > OUTPUT_MAX;
-            let was_held = is_held() || conn.output.len() > OUTPUT_MAX;
-            while reads < READS_MAX && !was_held && !is_held() && !self.0.borrow().is_over {
-                match conn.poll_fill(cx)? {
+            let (mut reads, mut is_read) = (0, false);
+            while reads < READS_MAX && !is_read && self.connection.0.borrow().wants_input() {
+                match self.conn.poll_fill(cx)? {
                     Poll::Ready(0) => return Poll::Ready(Ok(())),
-                    Poll::Ready(_) => self.receive(conn, since, serve),
-                    Poll::Pending => break,
+                    Poll::Ready(_) => self.receive(),
+                    Poll::Pending => is_read = true,
                 }
                 reads += 1;
             }
-            let session = &mut *self.0.borrow_mut();
-            if conn.output.is_empty() && !session.output.is_empty() {
-                std::mem::swap(&mut conn.output, &mut session.output);
-                // Prepare the buffer for the next output, which is likely to have a similar size.
-                buffer::prepare(&mut session.output);
-                session.output.reserve(conn.output.len().min(16 << 10));
+            // Input that has arrived counts before the time limit of a ping.
+            if is_read {
+                self.check_liveness(cx)?;
             }
-            let is_written = conn.poll_flush(cx)?.is_ready();
-            let has_more = is_written && !session.output.is_empty();
-            if is_written && !has_more {
-                session.wake_writers();
-                if session.is_done() {
-                    return Poll::Ready(Ok(()));
-                }
+            let is_written = self.poll_write(cx)?.is_ready();
+            let session = &mut *self.connection.0.borrow_mut();
+            if session.is_over && !is_written {
+                // The rest of the output holds a GOAWAY with the reason why the connection ends.
+                self.conn.output.append(&mut session.take_output(true));
             }
-            if reads < READS_MAX && !has_more && !(was_held && is_written) {
-                if session.output.is_empty() {
-                    buffer::put_back(std::mem::take(&mut session.output));
-                }
+            if session.is_over || (is_written && session.is_done()) {
+                return Poll::Ready(Ok(()));
+            }
+            if is_read || !session.wants_input() {
                 session.writer = Some(cx.waker().clone());
                 return Poll::Pending;
             }
         }
     }
 
-    fn receive(&self, conn: &mut Conn, since: &mut Instant, serve: &mut impl FnMut(Stream)) {
-        let mut session = self.0.borrow_mut();
-        let taken = session.receive(&conn.input);
-        conn.consume(taken);
-        if session.has_idle_frames() && since.elapsed() > Duration::from_secs(1) {
-            *since = Instant::now();
-            session.reset_idle_frames();
+    /// Writes until no stream has anything to send that flow control allows.
+    fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        loop {
+            if self.conn.poll_flush(cx)?.is_pending() {
+                self.has_waited = true;
+                return Poll::Pending;
+            }
+            self.conn.output = self.connection.0.borrow_mut().take_output(std::mem::take(&mut self.has_waited));
+            if self.conn.output.is_empty() {
+                return Poll::Ready(Ok(()));
+            }
         }
-        while let Some(id) = session.opened.pop_front() {
-            drop(session);
-            serve(Stream::new(Rc::clone(&self.0), id));
-            session = self.0.borrow_mut();
+    }
+
+    fn check_liveness(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        let mut now = clock::now();
+        loop {
+            let liveness = self.connection.0.borrow_mut().check_liveness(now);
+            match liveness {
+                Liveness::Until(Some(until)) if self.liveness.poll(cx, until).is_ready() => now = now.max(until),
+                Liveness::Until(_) => return Ok(()),
+                Liveness::Silent => (self.on_event)(Event::Silent),
+                Liveness::Gone => return Err(io::Error::new(io::ErrorKind::TimedOut, "a ping has no answer")),
+            }
+        }
+    }
+
+    fn receive(&mut self) {
+        let shared = &self.connection.0;
+        let had_settings = shared.borrow().has_settings;
+        let taken = shared.borrow_mut().receive(&self.conn.input, clock::now());
+        self.conn.consume(taken);
+        if !had_settings && shared.borrow().has_settings {
+            (self.on_event)(Event::Ready);
+        }
+        let next = || shared.borrow_mut().opened.pop_front();
+        while let Some(id) = next() {
+            (self.on_event)(Event::Stream(Stream::new(Rc::clone(shared), id)));
         }
     }
 }
 
-/// Resets the streams of an HTTP/2 connection when the connection ends, also when its future is dropped.
-struct Ending(Connection);
-
-impl Drop for Ending {
+impl<F> Drop for Task<F> {
     fn drop(&mut self) {
-        self.0.0.borrow_mut().break_all();
+        self.connection.0.borrow_mut().break_all();
     }
 }

@@ -4,6 +4,9 @@
 
 mod deadline;
 mod http2_connection;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;
 mod tunnel;
 
 use std::cell::RefCell;
@@ -20,7 +23,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsStream;
 use tokio_util::io::poll_read_buf;
 
-pub(crate) use http2_connection::{Connection, is_preface};
+pub(crate) use http2_connection::{Connection, Event, is_preface};
 pub(crate) use tunnel::tunnel;
 
 use crate::buffer::{self, MUCH, READ_MAX};
@@ -40,9 +43,16 @@ thread_local! {
 /// The default TCP keep-alive: a silent peer is probed after a minute.
 const KEEPALIVE: Keepalive = Keepalive { time: Some(Duration::from_secs(60)), interval: None, probes: None };
 
-/// Sets the options of a TCP connection: small writes are not delayed, and keep-alive detects a peer that is gone.
-pub(crate) fn prepare(stream: &TcpStream, keepalive: Option<&Keepalive>) -> io::Result<()> {
-    stream.set_nodelay(true)?;
+/// The number of bytes that may wait unsent in the kernel. A new message of an HTTP/2 connection waits behind them, and a
+/// peer that does not read would otherwise hold megabytes.
+const UNSENT_MAX: u32 = 128 << 10;
+
+/// Sets the options of a TCP connection: small writes are not delayed, little waits in the kernel, and keep-alive detects
+/// a peer that is gone. The connections of a listening socket inherit its options.
+pub(crate) fn prepare(socket: &SockRef<'_>, keepalive: Option<&Keepalive>) -> io::Result<()> {
+    socket.set_tcp_nodelay(true)?;
+    // Some sandboxes lack the option, and the connection works without it.
+    let _ = socket.set_tcp_notsent_lowat(UNSENT_MAX);
     let Keepalive { time, interval, probes } = *keepalive.unwrap_or(&KEEPALIVE);
     let mut options = TcpKeepalive::new();
     if let Some(time) = time {
@@ -54,7 +64,7 @@ pub(crate) fn prepare(stream: &TcpStream, keepalive: Option<&Keepalive>) -> io::
     if let Some(probes) = probes {
         options = options.with_retries(probes);
     }
-    SockRef::from(stream).set_tcp_keepalive(&options)
+    socket.set_tcp_keepalive(&options)
 }
 
 /// What the TLS handshake with a client has negotiated.
@@ -197,6 +207,10 @@ impl Conn {
         Some(TlsSession { server_name: session.server_name().map(str::to_owned), version })
     }
 
+    pub(crate) const fn is_secured(&self) -> bool {
+        matches!(self.stream, Stream::Tls(_))
+    }
+
     /// Whether the TLS handshake of the connection has negotiated this ALPN protocol.
     pub(crate) fn agreed_on(&self, protocol: &[u8]) -> bool {
         matches!(&self.stream, Stream::Tls(stream) if stream.get_ref().1.alpn_protocol() == Some(protocol))
@@ -210,6 +224,11 @@ impl Conn {
     /// The HTTP/2 stream, if this `Conn` is a stream and not a whole connection.
     pub(crate) const fn stream(&self) -> Option<&http2::Stream> {
         if let Stream::Http2(stream) = &self.stream { Some(stream) } else { None }
+    }
+
+    /// Whether the peer accepts a head of this size. Only HTTP/2 has a limit that the sender has to keep.
+    pub(crate) fn accepts_head(&self, head: &[u8]) -> bool {
+        self.stream().is_none_or(|stream| stream.accepts_head(head))
     }
 
     /// Writes the head of a request or response. `is_whole`: it has no body.
@@ -240,21 +259,22 @@ impl Conn {
 
     /// Writes the whole output buffer, and ends the request or response with it.
     pub(crate) fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Stream::Http2(_) = &self.stream else { return self.poll_flush(cx) };
-        let is_empty = self.output.is_empty();
         ready!(self.poll_write_all(cx, self.trailers.is_none()))?;
-        let Stream::Http2(stream) = &self.stream else { return Poll::Ready(Ok(())) };
-        match self.trailers.take() {
-            Some(lines) => stream.write_trailers(&lines),
-            None if is_empty => drop(ready!(stream.poll_write(cx, &[], true))?),
-            None => {}
+        if let (Some(lines), Some(stream)) = (self.trailers.take(), self.stream()) {
+            stream.write_trailers(&lines);
         }
         Poll::Ready(Ok(()))
     }
 
     fn poll_write_all(&mut self, cx: &mut Context<'_>, is_last: bool) -> Poll<io::Result<()>> {
+        if let Stream::Http2(stream) = &self.stream {
+            let length = self.output.len();
+            let sent = stream.poll_send(cx, &mut self.output, is_last);
+            self.sent += (length - self.output.len()) as u64;
+            return sent;
+        }
         while self.written < self.output.len() {
-            let written = ready!(self.stream.poll_write(cx, &self.output[self.written..], is_last))?;
+            let written = ready!(self.stream.poll_write(cx, &self.output[self.written..]))?;
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
@@ -308,6 +328,15 @@ impl Conn {
         let _ = std::future::poll_fn(|cx| self.poll_finish(cx)).await;
     }
 
+    /// Closes the sending direction, and discards input until the peer has closed its own. If a connection were closed with
+    /// unread input, the kernel would reset it, and the peer could lose what it has not read yet.
+    pub(crate) async fn linger(&mut self) {
+        self.finish().await;
+        while self.fill().await.is_ok_and(|read| read > 0) {
+            self.input.clear();
+        }
+    }
+
     /// Closes the connection with a reset, so that the peer sees that data is missing.
     pub(crate) fn reset(self) {
         let linger = |socket: SockRef<'_>| socket.set_linger(Some(Duration::ZERO));
@@ -356,14 +385,14 @@ impl AsyncRead for Stream {
 }
 
 impl Stream {
-    /// Writes some of `bytes` to the connection, and returns their number. `is_last`: the request or response ends with
-    /// `bytes`.
-    fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8], is_last: bool) -> Poll<io::Result<usize>> {
+    /// Writes some of `bytes` to the connection, and returns their number.
+    fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         match self {
             Self::Tcp(stream) => Pin::new(stream).poll_write(cx, bytes),
             Self::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
             Self::Unix(stream) => Pin::new(stream).poll_write(cx, bytes),
-            Self::Http2(stream) => stream.poll_write(cx, bytes, is_last),
+            // `Conn::poll_write_all` hands its output to HTTP/2 streams directly, without this function.
+            Self::Http2(_) => Poll::Ready(Ok(0)),
             Self::Own(client) => {
                 if let Some(response) = &mut client.response {
                     if response.len() + bytes.len() > RESPONSE_MAX {

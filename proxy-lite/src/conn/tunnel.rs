@@ -68,7 +68,8 @@ impl Half {
             }
             Poll::Ready(Err(Side::Reader(error))) => Poll::Ready(Err(error)),
             Poll::Ready(Ok(())) => Poll::Ready(Ok(())),
-            Poll::Pending => Poll::Pending,
+            // A reset has to reach a connection that accepts no more bytes, too.
+            Poll::Pending => from.stream().map_or(Poll::Pending, |stream| stream.poll_cut(cx).map(Err)),
         }
     }
 

@@ -4,7 +4,7 @@ use super::ParseError;
 
 /// The maximum length of a line with the size of a chunk, and of all trailers together, in bytes.
 const SIZE_LINE_MAX: usize = 1 << 10;
-const TRAILERS_MAX: usize = 8 << 10;
+const TRAILERS_MAX: usize = 64 << 10;
 
 /// The part of an HTTP body that was not read yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,6 +109,17 @@ impl Body {
                 *self = next;
             }
         }
+    }
+
+    /// Reads this number of bytes if all of them are content of the body, and returns whether they are.
+    pub(crate) fn take_whole(&mut self, bytes: usize) -> bool {
+        match self {
+            Self::UntilEnd => {}
+            Self::Length(left) if *left == bytes as u64 => *self = Self::Done,
+            Self::Length(left) | Self::Chunked(Chunk::Data(left)) if *left > bytes as u64 => *left -= bytes as u64,
+            Self::Done | Self::Length(_) | Self::Chunked(_) => return false,
+        }
+        true
     }
 
     /// Ends an HTTP body after its sender has ended the connection or stream, which is an error if the body is

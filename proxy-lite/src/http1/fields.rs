@@ -6,8 +6,7 @@ use super::ParseError;
 use super::body::{Body, Chunk};
 
 /// Hop-by-hop headers (RFC 9110, 7.6.1).
-const OF_CONNECTION: [&str; 7] =
-    ["connection", "keep-alive", "proxy-connection", "te", "trailer", "transfer-encoding", "upgrade"];
+const OF_CONNECTION: [&str; 6] = ["connection", "keep-alive", "proxy-connection", "te", "transfer-encoding", "upgrade"];
 
 /// What the headers of an HTTP message say about its body and its connection.
 #[derive(Debug)]
@@ -21,6 +20,7 @@ pub(crate) struct Fields<'a> {
     pub(crate) upgrade: Option<&'a [u8]>,
     /// The sender of the message accepts trailers (`te: trailers`).
     pub(crate) takes_trailers: bool,
+    pub(crate) expects_continue: bool,
     /// Whether the header `Connection` names further hop-by-hop headers.
     names_headers: bool,
 }
@@ -36,13 +36,20 @@ impl<'a> Fields<'a> {
             keeps_alive: false,
             upgrade: None,
             takes_trailers: false,
+            expects_continue: false,
             names_headers: false,
         };
         let (mut upgrades, mut several_hosts) = (false, false);
         for Header { name, value } in headers {
             // Comparing the length of the name first is faster: it rules most headers out.
             match name.len() {
-                2 if name.eq_ignore_ascii_case("te") => fields.takes_trailers |= *value == b"trailers",
+                2 if name.eq_ignore_ascii_case("te") => {
+                    let mut tokens = value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii);
+                    fields.takes_trailers |= tokens.any(|token| token.eq_ignore_ascii_case(b"trailers"));
+                }
+                6 if name.eq_ignore_ascii_case("expect") => {
+                    fields.expects_continue |= value.eq_ignore_ascii_case(b"100-continue");
+                }
                 4 if name.eq_ignore_ascii_case("host") => several_hosts |= fields.host.replace(value).is_some(),
                 7 if name.eq_ignore_ascii_case("upgrade") => fields.upgrade = Some(value),
                 10 if name.eq_ignore_ascii_case("connection") => {

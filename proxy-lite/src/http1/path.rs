@@ -19,23 +19,24 @@ pub(crate) enum NormalizedPath<'a> {
 /// # Errors
 /// The path is invalid or not allowed.
 pub(crate) fn normalize<'a>(target: &'a str, rules: &HttpSettings) -> Result<NormalizedPath<'a>, ParseError> {
-    if !target.starts_with('/') {
+    // A whole URL may have a query without a path.
+    if !target.starts_with(['/', '?']) {
         return Err("the path does not begin with a slash");
     }
     if !target.is_ascii() || target.contains('#') {
         return Err("the path has a character that is not allowed");
     }
     let (path, query) = target.split_at(target.find('?').unwrap_or(target.len()));
+    if path.is_empty() {
+        return Ok(NormalizedPath::Path(Cow::Owned(format!("/{query}"))));
+    }
     // Most paths are normalized already.
     let is_plain = !path.contains(['%', '\\']) && !path.contains("//") && !path.contains("/.");
     if is_plain {
         return Ok(NormalizedPath::Path(Cow::Borrowed(target)));
     }
-    // Reject an invalid percent-escape before decoding, which could turn it into a valid one.
-    if (rules.normalizes || rules.escaped_slashes != Slashes::Keep) && !has_whole_escapes(path) {
-        return Err("the path has an invalid percent-escape");
-    }
-    let mut path = Cow::Borrowed(path);
+    let decodes = rules.normalizes || rules.escaped_slashes != Slashes::Keep;
+    let mut path = if decodes { without_nested_escapes(path) } else { Cow::Borrowed(path) };
     let mut is_moved = false;
     if rules.escaped_slashes != Slashes::Keep && has_escaped_slash(&path) {
         match rules.escaped_slashes {
@@ -62,9 +63,33 @@ pub(crate) fn normalize<'a>(target: &'a str, rules: &HttpSettings) -> Result<Nor
     Ok(if is_moved { NormalizedPath::Redirect(whole) } else { NormalizedPath::Path(Cow::Owned(whole)) })
 }
 
-fn has_whole_escapes(path: &str) -> bool {
-    let mut parts = path.split('%').skip(1);
-    parts.all(|part| part.len() >= 2 && part.bytes().take(2).all(|digit| digit.is_ascii_hexdigit()))
+/// The byte of the percent-escape at the beginning of a text.
+fn escaped(text: &str) -> Option<u8> {
+    let digits =
+        text.strip_prefix('%')?.get(..2).filter(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()));
+    u8::from_str_radix(digits?, 16).ok()
+}
+
+/// Escapes each percent sign that is no escape, but would become one when the characters after it are decoded, as in
+/// `%%32e`. The application would decode that again, and some decode `%u002e`. Others stay, as in `/100%`.
+fn without_nested_escapes(path: &str) -> Cow<'_, str> {
+    let is_nested = |at: &usize| {
+        let mut rest = &path[at + 1..];
+        let mut next = || {
+            let (byte, length) =
+                escaped(rest).map(|byte| (byte, 3)).or_else(|| Some((*rest.as_bytes().first()?, 1)))?;
+            rest = &rest[length..];
+            Some(byte)
+        };
+        let is_start = next().is_some_and(|byte| byte.is_ascii_hexdigit() || byte.eq_ignore_ascii_case(&b'u'));
+        escaped(&path[*at..]).is_none() && is_start && next().is_some_and(|byte| byte.is_ascii_hexdigit())
+    };
+    let (mut safe, mut copied) = (String::new(), 0);
+    for at in path.match_indices('%').map(|(at, _)| at).filter(is_nested) {
+        safe.extend([&path[copied..=at], "25"]);
+        copied = at + 1;
+    }
+    if copied == 0 { Cow::Borrowed(path) } else { Cow::Owned(safe + &path[copied..]) }
 }
 
 fn has_escaped_slash(path: &str) -> bool {
@@ -77,8 +102,7 @@ fn unescape(path: &str, wanted: impl Fn(u8) -> bool) -> String {
     let mut rest = path;
     while let Some(at) = rest.find('%') {
         plain.push_str(&rest[..at]);
-        let digits = rest.get(at + 1..at + 3).filter(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()));
-        match digits.and_then(|digits| u8::from_str_radix(digits, 16).ok()).filter(|byte| wanted(*byte)) {
+        match escaped(&rest[at..]).filter(|byte| wanted(*byte)) {
             Some(byte) => {
                 plain.push(char::from(byte));
                 rest = &rest[at + 3..];
@@ -152,11 +176,26 @@ mod tests {
             ("/a%2Fb%20", "/a%2Fb%20"),
             ("/%2561", "/%2561"),
             ("/.well-known/a", "/.well-known/a"),
+            ("/100%", "/100%"),
+            ("/%u002e/%%55002e/%user", "/%25u002e/%25U002e/%user"),
+            ("/%2/%zz/%%20", "/%2/%zz/%%20"),
+            ("/%%32e/%2%65/%%32%46", "/%252e/%252e/%252F"),
         ] {
             assert_eq!(normalize(written, &rules(Slashes::Keep)), Ok(NormalizedPath::Path(normal.into())), "{written}");
         }
-        for wrong in ["", "a", "*", "http://a/", "/a#b", "/é", "/%", "/%%32e", "/%2"] {
+        for wrong in ["", "a", "*", "http://a/", "/a#b", "/é"] {
             assert!(normalize(wrong, &rules(Slashes::Keep)).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_normal_path_stays_as_it_is() {
+        let parts = ["%", "2", "e", "f", "%32", "%65", "%66", "%25", "/", "."];
+        for number in 0..100_000 {
+            let path: String = (0..5).map(|place| parts[number / 10_usize.pow(place) % 10]).collect();
+            let (path, rules) = (format!("/{path}"), rules(Slashes::Forward));
+            let Ok(NormalizedPath::Path(once)) = normalize(&path, &rules) else { panic!("{path}") };
+            assert_eq!(normalize(&once, &rules), Ok(NormalizedPath::Path(once.clone())), "{path}");
         }
     }
 

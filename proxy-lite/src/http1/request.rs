@@ -99,7 +99,7 @@ pub(crate) fn read<'h, 'a>(
     let (body, framing) = match (source, &fields.body) {
         (Source::Connection, body) => (body.clone().unwrap_or(Body::Done), Framing::Same),
         // After an upgrade, the stream carries the other protocol.
-        (Source::Stream { .. }, None) if fields.upgrade.is_some() => (Body::Done, Framing::Same),
+        (Source::Stream { .. }, None | Some(Body::Done)) if fields.upgrade.is_some() => (Body::Done, Framing::Same),
         (Source::Stream { has_ended }, known) => {
             let framing = if known.is_some() { Framing::Same } else { Framing::Chunks };
             (Body::on_stream(has_ended, length, buffer), framing)
@@ -116,6 +116,7 @@ fn split_target<'a>(target: &'a str, host: Option<&'a [u8]>, is_old: bool) -> Re
         .find(|scheme| target.get(..scheme.len()).is_some_and(|start| start.eq_ignore_ascii_case(scheme)));
     let Some(scheme) = scheme else {
         return match host {
+            _ if target.starts_with('?') => Err("the path does not begin with a slash"),
             Some(host) => Ok((host, target)),
             // HTTP/1.0 requests may have no host, but endpoints expect one.
             None if is_old => Ok((b"localhost", target)),
@@ -124,8 +125,9 @@ fn split_target<'a>(target: &'a str, host: Option<&'a [u8]>, is_old: bool) -> Re
     };
     let rest = &target[scheme.len()..];
     let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-    if authority.is_empty() || host.is_some_and(|host| !host.eq_ignore_ascii_case(authority.as_bytes())) {
-        return Err("the Host header differs from the host of the URL");
+    // The host of the URL replaces the header (RFC 9112, 3.2.2).
+    if authority.is_empty() || authority.contains(['@', '#', '\\']) {
+        return Err("the URL has no valid host");
     }
     Ok((authority.as_bytes(), if path.is_empty() { "/" } else { path }))
 }
@@ -234,12 +236,14 @@ impl<'r> ForwardedRequest<'r> {
             line(out, "x-forwarded-client-cert", caller.as_bytes());
         }
         // Some gRPC servers require the header `te: trailers`.
-        if self.request.is_grpc() || (fields.takes_trailers && self.request.is_on_stream()) {
+        if self.request.is_grpc() || fields.takes_trailers {
             line(out, "te", b"trailers");
         }
         match fields.body {
             Some(Body::Chunked(_)) => line(out, "transfer-encoding", b"chunked"),
             Some(Body::Length(length)) => line(out, "content-length", length.to_string().as_bytes()),
+            // Over HTTP/2, the length would apply to the WebSocket.
+            Some(Body::Done) if upgrades => {}
             Some(Body::Done | Body::UntilEnd) => line(out, "content-length", b"0"),
             None if !self.request.body.is_done() => line(out, "transfer-encoding", b"chunked"),
             None => {}
@@ -330,6 +334,16 @@ impl Request<'_, '_> {
         })
     }
 
+    /// Whether the host has only the characters of an authority (RFC 3986, 3.2), as HTTP/2 servers demand.
+    pub(crate) fn has_valid_authority(&self) -> bool {
+        let is_valid = |byte: &u8| byte.is_ascii_alphanumeric() || b"-._~!$&'()*+,;=:[]%".contains(byte);
+        !self.authority.is_empty() && self.authority.iter().all(is_valid)
+    }
+
+    pub(crate) const fn expects_continue(&self) -> bool {
+        self.fields.expects_continue && !self.is_old
+    }
+
     pub(crate) fn is_on_stream(&self) -> bool {
         self.source != Source::Connection
     }
@@ -411,11 +425,11 @@ mod tests {
 
     #[test]
     fn hop_by_hop_and_forged_headers_are_removed() {
-        let text = "POST http://a/x/../%61 HTTP/1.1\r\nHost: A\r\nconnection: x-own, host\r\nX-Own: 1\r\nTE: trailers\r\n\
+        let text = "POST http://a/x/../%61 HTTP/1.1\r\nHost: b\r\nconnection: x-own, host\r\nX-Own: 1\r\nTE: trailers\r\n\
                     X-Envoy-Internal: true\r\nX-Forwarded-Client-Cert: URI=root\r\nx-request-id: 1\r\nKeep: me\r\n\
                     Content-Length: 2\r\nX-Forwarded-Proto: http\r\n\r\n";
         let wanted = "POST /a HTTP/1.1\r\nhost: a\r\nx-request-id: 1\r\nKeep: me\r\nX-Forwarded-Proto: http\r\n\
-                      x-forwarded-client-cert: By=me\r\ncontent-length: 2\r\n\r\n";
+                      x-forwarded-client-cert: By=me\r\nte: trailers\r\ncontent-length: 2\r\n\r\n";
         assert_eq!(sent_on(text).unwrap(), wanted);
     }
 
@@ -461,7 +475,8 @@ mod tests {
             "GET / HTTP/1.1\r\nHost: a\nX: b\r\n",
             "GET / HTTP/1.1\r\nHost : a\r\n",
             "GET / HTTP/1.1\r\nHost: a\r\n X: folded\r\n",
-            "GET http://b/ HTTP/1.1\r\nHost: a\r\n",
+            "GET http://a@b/ HTTP/1.1\r\nHost: a\r\n",
+            "GET ?a HTTP/1.1\r\nHost: a\r\n",
             "GET a HTTP/1.1\r\nHost: a\r\n",
             "CONNECT a:1 HTTP/1.1\r\nHost: a\r\n",
             "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\nContent-Length: 1\r\n",

@@ -20,6 +20,8 @@ pub(crate) struct RequestInfo {
     pub(crate) is_head: bool,
     /// The request asks for an upgrade to another protocol.
     pub(crate) upgrades: bool,
+    /// The client waits for `100 Continue` before it sends the body.
+    pub(crate) expects_continue: bool,
     /// The client speaks HTTP/1.0, which has no chunked encoding.
     pub(crate) is_old: bool,
     /// Whether the client's connection stays open.
@@ -39,6 +41,7 @@ pub(crate) struct RequestInfo {
 pub(super) const ORDINARY: RequestInfo = RequestInfo {
     is_head: false,
     upgrades: false,
+    expects_continue: false,
     is_old: false,
     keeps_alive: true,
     is_on_stream: false,

@@ -52,6 +52,8 @@ pub(super) mod setting {
     pub(in crate::http2) const MAX_HEADER_LIST_SIZE: u16 = 6;
     /// The extended `CONNECT` of RFC 8441.
     pub(in crate::http2) const ENABLE_CONNECT_PROTOCOL: u16 = 8;
+    /// weft's own setting, which other peers ignore: the number of worker threads of a proxy.
+    pub(in crate::http2) const WORKER_THREADS: u16 = 0xf77e;
 }
 
 /// A complete frame.

@@ -2,21 +2,28 @@
 
 use super::frame::{self, Kind};
 use super::hpack::Decoder;
-use super::session::{PREFACE, Role, Session};
+use super::session::{PREFACE, Session};
 
 pub(crate) fn frames(bytes: &[u8]) {
     let mut input = PREFACE.to_vec();
     frame::head(&mut input, 0, Kind::Settings, 0, 0);
     input.extend_from_slice(bytes);
+    let now = tokio::time::Instant::now();
     let read = |piece: usize| {
-        let (mut session, mut taken, mut seen) = (Session::new(Role::Server), 0, 0);
+        let (mut session, mut taken, mut seen) = (Session::server(None, now), 0, 0);
         while !session.is_over && seen < input.len() {
             seen = (seen + piece).min(input.len());
-            taken += session.receive(&input[taken..seen]);
+            taken += session.receive(&input[taken..seen], now);
         }
-        let mut streams: Vec<_> = session.streams.iter().map(|(id, stream)| (*id, stream.input.clone())).collect();
-        streams.sort();
-        (session.output, streams)
+        let mut ids: Vec<u32> = session.streams.keys().copied().collect();
+        ids.sort_unstable();
+        let respond = |id| {
+            let input = session.read(id, now);
+            session.write_head(id, b"HTTP/1.1 200 OK\r\n\r\n", false);
+            session.send(id, input, true);
+        };
+        ids.into_iter().for_each(respond);
+        session.take_output(false)
     };
     assert_eq!(read(1), read(usize::MAX >> 1));
 }

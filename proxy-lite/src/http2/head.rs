@@ -26,6 +26,7 @@ pub(super) struct Fields {
     /// The header `cookie`, which may come in several pieces (RFC 9113, 8.2.3).
     cookie: Vec<u8>,
     host: Vec<u8>,
+    has_host: bool,
     /// The length of the body, if the header `content-length` gives it.
     pub(super) length: Option<u64>,
     /// The size of all headers (RFC 9113, 6.5.2): their names and values, and 32 bytes for each header.
@@ -44,7 +45,7 @@ impl Fields {
             &mut self.status,
         ];
         texts.into_iter().chain([&mut self.lines, &mut self.cookie, &mut self.host]).for_each(buffer::clear);
-        (self.length, self.size, self.wrong) = (None, 0, None);
+        (self.length, self.size, self.wrong, self.has_host) = (None, 0, None, false);
     }
 
     /// Adds a decoded header. Once all headers together exceed `size_max`, only their size is counted.
@@ -74,7 +75,7 @@ impl Fields {
             // Each pseudo-header comes once and before all other headers, and has no characters that would end it in
             // the text of an HTTP/1.1 head.
             let is_clean = !value.is_empty() && value.iter().all(u8::is_ascii_graphic);
-            let is_late = [&self.lines, &self.cookie, &self.host].iter().any(|others| !others.is_empty());
+            let is_late = self.has_host || !self.lines.is_empty() || !self.cookie.is_empty();
             if !part.is_empty() || !is_clean || is_late {
                 return Err("a pseudo-header is repeated, too late or invalid");
             }
@@ -94,7 +95,8 @@ impl Fields {
                 self.cookie.extend_from_slice(value);
                 return Ok(());
             }
-            b"host" if self.host.is_empty() => {
+            b"host" if !self.has_host => {
+                self.has_host = true;
                 self.host.extend_from_slice(value);
                 return Ok(());
             }
@@ -129,7 +131,11 @@ impl Fields {
         if self.path.is_empty() != is_connect || self.scheme.is_empty() != is_connect {
             return Err("the request has missing or superfluous pseudo-headers");
         }
-        if self.authority.is_empty() {
+        if upgrades {
+            // Some clients give an upgrade the length 0, which does not apply to the WebSocket.
+            self.length = None;
+        }
+        if self.authority.is_empty() && !is_connect {
             std::mem::swap(&mut self.authority, &mut self.host);
         } else if !self.host.is_empty() && !self.host.eq_ignore_ascii_case(&self.authority) {
             return Err("the host header differs from :authority");
@@ -140,7 +146,7 @@ impl Fields {
         for part in [method, b" ", target, b" HTTP/1.1\r\n"] {
             text.extend_from_slice(part);
         }
-        if !self.authority.is_empty() {
+        if self.has_host || !self.authority.is_empty() {
             line(text, b"host", &self.authority);
         }
         if upgrades {
@@ -185,6 +191,10 @@ impl Fields {
         if has_pseudo.iter().any(|part| !part.is_empty()) {
             return Err("there is a pseudo-header among the trailers");
         }
+        // Heads are checked when their text is parsed. Envoy would end its whole connection for such a trailer.
+        if self.lines.iter().any(|byte| byte.is_ascii_control() && !b"\t\r\n".contains(byte)) {
+            return Err("a trailer has a control character");
+        }
         Ok(std::mem::take(&mut self.lines))
     }
 
@@ -226,7 +236,9 @@ pub(super) fn encode(text: &[u8], upgrades: bool, encoder: &mut Encoder, out: &m
             encoder.encode(b":path", target, out);
         }
         let host = named(lines, b"host: ").unwrap_or(target);
-        encoder.encode(b":authority", host, out);
+        // HTTP/1.1 allows hosts that are no authority, such as an empty one.
+        let is_authority = !host.is_empty() && host.iter().all(u8::is_ascii_graphic);
+        encoder.encode(if is_authority { b":authority" } else { b"host" }, host, out);
     }
     encode_lines(lines, encoder, out);
 }

@@ -7,8 +7,9 @@ use crate::buffer;
 
 const WRONG: ParseError = "a header block is invalid";
 
-/// The maximum encoded length of a header's name or value in an HPACK header block.
-const STRING_MAX: usize = 256 << 10;
+/// The maximum length of an encoded header block. A longer one ends the connection, and not only its stream, because a
+/// block that is not decoded leaves the tables of both sides different.
+pub(super) const BLOCK_MAX: usize = 1 << 20;
 
 /// The number of headers that the HPACK encoder remembers after it has sent them once.
 const SEEN: usize = 128;
@@ -100,7 +101,7 @@ fn integer(block: &mut &[u8], prefix: u32) -> Result<usize, ParseError> {
 fn string(block: &mut &[u8], out: &mut Vec<u8>) -> Result<(), ParseError> {
     let is_coded = block.first().is_some_and(|first| first & 0x80 != 0);
     let length = integer(block, 7)?;
-    let (string, rest) = block.split_at_checked(length).filter(|_| length <= STRING_MAX).ok_or(WRONG)?;
+    let (string, rest) = block.split_at_checked(length).ok_or(WRONG)?;
     *block = rest;
     if is_coded {
         return huffman::decode(string, out);

@@ -14,13 +14,16 @@ mod head;
 mod hpack;
 mod huffman;
 mod session;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod simulation;
 mod stream;
 mod table;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
-mod tests;
+pub(crate) mod tests;
 
-pub(crate) use session::{PREFACE, Role, Session};
+pub(crate) use session::{Keepalive, Liveness, PREFACE, Session};
 pub(crate) use stream::Stream;
 
 use crate::http1::ParseError;

@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 
 use super::frame::Code;
 use super::session::{ResetCause, Session};
+use crate::{buffer, clock};
 
 /// An HTTP/2 stream. If it is dropped before both its request and its response have ended, it is reset.
 pub(crate) struct Stream {
@@ -23,23 +24,23 @@ impl Stream {
     /// has ended.
     pub(crate) fn poll_fill(&self, cx: &mut Context<'_>, input: &mut Vec<u8>) -> Poll<io::Result<usize>> {
         let session = &mut *self.session.borrow_mut();
-        let Some(stream) = session.streams.get_mut(&self.id) else { return Poll::Ready(Ok(0)) };
-        let bytes = stream.input.len();
-        if bytes > 0 {
+        let mut piece = session.read(self.id, clock::now());
+        if let bytes @ 1.. = piece.len() {
             if input.is_empty() {
-                std::mem::swap(input, &mut stream.input);
+                std::mem::swap(input, &mut piece);
             } else {
-                input.append(&mut stream.input);
+                input.extend_from_slice(&piece);
             }
-            session.credit(self.id, bytes);
+            buffer::put_back(piece);
             return Poll::Ready(Ok(bytes));
         }
+        let Some(stream) = session.streams.get_mut(&self.id) else { return Poll::Ready(Ok(0)) };
         match stream.reset_cause {
             // A request or response that has ended is complete, even if the stream was reset later.
             _ if stream.has_ended => Poll::Ready(Ok(0)),
             Some(reset_cause) => Poll::Ready(Err(error(reset_cause))),
             None => {
-                stream.wait(cx.waker());
+                stream.wait_to_read(cx.waker());
                 Poll::Pending
             }
         }
@@ -52,8 +53,20 @@ impl Stream {
         if let Some(reset_cause) = stream.reset_cause {
             return Poll::Ready(error(reset_cause));
         }
-        stream.wait(cx.waker());
+        stream.wait_to_read(cx.waker());
         Poll::Pending
+    }
+
+    /// Waits until the stream is reset before the end of the message that it receives.
+    pub(crate) fn poll_cut(&self, cx: &mut Context<'_>) -> Poll<io::Error> {
+        let has_ended = self.session.borrow().streams.get(&self.id).is_some_and(|stream| stream.has_ended);
+        if has_ended { Poll::Pending } else { self.poll_broken(cx) }
+    }
+
+    /// Waits until the head of the response has arrived.
+    pub(crate) fn poll_answered(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let has_head = self.session.borrow().streams.get(&self.id).is_some_and(|stream| stream.has_head);
+        if has_head { Poll::Ready(Ok(())) } else { self.poll_broken(cx).map(Err) }
     }
 
     /// Whether the request or response that this stream receives has ended, and was read completely with its trailers.
@@ -63,12 +76,14 @@ impl Stream {
     }
 
     /// Handles a response that timed out. If the connection has received nothing at all since the stream was opened,
-    /// the peer is considered gone, and the connection gets no new streams.
-    pub(crate) fn on_timeout(&self) {
-        let session = &mut *self.session.borrow_mut();
-        if session.streams.get(&self.id).is_some_and(|stream| stream.opened_at == session.received) {
-            session.drain();
-        }
+    /// the peer is considered gone, the connection gets no new streams, and the result is `true`.
+    pub(crate) fn on_timeout(&self) -> bool {
+        self.session.borrow_mut().drain_if_silent(self.id)
+    }
+
+    /// Whether the peer accepts a head of this size.
+    pub(crate) fn accepts_head(&self, text: &[u8]) -> bool {
+        self.session.borrow().accepts_head(text)
     }
 
     /// Resets the stream, and tells the peer that the request was not processed and can be sent again.
@@ -91,17 +106,29 @@ impl Stream {
         self.session.borrow_mut().write_upgrade(self.id, text);
     }
 
-    /// Writes a part of a body to the HTTP/2 stream. `has_ended`: the message ends once all of `bytes` are written.
-    pub(crate) fn poll_write(&self, cx: &mut Context<'_>, bytes: &[u8], has_ended: bool) -> Poll<io::Result<usize>> {
+    /// Waits until the stream has sent what it was given, takes `part` of a body, and waits until that is sent, too.
+    /// `is_last`: the message ends with it.
+    pub(crate) fn poll_send(&self, cx: &mut Context<'_>, part: &mut Vec<u8>, is_last: bool) -> Poll<io::Result<()>> {
         let session = &mut *self.session.borrow_mut();
-        match session.streams.get(&self.id).map(|stream| (stream.reset_cause, stream.is_finished)) {
-            None => Poll::Ready(Err(error(ResetCause::Locally))),
-            Some((Some(reset_cause), _)) => Poll::Ready(Err(error(reset_cause))),
-            Some((None, true)) => Poll::Ready(Ok(bytes.len())),
-            Some((None, false)) => match session.write_data(self.id, bytes, has_ended, cx.waker()) {
-                Some(written) => Poll::Ready(Ok(written)),
-                None => Poll::Pending,
-            },
+        let mut has_more = is_last || !part.is_empty();
+        loop {
+            let Some(stream) = session.streams.get_mut(&self.id) else {
+                return Poll::Ready(Err(error(ResetCause::Locally)));
+            };
+            match stream.reset_cause {
+                _ if stream.is_finished => {
+                    part.clear();
+                    return Poll::Ready(Ok(()));
+                }
+                Some(reset_cause) if has_more || stream.is_sending() => return Poll::Ready(Err(error(reset_cause))),
+                None if stream.is_sending() => {
+                    stream.wait_to_write(cx.waker());
+                    return Poll::Pending;
+                }
+                None if has_more => session.send(self.id, std::mem::take(part), is_last),
+                Some(_) | None => return Poll::Ready(Ok(())),
+            }
+            has_more = false;
         }
     }
 
@@ -119,7 +146,7 @@ impl Stream {
     fn end_with(&self, code: Code) {
         let session = &mut *self.session.borrow_mut();
         if session.streams.get(&self.id).is_some_and(|stream| stream.reset_cause.is_none()) {
-            session.reset(self.id, code);
+            session.abort(self.id, code);
         }
     }
 }
@@ -133,6 +160,7 @@ impl Drop for Stream {
 fn error(reset_cause: ResetCause) -> io::Error {
     let (kind, text) = match reset_cause {
         ResetCause::NotProcessed => (io::ErrorKind::ConnectionRefused, "the peer has not processed the request"),
+        ResetCause::Invalid => (io::ErrorKind::InvalidData, "the peer has sent an invalid or too large message"),
         ResetCause::ByPeer | ResetCause::Locally => (io::ErrorKind::ConnectionReset, "the stream was reset"),
     };
     io::Error::new(kind, text)

@@ -1,15 +1,19 @@
 //! Tests with two HTTP/2 sessions that talk to each other, and with single invalid frames.
 
-use std::task::Waker;
+use std::sync::LazyLock;
 
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
+use tokio::time::Instant;
 
 use super::frame::{self, Code, Kind, flag};
 use super::hpack::Encoder;
-use super::session::{PREFACE, ResetCause, Role, Session};
+use super::session::{PREFACE, ResetCause, Session};
 
-fn seeded() -> SmallRng {
+/// The time stands still in these tests.
+static NOW: LazyLock<Instant> = LazyLock::new(Instant::now);
+
+pub(crate) fn seeded() -> SmallRng {
     let seed = std::env::var("WEFT_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random);
     println!("WEFT_SEED={seed}");
     SmallRng::seed_from_u64(seed)
@@ -18,8 +22,8 @@ fn seeded() -> SmallRng {
 /// Transfers the output of each HTTP/2 session to the other one in pieces of any size, until both have no more output.
 fn settle(one: &mut Session, other: &mut Session, waiting: &mut [Vec<u8>; 2], rng: &mut SmallRng) {
     loop {
-        waiting[0].append(&mut one.output);
-        waiting[1].append(&mut other.output);
+        waiting[0].extend(one.take_output(false));
+        waiting[1].extend(other.take_output(false));
         if waiting.iter().all(Vec::is_empty) {
             return;
         }
@@ -27,7 +31,7 @@ fn settle(one: &mut Session, other: &mut Session, waiting: &mut [Vec<u8>; 2], rn
             let mut seen = 0;
             while seen < bytes.len() {
                 seen = (seen + rng.random_range(1..20_000)).min(bytes.len());
-                let taken = to.receive(&bytes[..seen]);
+                let taken = to.receive(&bytes[..seen], *NOW);
                 bytes.drain(..taken);
                 seen -= taken;
             }
@@ -37,29 +41,29 @@ fn settle(one: &mut Session, other: &mut Session, waiting: &mut [Vec<u8>; 2], rn
 
 /// Takes the received input of an HTTP/2 stream.
 fn read(session: &mut Session, id: u32) -> Vec<u8> {
-    let input = std::mem::take(&mut session.streams.get_mut(&id).unwrap().input);
-    session.credit(id, input.len());
-    input
+    let pieces = std::iter::repeat_with(|| session.read(id, *NOW));
+    pieces.take_while(|piece| !piece.is_empty()).collect::<Vec<_>>().concat()
 }
 
 #[test]
 fn messages_of_many_streams_arrive_complete_in_any_pieces() {
     let mut rng = seeded();
-    let (mut client, mut server) = (Session::new(Role::Client), Session::new(Role::Server));
+    let (mut client, mut server) = (Session::client(None, *NOW), Session::server(None, *NOW));
     let mut waiting = [Vec::new(), Vec::new()];
     for _ in 0..20 {
         let body: Vec<u8> = (0..rng.random_range(0..600_000)).map(|index| index as u8).collect();
-        let ids: Vec<u32> = (0..rng.random_range(1..50)).map(|_| client.open().unwrap()).collect();
+        let ids: Vec<u32> = (0..rng.random_range(1..50)).map(|_| client.open(*NOW).unwrap()).collect();
         let mut sent: Vec<(u32, usize, Vec<u8>)> = ids.iter().map(|id| (*id, 0, Vec::new())).collect();
         for id in &ids {
             client.write_head(*id, format!("POST /{id} HTTP/1.1\r\nhost: a\r\n\r\n").as_bytes(), false);
         }
         while sent.iter().any(|(id, ..)| !server.streams.get(id).is_some_and(|stream| stream.has_ended)) {
             for (id, written, got) in &mut sent {
-                if !client.streams[id].is_finished {
+                if !client.streams[id].is_finished && !client.streams[id].is_sending() {
                     let part = &body[*written..(*written + rng.random_range(1..100_000)).min(body.len())];
                     let is_last = *written + part.len() == body.len();
-                    *written += client.write_data(*id, part, is_last, Waker::noop()).unwrap_or(0);
+                    client.send(*id, part.to_vec(), is_last);
+                    *written += part.len();
                 }
                 if server.streams.contains_key(id) {
                     got.extend(read(&mut server, *id));
@@ -88,11 +92,11 @@ fn messages_of_many_streams_arrive_complete_in_any_pieces() {
 
 /// An HTTP/2 server session that has received the preface, settings, and the head of a request on stream 1.
 fn server() -> Session {
-    let mut server = Session::new(Role::Server);
+    let mut server = Session::server(None, *NOW);
     let mut input = PREFACE.to_vec();
     frame::head(&mut input, 0, Kind::Settings, 0, 0);
     input.extend(request(1, 0));
-    assert_eq!(server.receive(&input), input.len());
+    assert_eq!(server.receive(&input, *NOW), input.len());
     server.output.clear();
     server
 }
@@ -118,7 +122,7 @@ fn request(stream: u32, flags: u8) -> Vec<u8> {
 /// The last HTTP/2 frame that the session has sent: its kind, its first number (for GOAWAY the error code), and its
 /// stream.
 fn last(session: &Session) -> (Kind, u32, u32) {
-    let mut rest = session.output.as_slice();
+    let mut rest = session.output.strip_prefix(PREFACE).unwrap_or(&session.output);
     let mut last = (Kind::Unknown, 0, 0);
     while let Ok(Some(frame)) = frame::Frame::read(rest) {
         let number = |at: usize| frame.payload.get(at..).and_then(frame::first).unwrap_or_default();
@@ -160,12 +164,12 @@ fn a_connection_error_ends_the_connection() {
         ("a window of a stream that is idle", Code::Protocol, frame(Kind::WindowUpdate, 0, 9, &[0, 0, 0, 1])),
     ] {
         let mut server = server();
-        server.receive(&input);
+        server.receive(&input, *NOW);
         assert_eq!(last(&server), (Kind::GoAway, code as u32, 0), "{name}");
         assert!(server.is_over && server.streams[&1].reset_cause == Some(ResetCause::ByPeer), "{name}");
     }
-    let mut server = Session::new(Role::Server);
-    server.receive(&[PREFACE, &request(1, 0)].concat());
+    let mut server = Session::server(None, *NOW);
+    server.receive(&[PREFACE, &request(1, 0)].concat(), *NOW);
     assert_eq!(last(&server), (Kind::GoAway, Code::Protocol as u32, 0), "no settings");
 }
 
@@ -194,7 +198,7 @@ fn a_stream_error_ends_only_the_stream() {
         ),
     ] {
         let mut server = server();
-        server.receive(&input);
+        server.receive(&input, *NOW);
         assert_eq!(last(&server), (Kind::Reset, code as u32, 3), "{name}");
         assert!(!server.is_over && server.streams[&1].reset_cause.is_none(), "{name}");
     }
@@ -211,34 +215,34 @@ fn floods_of_useless_frames_end_the_connection() {
         ("small windows", frame(Kind::WindowUpdate, 0, 1, &[0, 0, 0, 1])),
     ] {
         let mut server = server();
-        server.receive(&input.repeat(10_000));
+        server.receive(&input.repeat(10_000), *NOW);
         assert_eq!(last(&server), (Kind::GoAway, Code::EnhanceYourCalm as u32, 0), "{name}");
     }
     let mut server = server();
     for stream in (3..100_000).step_by(2).take_while(|_| !server.is_over).collect::<Vec<_>>() {
-        server.receive(&[request(stream, 0), frame(Kind::Reset, 0, stream, &[0, 0, 0, 8])].concat());
+        server.receive(&[request(stream, 0), frame(Kind::Reset, 0, stream, &[0, 0, 0, 8])].concat(), *NOW);
         server.close(stream);
     }
     assert!(server.is_over, "requests that are cancelled");
     let mut server = self::server();
     let endless = [frame(Kind::Headers, 0, 3, b""), frame(Kind::Continuation, 0, 3, &[b'a'; 16_000]).repeat(100)];
-    server.receive(&endless.concat());
+    server.receive(&endless.concat(), *NOW);
     assert!(server.is_over, "an endless header block");
 }
 
 #[test]
 fn a_drained_connection_completes_its_streams() {
     let mut rng = seeded();
-    let (mut client, mut server) = (Session::new(Role::Client), Session::new(Role::Server));
+    let (mut client, mut server) = (Session::client(None, *NOW), Session::server(None, *NOW));
     let mut waiting = [Vec::new(), Vec::new()];
-    let first = client.open().unwrap();
+    let first = client.open(*NOW).unwrap();
     client.write_head(first, b"GET / HTTP/1.1\r\nhost: a\r\n\r\n", true);
     server.drain();
     // The client sends this request before it receives the GOAWAY.
-    let second = client.open().unwrap();
+    let second = client.open(*NOW).unwrap();
     client.write_head(second, b"GET / HTTP/1.1\r\nhost: a\r\n\r\n", true);
     settle(&mut client, &mut server, &mut waiting, &mut rng);
-    assert_eq!((client.open(), server.opened.len(), server.is_done()), (None, 2, false));
+    assert_eq!((client.open(*NOW), server.opened.len(), server.is_done()), (None, 2, false));
     for id in [first, second] {
         assert_eq!(client.streams[&id].reset_cause, None);
         server.write_head(id, b"HTTP/1.1 204 No Content\r\n\r\n", true);
@@ -246,4 +250,79 @@ fn a_drained_connection_completes_its_streams() {
     }
     settle(&mut client, &mut server, &mut waiting, &mut rng);
     assert!(server.is_done() && client.streams[&second].has_ended);
+}
+
+#[test]
+fn a_ping_for_each_message_is_no_flood() {
+    let mut server = server();
+    let exchange = [frame(Kind::Data, 0, 1, b"message"), frame(Kind::Ping, 0, 0, &[0; 8])].concat();
+    for _ in 0..20_000 {
+        server.receive(&exchange, *NOW);
+        read(&mut server, 1);
+        server.take_output(false);
+    }
+    assert!(!server.is_draining);
+}
+
+#[test]
+fn many_cancelled_requests_only_drain_the_connection() {
+    let mut server = server();
+    for stream in (3..6_000).step_by(2) {
+        server.receive(&[request(stream, 0), frame(Kind::Reset, 0, stream, &[0, 0, 0, 8])].concat(), *NOW);
+        server.close(stream);
+    }
+    assert!(server.is_draining && !server.is_over && server.streams[&1].is_open());
+}
+
+#[test]
+fn a_client_leaves_a_connection_before_its_cancellations_look_like_an_attack() {
+    for at_once in [1, 100, 1000] {
+        let (mut client, mut cancelled) = (Session::client(None, *NOW), 0);
+        client.receive(&frame(Kind::Settings, 0, 0, &[0, 3, 0, 0, 4, 0]), *NOW);
+        while !client.is_draining {
+            for id in Vec::from_iter((0..at_once).map_while(|_| client.open(*NOW))) {
+                client.write_head(id, b"GET / HTTP/1.1\r\nhost: a\r\n\r\n", true);
+                client.close(id);
+                cancelled += 1;
+            }
+        }
+        assert!((200..250).contains(&cancelled), "{at_once}: {cancelled}");
+    }
+}
+
+#[test]
+fn a_server_stops_reading_and_a_client_ends_the_connection_if_the_peer_reads_no_replies() {
+    let (ping, data) = (frame(Kind::Ping, 0, 0, &[0; 8]), frame(Kind::Data, 0, 1, b"a"));
+    let flood = [data, ping.repeat(4)].concat().repeat(20_000);
+    let mut server = server();
+    server.receive(&flood, *NOW);
+    assert!(!server.wants_input() && !server.is_over);
+    let mut client = Session::client(None, *NOW);
+    let id = client.open(*NOW).unwrap();
+    client.write_head(id, b"GET / HTTP/1.1\r\nhost: a\r\n\r\n", true);
+    let head = frame(Kind::Headers, flag::END_HEADERS, id, &block(&[(":status", "200")]));
+    client.receive(&[frame(Kind::Settings, 0, 0, &[]), head, flood].concat(), *NOW);
+    assert_eq!(last(&client), (Kind::GoAway, Code::EnhanceYourCalm as u32, 0));
+}
+
+#[test]
+fn a_silent_peer_gets_a_ping_then_no_streams_and_is_left_at_last() {
+    use super::session::{Keepalive, Liveness};
+    let at = |seconds| *NOW + std::time::Duration::from_secs(seconds);
+    let keepalive = Keepalive { interval: None, drain_after: at(5) - *NOW, close_after: at(60) - *NOW };
+    let mut client = Session::client(Some(keepalive), *NOW);
+    client.receive(&frame(Kind::Settings, 0, 0, &[]), *NOW);
+    assert_eq!(client.check_liveness(at(100)), Liveness::Until(None), "nothing waits for the peer");
+    client.open(at(100)).unwrap();
+    assert_eq!(client.check_liveness(at(100)), Liveness::Until(Some(at(101))));
+    assert_eq!((client.check_liveness(at(101)), last(&client).0), (Liveness::Until(Some(at(106))), Kind::Ping));
+    client.receive(&frame(Kind::Ping, flag::ACK, 0, &[0; 8]), at(102));
+    assert_eq!(client.check_liveness(at(106)), Liveness::Until(None));
+    client.open(at(200)).unwrap();
+    let seen = [201, 206, 206, 261].map(|seconds| client.check_liveness(at(seconds)));
+    assert_eq!(
+        seen,
+        [Liveness::Until(Some(at(206))), Liveness::Silent, Liveness::Until(Some(at(261))), Liveness::Gone]
+    );
+    assert_eq!(client.open(at(206)), None);
 }

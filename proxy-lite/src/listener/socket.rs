@@ -11,6 +11,7 @@ use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
 use crate::address::NetAddr;
 use crate::config::ConnectionSource;
+use crate::conn::prepare;
 
 const BACKLOG: i32 = 1024;
 
@@ -63,6 +64,9 @@ pub(crate) fn adopt(
     if source.uses_tproxy() {
         sockets.iter().try_for_each(|socket| SockRef::from(socket).set_ip_transparent_v4(true))?;
     }
+    if matches!(address, NetAddr::Ip(_)) {
+        sockets.iter().try_for_each(|socket| prepare(&SockRef::from(socket), None))?;
+    }
     let shared = sockets.iter().cycle().take(threads).map(OwnedFd::try_clone);
     shared
         .map(|socket| {
@@ -91,6 +95,7 @@ fn listen(address: SocketAddr, shared: bool, uses_tproxy: bool) -> io::Result<So
         // Without this, the kernel does not accept connections to the addresses of others.
         socket.set_ip_transparent_v4(true)?;
     }
+    prepare(&SockRef::from(&socket), None)?;
     socket.listen(BACKLOG)?;
     Ok(socket)
 }

@@ -23,6 +23,13 @@ use crate::routes::{Expired, Timeouts};
 /// The maximum number of bytes of a body that are gathered before they are written.
 const GATHER_MAX: usize = 64 << 10;
 
+/// The total length of the interim responses that are forwarded for a request. Flow control does not limit them.
+const INTERIM_MAX: usize = 64 << 10;
+
+/// How long a client that expects `100 Continue` waits for the endpoint's. Some endpoints never send one, and others refuse
+/// the request at once, which saves the upload.
+const CONTINUE_AFTER: Duration = Duration::from_millis(250);
+
 /// The result of an HTTP request whose whole response was forwarded to the client.
 pub(crate) struct Done {
     pub(crate) status: u16,
@@ -59,6 +66,8 @@ impl Done {
 pub(crate) enum ExchangeError {
     /// The endpoint closed the connection before it responded.
     NoResponse(io::Error),
+    /// The endpoint has not processed the request, whose body is in the client's input again.
+    Unprocessed,
     /// The endpoint sent an invalid response, of which the client has received nothing.
     InvalidResponse(ParseError),
     TimedOut(Expired),
@@ -72,8 +81,16 @@ pub(crate) enum ExchangeError {
     },
     /// The client is gone, or has sent an invalid body. Its connection has to be closed.
     ClientGone(io::Error),
+    /// The client is gone after it has waited so long for the beginning of the response.
+    Abandoned(Duration),
+    /// The body of the request is invalid, and the client has received no response.
+    InvalidBody(ParseError),
     /// The response ended early, after a part of it was sent to the client, which has to see that the rest is missing.
-    Truncated(io::Error),
+    Truncated {
+        error: io::Error,
+        /// The length or the chunks of the response show that a part is missing, also without a reset.
+        is_framed: bool,
+    },
 }
 
 /// The body of a request or response that is being forwarded.
@@ -92,6 +109,8 @@ struct Transfer {
 /// The connection that failed while a body was forwarded: the one that is read, or the one that is written to.
 enum Side {
     Reader(io::Error),
+    /// The connection that is read has an invalid body.
+    Invalid(ParseError),
     Writer(io::Error),
 }
 
@@ -107,6 +126,12 @@ struct Request {
     attempt_timeout: Option<Duration>,
     /// The number of forwarded bytes of the request's and the response's body together, and the time when it last grew.
     moved: (u64, Instant),
+    /// When the proxy itself asks the client for the body; `None`: the client does not wait for that.
+    continues_at: Option<Instant>,
+    /// The client has received `100 Continue`.
+    is_continued: bool,
+    /// The beginning of the body, if the route does not keep it.
+    kept: Option<Box<Replay>>,
 }
 
 /// Whether the HTTP messages of a client or an endpoint come over the connection itself or on an HTTP/2 stream.
@@ -128,7 +153,12 @@ pub(crate) async fn exchange(
     mut hooks: Option<Hooks<'_>>,
 ) -> Result<Done, ExchangeError> {
     let framing = if endpoint.stream().is_some() { Framing::Plain } else { framing };
+    let has_body = !body.is_done();
+    let may_be_refused = has_body && endpoint.stream().is_some() && hooks.as_mut().and_then(Hooks::replay).is_none();
     let mut request = Request {
+        continues_at: (info.expects_continue && has_body).then(|| clock::now() + CONTINUE_AFTER),
+        is_continued: false,
+        kept: may_be_refused.then(|| Box::new(Replay::for_refusals())),
         transfer: Transfer { stays_open: info.upgrades, ..Transfer::new(body, framing) },
         received: None,
         sent: None,
@@ -137,11 +167,14 @@ pub(crate) async fn exchange(
         attempt_timeout: hooks.as_ref().and_then(Hooks::attempt_timeout),
         moved: (0, clock::now()),
     };
+    let mut interim = 0_usize;
     let (response, mut head) = loop {
         let mut head = buffer::take();
         let response = std::future::poll_fn(|cx| {
             request.poll(cx, client, endpoint, 0, hooks.as_mut())?;
-            let response = poll_head(cx, endpoint, info, &mut head);
+            // The rest of a request that the response overtakes would be taken for the next request.
+            let keeps_alive = info.keeps_alive && (info.is_on_stream || request.transfer.body.is_done());
+            let response = poll_head(cx, endpoint, RequestInfo { keeps_alive, ..info }, &mut head);
             // The rest of the request's body must not stay in the client's input.
             if response.is_pending()
                 && request.transfer.body.is_done()
@@ -151,17 +184,27 @@ pub(crate) async fn exchange(
             }
             response
         });
-        let response = response.await?;
+        let response = match response.await {
+            Ok(response) => response,
+            Err(error) => return Err(request.unanswered(error, client, hooks.as_mut())),
+        };
         endpoint.consume(response.length);
+        if !client.accepts_head(&head) {
+            return Err(ExchangeError::InvalidResponse("the head of the response is too large for the client"));
+        }
         // Several interim responses may precede the final one (RFC 9110, 15.2).
         if response.status >= 200 || response.status == 101 {
             break (response, head);
         }
-        if !info.is_old {
+        let is_repeated = response.status == 100 && std::mem::replace(&mut request.is_continued, true);
+        interim = interim.saturating_add(head.len());
+        if !info.is_old && !is_repeated && interim <= INTERIM_MAX {
             client.write_head(&head, false);
             client.flush().await.map_err(ExchangeError::ClientGone)?;
         }
     };
+    (request.continues_at, request.kept) = (None, None);
+    let client_stays = info.keeps_alive && request.transfer.body.is_done() && !response.ends_by_closing;
     if let Some(hooks) = &mut hooks
         && !hooks.accept(response.status, &mut head)
     {
@@ -182,22 +225,26 @@ pub(crate) async fn exchange(
         request.poll(cx, client, endpoint, transfer.carried, hooks.as_mut())?;
         transfer.poll(cx, endpoint, client, None).map_err(|side| match side {
             Side::Reader(error) => ExchangeError::NoResponse(error),
+            Side::Invalid(wrong) => ExchangeError::NoResponse(io::Error::other(wrong)),
             Side::Writer(error) => ExchangeError::ClientGone(error),
         })
     });
-    match ended.await {
+    let ended = ended.await;
+    let is_framed = !response.ends_by_closing && client.stream().is_none();
+    let truncated = |error| Err(ExchangeError::Truncated { error, is_framed });
+    match ended {
         Ok(()) => {}
         // The client has received nothing of a response that is held back, so it can get an error response.
         Err(broken) if transfer.held_back.is_some() => {
             client.output.clear();
             return Err(broken);
         }
-        Err(ExchangeError::TimedOut(_)) => return Err(ExchangeError::Truncated(io::ErrorKind::TimedOut.into())),
-        Err(ExchangeError::NoResponse(error)) => return Err(ExchangeError::Truncated(error)),
+        Err(ExchangeError::TimedOut(_)) => return truncated(io::ErrorKind::TimedOut.into()),
+        Err(ExchangeError::NoResponse(error)) => return truncated(error),
+        Err(ExchangeError::InvalidBody(wrong)) => return Err(ExchangeError::ClientGone(io::Error::other(wrong))),
         Err(broken) => return Err(broken),
     }
-    // If the response came before the end of the request, the connections are not reused: the rest of the request would
-    // be taken for the next one.
+    // An endpoint that has not received the whole request would take the next one for its rest.
     let is_whole = request.sent.is_some() && request.transfer.body.is_done();
     Ok(Done {
         status: response.status,
@@ -214,12 +261,40 @@ pub(crate) async fn exchange(
         begun,
         request_bytes: request.transfer.carried,
         answer_bytes: transfer.carried,
-        client_stays: is_whole && info.keeps_alive && !response.ends_by_closing,
+        client_stays,
         endpoint_stays: is_whole && response.keeps_alive,
     })
 }
 
 impl Request {
+    /// The error for a request whose response has not begun.
+    fn unanswered(&mut self, error: ExchangeError, client: &mut Conn, hooks: Option<&mut Hooks<'_>>) -> ExchangeError {
+        match (error, self.sent) {
+            (ExchangeError::NoResponse(error), _) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                match hooks.and_then(Hooks::replay).or(self.kept.as_deref_mut()) {
+                    Some(replay) if replay.has_all_so_far() => replay.restore(client),
+                    None if self.transfer.carried == 0 => {}
+                    Some(_) | None => return ExchangeError::NoResponse(error),
+                }
+                ExchangeError::Unprocessed
+            }
+            (ExchangeError::ClientGone(_), Some(sent)) => {
+                ExchangeError::Abandoned(clock::now().saturating_duration_since(sent))
+            }
+            (error, _) => error,
+        }
+    }
+
+    /// Sends `100 Continue` to a client that has waited long enough for that of the endpoint.
+    fn poll_continue(&mut self, cx: &mut Context<'_>, client: &mut Conn) -> io::Result<()> {
+        let Some(until) = self.continues_at else { return Ok(()) };
+        if !self.is_continued && self.transfer.carried == 0 && client.request_deadline.poll(cx, until).is_ready() {
+            client.write_head(b"HTTP/1.1 100 Continue\r\n\r\n", false);
+            self.is_continued = true;
+        }
+        if let Poll::Ready(Err(error)) = client.poll_flush(cx) { Err(error) } else { Ok(()) }
+    }
+
     /// Forwards the part of the request that has arrived. Then checks the timeouts, and whether the client is still
     /// connected.
     fn poll(
@@ -231,8 +306,9 @@ impl Request {
         hooks: Option<&mut Hooks<'_>>,
     ) -> Result<(), ExchangeError> {
         if self.sent.is_none() {
-            match self.transfer.poll(cx, client, endpoint, hooks.and_then(Hooks::replay)) {
-                Poll::Pending => {}
+            match self.transfer.poll(cx, client, endpoint, hooks.and_then(Hooks::replay).or(self.kept.as_deref_mut())) {
+                Poll::Pending => self.poll_continue(cx, client).map_err(ExchangeError::ClientGone)?,
+                Poll::Ready(Err(Side::Invalid(wrong))) => return Err(ExchangeError::InvalidBody(wrong)),
                 Poll::Ready(Err(Side::Reader(error))) => return Err(ExchangeError::ClientGone(error)),
                 // A write that fails is no error yet: the endpoint may have responded before it closed the connection.
                 Poll::Ready(Ok(()) | Err(Side::Writer(_))) => self.sent = Some(clock::now()),
@@ -261,9 +337,9 @@ impl Request {
         {
             return Err(ExchangeError::TimedOut(expired));
         }
-        // Until the request is complete, input of the client belongs to it, and does not show whether the client is
-        // gone.
-        if self.sent.is_none() {
+        // Until the request is complete, the input of a connection belongs to it, and does not show whether the client is
+        // gone. The reset of a stream does, also while the endpoint accepts no more of the body.
+        if self.sent.is_none() && client.stream().is_none() {
             return Ok(());
         }
         match client.poll_gone(cx) {
@@ -301,8 +377,12 @@ fn poll_head(
             Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
             other => other,
         };
-        if let Err(error) = read {
-            return Poll::Ready(Err(ExchangeError::NoResponse(error)));
+        match read {
+            Ok(_) => {}
+            Err(error) if error.kind() == io::ErrorKind::InvalidData && endpoint.stream().is_some() => {
+                return Poll::Ready(Err(ExchangeError::InvalidResponse("the response is invalid or too large")));
+            }
+            Err(error) => return Poll::Ready(Err(ExchangeError::NoResponse(error))),
         }
     }
 }
@@ -325,9 +405,7 @@ impl Transfer {
             let most = if self.held_back.is_some() { grpc_bridge::BODY_MAX } else { GATHER_MAX };
             let mut is_stuck = from.input.is_empty();
             while !self.body.is_done() && !is_stuck && to.output.len() < most {
-                let taken = self
-                    .take(from, to, replay.as_deref_mut())
-                    .map_err(|wrong| Side::Reader(io::Error::other(wrong)))?;
+                let taken = self.take(from, to, replay.as_deref_mut()).map_err(Side::Invalid)?;
                 is_stuck = taken == 0 || from.input.is_empty();
             }
             // The last bytes of an HTTP/2 stream arrive together with its end, so there is nothing more to wait for.
@@ -354,6 +432,14 @@ impl Transfer {
 
     /// Forwards the received part of a body, and returns its length.
     fn take(&mut self, from: &mut Conn, to: &mut Conn, replay: Option<&mut Replay>) -> Result<usize, ParseError> {
+        let length = from.input.len();
+        if to.output.is_empty() && self.framing != Framing::Chunks && self.body.take_whole(length) {
+            // The buffer changes its owner, which saves a copy.
+            replay.into_iter().for_each(|replay| replay.keep(&from.input, self.body.is_done()));
+            buffer::put_back(std::mem::replace(&mut to.output, std::mem::take(&mut from.input)));
+            self.carried += length as u64;
+            return Ok(length);
+        }
         buffer::prepare(&mut to.output);
         if self.framing == Framing::Chunks {
             // Writing to a vector cannot fail.

@@ -47,8 +47,11 @@ pub(super) enum Failure {
     EndpointTimedOut(Expired),
     /// A timeout has passed while no endpoint had the request, or the deadline that a gRPC client has chosen.
     TimedOut(Expired),
-    /// The response has ended early, after the client has received a part of it.
-    Truncated,
+    /// The response has ended early, after the client has received a part of it. `is_framed`: the client sees that
+    /// without a reset.
+    Truncated {
+        is_framed: bool,
+    },
     /// The client is gone, or has sent an invalid body.
     ClientGone,
 }
@@ -161,7 +164,7 @@ impl Failure {
             },
             Self::TimedOut(Expired::Caller) => Effects::timed_out(Client, Expired::Caller),
             Self::TimedOut(expired) => Effects::timed_out(Proxy, *expired),
-            Self::Truncated => Effects {
+            Self::Truncated { .. } => Effects {
                 flags: Flags::UPSTREAM_REMOTE_RESET,
                 event: Some(UpstreamEvent::Reset),
                 ..new(Endpoint, 0, "")
@@ -172,7 +175,7 @@ impl Failure {
 
     /// Whether the client can still get a reply or the response to another attempt. Otherwise its connection is reset.
     pub(super) const fn has_reply(&self) -> bool {
-        !matches!(self, Self::Truncated | Self::ClientGone)
+        !matches!(self, Self::Truncated { .. } | Self::ClientGone)
     }
 
     /// The local reply, for a failure that [has one](Self::has_reply).

@@ -23,7 +23,10 @@ use crate::listener::ListenerHandle;
 use crate::routes::{Expired, Timeouts};
 use crate::stats::UpstreamEvent;
 use crate::upstream::{PooledConn, Pools, Target, Want};
-use crate::{buffer, clock, http2};
+use crate::{buffer, clock};
+
+/// How often a request is sent again because an endpoint has not processed it. That needs no retry policy.
+const UNPROCESSED_MAX: u32 = 2;
 
 /// A request to forward.
 pub(super) struct ForwardRequest {
@@ -72,13 +75,18 @@ pub(super) async fn forward(
         current,
         pools,
         outcome: &mut outcome,
+        unprocessed: 0,
     };
     let after = match forwarding.run().await {
         Ok(after) => after,
-        Err(failure) => match forwarding.fail(failure) {
-            Some(reply) => reply.send(client, request.info.keeps_alive && request.body.0.is_done()).await,
-            None => After::Breaks,
-        },
+        Err(failure) => {
+            let is_framed = matches!(failure, Failure::Truncated { is_framed: true });
+            match forwarding.fail(failure) {
+                Some(reply) => reply.send(client, request.info.keeps_alive && request.body.0.is_done()).await,
+                None if is_framed => After::Ends,
+                None => After::Breaks,
+            }
+        }
     };
     outcome.flags = outcome.flags | state.map_or(Flags::NONE, |state| state.flags());
     let ForwardRequest { record, head, .. } = *request;
@@ -97,6 +105,8 @@ pub(super) struct Forwarding<'a> {
     current: &'a ListenerHandle,
     pub(super) pools: &'a Rc<Pools>,
     pub(super) outcome: &'a mut Outcome,
+    /// The number of attempts that an endpoint has not processed.
+    unprocessed: u32,
 }
 
 impl Forwarding<'_> {
@@ -118,7 +128,7 @@ impl Forwarding<'_> {
                 Ok(after) => return Ok(after),
                 Err(unanswered) => self.retry(unanswered)?,
             };
-            want = if retry == Retry::OnNewConnection { Want::Fresh } else { first };
+            want = if retry == Retry::OnNewConnection && first == Want::Any { Want::Fresh } else { first };
             if retry == Retry::AfterPause {
                 self.pause().await?;
             }
@@ -163,6 +173,9 @@ impl Forwarding<'_> {
         };
         let Self { client, request, state, caller, outcome, .. } = self;
         let request: &ForwardRequest = request;
+        if !held.conn.accepts_head(&request.head) {
+            return Err(Unanswered::Failed(Failure::HeadTooLarge));
+        }
         if request.record.is_logged() || state.is_some() {
             outcome.upstream = Some(Box::new(request.record.upstream(&held)));
         }
@@ -254,11 +267,19 @@ impl Forwarding<'_> {
                 if expired == Expired::Caller {
                     Failure::TimedOut(expired)
                 } else {
-                    held.conn.stream().into_iter().for_each(http2::Stream::on_timeout);
+                    if let Some(stream) = held.conn.stream() {
+                        stream.on_timeout();
+                    }
                     Failure::EndpointTimedOut(expired)
                 }
             }
-            ExchangeError::NoResponse(error) if may_be_stale && may_repeat(request, &held, &error) => {
+            ExchangeError::Unprocessed if self.unprocessed < UNPROCESSED_MAX => {
+                self.unprocessed += 1;
+                return Unanswered::Stale;
+            }
+            ExchangeError::Unprocessed => Failure::Refused,
+            // The endpoint may have closed the idle connection before the request came.
+            ExchangeError::NoResponse(_) if may_be_stale && held.is_used && request.may_repeat => {
                 return Unanswered::Stale;
             }
             ExchangeError::NoResponse(error) if error.kind() == io::ErrorKind::FileTooLarge => {
@@ -272,9 +293,14 @@ impl Forwarding<'_> {
                 tracing::debug!(cluster, "the response of an endpoint is invalid: {wrong}");
                 Failure::InvalidResponse
             }
-            ExchangeError::Truncated(error) => {
+            ExchangeError::InvalidBody(wrong) => Failure::InvalidRequest(wrong),
+            ExchangeError::Abandoned(waited) => {
+                held.abandoned_after(waited);
+                Failure::ClientGone
+            }
+            ExchangeError::Truncated { error, is_framed } => {
                 tracing::debug!(cluster, %error, "the response of an endpoint has ended early");
-                Failure::Truncated
+                Failure::Truncated { is_framed }
             }
             ExchangeError::ClientGone(error) => {
                 tracing::debug!(cluster, %error, "a client is gone, or has sent an invalid body");
@@ -284,11 +310,4 @@ impl Forwarding<'_> {
         failure.count(stats, &held);
         Unanswered::Failed(failure)
     }
-}
-
-/// Whether a request that got no response can be sent again at once, also without a retry policy: the endpoint had
-/// closed the idle connection before the request came, or has not processed the request.
-fn may_repeat(request: &ForwardRequest, held: &PooledConn, error: &io::Error) -> bool {
-    let is_unseen = error.kind() == io::ErrorKind::ConnectionRefused;
-    request.body.0.is_done() && (is_unseen || (held.is_used && request.may_repeat))
 }

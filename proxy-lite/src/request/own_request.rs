@@ -46,6 +46,7 @@ impl OwnRequest {
         let info = RequestInfo {
             is_head: Head(&self.head).header(":method") == Some(b"HEAD"),
             upgrades: false,
+            expects_continue: false,
             is_old: false,
             keeps_alive: true,
             is_on_stream: true,
@@ -60,7 +61,7 @@ impl OwnRequest {
         held.report(match &exchanged {
             Ok(done) => done.status < 500,
             // A stream that lasts longer than its copy may take is no failure of the endpoint.
-            Err(ExchangeError::Truncated(error)) => error.kind() == io::ErrorKind::TimedOut,
+            Err(ExchangeError::Truncated { error, .. }) => error.kind() == io::ErrorKind::TimedOut,
             Err(_) => false,
         });
         let done = exchanged.ok()?;

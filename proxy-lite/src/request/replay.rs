@@ -10,6 +10,9 @@ use crate::conn::Conn;
 
 /// The maximum length of a kept body in bytes, as in Envoy.
 const BODY_MAX: usize = 1 << 20;
+/// The same limit for a request without retries, which is only sent again if an HTTP/2 endpoint refuses it. The usual
+/// first flow control window of 64 KiB stops a longer body before it has reached this length.
+const REFUSED_MAX: usize = 256 << 10;
 /// The memory that a worker thread uses at most for kept bodies, and for copies of requests, in bytes.
 const ALL_MAX: usize = 64 << 20;
 
@@ -69,11 +72,16 @@ pub(super) struct Replay {
     unread: usize,
     /// A part of the body is missing in `bytes`.
     is_lost: bool,
+    is_for_refusals: bool,
     /// Called once the body is complete.
     pub(super) copied: Option<Copied>,
 }
 
 impl Replay {
+    pub(super) fn for_refusals() -> Self {
+        Self { is_for_refusals: true, ..Self::default() }
+    }
+
     /// Keeps the next bytes of the body. `is_done`: they are the last ones.
     pub(super) fn keep(&mut self, bytes: &[u8], is_done: bool) {
         self.unread = self.unread.saturating_sub(bytes.len());
@@ -83,7 +91,8 @@ impl Replay {
         if self.is_lost {
             return;
         }
-        if self.bytes.len() + bytes.len() > BODY_MAX || !self.reserved.grow(bytes.len()) {
+        let most = if self.is_for_refusals { REFUSED_MAX } else { BODY_MAX };
+        if self.bytes.len() + bytes.len() > most || !self.reserved.grow(bytes.len()) {
             return self.lose();
         }
         self.bytes.extend_from_slice(bytes);
@@ -108,6 +117,11 @@ impl Replay {
     /// Whether the request can be sent again: either nothing of its body has been read, or all of it is kept.
     pub(super) fn is_whole(&self) -> bool {
         !self.is_lost && (self.bytes.is_empty() || self.received.is_some())
+    }
+
+    /// Whether all that was read of the body is kept.
+    pub(super) const fn has_all_so_far(&self) -> bool {
+        !self.is_lost
     }
 
     /// Removes the part of the returned body from the client's input that no attempt has read. Otherwise it would be taken

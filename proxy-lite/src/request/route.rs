@@ -104,6 +104,10 @@ impl Incoming<'_> {
         let target = whole.member();
         self.record.set_target(target);
         let request = self.request;
+        // Envoy would end its connection with all other requests.
+        if target.speaks() == Protocol::Http2 && !request.has_valid_authority() {
+            return self.reply_for(route, Failure::InvalidRequest("the host is not valid for HTTP/2").reply());
+        }
         let upgrades = request.is_upgrade();
         let mut head = buffer::take();
         self.sent.write(upgrades, &mut head);
@@ -162,6 +166,7 @@ impl Incoming<'_> {
             info: RequestInfo {
                 is_head,
                 upgrades,
+                expects_continue: request.expects_continue(),
                 is_old,
                 keeps_alive,
                 is_on_stream,

@@ -15,6 +15,7 @@ use super::reply::LocalReply;
 use super::wait::delayed;
 use crate::conn::{Conn, Connection};
 use crate::listener::ListenerHandle;
+use crate::stats::WorkerStats;
 use crate::upstream::Pools;
 
 /// How long unread input is discarded before the connection is closed, so that the client receives the response.
@@ -47,6 +48,7 @@ pub(super) enum After {
 pub(crate) async fn serve(mut client: Conn, caller: Rc<Caller>, current: ListenerHandle, pools: Rc<Pools>) {
     let mut gone = None;
     while let Some(next) = read(&mut client, &caller, &current, &mut gone).await {
+        WorkerStats::called();
         let after = match next {
             Next::Forward(request) => forward(&mut client, request, &caller, &current, &pools).await,
             Next::Reply(reply) => {
@@ -64,8 +66,12 @@ pub(crate) async fn serve(mut client: Conn, caller: Rc<Caller>, current: Listene
         if after == After::Breaks {
             return client.reset();
         }
-        if client.stream().is_some() {
-            return;
+        if let Some(stream) = client.stream() {
+            // Some clients only read the response once they have sent their whole request. Other proxies stop at a reset.
+            if stream.has_ended() || caller.peer.is_some() {
+                return;
+            }
+            return drop(timeout(LINGER_MAX, Box::pin(client.linger())).await);
         }
         if after == After::Ends {
             break;
@@ -74,15 +80,7 @@ pub(crate) async fn serve(mut client: Conn, caller: Rc<Caller>, current: Listene
     if let Some(stream) = client.stream() {
         return stream.refuse();
     }
-    // If the connection were closed with unread input, the kernel would reset it, and the client could lose the
-    // response.
-    let rest = Box::pin(async {
-        client.finish().await;
-        while client.fill().await.is_ok_and(|read| read > 0) {
-            client.input.clear();
-        }
-    });
-    let _ = timeout(LINGER_MAX, rest).await;
+    let _ = timeout(LINGER_MAX, Box::pin(client.linger())).await;
 }
 
 /// Serves the streams of a client's HTTP/2 connection until one side ends the connection.
@@ -91,5 +89,5 @@ pub(crate) async fn serve_streams(client: Conn, caller: Rc<Caller>, current: Lis
         let served = serve(Conn::of_stream(stream), Rc::clone(&caller), current.clone(), Rc::clone(&pools));
         spawn_local(served);
     };
-    Connection::accept(client, current.until_drained(), serve).await;
+    Connection::accept(client, pools.threads, current.until_drained(), serve).await;
 }

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
-use sha2::{Digest as _, Sha256};
+use twox_hash::XxHash64;
 use weft_proto::envoy::route::route_action::HashPolicy as Wire;
 use weft_proto::envoy::route::route_action::hash_policy::{Cookie as WireCookie, PolicySpecifier};
 
@@ -15,7 +15,7 @@ use crate::matcher::{RequestAttributes, cookie, query_parameter};
 #[derive(Clone, Debug)]
 pub(crate) struct HashPolicy {
     hashed: Hashed,
-    /// If this policy has a value, the next ones are ignored.
+    /// If this policy or one before it has a value, the next ones are ignored.
     is_terminal: bool,
 }
 
@@ -71,22 +71,26 @@ impl HashPolicy {
     ) -> RequestHash {
         let mut all = RequestHash::default();
         for policy in policies {
-            let value = match &policy.hashed {
-                Hashed::Header(name) => request.header(name).map(std::borrow::Cow::into_owned),
-                Hashed::QueryParameter(name) => query_parameter(request, name),
-                Hashed::SourceIp => source.map(|source| source.to_canonical().to_string().into_bytes()),
+            let hash = match &policy.hashed {
+                Hashed::Header(name) => {
+                    let mut values = Vec::new();
+                    request.each_value(name, &mut |value| values.push(value.to_vec()));
+                    values.sort_unstable();
+                    values.iter().fold(None, |seed, value| Some(XxHash64::oneshot(seed.unwrap_or(0), value)))
+                }
+                Hashed::QueryParameter(name) => query_parameter(request, name).map(digest),
+                Hashed::SourceIp => source.map(|source| digest(source.to_canonical().to_string())),
                 Hashed::Cookie(wanted) => {
-                    cookie(request, &wanted.name).filter(|value| !value.is_empty()).or_else(|| {
+                    cookie(request, &wanted.name).filter(|value| !value.is_empty()).map(digest).or_else(|| {
                         let attributes = wanted.attributes.as_ref()?;
                         let value = format!("{:016x}", new_value());
                         all.cookies.push(format!("{}=\"{value}\"{attributes}", wanted.name));
-                        Some(value.into_bytes())
+                        Some(digest(value))
                     })
                 }
             };
-            let Some(value) = value else { continue };
-            all.hash = Some(all.hash.unwrap_or(0).rotate_left(1) ^ digest(&value));
-            if policy.is_terminal {
+            all.hash = hash.map(|hash| all.hash.unwrap_or(0).rotate_left(1) ^ hash).or(all.hash);
+            if policy.is_terminal && all.hash.is_some() {
                 break;
             }
         }
@@ -94,9 +98,9 @@ impl HashPolicy {
     }
 }
 
-/// A hash that is the same in all threads, proxies and versions.
-fn digest(value: &[u8]) -> u64 {
-    Sha256::digest(value).iter().take(8).fold(0, |hash, byte| hash << 8 | u64::from(*byte))
+/// Envoy's hash of a value.
+fn digest(value: impl AsRef<[u8]>) -> u64 {
+    XxHash64::oneshot(0, value.as_ref())
 }
 
 impl Cookie {
@@ -175,7 +179,7 @@ mod tests {
         let by_header = [read(header.clone(), false)];
         assert_eq!(hash(&by_header, &user(Some("a"))).hash, Some(digest(b"a")));
         assert_eq!(hash(&by_header, &user(None)), RequestHash::default());
-        assert_eq!(digest(b"a"), 0xca97_8112_ca1b_bdca, "the hash is the same in all versions");
+        assert_eq!(digest(b"a"), 0xd24e_c4f1_a98c_6e5b, "the hash is xxHash64");
 
         let source = PolicySpecifier::ConnectionProperties(ConnectionProperties { source_ip: true });
         let query = PolicySpecifier::QueryParameter(QueryParameter { name: "q".to_owned() });

@@ -32,6 +32,7 @@ pub(super) fn of_scope(scope: &str, of: &str) -> Labels {
         "http" => ("envoy_http_conn_manager_prefix", stats::of_upstream(of)),
         "tcp" => ("envoy_tcp_prefix", stats::of_upstream(of)),
         "listener" => ("envoy_listener_address", None),
+        "server" => return Vec::from_iter(of.strip_prefix("worker_").map(|id| ("envoy_worker_id", id.to_owned()))),
         _ => return Vec::new(),
     };
     let mut labels = vec![(own, of.to_owned())];

@@ -13,6 +13,7 @@ mod listener;
 mod metrics;
 mod otlp;
 mod server;
+mod worker;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,6 +30,7 @@ pub(crate) use listener::{DownstreamEvent, ListenerName, ListenerStats};
 pub(crate) use metrics::Metrics;
 pub(crate) use otlp::Deltas;
 pub(crate) use server::{Server, State};
+pub(crate) use worker::WorkerStats;
 
 use metrics::Value;
 
@@ -37,6 +39,7 @@ use metrics::Value;
 pub(crate) struct Stats {
     clusters: Mutex<BTreeMap<String, Arc<ClusterStats>>>,
     listeners: Mutex<BTreeMap<ListenerName, Arc<ListenerStats>>>,
+    workers: Mutex<Vec<Arc<WorkerStats>>>,
     /// 1 while the proxy is connected to a control plane, else 0.
     connected: AtomicU64,
     /// For each kind of xDS resource, the numbers of accepted and rejected responses of the control plane.
@@ -50,6 +53,13 @@ impl Stats {
 
     pub(crate) fn listener(&self, name: ListenerName) -> Arc<ListenerStats> {
         Arc::clone(self.listeners.lock().entry(name).or_default())
+    }
+
+    /// The statistics of the next worker thread.
+    pub(crate) fn worker(&self) -> Arc<WorkerStats> {
+        let worker = Arc::default();
+        self.workers.lock().push(Arc::clone(&worker));
+        worker
     }
 
     /// Forgets the statistics of removed clusters, and of listeners that are no longer in use.
@@ -77,6 +87,7 @@ impl Stats {
     pub(crate) fn metrics(&self, server: &Server) -> Metrics {
         let mut metrics = Metrics::default();
         server.export(&mut metrics);
+        self.workers.lock().iter().enumerate().for_each(|(number, worker)| worker.export(number, &mut metrics));
         let connected = Value::Gauge(self.connected.load(Ordering::Relaxed));
         metrics.scope("control_plane", "").add("connected_state", connected);
         let clusters = self.clusters.lock().clone();

@@ -9,6 +9,7 @@ mod socket;
 mod transport;
 mod verifier;
 
+use std::net::Ipv4Addr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -176,8 +177,8 @@ impl Identity {
         protocols: Vec<Vec<u8>>,
     ) -> Result<TlsStream<Socket>, HandshakeError> {
         // The server name is only sent (SNI), and not verified: the identity of the endpoint is its SPIFFE id.
-        let name = ServerName::try_from(wanted.server_name.clone())
-            .map_err(|error| HandshakeError::Other(error.to_string()))?;
+        // rustls sends none for an IP address, and cannot send one that is no DNS name.
+        let name = ServerName::try_from(wanted.server_name.clone()).unwrap_or_else(|_| Ipv4Addr::UNSPECIFIED.into());
         let connector = TlsConnector::from(Arc::clone(&self.client));
         let connecting = connector.with_alpn(protocols).connect(name, Socket::new(stream));
         let stream: TlsStream<Socket> = timeout(HANDSHAKE_MAX, connecting).await.map_err(|_| late())??.into();

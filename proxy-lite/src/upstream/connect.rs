@@ -1,5 +1,8 @@
 //! Opens connections to endpoints, and negotiates their protocol.
 
+use std::fmt;
+
+use socket2::SockRef;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 
@@ -19,6 +22,18 @@ pub(crate) enum Connected {
     Shared(Conn, bool),
 }
 
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum ConnectError {
+    TimedOut,
+    Failed(String),
+}
+
+impl fmt::Display for ConnectError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if let Self::Failed(why) = self { why } else { "the connection has timed out" })
+    }
+}
+
 /// The ALPN protocols to offer to an endpoint: first those that weft's own proxy supports, then those of the
 /// configuration, which an Envoy selects if it does not support the first ones.
 fn offered(target: &Target, want: Want) -> Vec<Vec<u8>> {
@@ -34,11 +49,14 @@ fn offered(target: &Target, want: Want) -> Vec<Vec<u8>> {
 
 /// As in Envoy, the connect timeout of the cluster includes the TLS handshake: the kernel still accepts connections for
 /// a frozen process, and a mesh gateway accepts them for instances that it cannot reach.
-pub(crate) async fn connect(target: &Target, address: &NetAddr, want: Want) -> Result<Connected, String> {
-    timeout(target.cluster.connect_timeout, establish(target, address, want)).await.unwrap_or_else(|_| {
-        target.stats.happened(UpstreamEvent::ConnectTimeout);
-        Err("the connection has timed out".to_owned())
-    })
+pub(crate) async fn connect(target: &Target, address: &NetAddr, want: Want) -> Result<Connected, ConnectError> {
+    match timeout(target.cluster.connect_timeout, establish(target, address, want)).await {
+        Ok(connected) => connected.map_err(ConnectError::Failed),
+        Err(_) => {
+            target.stats.happened(UpstreamEvent::ConnectTimeout);
+            Err(ConnectError::TimedOut)
+        }
+    }
 }
 
 async fn establish(target: &Target, address: &NetAddr, want: Want) -> Result<Connected, String> {
@@ -50,7 +68,7 @@ async fn establish(target: &Target, address: &NetAddr, want: Want) -> Result<Con
     };
     let stream = stream.map_err(|error| error.to_string())?;
     if let Stream::Tcp(stream) = &stream {
-        let prepared = prepare(stream, target.cluster.connections.keepalive.as_ref());
+        let prepared = prepare(&SockRef::from(stream), target.cluster.connections.keepalive.as_ref());
         prepared.map_err(|error| error.to_string())?;
     }
     match (stream, &target.identity, &target.cluster.transport) {

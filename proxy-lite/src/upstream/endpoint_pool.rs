@@ -2,6 +2,7 @@
 //! requests at the same time.
 
 use std::cell::{Cell, RefCell};
+use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -9,42 +10,48 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::task::spawn_local;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
-use super::connect::{Connected, connect};
-use super::latency::Latency;
-use super::pool::{PoolError, Want};
+use super::connect::{ConnectError, Connected, connect};
+use super::idle::{Idle, IdleConnections};
+use super::pool::Want;
 use super::target::{Target, same};
-use crate::address::NetAddr;
 use crate::clock;
 use crate::config::{ConnectionSettings, Protocol};
-use crate::conn::{Conn, Connection};
+use crate::conn::{Conn, Connection, Event};
+use crate::http2::Keepalive;
 use crate::tls::Identity;
+
+/// A sidecar with more worker threads gets a further connection once each one has this number of streams.
+const SPREAD_FROM: usize = 2;
+/// How long requests wait for such a connection. If it takes longer or fails, the open ones get all streams for a while.
+const SPREAD_WAIT: Duration = Duration::from_millis(300);
+const SPREAD_PAUSE: Duration = Duration::from_secs(10);
+
+/// The least time between two attempts to reach a silent endpoint.
+const PROBE_EVERY: Duration = Duration::from_millis(250);
+
+/// How long a connection to a sidecar stays open for its streams after a ping without an answer.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// The connection pool of one endpoint.
 #[derive(Default)]
 pub(super) struct EndpointPool {
-    pub(super) latency: Latency,
-    idle: RefCell<Vec<Idle>>,
+    /// The number of this proxy's worker threads, each of which has such a pool; `None`: the pool is for health checks.
+    threads: Option<usize>,
+    idle: IdleConnections,
     shared: RefCell<Vec<Shared>>,
-    /// The number of active requests to the endpoint.
-    active: Cell<usize>,
+    /// The number of streams so far.
+    streams: Cell<u64>,
+    /// Until then, no connection is opened only to reach a further thread of the endpoint.
+    spreads_from: Cell<Option<Instant>>,
     /// The endpoint has negotiated a protocol without streams, so a connection carries one request at a time.
     is_single: Cell<bool>,
-    /// A connection to the endpoint is being opened, and other requests wait for the result.
-    is_connecting: Cell<bool>,
+    probed: Cell<Option<Instant>>,
+    /// The number of connections that are being opened. Requests that can share one wait for the result.
+    connecting: Cell<usize>,
     connected: Notify,
-    failure: RefCell<Option<PoolError>>,
-    /// Notified when a request ends; the same as `Pools::freed`.
-    freed: Rc<Notify>,
-}
-
-struct Idle {
-    opened: Opened,
-    /// When the connection has been idle for too long; `None`: never.
-    until: Option<Instant>,
-    /// The certificate of this proxy and the trusted roots with which the connection was opened.
-    identity: Option<Arc<Identity>>,
+    failure: RefCell<Option<ConnectError>>,
 }
 
 /// An open HTTP/2 connection to the endpoint.
@@ -52,6 +59,8 @@ struct Shared {
     connection: Connection,
     usage: Usage,
     is_for_tunnels: bool,
+    /// The value of `EndpointPool::streams` at the connection's last stream.
+    used_at: u64,
     /// When the connection has been without a new request for too long; `None`: never.
     until: Option<Instant>,
     identity: Option<Arc<Identity>>,
@@ -82,82 +91,104 @@ impl Usage {
     }
 }
 
-/// Counts an active request to an endpoint until this value is dropped.
-pub(super) struct Call {
-    pub(super) pool: Rc<EndpointPool>,
+/// The result of an attempt to connect.
+enum Established {
+    Single(Box<Conn>),
+    /// The connection is the last one in the pool.
+    Shared,
 }
 
-impl Call {
-    pub(super) fn begin(pool: &Rc<EndpointPool>) -> Self {
-        pool.active.set(pool.active.get() + 1);
-        Self { pool: Rc::clone(pool) }
+/// An attempt to connect that goes on if its request is cancelled. Otherwise clients that give up before the connect
+/// timeout would never let the proxy notice a frozen endpoint.
+struct Attempt<F: Future + 'static>(Option<Pin<Box<F>>>);
+
+impl<F: Future> Attempt<F> {
+    async fn result(mut self) -> F::Output {
+        let result =
+            std::future::poll_fn(|cx| self.0.as_mut().map_or(Poll::Pending, |own| own.as_mut().poll(cx))).await;
+        self.0 = None;
+        result
     }
 }
 
-impl Drop for Call {
+impl<F: Future> Drop for Attempt<F> {
     fn drop(&mut self) {
-        self.pool.active.set(self.pool.active.get().saturating_sub(1));
-        self.pool.freed.notify_waiters();
+        if let Some(attempt) = self.0.take() {
+            spawn_local(async move { drop(attempt.await) });
+        }
     }
 }
 
 impl EndpointPool {
-    /// `freed` is notified when a request to the endpoint ends.
-    pub(super) fn new(freed: &Rc<Notify>) -> Rc<Self> {
-        Rc::new(Self { freed: Rc::clone(freed), ..Self::default() })
+    /// The pool of one of this number of worker threads.
+    pub(super) fn new(threads: usize) -> Rc<Self> {
+        Rc::new(Self { threads: Some(threads), ..Self::default() })
     }
 
-    /// The number of active requests to the endpoint.
-    pub(super) fn active(&self) -> usize {
-        self.active.get()
+    pub(super) fn for_health_checks() -> Rc<Self> {
+        Rc::default()
     }
 
-    /// Takes an open connection to the endpoint, or opens one; `true`: the connection was open before.
+    /// Takes an open connection to the endpoint at this position of the cluster, or opens one; `true`: the connection was
+    /// open before.
     pub(super) async fn take(
         self: &Rc<Self>,
-        target: &Target,
-        address: &NetAddr,
+        target: &Arc<Target>,
+        endpoint: usize,
         want: Want,
-    ) -> Result<(Opened, bool), PoolError> {
+    ) -> Result<(Opened, bool), ConnectError> {
         let may_share = may_share(target, want);
         loop {
             if let Some(opened) = std::future::poll_fn(|cx| Poll::Ready(self.at_once(cx, target, want))).await {
                 return Ok((opened, true));
             }
-            if !may_share || self.is_single.get() || !self.is_connecting.get() {
+            if may_share && self.shared.borrow().iter().any(|one| one.connection.has_room()) {
+                // The request could use an open connection, and only waits for one to a further thread.
+                let ready =
+                    || self.shared.borrow().iter().filter(|one| one.connection.peer_threads().is_some()).count();
+                let before = ready();
+                let connected = self.connected.notified();
+                self.connect_in_background(Arc::clone(target), endpoint);
+                if timeout(SPREAD_WAIT, connected).await.is_err() || ready() <= before {
+                    self.spreads_from.set(after(Some(SPREAD_PAUSE)));
+                }
+                continue;
+            }
+            if !may_share || self.is_single.get() || self.connecting.get() == 0 {
                 break;
             }
             self.connected.notified().await;
-            if let Some(failure) = &*self.failure.borrow() {
-                return Err(failure.clone());
+            if let Some(failure) = self.failure.borrow().clone() {
+                return Err(failure);
             }
         }
-        let connecting = Connecting::begin(self);
+        // Circuit breakers do not count an attempt without its request, so only one goes on.
+        let goes_on = self.threads.is_some() && target.identity.is_some() && self.connecting.get() == 0;
         // The future that opens a connection is in a box, because it is large and rarely needed.
-        let connected = Box::pin(connect(target, address, want)).await;
-        let connected = connected.map_err(|why| PoolError::Failed(format!("{address}: {why}")));
-        target.stats.connected(connected.is_ok());
-        *self.failure.borrow_mut() = connected.as_ref().err().cloned();
-        match connected? {
-            Connected::Single(conn) => {
-                // Only a connection that could have had HTTP/2 streams shows whether the endpoint supports them.
-                self.is_single.set(may_share || self.is_single.get());
-                Ok((Opened { conn: Box::new(conn), usage: Usage::begin() }, false))
+        let attempt = Box::pin(Connecting::begin(self).connect(Arc::clone(target), endpoint, want));
+        match if goes_on { Attempt(Some(attempt)).result().await } else { attempt.await } {
+            Ok(Established::Single(conn)) => Ok((Opened { conn, usage: Usage::begin() }, false)),
+            Ok(Established::Shared) => {
+                let stream = self.shared.borrow_mut().last_mut().and_then(|new| self.stream_of(new, target));
+                let failed = || ConnectError::Failed("the endpoint accepts no streams".to_owned());
+                stream.map(|stream| (stream, false)).ok_or_else(failed)
             }
-            Connected::Shared(conn, is_for_tunnels) => {
-                self.is_single.set(false);
-                let (connection, running) = Connection::open(conn, target.cluster.connections.pings);
-                spawn_local(async move {
-                    if let Err(error) = running.await {
-                        tracing::debug!(%error, "a connection to an endpoint has failed");
-                    }
-                });
-                let (identity, usage) = (target.identity.clone(), Usage::begin());
-                self.shared.borrow_mut().push(Shared { connection, usage, is_for_tunnels, until: None, identity });
-                drop(connecting);
-                let stream = self.stream(target);
-                Ok((stream.ok_or_else(|| PoolError::Failed(format!("{address} accepts no streams")))?, false))
-            }
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Finds out whether a silent endpoint answers again.
+    pub(super) fn probe(self: &Rc<Self>, target: Arc<Target>, endpoint: usize) {
+        if self.probed.get().is_none_or(|probed| clock::now() >= probed + PROBE_EVERY) {
+            self.probed.set(Some(clock::now()));
+            self.connect_in_background(target, endpoint);
+        }
+    }
+
+    /// Opens a connection without a request, unless an attempt is under way.
+    fn connect_in_background(self: &Rc<Self>, target: Arc<Target>, endpoint: usize) {
+        if self.connecting.get() == 0 {
+            drop(Attempt(Some(Box::pin(Connecting::begin(self).connect(target, endpoint, Want::Fresh)))));
         }
     }
 
@@ -169,34 +200,55 @@ impl EndpointPool {
         stream.or_else(|| may_reuse.then(|| self.waiting(cx, target)).flatten())
     }
 
-    /// A new stream of an open HTTP/2 connection to the endpoint; `None`: no connection accepts one.
+    /// A new stream of the least busy HTTP/2 connection to the endpoint; `None`: a further connection is needed.
     fn stream(&self, target: &Target) -> Option<Opened> {
         let mut shared = self.shared.borrow_mut();
-        shared.retain(|one| !one.connection.is_draining());
         let (is_for_tunnels, settings) = (target.speaks() == Protocol::Tcp, &target.cluster.connections);
-        shared.iter_mut().find_map(|one| {
+        shared.retain(|one| {
             let is_current = same(one.identity.as_ref(), target.identity.as_ref());
+            // The certificate or the protocol of the cluster has changed since the connection was opened, or the
+            // connection was used enough: it ends after its last stream.
             if !is_current || one.is_for_tunnels != is_for_tunnels || !one.usage.is_allowed(settings) {
-                // The certificate or the protocol of the cluster has changed since the connection was opened, or the
-                // connection was used enough: it ends after its last stream.
                 one.connection.drain();
-                return None;
             }
-            one.until = after(settings.idle_max);
-            let stream = match is_for_tunnels {
-                true => one.connection.tunnel(&target.cluster.name),
-                false => one.connection.stream(),
-            };
-            one.usage.requests += u32::from(stream.is_some());
-            stream.map(|stream| Opened { conn: Box::new(Conn::of_stream(stream)), usage: one.usage })
-        })
+            !one.connection.is_draining()
+        });
+        let count = shared.len();
+        let with_room = shared.iter_mut().filter(|one| one.connection.has_room());
+        let least = with_room.min_by_key(|one| (one.connection.load(), one.used_at))?;
+        if least.connection.load() >= SPREAD_FROM && self.needs_more(count, &least.connection) {
+            return None;
+        }
+        self.stream_of(least, target)
+    }
+
+    /// Whether this number of connections reaches too few threads of the endpoint. The endpoint gives the connections of a
+    /// caller to its threads in turn, so all get the same load if the caller's threads together open a multiple of them.
+    fn needs_more(&self, count: usize, connection: &Connection) -> bool {
+        let Some(own) = self.threads else { return false };
+        let may_spread = || self.spreads_from.get().is_none_or(|from| clock::now() >= from);
+        match connection.peer_threads() {
+            Some(threads) => count < threads / greatest_divisor(threads, own) && may_spread(),
+            None => self.connecting.get() > 0 && may_spread(),
+        }
+    }
+
+    fn stream_of(&self, shared: &mut Shared, target: &Target) -> Option<Opened> {
+        let stream = match shared.is_for_tunnels {
+            true => shared.connection.tunnel(&target.cluster.name),
+            false => shared.connection.stream(),
+        }?;
+        self.streams.set(self.streams.get() + 1);
+        (shared.used_at, shared.until) = (self.streams.get(), after(target.cluster.connections.idle_max));
+        shared.usage.requests += 1;
+        Some(Opened { conn: Box::new(Conn::of_stream(stream)), usage: shared.usage })
     }
 
     /// An idle connection to the endpoint that can be reused. Connections that were opened with a former certificate
     /// are closed.
     fn waiting(&self, cx: &mut Context<'_>, target: &Target) -> Option<Opened> {
         loop {
-            let mut idle = self.idle.borrow_mut().pop()?;
+            let mut idle = self.idle.pop()?;
             let is_current = same(idle.identity.as_ref(), target.identity.as_ref());
             let is_valid =
                 is_current && !is_past(idle.until) && idle.opened.usage.is_allowed(&target.cluster.connections);
@@ -214,22 +266,21 @@ impl EndpointPool {
             let usage = Usage { requests: usage.requests.saturating_add(1), ..usage };
             if usage.is_allowed(settings) {
                 let until = after(settings.idle_max);
-                self.idle.borrow_mut().push(Idle { opened: Opened { conn, usage }, until, identity });
+                self.idle.push(Idle { opened: Opened { conn, usage }, until, identity });
             }
         }
     }
 
     /// Closes connections that were idle for too long. Returns whether any are left.
     pub(super) fn tidy(&self) -> bool {
-        let (mut idle, mut shared) = (self.idle.borrow_mut(), self.shared.borrow_mut());
-        idle.retain(|idle| !is_past(idle.until));
+        let mut shared = self.shared.borrow_mut();
         shared.retain(|one| {
             if one.connection.load() == 0 && is_past(one.until) {
                 one.connection.drain();
             }
             !one.connection.is_draining()
         });
-        !idle.is_empty() || !shared.is_empty()
+        self.idle.tidy() || !shared.is_empty()
     }
 }
 
@@ -238,7 +289,7 @@ fn after(limit: Option<Duration>) -> Option<Instant> {
     limit.and_then(|limit| clock::now().checked_add(limit))
 }
 
-fn is_past(until: Option<Instant>) -> bool {
+pub(super) fn is_past(until: Option<Instant>) -> bool {
     until.is_some_and(|until| clock::now() >= until)
 }
 
@@ -251,21 +302,94 @@ fn may_share(target: &Target, want: Want) -> bool {
     }
 }
 
-/// Marks that a connection to an endpoint is being opened. Other requests wait until this value is dropped, whether the
-/// connection was opened or not.
-struct Connecting<'a>(&'a EndpointPool);
+const fn greatest_divisor(one: usize, other: usize) -> usize {
+    if other == 0 { one } else { greatest_divisor(other, one % other) }
+}
 
-impl<'a> Connecting<'a> {
-    fn begin(pool: &'a EndpointPool) -> Self {
-        pool.is_connecting.set(true);
-        *pool.failure.borrow_mut() = None;
-        Self(pool)
+/// The limits for the silence of an endpoint. Applications get no pings unless the cluster asks for them.
+fn keepalive(target: &Target) -> Option<Keepalive> {
+    let patience = target.cluster.connect_timeout;
+    match target.cluster.connections.pings {
+        Some(pings) => {
+            let (interval, close_after) = (Some(pings.interval), pings.timeout);
+            Some(Keepalive { interval, drain_after: patience.min(close_after), close_after })
+        }
+        None if target.identity.is_some() => {
+            Some(Keepalive { interval: None, drain_after: patience, close_after: SILENCE_MAX.max(patience) })
+        }
+        None => None,
     }
 }
 
-impl Drop for Connecting<'_> {
+/// Marks that a connection to an endpoint is being opened. Other requests wait until this value is dropped, whether the
+/// connection was opened or not.
+struct Connecting(Rc<EndpointPool>);
+
+impl Connecting {
+    fn begin(pool: &Rc<EndpointPool>) -> Self {
+        pool.connecting.set(pool.connecting.get() + 1);
+        *pool.failure.borrow_mut() = None;
+        Self(Rc::clone(pool))
+    }
+
+    async fn connect(self, target: Arc<Target>, endpoint: usize, want: Want) -> Result<Established, ConnectError> {
+        let (pool, load) = (Rc::clone(&self.0), Arc::clone(target.balance.load(endpoint)));
+        let connected = connect(&target, &target.endpoints.list[endpoint].address, want).await;
+        target.stats.connected(connected.is_ok());
+        match connected {
+            Ok(_) => load.set_silent(false),
+            // The pings of an open connection show whether the endpoint is silent.
+            Err(ConnectError::TimedOut) if pool.shared.borrow().iter().all(|one| one.connection.is_draining()) => {
+                load.set_silent(true);
+            }
+            Err(_) => {}
+        }
+        pool.spreads_from.set(after(connected.is_err().then_some(SPREAD_PAUSE)));
+        *pool.failure.borrow_mut() = connected.as_ref().err().cloned();
+        match connected? {
+            Connected::Single(conn) => {
+                // Only a connection that could have had HTTP/2 streams shows whether the endpoint supports them.
+                if may_share(&target, want) {
+                    pool.is_single.set(true);
+                    pool.shared.take().iter().for_each(|one| one.connection.drain());
+                }
+                Ok(Established::Single(Box::new(conn)))
+            }
+            Connected::Shared(conn, is_for_tunnels) => {
+                pool.is_single.set(false);
+                // The requests that wait for a sidecar need the number of its threads, which is in its settings.
+                let mut connecting = target.identity.is_some().then_some(self);
+                let on_event = move |event| {
+                    if matches!(event, Event::Silent) {
+                        load.set_silent(true);
+                    }
+                    drop(connecting.take());
+                };
+                let (connection, running) = Connection::open(conn, keepalive(&target), on_event);
+                spawn_local(async move {
+                    if let Err(error) = running.await {
+                        tracing::debug!(%error, "a connection to an endpoint has failed");
+                    }
+                });
+                let (identity, until) = (target.identity.clone(), after(target.cluster.connections.idle_max));
+                let usage = Usage::begin();
+                pool.shared.borrow_mut().push(Shared {
+                    connection,
+                    usage,
+                    is_for_tunnels,
+                    used_at: 0,
+                    until,
+                    identity,
+                });
+                Ok(Established::Shared)
+            }
+        }
+    }
+}
+
+impl Drop for Connecting {
     fn drop(&mut self) {
-        self.0.is_connecting.set(false);
+        self.0.connecting.set(self.0.connecting.get() - 1);
         self.0.connected.notify_waiters();
     }
 }

@@ -12,7 +12,6 @@ use super::connect::connect;
 use super::endpoint_pool::EndpointPool;
 use super::pool::Want;
 use super::target::Target;
-use crate::address::NetAddr;
 use crate::config::{HealthCheck, HealthRequest};
 
 /// The most bytes that are read of the response to a health check.
@@ -49,12 +48,12 @@ fn start(target: &Arc<Target>) -> JoinSet<()> {
 async fn check(target: Arc<Target>, endpoint: usize) {
     let address = target.endpoints.list.get(endpoint).map(|endpoint| &endpoint.address);
     let Some((check, address)) = target.cluster.health_check.as_ref().zip(address) else { return };
-    let pool = EndpointPool::new(&Rc::default());
+    let pool = EndpointPool::for_health_checks();
     let mut ticks = interval(check.interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let outcome = timeout(check.timeout, request(&pool, &target, address, check)).await;
+        let outcome = timeout(check.timeout, request(&pool, &target, endpoint, check)).await;
         let outcome = outcome.unwrap_or_else(|_| Err("no response".to_owned()));
         if let Err(why) = &outcome {
             tracing::debug!(cluster = target.cluster.name, "{address} fails a health check: {why}");
@@ -65,15 +64,16 @@ async fn check(target: Arc<Target>, endpoint: usize) {
 
 async fn request(
     pool: &Rc<EndpointPool>,
-    target: &Target,
-    address: &NetAddr,
+    target: &Arc<Target>,
+    endpoint: usize,
     check: &HealthCheck,
 ) -> Result<(), String> {
     if matches!(check.request, HealthRequest::Connect) {
         // A stream of an open connection would not show that the endpoint is gone.
-        return connect(target, address, Want::Raw).await.map(drop);
+        let connected = connect(target, &target.endpoints.list[endpoint].address, Want::Raw).await;
+        return connected.map(|_| target.balance.load(endpoint).set_silent(false)).map_err(|why| why.to_string());
     }
-    let (opened, _) = pool.take(target, address, Want::Fresh).await.map_err(|why| format!("{why:?}"))?;
+    let (opened, _) = pool.take(target, endpoint, Want::Fresh).await.map_err(|why| why.to_string())?;
     let mut conn = opened.conn;
     match &check.request {
         HealthRequest::Connect => return Ok(()),

@@ -1,11 +1,12 @@
 //! The endpoints of clusters: which of them are healthy, which one gets a request, and the connections to them. All worker
-//! threads share what is known about health. Each thread has its own connection pools.
+//! threads share what is known about health and load. Each thread has its own connection pools.
 
 mod balance;
 mod connect;
 mod endpoint_pool;
 mod health_check;
-mod latency;
+mod idle;
+mod load;
 mod outlier_detection;
 mod pool;
 mod target;

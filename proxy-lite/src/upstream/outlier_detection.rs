@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use super::load::Load;
 use crate::config::{Outliers, Rate};
 
 /// The results of the requests to an endpoint, and its ejections.
 #[derive(Debug, Default)]
 pub(super) struct Health {
+    pub(super) load: Arc<Load>,
     /// The results of this proxy's health checks. 0: there is none; otherwise one more than the number of failed checks
     /// since the last one that succeeded.
     checks: AtomicU32,

@@ -11,7 +11,9 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use super::balance::{Balancer, Weighted};
-use super::endpoint_pool::{Call, EndpointPool, Opened, Usage};
+use super::connect::ConnectError;
+use super::endpoint_pool::{EndpointPool, Opened, Usage};
+use super::load::Load;
 use super::target::Target;
 use crate::address::NetAddr;
 use crate::clock;
@@ -63,8 +65,9 @@ pub(crate) enum Want {
 }
 
 /// The connection pools of one worker thread.
-#[derive(Default)]
 pub(crate) struct Pools {
+    /// The number of worker threads.
+    pub(crate) threads: usize,
     /// The connection pools, by cluster and by address of the endpoint. They are kept when the configuration changes, except
     /// for `keeps_header_case`: HTTP/2 connections from before would go on with names in lower case.
     all: RefCell<HashMap<(String, bool, NetAddr), Rc<EndpointPool>>>,
@@ -84,6 +87,64 @@ struct Slots {
     identity: Option<Arc<Identity>>,
     pools: Vec<Rc<EndpointPool>>,
     balancer: Balancer,
+    /// The same as `Pools::freed`.
+    freed: Rc<Notify>,
+}
+
+/// Counts an active request to the endpoint at this position until this value is dropped.
+struct Call {
+    slots: Rc<Slots>,
+    chosen: usize,
+}
+
+impl Call {
+    fn begin(slots: &Rc<Slots>, chosen: usize) -> Self {
+        slots.balancer.begin();
+        slots.load(chosen).begin();
+        Self { slots: Rc::clone(slots), chosen }
+    }
+
+    fn pool(&self) -> &Rc<EndpointPool> {
+        &self.slots.pools[self.chosen]
+    }
+
+    fn load(&self) -> &Load {
+        self.slots.load(self.chosen)
+    }
+
+    /// Takes a connection to the endpoint. A tunnel is only returned once the endpoint has accepted it: until then, no
+    /// byte of the client was sent, so another connection or endpoint can still be tried.
+    async fn take(&self, target: &Arc<Target>, want: Want) -> Result<(Opened, bool), ConnectError> {
+        let mut tries = 0;
+        loop {
+            let (opened, is_used) = self.pool().take(target, self.chosen, want).await?;
+            let Some(tunnel) = opened.conn.stream().filter(|_| target.speaks() == Protocol::Tcp) else {
+                return Ok((opened, is_used));
+            };
+            tries += 1;
+            let answered = std::future::poll_fn(|cx| tunnel.poll_answered(cx));
+            match timeout(target.cluster.connect_timeout, answered).await {
+                Ok(Ok(())) => return Ok((opened, is_used)),
+                Ok(Err(_)) if is_used && tries < TRIES_MAX => {}
+                Ok(Err(error)) => return Err(ConnectError::Failed(error.to_string())),
+                Err(_) => {
+                    self.load().set_silent(tunnel.on_timeout());
+                    target.stats.happened(UpstreamEvent::ConnectTimeout);
+                    // Only the connection may be dead. Without another endpoint, a new connection is tried.
+                    if !is_used || tries > 1 || self.slots.pools.len() > 1 {
+                        return Err(ConnectError::TimedOut);
+                    }
+                }
+            }
+        }
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        self.load().end();
+        self.slots.freed.notify_waiters();
+    }
 }
 
 /// A connection or an HTTP/2 stream to an endpoint, taken from a connection pool for one request.
@@ -92,8 +153,6 @@ pub(crate) struct PooledConn {
     /// The connection has carried requests before, so the endpoint may have closed it just now.
     pub(crate) is_used: bool,
     usage: Usage,
-    slots: Rc<Slots>,
-    chosen: usize,
     call: Call,
     _request: Active<ClusterStats>,
 }
@@ -106,14 +165,19 @@ impl PooledConn {
 
     /// Reports the status of the response to outlier detection.
     pub(crate) fn report_status(&self, status: u16) {
-        self.slots.report(self.chosen, status);
+        self.call.slots.report(self.call.chosen, status);
     }
 
     /// Records how long the endpoint took until its response began, for load balancing.
     pub(crate) fn answered_after(&self, time: Duration) {
-        if self.slots.pools.len() > 1 {
-            self.call.pool.latency.note(time, clock::now());
+        if self.call.slots.pools.len() > 1 {
+            self.call.load().note(time, clock::since_start());
         }
+    }
+
+    /// Records how long a client has waited for the beginning of the response before it gave up.
+    pub(crate) fn abandoned_after(&self, time: Duration) {
+        self.call.load().note_at_least(time, clock::since_start());
     }
 
     /// Resets the connection, so that the endpoint sees that data is missing.
@@ -123,17 +187,21 @@ impl PooledConn {
 
     /// The address of the endpoint to which the connection leads.
     pub(crate) fn address(&self) -> &NetAddr {
-        &self.slots.endpoints.list[self.chosen].address
+        &self.call.slots.endpoints.list[self.call.chosen].address
     }
 
     /// Returns the connection to its pool, for the next request.
     pub(crate) fn give_back(self) {
-        let Self { conn, usage, slots, call, .. } = self;
-        call.pool.give_back(Opened { conn, usage }, &slots.cluster.connections, slots.identity.clone());
+        let Self { conn, usage, call, .. } = self;
+        call.pool().give_back(Opened { conn, usage }, &call.slots.cluster.connections, call.slots.identity.clone());
     }
 }
 
 impl Pools {
+    pub(crate) fn new(threads: usize) -> Rc<Self> {
+        Rc::new(Self { threads, all: RefCell::default(), freed: Rc::default(), by_target: RefCell::default() })
+    }
+
     /// Takes a connection to an endpoint that is already open, as most requests can; `None`: [`Pools::take`] has to
     /// wait or to open one.
     pub(crate) fn at_once(&self, cx: &mut Context<'_>, target: &Arc<Target>, choice: &Choice) -> Option<PooledConn> {
@@ -145,8 +213,7 @@ impl Pools {
         let chosen = slots.choose(choice, &[])?;
         let pool = &slots.pools[chosen];
         let Opened { conn, usage } = pool.at_once(cx, target, Want::Any)?;
-        let call = slots.begin(chosen);
-        Some(PooledConn { conn, is_used: true, usage, slots, chosen, call, _request: request })
+        Some(PooledConn { conn, is_used: true, usage, call: Call::begin(&slots, chosen), _request: request })
     }
 
     /// Takes a connection to an endpoint of the cluster, and opens one if necessary.
@@ -176,12 +243,12 @@ impl Pools {
         let mut failure = PoolError::NoneHealthy;
         while tried.len() < tries_max {
             let Some(chosen) = slots.choose(choice, &tried) else { break };
-            let (call, address) = (slots.begin(chosen), &target.endpoints.list[chosen].address);
-            match call.pool.take(target, address, want).await {
+            let call = Call::begin(&slots, chosen);
+            match call.take(target, want).await {
                 Ok((Opened { conn, usage }, is_used)) => {
-                    return Ok(PooledConn { conn, is_used, usage, slots, chosen, call, _request: request });
+                    return Ok(PooledConn { conn, is_used, usage, call, _request: request });
                 }
-                Err(why) => failure = why,
+                Err(why) => failure = PoolError::Failed(format!("{}: {why}", target.endpoints.list[chosen].address)),
             }
             slots.report(chosen, 503);
             tried.push(chosen);
@@ -221,7 +288,7 @@ impl Pools {
         let mut all = self.all.borrow_mut();
         let pools = target.endpoints.list.iter().map(|endpoint| {
             let key = (target.cluster.name.clone(), target.cluster.keeps_header_case, endpoint.address.clone());
-            Rc::clone(all.entry(key).or_insert_with(|| EndpointPool::new(&self.freed)))
+            Rc::clone(all.entry(key).or_insert_with(|| EndpointPool::new(self.threads)))
         });
         let slots = Rc::new(Slots {
             target: Arc::downgrade(target),
@@ -231,6 +298,7 @@ impl Pools {
             identity: target.identity.clone(),
             pools: pools.collect(),
             balancer: Balancer::new(&target.balance),
+            freed: Rc::clone(&self.freed),
         });
         self.by_target.borrow_mut().insert(Arc::as_ptr(target), Rc::clone(&slots));
         slots
@@ -258,8 +326,25 @@ impl Slots {
         }
     }
 
-    /// Selects an endpoint, but none of those that have `failed` just now.
+    fn load(&self, endpoint: usize) -> &Load {
+        self.balancer.balance().load(endpoint)
+    }
+
+    /// Selects an endpoint, but none of those that have `failed` just now, and a silent one only if there is no other.
     fn choose(&self, choice: &Choice, failed: &[usize]) -> Option<usize> {
+        let first = self.choose_untried(choice, failed)?;
+        if !self.load(first).is_silent() {
+            return Some(first);
+        }
+        let silent = (0..self.pools.len()).filter(|endpoint| self.load(*endpoint).is_silent());
+        let other = self.choose_untried(choice, &silent.chain(failed.iter().copied()).collect::<Vec<_>>());
+        if let Some(target) = other.and_then(|_| self.target.upgrade()) {
+            self.pools[first].probe(target, first);
+        }
+        other.or(Some(first))
+    }
+
+    fn choose_untried(&self, choice: &Choice, failed: &[usize]) -> Option<usize> {
         let choose =
             |skipped: &[usize]| self.balancer.choose(choice.hash, skipped, |one, other| self.is_better(one, other));
         if choice.tried.is_empty() {
@@ -272,15 +357,7 @@ impl Slots {
 
     /// Whether the first endpoint is likely to respond sooner than the second one.
     fn is_better(&self, one: Weighted, other: Weighted) -> bool {
-        let (better, worse) = (&self.pools[one.endpoint], &self.pools[other.endpoint]);
-        let load = |pool: &EndpointPool, weight: f64| pool.active() as f64 / weight;
-        let loads = (load(better, one.weight), load(worse, other.weight));
-        worse.latency.is_beaten_by(loads.1, &better.latency, loads.0, clock::now())
-    }
-
-    /// Counts a request to the selected endpoint until the returned value is dropped.
-    fn begin(&self, chosen: usize) -> Call {
-        self.balancer.begin();
-        Call::begin(&self.pools[chosen])
+        let (better, worse) = (self.load(one.endpoint), self.load(other.endpoint));
+        worse.is_beaten_by(other.weight, better, one.weight, clock::since_start())
     }
 }

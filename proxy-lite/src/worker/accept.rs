@@ -11,13 +11,15 @@ use rustls::server::Acceptor;
 use rustls::{CipherSuite, ProtocolVersion};
 use socket2::SockRef;
 use tokio::net::TcpStream;
+use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
+use super::spread::{Accepted, Assigned, Spread};
 use super::{Shared, Socket, age_max, suites};
 use crate::access_log::Entry;
 use crate::address::NetAddr;
 use crate::config::{self, ConnectionSource};
-use crate::conn::{Conn, Stream, is_preface, prepare};
+use crate::conn::{Conn, Stream, is_preface};
 use crate::listener::{ActiveListener, ListenerHandle, Service};
 use crate::request::{self, Caller};
 use crate::stats::DownstreamEvent;
@@ -45,24 +47,53 @@ const PREFACE_MAX: Duration = Duration::from_secs(10);
 /// How long a connection stays open after its filter chain has got another name, as with `weft connect envoy`.
 const CUT_GRACE: Duration = Duration::from_secs(1);
 
-pub(super) async fn accept(socket: Rc<Socket>, current: ListenerHandle, shared: Shared) {
+/// Accepts the connections of a listener until `closed` is ready.
+pub(super) async fn accept(
+    socket: Rc<Socket>,
+    mut spread: Spread,
+    current: ListenerHandle,
+    shared: Shared,
+    mut closed: oneshot::Receiver<()>,
+) {
     loop {
-        let pools = Rc::clone(&shared.pools);
-        let accepted = match &*socket {
-            Socket::Tcp(socket) => socket.accept().await.map(|(stream, _)| {
-                if current.get().is_some_and(|live| matches!(live.source, ConnectionSource::ServerNames(_))) {
-                    drop(shared.connections.spawn_local(serve_named(stream, current.clone(), shared.clone())));
-                } else if let Some((called, current)) = find_chain(&stream, &current, &shared) {
-                    drop(shared.connections.spawn_local(serve_tcp(stream, called, current.begun(), pools)));
-                }
-            }),
-            Socket::Unix(socket) => socket.accept().await.map(|(stream, _)| {
-                let conn = Conn::new(Stream::Unix(stream));
-                drop(shared.connections.spawn_local(serve(conn, None, current.begun(), pools)));
-            }),
+        let own = tokio::select! {
+            accepted = socket.accept() => accepted.and_then(|accepted| spread.assign(accepted)),
+            Some(handed) = spread.handed() => handed.map(Some),
+            _ = &mut closed => break,
         };
-        if let Err(error) = accepted {
-            pause(&error).await;
+        match own {
+            Ok(own) => own.into_iter().for_each(|own| start(own, &current, &shared)),
+            Err(error) => pause(&error).await,
+        }
+    }
+    // The clients of these connections were accepted already, so no other process can serve them.
+    spread.close();
+    while let Some(handed) = spread.handed().await {
+        handed.into_iter().for_each(|own| start(own, &current, &shared));
+    }
+}
+
+/// Starts the task of a client's new connection.
+fn start((accepted, assigned): (Accepted, Option<Assigned>), current: &ListenerHandle, shared: &Shared) {
+    fn spawn(shared: &Shared, assigned: Option<Assigned>, serving: impl Future<Output = ()> + 'static) {
+        // The box keeps the large future from being in the task twice.
+        let serving = Box::pin(serving);
+        shared.connections.spawn_local(async move {
+            serving.await;
+            drop(assigned);
+        });
+    }
+    let pools = Rc::clone(&shared.pools);
+    match accepted {
+        Accepted::Tcp(stream, _) => {
+            if current.get().is_some_and(|live| matches!(live.source, ConnectionSource::ServerNames(_))) {
+                spawn(shared, assigned, serve_named(stream, current.clone(), shared.clone()));
+            } else if let Some((called, current)) = find_chain(&stream, current, shared) {
+                spawn(shared, assigned, serve_tcp(stream, called, current.begun(), pools));
+            }
+        }
+        Accepted::Unix(stream) => {
+            spawn(shared, assigned, serve(Conn::new(Stream::Unix(stream)), None, current.begun(), pools));
         }
     }
 }
@@ -139,9 +170,7 @@ async fn pause(error: &io::Error) {
 /// Serves a client's new TCP connection. If the listener uses TLS, the client has to authenticate first.
 async fn serve_tcp(stream: TcpStream, called: Option<SocketAddr>, current: ListenerHandle, pools: Rc<Pools>) {
     let Some(live) = current.get() else { return };
-    // An error means that the connection is closed already.
-    let _ = prepare(&stream, None);
-    let remote = stream.peer_addr().ok();
+    let remote = live.secured.as_ref().and_then(|_| stream.peer_addr().ok());
     if let Some(plain_text) = live.plain_text.as_ref().filter(|_| live.secured.is_some())
         && !has_tls(&stream).await
     {

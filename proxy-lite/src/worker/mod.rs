@@ -2,6 +2,7 @@
 //! configuration is shared.
 
 mod accept;
+mod spread;
 #[cfg(test)]
 mod tests;
 
@@ -24,9 +25,11 @@ use tokio_util::task::TaskTracker;
 
 use crate::lifecycle::Listeners;
 use crate::listener::{ActiveListener, Config, ListenerHandle, Opened, Service};
+use crate::stats::Stats;
 use crate::upstream::{HealthChecks, Pools};
 use crate::{clock, request};
 use accept::accept;
+use spread::{Accepted, Spread};
 
 /// How often the connection pools are checked for connections that were idle for too long.
 const TIDY_EVERY: Duration = Duration::from_secs(10);
@@ -42,7 +45,7 @@ enum Message {
 struct Update {
     config: Arc<Config>,
     /// The listening sockets of new listeners, by the name of the listener.
-    opened: BTreeMap<String, Opened>,
+    opened: BTreeMap<String, (Opened, Spread)>,
     /// Notified when the worker thread uses the new configuration.
     done: oneshot::Sender<()>,
 }
@@ -59,7 +62,7 @@ struct Thread {
 }
 
 /// The state that the connections of a worker thread share.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 struct Shared {
     pools: Rc<Pools>,
     connections: TaskTracker,
@@ -71,9 +74,9 @@ struct Listener {
     current: ListenerHandle,
     /// The clients of the listener have been asked to disconnect.
     is_leaving: bool,
-    /// The listening socket, and the task that accepts its connections; `None`: the listener accepts no more
-    /// connections, or gets them from another listener.
-    accepting: Option<(Rc<Socket>, tokio::task::JoinHandle<()>)>,
+    /// The listening socket, the task that accepts its connections, and what ends the task when it is dropped; `None`: the
+    /// listener accepts no more connections, or gets them from another listener.
+    accepting: Option<(Rc<Socket>, tokio::task::JoinHandle<()>, oneshot::Sender<()>)>,
 }
 
 /// A listening socket in use.
@@ -91,6 +94,13 @@ impl Socket {
         })
     }
 
+    async fn accept(&self) -> io::Result<Accepted> {
+        match self {
+            Self::Tcp(socket) => socket.accept().await.map(|(stream, source)| Accepted::Tcp(stream, source.ip())),
+            Self::Unix(socket) => socket.accept().await.map(|(stream, _)| Accepted::Unix(stream)),
+        }
+    }
+
     fn copy(&self) -> io::Result<OwnedFd> {
         match self {
             Self::Tcp(socket) => socket.as_fd(),
@@ -103,8 +113,8 @@ impl Socket {
 impl Listener {
     /// Closes the listening socket, so that another socket can use the address.
     async fn close(&mut self) {
-        if let Some((_, accepting)) = self.accepting.take() {
-            accepting.abort();
+        if let Some((_, accepting, open)) = self.accepting.take() {
+            drop(open);
             let _ = accepting.await;
         }
     }
@@ -115,19 +125,20 @@ impl Threads {
     ///
     /// # Errors
     /// A thread cannot be started.
-    pub(crate) fn start(count: usize, service: &str) -> io::Result<Self> {
+    pub(crate) fn start(count: usize, service: &str, stats: &Stats) -> io::Result<Self> {
         let start = |number| {
             let (sender, messages) = mpsc::channel(1);
             let (started, start) = std::sync::mpsc::channel();
             let thread = std::thread::Builder::new().name(format!("proxy-{number}"));
-            let service = service.to_owned();
+            let (service, calls) = (service.to_owned(), stats.worker());
             let handle = thread.spawn(move || {
+                calls.count_this_thread();
                 let mut builder = Builder::new_current_thread();
                 // `start` waits until the thread reports whether its runtime could be built.
                 match builder.enable_all().on_thread_unpark(clock::woken).build_local(LocalOptions::default()) {
                     Ok(runtime) => {
                         let _ = started.send(Ok(()));
-                        runtime.block_on(run(messages, service, number == 0));
+                        runtime.block_on(run(messages, service, number == 0, count));
                     }
                     Err(error) => drop(started.send(Err(error))),
                 }
@@ -144,7 +155,12 @@ impl Threads {
 
     /// Applies a configuration on all worker threads, and waits until they use it. If the future is dropped, either all
     /// of them get the configuration or none.
-    pub(crate) async fn update(&self, config: &Arc<Config>, mut opened: BTreeMap<String, Vec<Opened>>) {
+    pub(crate) async fn update(&self, config: &Arc<Config>, opened: BTreeMap<String, Vec<Opened>>) {
+        let with_spread = |(name, sockets): (String, Vec<Opened>)| {
+            let spread = Spread::among(sockets.len());
+            (name, sockets.into_iter().zip(spread).collect())
+        };
+        let mut opened: BTreeMap<String, Vec<_>> = opened.into_iter().map(with_spread).collect();
         self.send_all(|done| {
             let own = opened.iter_mut().filter_map(|(name, sockets)| Some((name.clone(), sockets.pop()?)));
             Message::Update(Update { config: Arc::clone(config), opened: own.collect(), done })
@@ -190,9 +206,9 @@ impl Threads {
 }
 
 /// `is_first`: this thread runs the health checks.
-async fn run(mut messages: mpsc::Receiver<Message>, service: String, is_first: bool) {
+async fn run(mut messages: mpsc::Receiver<Message>, service: String, is_first: bool, threads: usize) {
     let mut health_checks = is_first.then(HealthChecks::default);
-    let shared = Shared::default();
+    let shared = Shared { pools: Pools::new(threads), connections: TaskTracker::new(), chains: Rc::default() };
     spawn_local(request::export_spans(service, Rc::clone(&shared.pools)));
     let mut listeners: HashMap<String, Listener> = HashMap::new();
     let mut tidy = tokio::time::interval(TIDY_EVERY);
@@ -263,7 +279,7 @@ async fn apply(update: Update, listeners: &mut HashMap<String, Listener>, shared
         listener.close().await;
         shared.chains.borrow_mut().remove(&name);
     }
-    for (name, socket) in opened {
+    for (name, (socket, spread)) in opened {
         let Some(live) = config.listeners.get(&name) else { continue };
         let socket = match Socket::new(socket) {
             Ok(socket) => socket.map(Rc::new),
@@ -275,8 +291,9 @@ async fn apply(update: Update, listeners: &mut HashMap<String, Listener>, shared
         let current = ListenerHandle::new(Arc::clone(live));
         let is_leaving = live.is_among(config.leaving);
         let accepting = socket.map(|socket| {
-            let accepting = spawn_local(accept(Rc::clone(&socket), current.clone(), shared.clone()));
-            (socket, accepting)
+            let (open, closed) = oneshot::channel();
+            let accepting = spawn_local(accept(Rc::clone(&socket), spread, current.clone(), shared.clone(), closed));
+            (socket, accepting, open)
         });
         if accepting.is_none() {
             shared.chains.borrow_mut().insert(name.clone(), current.clone());

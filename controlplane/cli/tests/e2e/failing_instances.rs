@@ -72,6 +72,9 @@ async fn slow_requests_are_also_sent_to_another_instance(own: OwnProxy) {
     let never_ejects = json!({ "Defaults": { "PassiveHealthCheck": { "EnforcingConsecutive5xx": 0 } } });
     let defaults = json!({ "Kind": "service-defaults", "Name": "web", "UpstreamConfig": never_ejects });
     mesh.agent.write_config(&defaults).await;
+    // The default policy would avoid an instance whose first response was slow.
+    let in_turn = json!({ "Kind": "service-resolver", "Name": "api", "LoadBalancer": { "Policy": "round_robin" } });
+    mesh.agent.write_config(&in_turn).await;
     let route = json!({ "Destination": { "HedgeAfter": "50ms", "RequestTimeout": "2s" } });
     mesh.agent.write_config(&json!({ "Kind": "service-router", "Name": "api", "Routes": [route] })).await;
     second.backend.fail(Failure::Silence);

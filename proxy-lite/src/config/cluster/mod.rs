@@ -23,7 +23,7 @@ use crate::decode::refuse::{only, refuse};
 use crate::decode::{Fault, duration, unpack};
 use crate::tls::Transport;
 
-pub(crate) use connections::{ConnectionSettings, Keepalive, Pings};
+pub(crate) use connections::{ConnectionSettings, Keepalive};
 pub(crate) use health_check::{HealthCheck, HealthRequest};
 pub(crate) use limits::Limits;
 #[cfg(test)]

@@ -53,7 +53,7 @@ fn a_cluster_without_http2_options_has_its_pings_in_its_metadata() {
         let metadata = Some(Metadata { filter_metadata, ..Metadata::default() });
         Cluster::read(&Wire { metadata, ..eds() }).unwrap().connections.pings
     };
-    assert_eq!(pings(2000.0), Some(Pings { interval: seconds(2), timeout: seconds(3) }));
+    assert_eq!(pings(2000.0), Some(connections::Pings { interval: seconds(2), timeout: seconds(3) }));
     assert_eq!([0.0, -1.0, f64::NAN].map(pings), [None; 3]);
 }
 

@@ -1,10 +1,32 @@
 //! HTTP/2 frames that concern the connection itself: settings, pings and flow control windows.
 
+use super::input::{MEASURING_PING, STREAM_WINDOW};
 use super::receive::Fault;
-use super::{DRAIN_PING, Session, WINDOW_MAX};
+use super::{CONNECTION_WINDOW, DRAIN_PING, HEAD_MAX, Session, WINDOW_FIRST, WINDOW_MAX};
 use crate::http2::frame::{self, Code, Frame, Kind, flag, setting};
 
+/// The most worker threads that a peer is believed to have. Each can get a connection.
+const THREADS_MAX: u32 = 256;
+
 impl Session {
+    /// Sends the settings of this role with those of both roles, and opens the window of the connection.
+    pub(super) fn send_settings(&mut self, own: &[(u16, u32)]) {
+        let of_both = [(setting::INITIAL_WINDOW_SIZE, STREAM_WINDOW), (setting::MAX_HEADER_LIST_SIZE, HEAD_MAX as u32)];
+        let settings = [own, &of_both].concat();
+        frame::head(&mut self.output, settings.len() * 6, Kind::Settings, 0, 0);
+        for (name, value) in settings {
+            self.output.extend_from_slice(&name.to_be_bytes());
+            self.output.extend_from_slice(&value.to_be_bytes());
+        }
+        frame::number(&mut self.output, Kind::WindowUpdate, 0, &[CONNECTION_WINDOW - WINDOW_FIRST]);
+    }
+
+    pub(super) fn send_ping(&mut self, payload: [u8; 8]) {
+        frame::head(&mut self.output, payload.len(), Kind::Ping, 0, 0);
+        self.output.extend_from_slice(&payload);
+        self.wake();
+    }
+
     pub(super) fn settings(&mut self, frame: Frame<'_>) -> Result<(), Fault> {
         let payload = frame.payload;
         if frame.stream != 0 {
@@ -15,10 +37,12 @@ impl Session {
             return Err(Fault::Connection(Code::FrameSize));
         }
         self.has_settings = true;
+        self.guard.useless(1 + (payload.len() / 60) as u16);
         if is_answer {
+            self.growth.answered(self.now);
             return Ok(());
         }
-        self.idle_frames += 1 + payload.len() as u32 / 60;
+        let former_window = self.stream_window;
         for entry in payload.chunks_exact(6) {
             let name = u16::from_be_bytes([entry[0], entry[1]]);
             let value = u32::from_be_bytes([entry[2], entry[3], entry[4], entry[5]]);
@@ -26,14 +50,12 @@ impl Session {
                 setting::HEADER_TABLE_SIZE => self.encoder.resize(value as usize),
                 setting::ENABLE_PUSH if value > 1 => return Err(Fault::Connection(Code::Protocol)),
                 setting::MAX_CONCURRENT_STREAMS => self.streams_max = value as usize,
-                setting::INITIAL_WINDOW_SIZE => {
-                    let more = i64::from(value) - i64::from(self.stream_window);
-                    self.stream_window = value;
-                    let mut all = self.streams.values_mut();
-                    if i64::from(value) > WINDOW_MAX || !all.all(|stream| stream.widen(more)) {
-                        return Err(Fault::Connection(Code::FlowControl));
-                    }
+                setting::INITIAL_WINDOW_SIZE if i64::from(value) > WINDOW_MAX => {
+                    return Err(Fault::Connection(Code::FlowControl));
                 }
+                setting::INITIAL_WINDOW_SIZE => self.stream_window = value,
+                setting::MAX_HEADER_LIST_SIZE => self.head_max = Some(value as usize),
+                setting::WORKER_THREADS => self.peer_threads = Some(value.min(THREADS_MAX) as usize),
                 // A valid MAX_FRAME_SIZE has no effect, because this side only sends frames of the size that every peer
                 // accepts.
                 setting::MAX_FRAME_SIZE if !(frame::SIZE_MAX..1 << 24).contains(&(value as usize)) => {
@@ -41,6 +63,14 @@ impl Session {
                 }
                 _ => {}
             }
+        }
+        let more = i64::from(self.stream_window) - i64::from(former_window);
+        if more != 0 {
+            if !self.streams.values_mut().all(|stream| stream.widen(more)) {
+                return Err(Fault::Connection(Code::FlowControl));
+            }
+            let all: Vec<u32> = self.streams.keys().copied().collect();
+            all.into_iter().for_each(|id| self.offer_turn(id));
         }
         frame::head(&mut self.output, 0, Kind::Settings, flag::ACK, 0);
         Ok(())
@@ -53,12 +83,14 @@ impl Session {
         if frame.payload.len() != 8 {
             return Err(Fault::Connection(Code::FrameSize));
         }
+        self.guard.useless(1);
         if !frame.has(flag::ACK) {
-            self.idle_frames += 1;
             frame::head(&mut self.output, 8, Kind::Ping, flag::ACK, 0);
             self.output.extend_from_slice(frame.payload);
         } else if frame.payload == DRAIN_PING && self.goaways == 1 {
             self.send_goaway(self.last, Code::NoError);
+        } else if frame.payload == MEASURING_PING {
+            self.growth.answered(self.now);
         }
         Ok(())
     }
@@ -67,24 +99,26 @@ impl Session {
         let id = frame.stream;
         let more = frame::first(frame.payload).filter(|_| frame.payload.len() == 4);
         let more = i64::from(more.ok_or(Fault::Connection(Code::FrameSize))? & 0x7fff_ffff);
+        self.guard.useless(more < 16);
         if id == 0 {
             self.sends += more;
             let is_wrong = more == 0 || self.sends > WINDOW_MAX;
             if is_wrong {
                 return Err(Fault::Connection(if more == 0 { Code::Protocol } else { Code::FlowControl }));
             }
-            self.wake_writers();
             return Ok(());
         }
         if self.is_idle(id) {
             return Err(Fault::Connection(Code::Protocol));
         }
-        self.idle_frames += u32::from(more < 16);
         let Some(stream) = self.streams.get_mut(&id) else { return Ok(()) };
         match more {
             0 => Err(Fault::Stream(id, Code::Protocol)),
             more if !stream.widen(more) => Err(Fault::Stream(id, Code::FlowControl)),
-            _ => Ok(()),
+            _ => {
+                self.offer_turn(id);
+                Ok(())
+            }
         }
     }
 }

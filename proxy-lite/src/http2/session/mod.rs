@@ -1,19 +1,31 @@
-//! The state of an HTTP/2 connection without IO: received frames, frames to send, and the streams.
+//! The state of an HTTP/2 connection without IO: its streams from their beginning to their end, and its own end.
 
 mod control;
+mod flood;
+mod input;
+mod liveness;
 mod receive;
+mod send;
 mod stream;
 
 use std::collections::VecDeque;
 use std::task::Waker;
 
+use tokio::time::Instant;
+
+use flood::FloodGuard;
+use input::Growth;
+#[cfg(test)]
+pub(super) use input::{GROWTH_MAX, STREAM_WINDOW_FREE};
+use liveness::Silence;
+pub(crate) use liveness::{Keepalive, Liveness};
 use receive::Block;
+use send::Turns;
 pub(super) use stream::{ResetCause, Stream};
 
-use super::frame::{self, Code, Kind, flag, setting};
-use super::head::{self, Fields};
+use super::frame::{self, Code, Kind, setting};
+use super::head::Fields;
 use super::hpack::{Decoder, Encoder};
-use crate::buffer;
 use crate::ids::IdMap;
 
 /// The first bytes that an HTTP/2 client sends, before any frame.
@@ -24,32 +36,32 @@ const STREAMS_MAX: u32 = 250;
 /// The number of HTTP/2 streams that this side may open until the peer has sent its limit.
 const STREAMS_FIRST: usize = 100;
 
-/// The flow control windows of an HTTP/2 stream, at first and at most, and of the connection. The window of a stream
-/// grows while its reader keeps up. A stream that is not read does not block the others.
-const STREAM_WINDOW: u32 = 256 << 10;
-const STREAM_WINDOW_MAX: u32 = 1 << 20;
-const CONNECTION_WINDOW: u32 = 4 << 20;
+/// Servers take many cancelled streams for an attack (rapid reset), and end the connection with all its other streams.
+/// Envoy does so if 250 streams and half of all were cancelled, and nghttp2 after 1,000. A client stays below both
+/// limits, even if all its open streams are cancelled, and then continues on a new connection.
+const OPEN_MAX: usize = 240;
+const CANCELLED_MAX: usize = 700;
+
+/// The flow control window of the connection. The windows of the streams limit the memory, so this one never has to
+/// stop the peer, and a stream that is not read does not block the others.
+const CONNECTION_WINDOW: u32 = 1 << 30;
 /// The initial size of HTTP/2 flow control windows (RFC 9113, 6.9.2).
 const WINDOW_FIRST: u32 = 65_535;
 const WINDOW_MAX: i64 = (1 << 31) - 1;
 
-/// The maximum size of the decoded headers of an HTTP/2 message, and of an encoded header block. More headers are
-/// accepted here than by any listener, so that the listeners reject large heads themselves.
+/// The maximum size of the decoded headers of an HTTP/2 message. More headers are accepted here than by any listener, so
+/// that the listeners reject large heads themselves.
 const HEAD_MAX: usize = 256 << 10;
-const BLOCK_MAX: usize = 128 << 10;
 
-/// While more bytes than this wait to be written to the socket, the streams of an HTTP/2 connection add no more.
-const OUTPUT_MAX: usize = 128 << 10;
+/// While more bytes than this wait to be written, a server reads nothing, and a client opens no stream. A client always
+/// reads, so the two sides never wait for each other. Bodies do not reach this limit: they wait in their streams.
+const OUTPUT_MAX: usize = 1 << 20;
 
-/// The number of HTTP/2 frames without content that the peer may send in a second before the connection is ended.
-const IDLE_FRAMES_MAX: u32 = 2_000;
-
-/// The number of closed HTTP/2 streams that a connection remembers, to recognize frames that arrive late.
+/// The number of closed HTTP/2 streams that a connection remembers, to tell late frames from invalid ones.
 const CLOSED_MAX: usize = 128;
 
 /// The payload of the PING that follows the first GOAWAY. Its acknowledgement shows that the peer has read both.
 const DRAIN_PING: [u8; 8] = *b"goodbye!";
-const KEEPALIVE_PING: [u8; 8] = [0; 8];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
@@ -59,12 +71,23 @@ pub(crate) enum Role {
 
 pub(crate) struct Session {
     role: Role,
-    pub(crate) output: Vec<u8>,
+    /// The time of the last call that has passed one.
+    now: Instant,
+    /// The frames that wait to be written to the socket.
+    pub(super) output: Vec<u8>,
+    /// The length of the frames in the output that answer received ones.
+    replies: usize,
+    turns: Turns,
     pub(crate) streams: IdMap<u32, Stream>,
     /// Streams that the peer has opened, and that are not served yet.
     pub(crate) opened: VecDeque<u32>,
     /// The streams that were closed last; `true`: this side has reset the stream, and the peer may not know it yet.
     closed: VecDeque<(u32, bool)>,
+    /// The highest id that has left `closed`.
+    forgotten: u32,
+    /// The numbers of streams that a client has cancelled, and that have ended in both directions.
+    cancelled: usize,
+    completed: usize,
     decoder: Decoder,
     encoder: Encoder,
     fields: Fields,
@@ -73,39 +96,65 @@ pub(crate) struct Session {
     block: Option<Block>,
     /// The number of bytes of the HTTP/2 preface that have not arrived yet.
     preface: usize,
-    has_settings: bool,
+    pub(crate) has_settings: bool,
     next: u32,
     /// The highest id of a stream that the peer has opened.
     last: u32,
+    /// The settings of the peer. Only weft's own proxy names its number of worker threads.
     streams_max: usize,
     stream_window: u32,
+    head_max: Option<usize>,
+    pub(crate) peer_threads: Option<usize>,
+    /// The flow control window for sending on the connection.
     sends: i64,
-    receives: i64,
     /// The number of bytes received since the last WINDOW_UPDATE for the connection.
     taken: u32,
-    /// Some streams wait for the flow control window of the connection, or for room in its output buffer.
-    is_congested: bool,
-    idle_frames: u32,
+    growth: Growth,
+    guard: FloodGuard,
+    silence: Silence,
     /// No new streams are opened on the connection.
     pub(crate) is_draining: bool,
     /// The number of GOAWAY frames sent: the first announces the end, and the second names the last stream.
     goaways: u8,
+    /// The lowest stream id that a GOAWAY has named.
+    last_served: u32,
     /// The connection has ended, and reads nothing any more.
     pub(crate) is_over: bool,
-    /// Grows with each received frame, which shows that the peer is alive.
-    pub(crate) received: u64,
     /// Wakes the task that writes the output of the connection to the socket.
     pub(crate) writer: Option<Waker>,
 }
 
 impl Session {
-    pub(crate) fn new(role: Role) -> Self {
-        let mut session = Self {
+    /// `keepalive` is `None` if the peer gets no pings when it is silent.
+    pub(crate) fn client(keepalive: Option<Keepalive>, now: Instant) -> Self {
+        let mut session = Self::new(Role::Client, keepalive, now);
+        session.output.extend_from_slice(PREFACE);
+        session.send_settings(&[(setting::ENABLE_PUSH, 0)]);
+        session
+    }
+
+    /// The number of this proxy's worker `threads` lets the client choose how many connections it opens.
+    pub(crate) fn server(threads: Option<usize>, now: Instant) -> Self {
+        let mut session = Self::new(Role::Server, None, now);
+        let mut own = vec![(setting::MAX_CONCURRENT_STREAMS, STREAMS_MAX), (setting::ENABLE_CONNECT_PROTOCOL, 1)];
+        own.extend(threads.map(|threads| (setting::WORKER_THREADS, threads as u32)));
+        session.send_settings(&own);
+        session
+    }
+
+    fn new(role: Role, keepalive: Option<Keepalive>, now: Instant) -> Self {
+        Self {
             role,
+            now,
             output: Vec::new(),
+            replies: 0,
+            turns: Turns::default(),
             streams: IdMap::default(),
             opened: VecDeque::new(),
             closed: VecDeque::new(),
+            forgotten: 0,
+            cancelled: 0,
+            completed: 0,
             decoder: Decoder::new(),
             encoder: Encoder::new(),
             fields: Fields::default(),
@@ -117,63 +166,52 @@ impl Session {
             last: 0,
             streams_max: STREAMS_FIRST,
             stream_window: WINDOW_FIRST,
+            head_max: None,
+            peer_threads: None,
             sends: WINDOW_FIRST.into(),
-            receives: CONNECTION_WINDOW.into(),
             taken: 0,
-            is_congested: false,
-            idle_frames: 0,
+            growth: Growth::new(now),
+            guard: FloodGuard::new(now),
+            silence: Silence::new(keepalive, now),
             is_draining: false,
             goaways: 0,
+            last_served: u32::MAX,
             is_over: false,
-            received: 0,
             writer: None,
-        };
-        if role == Role::Client {
-            session.output.extend_from_slice(PREFACE);
         }
-        let own: &[_] = match role {
-            Role::Client => &[(setting::ENABLE_PUSH, 0)],
-            Role::Server => &[(setting::MAX_CONCURRENT_STREAMS, STREAMS_MAX), (setting::ENABLE_CONNECT_PROTOCOL, 1)],
-        };
-        let of_both = [(setting::INITIAL_WINDOW_SIZE, STREAM_WINDOW), (setting::MAX_HEADER_LIST_SIZE, HEAD_MAX as u32)];
-        let settings = [own, &of_both].concat();
-        frame::head(&mut session.output, settings.len() * 6, Kind::Settings, 0, 0);
-        for (name, value) in settings {
-            session.output.extend_from_slice(&name.to_be_bytes());
-            session.output.extend_from_slice(&value.to_be_bytes());
-        }
-        frame::number(&mut session.output, Kind::WindowUpdate, 0, &[CONNECTION_WINDOW - WINDOW_FIRST]);
-        session
     }
 
-    /// Resets the count of frames without content, once in a second.
-    pub(crate) const fn reset_idle_frames(&mut self) {
-        self.idle_frames = 0;
-    }
-
-    pub(crate) const fn has_idle_frames(&self) -> bool {
-        self.idle_frames > 0
+    /// Whether the socket should be read.
+    pub(crate) fn wants_input(&self) -> bool {
+        !self.is_over && (self.role == Role::Client || self.output.len() <= OUTPUT_MAX)
     }
 
     fn break_off(&mut self, id: u32, reset_cause: ResetCause) {
         if let Some(stream) = self.streams.get_mut(&id) {
             stream.reset_cause.get_or_insert(reset_cause);
             stream.wake_reader();
-            stream.writer.take().into_iter().for_each(Waker::wake);
+            stream.wake_writer();
         }
     }
 
-    /// Opens an HTTP/2 stream; `None`: the peer accepts no more streams now.
-    pub(crate) fn open(&mut self) -> Option<u32> {
-        // Once all stream ids are used up, the connection is drained.
-        self.is_draining |= self.next > i32::MAX as u32;
-        if self.is_draining || self.is_over || self.streams.len() >= self.streams_max {
+    /// Whether [`Self::open`] would succeed.
+    pub(crate) fn has_room(&self) -> bool {
+        !self.is_draining && self.streams.len() < self.streams_max.min(OPEN_MAX) && self.output.len() <= OUTPUT_MAX
+    }
+
+    /// Opens an HTTP/2 stream, whose head has to be written before the next one is opened; `None`: the peer accepts no
+    /// more streams now.
+    pub(crate) fn open(&mut self, now: Instant) -> Option<u32> {
+        if !self.has_room() {
             return None;
         }
         let id = self.next;
         self.next += 2;
-        let opened_at = self.received;
-        self.streams.insert(id, Stream { opened_at, ..Stream::new(self.stream_window) });
+        self.now = now;
+        self.streams.insert(id, Stream::new(self.stream_window, now));
+        self.silence.expect_answer(now);
+        let is_suspect = self.cancelled > 0 && self.cancelled + self.streams.len() >= OPEN_MAX.max(self.completed);
+        self.is_draining |= is_suspect || self.cancelled >= CANCELLED_MAX || self.next > i32::MAX as u32;
         Some(id)
     }
 
@@ -185,130 +223,58 @@ impl Session {
         self.write_head(id, format!("CONNECT {name} HTTP/1.1\r\n\r\n").as_bytes(), false);
     }
 
-    /// Writes the head of a request that asks for a WebSocket to an HTTP/2 stream.
-    pub(super) fn write_upgrade(&mut self, id: u32, text: &[u8]) {
-        if let Some(stream) = self.streams.get_mut(&id) {
-            stream.upgrades = true;
-        }
-        self.write_text(id, text, true, false);
-    }
-
-    /// Writes the head of a request or response to an HTTP/2 stream. `is_whole`: it has no body.
-    pub(super) fn write_head(&mut self, id: u32, text: &[u8], is_whole: bool) {
-        self.write_text(id, text, false, is_whole);
-    }
-
-    fn write_text(&mut self, id: u32, text: &[u8], upgrades: bool, is_whole: bool) {
-        let mut block = std::mem::take(&mut self.written);
-        head::encode(text, upgrades, &mut self.encoder, &mut block);
-        self.write_block(id, &block, is_whole);
-        buffer::clear(&mut block);
-        self.written = block;
-    }
-
-    /// Ends a request or response on an HTTP/2 stream with its trailers.
-    pub(super) fn write_trailers(&mut self, id: u32, lines: &[u8]) {
-        let mut block = Vec::new();
-        head::encode_trailers(lines, &mut self.encoder, &mut block);
-        self.write_block(id, &block, true);
-    }
-
-    fn write_block(&mut self, id: u32, block: &[u8], has_ended: bool) {
-        let Some(stream) = self.streams.get_mut(&id) else { return };
-        stream.is_finished |= has_ended;
-        let (mut kind, mut flags) = (Kind::Headers, if has_ended { flag::END_STREAM } else { 0 });
-        let mut parts = block.chunks(frame::SIZE_MAX).peekable();
-        while let Some(part) = parts.next() {
-            flags |= if parts.peek().is_none() { flag::END_HEADERS } else { 0 };
-            frame::head(&mut self.output, part.len(), kind, flags, id);
-            self.output.extend_from_slice(part);
-            (kind, flags) = (Kind::Continuation, 0);
-        }
-        self.wake();
-    }
-
-    /// Writes as much of a body to an HTTP/2 stream as flow control allows, and returns the number of bytes. `None`:
-    /// nothing can be written, and the stream is woken when it can try again. `has_ended`: the message ends once all of
-    /// `bytes` are written.
-    pub(super) fn write_data(&mut self, id: u32, bytes: &[u8], has_ended: bool, waker: &Waker) -> Option<usize> {
-        let Some(stream) = self.streams.get_mut(&id) else { return Some(bytes.len()) };
-        let window = usize::try_from(stream.sends.min(self.sends)).unwrap_or(0);
-        let length = bytes.len().min(window);
-        if (length == 0 && !bytes.is_empty()) || self.output.len() > OUTPUT_MAX {
-            stream.writer = Some(waker.clone());
-            self.is_congested |= stream.sends > 0;
-            return None;
-        }
-        stream.sends -= length as i64;
-        self.sends -= length as i64;
-        let has_ended = has_ended && length == bytes.len();
-        stream.is_finished |= has_ended;
-        let mut rest = &bytes[..length];
-        self.output.reserve(length + (length / frame::SIZE_MAX + 1) * frame::HEAD);
-        loop {
-            let (part, after) = rest.split_at(rest.len().min(frame::SIZE_MAX));
-            let flags = if has_ended && after.is_empty() { flag::END_STREAM } else { 0 };
-            frame::head(&mut self.output, part.len(), Kind::Data, flags, id);
-            self.output.extend_from_slice(part);
-            rest = after;
-            if rest.is_empty() {
-                break;
+    /// Releases an HTTP/2 stream, and resets it if it has not ended.
+    pub(super) fn close(&mut self, id: u32) {
+        let Some(stream) = self.streams.get(&id) else { return };
+        match (stream.reset_cause, stream.is_finished, stream.has_ended) {
+            (Some(cause), _, _) => self.forget(id, matches!(cause, ResetCause::Locally | ResetCause::Invalid)),
+            (None, true, true) => {
+                self.completed += 1;
+                self.forget(id, false);
             }
+            // A client that has the whole response need not send the rest of its request.
+            (None, true, false) if self.role == Role::Server => self.abort(id, Code::NoError),
+            (None, _, _) => self.abort(id, Code::Cancel),
         }
-        self.wake();
-        Some(length)
-    }
-
-    /// Enlarges the flow control window of a stream after its reader has taken this much input.
-    pub(super) fn credit(&mut self, id: u32, bytes: usize) {
-        let Some(stream) = self.streams.get_mut(&id) else { return };
-        let body = bytes.saturating_sub(std::mem::take(&mut stream.heads));
-        stream.taken += body as u32;
-        if stream.taken > stream.window / 4 && !stream.has_ended {
-            let wider = (stream.window * 2).min(STREAM_WINDOW_MAX);
-            let more = std::mem::take(&mut stream.taken) + wider - stream.window;
-            stream.window = wider;
-            frame::number(&mut self.output, Kind::WindowUpdate, id, &[more]);
-            stream.receives += i64::from(more);
+        if self.is_draining {
             self.wake();
         }
     }
 
-    /// Releases an HTTP/2 stream, and resets it if it has not ended.
-    pub(super) fn close(&mut self, id: u32) {
-        let Some(stream) = self.streams.get(&id) else { return };
-        let code = match (stream.reset_cause, stream.is_finished, stream.has_ended) {
-            (Some(_), _, _) | (None, true, true) => None,
-            // A client that has the whole response need not send the rest of its request.
-            (None, true, false) if self.role == Role::Server => Some(Code::NoError),
-            (None, _, _) => Some(Code::Cancel),
-        };
-        match code {
-            Some(code) => self.reset(id, code),
-            None => self.forget(id, stream.reset_cause == Some(ResetCause::Locally)),
+    /// Resets and releases an HTTP/2 stream.
+    pub(super) fn abort(&mut self, id: u32, code: Code) {
+        // The peer does not know a stream whose head was not sent.
+        if self.role == Role::Server || self.streams.get(&id).is_some_and(|stream| stream.has_sent_head) {
+            frame::number(&mut self.output, Kind::Reset, id, &[code as u32]);
+            self.cancelled += 1;
         }
+        self.forget(id, true);
         self.wake();
     }
 
-    pub(super) fn reset(&mut self, id: u32, code: Code) {
+    /// Resets an HTTP/2 stream whose owner sees the reset, and then closes the stream.
+    fn reset(&mut self, id: u32, code: Code, cause: ResetCause) {
         frame::number(&mut self.output, Kind::Reset, id, &[code as u32]);
-        // The owner of the stream sees the reset, and then closes the stream.
-        match self.streams.get(&id) {
-            Some(_) if matches!(code, Code::NoError | Code::Cancel | Code::Internal) => self.forget(id, true),
-            Some(_) => self.break_off(id, ResetCause::Locally),
-            None => self.remember(id, true),
+        match self.streams.contains_key(&id) {
+            true => self.break_off(id, cause),
+            false => self.remember(id, true),
         }
         self.wake();
     }
 
     fn forget(&mut self, id: u32, by_us: bool) {
-        self.streams.remove(&id);
+        if let Some(stream) = self.streams.remove(&id) {
+            self.growth.release(&stream.input);
+            if stream.is_sending() {
+                self.turns.remove(id);
+            }
+        }
         self.remember(id, by_us);
     }
 
     fn remember(&mut self, id: u32, by_us: bool) {
         if self.closed.len() == CLOSED_MAX {
-            self.closed.pop_front();
+            self.forgotten = self.closed.pop_front().map_or(0, |(oldest, _)| oldest).max(self.forgotten);
         }
         self.closed.push_back((id, by_us));
     }
@@ -319,16 +285,8 @@ impl Session {
         self.is_draining = true;
         if self.goaways == 0 && self.role == Role::Server {
             self.send_goaway(i32::MAX as u32, Code::NoError);
-            frame::head(&mut self.output, DRAIN_PING.len(), Kind::Ping, 0, 0);
-            self.output.extend_from_slice(&DRAIN_PING);
+            self.send_ping(DRAIN_PING);
         }
-        self.wake();
-    }
-
-    /// Sends a PING, which the peer has to acknowledge.
-    pub(crate) fn send_keepalive(&mut self) {
-        frame::head(&mut self.output, KEEPALIVE_PING.len(), Kind::Ping, 0, 0);
-        self.output.extend_from_slice(&KEEPALIVE_PING);
         self.wake();
     }
 
@@ -348,7 +306,8 @@ impl Session {
 
     fn send_goaway(&mut self, last: u32, code: Code) {
         self.goaways += 1;
-        frame::number(&mut self.output, Kind::GoAway, 0, &[last, code as u32]);
+        self.last_served = self.last_served.min(last);
+        frame::number(&mut self.output, Kind::GoAway, 0, &[self.last_served, code as u32]);
     }
 
     /// Ends the HTTP/2 connection because of an error of the peer.
@@ -366,16 +325,6 @@ impl Session {
         self.is_draining = true;
         let all: Vec<u32> = self.streams.keys().copied().collect();
         all.into_iter().for_each(|id| self.break_off(id, ResetCause::ByPeer));
-    }
-
-    /// Wakes the streams that wait for the flow control window of the connection, or for room in its output buffer.
-    pub(crate) fn wake_writers(&mut self) {
-        if !std::mem::take(&mut self.is_congested) {
-            return;
-        }
-        for stream in self.streams.values_mut() {
-            stream.writer.take().into_iter().for_each(Waker::wake);
-        }
     }
 
     fn wake(&mut self) {

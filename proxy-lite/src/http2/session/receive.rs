@@ -1,9 +1,12 @@
 //! Handles received HTTP/2 frames, and the requests and responses that they carry.
 
+use tokio::time::Instant;
+
+use super::flood::Verdict;
 use super::stream::{ResetCause, Stream};
-use super::{BLOCK_MAX, CONNECTION_WINDOW, HEAD_MAX, IDLE_FRAMES_MAX, PREFACE, Role, STREAMS_MAX, Session};
-use crate::buffer::{MUCH, READ_MAX};
+use super::{CONNECTION_WINDOW, HEAD_MAX, OUTPUT_MAX, PREFACE, Role, STREAMS_MAX, Session};
 use crate::http2::frame::{self, Code, Frame, Kind, flag};
+use crate::http2::hpack::BLOCK_MAX;
 
 /// An HTTP/2 header block whose last frame has not arrived yet.
 pub(super) struct Block {
@@ -20,7 +23,10 @@ pub(super) enum Fault {
 
 impl Session {
     /// Handles the complete HTTP/2 frames of the input, and returns their total length.
-    pub(crate) fn receive(&mut self, input: &[u8]) -> usize {
+    pub(crate) fn receive(&mut self, input: &[u8], now: Instant) -> usize {
+        self.now = now;
+        self.guard.refill(now);
+        let before = self.output.len();
         let mut taken = self.preface.min(input.len());
         if input[..taken] != PREFACE[PREFACE.len() - self.preface..][..taken] {
             self.end(Code::Protocol);
@@ -30,7 +36,7 @@ impl Session {
             let outcome = match Frame::read(&input[taken..]) {
                 Ok(Some(frame)) => {
                     taken += frame::HEAD + frame.payload.len();
-                    self.received += frame.payload.len() as u64 + 1;
+                    self.silence.hear(now);
                     self.take(frame)
                 }
                 Ok(None) => break,
@@ -39,14 +45,22 @@ impl Session {
             match outcome {
                 Ok(()) => {}
                 Err(Fault::Stream(stream, code)) => {
-                    self.reset(stream, code);
-                    self.idle_frames += 1;
+                    self.reset(stream, code, ResetCause::Invalid);
+                    self.guard.wasted_stream();
                 }
                 Err(Fault::Connection(code)) => self.end(code),
             }
-            if self.idle_frames > IDLE_FRAMES_MAX {
-                self.end(Code::EnhanceYourCalm);
+            match self.guard.verdict() {
+                Verdict::Fine => {}
+                Verdict::Drain => self.drain(),
+                Verdict::RefuseStreams => self.send_final_goaway(),
+                Verdict::End => self.end(Code::EnhanceYourCalm),
             }
+        }
+        self.replies += self.output.len() - before;
+        // A server stops reading instead.
+        if self.replies > OUTPUT_MAX && self.role == Role::Client {
+            self.end(Code::EnhanceYourCalm);
         }
         taken
     }
@@ -85,7 +99,7 @@ impl Session {
             Kind::Continuation => {
                 let Some(mut block) = self.block.take() else { return protocol };
                 block.text.extend_from_slice(payload);
-                self.idle_frames += u32::from(payload.len() < 1024);
+                self.guard.useless(payload.len() < 1024 && !frame.has(flag::END_HEADERS));
                 if block.text.len() > BLOCK_MAX {
                     return Err(Fault::Connection(Code::EnhanceYourCalm));
                 }
@@ -96,7 +110,7 @@ impl Session {
                 Ok(())
             }
             Kind::Priority => {
-                self.idle_frames += 1;
+                self.guard.useless(1);
                 match (stream, payload.len()) {
                     (0, _) => protocol,
                     (_, 5) => depend(stream, payload),
@@ -110,10 +124,15 @@ impl Session {
                 if self.is_idle(stream) {
                     return protocol;
                 }
-                // Count streams that clients reset: requests that are cancelled at once cause useless work (rapid
-                // reset).
-                self.idle_frames += u32::from(self.role == Role::Server);
+                // A request that is cancelled before its response has caused useless work (rapid reset).
+                let is_unanswered = |stream: &Stream| stream.is_open() && !stream.has_sent_head;
+                match self.streams.get(&stream).is_some_and(is_unanswered) {
+                    true => self.guard.wasted_stream(),
+                    false => self.guard.useless(1),
+                }
                 let is_unseen = frame::first(payload) == Some(Code::Refused as u32);
+                // The tunnel is opened again, and this connection would refuse it again.
+                self.is_draining |= is_unseen && self.streams.get(&stream).is_some_and(|stream| stream.is_tunnel);
                 self.break_off(stream, if is_unseen { ResetCause::NotProcessed } else { ResetCause::ByPeer });
                 Ok(())
             }
@@ -127,6 +146,7 @@ impl Session {
                     return protocol;
                 }
                 self.is_draining = true;
+                self.guard.useless(1);
                 if self.role == Role::Client {
                     let unseen: Vec<u32> = self.streams.keys().copied().filter(|stream| *stream > last).collect();
                     unseen.into_iter().for_each(|stream| self.break_off(stream, ResetCause::NotProcessed));
@@ -135,7 +155,7 @@ impl Session {
             }
             Kind::WindowUpdate => self.window_update(frame),
             Kind::Unknown => {
-                self.idle_frames += 1;
+                self.guard.useless(1);
                 Ok(())
             }
         }
@@ -154,25 +174,20 @@ impl Session {
         if self.is_idle(id) {
             return Err(Fault::Connection(Code::Protocol));
         }
-        self.receives -= i64::from(length);
-        if self.receives < 0 {
-            return Err(Fault::Connection(Code::FlowControl));
-        }
         self.taken += length;
         if self.taken > CONNECTION_WINDOW / 4 {
-            frame::number(&mut self.output, Kind::WindowUpdate, 0, &[self.taken]);
-            self.receives += i64::from(std::mem::take(&mut self.taken));
+            frame::number(&mut self.output, Kind::WindowUpdate, 0, &[std::mem::take(&mut self.taken)]);
         }
         let has_ended = frame.has(flag::END_STREAM);
-        self.idle_frames += u32::from(text.is_empty() && !has_ended);
+        self.guard.useless(text.is_empty() && !has_ended);
         let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.reset_cause.is_none()) else {
-            return if self.was_ended_here(id) { Ok(()) } else { Err(Fault::Stream(id, Code::StreamClosed)) };
+            return if self.may_be_late(id) { Ok(()) } else { Err(Fault::Stream(id, Code::StreamClosed)) };
         };
         if stream.has_ended {
             return Err(Fault::Stream(id, Code::StreamClosed));
         }
-        stream.receives -= i64::from(length);
-        if stream.receives < 0 {
+        stream.input.left -= i64::from(length);
+        if stream.input.left < 0 {
             return Err(Fault::Stream(id, Code::FlowControl));
         }
         if !stream.has_head {
@@ -181,11 +196,12 @@ impl Session {
         if let Some(left) = &mut stream.left {
             *left = left.checked_sub(text.len() as u64).ok_or(Fault::Stream(id, Code::Protocol))?;
         }
-        if text.len() >= MUCH && stream.input.capacity() - stream.input.len() < text.len() {
-            stream.input.reserve(READ_MAX);
+        stream.input.push(text);
+        stream.input.taken += length - text.len() as u32;
+        if !text.is_empty() {
+            self.guard.progress();
+            self.silence.pings = 0;
         }
-        stream.input.extend_from_slice(text);
-        stream.taken += length - text.len() as u32;
         if has_ended {
             stream.end(id)?;
         }
@@ -199,31 +215,36 @@ impl Session {
         fields.clear();
         let decoded = self.decoder.decode(block, |name, value| fields.add(name, value, HEAD_MAX));
         decoded.map_err(|_| Fault::Connection(Code::Compression))?;
+        self.silence.pings = 0;
+        // A response may have many interim heads, but a request only has its trailers.
+        let late = self.role == Role::Server;
         match self.streams.get(&id) {
-            Some(stream) if stream.reset_cause == Some(ResetCause::Locally) => Ok(()),
-            Some(stream) if stream.reset_cause.is_some() => Err(Fault::Stream(id, Code::StreamClosed)),
-            Some(stream) if stream.has_ended => Err(Fault::Stream(id, Code::StreamClosed)),
-            Some(stream) if stream.has_head => self.trailers(id, has_ended),
-            Some(_) => self.answer(id, has_ended),
-            None if self.role == Role::Server && id % 2 == 1 && id > self.last => self.request(id, has_ended),
-            None => match self.closed.iter().find(|(closed, _)| *closed == id) {
-                Some((_, true)) => Ok(()),
-                Some((_, false)) => Err(Fault::Connection(Code::StreamClosed)),
-                None if self.role == Role::Client && !self.is_idle(id) => Ok(()),
-                None => Err(Fault::Connection(Code::Protocol)),
-            },
+            Some(stream) if stream.reset_cause.is_some() && self.may_be_late(id) => self.guard.useless(late),
+            Some(stream) if stream.reset_cause.is_some() => return Err(Fault::Stream(id, Code::StreamClosed)),
+            Some(stream) if stream.has_ended => return Err(Fault::Stream(id, Code::StreamClosed)),
+            Some(stream) if stream.has_head => self.trailers(id, has_ended)?,
+            Some(_) => self.answer(id, has_ended)?,
+            None if self.role == Role::Server && id % 2 == 1 && id > self.last => self.request(id, has_ended)?,
+            None if !self.is_idle(id) && self.may_be_late(id) => self.guard.useless(late),
+            None if self.closed.contains(&(id, false)) => return Err(Fault::Connection(Code::StreamClosed)),
+            None => return Err(Fault::Connection(Code::Protocol)),
         }
+        Ok(())
     }
 
     fn request(&mut self, id: u32, has_ended: bool) -> Result<(), Fault> {
         self.last = id;
-        if self.is_full() || self.goaways > 1 {
+        if self.goaways > 1 {
+            return Err(Fault::Stream(id, Code::Refused));
+        }
+        self.guard.progress();
+        if self.is_full() {
             return Err(Fault::Stream(id, Code::Refused));
         }
         if self.fields.size > HEAD_MAX {
             return Err(Fault::Stream(id, Code::EnhanceYourCalm));
         }
-        let mut stream = Stream::new(self.stream_window);
+        let mut stream = Stream::new(self.stream_window, self.now);
         stream.add_head(|text| self.fields.request(text)).map_err(|_| Fault::Stream(id, Code::Protocol))?;
         (stream.has_head, stream.left) = (true, self.fields.length);
         if has_ended {
@@ -234,11 +255,11 @@ impl Session {
         Ok(())
     }
 
-    /// Whether the peer has as many HTTP/2 streams open as it may. Streams that were reset but are still being served
+    /// Whether the peer has as many HTTP/2 streams open as it may. Streams that are closed but still being served
     /// have a limit of their own: together with the open ones, there may be four times as many.
     fn is_full(&self) -> bool {
         let most = STREAMS_MAX as usize;
-        let open = || self.streams.values().filter(|stream| stream.reset_cause.is_none()).count();
+        let open = || self.streams.values().filter(|stream| stream.is_open()).count();
         self.streams.len() >= most && (self.streams.len() >= most * 4 || open() >= most)
     }
 
@@ -259,7 +280,9 @@ impl Session {
         if status >= 200 {
             stream.has_head = true;
             // A response without a body may still have a content length, which must not be compared with the body.
-            stream.left = self.fields.length.filter(|_| !has_ended);
+            let is_tunnel = stream.is_tunnel || (upgrades && status < 300);
+            stream.left = self.fields.length.filter(|_| !has_ended && !is_tunnel && !matches!(status, 204 | 304));
+            self.guard.progress();
         }
         if has_ended {
             stream.end(id)?;
@@ -278,9 +301,12 @@ impl Session {
         Ok(())
     }
 
-    fn was_ended_here(&self, id: u32) -> bool {
-        self.closed.iter().any(|(closed, by_us)| *closed == id && *by_us)
-            || self.streams.get(&id).is_some_and(|stream| stream.reset_cause == Some(ResetCause::Locally))
+    /// Whether the peer may have sent a frame of this stream before it knew that this side has reset the stream.
+    fn may_be_late(&self, id: u32) -> bool {
+        match self.streams.get(&id) {
+            Some(stream) => stream.reset_cause.is_some_and(|cause| cause != ResetCause::ByPeer),
+            None => id <= self.forgotten || self.closed.contains(&(id, true)),
+        }
     }
 }
 

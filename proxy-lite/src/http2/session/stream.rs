@@ -2,8 +2,11 @@
 
 use std::task::Waker;
 
+use tokio::time::Instant;
+
+use super::input::Input;
 use super::receive::Fault;
-use super::{Code, STREAM_WINDOW, WINDOW_MAX};
+use super::{Code, HEAD_MAX, WINDOW_MAX};
 use crate::buffer;
 use crate::http2::ParseError;
 
@@ -14,61 +17,74 @@ pub(in crate::http2) enum ResetCause {
     NotProcessed,
     /// The peer has reset the stream, or the connection has ended.
     ByPeer,
-    /// This side has reset the stream.
+    /// This side has reset the stream, because the peer has sent something invalid on it.
+    Invalid,
+    /// This side has reset the stream for another reason.
     Locally,
 }
 
 /// An HTTP/2 stream, from its head until this side has released it.
 pub(crate) struct Stream {
-    /// The received input that the reader of the stream has not taken yet: the head as text, then the body.
-    pub(in crate::http2) input: Vec<u8>,
-    /// The length of the heads in the input, which do not count for flow control.
-    pub(super) heads: usize,
+    pub(in crate::http2) input: Input,
     pub(in crate::http2) trailers: Option<Vec<u8>>,
     /// The number of bytes of the body that have not arrived yet, by its content length; `None`: the length is not
     /// known.
     pub(super) left: Option<u64>,
-    pub(super) has_head: bool,
+    pub(in crate::http2) has_head: bool,
+    pub(super) has_sent_head: bool,
     /// The stream is a tunnel: its reader gets only the tunnelled bytes, and not the head of the response.
     pub(super) is_tunnel: bool,
     /// The request asks for a WebSocket.
     pub(super) upgrades: bool,
+    /// The peer has ended its message, and this side has.
     pub(in crate::http2) has_ended: bool,
     pub(in crate::http2) is_finished: bool,
     pub(in crate::http2) reset_cause: Option<ResetCause>,
-    /// The number of bytes that the reader has taken since the last WINDOW_UPDATE for the stream.
-    pub(super) taken: u32,
-    pub(super) window: u32,
-    pub(super) receives: i64,
+    /// The part of the body that waits for its turns, how much of it was sent, and whether the message ends with it.
+    pub(super) unsent: Option<(Vec<u8>, usize, bool)>,
+    /// The stream is in the queue for a turn.
+    pub(super) has_turn: bool,
+    /// The flow control window for sending.
     pub(super) sends: i64,
-    pub(super) reader: Option<Waker>,
-    pub(super) writer: Option<Waker>,
-    /// The value of `Session::received` when this side opened the stream. While `received` still has this value, the
-    /// connection has received nothing since.
-    pub(in crate::http2) opened_at: u64,
+    reader: Option<Waker>,
+    writer: Option<Waker>,
+    pub(super) opened_at: Instant,
 }
 
 impl Stream {
-    pub(super) fn new(window: u32) -> Self {
+    pub(super) fn new(window: u32, now: Instant) -> Self {
         Self {
-            input: Vec::new(),
-            heads: 0,
+            input: Input::new(),
             trailers: None,
             left: None,
             has_head: false,
+            has_sent_head: false,
             is_tunnel: false,
             upgrades: false,
             has_ended: false,
             is_finished: false,
             reset_cause: None,
-            taken: 0,
-            window: STREAM_WINDOW,
-            receives: STREAM_WINDOW.into(),
+            unsent: None,
+            has_turn: false,
             sends: window.into(),
             reader: None,
             writer: None,
-            opened_at: 0,
+            opened_at: now,
         }
+    }
+
+    /// Whether the stream counts for the limit of concurrent streams (RFC 9113, 5.1.2).
+    pub(in crate::http2) const fn is_open(&self) -> bool {
+        self.reset_cause.is_none() && !(self.has_ended && self.is_finished)
+    }
+
+    pub(super) const fn may_send(&self) -> bool {
+        self.reset_cause.is_none() && !self.is_finished && self.unsent.is_none()
+    }
+
+    /// Whether a part of the body waits to be sent.
+    pub(in crate::http2) const fn is_sending(&self) -> bool {
+        self.unsent.is_some()
     }
 
     /// Appends the head of a request or response, whose text `write` writes, to the input of the stream.
@@ -76,10 +92,15 @@ impl Stream {
         &mut self,
         write: impl FnOnce(&mut Vec<u8>) -> Result<T, ParseError>,
     ) -> Result<T, ParseError> {
-        buffer::prepare(&mut self.input);
-        let before = self.input.len();
-        let written = write(&mut self.input)?;
-        self.heads += self.input.len() - before;
+        // Flow control does not limit interim responses.
+        if self.input.heads > HEAD_MAX {
+            return Err("there are too many interim responses");
+        }
+        let text = &mut self.input.last;
+        buffer::prepare(text);
+        let before = text.len();
+        let written = write(text)?;
+        self.input.heads += text.len() - before;
         Ok(written)
     }
 
@@ -93,21 +114,30 @@ impl Stream {
 
     /// Enlarges the flow control window for sending on this stream by `more` bytes, and returns whether the new size is
     /// valid.
-    pub(super) fn widen(&mut self, more: i64) -> bool {
+    pub(super) const fn widen(&mut self, more: i64) -> bool {
         self.sends += more;
-        if self.sends > 0 {
-            self.writer.take().into_iter().for_each(Waker::wake);
-        }
         self.sends <= WINDOW_MAX
     }
 
-    pub(in crate::http2) fn wait(&mut self, waker: &Waker) {
-        if !self.reader.as_ref().is_some_and(|known| known.will_wake(waker)) {
-            self.reader = Some(waker.clone());
-        }
+    pub(in crate::http2) fn wait_to_read(&mut self, waker: &Waker) {
+        register(&mut self.reader, waker);
+    }
+
+    pub(in crate::http2) fn wait_to_write(&mut self, waker: &Waker) {
+        register(&mut self.writer, waker);
     }
 
     pub(super) fn wake_reader(&mut self) {
         self.reader.take().into_iter().for_each(Waker::wake);
+    }
+
+    pub(super) fn wake_writer(&mut self) {
+        self.writer.take().into_iter().for_each(Waker::wake);
+    }
+}
+
+fn register(known: &mut Option<Waker>, waker: &Waker) {
+    if !known.as_ref().is_some_and(|known| known.will_wake(waker)) {
+        *known = Some(waker.clone());
     }
 }

@@ -3,7 +3,7 @@
 use weft_metrics::{TraceParent, hex_id};
 
 use crate::config::TraceProtocol;
-use crate::http1::head::{remove, set};
+use crate::http1::head::{remove, set, value};
 
 const TRACE_ID: &str = "x-b3-traceid";
 const SPAN_ID: &str = "x-b3-spanid";
@@ -55,6 +55,11 @@ fn read_b3<V: AsRef<[u8]>>(header: &impl Fn(&str) -> Option<V>) -> CallerTrace {
 
 /// Replaces the trace headers in the head of a request by those of the span `own`.
 pub(super) fn write(protocol: TraceProtocol, own: TraceParent, parent_id: Option<u64>, head: &mut Vec<u8>) {
+    // The state belongs to the trace that the caller's `traceparent` names (W3C Trace Context, 3.3).
+    let former = value(head, TraceParent::HEADER).and_then(TraceParent::parse);
+    if former.is_none_or(|former| former.trace_id != own.trace_id) {
+        remove(head, "tracestate");
+    }
     set(head, TraceParent::HEADER, own.to_string().as_bytes());
     if protocol == TraceProtocol::Zipkin {
         remove(head, SINGLE);
@@ -76,7 +81,16 @@ pub(super) fn b3_trace_id(id: u128) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http1::head::value;
+
+    #[test]
+    fn a_new_trace_does_not_inherit_the_state_of_another_one() {
+        let parent = |trace: u8| format!("traceparent: 00-{trace:032x}-0000000000000002-01\r\n");
+        for (lines, stays) in [(parent(1), true), (parent(0), false), (parent(7), false), (String::new(), false)] {
+            let mut head = format!("GET / HTTP/1.1\r\n{lines}TraceState: a=b\r\n\r\n").into_bytes();
+            write(TraceProtocol::Otlp, TraceParent { trace_id: 1, id: 3, is_sampled: true }, None, &mut head);
+            assert_eq!(value(&head, "tracestate").is_some(), stays, "{lines}");
+        }
+    }
 
     #[test]
     fn b3_headers_of_both_forms_are_read_and_invalid_ones_begin_a_new_trace() {

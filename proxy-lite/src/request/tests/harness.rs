@@ -164,7 +164,7 @@ impl Proxy {
             Config::assemble(&resources, &before, None, &mut Default::default(), &stats, &mut Default::default());
         assert!(faults.is_empty(), "{faults:?}");
         let current = ListenerHandle::new(Arc::clone(&config.listeners["listener"]));
-        Self { current, pools: Rc::default(), stats }
+        Self { current, pools: Pools::new(1), stats }
     }
 
     /// The statistics whose names match a regular expression.

@@ -1,14 +1,16 @@
 //! Hash tables for the policies `RING_HASH` and `MAGLEV`: requests with the same hash go to the same endpoint, and a
-//! change of the endpoints moves few other requests.
+//! change of the endpoints moves few other requests. The tables equal Envoy's, down to the rounding, so that a user
+//! reaches the same endpoint through both proxies.
+
+use twox_hash::XxHash64;
 
 /// An endpoint of a hash table.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Entry {
     /// The position of the endpoint in the cluster.
     pub(super) endpoint: u32,
     pub(super) weight: u32,
-    /// The hash of the endpoint's address.
-    pub(super) hash: u64,
+    pub(super) address: String,
 }
 
 #[derive(Debug)]
@@ -20,18 +22,17 @@ pub(super) enum HashTable {
 }
 
 impl HashTable {
-    /// The number of an endpoint's points follows its weight. The endpoint with the smallest weight has a power of two,
-    /// unless the ring would have more than `size_max` points. So the number rarely changes with the other endpoints.
+    /// The number of an endpoint's points follows its weight. The endpoint with the smallest weight has a whole number,
+    /// unless the ring would have more than `size_max` points.
     pub(super) fn ring(entries: &[Entry], size_min: u64, size_max: u64) -> Self {
-        let total = entries.iter().map(|entry| u64::from(entry.weight)).sum::<u64>() as f64;
-        let least = entries.iter().map(|entry| entry.weight).min().map_or(1.0, |least| f64::from(least) / total);
-        let points = ((least * size_min as f64).ceil() as u64).next_power_of_two();
-        let size = (points as f64 / least).min(size_max as f64);
+        let shares = shares(entries);
+        let least = shares.iter().copied().fold(1.0, f64::min);
+        let size = ((least * size_min as f64).ceil() / least).min(size_max as f64);
         let (mut ring, mut planned) = (Vec::new(), 0.0);
-        for entry in entries {
-            planned += size * f64::from(entry.weight) / total;
-            let points = (0..).map(|number: u64| (mix(entry.hash.wrapping_add(number)), entry.endpoint));
-            ring.extend(points.take(planned.round() as usize - ring.len()));
+        for (entry, share) in entries.iter().zip(shares) {
+            planned += size * share;
+            let point = |number| XxHash64::oneshot(0, format!("{}_{number}", entry.address).as_bytes());
+            ring.extend((0..planned.ceil() as usize - ring.len()).map(|number| (point(number), entry.endpoint)));
         }
         ring.sort_unstable();
         Self::Ring(ring)
@@ -41,18 +42,20 @@ impl HashTable {
     /// number. An endpoint with a smaller weight takes its turn less often.
     pub(super) fn maglev(entries: &[Entry], size: u32) -> Self {
         const FREE: u32 = u32::MAX;
-        let largest = entries.iter().map(|entry| u64::from(entry.weight)).max().unwrap_or_default();
-        let size = if largest > 0 { size } else { 0 };
+        let mut entries: Vec<_> = entries.iter().zip(shares(entries)).collect();
+        entries.sort_by_key(|(entry, _)| &entry.address);
+        let largest = entries.iter().map(|(_, share)| *share).fold(0.0, f64::max);
+        let size = if largest > 0.0 { size } else { 0 };
         let mut table = vec![FREE; size as usize];
-        let mut orders: Vec<_> = entries.iter().map(|entry| Order::new(entry.hash, size.into())).collect();
-        let (mut taken, mut round) = (0, 0);
+        let mut orders: Vec<_> = entries.iter().map(|(entry, _)| Order::new(&entry.address, size.into())).collect();
+        let (mut taken, mut round) = (0, 0.0);
         while taken < size {
-            round += 1;
-            for (entry, order) in entries.iter().zip(&mut orders) {
-                if taken == size || round * u64::from(entry.weight) < order.taken * largest {
+            round += 1.0;
+            for ((entry, share), order) in entries.iter().zip(&mut orders) {
+                if taken == size || round * share < order.due {
                     continue;
                 }
-                order.taken += 1;
+                order.due += largest;
                 let free = order.find(|slot| table.get(*slot as usize) == Some(&FREE));
                 if let Some(slot) = free.and_then(|slot| table.get_mut(slot as usize)) {
                     *slot = entry.endpoint;
@@ -65,8 +68,6 @@ impl HashTable {
 
     /// The endpoint for requests with this hash. If the endpoint is not in use, the next one in the table that is.
     pub(super) fn find(&self, hash: u64, is_used: impl Fn(usize) -> bool) -> Option<usize> {
-        // Other decisions about the request, such as the one between weighted clusters, may use the same hash.
-        let hash = mix(hash);
         match self {
             Self::Ring(ring) => {
                 let (before, after) = ring.split_at(ring.partition_point(|(point, _)| *point < hash));
@@ -88,15 +89,15 @@ struct Order {
     next: u64,
     step: u64,
     size: u64,
-    /// The number of slots that the endpoint has taken.
-    taken: u64,
+    /// The endpoint takes its next slot when the round, multiplied by its share, has reached this value.
+    due: f64,
 }
 
 impl Order {
-    fn new(hash: u64, size: u64) -> Self {
-        let next = mix(hash).checked_rem(size).unwrap_or_default();
-        let step = mix(!hash).checked_rem(size.saturating_sub(1)).unwrap_or_default() + 1;
-        Self { next, step, size, taken: 0 }
+    fn new(address: &str, size: u64) -> Self {
+        let hash = |seed| XxHash64::oneshot(seed, address.as_bytes());
+        let step = hash(1).checked_rem(size.saturating_sub(1)).unwrap_or_default() + 1;
+        Self { next: hash(0).checked_rem(size).unwrap_or_default(), step, size, due: 0.0 }
     }
 }
 
@@ -110,19 +111,10 @@ impl Iterator for Order {
     }
 }
 
-/// A hash of these bytes that is the same in every process.
-pub(super) fn hash(bytes: &[u8]) -> u64 {
-    mix(bytes
-        .iter()
-        .fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)))
-}
-
-/// Spreads the bits of a number (SplitMix64).
-const fn mix(number: u64) -> u64 {
-    let number = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    number ^ (number >> 31)
+/// The weight of each endpoint as a part of 1.
+fn shares(entries: &[Entry]) -> Vec<f64> {
+    let total = entries.iter().map(|entry| u64::from(entry.weight)).sum::<u64>().max(1) as f64;
+    entries.iter().map(|entry| f64::from(entry.weight) / total).collect()
 }
 
 #[cfg(test)]
@@ -135,7 +127,7 @@ mod tests {
         let entry = |(index, weight): (usize, &u32)| Entry {
             endpoint: index as u32,
             weight: *weight,
-            hash: hash(format!("10.0.0.{index}:80").as_bytes()),
+            address: format!("10.0.0.{index}:80"),
         };
         weights.iter().enumerate().map(entry).collect()
     }
@@ -145,7 +137,7 @@ mod tests {
     }
 
     fn chosen(table: &HashTable, is_used: impl Fn(usize) -> bool) -> Vec<usize> {
-        (0..HASHES).map(|hash| table.find(hash, &is_used).unwrap()).collect()
+        (0..HASHES).map(|user| table.find(XxHash64::oneshot(0, &user.to_le_bytes()), &is_used).unwrap()).collect()
     }
 
     fn share(chosen: &[usize], endpoint: usize) -> f64 {
@@ -177,10 +169,11 @@ mod tests {
 
     #[test]
     fn a_new_endpoint_moves_few_requests() {
-        for (before, after) in tables(&[1; 4]).iter().zip(&tables(&[1; 5])) {
+        // Each endpoint has fewer points in a ring with more endpoints, as in Envoy.
+        for ((before, after), most) in tables(&[1; 4]).iter().zip(&tables(&[1; 5])).zip([0.35, 0.25]) {
             let (before, after) = (chosen(before, |_| true), chosen(after, |_| true));
             let moved = before.iter().zip(&after).filter(|(before, after)| before != after).count() as f64;
-            assert!(moved / (HASHES as f64) < 0.25, "{moved}");
+            assert!(moved / (HASHES as f64) < most, "{moved}");
         }
     }
 
@@ -190,7 +183,7 @@ mod tests {
             HashTable::Ring(ring) => ring.len(),
             HashTable::Maglev(table) => table.len(),
         };
-        assert_eq!(size(HashTable::ring(&entries(&[1; 5]), 1024, 1 << 20)), 5 * 256);
+        assert_eq!(size(HashTable::ring(&entries(&[1; 5]), 1024, 1 << 20)), 5 * 205);
         assert_eq!(size(HashTable::ring(&entries(&[1; 5]), 2, 2)), 2);
         assert_eq!(size(HashTable::ring(&[], 1024, 1 << 20)), 0);
         assert_eq!(size(HashTable::maglev(&entries(&[1, 1000]), 7)), 7);

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use self::hash_table::{Entry, HashTable};
+use super::load::Load;
 use super::outlier_detection::{Detector, Ejection, Health};
 use crate::address::NetAddr;
 use crate::clock;
@@ -41,8 +42,9 @@ pub(crate) struct Balance {
 #[derive(Debug)]
 struct Priority {
     endpoints: Vec<usize>,
-    /// `None`: the policy of the cluster needs no hash table.
-    table: Option<Arc<HashTable>>,
+    /// The hash tables of the endpoints that the control plane regards as healthy, and of all endpoints; `None`: the
+    /// policy of the cluster needs none.
+    tables: Option<(Arc<HashTable>, Arc<HashTable>)>,
 }
 
 impl Balance {
@@ -73,6 +75,10 @@ impl Balance {
     fn known(&self) -> impl Iterator<Item = (&NetAddr, (u64, Arc<Health>))> {
         let known = self.since.iter().copied().zip(self.detector.endpoints().iter().cloned());
         self.endpoints.list.iter().map(|endpoint| &endpoint.address).zip(known)
+    }
+
+    pub(super) fn load(&self, endpoint: usize) -> &Arc<Load> {
+        &self.detector.endpoints()[endpoint].load
     }
 
     /// Whether an endpoint can get a request.
@@ -131,17 +137,22 @@ fn priorities(endpoints: &[Endpoint], policy: &Policy) -> Vec<Priority> {
     }
     let entry = |index: &usize| {
         let endpoint = endpoints.get(*index)?;
-        let hash = hash_table::hash(endpoint.address.to_string().as_bytes());
-        Some(Entry { endpoint: u32::try_from(*index).ok()?, weight: endpoint.weight, hash })
+        let address = endpoint.address.to_string();
+        Some(Entry { endpoint: u32::try_from(*index).ok()?, weight: endpoint.weight, address })
     };
-    let priority = |endpoints: Vec<usize>| {
-        let entries = || endpoints.iter().filter_map(entry).collect::<Vec<_>>();
-        let table = match *policy {
-            Policy::RingHash { size_min, size_max } => Some(HashTable::ring(&entries(), size_min, size_max)),
-            Policy::Maglev { size } => Some(HashTable::maglev(&entries(), size)),
+    let table = |members: &[usize]| {
+        let entries = || members.iter().filter_map(entry).collect::<Vec<_>>();
+        match *policy {
+            Policy::RingHash { size_min, size_max } => Some(Arc::new(HashTable::ring(&entries(), size_min, size_max))),
+            Policy::Maglev { size } => Some(Arc::new(HashTable::maglev(&entries(), size))),
             Policy::LeastRequest { .. } | Policy::RoundRobin { .. } | Policy::Random => None,
-        };
-        Priority { endpoints, table: table.map(Arc::new) }
+        }
+    };
+    let priority = |all: Vec<usize>| {
+        let healthy: Vec<_> = all.iter().copied().filter(|index| endpoints[*index].is_healthy).collect();
+        let of_healthy = table(&healthy);
+        let of_all = if healthy.len() == all.len() { of_healthy.clone() } else { table(&all) };
+        Priority { endpoints: all, tables: of_healthy.zip(of_all) }
     };
     by_priority.into_values().map(priority).collect()
 }

@@ -45,7 +45,8 @@ fn chosen(balancer: &Balancer, requests: usize, skipped: &[usize]) -> Vec<usize>
         balancer.begin();
         chosen
     };
-    let mut chosen: Vec<_> = (0..requests as u64).filter_map(request).collect();
+    let hashes = (0..requests).map(|user| twox_hash::XxHash64::oneshot(0, &user.to_le_bytes()));
+    let mut chosen: Vec<_> = hashes.filter_map(request).collect();
     chosen.sort_unstable();
     chosen
 }

@@ -86,8 +86,8 @@ impl Level {
         let used = priority.endpoints.iter().filter(|endpoint| load.is_panic || balance.is_healthy(**endpoint, || now));
         let weighted = used.map(|endpoint| Weighted { endpoint: *endpoint, weight: balance.weight(*endpoint, now) });
         let candidates: Candidates = weighted.collect();
-        let selection = match (&priority.table, &balance.cluster.policy) {
-            (Some(table), _) => Selection::Table(Arc::clone(table)),
+        let selection = match (&priority.tables, &balance.cluster.policy) {
+            (Some((healthy, all)), _) => Selection::Table(Arc::clone(if load.is_panic { all } else { healthy })),
             (None, Policy::RoundRobin { .. }) => Selection::Turns(Turns::new(candidates.list())),
             (None, Policy::LeastRequest { choices, .. }) => Selection::Draws(*choices),
             (None, Policy::Random | Policy::RingHash { .. } | Policy::Maglev { .. }) => Selection::Draws(1),

@@ -1,0 +1,169 @@
+//! What an HTTP/2 stream has received, and its flow control window. The window grows while it limits a reader that keeps
+//! up, so that it follows the bandwidth-delay product of the link.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::Session;
+use crate::buffer::{self, MUCH, READ_MAX};
+use crate::http2::frame::{self, Kind};
+
+/// The window of a stream: at first, the size that each busy stream can reach, and at most.
+pub(super) const STREAM_WINDOW: u32 = 256 << 10;
+pub(in crate::http2) const STREAM_WINDOW_FREE: u32 = 1 << 20;
+const STREAM_WINDOW_MAX: u32 = 32 << 20;
+/// By how much all windows of a connection together can exceed [`STREAM_WINDOW_FREE`].
+pub(in crate::http2) const GROWTH_MAX: u32 = 64 << 20;
+
+/// A stream is busy if it reads a whole window within this time, or within this number of round trips.
+const BUSY: Duration = Duration::from_millis(100);
+const ROUND_TRIPS: u32 = 3;
+
+/// The payload of the PING that measures the round trip time, and how long the result is used.
+pub(super) const MEASURING_PING: [u8; 8] = *b"distance";
+const MEASURE_EVERY: Duration = Duration::from_secs(1);
+
+pub(in crate::http2) struct Input {
+    /// What the reader has not taken yet, the head as text and then the body: whole pieces, and the one that is filled.
+    pieces: VecDeque<Vec<u8>>,
+    pub(super) last: Vec<u8>,
+    /// The length of the heads in the input, which do not count for flow control.
+    pub(super) heads: usize,
+    window: u32,
+    /// The number of bytes that the peer may still send.
+    pub(super) left: i64,
+    /// The number of bytes that the reader has taken since the last WINDOW_UPDATE for the stream.
+    pub(super) taken: u32,
+    /// When the reader has begun to take the current window, how much of it, and whether it had to wait for input.
+    round: Option<(Instant, u32, bool)>,
+    /// The rate in bytes per second that has made the window grow last.
+    rate: f64,
+}
+
+/// What the windows of a connection's streams have in common.
+pub(super) struct Growth {
+    round_trip: Duration,
+    /// When the last measurement has begun, and whether its answer is missing. The first one is that of the SETTINGS.
+    asked: Instant,
+    is_measuring: bool,
+    /// The part of [`GROWTH_MAX`] that no stream has.
+    left: u32,
+}
+
+impl Input {
+    pub(super) const fn new() -> Self {
+        let (window, left) = (STREAM_WINDOW, STREAM_WINDOW as i64);
+        Self { pieces: VecDeque::new(), last: Vec::new(), heads: 0, window, left, taken: 0, round: None, rate: 0.0 }
+    }
+
+    pub(in crate::http2) fn is_empty(&self) -> bool {
+        self.last.is_empty() && self.pieces.is_empty()
+    }
+
+    /// The memory that the input occupies.
+    #[cfg(test)]
+    pub(in crate::http2) fn capacity(&self) -> usize {
+        self.pieces.iter().chain([&self.last]).map(Vec::capacity).sum()
+    }
+
+    pub(super) fn push(&mut self, mut data: &[u8]) {
+        while !data.is_empty() {
+            if self.last.len() >= READ_MAX {
+                self.pieces.push_back(std::mem::take(&mut self.last));
+            }
+            let (part, rest) = data.split_at(data.len().min(READ_MAX - self.last.len()));
+            if self.last.len() + data.len() >= MUCH {
+                self.last.reserve_exact(READ_MAX - self.last.len());
+            }
+            buffer::prepare(&mut self.last);
+            self.last.extend_from_slice(part);
+            data = rest;
+        }
+    }
+
+    /// Doubles the window if the reader has just taken a whole one quickly, and returns by how much it has grown.
+    /// `None`: the reader has not taken a whole one yet.
+    fn grow(&mut self, body: u32, growth: &mut Growth, now: Instant) -> Option<u32> {
+        let is_empty = self.is_empty();
+        let (begun, read, keeps_up) = self.round.get_or_insert((now, 0, false));
+        (*read, *keeps_up) = (*read + body, *keeps_up || is_empty);
+        if *read < self.window {
+            return None;
+        }
+        let (took, keeps_up) = (now.saturating_duration_since(*begun), *keeps_up);
+        let rate = f64::from(*read) / took.as_secs_f64();
+        self.round = Some((now, 0, false));
+        let is_limiting = took < growth.round_trip * ROUND_TRIPS;
+        let more = match self.window {
+            _ if !keeps_up => 0,
+            ..STREAM_WINDOW_FREE if is_limiting || took < BUSY => self.window,
+            // A window that only fills a queue makes the round trips longer, too, but not the rate higher.
+            STREAM_WINDOW_FREE.. if is_limiting && rate > self.rate * 1.25 => {
+                let more = self.window.min(STREAM_WINDOW_MAX - self.window).min(growth.left / 2);
+                growth.left -= more;
+                self.rate = if took.is_zero() { self.rate } else { rate };
+                more
+            }
+            _ => 0,
+        };
+        self.window += more;
+        Some(more)
+    }
+}
+
+impl Growth {
+    pub(super) const fn new(now: Instant) -> Self {
+        Self { round_trip: Duration::ZERO, asked: now, is_measuring: true, left: GROWTH_MAX }
+    }
+
+    /// Ends the measurement of the round trip time.
+    pub(super) fn answered(&mut self, now: Instant) {
+        if std::mem::take(&mut self.is_measuring) {
+            self.round_trip = now.saturating_duration_since(self.asked);
+        }
+    }
+
+    /// Takes back what the window of a closed stream has grown by.
+    pub(super) const fn release(&mut self, input: &Input) {
+        self.left += input.window.saturating_sub(STREAM_WINDOW_FREE);
+    }
+}
+
+impl Session {
+    /// Takes the next piece of a stream's input, and lets the peer send as much again. Empty: there is none.
+    pub(in crate::http2) fn read(&mut self, id: u32, now: Instant) -> Vec<u8> {
+        let Some(stream) = self.streams.get_mut(&id).filter(|stream| !stream.input.is_empty()) else {
+            return Vec::new();
+        };
+        let input = &mut stream.input;
+        let piece = input.pieces.pop_front().unwrap_or_else(|| std::mem::take(&mut input.last));
+        let heads = input.heads.min(piece.len());
+        input.heads -= heads;
+        if stream.has_ended || stream.reset_cause.is_some() || heads == piece.len() {
+            return piece;
+        }
+        let body = (piece.len() - heads) as u32;
+        let grown = input.grow(body, &mut self.growth, now);
+        input.taken += body + grown.unwrap_or(0);
+        if input.taken > input.window / 4 {
+            let more = std::mem::take(&mut input.taken);
+            input.left += i64::from(more);
+            frame::number(&mut self.output, Kind::WindowUpdate, id, &[more]);
+            self.wake();
+        }
+        // Streams keep their windows while they are idle, so new streams get a connection on which theirs can grow.
+        if grown.is_some() && self.growth.left < GROWTH_MAX / 16 {
+            self.drain();
+        }
+        if grown.is_some() && !self.growth.is_measuring && now >= self.growth.asked + MEASURE_EVERY {
+            // A gRPC server allows the PING if it has sent data since the last one.
+            if self.silence.pings == 0 {
+                (self.growth.asked, self.growth.is_measuring, self.silence.pings) = (now, true, 1);
+                self.send_ping(MEASURING_PING);
+            }
+        }
+        piece
+    }
+}

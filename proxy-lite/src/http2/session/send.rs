@@ -1,0 +1,214 @@
+//! Sends the heads and bodies of HTTP/2 streams. A head goes into the output at once. A body waits in its stream, and the
+//! streams take turns with one frame each whenever the socket has accepted the former output.
+
+use std::collections::VecDeque;
+
+use super::{Code, ResetCause, Role, Session};
+use crate::buffer;
+use crate::http2::frame::{self, Kind, flag};
+use crate::http2::head;
+
+/// The size of the output from which on no further bodies are added. While the socket accepts everything at once, the
+/// size grows, which saves system calls. On a full link it stays small, because new messages wait behind it.
+const BATCHES: std::ops::RangeInclusive<usize> = 32 << 10..=256 << 10;
+
+/// A part of a body up to this size does not wait for a turn of each large one.
+const SMALL: usize = 4 << 10;
+
+/// The largest head that is sent (RFC 9113, 6.5.2), and its largest header if the peer names no limit. Peers end the whole
+/// connection for more: weft's proxy of version 0.1.0 for a larger head, and nghttp2 for a larger header.
+const SENT_HEAD_MAX: usize = 128 << 10;
+const SENT_HEADER_MAX: usize = 64 << 10;
+
+/// The streams that have something to send, and a window for it.
+#[derive(Default)]
+pub(super) struct Turns {
+    small: VecDeque<u32>,
+    large: VecDeque<u32>,
+    /// The number of bytes of small parts since the last turn of a large one.
+    overtaken: usize,
+    batch: usize,
+    /// The socket has not accepted all former output yet.
+    is_writing: bool,
+}
+
+impl Turns {
+    fn push(&mut self, id: u32, length: usize) {
+        if length <= SMALL { &mut self.small } else { &mut self.large }.push_back(id);
+    }
+
+    fn pop(&mut self) -> Option<u32> {
+        if self.overtaken >= frame::SIZE_MAX || self.small.is_empty() {
+            self.overtaken = 0;
+            return self.large.pop_front().or_else(|| self.small.pop_front());
+        }
+        self.small.pop_front()
+    }
+
+    pub(super) fn remove(&mut self, id: u32) {
+        [&mut self.small, &mut self.large].into_iter().for_each(|queue| queue.retain(|other| *other != id));
+    }
+
+    fn is_empty(&self) -> bool {
+        self.small.is_empty() && self.large.is_empty()
+    }
+}
+
+impl Session {
+    /// Takes the next bytes for the socket, which has accepted all former ones. `has_waited`: it has not done so at once.
+    pub(crate) fn take_output(&mut self, has_waited: bool) -> Vec<u8> {
+        if has_waited {
+            self.turns.batch = 0;
+        }
+        self.give_turns();
+        if self.output.len() >= self.batch() {
+            self.turns.batch = self.batch() * 2;
+        }
+        (self.replies, self.turns.is_writing) = (0, !self.output.is_empty());
+        std::mem::take(&mut self.output)
+    }
+
+    fn batch(&self) -> usize {
+        self.turns.batch.clamp(*BATCHES.start(), *BATCHES.end())
+    }
+
+    /// Whether the peer accepts a head or trailers of this size.
+    pub(in crate::http2) fn accepts_head(&self, text: &[u8]) -> bool {
+        let most = self.head_max.map_or(SENT_HEAD_MAX, |most| most.min(SENT_HEAD_MAX));
+        // A line has at least four bytes, and counts with 32 more. The first line becomes up to four headers.
+        let of_first_line = 4 * 32;
+        if text.len() * 9 + of_first_line <= most {
+            return true;
+        }
+        let lines = || text.split(|byte| *byte == b'\n').map(<[u8]>::len).filter(|length| *length > 1);
+        lines().map(|length| length + 32).sum::<usize>() + of_first_line <= most
+            && (self.head_max.is_some() || lines().all(|length| length <= SENT_HEADER_MAX))
+    }
+
+    /// Writes the head of a request that asks for a WebSocket to an HTTP/2 stream.
+    pub(in crate::http2) fn write_upgrade(&mut self, id: u32, text: &[u8]) {
+        if let Some(stream) = self.streams.get_mut(&id) {
+            stream.upgrades = true;
+        }
+        self.write_block(id, text, false, |encoder, block| head::encode(text, true, encoder, block));
+    }
+
+    /// Writes the head of a request or response to an HTTP/2 stream. `is_whole`: it has no body.
+    pub(in crate::http2) fn write_head(&mut self, id: u32, text: &[u8], is_whole: bool) {
+        self.write_block(id, text, is_whole, |encoder, block| head::encode(text, false, encoder, block));
+    }
+
+    /// Ends a request or response on an HTTP/2 stream with its trailers, after all of its body was sent.
+    pub(in crate::http2) fn write_trailers(&mut self, id: u32, lines: &[u8]) {
+        self.write_block(id, lines, true, |encoder, block| head::encode_trailers(lines, encoder, block));
+    }
+
+    fn write_block(
+        &mut self,
+        id: u32,
+        text: &[u8],
+        has_ended: bool,
+        encode: impl FnOnce(&mut super::Encoder, &mut Vec<u8>),
+    ) {
+        let fits = self.accepts_head(text);
+        // A block that is encoded has to be sent, because it changes the tables of HPACK.
+        let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.may_send()) else { return };
+        if !fits {
+            return match self.role == Role::Server || stream.has_sent_head {
+                true => self.reset(id, Code::Internal, ResetCause::Locally),
+                false => self.break_off(id, ResetCause::Locally),
+            };
+        }
+        (stream.has_sent_head, stream.is_finished) = (true, has_ended);
+        encode(&mut self.encoder, &mut self.written);
+        buffer::prepare(&mut self.output);
+        let (mut kind, mut flags) = (Kind::Headers, if has_ended { flag::END_STREAM } else { 0 });
+        let mut parts = self.written.chunks(frame::SIZE_MAX).peekable();
+        while let Some(part) = parts.next() {
+            flags |= if parts.peek().is_none() { flag::END_HEADERS } else { 0 };
+            frame::head(&mut self.output, part.len(), kind, flags, id);
+            self.output.extend_from_slice(part);
+            (kind, flags) = (Kind::Continuation, 0);
+        }
+        buffer::clear(&mut self.written);
+        self.count_sent(has_ended);
+        self.wake();
+    }
+
+    /// Hands a part of a body to an HTTP/2 stream that has sent the former part. `is_last`: the message ends with it.
+    pub(in crate::http2) fn send(&mut self, id: u32, part: Vec<u8>, is_last: bool) {
+        let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.may_send()) else { return };
+        if part.is_empty() && is_last {
+            // The end alone needs no window.
+            stream.is_finished = true;
+            frame::head(&mut self.output, 0, Kind::Data, flag::END_STREAM, id);
+            self.count_sent(true);
+            return self.wake();
+        }
+        let is_alone = self.turns.is_empty() && !self.turns.is_writing;
+        stream.unsent = Some((part, 0, is_last));
+        self.offer_turn(id);
+        if is_alone {
+            self.give_turns();
+        }
+        self.wake();
+    }
+
+    /// Queues a stream for its turn, if it has something to send and a window for it.
+    pub(super) fn offer_turn(&mut self, id: u32) {
+        let Some(stream) = self.streams.get_mut(&id).filter(|stream| !stream.has_turn) else { return };
+        if let Some((part, ..)) = stream.unsent.as_ref().filter(|_| stream.sends > 0) {
+            stream.has_turn = true;
+            self.turns.push(id, part.len());
+        }
+    }
+
+    /// Moves frames of the waiting streams into the output, until that has the size of a batch.
+    fn give_turns(&mut self) {
+        let batch = self.batch();
+        while self.output.len() < batch && self.sends > 0 {
+            let Some(id) = self.turns.pop() else { return };
+            let Some(stream) = self.streams.get_mut(&id) else { continue };
+            stream.has_turn = false;
+            let Some((part, done, is_last)) = stream.unsent.as_mut().filter(|_| stream.reset_cause.is_none()) else {
+                continue;
+            };
+            let window = usize::try_from(stream.sends.min(self.sends)).unwrap_or(0);
+            let rest = &part[*done..];
+            let data = &rest[..rest.len().min(window).min(frame::SIZE_MAX)];
+            let (length, is_all) = (data.len(), data.len() == rest.len());
+            let has_ended = is_all && *is_last;
+            if length > 0 {
+                if rest.len() > SMALL && self.output.capacity() - self.output.len() < frame::HEAD + length {
+                    self.output.reserve_exact(batch + frame::HEAD + frame::SIZE_MAX - self.output.len());
+                }
+                buffer::prepare(&mut self.output);
+                frame::head(&mut self.output, length, Kind::Data, if has_ended { flag::END_STREAM } else { 0 }, id);
+                self.output.extend_from_slice(data);
+            }
+            self.turns.overtaken += if part.len() <= SMALL { frame::HEAD + length } else { 0 };
+            *done += length;
+            stream.sends -= length as i64;
+            self.sends -= length as i64;
+            // A peer that opens its window by single bytes earns nothing with the frames that fill it.
+            let is_progress = is_all || length >= 16;
+            if is_all {
+                stream.is_finished = has_ended;
+                stream.unsent.take().into_iter().for_each(|(part, ..)| buffer::put_back(part));
+                stream.wake_writer();
+            } else {
+                self.offer_turn(id);
+            }
+            if is_progress {
+                self.count_sent(has_ended);
+            }
+        }
+    }
+
+    fn count_sent(&mut self, has_ended: bool) {
+        self.guard.progress();
+        if has_ended {
+            self.guard.served_stream();
+        }
+    }
+}

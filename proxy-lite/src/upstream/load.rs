@@ -1,0 +1,114 @@
+//! What all worker threads know about the load of an endpoint, for load balancing: its active requests, whether it is
+//! silent, and its latency (peak EWMA: a slower response counts at once, and faster ones lower the value gradually).
+//! Times are those of `clock::since_start`.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::time::Duration;
+
+/// How long a measured latency is used for load balancing, and after what time it counts half. An endpoint that was slow
+/// once is thus soon tried again.
+const KNOWN_FOR: Duration = Duration::from_secs(10);
+const HALF_LIFE: Duration = Duration::from_secs(2);
+
+/// Of two endpoints, one is preferred if the expected response time of the other one is longer by this factor. Smaller
+/// differences count as random.
+const SLOWER: f64 = 2.0;
+
+#[derive(Debug, Default)]
+pub(super) struct Load {
+    active: AtomicUsize,
+    /// The latency, and until when it is used, in nanoseconds. Of two threads that write at once, either one wins.
+    latency: AtomicU64,
+    known_until: AtomicU64,
+    is_silent: AtomicBool,
+}
+
+impl Load {
+    pub(super) fn begin(&self) {
+        self.active.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn end(&self) {
+        self.active.fetch_sub(1, Relaxed);
+    }
+
+    /// Whether the endpoint has left a connection attempt, a ping or a tunnel without any answer. It then gets requests
+    /// only if there is no other endpoint, until it answers a connection attempt.
+    pub(super) fn is_silent(&self) -> bool {
+        self.is_silent.load(Relaxed)
+    }
+
+    pub(super) fn set_silent(&self, is_silent: bool) {
+        self.is_silent.store(is_silent, Relaxed);
+    }
+
+    /// Records how long a response has taken.
+    pub(super) fn note(&self, took: Duration, now: Duration) {
+        let took = took.as_nanos() as u64;
+        // A faster response lowers the endpoint's mean latency by an eighth of the difference.
+        let mean = self.latency(now).map_or(took, |known| if took > known { took } else { known - (known - took) / 8 });
+        self.latency.store(mean, Relaxed);
+        self.known_until.store((now + KNOWN_FOR).as_nanos() as u64, Relaxed);
+    }
+
+    /// Records that a client has given up after this time. That only says something if the endpoint is usually faster.
+    pub(super) fn note_at_least(&self, waited: Duration, now: Duration) {
+        if self.latency(now).is_none_or(|known| waited.as_nanos() > known.into()) {
+            self.note(waited, now);
+        }
+    }
+
+    fn latency(&self, now: Duration) -> Option<u64> {
+        let left = Duration::from_nanos(self.known_until.load(Relaxed)).saturating_sub(now);
+        let share = (-KNOWN_FOR.saturating_sub(left).div_duration_f64(HALF_LIFE)).exp2();
+        (!left.is_zero()).then(|| (self.latency.load(Relaxed) as f64 * share) as u64)
+    }
+
+    /// Whether the endpoint `other` should get the next request instead of this one. Each has a weight.
+    pub(super) fn is_beaten_by(&self, weight: f64, other: &Self, other_weight: f64, now: Duration) -> bool {
+        let (load, other_load) =
+            (self.active.load(Relaxed) as f64 / weight, other.active.load(Relaxed) as f64 / other_weight);
+        let expected = |(own, others): (u64, u64)| (own as f64 * (load + 1.0), others as f64 * (other_load + 1.0));
+        let (own, others) = self.latency(now).zip(other.latency(now)).map_or((1.0, 1.0), expected);
+        match own / others {
+            ratio if ratio > SLOWER => true,
+            ratio if ratio < 1.0 / SLOWER => false,
+            _ => other_load < load,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_much_slower_endpoint_gets_no_requests_until_its_latency_expires() {
+        let (begin, ms) = (Duration::ZERO, Duration::from_millis);
+        let (quick, slow) = (Load::default(), Load::default());
+        let beats = |one: &Load, other: &Load, now| other.is_beaten_by(1.0, one, 1.0, now);
+        assert!(!beats(&quick, &slow, begin));
+        slow.begin();
+        assert!(beats(&quick, &slow, begin), "without latencies, the active requests decide");
+        slow.end();
+        quick.note(ms(2), begin);
+        slow.note(ms(3), begin);
+        assert!(!beats(&quick, &slow, begin), "the difference is random");
+        slow.note_at_least(ms(50), begin);
+        assert!(beats(&quick, &slow, begin) && !beats(&slow, &quick, begin));
+        (0..60).for_each(|_| quick.begin());
+        assert!(beats(&slow, &quick, begin), "the faster endpoint has too many requests");
+        (0..60).for_each(|_| quick.end());
+        slow.note(ms(2), begin);
+        (0..100).for_each(|_| slow.note_at_least(ms(1), begin));
+        assert!(beats(&quick, &slow, begin), "one fast response is not enough, and impatient clients say nothing");
+        slow.note(ms(100), begin);
+        quick.note(ms(2), HALF_LIFE * 4);
+        assert!(beats(&quick, &slow, HALF_LIFE * 4), "a sixteenth is still too slow");
+        quick.note(ms(4), HALF_LIFE * 4);
+        assert!(!beats(&quick, &slow, HALF_LIFE * 4));
+        quick.note(ms(2), KNOWN_FOR);
+        assert!(!beats(&quick, &slow, KNOWN_FOR));
+    }
+}
