@@ -6,10 +6,12 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use socket2::SockRef;
 use tokio::time::timeout;
 
 use super::Conn;
 use super::deadline::Deadline;
+use super::unsent::UnsentLimit;
 use crate::clock;
 use crate::http2::{Keepalive, Liveness, PREFACE, Session, Stream};
 
@@ -41,6 +43,7 @@ struct Task<F> {
     liveness: Deadline,
     /// The socket has not accepted the current output at once.
     has_waited: bool,
+    unsent: UnsentLimit,
 }
 
 /// Whether the input of a connection begins with the preface of HTTP/2; `None`: more input is needed.
@@ -140,7 +143,14 @@ impl Connection {
 
 impl<F: FnMut(Event)> Task<F> {
     fn new(connection: Connection, conn: Conn, on_event: F) -> Self {
-        Self { connection, conn, on_event, liveness: Deadline::default(), has_waited: false }
+        Self {
+            connection,
+            conn,
+            on_event,
+            liveness: Deadline::default(),
+            has_waited: false,
+            unsent: UnsentLimit::default(),
+        }
     }
 
     async fn run(mut self) -> io::Result<()> {
@@ -202,6 +212,12 @@ impl<F: FnMut(Event)> Task<F> {
         loop {
             if self.conn.poll_flush(cx)?.is_pending() {
                 self.has_waited = true;
+                let round_trip = self.connection.0.borrow().round_trip();
+                let limit = self.unsent.on_full(self.conn.sent, round_trip, clock::now());
+                if let Some((limit, socket)) = limit.zip(self.conn.tcp()) {
+                    // Without the option, messages only wait longer.
+                    let _ = SockRef::from(socket).set_tcp_notsent_lowat(limit);
+                }
                 return Poll::Pending;
             }
             self.conn.output = self.connection.0.borrow_mut().take_output(std::mem::take(&mut self.has_waited));

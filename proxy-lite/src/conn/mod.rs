@@ -8,6 +8,7 @@ mod http2_connection;
 #[allow(clippy::unwrap_used)]
 mod tests;
 mod tunnel;
+mod unsent;
 
 use std::cell::RefCell;
 use std::io;
@@ -43,8 +44,7 @@ thread_local! {
 /// The default TCP keep-alive: a silent peer is probed after a minute.
 const KEEPALIVE: Keepalive = Keepalive { time: Some(Duration::from_secs(60)), interval: None, probes: None };
 
-/// The number of bytes that may wait unsent in the kernel. A new message of an HTTP/2 connection waits behind them, and a
-/// peer that does not read would otherwise hold megabytes.
+/// The number of bytes that may wait unsent in the kernel. A peer that does not read would otherwise hold megabytes.
 const UNSENT_MAX: u32 = 128 << 10;
 
 /// Sets the options of a TCP connection: small writes are not delayed, little waits in the kernel, and keep-alive detects
@@ -189,12 +189,16 @@ impl Conn {
 
     /// The remote and the local address of a TCP connection. The local one is that which the client has called.
     pub(crate) fn addresses(&self) -> Option<(SocketAddr, SocketAddr)> {
-        let stream = match &self.stream {
-            Stream::Tcp(stream) => stream,
-            Stream::Tls(stream) => &stream.get_ref().0.stream,
-            Stream::Unix(_) | Stream::Http2(_) | Stream::Own(_) => return None,
-        };
+        let stream = self.tcp()?;
         stream.peer_addr().ok().zip(self.called.or_else(|| stream.local_addr().ok()))
+    }
+
+    fn tcp(&self) -> Option<&TcpStream> {
+        match &self.stream {
+            Stream::Tcp(stream) => Some(stream),
+            Stream::Tls(stream) => Some(&stream.get_ref().0.stream),
+            Stream::Unix(_) | Stream::Http2(_) | Stream::Own(_) => None,
+        }
     }
 
     /// The TLS session of a client's connection.

@@ -80,7 +80,7 @@ pub(super) struct Usage {
 }
 
 impl Usage {
-    fn begin() -> Self {
+    pub(super) fn begin() -> Self {
         Self { begun: clock::now(), requests: 0 }
     }
 

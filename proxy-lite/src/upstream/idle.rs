@@ -71,3 +71,38 @@ async fn watch(state: Weak<RefCell<State>>) {
     // With tokio's cooperative budget, the task would never reach the end of a long list.
     tokio::task::coop::unconstrained(watching).await;
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::UnixStream;
+    use tokio::runtime::{Builder, LocalOptions};
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::conn::{Conn, Stream};
+    use crate::upstream::endpoint_pool::Usage;
+
+    #[test]
+    fn a_connection_is_closed_when_the_endpoint_closes_it() {
+        Builder::new_current_thread().enable_all().build_local(LocalOptions::default()).unwrap().block_on(async {
+            let idle = IdleConnections::default();
+            let push = || {
+                let (own, endpoint) = UnixStream::pair().unwrap();
+                let opened = Opened { conn: Box::new(Conn::new(Stream::Unix(own))), usage: Usage::begin() };
+                idle.push(Idle { opened, until: None, identity: None });
+                endpoint
+            };
+            let _stays = push();
+            // The first connection comes before the watching task has run, and the second one after it.
+            for _ in 0..2 {
+                let mut endpoint = push();
+                endpoint.shutdown().await.unwrap();
+                assert_eq!(timeout(Duration::from_secs(60), endpoint.read(&mut [0])).await.unwrap().unwrap(), 0);
+            }
+            assert!(idle.pop().is_some() && idle.pop().is_none());
+        });
+    }
+}

@@ -290,24 +290,3 @@ async fn all_threads_of_the_called_sidecar_get_the_same_load() {
         }
     }
 }
-
-#[tokio::test]
-async fn an_idle_connection_is_closed_when_the_application_closes_it() {
-    let (paths, (closed, mut seen)) = (Paths::start().await, mpsc::channel(1));
-    let application = serve(move |mut stream: TcpStream| {
-        let closed = closed.clone();
-        async move {
-            stream.read_u8().await?;
-            stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await?;
-            stream.shutdown().await?;
-            stream.read_to_end(&mut Vec::new()).await?;
-            closed.send(()).await.map_err(io::Error::other)
-        }
-    });
-    let path = paths.to(application.await, Protocol::Http, &PAIRS[0]).await;
-    for _ in 0..2 {
-        assert_eq!(Http1::to(path.port).get("/").await.unwrap().status, 204);
-        // The proxy would close the connection itself after a minute.
-        timeout(PATIENCE / 2, seen.recv()).await.expect("the connection stays in CLOSE-WAIT");
-    }
-}

@@ -132,6 +132,11 @@ impl Growth {
 }
 
 impl Session {
+    /// The round trip time that was measured last.
+    pub(crate) const fn round_trip(&self) -> Duration {
+        self.growth.round_trip
+    }
+
     /// Takes the next piece of a stream's input, and lets the peer send as much again. Empty: there is none.
     pub(in crate::http2) fn read(&mut self, id: u32, now: Instant) -> Vec<u8> {
         let Some(stream) = self.streams.get_mut(&id).filter(|stream| !stream.input.is_empty()) else {

@@ -145,8 +145,10 @@ impl Session {
             self.count_sent(true);
             return self.wake();
         }
-        let is_alone = self.turns.is_empty() && !self.turns.is_writing;
         stream.unsent = Some((part, 0, is_last));
+        // The stream that runs first must not fill the whole batch before the others have run.
+        let is_free = self.streams.len() == 1 || self.output.len() < *BATCHES.start();
+        let is_alone = is_free && self.turns.is_empty() && !self.turns.is_writing;
         self.offer_turn(id);
         if is_alone {
             self.give_turns();
