@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use serde_json::json;
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{Agent, Protocol, SECOND, Scratch, Sidecar, Xds, binary, callee, caller, free_port, until};
+use super::{Agent, Protocol, Scratch, Sidecar, Xds, binary, callee, caller, free_port};
 
 /// The proxy of a sidecar.
 #[derive(Clone, Debug)]
@@ -73,17 +73,15 @@ impl Paths {
     /// Registers an instance of a service, and starts its sidecar.
     pub async fn instance(&self, service: &str, port: u16, program: &Program) -> Sidecar {
         let id = self.name("instance");
-        self.agent.register(&callee(service, &id, port, free_port())).await;
+        let mut registration = callee(service, &id, port, free_port());
+        // The connections of a TCP check would count among those of the test.
+        registration["Connect"]["SidecarService"]["Check"] = registration["Check"].clone();
+        self.agent.register(&registration).await;
         self.sidecar(&id, program).await
     }
 
-    /// Starts the sidecar of a new caller once all instances are healthy, and returns it with its port for the service.
+    /// Starts the sidecar of a new caller, and returns it with its port for the service.
     pub async fn caller(&self, service: &str, program: &Program) -> (Sidecar, u16) {
-        until("all instances are healthy", 20 * SECOND, async || {
-            let count = async |query| self.agent.get(&format!("/v1/health/connect/{service}{query}")).await;
-            count("").await.as_array().map(Vec::len) == count("?passing").await.as_array().map(Vec::len)
-        })
-        .await;
         let (name, port) = (self.name("web"), free_port());
         let upstreams = json!([{ "DestinationName": service, "LocalBindPort": port }]);
         self.agent.register(&caller(&name, free_port(), &upstreams)).await;
