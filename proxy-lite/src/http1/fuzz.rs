@@ -1,7 +1,7 @@
 //! See [`crate::fuzz`].
 
 use super::body::{Body, Chunk, Source};
-use super::request::{self, ForwardedRequest, slots};
+use super::request::{self, ForwardedRequest, HEADERS_MAX, Refusal, slots};
 use super::response::{self, ORDINARY};
 use crate::config::HttpSettings;
 
@@ -13,6 +13,10 @@ pub(crate) fn request(bytes: &[u8], rules: &HttpSettings) {
     let mut written = Vec::new();
     sent.write(request.is_upgrade(), &mut written);
     let again = request::read(&written, &mut second, rules, Source::Connection);
+    // As with Envoy, the headers that the proxy adds count for the limit of the next proxy.
+    if memchr::memchr_iter(b'\n', &written).count() > HEADERS_MAX + 2 {
+        return assert!(matches!(again, Err(Refusal::TooLarge)));
+    }
     let Ok(Some(again)) = again else { panic!("the forwarded head is not a request: {}", written.escape_ascii()) };
     assert_eq!((again.length, again.method), (written.len(), request.method));
     assert_eq!((&again.path, &again.body), (&request.path, &request.body));
