@@ -173,7 +173,7 @@ impl Failure {
         }
     }
 
-    /// Whether the client can still get a reply or the response to another attempt. Otherwise its connection is reset.
+    /// Whether the client can still get a reply or the response to another attempt. Otherwise its connection is ended.
     pub(super) const fn has_reply(&self) -> bool {
         !matches!(self, Self::Truncated { .. } | Self::ClientGone)
     }

@@ -228,7 +228,7 @@ impl EndpointPool {
         let Some(own) = self.threads else { return false };
         let may_spread = || self.spreads_from.get().is_none_or(|from| clock::now() >= from);
         match connection.peer_threads() {
-            Some(threads) => count < threads / greatest_divisor(threads, own) && may_spread(),
+            Some(threads) => count < threads / gcd(threads, own) && may_spread(),
             None => self.connecting.get() > 0 && may_spread(),
         }
     }
@@ -302,8 +302,8 @@ fn may_share(target: &Target, want: Want) -> bool {
     }
 }
 
-const fn greatest_divisor(one: usize, other: usize) -> usize {
-    if other == 0 { one } else { greatest_divisor(other, one % other) }
+const fn gcd(one: usize, other: usize) -> usize {
+    if other == 0 { one } else { gcd(other, one % other) }
 }
 
 /// The limits for the silence of an endpoint. Applications get no pings unless the cluster asks for them.

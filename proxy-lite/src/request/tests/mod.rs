@@ -6,5 +6,6 @@ mod harness;
 mod hash;
 mod headers;
 mod mirrors;
+mod refusals;
 mod retries;
 mod websockets;
