@@ -10,6 +10,7 @@
 //! | datacenters with mesh gateways | [`Federation`] |
 //! | Envoy or weft's own proxy | [`Sidecar`] |
 //! | an application | [`Backend`] |
+//! | a network with a delay | [`Link`] |
 //! | an xDS stream | [`AdsClient`] |
 //! | the Helm chart with its controller | [`kubernetes::Installation`] |
 //!
@@ -33,6 +34,7 @@ mod http;
 mod isolation;
 pub mod kubernetes;
 pub mod like;
+mod link;
 mod mesh;
 mod pair;
 mod path;
@@ -40,6 +42,7 @@ mod process;
 mod scratch;
 mod server;
 mod sidecar;
+mod streaming;
 mod tls;
 mod until;
 mod upstream;
@@ -56,6 +59,7 @@ pub use clock::clock_offset;
 pub use cluster::Cluster;
 pub use datacenter::{Datacenter, Federation};
 pub use isolation::{in_own_network, in_own_process, skip, test_name};
+pub use link::Link;
 pub use mesh::{Instance, Mesh, OwnProxy, Plan, Protocol, callee, caller};
 pub use pair::{first_call, pair};
 pub use path::{Paths, Program, SidecarPath, serve};
@@ -63,6 +67,7 @@ pub use process::{Output, Process, binary, envoy_binary, repository, run};
 pub use scratch::Scratch;
 pub use server::{Server, Setup};
 pub use sidecar::{ProxyKind, SMALL_ENVOY, Sidecar, state_dir};
+pub use streaming::{AnyError, Chunks, HttpConnection, chunks, one_chunk, serve_http};
 pub use tls::{Handshake, Identity, OtherAuthority, any_server};
 pub use until::{SECOND, print_times, until, until_ok};
 pub use upstream::Upstream;
