@@ -5,6 +5,7 @@ use std::task::Poll;
 use super::failure::Failure;
 use super::forward::Forwarding;
 use super::wait::{before, unless_gone};
+use crate::clock;
 use crate::routes::Expired;
 use crate::upstream::{Choice, PoolError, PooledConn, Want};
 
@@ -19,10 +20,21 @@ impl Forwarding<'_> {
         if let Some(held) = ready.await {
             return Ok(held);
         }
-        let of_retries = || Some((state.as_ref()?.deadline(request.timeouts)?, Expired::Response));
-        let deadline = request.info.deadline.or_else(of_retries);
+        let (begun, timeouts) = (clock::now(), request.timeouts);
+        let of_retries = state.as_ref().and_then(|state| state.deadline(timeouts));
+        let deadlines = [
+            request.info.deadline,
+            of_retries.or(timeouts.response.map(|limit| begun + limit)).map(|until| (until, Expired::Response)),
+            timeouts.idle.map(|limit| (begun + limit, Expired::Idle)),
+        ];
+        let deadline = deadlines.into_iter().flatten().min_by_key(|(until, _)| *until);
         let taking = Box::pin(before(deadline, pools.take(&request.target, want, choice)));
-        unless_gone(client, taking).await??.map_err(|error| match error {
+        let taken = unless_gone(client, taking).await??;
+        // The response timeout begins when the request is complete, and a body is only read once there is a connection.
+        if of_retries.is_none() && request.body.0.is_done() {
+            request.timeouts.response = timeouts.response.map(|limit| limit.saturating_sub(clock::now() - begun));
+        }
+        taken.map_err(|error| match error {
             PoolError::NoneHealthy => Failure::NoHealthyEndpoint,
             PoolError::Overflow => Failure::Overflow,
             PoolError::Failed(why) => {
