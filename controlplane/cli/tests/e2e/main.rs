@@ -40,6 +40,7 @@ mod secure_xds;
 mod server_names;
 mod several_ports;
 mod timeouts;
+mod timeouts_agree;
 mod tokens;
 mod tokens_agree;
 mod tracing;
