@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Lints the shell scripts with shellcheck and the Python files with ruff, and checks the types of Python files other
-# than tests with mypy. lint-exempt.txt lists the files that are left out. `make clients` runs `go vet`.
+# than tests with mypy. lint-exempt.txt lists the files that are left out. `make clients` and grpc-interop.sh
+# run `go vet`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/env.sh

@@ -14,6 +14,7 @@ mod enforced;
 mod extensions;
 mod failing_instances;
 mod gateways;
+mod grpc_interop;
 mod h2spec;
 mod health;
 mod intentions_agree;
