@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use sha2::{Digest as _, Sha256};
+
 use crate::{DOMAIN_END, NAMESPACE, NameError, PARTITION};
 
 /// The label that precedes the name of a service, if the name alone would stand for another target. No port and no
@@ -139,6 +141,32 @@ impl ServerName {
         let labels = Labels { port: port.into(), service: service.into(), ..Labels::default() };
         Self { labels, place: Place::Peer(importer.into()), trust_domain: trust_domain.into() }
     }
+}
+
+/// The form of a server name that a TLS handshake carries. That has to be a DNS name (RFC 6066, 3), and TLS libraries refuse
+/// others, so labels that DNS does not allow are replaced by their hashes. Gateways accept both forms.
+#[must_use]
+pub fn for_tls(name: &str) -> String {
+    const LABEL_MAX: usize = 63;
+    const NAME_MAX: usize = 253;
+    let hashed = |text: &str| {
+        let hash = Sha256::digest(text.to_ascii_lowercase());
+        hash.iter().take(12).fold(String::from("_sha256-"), |label, byte| format!("{label}{byte:02x}"))
+    };
+    let is_valid = |label: &str| {
+        let has_valid_bytes = label.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
+        has_valid_bytes && (1..=LABEL_MAX).contains(&label.len()) && !label.starts_with('-') && !label.ends_with('-')
+    };
+    if name.is_empty() {
+        return String::new();
+    }
+    let mut labels =
+        Vec::from_iter(name.split('.').map(|label| if is_valid(label) { label.into() } else { hashed(label) }));
+    while labels.iter().map(|label| label.len() + 1).sum::<usize>() > NAME_MAX + 1 {
+        let first = labels.remove(0);
+        labels[0] = hashed(&format!("{first}.{}", labels[0]));
+    }
+    labels.join(".")
 }
 
 /// The end of the server names of all services that a cluster exports.

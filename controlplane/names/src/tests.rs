@@ -89,6 +89,23 @@ fn found(tags: impl Iterator<Item = (&'static str, String)>, statistic: &str) ->
     tags.filter_map(|(tag, regex)| Some((tag, value(&regex)?))).collect()
 }
 
+/// Proxies and gateways of different versions have to agree on these names.
+#[test]
+fn a_name_for_tls_has_only_labels_that_dns_allows() {
+    let for_tls = |labels: &str| server_name::for_tls(&format!("{labels}.default.dc1.internal.{DOMAIN}"));
+    assert_eq!(for_tls("_admin.v1.Api_2"), "_admin.v1.Api_2.default.dc1.internal.1-2.consul");
+    assert_eq!(for_tls("v1.API-"), "v1._sha256-095a635cc2551e0ffab2734d.default.dc1.internal.1-2.consul");
+    let label = Regex::new("^[[:word:]]([[:word:]-]{0,61}[[:word:]])?$").unwrap();
+    let long = vec!["a".repeat(60); 5].join(".");
+    let odd =
+        ["db:5432", "-a", "a..b", "é", &"a".repeat(64), &"a".repeat(65), &long, &format!("b.{long}")].map(for_tls);
+    for name in &odd {
+        assert!(name.len() <= 253 && name.split('.').all(|part| label.is_match(part)), "{name}");
+        assert!(name.ends_with(".default.dc1.internal.1-2.consul") && server_name::for_tls(name) == *name, "{name}");
+    }
+    assert_eq!(std::collections::BTreeSet::from_iter(&odd).len(), odd.len());
+}
+
 fn seeded(cases: u32) -> ProptestConfig {
     let seed = std::env::var("WEFT_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
     eprintln!("replay with WEFT_SEED={seed}");

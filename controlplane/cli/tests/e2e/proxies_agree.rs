@@ -10,7 +10,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use weft_testkit::Program::{Envoy, Own};
-use weft_testkit::{Backend, Http1, Line, Paths, Protocol, SECOND, repository, serve};
+use weft_testkit::{Backend, Http1, Paths, Protocol, SECOND, repository, serve};
 
 const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
 const GET: &str = "GET / HTTP/1.1\r\nhost: api\r\n\r\n";
@@ -261,13 +261,4 @@ async fn a_user_reaches_the_same_instance_through_both_proxies() {
         assert_eq!(reached[0], reached[1], "{balancer}");
         assert!(["a", "b", "c"].iter().all(|name| reached[0].contains(name)), "{reached:?}");
     }
-}
-
-#[tokio::test]
-async fn the_own_proxy_calls_a_service_whose_name_is_no_dns_label() {
-    let (paths, backend, service) = (Paths::start().await, Backend::tcp("api").await, "a".repeat(64));
-    let _callee = paths.instance(&service, backend.port, &Own(1)).await;
-    let (caller, port) = paths.caller(&service, &Own(1)).await;
-    assert_eq!(Line::open(port).await.unwrap().exchange("hello").await.unwrap(), "api hello");
-    assert!(caller.log().contains("calls through gateways will fail"));
 }

@@ -79,3 +79,24 @@ async fn a_subset_and_a_service_with_its_name_get_their_own_calls() {
         upstream.until_answered_by(answer).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn both_proxies_call_services_whose_names_dns_does_not_allow() {
+    let (federation, long) = (Federation::new().await, "A".repeat(64));
+    let [mut dc1, mut dc2] = federation.start().await;
+    let services = [long.as_str(), "api-"];
+    for service in services {
+        dc1.define(service, Protocol::Tcp).await;
+        dc2.start_service_with(service, Protocol::Tcp, ProxyKind::Own, "dc2").await;
+    }
+    dc2.start_gateway("");
+    let mut calls = Vec::new();
+    for (caller, sidecar) in [("web", ProxyKind::Own), ("shop", ProxyKind::Envoy)] {
+        let upstreams = services.map(|service| Upstream::new(service, Protocol::Tcp, "dc2", "remote").patient());
+        dc1.start_caller(caller, sidecar, &upstreams).await;
+        calls.extend(upstreams);
+    }
+    for upstream in calls {
+        upstream.until_answered_by("dc2").await;
+    }
+}

@@ -76,7 +76,7 @@ fn verifying(rules: &TlsRules, protocol: Protocol, (sni, spiffe_id): (&str, &str
     };
     let context = UpstreamTlsContext {
         common_tls_context: Some(common(rules, alpn, vec![exact(spiffe_id)], roots)),
-        sni: sni.to_owned(),
+        sni: weft_names::server_name::for_tls(sni),
         ..UpstreamTlsContext::default()
     };
     socket(any(&context))

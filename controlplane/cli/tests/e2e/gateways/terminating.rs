@@ -194,3 +194,16 @@ async fn a_terminating_gateway_originates_tls_and_demands_the_name() {
     agent.intend("web", "by-sni", "deny").await;
     until_ok("the intention holds", SECOND, async || closing_tcp(by_sni).await).await;
 }
+
+#[tokio::test]
+async fn the_own_proxy_calls_a_linked_service_whose_name_dns_does_not_allow() {
+    let (scratch, backend) = (Scratch::new(), Backend::tcp("db").await);
+    let agent = Agent::dev(&scratch).await;
+    external(&agent, "db-", ("127.0.0.1", backend.port), "1").await;
+    agent.write_config(&json!({ "Kind": "terminating-gateway", "Name": "out", "Services": [{ "Name": "*" }] })).await;
+    let [port] = register_caller(&agent, "web", ["db-"]).await;
+    let _web = Sidecar::own_sidecar_for(&scratch, &agent, "web").await;
+    let _gateway = Sidecar::gateway(&scratch, &agent, "terminating", "out", free_port(), &[]).await;
+    until_healthy(&agent, "out").await;
+    until_answer(port, "db").await;
+}

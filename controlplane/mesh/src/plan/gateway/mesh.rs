@@ -229,11 +229,19 @@ impl Forwarding {
             Entry::Vacant(vacant) => drop(vacant.insert(to)),
             Entry::Occupied(known) => self.ambiguous.extend((*known.get() != to).then(|| name.clone())),
         }
+        let in_tls = server_name::for_tls(&name);
+        if in_tls != name {
+            self.chains.entry(in_tls).or_insert_with(|| SniChain::Cluster(name.clone()));
+        }
         SniChain::Cluster(name)
     }
 
     fn add_chain(&mut self, server_name: &str, chain: SniChain) {
-        self.chains.entry(server_name.to_ascii_lowercase()).or_insert(chain);
+        let name = server_name.to_ascii_lowercase();
+        if let Some(domain) = name.strip_prefix("*.") {
+            self.chains.entry(format!("*.{}", server_name::for_tls(domain))).or_insert_with(|| chain.clone());
+        }
+        self.chains.entry(name).or_insert(chain);
     }
 }
 

@@ -116,7 +116,7 @@ impl Planner<'_> {
         let tls = self.origination(service, linked);
         for target in self.targets(service) {
             let server_name = target.sni(self.trust_domain);
-            if !self.server_names.insert(server_name.to_ascii_lowercase()) {
+            if !self.server_names.insert(weft_names::server_name::for_tls(&server_name.to_ascii_lowercase())) {
                 self.plan.notice(&about, format!("another service or subset has the server name {server_name}"));
                 continue;
             }

@@ -28,7 +28,8 @@ pub(super) fn listener(mesh: &Mesh, view: &StateView<'_>, spec: &TerminatingList
         let authorization = mesh.authorization(view, &inbound.service, inbound.protocol);
         let (Some(authorization), Some(linked)) = (&authorization.value, &inbound.linked) else { continue };
         notices.extend(authorization.notices.iter().cloned());
-        let server_names = vec![linked.server_name.to_ascii_lowercase()];
+        let name = linked.server_name.to_ascii_lowercase();
+        let server_names = Vec::from_iter(BTreeSet::from([weft_names::server_name::for_tls(&name), name]));
         chains.push(FilterChain {
             filter_chain_match: Some(FilterChainMatch { server_names, ..FilterChainMatch::default() }),
             ..inbound_chain(&linked.cluster, inbound, authorization, &settings.value)
