@@ -45,8 +45,8 @@ pub fn headers(bytes: &[u8]) {
 
 #[cfg(test)]
 mod tests {
+    use rand::RngExt as _;
     use rand::rngs::SmallRng;
-    use rand::{RngExt as _, SeedableRng as _};
 
     use super::*;
 
@@ -98,9 +98,7 @@ mod tests {
 
     #[test]
     fn damaged_messages_are_rejected_or_unambiguous() {
-        let seed = std::env::var("WEFT_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random);
-        println!("WEFT_SEED={seed}");
-        let mut rng = SmallRng::seed_from_u64(seed);
+        let mut rng = weft_testkit::seeded();
         let parsers: [Parser; 5] =
             [(request, &REQUESTS), (answer, &ANSWERS), (body, &BODIES), (frames, &FRAMES), (headers, &HEADERS)];
         for round in 0..20_000 {

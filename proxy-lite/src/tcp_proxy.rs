@@ -1,6 +1,5 @@
 //! The connections of a listener with a TCP proxy.
 
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::{Instant, SystemTime};
 
@@ -11,7 +10,7 @@ use crate::access_log::{Entry, Flags};
 use crate::address::NetAddr;
 use crate::clock;
 use crate::config::{Discovery, Protocol};
-use crate::conn::{Conn, Connection, tunnel};
+use crate::conn::{Conn, Connection, Ends, tunnel};
 use crate::listener::{ActiveListener, ListenerHandle, Service, Tcp};
 use crate::request::Check;
 use crate::stats::WorkerStats;
@@ -21,13 +20,14 @@ use crate::upstream::{Choice, Connected, PoolError, Pools, TRIES_MAX, Target, Wa
 /// Serves the TCP connections that a client tunnels through the streams of an HTTP/2 connection. RBAC rules apply to
 /// each of them.
 pub(crate) async fn serve_tunnels(conn: Conn, caller: Option<Rc<Peer>>, current: ListenerHandle, pools: Rc<Pools>) {
-    let ends = conn.addresses();
+    let ends = conn.ends;
     let serve = |stream| {
         let (caller, current, pools) = (caller.clone(), current.clone(), Rc::clone(&pools));
         spawn_local(async move {
             let mut down = Conn::of_stream(stream);
+            down.ends = ends;
             if is_tunnel(&mut down).await {
-                serve(down, ends, caller, current, pools).await;
+                serve(down, caller, current, pools).await;
             }
         });
     };
@@ -48,25 +48,16 @@ async fn is_tunnel(down: &mut Conn) -> bool {
     true
 }
 
-/// The remote and the local address of the client's connection.
-type Ends = Option<(SocketAddr, SocketAddr)>;
-
 /// Forwards a client's TCP connection to the cluster of the listener, until it ends or the RBAC rules deny the client.
-pub(crate) async fn serve(
-    mut down: Conn,
-    ends: Ends,
-    caller: Option<Rc<Peer>>,
-    current: ListenerHandle,
-    pools: Rc<Pools>,
-) {
+pub(crate) async fn serve(mut down: Conn, caller: Option<Rc<Peer>>, current: ListenerHandle, pools: Rc<Pools>) {
     let Some(live) = current.get() else { return };
     let Service::Tcp(tcp) = &live.service else { return };
     let Some(target) = tcp.target() else { return };
     WorkerStats::called();
     if matches!(target.cluster.discovery, Discovery::Called) {
-        return serve_called(down, ends, (&live, target), tcp).await;
+        return serve_called(down, (&live, target), tcp).await;
     }
-    let log = Log::begin(&live, target, ends, caller.as_deref());
+    let log = Log::begin(&live, target, down.ends, caller.as_deref());
     let is_admitted = may(tcp, caller.as_deref());
     if tcp.rules.is_some() {
         live.stats.judged(is_admitted);
@@ -98,7 +89,7 @@ pub(crate) async fn serve(
             let flags = match why {
                 PoolError::NoneHealthy => Flags::NO_HEALTHY_UPSTREAM,
                 PoolError::Overflow => Flags::UPSTREAM_OVERFLOW,
-                PoolError::Failed(_) => Flags::UPSTREAM_CONNECTION_FAILURE,
+                PoolError::Failed(..) => Flags::UPSTREAM_CONNECTION_FAILURE,
             };
             return log.write(&down, &Entry { flags, ..log.entry() });
         }
@@ -123,8 +114,8 @@ pub(crate) async fn serve(
 }
 
 /// Forwards a connection of the application to the address that it has called.
-async fn serve_called(mut down: Conn, ends: Ends, (live, target): (&ActiveListener, &Target), tcp: &Tcp) {
-    let log = Log::begin(live, target, ends, None);
+async fn serve_called(mut down: Conn, (live, target): (&ActiveListener, &Target), tcp: &Tcp) {
+    let log = Log::begin(live, target, down.ends, None);
     let Some(address) = down.called.map(NetAddr::Ip) else { return };
     let mut up = match connect(target, &address, Want::Raw).await {
         Ok(Connected::Single(up) | Connected::Shared(up, _)) => up,
@@ -158,7 +149,7 @@ struct Log<'a> {
 }
 
 impl<'a> Log<'a> {
-    fn begin(live: &'a ActiveListener, target: &'a Target, ends: Ends, caller: Option<&'a Peer>) -> Self {
+    fn begin(live: &'a ActiveListener, target: &'a Target, ends: Option<Ends>, caller: Option<&'a Peer>) -> Self {
         let ends = ends.map(|(remote, local)| (NetAddr::Ip(remote), NetAddr::Ip(local)));
         let cluster = &target.cluster.name;
         Self { live, cluster, caller, begun: Instant::now(), started: SystemTime::now(), ends }

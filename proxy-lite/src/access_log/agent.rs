@@ -129,7 +129,7 @@ pub(crate) fn refused_connection(entry: &Entry<'_>) {
 }
 
 /// Reports a TLS handshake if it has failed because of the client's certificate. The reasons begin as those of Envoy.
-pub(crate) fn refused_handshake(remote: Option<SocketAddr>, why: &HandshakeError) {
+pub(crate) fn refused_handshake(remote: SocketAddr, why: &HandshakeError) {
     let (reason, tls_properties) = match why {
         HandshakeError::Unwanted(id) => ("verify cert failed: SAN matcher", Some(with_peer(id))),
         HandshakeError::NoCertificate | HandshakeError::Certificate(_) | HandshakeError::Identity(_) => {
@@ -137,8 +137,7 @@ pub(crate) fn refused_handshake(remote: Option<SocketAddr>, why: &HandshakeError
         }
         HandshakeError::Other(_) => return,
     };
-    let remote = remote.map(NetAddr::Ip);
-    let common = common(&Entry { remote: remote.as_ref(), ..Entry::begun(SystemTime::now()) });
+    let common = common(&Entry { remote: Some(&NetAddr::Ip(remote)), ..Entry::begun(SystemTime::now()) });
     let common = AccessLogCommon { downstream_transport_failure_reason: reason.to_owned(), tls_properties, ..common };
     queue(|queues| &queues.refused_connections, || of_connection(common));
 }

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use socket2::SockRef;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::Conn;
 use super::deadline::Deadline;
@@ -20,6 +20,9 @@ const READS_MAX: usize = 16;
 
 /// How long the peer may take to acknowledge a GOAWAY, and to accept the last output.
 const END_MAX: Duration = Duration::from_secs(5);
+
+/// How long a client's connection may be without requests, as in Envoy.
+pub(crate) const IDLE_MAX: Duration = Duration::from_secs(3600);
 
 /// An HTTP/2 connection. Clones refer to the same connection.
 #[derive(Clone)]
@@ -81,6 +84,12 @@ impl Connection {
             }
         };
         let mut running = Box::pin(Task::new(connection.clone(), conn, on_event).run());
+        let gone = async {
+            tokio::select! {
+                () = gone => {}
+                () = connection.until_idle(IDLE_MAX) => {}
+            }
+        };
         let ended = tokio::select! {
             ended = &mut running => ended,
             () = gone => {
@@ -98,6 +107,17 @@ impl Connection {
         };
         if let Err(error) = ended {
             tracing::debug!(%error, "the connection of a client has failed");
+        }
+    }
+
+    /// Waits until the connection has had no stream for at least this time.
+    pub(super) async fn until_idle(&self, limit: Duration) {
+        const CHECKS: u32 = 10;
+        let (mut last, mut idle_checks) = (None, 0);
+        while idle_checks < CHECKS {
+            sleep(limit / CHECKS).await;
+            let before = std::mem::replace(&mut last, self.0.borrow().idle_after());
+            idle_checks = if last.is_some() && last == before { idle_checks + 1 } else { 0 };
         }
     }
 

@@ -10,36 +10,27 @@ mod tests;
 mod tunnel;
 mod unsent;
 
-use std::cell::RefCell;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use rustls::ProtocolVersion;
+use rustix::net::{SendFlags, send};
 use socket2::{SockRef, TcpKeepalive};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncWrite as _, Interest};
 use tokio::net::{TcpStream, UnixStream};
-use tokio_rustls::TlsStream;
-use tokio_util::io::poll_read_buf;
 
-pub(crate) use http2_connection::{Connection, Event, is_preface};
+pub(crate) use http2_connection::{Connection, Event, IDLE_MAX, is_preface};
 pub(crate) use tunnel::tunnel;
 
-use crate::buffer::{self, MUCH, READ_MAX};
-use crate::clock;
+use crate::address::NetAddr;
+use crate::buffer::{self, Reader};
 use crate::config::Keepalive;
 use crate::http2;
 use crate::stats::{Active, ClusterStats};
-use crate::tls::Socket;
+use crate::tls::{TlsSession, TlsStream};
 use deadline::Deadline;
-
-thread_local! {
-    /// The buffer into which this thread reads from its connections. Only the received bytes are copied to the buffer
-    /// of the connection.
-    static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_MAX]);
-}
 
 /// The default TCP keep-alive: a silent peer is probed after a minute.
 const KEEPALIVE: Keepalive = Keepalive { time: Some(Duration::from_secs(60)), interval: None, probes: None };
@@ -48,8 +39,12 @@ const KEEPALIVE: Keepalive = Keepalive { time: Some(Duration::from_secs(60)), in
 const UNSENT_MAX: u32 = 128 << 10;
 
 /// Sets the options of a TCP connection: small writes are not delayed, little waits in the kernel, and keep-alive detects
-/// a peer that is gone. The connections of a listening socket inherit its options.
-pub(crate) fn prepare(socket: &SockRef<'_>, keepalive: Option<&Keepalive>) -> io::Result<()> {
+/// a peer that is gone. The connections of a listening socket inherit its options. `address` is that of the server.
+pub(crate) fn prepare(socket: &SockRef<'_>, address: &NetAddr, keepalive: Option<&Keepalive>) -> io::Result<()> {
+    if matches!(address, NetAddr::Ip(address) if address.ip().is_loopback()) {
+        // Loopback has no congestion, and the pacing timers of an algorithm such as BBR would only cost time.
+        let _ = socket.set_tcp_congestion(b"reno");
+    }
     socket.set_tcp_nodelay(true)?;
     // Some sandboxes lack the option, and the connection works without it.
     let _ = socket.set_tcp_notsent_lowat(UNSENT_MAX);
@@ -67,18 +62,9 @@ pub(crate) fn prepare(socket: &SockRef<'_>, keepalive: Option<&Keepalive>) -> io
     socket.set_tcp_keepalive(&options)
 }
 
-/// What the TLS handshake with a client has negotiated.
-#[derive(Clone, Debug)]
-pub(crate) struct TlsSession {
-    /// The server name that the client has asked for (SNI).
-    pub(crate) server_name: Option<String>,
-    /// The TLS version: `TLSv1.2` or `TLSv1.3`.
-    pub(crate) version: &'static str,
-}
-
 pub(crate) enum Stream {
     Tcp(TcpStream),
-    Tls(Box<TlsStream<Socket>>),
+    Tls(Box<TlsStream>),
     Unix(UnixStream),
     Http2(http2::Stream),
     /// The proxy itself has made the request, so there is no client connection.
@@ -96,10 +82,19 @@ pub(crate) struct OwnClient {
 /// The maximum length of the response to a request that the proxy itself has made.
 const RESPONSE_MAX: usize = 1 << 20;
 
+/// The remote and the local address of a client's connection.
+pub(crate) type Ends = (SocketAddr, SocketAddr);
+
 pub(crate) struct Conn {
     stream: Stream,
+    /// `None`: the connection is not that of a client over TCP.
+    pub(crate) ends: Option<Ends>,
     /// The address that the client has called, if the kernel has redirected the connection.
     pub(crate) called: Option<SocketAddr>,
+    /// The client has announced that it sends nothing more, and its response is small enough to leave at once.
+    pub(crate) has_sent_all: bool,
+    /// The connection is closed after the message that is being written.
+    pub(crate) is_last_message: bool,
     pub(crate) input: Vec<u8>,
     pub(crate) output: Vec<u8>,
     /// The trailers of the request or response that is being written, as lines of text.
@@ -114,7 +109,7 @@ pub(crate) struct Conn {
     pub(crate) answer_deadline: Deadline,
     /// Counts the open connection in the statistics of its cluster.
     _open: Option<Active<ClusterStats>>,
-    reads_much: bool,
+    reader: Reader,
     /// `false`: TLS may still buffer written bytes, and has to be flushed.
     is_flushed: bool,
 }
@@ -123,7 +118,10 @@ impl Conn {
     pub(crate) fn new(stream: Stream) -> Self {
         Self {
             stream,
+            ends: None,
             called: None,
+            has_sent_all: false,
+            is_last_message: false,
             input: Vec::new(),
             output: Vec::new(),
             trailers: None,
@@ -133,14 +131,14 @@ impl Conn {
             request_deadline: Deadline::default(),
             answer_deadline: Deadline::default(),
             _open: None,
-            reads_much: false,
+            reader: Reader::default(),
             is_flushed: true,
         }
     }
 
-    /// The same connection with the address that its client has called; `None`: the kernel has not redirected it.
-    pub(crate) fn redirected_from(self, called: Option<SocketAddr>) -> Self {
-        Self { called, ..self }
+    /// The connection of a client. `called` replaces the local address if the kernel has redirected the connection.
+    pub(crate) fn of_client(stream: Stream, (remote, local): Ends, called: Option<SocketAddr>) -> Self {
+        Self { ends: Some((remote, called.unwrap_or(local))), called, ..Self::new(stream) }
     }
 
     /// Counts the connection as open in the statistics of its cluster, until it is dropped.
@@ -155,30 +153,17 @@ impl Conn {
     /// Reads from the connection once, appends the bytes to `input`, and returns their number; 0: the peer sends
     /// nothing more.
     pub(crate) fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        if let Stream::Http2(stream) = &self.stream {
-            let read = ready!(stream.poll_fill(cx, &mut self.input))?;
-            self.received += read as u64;
-            return Poll::Ready(Ok(read));
-        }
-        let read = if self.reads_much {
-            self.input.reserve(READ_MAX);
-            let read = poll_read_buf(Pin::new(&mut self.stream), cx, &mut self.input);
-            if read.is_pending() && self.input.is_empty() {
-                self.input = Vec::new();
-            }
-            ready!(read)?
-        } else {
-            let read = SCRATCH.with_borrow_mut(|scratch| {
-                let mut buffer = ReadBuf::new(scratch);
-                ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
-                buffer::prepare(&mut self.input);
-                self.input.extend_from_slice(buffer.filled());
-                Poll::Ready(io::Result::Ok(buffer.filled().len()))
-            });
-            ready!(read)?
-        };
-        clock::pass();
-        self.reads_much = read >= MUCH;
+        let Self { stream, reader, input, .. } = self;
+        let read = ready!(match stream {
+            Stream::Tcp(stream) => reader.poll_read(cx, stream, &[], input),
+            Stream::Unix(stream) => reader.poll_read(cx, stream, &[], input),
+            Stream::Tls(stream) => stream.poll_fill(cx, reader, input),
+            Stream::Http2(stream) => stream.poll_fill(cx, input),
+            Stream::Own(client) => match std::mem::take(&mut client.has_end) {
+                true => Poll::Ready(Ok(0)),
+                false => Poll::Pending,
+            },
+        })?;
         self.received += read as u64;
         Poll::Ready(Ok(read))
     }
@@ -187,28 +172,20 @@ impl Conn {
         std::future::poll_fn(|cx| self.poll_fill(cx)).await
     }
 
-    /// The remote and the local address of a TCP connection. The local one is that which the client has called.
-    pub(crate) fn addresses(&self) -> Option<(SocketAddr, SocketAddr)> {
-        let stream = self.tcp()?;
-        stream.peer_addr().ok().zip(self.called.or_else(|| stream.local_addr().ok()))
+    pub(crate) fn local_address(&self) -> Option<SocketAddr> {
+        self.tcp()?.local_addr().ok()
     }
 
     fn tcp(&self) -> Option<&TcpStream> {
         match &self.stream {
             Stream::Tcp(stream) => Some(stream),
-            Stream::Tls(stream) => Some(&stream.get_ref().0.stream),
+            Stream::Tls(stream) => Some(&stream.tcp),
             Stream::Unix(_) | Stream::Http2(_) | Stream::Own(_) => None,
         }
     }
 
-    /// The TLS session of a client's connection.
-    pub(crate) fn tls(&self) -> Option<TlsSession> {
-        let Stream::Tls(stream) = &self.stream else { return None };
-        let TlsStream::Server(stream) = &**stream else { return None };
-        let (_, session) = stream.get_ref();
-        let is_newest = session.protocol_version() == Some(ProtocolVersion::TLSv1_3);
-        let version = if is_newest { "TLSv1.3" } else { "TLSv1.2" };
-        Some(TlsSession { server_name: session.server_name().map(str::to_owned), version })
+    pub(crate) fn tls(&self) -> Option<&TlsSession> {
+        if let Stream::Tls(stream) = &self.stream { Some(&stream.session) } else { None }
     }
 
     pub(crate) const fn is_secured(&self) -> bool {
@@ -217,7 +194,7 @@ impl Conn {
 
     /// Whether the TLS handshake of the connection has negotiated this ALPN protocol.
     pub(crate) fn agreed_on(&self, protocol: &[u8]) -> bool {
-        matches!(&self.stream, Stream::Tls(stream) if stream.get_ref().1.alpn_protocol() == Some(protocol))
+        self.tls().is_some_and(|session| session.protocol.as_deref() == Some(protocol))
     }
 
     /// The response to a request that the proxy itself has made.
@@ -278,7 +255,8 @@ impl Conn {
             return sent;
         }
         while self.written < self.output.len() {
-            let written = ready!(self.stream.poll_write(cx, &self.output[self.written..]))?;
+            let written =
+                ready!(self.stream.poll_write(cx, &self.output[self.written..], is_last && self.is_last_message))?;
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
@@ -336,6 +314,9 @@ impl Conn {
     /// unread input, the kernel would reset it, and the peer could lose what it has not read yet.
     pub(crate) async fn linger(&mut self) {
         self.finish().await;
+        if self.has_sent_all && self.input.is_empty() {
+            return;
+        }
         while self.fill().await.is_ok_and(|read| read > 0) {
             self.input.clear();
         }
@@ -348,7 +329,7 @@ impl Conn {
         // truncation anyway.
         let _ = match &self.stream {
             Stream::Tcp(stream) => linger(SockRef::from(stream)),
-            Stream::Tls(stream) => linger(SockRef::from(&stream.get_ref().0.stream)),
+            Stream::Tls(stream) => linger(SockRef::from(&stream.tcp)),
             Stream::Unix(_) | Stream::Own(_) => Ok(()),
             Stream::Http2(stream) => {
                 stream.reset();
@@ -372,28 +353,21 @@ impl Conn {
     }
 }
 
-impl AsyncRead for Stream {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Tcp(stream) => Pin::new(stream).poll_read(cx, buffer),
-            Self::Tls(stream) => Pin::new(stream).poll_read(cx, buffer),
-            Self::Unix(stream) => Pin::new(stream).poll_read(cx, buffer),
-            // `Conn::poll_fill` reads from HTTP/2 streams directly, without this function.
-            Self::Http2(_) => Poll::Ready(Ok(())),
-            Self::Own(client) => match std::mem::take(&mut client.has_end) {
-                true => Poll::Ready(Ok(())),
-                false => Poll::Pending,
-            },
-        }
-    }
-}
-
 impl Stream {
-    /// Writes some of `bytes` to the connection, and returns their number.
-    fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    /// Writes some of `bytes` to the connection, and returns their number. `is_closing`: the connection is closed next.
+    fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8], is_closing: bool) -> Poll<io::Result<usize>> {
         match self {
+            // The kernel keeps the last segment until the connection is closed, and then sends it with the FIN.
+            Self::Tcp(stream) if is_closing => loop {
+                ready!(stream.poll_write_ready(cx))?;
+                let flags = SendFlags::MORE | SendFlags::NOSIGNAL;
+                match stream.try_io(Interest::WRITABLE, || Ok(send(&*stream, bytes, flags)?)) {
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                    written => return Poll::Ready(written),
+                }
+            },
             Self::Tcp(stream) => Pin::new(stream).poll_write(cx, bytes),
-            Self::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
+            Self::Tls(stream) => stream.poll_write(cx, bytes),
             Self::Unix(stream) => Pin::new(stream).poll_write(cx, bytes),
             // `Conn::poll_write_all` hands its output to HTTP/2 streams directly, without this function.
             Self::Http2(_) => Poll::Ready(Ok(0)),
@@ -411,7 +385,7 @@ impl Stream {
 
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
-            Self::Tls(stream) => Pin::new(stream).poll_flush(cx),
+            Self::Tls(stream) => stream.poll_flush(cx),
             Self::Tcp(_) | Self::Unix(_) | Self::Http2(_) | Self::Own(_) => Poll::Ready(Ok(())),
         }
     }
@@ -419,7 +393,7 @@ impl Stream {
     fn poll_shutdown(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
             Self::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
-            Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
+            Self::Tls(stream) => stream.poll_shutdown(cx),
             Self::Unix(stream) => Pin::new(stream).poll_shutdown(cx),
             // The end of the message has already closed the sending direction of the HTTP/2 stream.
             Self::Http2(_) | Self::Own(_) => Poll::Ready(Ok(())),

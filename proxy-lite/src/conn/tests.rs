@@ -11,9 +11,10 @@ use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::timeout;
+use weft_testkit::seeded;
 
 use super::{Conn, Connection, Event, Stream, prepare};
-use crate::http2::tests::seeded;
+use crate::address::NetAddr;
 
 const CALLS: usize = 30;
 
@@ -134,10 +135,21 @@ fn a_server_of_h2_sends_the_bodies_back() {
 #[tokio::test]
 async fn accepted_connections_inherit_the_options_of_their_listener() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    prepare(&SockRef::from(&listener), None).unwrap();
+    prepare(&SockRef::from(&listener), &NetAddr::Ip(listener.local_addr().unwrap()), None).unwrap();
     let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     let (accepted, _) = listener.accept().await.unwrap();
     let socket = SockRef::from(&accepted);
     assert!(socket.tcp_nodelay().unwrap() && socket.keepalive().unwrap());
+    assert!(socket.tcp_congestion().unwrap().starts_with(b"reno"));
     assert_eq!((socket.tcp_notsent_lowat().unwrap(), socket.tcp_keepalive_time().unwrap().as_secs()), (128 << 10, 60));
+}
+
+#[tokio::test]
+async fn a_connection_is_only_idle_without_streams() {
+    let (own, _other) = UnixStream::pair().unwrap();
+    let (connection, _running) = Connection::open(Conn::new(Stream::Unix(own)), None, drop);
+    let (stream, limit) = (connection.stream(), Duration::from_millis(10));
+    assert!(timeout(limit * 10, connection.until_idle(limit)).await.is_err());
+    drop(stream);
+    timeout(Duration::from_secs(60), connection.until_idle(limit)).await.unwrap();
 }

@@ -279,9 +279,7 @@ mod tests {
 
     #[test]
     fn encoded_headers_are_decoded_after_any_other_headers() {
-        let seed = std::env::var("WEFT_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random);
-        println!("WEFT_SEED={seed}");
-        let mut rng = <rand::rngs::SmallRng as rand::SeedableRng>::seed_from_u64(seed);
+        let mut rng = weft_testkit::seeded();
         let mut draw = |most: usize| rand::RngExt::random_range(&mut rng, 0..most);
         let (mut encoder, mut decoder) = (Encoder::new(), Decoder::new());
         for _ in 0..2000 {

@@ -21,7 +21,7 @@ mod stream;
 mod table;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
-pub(crate) mod tests;
+mod tests;
 
 pub(crate) use session::{Keepalive, Liveness, PREFACE, Session};
 pub(crate) use stream::Stream;

@@ -9,8 +9,8 @@ use rand::rngs::SmallRng;
 use tokio::time::Instant;
 
 use super::session::{GROWTH_MAX, STREAM_WINDOW_FREE, Session};
-use super::tests::seeded;
 use crate::buffer::READ_MAX;
+use weft_testkit::seeded;
 
 const REQUEST: &[u8] = b"POST / HTTP/1.1\r\nhost: a\r\n\r\n";
 const RESPONSE: &[u8] = b"HTTP/1.1 200 OK\r\n\r\n";

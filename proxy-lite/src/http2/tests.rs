@@ -2,9 +2,10 @@
 
 use std::sync::LazyLock;
 
+use rand::RngExt as _;
 use rand::rngs::SmallRng;
-use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::Instant;
+use weft_testkit::seeded;
 
 use super::frame::{self, Code, Kind, flag};
 use super::hpack::Encoder;
@@ -12,12 +13,6 @@ use super::session::{PREFACE, ResetCause, Session};
 
 /// The time stands still in these tests.
 static NOW: LazyLock<Instant> = LazyLock::new(Instant::now);
-
-pub(crate) fn seeded() -> SmallRng {
-    let seed = std::env::var("WEFT_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random);
-    println!("WEFT_SEED={seed}");
-    SmallRng::seed_from_u64(seed)
-}
 
 /// Transfers the output of each HTTP/2 session to the other one in pieces of any size, until both have no more output.
 fn settle(one: &mut Session, other: &mut Session, waiting: &mut [Vec<u8>; 2], rng: &mut SmallRng) {

@@ -65,7 +65,7 @@ pub(crate) fn adopt(
         sockets.iter().try_for_each(|socket| SockRef::from(socket).set_ip_transparent_v4(true))?;
     }
     if matches!(address, NetAddr::Ip(_)) {
-        sockets.iter().try_for_each(|socket| prepare(&SockRef::from(socket), None))?;
+        sockets.iter().try_for_each(|socket| prepare(&SockRef::from(socket), address, None))?;
     }
     let shared = sockets.iter().cycle().take(threads).map(OwnedFd::try_clone);
     shared
@@ -95,7 +95,7 @@ fn listen(address: SocketAddr, shared: bool, uses_tproxy: bool) -> io::Result<So
         // Without this, the kernel does not accept connections to the addresses of others.
         socket.set_ip_transparent_v4(true)?;
     }
-    prepare(&SockRef::from(&socket), None)?;
+    prepare(&SockRef::from(&socket), &NetAddr::Ip(address), None)?;
     socket.listen(BACKLOG)?;
     Ok(socket)
 }

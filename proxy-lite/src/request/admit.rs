@@ -17,12 +17,12 @@ use crate::access_log::agent::{self, RequestLine};
 use crate::address::NetAddr;
 use crate::clock;
 use crate::config::ClientCert;
-use crate::conn::{Conn, TlsSession};
+use crate::conn::Conn;
 use crate::filter::jwt::InvalidToken;
 use crate::filter::{RateLimits, Verdict};
 use crate::http1::request::{ForwardedRequest, Request, line};
 use crate::listener::{ActiveListener, Http, ListenerHandle, Service};
-use crate::tls::Peer;
+use crate::tls::{Peer, TlsSession};
 
 /// The client of an HTTP connection, and the decisions about it.
 pub(crate) struct Caller {
@@ -47,14 +47,14 @@ struct CachedDecision {
 impl Caller {
     /// `conn` is the connection of the client, and `peer` its identity.
     pub(crate) fn new(conn: &Conn, peer: Option<Rc<Peer>>) -> Rc<Self> {
-        let addresses = conn.addresses().map(|(remote, local)| (NetAddr::Ip(remote), NetAddr::Ip(local)));
+        let addresses = conn.ends.map(|(remote, local)| (NetAddr::Ip(remote), NetAddr::Ip(local)));
         let known = CachedDecision {
             forwarded_cert: None,
             verdict: Verdict::Denied,
             audited: Verdict::Denied,
             judged_by: None,
         };
-        Rc::new(Self { peer, addresses, tls: conn.tls(), known: RefCell::new(known) })
+        Rc::new(Self { peer, addresses, tls: conn.tls().cloned(), known: RefCell::new(known) })
     }
 
     /// Refuses a request with a local reply, or passes it on to the phase `route`.
@@ -137,7 +137,7 @@ impl Caller {
             peer: self.peer.as_deref(),
             own: live.secured.as_ref().map(|(_, identity)| &identity.own),
             server_name: self.tls.as_ref().and_then(|tls| tls.server_name.as_deref()),
-            tls_version: self.tls.as_ref().map(|tls| tls.version),
+            tls_version: self.tls.as_ref().map(|tls| if tls.is_tls_13 { "TLSv1.3" } else { "TLSv1.2" }),
             ..Entry::begun(started)
         }
     }

@@ -7,7 +7,8 @@ use super::forward::Forwarding;
 use super::wait::{before, unless_gone};
 use crate::clock;
 use crate::routes::Expired;
-use crate::upstream::{Choice, PoolError, PooledConn, Want};
+use crate::stats::UpstreamEvent;
+use crate::upstream::{Choice, ConnectError, PoolError, PooledConn, Want};
 
 impl Forwarding<'_> {
     pub(super) async fn connect(&mut self, want: Want) -> Result<PooledConn, Failure> {
@@ -29,7 +30,11 @@ impl Forwarding<'_> {
         ];
         let deadline = deadlines.into_iter().flatten().min_by_key(|(until, _)| *until);
         let taking = Box::pin(before(deadline, pools.take(&request.target, want, choice)));
-        let taken = unless_gone(client, taking).await??;
+        let taken = unless_gone(client, taking).await?.inspect_err(|failure| {
+            if matches!(failure, Failure::TimedOut(Expired::Response)) {
+                request.target.stats.happened(UpstreamEvent::Timeout);
+            }
+        })?;
         // The response timeout begins when the request is complete, and a body is only read once there is a connection.
         if of_retries.is_none() && request.body.0.is_done() {
             request.timeouts.response = timeouts.response.map(|limit| limit.saturating_sub(clock::now() - begun));
@@ -37,10 +42,11 @@ impl Forwarding<'_> {
         taken.map_err(|error| match error {
             PoolError::NoneHealthy => Failure::NoHealthyEndpoint,
             PoolError::Overflow => Failure::Overflow,
-            PoolError::Failed(why) => {
+            PoolError::Failed(address, error) => {
+                let why = format!("{address}: {error}");
                 tracing::debug!(cluster = request.target.cluster.name, "no endpoint accepts a connection: {why}");
                 outcome.upstream_failure = Some(why.into());
-                Failure::ConnectFailed
+                if error == ConnectError::TimedOut { Failure::ConnectTimedOut } else { Failure::ConnectFailed }
             }
         })
     }

@@ -87,7 +87,8 @@ pub(crate) enum ExchangeError {
     InvalidBody(ParseError),
     /// The response ended early, after a part of it was sent to the client, which has to see that the rest is missing.
     Truncated {
-        error: io::Error,
+        /// The timeout that has ended the response, or the failure of the endpoint.
+        cause: Result<Expired, io::Error>,
         /// The length or the chunks of the response show that a part is missing, also without a reset.
         is_framed: bool,
     },
@@ -216,6 +217,7 @@ pub(crate) async fn exchange(
     let is_upgraded = response.status == 101;
     let transfer = Transfer::new(response.body, response.framing);
     let (begun, mut transfer) = (clock::now(), Transfer { stays_open: is_upgraded, ..transfer });
+    client.is_last_message = !client_stays;
     if info.is_bridged && !transfer.body.is_done() {
         transfer.held_back = Some(head.clone());
     } else {
@@ -230,8 +232,9 @@ pub(crate) async fn exchange(
         })
     });
     let ended = ended.await;
+    client.has_sent_all &= transfer.carried < buffer::MUCH as u64;
     let is_framed = !response.ends_by_closing && client.stream().is_none();
-    let truncated = |error| Err(ExchangeError::Truncated { error, is_framed });
+    let truncated = |cause| Err(ExchangeError::Truncated { cause, is_framed });
     match ended {
         Ok(()) => {}
         // The client has received nothing of a response that is held back, so it can get an error response.
@@ -239,8 +242,8 @@ pub(crate) async fn exchange(
             client.output.clear();
             return Err(broken);
         }
-        Err(ExchangeError::TimedOut(_)) => return truncated(io::ErrorKind::TimedOut.into()),
-        Err(ExchangeError::NoResponse(error)) => return truncated(error),
+        Err(ExchangeError::TimedOut(expired)) => return truncated(Ok(expired)),
+        Err(ExchangeError::NoResponse(error)) => return truncated(Err(error)),
         Err(ExchangeError::InvalidBody(wrong)) => return Err(ExchangeError::ClientGone(io::Error::other(wrong))),
         Err(broken) => return Err(broken),
     }
@@ -325,7 +328,10 @@ impl Request {
         let limits = [
             (after(self.timeouts.response), Expired::Response),
             (after(self.attempt_timeout), Expired::Attempt),
-            (self.timeouts.idle.map(|idle| self.moved.1 + idle), Expired::Idle),
+            (
+                self.timeouts.idle.map(|idle| self.moved.1 + idle),
+                self.received.map_or(Expired::Upload, |_| Expired::Idle),
+            ),
         ];
         // Use the timer of a connection, and not of an HTTP/2 stream: only a connection can use it again for the next
         // request.

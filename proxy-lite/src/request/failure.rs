@@ -36,6 +36,7 @@ pub(super) enum Failure {
     /// A circuit breaker allows no more requests.
     Overflow,
     ConnectFailed,
+    ConnectTimedOut,
     /// The endpoint has ended the connection or stream before it responded.
     Reset,
     /// The endpoint has not processed the request, and says so.
@@ -51,6 +52,9 @@ pub(super) enum Failure {
     /// without a reset.
     Truncated {
         is_framed: bool,
+        /// The timeout that has ended the response. As in Envoy, it does not count against the endpoint: the client may
+        /// have chosen it, or may read slowly.
+        expired: Option<Expired>,
     },
     /// The client is gone, or has sent an invalid body.
     ClientGone,
@@ -146,6 +150,11 @@ impl Failure {
                 let effects = disconnected!(Endpoint, flags, "remote connection failure", "remote_connection_failure");
                 Effects { retry: Some(RetryReason::Connect), ..effects }
             }
+            Self::ConnectTimedOut => {
+                let flags = Flags::UPSTREAM_CONNECTION_FAILURE;
+                let effects = disconnected!(Endpoint, flags, "connection timeout", "connection_timeout");
+                Effects { retry: Some(RetryReason::Connect), ..effects }
+            }
             Self::Reset => reset(RetryReason::Reset),
             Self::Refused => reset(RetryReason::Refused),
             Self::InvalidResponse => Effects {
@@ -162,9 +171,10 @@ impl Failure {
                 event: Some(UpstreamEvent::Timeout),
                 ..Effects::timed_out(Endpoint, *expired)
             },
-            Self::TimedOut(Expired::Caller) => Effects::timed_out(Client, Expired::Caller),
+            Self::TimedOut(expired @ (Expired::Caller | Expired::Upload)) => Effects::timed_out(Client, *expired),
             Self::TimedOut(expired) => Effects::timed_out(Proxy, *expired),
-            Self::Truncated { .. } => Effects {
+            Self::Truncated { expired: Some(expired), .. } => Effects::timed_out(Proxy, *expired),
+            Self::Truncated { expired: None, .. } => Effects {
                 flags: Flags::UPSTREAM_REMOTE_RESET,
                 event: Some(UpstreamEvent::Reset),
                 ..new(Endpoint, 0, "")
@@ -222,13 +232,16 @@ impl<'a> Effects<'a> {
             Expired::Attempt => {
                 ("upstream request timeout", Flags::UPSTREAM_REQUEST_TIMEOUT, "upstream_per_try_timeout")
             }
-            Expired::Idle => ("stream timeout", Flags::STREAM_IDLE_TIMEOUT, "stream_idle_timeout"),
+            Expired::Idle | Expired::Upload => ("stream timeout", Flags::STREAM_IDLE_TIMEOUT, "stream_idle_timeout"),
             Expired::Call | Expired::Caller => {
                 ("downstream duration timeout", Flags::DURATION_TIMEOUT, "max_duration_timeout")
             }
         };
         let grpc_status = matches!(expired, Expired::Call | Expired::Caller).then_some(DEADLINE_EXCEEDED);
-        Self { grpc_status, ..Self::new(origin, 504, text).logged(flags, details) }
+        Self {
+            grpc_status,
+            ..Self::new(origin, if expired == Expired::Upload { 408 } else { 504 }, text).logged(flags, details)
+        }
     }
 }
 
@@ -244,6 +257,7 @@ mod tests {
             (Failure::EndpointTimedOut(Expired::Response), (Origin::Endpoint, None, timeout)),
             (Failure::TimedOut(Expired::Response), (Origin::Proxy, None, None)),
             (Failure::TimedOut(Expired::Caller), (Origin::Client, None, None)),
+            (Failure::Truncated { is_framed: true, expired: Some(Expired::Caller) }, (Origin::Proxy, None, None)),
         ] {
             let Effects { origin, retry, event, status, .. } = failure.effects();
             assert_eq!(((origin, retry, event), status), (wanted, 504));

@@ -80,7 +80,7 @@ pub(super) async fn forward(
     let after = match forwarding.run().await {
         Ok(after) => after,
         Err(failure) => {
-            let is_framed = matches!(failure, Failure::Truncated { is_framed: true });
+            let is_framed = matches!(failure, Failure::Truncated { is_framed: true, .. });
             match forwarding.fail(failure) {
                 Some(reply) => reply.send(client, request.info.keeps_alive && request.body.0.is_done()).await,
                 None if is_framed => After::Ends,
@@ -263,8 +263,10 @@ impl Forwarding<'_> {
                 return Unanswered::Hedged;
             }
             ExchangeError::TimedOut(expired) => {
-                held.answered_after(clock::now() - begun);
-                if expired == Expired::Caller {
+                if expired != Expired::Upload {
+                    held.answered_after(clock::now() - begun);
+                }
+                if matches!(expired, Expired::Caller | Expired::Upload) {
                     Failure::TimedOut(expired)
                 } else {
                     if let Some(stream) = held.conn.stream() {
@@ -298,9 +300,9 @@ impl Forwarding<'_> {
                 held.abandoned_after(waited);
                 Failure::ClientGone
             }
-            ExchangeError::Truncated { error, is_framed } => {
-                tracing::debug!(cluster, %error, "the response of an endpoint has ended early");
-                Failure::Truncated { is_framed }
+            ExchangeError::Truncated { cause, is_framed } => {
+                tracing::debug!(cluster, ?cause, "the response of an endpoint has ended early");
+                Failure::Truncated { is_framed, expired: cause.ok() }
             }
             ExchangeError::ClientGone(error) => {
                 tracing::debug!(cluster, %error, "a client is gone, or has sent an invalid body");

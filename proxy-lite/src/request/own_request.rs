@@ -1,6 +1,5 @@
 //! Requests that the proxy itself makes: copies for mirrors, and questions to authorization services.
 
-use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -61,7 +60,7 @@ impl OwnRequest {
         held.report(match &exchanged {
             Ok(done) => done.status < 500,
             // A stream that lasts longer than its copy may take is no failure of the endpoint.
-            Err(ExchangeError::Truncated { error, .. }) => error.kind() == io::ErrorKind::TimedOut,
+            Err(ExchangeError::Truncated { cause, .. }) => cause.is_ok(),
             Err(_) => false,
         });
         let done = exchanged.ok()?;

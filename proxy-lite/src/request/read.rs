@@ -12,12 +12,11 @@ use super::record::Record;
 use super::reply::LocalReply;
 use super::serve::{Next, Reply};
 use crate::clock;
-use crate::conn::Conn;
+use crate::conn::{Conn, IDLE_MAX};
 use crate::http1::request::{self, Refusal};
 use crate::listener::{ActiveListener, ListenerHandle, Service};
 
-/// How long a client's connection may be idle between two requests, and how long the head of a request may take.
-const REST_MAX: Duration = Duration::from_secs(3600);
+/// How long the head of a request may take.
 const HEAD_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// A future that is ready once an idle client connection should be closed.
@@ -38,6 +37,7 @@ pub(super) async fn read<'a>(
             let mut slots = request::slots();
             match request::read(&client.input, &mut slots, &http.settings, source(client)) {
                 Ok(Some(mut request)) => {
+                    client.has_sent_all = !request.keeps_alive && request.body.is_done();
                     // The response announces the end of the connection, so that the client sends no further request.
                     request.keeps_alive &= !current.is_over();
                     return Some(caller.admit(&live, http, &request));
@@ -46,7 +46,7 @@ pub(super) async fn read<'a>(
                 Err(refusal) => return Some(refused(refusal, &live)),
             }
         }
-        let limit = if client.input.is_empty() { REST_MAX } else { HEAD_TIME_MAX };
+        let limit = if client.input.is_empty() { IDLE_MAX } else { HEAD_TIME_MAX };
         // The timeout applies to the whole head of the request, not to each piece of it.
         let deadline = if client.input.is_empty() {
             clock::now() + limit

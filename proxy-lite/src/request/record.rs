@@ -178,10 +178,10 @@ impl Record {
     }
 
     pub(super) fn upstream(&self, held: &PooledConn) -> Upstream {
-        let local = self.live.logs.has_upstream_local.then(|| held.conn.addresses()).flatten();
+        let local = self.live.logs.has_upstream_local.then(|| held.conn.local_address()).flatten();
         Upstream {
             address: held.address().clone(),
-            local: local.map(|(_, local)| NetAddr::Ip(local)),
+            local: local.map(NetAddr::Ip),
             protocol: protocol(held.conn.stream().is_some()),
         }
     }

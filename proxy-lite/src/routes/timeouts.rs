@@ -32,6 +32,8 @@ pub(crate) enum Expired {
     /// The timeout for the beginning of the response to one attempt.
     Attempt,
     Idle,
+    /// The idle timeout, before the whole request has arrived. It does not show that the endpoint is slow.
+    Upload,
     /// The timeout of a route for a whole gRPC call.
     Call,
     /// The deadline that a gRPC client has chosen. It does not show that the endpoint is slow.

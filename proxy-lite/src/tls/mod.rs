@@ -2,10 +2,15 @@
 
 mod alpn;
 mod certs_json;
+mod handshake;
 mod handshake_error;
 mod peer;
+mod records;
 mod secret;
-mod socket;
+mod stream;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;
 mod transport;
 mod verifier;
 
@@ -16,26 +21,26 @@ use std::time::{Duration, SystemTime};
 
 use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
-use rustls::pki_types::{ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{CipherSuite, ClientConfig, ServerConfig};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 pub(crate) use alpn::{HTTP_1, HTTP_2, TUNNELS};
 pub(crate) use certs_json::certs_json;
+pub(crate) use handshake::TlsSession;
 pub(crate) use handshake_error::HandshakeError;
 pub(crate) use peer::Peer;
 pub(crate) use secret::{Leaf, Roots, SecretContent};
-pub(crate) use socket::Socket;
+pub(crate) use stream::TlsStream;
 pub(crate) use transport::Transport;
 
 use crate::matcher::TextMatcher;
 use alpn::accepted;
 use verifier::ChainOnly;
 
-/// The timeout of a TLS handshake.
+/// The timeout of a client's TLS handshake. For endpoints, the connect timeout of their cluster applies.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 
 /// A connection stops taking new requests at most this long before one of its certificates expires.
@@ -99,6 +104,7 @@ impl Identity {
         // No TLS session resumption: it would accept a certificate that has expired, or whose root was removed.
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
+        server.enable_secret_extraction = true;
         let servers = Arc::new(ChainOnly::new(Arc::clone(&roots.store), &provider));
         let mut client = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions)?
@@ -106,6 +112,7 @@ impl Identity {
             .with_custom_certificate_verifier(servers)
             .with_client_auth_cert(chain, key)?;
         client.resumption = Resumption::disabled();
+        client.enable_secret_extraction = true;
         let own = Peer::read(&leaf.chain).map_err(anyhow::Error::msg)?;
         Ok(Self {
             leaf: Arc::clone(leaf),
@@ -158,12 +165,11 @@ impl Identity {
         stream: TcpStream,
         wanted: &Transport,
         is_http: bool,
-    ) -> Result<(TlsStream<Socket>, Rc<Peer>), HandshakeError> {
-        let acceptor = TlsAcceptor::from(Arc::clone(&self.servers[usize::from(is_http)]));
-        let shaken = timeout(HANDSHAKE_MAX, acceptor.accept(Socket::new(stream))).await;
-        let stream: TlsStream<Socket> = shaken.map_err(|_| late())??.into();
-        let peer = self.proven(&stream, &wanted.peers)?;
-        Ok((stream, peer))
+    ) -> Result<(TlsStream, Rc<Peer>), HandshakeError> {
+        let late = |_| HandshakeError::Other("the TLS handshake has timed out".to_owned());
+        let accepting = handshake::accept(stream, Arc::clone(&self.servers[usize::from(is_http)]));
+        let (stream, certificates) = timeout(HANDSHAKE_MAX, accepting).await.map_err(late)??;
+        Ok((stream, self.proven(&certificates, &wanted.peers)?))
     }
 
     /// Connects to an endpoint that has one of the SPIFFE ids in `wanted`.
@@ -175,21 +181,20 @@ impl Identity {
         stream: TcpStream,
         wanted: &Transport,
         protocols: Vec<Vec<u8>>,
-    ) -> Result<TlsStream<Socket>, HandshakeError> {
+    ) -> Result<TlsStream, HandshakeError> {
         // The server name is only sent (SNI), and not verified: the identity of the endpoint is its SPIFFE id.
-        // rustls sends none for an IP address, and cannot send one that is no DNS name.
-        let name = ServerName::try_from(wanted.server_name.clone()).unwrap_or_else(|_| Ipv4Addr::UNSPECIFIED.into());
-        let connector = TlsConnector::from(Arc::clone(&self.client));
-        let connecting = connector.with_alpn(protocols).connect(name, Socket::new(stream));
-        let stream: TlsStream<Socket> = timeout(HANDSHAKE_MAX, connecting).await.map_err(|_| late())??.into();
-        self.proven(&stream, &wanted.peers)?;
+        // rustls sends none for an IP address, which stands for a missing name.
+        let name = ServerName::try_from(weft_names::server_name::for_tls(&wanted.server_name));
+        let name = name.unwrap_or_else(|_| Ipv4Addr::UNSPECIFIED.into());
+        let connecting = handshake::connect(stream, Arc::clone(&self.client), name, protocols);
+        let (stream, certificates) = connecting.await?;
+        self.proven(&certificates, &wanted.peers)?;
         Ok(stream)
     }
 
     /// The peer of a TLS connection, if it has one of the `wanted` SPIFFE ids, signed by a CA of that trust domain.
-    fn proven(&self, stream: &TlsStream<Socket>, wanted: &[TextMatcher]) -> Result<Rc<Peer>, HandshakeError> {
-        let peer =
-            Peer::of(stream.get_ref().1.peer_certificates().unwrap_or_default()).map_err(HandshakeError::Identity)?;
+    fn proven(&self, certificates: &[CertificateDer<'_>], wanted: &[TextMatcher]) -> Result<Rc<Peer>, HandshakeError> {
+        let peer = Peer::of(certificates).map_err(HandshakeError::Identity)?;
         if self.roots.has_domains() && !self.believes(&peer) {
             return Err(HandshakeError::Identity(format!("a CA of another trust domain has signed {}", peer.id)));
         }
@@ -198,10 +203,6 @@ impl Identity {
             false => Err(HandshakeError::Unwanted(peer.id.clone())),
         }
     }
-}
-
-fn late() -> HandshakeError {
-    HandshakeError::Other("the TLS handshake has timed out".to_owned())
 }
 
 /// The cryptography for TLS with only these cipher suites, in this order of preference.

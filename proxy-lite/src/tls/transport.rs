@@ -1,7 +1,6 @@
 //! The mutual TLS settings of a transport socket.
 
 use rustls::CipherSuite;
-use rustls::pki_types::ServerName;
 use weft_proto::envoy::core::{TransportSocket, transport_socket};
 use weft_proto::envoy::extension::tls::common_tls_context::ValidationContextType;
 use weft_proto::envoy::extension::tls::tls_parameters::TlsProtocol;
@@ -71,11 +70,6 @@ impl Transport {
     }
 
     fn read(common: Option<CommonTlsContext>, server_name: String) -> Result<Self, Fault> {
-        if !server_name.is_empty() && ServerName::try_from(server_name.as_str()).is_err() {
-            tracing::warn!(
-                "calls through gateways will fail: the server name {server_name} is no DNS name, and is not sent"
-            );
-        }
         let common = common.ok_or("the transport socket has no common_tls_context")?;
         only!(common, reads [tls_params, tls_certificate_sds_secret_configs, validation_context_type, alpn_protocols]);
         let Some(ValidationContextType::CombinedValidationContext(validation)) = common.validation_context_type else {

@@ -68,7 +68,7 @@ async fn establish(target: &Target, address: &NetAddr, want: Want) -> Result<Con
     };
     let stream = stream.map_err(|error| error.to_string())?;
     if let Stream::Tcp(stream) = &stream {
-        let prepared = prepare(&SockRef::from(stream), target.cluster.connections.keepalive.as_ref());
+        let prepared = prepare(&SockRef::from(stream), address, target.cluster.connections.keepalive.as_ref());
         prepared.map_err(|error| error.to_string())?;
     }
     match (stream, &target.identity, &target.cluster.transport) {
@@ -82,7 +82,7 @@ async fn establish(target: &Target, address: &NetAddr, want: Want) -> Result<Con
                 }
             });
             let stream = connected.map_err(|why| why.to_string())?;
-            let agreed = stream.get_ref().1.alpn_protocol().map(<[u8]>::to_vec);
+            let agreed = stream.session.protocol.clone();
             let conn = Conn::new(Stream::Tls(Box::new(stream))).counted(open);
             Ok(match agreed.as_deref() {
                 Some(TUNNELS) => Connected::Shared(conn, true),

@@ -3,7 +3,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::pin::Pin;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -24,7 +24,12 @@ use crate::tls::Identity;
 
 /// A sidecar with more worker threads gets a further connection once each one has this number of streams.
 const SPREAD_FROM: usize = 2;
-/// How long requests wait for such a connection. If it takes longer or fails, the open ones get all streams for a while.
+/// The kernel's buffers limit what a TCP connection moves in a round trip. So on a long link, streams get connections of
+/// their own: one for each such part of the round trip time, up to this number.
+const ROUND_TRIP_PART: Duration = Duration::from_millis(5);
+const LONG_LINK_MAX: usize = 16;
+/// How long requests wait for a further connection, beyond the round trips that it needs. If it takes longer or fails,
+/// the open ones get all streams for a while.
 const SPREAD_WAIT: Duration = Duration::from_millis(300);
 const SPREAD_PAUSE: Duration = Duration::from_secs(10);
 
@@ -43,7 +48,9 @@ pub(super) struct EndpointPool {
     shared: RefCell<Vec<Shared>>,
     /// The number of streams so far.
     streams: Cell<u64>,
-    /// Until then, no connection is opened only to reach a further thread of the endpoint.
+    /// The shortest round trip time to a sidecar so far.
+    round_trip: Cell<Option<Duration>>,
+    /// Until then, no connection is opened while another one has room.
     spreads_from: Cell<Option<Instant>>,
     /// The endpoint has negotiated a protocol without streams, so a connection carries one request at a time.
     is_single: Cell<bool>,
@@ -138,20 +145,16 @@ impl EndpointPool {
         want: Want,
     ) -> Result<(Opened, bool), ConnectError> {
         let may_share = may_share(target, want);
+        let mut has_waited = false;
         loop {
             if let Some(opened) = std::future::poll_fn(|cx| Poll::Ready(self.at_once(cx, target, want))).await {
                 return Ok((opened, true));
             }
             if may_share && self.shared.borrow().iter().any(|one| one.connection.has_room()) {
-                // The request could use an open connection, and only waits for one to a further thread.
-                let ready =
-                    || self.shared.borrow().iter().filter(|one| one.connection.peer_threads().is_some()).count();
-                let before = ready();
-                let connected = self.connected.notified();
-                self.connect_in_background(Arc::clone(target), endpoint);
-                if timeout(SPREAD_WAIT, connected).await.is_err() || ready() <= before {
-                    self.spreads_from.set(after(Some(SPREAD_PAUSE)));
+                if let Some(opened) = has_waited.then(|| self.stream(target, false)).flatten() {
+                    return Ok((opened, true));
                 }
+                has_waited = self.wait_for_further(target, endpoint).await;
                 continue;
             }
             if !may_share || self.is_single.get() || self.connecting.get() == 0 {
@@ -163,7 +166,7 @@ impl EndpointPool {
             }
         }
         // Circuit breakers do not count an attempt without its request, so only one goes on.
-        let goes_on = self.threads.is_some() && target.identity.is_some() && self.connecting.get() == 0;
+        let goes_on = self.threads.is_some() && self.connecting.get() == 0;
         // The future that opens a connection is in a box, because it is large and rarely needed.
         let attempt = Box::pin(Connecting::begin(self).connect(Arc::clone(target), endpoint, want));
         match if goes_on { Attempt(Some(attempt)).result().await } else { attempt.await } {
@@ -177,31 +180,48 @@ impl EndpointPool {
         }
     }
 
+    /// Opens a further connection for a request that could use an open one, and waits for those that are being opened.
+    /// `false`: it has only waited for the settings of the first connection.
+    async fn wait_for_further(self: &Rc<Self>, target: &Arc<Target>, endpoint: usize) -> bool {
+        let wanted = self.wanted(&self.shared.borrow());
+        if wanted.is_some_and(|(count, _)| self.shared.borrow().len() + self.connecting.get() < count) {
+            self.connect_in_background(Arc::clone(target), endpoint);
+        }
+        let opened = async {
+            while self.connecting.get() > 0 && (wanted.is_some() || self.wanted(&self.shared.borrow()).is_none()) {
+                self.connected.notified().await;
+            }
+        };
+        if timeout(SPREAD_WAIT + 3 * self.round_trip.get().unwrap_or_default(), opened).await.is_err() {
+            self.spreads_from.set(after(Some(SPREAD_PAUSE)));
+        }
+        wanted.is_some()
+    }
+
     /// Finds out whether a silent endpoint answers again.
     pub(super) fn probe(self: &Rc<Self>, target: Arc<Target>, endpoint: usize) {
-        if self.probed.get().is_none_or(|probed| clock::now() >= probed + PROBE_EVERY) {
+        if self.connecting.get() == 0 && self.probed.get().is_none_or(|probed| clock::now() >= probed + PROBE_EVERY) {
             self.probed.set(Some(clock::now()));
             self.connect_in_background(target, endpoint);
         }
     }
 
-    /// Opens a connection without a request, unless an attempt is under way.
+    /// Opens a connection without a request.
     fn connect_in_background(self: &Rc<Self>, target: Arc<Target>, endpoint: usize) {
-        if self.connecting.get() == 0 {
-            drop(Attempt(Some(Box::pin(Connecting::begin(self).connect(target, endpoint, Want::Fresh)))));
-        }
+        drop(Attempt(Some(Box::pin(Connecting::begin(self).connect(target, endpoint, Want::Fresh)))));
     }
 
     /// An idle connection to the endpoint, or a new stream of an open HTTP/2 connection.
     pub(super) fn at_once(&self, cx: &mut Context<'_>, target: &Target, want: Want) -> Option<Opened> {
-        let stream = may_share(target, want).then(|| self.stream(target)).flatten();
+        let stream = may_share(target, want).then(|| self.stream(target, true)).flatten();
         // An idle connection to an endpoint that speaks HTTP/2 is from the time before its protocol has changed.
         let may_reuse = want == Want::Any && target.speaks() != Protocol::Http2;
         stream.or_else(|| may_reuse.then(|| self.waiting(cx, target)).flatten())
     }
 
-    /// A new stream of the least busy HTTP/2 connection to the endpoint; `None`: a further connection is needed.
-    fn stream(&self, target: &Target) -> Option<Opened> {
+    /// A new stream of the least busy HTTP/2 connection to the endpoint; `None`: a further connection is needed, or
+    /// is wanted by a request that `may_wait`.
+    fn stream(&self, target: &Target, may_wait: bool) -> Option<Opened> {
         let mut shared = self.shared.borrow_mut();
         let (is_for_tunnels, settings) = (target.speaks() == Protocol::Tcp, &target.cluster.connections);
         shared.retain(|one| {
@@ -213,24 +233,27 @@ impl EndpointPool {
             }
             !one.connection.is_draining()
         });
-        let count = shared.len();
-        let with_room = shared.iter_mut().filter(|one| one.connection.has_room());
-        let least = with_room.min_by_key(|one| (one.connection.load(), one.used_at))?;
-        if least.connection.load() >= SPREAD_FROM && self.needs_more(count, &least.connection) {
+        let with_room = shared.iter().enumerate().filter(|(_, one)| one.connection.has_room());
+        let (load, _, least) = with_room.map(|(index, one)| (one.connection.load(), one.used_at, index)).min()?;
+        if may_wait && load > 0 && self.needs_more(&shared, load) {
             return None;
         }
-        self.stream_of(least, target)
+        self.stream_of(&mut shared[least], target)
     }
 
-    /// Whether this number of connections reaches too few threads of the endpoint. The endpoint gives the connections of a
-    /// caller to its threads in turn, so all get the same load if the caller's threads together open a multiple of them.
-    fn needs_more(&self, count: usize, connection: &Connection) -> bool {
-        let Some(own) = self.threads else { return false };
-        let may_spread = || self.spreads_from.get().is_none_or(|from| clock::now() >= from);
-        match connection.peer_threads() {
-            Some(threads) => count < threads / gcd(threads, own) && may_spread(),
-            None => self.connecting.get() > 0 && may_spread(),
-        }
+    /// Whether a stream should get a further connection, because each of the open ones has at least this `load`.
+    fn needs_more(&self, shared: &[Shared], load: usize) -> bool {
+        let is_short = match self.wanted(shared) {
+            Some((count, from)) => shared.len() < count && load >= from,
+            None => self.threads.is_some() && self.connecting.get() > 0,
+        };
+        is_short && self.spreads_from.get().is_none_or(|from| clock::now() >= from)
+    }
+
+    /// The result of [`connections_for`] this endpoint; `None`: its settings have not arrived.
+    fn wanted(&self, shared: &[Shared]) -> Option<(usize, usize)> {
+        let peer = shared.iter().find_map(|one| one.connection.peer_threads())?;
+        Some(connections_for(self.threads?, peer, self.round_trip.get().unwrap_or_default()))
     }
 
     fn stream_of(&self, shared: &mut Shared, target: &Target) -> Option<Opened> {
@@ -302,6 +325,17 @@ fn may_share(target: &Target, want: Want) -> bool {
     }
 }
 
+/// How many connections each of this proxy's `own` threads opens to a sidecar with `peer` threads, and how many streams
+/// each connection has before a further one is opened. The sidecar gives the connections of a caller to its threads in
+/// turn, so all get the same load if the caller's threads together open a multiple of them.
+fn connections_for(own: usize, peer: usize, round_trip: Duration) -> (usize, usize) {
+    let for_threads = (peer / gcd(peer, own)).max(1);
+    match (round_trip.as_millis() / ROUND_TRIP_PART.as_millis()).min(LONG_LINK_MAX as u128) as usize {
+        ..2 => (for_threads, SPREAD_FROM),
+        for_link => (for_link.next_multiple_of(for_threads), 1),
+    }
+}
+
 const fn gcd(one: usize, other: usize) -> usize {
     if other == 0 { one } else { gcd(other, one % other) }
 }
@@ -334,6 +368,7 @@ impl Connecting {
 
     async fn connect(self, target: Arc<Target>, endpoint: usize, want: Want) -> Result<Established, ConnectError> {
         let (pool, load) = (Rc::clone(&self.0), Arc::clone(target.balance.load(endpoint)));
+        let begun = Instant::now();
         let connected = connect(&target, &target.endpoints.list[endpoint].address, want).await;
         target.stats.connected(connected.is_ok());
         match connected {
@@ -358,10 +393,17 @@ impl Connecting {
             Connected::Shared(conn, is_for_tunnels) => {
                 pool.is_single.set(false);
                 // The requests that wait for a sidecar need the number of its threads, which is in its settings.
-                let mut connecting = target.identity.is_some().then_some(self);
+                let is_first = target.identity.is_some() && pool.wanted(&pool.shared.borrow()).is_none();
+                let mut connecting = is_first.then_some(self);
+                let (measured, opened) = (target.identity.as_ref().map(|_| Rc::downgrade(&pool)), Instant::now());
                 let on_event = move |event| {
                     if matches!(event, Event::Silent) {
                         load.set_silent(true);
+                    }
+                    if let (Some(pool), Event::Ready) = (measured.as_ref().and_then(Weak::upgrade), event) {
+                        // The handshakes of TCP and TLS take two round trips, and the settings another one.
+                        let took = ((opened - begun) / 2).min(opened.elapsed());
+                        pool.round_trip.set(Some(pool.round_trip.get().map_or(took, |least| least.min(took))));
                     }
                     drop(connecting.take());
                 };
@@ -391,5 +433,21 @@ impl Drop for Connecting {
     fn drop(&mut self) {
         self.0.connecting.set(self.0.connecting.get() - 1);
         self.0.connected.notify_waiters();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn more_threads_and_longer_links_get_more_connections() {
+        let wanted = |own, peer, millis| connections_for(own, peer, Duration::from_millis(millis));
+        assert_eq!(
+            [wanted(1, 1, 0), wanted(2, 8, 9), wanted(3, 8, 1), wanted(8, 2, 1)],
+            [(1, 2), (4, 2), (8, 2), (1, 2)]
+        );
+        assert_eq!([wanted(1, 1, 10), wanted(1, 1, 50), wanted(2, 8, 50)], [(2, 1), (10, 1), (12, 1)]);
+        assert_eq!(wanted(1, 1, 5000), (16, 1));
     }
 }

@@ -12,7 +12,7 @@ mod pool;
 mod target;
 
 pub(crate) use balance::Balance;
-pub(crate) use connect::{Connected, connect};
+pub(crate) use connect::{ConnectError, Connected, connect};
 pub(crate) use health_check::HealthChecks;
 pub(crate) use pool::{Choice, PoolError, PooledConn, Pools, TRIES_MAX, Want};
 pub(crate) use target::{Target, same};

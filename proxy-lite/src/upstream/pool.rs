@@ -48,8 +48,8 @@ pub(crate) enum PoolError {
     NoneHealthy,
     /// A circuit breaker allows no more requests.
     Overflow,
-    /// None of the endpoints that were tried accepts a connection.
-    Failed(String),
+    /// None of the endpoints that were tried accepts a connection. This one was the last.
+    Failed(NetAddr, ConnectError),
 }
 
 /// The kind of connection that a request needs.
@@ -248,7 +248,7 @@ impl Pools {
                 Ok((Opened { conn, usage }, is_used)) => {
                     return Ok(PooledConn { conn, is_used, usage, call, _request: request });
                 }
-                Err(why) => failure = PoolError::Failed(format!("{}: {why}", target.endpoints.list[chosen].address)),
+                Err(why) => failure = PoolError::Failed(target.endpoints.list[chosen].address.clone(), why),
             }
             slots.report(chosen, 503);
             tried.push(chosen);

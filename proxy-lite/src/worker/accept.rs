@@ -7,8 +7,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use rustls::CipherSuite;
 use rustls::server::Acceptor;
-use rustls::{CipherSuite, ProtocolVersion};
 use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
@@ -19,7 +19,7 @@ use super::{Shared, Socket, age_max, suites};
 use crate::access_log::Entry;
 use crate::address::NetAddr;
 use crate::config::{self, ConnectionSource};
-use crate::conn::{Conn, Stream, is_preface};
+use crate::conn::{Conn, IDLE_MAX, Stream, is_preface};
 use crate::listener::{ActiveListener, ListenerHandle, Service};
 use crate::request::{self, Caller};
 use crate::stats::DownstreamEvent;
@@ -40,8 +40,7 @@ const CLIENT_HELLO_MAX: usize = 16 << 10;
 /// The pause before an incomplete handshake is read again.
 const PEEK_AGAIN: Duration = Duration::from_millis(5);
 
-/// How long a client may take to send its first bytes, and then enough of them to recognize the protocol.
-const FIRST_MAX: Duration = Duration::from_secs(3600);
+/// How long a client may take after its first byte to send enough for the protocol to be recognized.
 const PREFACE_MAX: Duration = Duration::from_secs(10);
 
 /// How long a connection stays open after its filter chain has got another name, as with `weft connect envoy`.
@@ -85,11 +84,11 @@ fn start((accepted, assigned): (Accepted, Option<Assigned>), current: &ListenerH
     }
     let pools = Rc::clone(&shared.pools);
     match accepted {
-        Accepted::Tcp(stream, _) => {
+        Accepted::Tcp(stream, remote) => {
             if current.get().is_some_and(|live| matches!(live.source, ConnectionSource::ServerNames(_))) {
-                spawn(shared, assigned, serve_named(stream, current.clone(), shared.clone()));
+                spawn(shared, assigned, serve_named(stream, remote, current.clone(), shared.clone()));
             } else if let Some((called, current)) = find_chain(&stream, current, shared) {
-                spawn(shared, assigned, serve_tcp(stream, called, current.begun(), pools));
+                spawn(shared, assigned, serve_tcp(stream, remote, called, current.begun(), pools));
             }
         }
         Accepted::Unix(stream) => {
@@ -124,7 +123,7 @@ fn find_chain(
 
 /// Serves a new connection whose filter chain depends on the server name in the client's TLS handshake. Other connections
 /// are closed.
-async fn serve_named(stream: TcpStream, current: ListenerHandle, shared: Shared) {
+async fn serve_named(stream: TcpStream, remote: SocketAddr, current: ListenerHandle, shared: Shared) {
     let Ok(Some(name)) = timeout(FIRST_TLS_MAX, server_name(&stream)).await else { return };
     let chain = current.get().and_then(|live| {
         let ConnectionSource::ServerNames(names) = &live.source else { return None };
@@ -132,7 +131,7 @@ async fn serve_named(stream: TcpStream, current: ListenerHandle, shared: Shared)
         shared.chains.borrow().get(&chain).cloned()
     });
     if let Some(chain) = chain {
-        serve_tcp(stream, None, chain.begun(), Rc::clone(&shared.pools)).await;
+        serve_tcp(stream, remote, None, chain.begun(), Rc::clone(&shared.pools)).await;
     }
 }
 
@@ -168,29 +167,39 @@ async fn pause(error: &io::Error) {
 }
 
 /// Serves a client's new TCP connection. If the listener uses TLS, the client has to authenticate first.
-async fn serve_tcp(stream: TcpStream, called: Option<SocketAddr>, current: ListenerHandle, pools: Rc<Pools>) {
+async fn serve_tcp(
+    stream: TcpStream,
+    remote: SocketAddr,
+    called: Option<SocketAddr>,
+    current: ListenerHandle,
+    pools: Rc<Pools>,
+) {
     let Some(live) = current.get() else { return };
-    let remote = live.secured.as_ref().and_then(|_| stream.peer_addr().ok());
+    let local = match live.address {
+        NetAddr::Ip(own) if called.is_none() && !own.ip().is_unspecified() && own.port() != 0 => Ok(own),
+        NetAddr::Ip(_) | NetAddr::Name(..) | NetAddr::Path(..) => stream.local_addr(),
+    };
+    let Ok(ends) = local.map(|local| (remote, local)) else { return };
     if let Some(plain_text) = live.plain_text.as_ref().filter(|_| live.secured.is_some())
         && !has_tls(&stream).await
     {
         let accepted = ListenerHandle::new(Arc::clone(plain_text));
         drop(live);
         return tokio::select! {
-            () = serve(Conn::new(Stream::Tcp(stream)), None, accepted, pools) => {}
+            () = serve(Conn::of_client(Stream::Tcp(stream), ends, None), None, accepted, pools) => {}
             () = until_only_tls(&current) => {}
         };
     }
     let mut suite = None;
     let (conn, peer) = match &live.secured {
-        None => (Conn::new(Stream::Tcp(stream)).redirected_from(called), None),
+        None => (Conn::of_client(Stream::Tcp(stream), ends, called), None),
         Some((wanted, identity)) => match identity.accept(stream, wanted, is_http(&live)).await {
             Ok((stream, peer)) => {
                 live.stats.happened(DownstreamEvent::TlsHandshake);
-                suite = stream.get_ref().1.negotiated_cipher_suite().map(|agreed| agreed.suite());
-                let is_newest = stream.get_ref().1.protocol_version() == Some(ProtocolVersion::TLSv1_3);
+                suite = stream.session.suite;
+                let is_newest = stream.session.is_tls_13;
                 live.stats.happened(if is_newest { DownstreamEvent::Tls13 } else { DownstreamEvent::Tls12 });
-                (Conn::new(Stream::Tls(Box::new(stream))), Some(peer))
+                (Conn::of_client(Stream::Tls(Box::new(stream)), ends, None), Some(peer))
             }
             Err(why) => {
                 tracing::debug!(listener = live.name, "the TLS handshake with a client has failed: {why}");
@@ -204,12 +213,11 @@ async fn serve_tcp(stream: TcpStream, called: Option<SocketAddr>, current: Liste
                     crate::access_log::agent::refused_handshake(remote, &why);
                 }
                 if live.connection_logs.is_on() {
-                    let (remote, started) = (remote.map(NetAddr::Ip), SystemTime::now());
                     live.connection_logs.write(&Entry {
                         downstream_failure: Some(&why.to_string()),
-                        remote: remote.as_ref(),
+                        remote: Some(&NetAddr::Ip(remote)),
                         local: Some(&live.address),
-                        ..Entry::begun(started)
+                        ..Entry::begun(SystemTime::now())
                     });
                 }
                 return;
@@ -282,10 +290,7 @@ async fn serve(mut conn: Conn, peer: Option<Rc<Peer>>, current: ListenerHandle, 
     if !speaks_http {
         return match conn.agreed_on(TUNNELS) {
             true => tcp_proxy::serve_tunnels(conn, peer, current, pools).await,
-            false => {
-                let ends = conn.addresses();
-                tcp_proxy::serve(conn, ends, peer, current, pools).await;
-            }
+            false => tcp_proxy::serve(conn, peer, current, pools).await,
         };
     }
     let caller = Caller::new(&conn, peer);
@@ -302,7 +307,7 @@ async fn has_preface(conn: &mut Conn, current: &ListenerHandle) -> bool {
         if let Some(has_preface) = is_preface(&conn.input) {
             return has_preface;
         }
-        let limit = if conn.input.is_empty() { FIRST_MAX } else { PREFACE_MAX };
+        let limit = if conn.input.is_empty() { IDLE_MAX } else { PREFACE_MAX };
         let read = tokio::select! {
             read = timeout(limit, conn.fill()) => read,
             () = current.until_gone() => return false,

@@ -27,7 +27,7 @@ use crate::lifecycle::Listeners;
 use crate::listener::{ActiveListener, Config, ListenerHandle, Opened, Service};
 use crate::stats::Stats;
 use crate::upstream::{HealthChecks, Pools};
-use crate::{clock, request};
+use crate::{buffer, clock, request};
 use accept::accept;
 use spread::{Accepted, Spread};
 
@@ -96,7 +96,7 @@ impl Socket {
 
     async fn accept(&self) -> io::Result<Accepted> {
         match self {
-            Self::Tcp(socket) => socket.accept().await.map(|(stream, source)| Accepted::Tcp(stream, source.ip())),
+            Self::Tcp(socket) => socket.accept().await.map(|(stream, remote)| Accepted::Tcp(stream, remote)),
             Self::Unix(socket) => socket.accept().await.map(|(stream, _)| Accepted::Unix(stream)),
         }
     }
@@ -225,7 +225,10 @@ async fn run(mut messages: mpsc::Receiver<Message>, service: String, is_first: b
                 Some(Message::Sockets(answer)) => drop(answer.send(copies(&listeners))),
                 None => break,
             },
-            _ = tidy.tick() => shared.pools.tidy(),
+            _ = tidy.tick() => {
+                shared.pools.tidy();
+                buffer::tidy();
+            }
         }
     }
     for listener in listeners.values_mut() {

@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
@@ -16,12 +16,15 @@ const WAITING_MAX: usize = 256;
 
 /// A client's new connection.
 pub(super) enum Accepted {
-    Tcp(TcpStream, IpAddr),
+    Tcp(TcpStream, SocketAddr),
     Unix(UnixStream),
 }
 
 /// The address of a client; `None` for a Unix socket.
 type Source = Option<IpAddr>;
+
+/// A connection on its way to another thread, with the address of its client over TCP.
+type Handed = (OwnedFd, Option<SocketAddr>, Assigned);
 
 /// The open connections of each thread: all of them, and those of each client address.
 struct Counts {
@@ -40,8 +43,8 @@ pub(super) struct Assigned {
 pub(super) struct Spread {
     own: usize,
     counts: Arc<Mutex<Counts>>,
-    threads: Arc<[mpsc::Sender<(OwnedFd, Assigned)>]>,
-    handed: mpsc::Receiver<(OwnedFd, Assigned)>,
+    threads: Arc<[mpsc::Sender<Handed>]>,
+    handed: mpsc::Receiver<Handed>,
 }
 
 impl Counts {
@@ -85,7 +88,8 @@ impl Spread {
         if self.threads.len() == 1 {
             return Ok(Some((accepted, None)));
         }
-        let source = if let Accepted::Tcp(_, source) = &accepted { Some(*source) } else { None };
+        let remote = if let Accepted::Tcp(_, remote) = &accepted { Some(*remote) } else { None };
+        let source = remote.map(|remote| remote.ip());
         let is_free = |thread: usize| self.threads[thread].capacity() > 0 && !self.threads[thread].is_closed();
         let thread = self.counts.lock().assign(source, self.own, is_free);
         let assigned = Assigned { counts: Arc::clone(&self.counts), source, thread };
@@ -96,15 +100,15 @@ impl Spread {
             Accepted::Tcp(stream, _) => stream.into_std()?.into(),
             Accepted::Unix(stream) => stream.into_std()?.into(),
         };
-        place.send((socket, assigned));
+        place.send((socket, remote, assigned));
         Ok(None)
     }
 
     /// Waits for a connection of another thread; `None`: this part is closed, and has none left.
     pub(super) async fn handed(&mut self) -> Option<io::Result<(Accepted, Option<Assigned>)>> {
-        let (socket, assigned) = self.handed.recv().await?;
-        let accepted = match assigned.source {
-            Some(source) => TcpStream::from_std(socket.into()).map(|stream| Accepted::Tcp(stream, source)),
+        let (socket, remote, assigned) = self.handed.recv().await?;
+        let accepted = match remote {
+            Some(remote) => TcpStream::from_std(socket.into()).map(|stream| Accepted::Tcp(stream, remote)),
             None => UnixStream::from_std(socket.into()).map(Accepted::Unix),
         };
         Some(accepted.map(|accepted| (accepted, Some(assigned))))

@@ -69,16 +69,18 @@ impl Input {
     }
 
     pub(super) fn push(&mut self, mut data: &[u8]) {
+        let size = (self.window as usize / 4).min(READ_MAX);
         while !data.is_empty() {
-            if self.last.len() >= READ_MAX {
+            if self.last.len() >= size {
                 self.pieces.push_back(std::mem::take(&mut self.last));
             }
-            let (part, rest) = data.split_at(data.len().min(READ_MAX - self.last.len()));
+            let (part, rest) = data.split_at(data.len().min(size - self.last.len()));
             if self.last.len() + data.len() >= MUCH {
-                self.last.reserve_exact(READ_MAX - self.last.len());
+                let free = size - self.last.len();
+                buffer::reserve(&mut self.last, free);
             }
             buffer::prepare(&mut self.last);
-            self.last.extend_from_slice(part);
+            buffer::append(&mut self.last, part);
             data = rest;
         }
     }

@@ -194,6 +194,11 @@ impl Session {
         }
     }
 
+    /// The ids that the streams of both sides have reached; `None`: a stream is open.
+    pub(crate) fn idle_after(&self) -> Option<(u32, u32)> {
+        self.streams.is_empty().then_some((self.next, self.last))
+    }
+
     /// Whether [`Self::open`] would succeed.
     pub(crate) fn has_room(&self) -> bool {
         !self.is_draining && self.streams.len() < self.streams_max.min(OPEN_MAX) && self.output.len() <= OUTPUT_MAX

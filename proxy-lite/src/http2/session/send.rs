@@ -182,11 +182,12 @@ impl Session {
             let has_ended = is_all && *is_last;
             if length > 0 {
                 if rest.len() > SMALL && self.output.capacity() - self.output.len() < frame::HEAD + length {
-                    self.output.reserve_exact(batch + frame::HEAD + frame::SIZE_MAX - self.output.len());
+                    let free = batch + frame::HEAD + frame::SIZE_MAX - self.output.len();
+                    buffer::reserve(&mut self.output, free);
                 }
                 buffer::prepare(&mut self.output);
                 frame::head(&mut self.output, length, Kind::Data, if has_ended { flag::END_STREAM } else { 0 }, id);
-                self.output.extend_from_slice(data);
+                buffer::append(&mut self.output, data);
             }
             self.turns.overtaken += if part.len() <= SMALL { frame::HEAD + length } else { 0 };
             *done += length;

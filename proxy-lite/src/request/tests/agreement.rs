@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
+use rand::RngExt as _;
 use rand::rngs::SmallRng;
-use rand::{RngExt as _, SeedableRng as _};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::UnixStream;
 use weft_proto::envoy::bootstrap::Bootstrap;
@@ -306,9 +306,7 @@ fn comparable(message: &str) -> (String, Vec<String>, String) {
 
 #[test]
 fn random_route_tables_have_the_same_effect_as_in_envoy() {
-    let seed = std::env::var("WEFT_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random);
-    println!("WEFT_SEED={seed}");
-    let mut random = Random(SmallRng::seed_from_u64(seed));
+    let mut random = Random(weft_testkit::seeded());
     run(async {
         let (directory, endpoint) = (tempfile::tempdir().unwrap(), Endpoint::with_body("ok").await);
         let tables: Vec<_> = (0..TABLES).map(|_| random.table()).collect();

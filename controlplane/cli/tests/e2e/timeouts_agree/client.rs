@@ -86,9 +86,7 @@ async fn describe(response: Response<Incoming>) -> String {
         }
     }
     // The number of pieces before a timeout varies.
-    let seen = format!("{}{} {:?} {end}", head.status.as_u16(), grpc(&head.headers), text.trim_start_matches('.'));
-    // The own proxy names a connect timeout like any other failure to connect.
-    seen.replace("remote connection failure", "connection timeout")
+    format!("{}{} {:?} {end}", head.status.as_u16(), grpc(&head.headers), text.trim_start_matches('.'))
 }
 
 /// How a stream or a connection has ended early.

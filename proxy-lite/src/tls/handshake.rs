@@ -1,0 +1,196 @@
+//! Leads rustls through a TLS handshake, and takes the keys for the records that follow it.
+
+use std::io;
+use std::sync::Arc;
+
+use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::server::{Acceptor, ServerConnectionData, UnbufferedServerConnection};
+use rustls::unbuffered::{ConnectionState, EncodeError, EncodeTlsData, UnbufferedStatus};
+use rustls::{CipherSuite, ClientConfig, CommonState, Error, ProtocolVersion, ServerConfig, Side};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+use super::records::{Records, record_length};
+use super::stream::TlsStream;
+
+/// The maximum number of received bytes that wait for the end of a handshake message.
+const INPUT_MAX: usize = 128 << 10;
+const READ: usize = 4 << 10;
+
+/// What a TLS handshake has negotiated.
+#[derive(Clone, Debug)]
+pub(crate) struct TlsSession {
+    /// The server name that a client has asked this proxy for (SNI).
+    pub(crate) server_name: Option<String>,
+    /// The ALPN protocol.
+    pub(crate) protocol: Option<Vec<u8>>,
+    pub(crate) suite: Option<CipherSuite>,
+    /// `false`: the connection has TLS 1.2.
+    pub(crate) is_tls_13: bool,
+}
+
+/// A connection after its handshake, with the certificates of the peer.
+pub(super) type Established = (TlsStream, Vec<CertificateDer<'static>>);
+
+/// The client or the server of a handshake. rustls has no trait for both.
+trait Endpoint {
+    type Data;
+    fn process<'c, 'i>(&'c mut self, input: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data>;
+    fn state(&self) -> &CommonState;
+    fn into_records(self) -> Result<Records, Error>;
+}
+
+impl Endpoint for UnbufferedClientConnection {
+    type Data = ClientConnectionData;
+
+    fn process<'c, 'i>(&'c mut self, input: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data> {
+        self.process_tls_records(input)
+    }
+
+    fn state(&self) -> &CommonState {
+        self
+    }
+
+    fn into_records(self) -> Result<Records, Error> {
+        Records::new(Side::Client, self.dangerous_into_kernel_connection()?)
+    }
+}
+
+impl Endpoint for UnbufferedServerConnection {
+    type Data = ServerConnectionData;
+
+    fn process<'c, 'i>(&'c mut self, input: &'i mut [u8]) -> UnbufferedStatus<'c, 'i, Self::Data> {
+        self.process_tls_records(input)
+    }
+
+    fn state(&self) -> &CommonState {
+        self
+    }
+
+    fn into_records(self) -> Result<Records, Error> {
+        Records::new(Side::Server, self.dangerous_into_kernel_connection()?)
+    }
+}
+
+pub(super) fn invalid(error: Error) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, error)
+}
+
+pub(super) async fn connect(
+    tcp: TcpStream,
+    config: Arc<ClientConfig>,
+    name: ServerName<'static>,
+    protocols: Vec<Vec<u8>>,
+) -> io::Result<Established> {
+    let client = UnbufferedClientConnection::new_with_alpn(config, name, protocols).map_err(invalid)?;
+    Box::pin(shake_hands(client, tcp, Vec::new(), None)).await
+}
+
+pub(super) async fn accept(mut tcp: TcpStream, config: Arc<ServerConfig>) -> io::Result<Established> {
+    // Only rustls's acceptor tells the server name. It reads a copy of the first message, and leaves errors to the server.
+    let (mut acceptor, mut input) = (Box::<Acceptor>::default(), Vec::new());
+    let name = loop {
+        let before = input.len();
+        read(&mut tcp, &mut input).await?;
+        let mut new = &input[before..];
+        while !new.is_empty() && acceptor.read_tls(&mut new).is_ok() {}
+        match acceptor.accept() {
+            Ok(Some(accepted)) => break accepted.client_hello().server_name().map(str::to_owned),
+            Ok(None) if new.is_empty() => {}
+            Ok(None) | Err(_) => break None,
+        }
+    };
+    Box::pin(shake_hands(UnbufferedServerConnection::new(config).map_err(invalid)?, tcp, input, name)).await
+}
+
+async fn read(tcp: &mut TcpStream, input: &mut Vec<u8>) -> io::Result<()> {
+    if input.len() >= INPUT_MAX {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "the TLS handshake is too large"));
+    }
+    // A client that sends nothing gets no buffer.
+    tcp.readable().await?;
+    input.reserve(READ);
+    match tcp.read_buf(input).await? {
+        0 => {
+            Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the peer has closed the connection in the TLS handshake"))
+        }
+        _ => Ok(()),
+    }
+}
+
+async fn shake_hands(
+    mut endpoint: impl Endpoint,
+    mut tcp: TcpStream,
+    mut input: Vec<u8>,
+    server_name: Option<String>,
+) -> io::Result<Established> {
+    // rustls gets one record after the other, so that it does not decrypt those that follow the handshake.
+    let (mut record_end, mut output) = (0, Vec::new());
+    loop {
+        let given = record_end.min(input.len());
+        let UnbufferedStatus { discard, state } = endpoint.process(&mut input[..given]);
+        let needs_input = match state {
+            Ok(ConnectionState::EncodeTlsData(data)) => encode(data, &mut output).map(|()| false)?,
+            Ok(ConnectionState::TransmitTlsData(data)) => {
+                data.done();
+                false
+            }
+            Ok(ConnectionState::BlockedHandshake | ConnectionState::WriteTraffic(_)) => true,
+            Ok(_) => return Err(io::Error::new(io::ErrorKind::InvalidData, "the peer has ended the TLS handshake")),
+            Err(error) => {
+                send_alert(&mut endpoint, &tcp, output);
+                return Err(invalid(error));
+            }
+        };
+        input.drain(..discard);
+        record_end -= discard;
+        if !needs_input {
+            continue;
+        }
+        if !endpoint.state().is_handshaking() {
+            break;
+        }
+        let is_record_given = given - discard == record_end;
+        match input.get(record_end..).filter(|_| is_record_given).and_then(record_length) {
+            Some(length) => record_end += length,
+            None => {
+                tcp.write_all(&std::mem::take(&mut output)).await?;
+                read(&mut tcp, &mut input).await?;
+            }
+        }
+    }
+    if record_end > 0 {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "the TLS handshake ends within a message"));
+    }
+    tcp.write_all(&output).await?;
+    let state = endpoint.state();
+    let certificates = state.peer_certificates().unwrap_or_default().to_vec();
+    let session = TlsSession {
+        server_name,
+        protocol: state.alpn_protocol().map(<[u8]>::to_vec),
+        suite: state.negotiated_cipher_suite().map(|suite| suite.suite()),
+        is_tls_13: state.protocol_version() == Some(ProtocolVersion::TLSv1_3),
+    };
+    Ok((TlsStream::new(tcp, session, endpoint.into_records().map_err(invalid)?, &input), certificates))
+}
+
+fn encode<Data>(mut data: EncodeTlsData<'_, Data>, output: &mut Vec<u8>) -> io::Result<()> {
+    let begin = output.len();
+    if let Err(EncodeError::InsufficientSize(needed)) = data.encode(&mut []) {
+        output.resize(begin + needed.required_size, 0);
+        data.encode(&mut output[begin..]).map_err(io::Error::other)?;
+    }
+    Ok(())
+}
+
+/// Tells the peer why the handshake has failed, if the socket takes that at once.
+fn send_alert(endpoint: &mut impl Endpoint, tcp: &TcpStream, mut output: Vec<u8>) {
+    while endpoint.state().wants_write() {
+        let Ok(ConnectionState::EncodeTlsData(data)) = endpoint.process(&mut []).state else { break };
+        if encode(data, &mut output).is_err() {
+            break;
+        }
+    }
+    let _ = tcp.try_write(&output);
+}

@@ -1,0 +1,111 @@
+//! A TLS connection after its handshake.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use tokio::io::AsyncWrite as _;
+use tokio::net::TcpStream;
+
+use super::handshake::{TlsSession, invalid};
+use super::records::Records;
+use crate::buffer::{self, READ_MAX, Reader};
+
+/// The maximum number of bytes that are encrypted for one write.
+const WRITE_MAX: usize = 2 * READ_MAX;
+
+pub(crate) struct TlsStream {
+    pub(crate) tcp: TcpStream,
+    pub(crate) session: TlsSession,
+    pub(super) records: Records,
+    /// The received bytes that are not decrypted yet: a part of a record, or what has come with the handshake.
+    encrypted: Vec<u8>,
+    is_from_handshake: bool,
+    /// The records that wait for the socket, which has accepted the first `written` bytes.
+    sealed: Vec<u8>,
+    written: usize,
+    is_closed: bool,
+}
+
+impl TlsStream {
+    pub(super) fn new(tcp: TcpStream, session: TlsSession, records: Records, received: &[u8]) -> Self {
+        let (encrypted, is_from_handshake) = (received.to_vec(), !received.is_empty());
+        Self { tcp, session, records, encrypted, is_from_handshake, sealed: Vec::new(), written: 0, is_closed: false }
+    }
+
+    /// Appends received data to `input`, and returns its length; 0: the peer has ended its data.
+    pub(crate) fn poll_fill(
+        &mut self,
+        cx: &mut Context<'_>,
+        reader: &mut Reader,
+        input: &mut Vec<u8>,
+    ) -> Poll<io::Result<usize>> {
+        let begin = input.len();
+        loop {
+            if let Some(end) = self.records.end.clone() {
+                if end.is_err() {
+                    // The peer gets the alert if the socket takes it at once.
+                    let _ = self.poll_shutdown(cx);
+                }
+                return Poll::Ready(end.map(|()| 0).map_err(invalid));
+            }
+            if std::mem::take(&mut self.is_from_handshake) {
+                input.extend_from_slice(&self.encrypted);
+            } else {
+                if !self.encrypted.is_empty() {
+                    ready!(self.tcp.poll_read_ready(cx))?;
+                }
+                if ready!(reader.poll_read(cx, &mut self.tcp, &self.encrypted, input))? == 0 {
+                    let why = "the peer has closed the connection without a TLS close_notify";
+                    return Poll::Ready(Err(io::Error::new(io::ErrorKind::UnexpectedEof, why)));
+                }
+            }
+            let (data, taken) = self.records.open(&mut input[begin..]);
+            self.encrypted = if self.records.end.is_none() { input[begin + taken..].to_vec() } else { Vec::new() };
+            input.truncate(begin + data);
+            if data > 0 {
+                return Poll::Ready(Ok(data));
+            }
+            if input.is_empty() {
+                buffer::put_back(std::mem::take(input));
+            }
+        }
+    }
+
+    /// Encrypts some of `data` once the socket has accepted all former records, and returns how much.
+    pub(crate) fn poll_write(&mut self, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
+        if self.is_closed {
+            return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
+        }
+        ready!(self.poll_flush(cx))?;
+        let data = &data[..data.len().min(WRITE_MAX)];
+        buffer::reserve(&mut self.sealed, Records::sealed_length(data.len()));
+        let sealed = self.records.seal(data, &mut self.sealed);
+        self.is_closed = sealed.is_err();
+        Poll::Ready(sealed.map(|()| data.len()).map_err(invalid))
+    }
+
+    pub(crate) fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while self.written < self.sealed.len() {
+            match ready!(Pin::new(&mut self.tcp).poll_write(cx, &self.sealed[self.written..]))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                written => self.written += written,
+            }
+        }
+        buffer::put_back(std::mem::take(&mut self.sealed));
+        self.written = 0;
+        Poll::Ready(Ok(()))
+    }
+
+    /// Closes the sending direction.
+    pub(crate) fn poll_shutdown(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if !std::mem::replace(&mut self.is_closed, true) {
+            self.records.close(&mut self.sealed).map_err(invalid)?;
+        }
+        ready!(self.poll_flush(cx))?;
+        match ready!(Pin::new(&mut self.tcp).poll_shutdown(cx)) {
+            Err(error) if error.kind() == io::ErrorKind::NotConnected => Poll::Ready(Ok(())),
+            result => Poll::Ready(result),
+        }
+    }
+}
