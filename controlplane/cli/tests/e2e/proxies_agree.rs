@@ -10,7 +10,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use weft_testkit::Program::{Envoy, Own};
-use weft_testkit::{Backend, Http1, Paths, Protocol, SECOND, repository, serve};
+use weft_testkit::{Backend, Failure, Http1, Paths, Protocol, SECOND, repository, serve, until};
 
 const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
 const GET: &str = "GET / HTTP/1.1\r\nhost: api\r\n\r\n";
@@ -241,15 +241,24 @@ async fn a_user_reaches_the_same_instance_through_both_proxies() {
     let field = |field: &str, name: &str| json!({ "Field": field, "FieldValue": name });
     let all =
         json!([field("cookie", "id"), field("query_parameter", "q"), { "SourceIP": true }, field("header", "x-user")]);
-    for (policy, hashed) in
-        [("ring_hash", json!([field("header", "x-user")])), ("maglev", all.clone()), ("ring_hash", all)]
-    {
+    let one = json!([field("header", "x-user")]);
+    let cases =
+        [("ring_hash", &one, "abc"), ("maglev", &all, "abc"), ("ring_hash", &all, "abc"), ("maglev", &one, "ab")];
+    for (policy, hashed, wanted) in cases {
         let balancer = json!({ "Policy": policy, "HashPolicies": hashed });
         let entry = json!({ "Kind": "service-resolver", "Name": service, "LoadBalancer": balancer });
         assert_eq!(paths.agent.send("PUT", "/v1/config?enforced=30s", entry.to_string()).await.status, 200);
         let mut reached = Vec::new();
-        for (_, port) in &callers {
+        for (caller, port) in &callers {
             let (mut client, mut names) = (Http1::to(*port), String::new());
+            if !wanted.contains('c') {
+                instances[2].1.fail(Failure::Status);
+                until("the failing instance is ejected", 30 * SECOND, async || {
+                    client.get("/").await.unwrap();
+                    caller.sum_of_stats("ejections_active").await > 0
+                })
+                .await;
+            }
             for user in 0..60 {
                 let (name, cookie) = (format!("user-{user}"), format!("id=\"{user}\""));
                 let headers = [("x-user", name.as_str()), ("cookie", &cookie), ("x-user", "second")];
@@ -259,6 +268,6 @@ async fn a_user_reaches_the_same_instance_through_both_proxies() {
             reached.push(names);
         }
         assert_eq!(reached[0], reached[1], "{balancer}");
-        assert!(["a", "b", "c"].iter().all(|name| reached[0].contains(name)), "{reached:?}");
+        assert!(wanted.chars().all(|name| reached[0].contains(name)), "{reached:?}");
     }
 }

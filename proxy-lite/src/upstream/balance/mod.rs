@@ -15,7 +15,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
+
 use self::hash_table::{Entry, HashTable};
+use self::usable::Usable;
 use super::load::Load;
 use super::outlier_detection::{Detector, Ejection, Health};
 use crate::address::NetAddr;
@@ -42,9 +45,8 @@ pub(crate) struct Balance {
 #[derive(Debug)]
 struct Priority {
     endpoints: Vec<usize>,
-    /// The hash tables of the endpoints that the control plane regards as healthy, and of all endpoints; `None`: the
-    /// policy of the cluster needs none.
-    tables: Option<(Arc<HashTable>, Arc<HashTable>)>,
+    /// The hash table that was made last, with its endpoints. All threads use it.
+    table: Mutex<Option<(Vec<usize>, Arc<HashTable>)>>,
 }
 
 impl Balance {
@@ -61,14 +63,38 @@ impl Balance {
         let state =
             |endpoint: &Endpoint| known.get(&endpoint.address).cloned().unwrap_or_else(|| (now, Arc::default()));
         let (since, health) = endpoints.list.iter().map(state).unzip();
-        Arc::new(Self {
+        let balance = Self {
             detector: Detector::new(cluster.outliers, health, before.map(|before| &before.detector)),
             since,
-            priorities: priorities(&endpoints.list, &cluster.policy),
+            priorities: priorities(&endpoints.list),
             begun,
             cluster: Arc::clone(cluster),
             endpoints: Arc::clone(endpoints),
-        })
+        };
+        // The hash tables are made now, so that no worker thread waits for them.
+        drop(Usable::new(&balance, now));
+        Arc::new(balance)
+    }
+
+    /// The hash table of these endpoints of a priority; `None`: the policy needs none. As in Envoy, an ejected endpoint
+    /// is not in the table, so both proxies choose the same endpoints.
+    fn table(&self, priority: &Priority, members: impl Iterator<Item = usize>) -> Option<Arc<HashTable>> {
+        let make: &dyn Fn(&[Entry]) -> HashTable = match self.cluster.policy {
+            Policy::RingHash { size_min, size_max } => &move |entries| HashTable::ring(entries, size_min, size_max),
+            Policy::Maglev { size } => &move |entries| HashTable::maglev(entries, size),
+            Policy::LeastRequest { .. } | Policy::RoundRobin { .. } | Policy::Random => return None,
+        };
+        let entry = |index: &usize| {
+            let Endpoint { weight, address, .. } = self.endpoints.list.get(*index)?;
+            Some(Entry { endpoint: u32::try_from(*index).ok()?, weight: *weight, address: address.to_string() })
+        };
+        let (members, mut last) = (Vec::from_iter(members), priority.table.lock());
+        let table = match last.take() {
+            Some((known, table)) if known == members => table,
+            Some(_) | None => Arc::new(make(&Vec::from_iter(members.iter().filter_map(entry)))),
+        };
+        *last = Some((members, Arc::clone(&table)));
+        Some(table)
     }
 
     /// What is known about each endpoint, by its address.
@@ -129,32 +155,12 @@ impl Balance {
     }
 }
 
-/// Groups the endpoints by priority, and makes the hash tables if the policy needs them.
-fn priorities(endpoints: &[Endpoint], policy: &Policy) -> Vec<Priority> {
+fn priorities(endpoints: &[Endpoint]) -> Vec<Priority> {
     let mut by_priority: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
     for (index, endpoint) in endpoints.iter().enumerate() {
         by_priority.entry(endpoint.priority).or_default().push(index);
     }
-    let entry = |index: &usize| {
-        let endpoint = endpoints.get(*index)?;
-        let address = endpoint.address.to_string();
-        Some(Entry { endpoint: u32::try_from(*index).ok()?, weight: endpoint.weight, address })
-    };
-    let table = |members: &[usize]| {
-        let entries = || members.iter().filter_map(entry).collect::<Vec<_>>();
-        match *policy {
-            Policy::RingHash { size_min, size_max } => Some(Arc::new(HashTable::ring(&entries(), size_min, size_max))),
-            Policy::Maglev { size } => Some(Arc::new(HashTable::maglev(&entries(), size))),
-            Policy::LeastRequest { .. } | Policy::RoundRobin { .. } | Policy::Random => None,
-        }
-    };
-    let priority = |all: Vec<usize>| {
-        let healthy: Vec<_> = all.iter().copied().filter(|index| endpoints[*index].is_healthy).collect();
-        let of_healthy = table(&healthy);
-        let of_all = if healthy.len() == all.len() { of_healthy.clone() } else { table(&all) };
-        Priority { endpoints: all, tables: of_healthy.zip(of_all) }
-    };
-    by_priority.into_values().map(priority).collect()
+    by_priority.into_values().map(|endpoints| Priority { endpoints, table: Mutex::default() }).collect()
 }
 
 fn millis_between(begun: Instant, now: Instant) -> u64 {

@@ -32,10 +32,6 @@ impl Candidates {
         &self.list
     }
 
-    pub(super) fn contains(&self, endpoint: usize) -> bool {
-        self.list.binary_search_by_key(&endpoint, |one| one.endpoint).is_ok()
-    }
-
     /// The endpoints that are not in `skipped`.
     pub(super) fn without(&self, skipped: &[usize]) -> Self {
         self.list.iter().filter(|one| !skipped.contains(&one.endpoint)).copied().collect()

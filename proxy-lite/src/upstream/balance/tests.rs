@@ -5,7 +5,6 @@ use weft_proto::envoy::cluster::{Cluster as Wire, OutlierDetection, cluster};
 use weft_proto::envoy::endpoint::ClusterLoadAssignment;
 use weft_proto::google::protobuf;
 
-use super::usable::Usable;
 use super::*;
 
 fn cluster(policy: LbPolicy, slow_start: Option<SlowStartConfig>) -> Arc<Cluster> {

@@ -86,8 +86,9 @@ impl Level {
         let used = priority.endpoints.iter().filter(|endpoint| load.is_panic || balance.is_healthy(**endpoint, || now));
         let weighted = used.map(|endpoint| Weighted { endpoint: *endpoint, weight: balance.weight(*endpoint, now) });
         let candidates: Candidates = weighted.collect();
-        let selection = match (&priority.tables, &balance.cluster.policy) {
-            (Some((healthy, all)), _) => Selection::Table(Arc::clone(if load.is_panic { all } else { healthy })),
+        let table = balance.table(priority, candidates.list().iter().map(|one| one.endpoint));
+        let selection = match (table, &balance.cluster.policy) {
+            (Some(table), _) => Selection::Table(table),
             (None, Policy::RoundRobin { .. }) => Selection::Turns(Turns::new(candidates.list())),
             (None, Policy::LeastRequest { choices, .. }) => Selection::Draws(*choices),
             (None, Policy::Random | Policy::RingHash { .. } | Policy::Maglev { .. }) => Selection::Draws(1),
@@ -122,7 +123,7 @@ impl Level {
                 let is_left = |endpoint: usize| !skipped.contains(&endpoint);
                 candidates.list().iter().find(|one| is_left(one.endpoint))?;
                 let hash = hash.unwrap_or_else(rand::random);
-                table.find(hash, |endpoint| is_left(endpoint) && candidates.contains(endpoint))
+                table.find(hash, is_left)
             }
         }
     }
