@@ -10,7 +10,7 @@ use crate::access_log::{Entry, Flags};
 use crate::address::NetAddr;
 use crate::clock;
 use crate::config::{Discovery, Protocol};
-use crate::conn::{Conn, Connection, Ends, tunnel};
+use crate::conn::{Conn, Connection, Ends, HalfClose, tunnel};
 use crate::listener::{ActiveListener, ListenerHandle, Service, Tcp};
 use crate::request::Check;
 use crate::stats::WorkerStats;
@@ -98,7 +98,7 @@ pub(crate) async fn serve(mut down: Conn, caller: Option<Rc<Peer>>, current: Lis
     up.report(true);
     let mut is_whole = true;
     tokio::select! {
-        ended = tunnel(&mut down, &mut up.conn, tcp.proxy.idle) => is_whole = ended.is_ok(),
+        ended = tunnel(&mut down, &mut up.conn, tcp.proxy.idle, HalfClose::Allowed) => is_whole = ended.is_ok(),
         () = until_denied(&current, tcp, caller.as_deref()) => {
             tracing::debug!(listener = live.name, "a connection is closed, because RBAC now denies its client");
         }
@@ -127,7 +127,7 @@ async fn serve_called(mut down: Conn, (live, target): (&ActiveListener, &Target)
             return down.reset();
         }
     };
-    let is_whole = tunnel(&mut down, &mut up, tcp.proxy.idle).await.is_ok();
+    let is_whole = tunnel(&mut down, &mut up, tcp.proxy.idle, HalfClose::Allowed).await.is_ok();
     target.stats.sent(up.sent);
     target.stats.received(up.received);
     log.write(&down, &Entry { upstream: Some(&address), attempts: 1, ..log.entry() });

@@ -127,10 +127,10 @@ impl Connection {
         Some(Stream::new(Rc::clone(&self.0), id))
     }
 
-    /// Opens an HTTP/2 stream that is a tunnel for a TCP connection to the cluster `name`.
-    pub(crate) fn tunnel(&self, name: &str) -> Option<Stream> {
+    /// Opens an HTTP/2 stream that is a tunnel for a TCP connection.
+    pub(crate) fn tunnel(&self) -> Option<Stream> {
         let id = self.0.borrow_mut().open(clock::now())?;
-        self.0.borrow_mut().tunnel(id, name);
+        self.0.borrow_mut().tunnel(id);
         Some(Stream::new(Rc::clone(&self.0), id))
     }
 

@@ -22,7 +22,7 @@ use tokio::io::{AsyncWrite as _, Interest};
 use tokio::net::{TcpStream, UnixStream};
 
 pub(crate) use http2_connection::{Connection, Event, IDLE_MAX, is_preface};
-pub(crate) use tunnel::tunnel;
+pub(crate) use tunnel::{HalfClose, tunnel};
 
 use crate::address::NetAddr;
 use crate::buffer::{self, Reader};
@@ -112,6 +112,9 @@ pub(crate) struct Conn {
     reader: Reader,
     /// `false`: TLS may still buffer written bytes, and has to be flushed.
     is_flushed: bool,
+    /// A write has seen that the peer has reset the connection. The kernel reports that only once, so a read sees an
+    /// ordinary end.
+    was_reset: bool,
 }
 
 impl Conn {
@@ -133,6 +136,7 @@ impl Conn {
             _open: None,
             reader: Reader::default(),
             is_flushed: true,
+            was_reset: false,
         }
     }
 
@@ -164,6 +168,9 @@ impl Conn {
                 false => Poll::Pending,
             },
         })?;
+        if read == 0 && self.was_reset && matches!(self.stream, Stream::Tcp(_) | Stream::Unix(_)) {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+        }
         self.received += read as u64;
         Poll::Ready(Ok(read))
     }
@@ -256,7 +263,8 @@ impl Conn {
         }
         while self.written < self.output.len() {
             let written =
-                ready!(self.stream.poll_write(cx, &self.output[self.written..], is_last && self.is_last_message))?;
+                ready!(self.stream.poll_write(cx, &self.output[self.written..], is_last && self.is_last_message));
+            let written = written.inspect_err(|error| self.was_reset |= error.kind() != io::ErrorKind::BrokenPipe)?;
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }

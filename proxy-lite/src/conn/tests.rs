@@ -13,7 +13,7 @@ use tokio::task::{JoinSet, spawn_local};
 use tokio::time::timeout;
 use weft_testkit::seeded;
 
-use super::{Conn, Connection, Event, Stream, prepare};
+use super::{Conn, Connection, Event, HalfClose, Stream, prepare, tunnel};
 use crate::address::NetAddr;
 
 const CALLS: usize = 30;
@@ -152,4 +152,15 @@ async fn a_connection_is_only_idle_without_streams() {
     assert!(timeout(limit * 10, connection.until_idle(limit)).await.is_err());
     drop(stream);
     timeout(Duration::from_secs(60), connection.until_idle(limit)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_websocket_ends_with_its_client_and_a_tcp_connection_goes_on() {
+    let run = async |half_close, patience| {
+        let ((down, client), (up, _server)) = (UnixStream::pair().unwrap(), UnixStream::pair().unwrap());
+        drop(client);
+        let [mut down, mut up] = [down, up].map(|stream| Conn::new(Stream::Unix(stream)));
+        timeout(Duration::from_secs(patience), tunnel(&mut down, &mut up, None, half_close)).await.is_ok()
+    };
+    assert_eq!(tokio::join!(run(HalfClose::Ends, 60), run(HalfClose::Allowed, 3)), (true, false));
 }

@@ -13,6 +13,18 @@ use crate::clock;
 /// How long it may take to close both connections of a tunnel after the idle timeout.
 const CLOSING_MAX: Duration = Duration::from_secs(1);
 
+/// How long no bytes may move once a tunnel cannot go on. Until then, the last bytes of a peer that is gone are delivered.
+const REST_MAX: Duration = Duration::from_secs(2);
+
+/// What the end of one direction means for the other one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HalfClose {
+    /// The other direction goes on, as in TCP.
+    Allowed,
+    /// The peer is gone, as with a WebSocket.
+    Ends,
+}
+
 /// The state of one direction of a tunnel between two connections.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Half {
@@ -20,6 +32,8 @@ enum Half {
     /// All bytes of this direction were read, and the connection that they are written to has to be closed.
     Ending,
     Ended,
+    /// The connection that is written to is gone.
+    Failed,
 }
 
 /// The connection of the tunnel that has failed: the one that is read, or the one that is written to.
@@ -28,26 +42,33 @@ enum Side {
     Writer,
 }
 
-/// Copies bytes between two connections. When one direction ends, the other one may go on. After `idle` without any
-/// bytes, both connections are closed.
+/// Copies bytes between two connections. After `idle` without any bytes, both connections are closed.
 ///
 /// # Errors
 /// One of the connections has failed.
-pub(crate) async fn tunnel(one: &mut Conn, other: &mut Conn, idle: Option<Duration>) -> io::Result<()> {
+pub(crate) async fn tunnel(
+    one: &mut Conn,
+    other: &mut Conn,
+    idle: Option<Duration>,
+    half_close: HalfClose,
+) -> io::Result<()> {
     let (mut there, mut back) = (Half::Open, Half::Open);
-    let (mut deadline, mut moved) = (Deadline::default(), (0, clock::now()));
+    let (mut deadline, mut moved) = (Deadline::default(), ((0, false), clock::now()));
     let was_idle = std::future::poll_fn(|cx| {
-        let there = there.carry(cx, one, other)?;
-        let back = back.carry(cx, other, one)?;
-        if there.is_ready() && back.is_ready() {
+        there.carry(cx, one, other)?;
+        back.carry(cx, other, one)?;
+        if there.is_over() && back.is_over() {
             return Poll::Ready(io::Result::Ok(false));
         }
-        let Some(idle) = idle else { return Poll::Pending };
-        let carried = one.received + other.received + one.sent + other.sent;
-        if carried != moved.0 {
-            moved = (carried, clock::now());
+        let is_last = |half| half == Half::Failed || (half == Half::Ended && half_close == HalfClose::Ends);
+        let is_broken = is_last(there) || is_last(back);
+        let Some(limit) = is_broken.then_some(REST_MAX).or(idle) else { return Poll::Pending };
+        let state = (one.received + other.received + one.sent + other.sent, is_broken);
+        if state != moved.0 {
+            moved = (state, clock::now());
         }
-        deadline.poll(cx, moved.1 + idle).map(|()| Ok(true))
+        let result = |()| if is_broken { Err(io::ErrorKind::ConnectionReset.into()) } else { Ok(true) };
+        deadline.poll(cx, moved.1 + limit).map(result)
     });
     if was_idle.await? {
         let closing = Box::pin(async { tokio::join!(one.finish(), other.finish()) });
@@ -58,19 +79,25 @@ pub(crate) async fn tunnel(one: &mut Conn, other: &mut Conn, idle: Option<Durati
 }
 
 impl Half {
+    const fn is_over(self) -> bool {
+        matches!(self, Self::Ended | Self::Failed)
+    }
+
     /// Forwards the bytes of one direction of a tunnel. If writing fails, only this direction ends: the other one may
     /// still carry data.
-    fn carry(&mut self, cx: &mut Context<'_>, from: &mut Conn, to: &mut Conn) -> Poll<io::Result<()>> {
+    fn carry(&mut self, cx: &mut Context<'_>, from: &mut Conn, to: &mut Conn) -> io::Result<()> {
         match self.poll(cx, from, to) {
-            Poll::Ready(Err(Side::Writer)) => {
-                *self = Self::Ended;
-                Poll::Ready(Ok(()))
-            }
-            Poll::Ready(Err(Side::Reader(error))) => Poll::Ready(Err(error)),
-            Poll::Ready(Ok(())) => Poll::Ready(Ok(())),
+            Poll::Ready(Err(Side::Writer)) => *self = Self::Failed,
+            Poll::Ready(Err(Side::Reader(error))) => return Err(error),
+            Poll::Ready(Ok(())) => {}
             // A reset has to reach a connection that accepts no more bytes, too.
-            Poll::Pending => from.stream().map_or(Poll::Pending, |stream| stream.poll_cut(cx).map(Err)),
+            Poll::Pending => {
+                if let Some(Poll::Ready(error)) = from.stream().map(|stream| stream.poll_cut(cx)) {
+                    return Err(error);
+                }
+            }
         }
+        Ok(())
     }
 
     fn poll(&mut self, cx: &mut Context<'_>, from: &mut Conn, to: &mut Conn) -> Poll<Result<(), Side>> {

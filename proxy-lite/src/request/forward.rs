@@ -15,7 +15,7 @@ use super::retry::{Retry, Unanswered};
 use super::route_state::{Hooks, RouteState};
 use super::serve::After;
 use crate::access_log::{Entry, Flags};
-use crate::conn::{Conn, tunnel};
+use crate::conn::{Conn, HalfClose, tunnel};
 use crate::http1::body::{Body, Framing};
 use crate::http1::head::Head;
 use crate::http1::response::RequestInfo;
@@ -230,7 +230,7 @@ impl Forwarding<'_> {
     async fn upgraded(&mut self, mut held: PooledConn) {
         tokio::select! {
             // An error is ignored, because it only concerns the client and the endpoint of the upgraded connection.
-            _ = tunnel(self.client, &mut held.conn, self.request.timeouts.idle) => {}
+            _ = tunnel(self.client, &mut held.conn, self.request.timeouts.idle, HalfClose::Ends) => {}
             () = self.caller.until_denied(self.current) => {}
         }
     }

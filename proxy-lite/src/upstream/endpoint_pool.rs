@@ -258,7 +258,7 @@ impl EndpointPool {
 
     fn stream_of(&self, shared: &mut Shared, target: &Target) -> Option<Opened> {
         let stream = match shared.is_for_tunnels {
-            true => shared.connection.tunnel(&target.cluster.name),
+            true => shared.connection.tunnel(),
             false => shared.connection.stream(),
         }?;
         self.streams.set(self.streams.get() + 1);

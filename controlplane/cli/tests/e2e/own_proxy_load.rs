@@ -9,7 +9,7 @@ use futures::future::join_all;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use weft_testkit::Program::{Envoy, Own};
@@ -186,6 +186,55 @@ async fn new_tcp_connections_work_beside_250_open_ones_and_a_low_soft_limit_of_f
     for pair in &PAIRS[..2] {
         connections_work_beside_idle_ones(&paths, pair).await;
     }
+}
+
+/// Writes until the connection has accepted nothing for a while.
+async fn fill(stream: &mut TcpStream) {
+    while let Ok(written) = timeout(SECOND / 4, stream.write(&[0; 64 << 10])).await {
+        written.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_reset_reaches_the_other_end_of_a_full_connection() {
+    let (paths, listener) = (Paths::start().await, TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let application = listener.local_addr().unwrap().port();
+    let path = paths.to(application, Protocol::Tcp, &PAIRS[0]).await;
+    for (client_resets, is_full_both_ways) in [(false, false), (true, false), (false, true), (true, true)] {
+        let mut client = TcpStream::connect(("127.0.0.1", path.port)).await.unwrap();
+        client.write_u8(1).await.unwrap();
+        // Health checks connect, too.
+        let server = loop {
+            let (mut server, _) = listener.accept().await.unwrap();
+            if server.read_u8().await.is_ok() {
+                break server;
+            }
+        };
+        let (mut gone, mut other) = if client_resets { (client, server) } else { (server, client) };
+        fill(&mut other).await;
+        gone.readable().await.unwrap();
+        if is_full_both_ways {
+            fill(&mut gone).await;
+        }
+        // Unread input makes the kernel reset the connection.
+        drop(gone);
+        let end = async {
+            match is_full_both_ways {
+                true => tokio::io::copy(&mut tokio::io::repeat(0), &mut other).await,
+                false => tokio::io::copy(&mut other, &mut tokio::io::sink()).await,
+            }
+        };
+        let case = format!("{client_resets}, {is_full_both_ways}");
+        assert_eq!(timeout(PATIENCE, end).await.expect(&case).expect_err(&case).kind(), io::ErrorKind::ConnectionReset);
+    }
+}
+
+#[tokio::test]
+async fn a_tcp_service_can_have_any_name() {
+    let (paths, backend) = (Paths::start().await, Backend::tcp("api").await);
+    let _callee = paths.instance("münze", backend.port, &Own(1)).await;
+    let (_caller, port) = paths.caller("münze", &Own(1)).await;
+    assert_eq!(Line::open(port).await.unwrap().exchange("hello").await.unwrap(), "api hello");
 }
 
 #[tokio::test]

@@ -220,12 +220,13 @@ impl Session {
         Some(id)
     }
 
-    /// Makes a new HTTP/2 stream a tunnel for a TCP connection to the cluster `name`.
-    pub(crate) fn tunnel(&mut self, id: u32, name: &str) {
+    /// Makes a new HTTP/2 stream a tunnel for a TCP connection. The listener has one destination, so the authority
+    /// names none.
+    pub(crate) fn tunnel(&mut self, id: u32) {
         if let Some(stream) = self.streams.get_mut(&id) {
             stream.is_tunnel = true;
         }
-        self.write_head(id, format!("CONNECT {name} HTTP/1.1\r\n\r\n").as_bytes(), false);
+        self.write_head(id, b"CONNECT tunnel HTTP/1.1\r\n\r\n", false);
     }
 
     /// Releases an HTTP/2 stream, and resets it if it has not ended.
