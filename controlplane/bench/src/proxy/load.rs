@@ -1,4 +1,4 @@
-//! Closed-loop load with 64 requests in flight: each response is followed by the next request.
+//! Closed-loop load: each response is followed by the next request.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -14,9 +14,21 @@ use crate::stats::Times;
 
 /// The size of a response body in bytes.
 pub(super) const ANSWER: usize = 1024;
+pub(super) const BULK_ANSWER: usize = 1 << 20;
 
 /// Requests in flight.
 const REQUESTS: usize = 64;
+const BULK_REQUESTS: usize = 4;
+
+/// What the clients ask for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Load {
+    /// Small responses, on connections that stay open.
+    Requests,
+    /// A new connection for each small response.
+    Connections,
+    Bulk,
+}
 
 /// The number of requests in flight per HTTP/2 connection.
 pub(super) const STREAMS: usize = 8;
@@ -65,16 +77,16 @@ impl Caller {
             Protocol::Http1 | Protocol::Tcp => Self::Http1(stream),
             Protocol::Http2 => Self::Http2(http2::Caller::new(stream)),
         };
-        caller.call(Duration::ZERO).await?;
+        caller.call(Load::Requests, Duration::ZERO).await?;
         Ok(caller)
     }
 
     /// Makes calls until `length` has passed, at least one, and returns the duration of each.
-    async fn call(&mut self, length: Duration) -> anyhow::Result<Vec<Duration>> {
+    async fn call(&mut self, load: Load, length: Duration) -> anyhow::Result<Vec<Duration>> {
         let until = Instant::now() + length;
         let calls = async {
             match self {
-                Self::Http1(stream) => http1::call(stream, until).await,
+                Self::Http1(stream) => http1::call(stream, load, until).await,
                 Self::Http2(caller) => caller.call(until).await,
             }
         };
@@ -85,11 +97,12 @@ impl Caller {
 /// Runs the load on one pair of sidecars until `length` has passed. The time to open the connections is not measured.
 pub(super) async fn run(
     generator: &Handle,
-    protocol: Protocol,
+    (protocol, load): (Protocol, Load),
     pair: &Pair,
     length: Duration,
 ) -> anyhow::Result<ProxyResults> {
     let connections = match protocol {
+        _ if load == Load::Bulk => BULK_REQUESTS,
         Protocol::Http1 | Protocol::Tcp => REQUESTS,
         Protocol::Http2 => REQUESTS / STREAMS,
     };
@@ -99,7 +112,7 @@ pub(super) async fn run(
     }
     let (busy, start) = (pair.cpu(), Instant::now());
     let calls: Vec<_> =
-        callers.into_iter().map(|mut caller| generator.spawn(async move { caller.call(length).await })).collect();
+        callers.into_iter().map(|mut caller| generator.spawn(async move { caller.call(load, length).await })).collect();
     let mut times = Vec::new();
     for call in calls {
         times.extend(call.await??);

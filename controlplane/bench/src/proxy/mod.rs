@@ -23,7 +23,7 @@ use tokio::runtime::{self, Handle};
 
 use crate::agent::{Agent, AgentBinary};
 use cores::Cores;
-use load::ProxyResults;
+use load::{Load, ProxyResults};
 use pair::{BenchSetup, Pair, ProxyKind};
 
 /// The protocol between the application and its caller.
@@ -43,6 +43,17 @@ impl Protocol {
             Self::Http1 => "http1",
             Self::Http2 => "http2",
             Self::Tcp => "tcp",
+        }
+    }
+
+    /// The cases of this protocol, with their names.
+    const fn cases(self) -> &'static [(&'static str, Load)] {
+        match self {
+            Self::Http1 => {
+                &[("http1", Load::Requests), ("http1-connections", Load::Connections), ("http1-bulk", Load::Bulk)]
+            }
+            Self::Http2 => &[("http2", Load::Requests)],
+            Self::Tcp => &[("tcp", Load::Requests), ("tcp-bulk", Load::Bulk)],
         }
     }
 }
@@ -87,32 +98,38 @@ async fn compare(
     generator: &Handle,
     rounds: Rounds,
 ) -> anyhow::Result<()> {
-    for protocol in Protocol::ALL.into_iter().filter(|protocol| protocol.name().starts_with(cases)) {
+    for protocol in Protocol::ALL {
+        let chosen = Vec::from_iter(protocol.cases().iter().filter(|(name, _)| name.starts_with(cases)));
+        if chosen.is_empty() {
+            continue;
+        }
         let home = TempDir::new()?;
         let backend = generator.spawn(backend::start(protocol)).await??;
         let mut pairs = Vec::new();
         for kind in kinds {
             pairs.push(Pair::start(setup, kind, protocol, backend, home.path()).await?);
         }
-        let mut runs: Vec<Vec<ProxyResults>> = kinds.iter().map(|_| Vec::new()).collect();
-        for round in 0..=rounds.count {
-            for ((kind, pair), results) in kinds.iter().zip(&pairs).zip(&mut runs) {
-                let length = if round == 0 { WARM_UP } else { rounds.length };
-                let run = load::run(generator, protocol, pair, length).await;
-                let run = run.with_context(|| format!("{} {}", kind.name(), protocol.name()))?;
-                if round > 0 {
-                    results.push(run);
+        for &(case, load) in chosen {
+            let mut runs: Vec<Vec<ProxyResults>> = kinds.iter().map(|_| Vec::new()).collect();
+            for round in 0..=rounds.count {
+                for ((kind, pair), results) in kinds.iter().zip(&pairs).zip(&mut runs) {
+                    let length = if round == 0 { WARM_UP } else { rounds.length };
+                    let run = load::run(generator, (protocol, load), pair, length).await;
+                    let run = run.with_context(|| format!("{} {case}", kind.name()))?;
+                    if round > 0 {
+                        results.push(run);
+                    }
                 }
             }
+            print_results(case, kinds, &pairs, &runs);
         }
-        print_results(protocol, kinds, &pairs, &runs);
     }
     Ok(())
 }
 
 /// Prints one line per pair of sidecars. The lines of Envoy and HAProxy end with the ratios of weft's figures to
 /// theirs.
-fn print_results(protocol: Protocol, kinds: &[ProxyKind], pairs: &[Pair], runs: &[Vec<ProxyResults>]) {
+fn print_results(case: &str, kinds: &[ProxyKind], pairs: &[Pair], runs: &[Vec<ProxyResults>]) {
     let mut of_weft = None;
     for ((kind, pair), runs) in kinds.iter().zip(pairs).zip(runs) {
         let own = ProxyResults::medians(runs);
@@ -122,9 +139,8 @@ fn print_results(protocol: Protocol, kinds: &[ProxyKind], pairs: &[Pair], runs: 
             Some(of_weft) => ratios(of_weft, all),
         };
         println!(
-            "proxy  {:7} {:5} {:7.0}/s  p50 {:6.2} ms  p99 {:6.2} ms  {:5.1} us CPU per request  {:4.1} MiB idle{ratios}",
+            "proxy  {:7} {case:5} {:7.0}/s  p50 {:6.2} ms  p99 {:6.2} ms  {:5.1} us CPU per request  {:4.1} MiB idle{ratios}",
             kind.name(),
-            protocol.name(),
             own.per_second,
             own.p50,
             own.p99,

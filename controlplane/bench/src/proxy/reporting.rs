@@ -27,14 +27,15 @@ pub(super) async fn compare(
     let name = kind.name();
     for kind in [kind, ProxyKind::SilentEnvoy(envoy.to_owned())] {
         let pair = Pair::start(setup, &kind, protocol, backend, home.path()).await?;
-        load::run(generator, protocol, &pair, WARM_UP).await?;
+        load::run(generator, (protocol, load::Load::Requests), &pair, WARM_UP).await?;
         pairs.push(pair);
     }
     let mut percents = Vec::new();
     for round in 0..PAIRS {
         let mut cpu = [0.0; 2];
         for position in [round % 2, 1 - round % 2] {
-            cpu[position] = load::run(generator, protocol, &pairs[position], length).await?.cpu_each;
+            cpu[position] =
+                load::run(generator, (protocol, load::Load::Requests), &pairs[position], length).await?.cpu_each;
         }
         percents.push((cpu[0] / cpu[1] - 1.0) * 100.0);
     }
