@@ -222,7 +222,11 @@ pub fn is_standard_segment(name: &str) -> bool {
     !matches!(name, "" | "." | "..") && name.bytes().all(is_valid)
 }
 
-fn check_segment(name: &str) -> Result<(), SpiffeError> {
+/// Checks that a name can be in a SPIFFE ID at all.
+///
+/// # Errors
+/// The name is empty, `.` or `..`, or has a slash or a control character.
+pub fn check_segment(name: &str) -> Result<(), SpiffeError> {
     let odd = |c: char| c == '/' || c.is_control();
     if matches!(name, "" | "." | "..") || name.contains(odd) {
         return Err(SpiffeError::Segment(name.to_owned()));

@@ -229,14 +229,17 @@ fn keeps_header_case(view: &StateView<'_>, service: &ServiceName) -> bool {
     view.service_defaults(service.as_str()).is_some_and(|defaults| defaults.preserve_header_case)
 }
 
-/// A notice if the SPIFFE ID of the service is not valid by the SPIFFE specification. Such invalid IDs work within the
+/// A notice if the SPIFFE ID of the service is not valid by the SPIFFE specification. Most such IDs work within the
 /// mesh, because weft controls both ends of each connection.
 pub(crate) fn identity(service: &ServiceName, mesh: &Mesh) -> Option<Notice> {
     let names = [("service", service.as_str()), ("datacenter", mesh.scope().datacenter.as_str())];
     let (what, name) = names.into_iter().find(|(_, name)| !spiffe::is_standard_segment(name))?;
+    let effect = match spiffe::check_segment(name) {
+        Ok(()) => "SPIFFE implementations other than weft may refuse the certificates",
+        Err(_) => "its proxies get no certificates",
+    };
     let reason = format!(
-        "the {what} name {name:?} is not valid in a SPIFFE ID, so SPIFFE implementations other than weft may refuse \
-         the certificates; use only letters, digits, '.', '-' and '_'"
+        "the {what} name {name:?} is not valid in a SPIFFE ID, so {effect}; use only letters, digits, '.', '-' and '_'"
     );
     Some(Notice::new(format!("certificates of {service}"), reason))
 }

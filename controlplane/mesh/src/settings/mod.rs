@@ -45,6 +45,11 @@ pub fn settings(view: &StateView<'_>) -> Settings {
             notices.push(Notice::new(about, reason));
         }
     }
+    if !incoming.shares_version(&outgoing) {
+        let reason = "Incoming and Outgoing allow no common version, so calls between proxies fail: set TLSMinVersion \
+                      to TLSv1_2 in both";
+        notices.push(Notice::new("mesh TLS", reason));
+    }
     let access_log = view.proxy_defaults().and_then(|defaults| AccessLog::read(defaults.access_logs.as_ref()?));
     Settings { incoming, outgoing, http: HttpRules::read(&mesh), access_log, notices }
 }

@@ -65,6 +65,10 @@ impl TlsRules {
         if ciphers.is_empty() { Self::default() } else { Self { min, max: max.max(min), ciphers } }
     }
 
+    pub(super) fn shares_version(&self, other: &Self) -> bool {
+        self.min.max(other.min) <= self.max.min(other.max)
+    }
+
     /// Checks that proxies can restrict handshakes to these cipher suites.
     pub(crate) fn check_ciphers(names: &[String]) -> Result<(), String> {
         if let Some(name) = names.iter().find(|name| name.starts_with("TLS_AES_") || name.starts_with("TLS_CHACHA20_"))
@@ -140,6 +144,13 @@ mod tests {
         let with = |position: usize| read("TLSv1_2", "", &[CIPHERS[position].0]).0;
         assert_eq!(with(0).and(with(1)), TlsRules::default());
         assert_eq!(read("TLSv1_2", "", &[]).0.and(with(1)), with(1));
+    }
+
+    #[test]
+    fn a_lower_maximum_shares_no_version_with_the_default() {
+        let (old, both) = (read("", "TLSv1_2", &[]).0, read("TLSv1_2", "", &[]).0);
+        assert!(!old.shares_version(&TlsRules::default()) && !TlsRules::default().shares_version(&old));
+        assert!(old.shares_version(&both) && both.shares_version(&TlsRules::default()));
     }
 
     #[test]
