@@ -149,10 +149,11 @@ async fn changed_repeated_swapped_and_missing_records_end_the_connection_with_an
 
 #[tokio::test]
 async fn only_expected_contents_are_accepted() {
+    type Content<'a> = (u8, &'a [u8]);
     let (update, ticket): (&[u8], &[u8]) = (&[24, 0, 0, 1, 0], &[4, 0, 0, 1, 9]);
     let (tickets, updates) = ([ticket, ticket].concat(), [update, update].concat());
     // The version, whether the server sends, the records, and whether they are valid.
-    let cases: [(usize, bool, &[(u8, &[u8])], bool); 14] = [
+    let cases: [(usize, bool, &[Content<'_>], bool); 14] = [
         (0, true, &[(22, &tickets), (22, &ticket[..2]), (22, &ticket[2..]), (21, &[1, 90])], true),
         (0, true, &[(23, &[][..]); 32], true),
         (0, true, &[(0, &[23, 0, 0, 0])], true),

@@ -172,7 +172,7 @@ async fn cancel(mut connection: HttpConnection) -> Result<(), AnyError> {
             early = connection.send("/no-head", &[], None) => Err(format!("expected no response: {early:?}").into()),
             () = moment => Ok(()),
         },
-        1 => Ok(drop(send(&mut connection, "/no-end", None).await?.frame().await.ok_or("the body is empty")??)),
+        1 => Ok(send(&mut connection, "/no-end", None).await?.frame().await.ok_or("the body is empty")?.map(drop)?),
         _ => {
             let cancelled = moment.map(|()| Err(h2::Error::from(h2::Reason::CANCEL).into()));
             let body = chunks(stream::iter([Ok(part())]).chain(stream::once(cancelled)));
