@@ -116,9 +116,13 @@ pub(crate) fn append(buffer: &mut Vec<u8>, bytes: &[u8]) {
     bytes.chunks(2 << 10).for_each(|piece| buffer.extend_from_slice(piece));
 }
 
-/// Frees the large buffers that this thread keeps.
+/// Frees the large buffers that this thread keeps, and lets the allocator return unused memory to the system.
 pub(crate) fn tidy() {
+    // mimalloc collects the unused pages of a thread after this number of allocations of more than 1 KiB, and has no safe
+    // function for it. Without them, an idle thread would keep megabytes from its last burst.
+    const ALLOCATIONS: usize = 10_000;
     KEPT.with_borrow_mut(|kept| kept.large.clear());
+    (0..ALLOCATIONS).for_each(|_| drop(std::hint::black_box(Vec::<u8>::with_capacity(2 << 10))));
 }
 
 /// Takes an empty buffer.

@@ -20,6 +20,8 @@ use self::clients::{Clients, exchange};
 const GROWTH_MAX: u64 = 8 << 10;
 /// How long the memory has to stay the same before it is compared.
 const REST: Duration = Duration::from_secs(15);
+/// By how many KiB the memory of idle proxies varies, because their allocator takes and returns pages.
+const NOISE: u64 = 512;
 
 /// The delay between two sidecars in each direction.
 const DELAY: Duration = Duration::from_millis(5);
@@ -124,13 +126,13 @@ impl Mesh {
         let (mut last, mut since) = (self.memory(), Instant::now());
         until("the memory stays the same", TIMEOUT * 2, async || {
             let now = self.memory();
-            if now != last {
+            if now.iter().zip(last).any(|(now, last)| now.abs_diff(last) > NOISE) {
                 (last, since) = (now, Instant::now());
             }
             since.elapsed() >= REST
         })
         .await;
-        last
+        self.memory()
     }
 
     /// Calls the services with all protocols while the mesh changes, for this number of rounds or longer, and for this time.
