@@ -264,7 +264,7 @@ impl Forwarding<'_> {
             }
             ExchangeError::TimedOut(expired) => {
                 if expired != Expired::Upload {
-                    held.answered_after(clock::now() - begun);
+                    held.abandoned_after(clock::now() - begun);
                 }
                 if matches!(expired, Expired::Caller | Expired::Upload) {
                     Failure::TimedOut(expired)

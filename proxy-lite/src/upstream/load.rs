@@ -1,6 +1,6 @@
 //! What all worker threads know about the load of an endpoint, for load balancing: its active requests, whether it is
-//! silent, and its latency (peak EWMA: a slower response counts at once, and faster ones lower the value gradually).
-//! Times are those of `clock::since_start`.
+//! silent, and its latency (peak EWMA: two slower responses in a row count at once, and faster ones lower the value
+//! gradually). Times are those of `clock::since_start`.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
@@ -21,6 +21,8 @@ pub(super) struct Load {
     /// The latency, and until when it is used, in nanoseconds. Of two threads that write at once, either one wins.
     latency: AtomicU64,
     known_until: AtomicU64,
+    /// How long the last response has taken, in nanoseconds; 0: there was none.
+    last_response: AtomicU64,
     is_silent: AtomicBool,
 }
 
@@ -43,19 +45,27 @@ impl Load {
         self.is_silent.store(is_silent, Relaxed);
     }
 
-    /// Records how long a response has taken.
+    /// Records how long a response has taken. The faster one of the last two counts: a single slow response, such as the
+    /// first one of a new instance, would keep all requests away from the endpoint for seconds.
     pub(super) fn note(&self, took: Duration, now: Duration) {
-        let took = took.as_nanos() as u64;
+        let took = (took.as_nanos() as u64).max(1);
+        match self.last_response.swap(took, Relaxed) {
+            0 => {}
+            before => self.add_sample(took.min(before), now),
+        }
+    }
+
+    fn add_sample(&self, took: u64, now: Duration) {
         // A faster response lowers the endpoint's mean latency by an eighth of the difference.
         let mean = self.latency(now).map_or(took, |known| if took > known { took } else { known - (known - took) / 8 });
         self.latency.store(mean, Relaxed);
         self.known_until.store((now + KNOWN_FOR).as_nanos() as u64, Relaxed);
     }
 
-    /// Records that a client has given up after this time. That only says something if the endpoint is usually faster.
+    /// Records a wait that has ended without a response. That only says something if the endpoint is usually faster.
     pub(super) fn note_at_least(&self, waited: Duration, now: Duration) {
         if self.latency(now).is_none_or(|known| waited.as_nanos() > known.into()) {
-            self.note(waited, now);
+            self.add_sample(waited.as_nanos() as u64, now);
         }
     }
 
@@ -87,13 +97,12 @@ mod tests {
     fn a_much_slower_endpoint_gets_no_requests_until_its_latency_expires() {
         let (begin, ms) = (Duration::ZERO, Duration::from_millis);
         let (quick, slow) = (Load::default(), Load::default());
-        let beats = |one: &Load, other: &Load, now| other.is_beaten_by(1.0, one, 1.0, now);
         assert!(!beats(&quick, &slow, begin));
         slow.begin();
         assert!(beats(&quick, &slow, begin), "without latencies, the active requests decide");
         slow.end();
-        quick.note(ms(2), begin);
-        slow.note(ms(3), begin);
+        twice(&quick, ms(2), begin);
+        twice(&slow, ms(3), begin);
         assert!(!beats(&quick, &slow, begin), "the difference is random");
         slow.note_at_least(ms(50), begin);
         assert!(beats(&quick, &slow, begin) && !beats(&slow, &quick, begin));
@@ -103,12 +112,33 @@ mod tests {
         slow.note(ms(2), begin);
         (0..100).for_each(|_| slow.note_at_least(ms(1), begin));
         assert!(beats(&quick, &slow, begin), "one fast response is not enough, and impatient clients say nothing");
-        slow.note(ms(100), begin);
+        twice(&slow, ms(100), begin);
         quick.note(ms(2), HALF_LIFE * 4);
         assert!(beats(&quick, &slow, HALF_LIFE * 4), "a sixteenth is still too slow");
-        quick.note(ms(4), HALF_LIFE * 4);
+        twice(&quick, ms(4), HALF_LIFE * 4);
         assert!(!beats(&quick, &slow, HALF_LIFE * 4));
         quick.note(ms(2), KNOWN_FOR);
         assert!(!beats(&quick, &slow, KNOWN_FOR));
+    }
+
+    #[test]
+    fn a_single_slow_response_keeps_no_requests_away() {
+        let (now, ms) = (Duration::ZERO, Duration::from_millis);
+        let (old, new) = (Load::default(), Load::default());
+        twice(&old, ms(1), now);
+        for took in [80, 1, 1, 80] {
+            new.note(ms(took), now);
+            assert!(!beats(&old, &new, now) && !beats(&new, &old, now));
+        }
+        new.note(ms(80), now);
+        assert!(beats(&old, &new, now));
+    }
+
+    fn beats(one: &Load, other: &Load, now: Duration) -> bool {
+        other.is_beaten_by(1.0, one, 1.0, now)
+    }
+
+    fn twice(load: &Load, took: Duration, now: Duration) {
+        (0..2).for_each(|_| load.note(took, now));
     }
 }

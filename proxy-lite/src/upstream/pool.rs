@@ -175,7 +175,7 @@ impl PooledConn {
         }
     }
 
-    /// Records how long a client has waited for the beginning of the response before it gave up.
+    /// Records how long a request has waited for its response until the client gave up or a timeout passed.
     pub(crate) fn abandoned_after(&self, time: Duration) {
         self.call.load().note_at_least(time, clock::since_start());
     }

@@ -39,8 +39,11 @@ async fn failing_instances_are_left_out(own: OwnProxy) {
         mesh.agent.write_config(&json!({ "Kind": "service-router", "Name": "api", "Routes": [route] })).await;
         let second = mesh.add_instance("api-2").await;
         second.backend.fail(failure);
-        let failed = failures_with_ejection(&mesh, 200).await;
-        assert!((1..=FAILURES_MAX).contains(&failed), "{failure:?}: {failed}");
+        // The default policy avoids an instance for some seconds if its last responses were slow.
+        until("the failing instance is called", 10 * SECOND, async || failures_with_ejection(&mesh, 1).await == 1)
+            .await;
+        let failed = 1 + failures_with_ejection(&mesh, 200).await;
+        assert!(failed <= FAILURES_MAX, "{failure:?}: {failed}");
 
         mesh.api.backend.fail(failure);
         assert!(failures(&mesh, FAILURES_MAX).await > 0);
@@ -72,7 +75,7 @@ async fn slow_requests_are_also_sent_to_another_instance(own: OwnProxy) {
     let never_ejects = json!({ "Defaults": { "PassiveHealthCheck": { "EnforcingConsecutive5xx": 0 } } });
     let defaults = json!({ "Kind": "service-defaults", "Name": "web", "UpstreamConfig": never_ejects });
     mesh.agent.write_config(&defaults).await;
-    // The default policy would avoid an instance whose first response was slow.
+    // The default policy would avoid an instance whose responses were slow.
     let in_turn = json!({ "Kind": "service-resolver", "Name": "api", "LoadBalancer": { "Policy": "round_robin" } });
     mesh.agent.write_config(&in_turn).await;
     let route = json!({ "Destination": { "HedgeAfter": "50ms", "RequestTimeout": "2s" } });

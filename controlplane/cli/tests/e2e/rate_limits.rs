@@ -128,6 +128,9 @@ async fn wefts_proxy_limits_callers() {
 async fn instances_share_a_limit(own: OwnProxy) {
     let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
     let second = mesh.add_instance("api-2").await;
+    // The default policy would avoid an instance whose responses were slow.
+    let in_turn = json!({ "Kind": "service-resolver", "Name": "api", "LoadBalancer": { "Policy": "round_robin" } });
+    mesh.agent.write_config(&in_turn).await;
     write_limits(&mesh, &json!({ "Shared": { "RequestsPerSecond": 20 } })).await;
     let mut client = Http1::to(mesh.upstream);
     until_limited(&mut client, "/").await;
