@@ -211,6 +211,9 @@ impl<F: FnMut(Event)> Task<F> {
             if is_read {
                 self.check_liveness(cx)?;
             }
+            if self.conn.is_near_key_limit() {
+                self.connection.drain();
+            }
             let is_written = self.poll_write(cx)?.is_ready();
             let session = &mut *self.connection.0.borrow_mut();
             if session.is_over && !is_written {

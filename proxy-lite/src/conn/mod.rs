@@ -20,12 +20,14 @@ use rustix::net::{SendFlags, send};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncWrite as _, Interest};
 use tokio::net::{TcpStream, UnixStream};
+use tokio::time::Instant;
 
 pub(crate) use http2_connection::{Connection, Event, IDLE_MAX, is_preface};
 pub(crate) use tunnel::{HalfClose, tunnel};
 
 use crate::address::NetAddr;
 use crate::buffer::{self, Reader};
+use crate::clock;
 use crate::config::Keepalive;
 use crate::http2;
 use crate::stats::{Active, ClusterStats};
@@ -37,6 +39,9 @@ const KEEPALIVE: Keepalive = Keepalive { time: Some(Duration::from_secs(60)), in
 
 /// The number of bytes that may wait unsent in the kernel. A peer that does not read would otherwise hold megabytes.
 const UNSENT_MAX: u32 = 128 << 10;
+
+/// How often a socket that is not being read is checked for a reset.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// Sets the options of a TCP connection: small writes are not delayed, little waits in the kernel, and keep-alive detects
 /// a peer that is gone. The connections of a listening socket inherit its options. `address` is that of the server.
@@ -112,9 +117,10 @@ pub(crate) struct Conn {
     reader: Reader,
     /// `false`: TLS may still buffer written bytes, and has to be flushed.
     is_flushed: bool,
-    /// A write has seen that the peer has reset the connection. The kernel reports that only once, so a read sees an
-    /// ordinary end.
+    /// A write or a check has seen that the peer has reset the connection. The kernel reports that only once, so a read
+    /// sees an ordinary end.
     was_reset: bool,
+    next_check: Option<Instant>,
 }
 
 impl Conn {
@@ -137,6 +143,7 @@ impl Conn {
             reader: Reader::default(),
             is_flushed: true,
             was_reset: false,
+            next_check: None,
         }
     }
 
@@ -311,6 +318,37 @@ impl Conn {
             Ok(_) => Poll::Pending,
             Err(error) => Poll::Ready(error),
         }
+    }
+
+    /// Waits until the peer has reset the connection or stream, without reading from it.
+    pub(crate) fn poll_reset(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
+        let socket = match &self.stream {
+            Stream::Tcp(stream) => SockRef::from(stream),
+            Stream::Tls(stream) => SockRef::from(&stream.tcp),
+            Stream::Unix(stream) => SockRef::from(stream),
+            Stream::Http2(stream) => return stream.poll_broken(cx),
+            Stream::Own(_) => return Poll::Pending,
+        };
+        // A socket with unread input is always ready, so its readiness does not show the reset.
+        let due = self.next_check.get_or_insert_with(|| clock::now() + CHECK_EVERY);
+        loop {
+            ready!(self.request_deadline.poll(cx, *due));
+            *due = Instant::now() + CHECK_EVERY;
+            if let Ok(Some(error)) = socket.take_error() {
+                self.was_reset |= error.kind() != io::ErrorKind::BrokenPipe;
+                return Poll::Ready(error);
+            }
+        }
+    }
+
+    /// Whether the last flush has left output that the peer does not accept yet.
+    pub(crate) fn is_blocked(&self) -> bool {
+        !self.output.is_empty() || !self.is_flushed || self.stream().is_some_and(http2::Stream::is_sending)
+    }
+
+    /// Whether the connection should be replaced, because its TLS key cannot encrypt much more.
+    fn is_near_key_limit(&self) -> bool {
+        matches!(&self.stream, Stream::Tls(stream) if stream.is_near_key_limit())
     }
 
     pub(crate) async fn finish(&mut self) {

@@ -57,6 +57,8 @@ pub(crate) async fn tunnel(
     let was_idle = std::future::poll_fn(|cx| {
         there.carry(cx, one, other)?;
         back.carry(cx, other, one)?;
+        there.watch(cx, back, other, one);
+        back.watch(cx, there, one, other);
         if there.is_over() && back.is_over() {
             return Poll::Ready(io::Result::Ok(false));
         }
@@ -67,7 +69,8 @@ pub(crate) async fn tunnel(
         if state != moved.0 {
             moved = (state, clock::now());
         }
-        let result = |()| if is_broken { Err(io::ErrorKind::ConnectionReset.into()) } else { Ok(true) };
+        let has_failed = there == Half::Failed || back == Half::Failed;
+        let result = |()| if has_failed { Err(io::ErrorKind::ConnectionReset.into()) } else { Ok(!is_broken) };
         deadline.poll(cx, moved.1 + limit).map(result)
     });
     if was_idle.await? {
@@ -98,6 +101,16 @@ impl Half {
             }
         }
         Ok(())
+    }
+
+    /// Ends this direction if the connection `to` is reset while the `opposite` direction does not read it. A stream that is
+    /// reset after its last byte still delivers all of them, however slowly they are read.
+    fn watch(&mut self, cx: &mut Context<'_>, opposite: Self, to: &mut Conn, from: &Conn) {
+        let is_unread = opposite.is_over() || (to.stream().is_none() && from.is_blocked());
+        if *self != Self::Failed && is_unread && !(self.is_over() && opposite.is_over()) && to.poll_reset(cx).is_ready()
+        {
+            *self = Self::Failed;
+        }
     }
 
     fn poll(&mut self, cx: &mut Context<'_>, from: &mut Conn, to: &mut Conn) -> Poll<Result<(), Side>> {

@@ -63,6 +63,11 @@ impl Stream {
         if has_ended { Poll::Pending } else { self.poll_broken(cx) }
     }
 
+    /// Whether a part of the body waits for its turn or for a window.
+    pub(crate) fn is_sending(&self) -> bool {
+        self.session.borrow().streams.get(&self.id).is_some_and(super::session::Stream::is_sending)
+    }
+
     /// Waits until the head of the response has arrived.
     pub(crate) fn poll_answered(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let has_head = self.session.borrow().streams.get(&self.id).is_some_and(|stream| stream.has_head);

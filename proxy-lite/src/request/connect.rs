@@ -1,6 +1,7 @@
 //! The phase `connect`: takes a connection to an endpoint from the pools of the worker thread.
 
 use std::task::Poll;
+use std::time::Duration;
 
 use super::failure::Failure;
 use super::forward::Forwarding;
@@ -9,6 +10,9 @@ use crate::clock;
 use crate::routes::Expired;
 use crate::stats::UpstreamEvent;
 use crate::upstream::{Choice, ConnectError, PoolError, PooledConn, Want};
+
+/// A request with less time than this could miss its deadline by waiting for a further connection on a long link.
+const LITTLE_TIME: Duration = Duration::from_secs(5);
 
 impl Forwarding<'_> {
     pub(super) async fn connect(&mut self, want: Want) -> Result<PooledConn, Failure> {
@@ -29,6 +33,8 @@ impl Forwarding<'_> {
             timeouts.idle.map(|limit| (begun + limit, Expired::Idle)),
         ];
         let deadline = deadlines.into_iter().flatten().min_by_key(|(until, _)| *until);
+        let is_urgent = want == Want::Any && deadline.is_some_and(|(until, _)| until < begun + LITTLE_TIME);
+        let want = if is_urgent { Want::Soonest } else { want };
         let taking = Box::pin(before(deadline, pools.take(&request.target, want, choice)));
         let taken = unless_gone(client, taking).await?.inspect_err(|failure| {
             if matches!(failure, Failure::TimedOut(Expired::Response)) {

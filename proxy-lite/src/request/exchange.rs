@@ -30,6 +30,10 @@ const INTERIM_MAX: usize = 64 << 10;
 /// the request at once, which saves the upload.
 const CONTINUE_AFTER: Duration = Duration::from_millis(250);
 
+/// The part of a request that Envoy buffers for an endpoint that does not read. The timeouts of the response begin once a
+/// request has arrived, so they also apply here while no more than that waits for the endpoint.
+const ENVOY_BUFFER: u64 = 1 << 20;
+
 /// The result of an HTTP request whose whole response was forwarded to the client.
 pub(crate) struct Done {
     pub(crate) status: u16,
@@ -125,7 +129,7 @@ struct Request {
     deadline: Option<(Instant, Expired)>,
     /// How long the endpoint may take until its response begins; `None`: as long as for the whole response.
     attempt_timeout: Option<Duration>,
-    /// The number of forwarded bytes of the request's and the response's body together, and the time when it last grew.
+    /// The number of forwarded bytes of the request's and the response's body together, and when a byte or a head last moved.
     moved: (u64, Instant),
     /// When the proxy itself asks the client for the body; `None`: the client does not wait for that.
     continues_at: Option<Instant>,
@@ -190,6 +194,7 @@ pub(crate) async fn exchange(
             Err(error) => return Err(request.unanswered(error, client, hooks.as_mut())),
         };
         endpoint.consume(response.length);
+        request.moved.1 = clock::now();
         if !client.accepts_head(&head) {
             return Err(ExchangeError::InvalidResponse("the head of the response is too large for the client"));
         }
@@ -225,7 +230,9 @@ pub(crate) async fn exchange(
     }
     let ended = std::future::poll_fn(|cx| {
         request.poll(cx, client, endpoint, transfer.carried, hooks.as_mut())?;
-        transfer.poll(cx, endpoint, client, None).map_err(|side| match side {
+        let forwarded = transfer.poll(cx, endpoint, client, None);
+        request.note_progress(transfer.carried);
+        forwarded.map_err(|side| match side {
             Side::Reader(error) => ExchangeError::NoResponse(error),
             Side::Invalid(wrong) => ExchangeError::NoResponse(io::Error::other(wrong)),
             Side::Writer(error) => ExchangeError::ClientGone(error),
@@ -298,6 +305,32 @@ impl Request {
         if let Poll::Ready(Err(error)) = client.poll_flush(cx) { Err(error) } else { Ok(()) }
     }
 
+    fn note_progress(&mut self, answered: u64) {
+        let moved = self.transfer.carried + answered;
+        if moved != self.moved.0 {
+            self.moved = (moved, clock::now());
+        }
+    }
+
+    /// The timeout that passes first. `is_blocked`: the endpoint accepts no more of the request.
+    fn next_timeout(&self, is_blocked: bool, hedges: bool) -> Option<(Instant, Expired)> {
+        let fits_buffer = match self.transfer.body {
+            Body::Done => true,
+            Body::Length(rest) => rest <= ENVOY_BUFFER,
+            Body::Chunked(_) | Body::UntilEnd => self.transfer.carried <= ENVOY_BUFFER,
+        };
+        let waits_since = self.sent.or((is_blocked && fits_buffer).then_some(self.moved.1));
+        let idle = if is_blocked || self.received.is_some() { Expired::Idle } else { Expired::Upload };
+        let limits = [
+            (waits_since, self.timeouts.response, Expired::Response),
+            // A hedged attempt goes on beside the next one, so it needs the whole request.
+            (if hedges { self.sent } else { waits_since }, self.attempt_timeout, Expired::Attempt),
+            (Some(self.moved.1), self.timeouts.idle, idle),
+        ];
+        let limits = limits.into_iter().filter_map(|(since, limit, expired)| Some((since? + limit?, expired)));
+        limits.chain(self.deadline).min_by_key(|(until, _)| *until)
+    }
+
     /// Forwards the part of the request that has arrived. Then checks the timeouts, and whether the client is still
     /// connected.
     fn poll(
@@ -308,6 +341,7 @@ impl Request {
         answered: u64,
         hooks: Option<&mut Hooks<'_>>,
     ) -> Result<(), ExchangeError> {
+        let hedges = hooks.as_ref().is_some_and(|hooks| hooks.state.hedges());
         if self.sent.is_none() {
             match self.transfer.poll(cx, client, endpoint, hooks.and_then(Hooks::replay).or(self.kept.as_deref_mut())) {
                 Poll::Pending => self.poll_continue(cx, client).map_err(ExchangeError::ClientGone)?,
@@ -320,35 +354,23 @@ impl Request {
                 self.received = Some(clock::now());
             }
         }
-        let moved = self.transfer.carried + answered;
-        if moved != self.moved.0 {
-            self.moved = (moved, clock::now());
-        }
-        let after = |limit: Option<Duration>| self.sent.zip(limit).map(|(sent, limit)| sent + limit);
-        let limits = [
-            (after(self.timeouts.response), Expired::Response),
-            (after(self.attempt_timeout), Expired::Attempt),
-            (
-                self.timeouts.idle.map(|idle| self.moved.1 + idle),
-                self.received.map_or(Expired::Upload, |_| Expired::Idle),
-            ),
-        ];
+        self.note_progress(answered);
+        let is_blocked = self.sent.is_none() && endpoint.is_blocked();
         // Use the timer of a connection, and not of an HTTP/2 stream: only a connection can use it again for the next
         // request.
         let keeper = if client.stream().is_some() { endpoint } else { &mut *client };
-        let limits = limits.into_iter().filter_map(|(until, expired)| Some((until?, expired)));
-        let first = limits.chain(self.deadline).min_by_key(|(until, _)| *until);
-        if let Some((until, expired)) = first
+        if let Some((until, expired)) = self.next_timeout(is_blocked, hedges)
             && keeper.answer_deadline.poll(cx, until).is_ready()
         {
             return Err(ExchangeError::TimedOut(expired));
         }
-        // Until the request is complete, the input of a connection belongs to it, and does not show whether the client is
-        // gone. The reset of a stream does, also while the endpoint accepts no more of the body.
-        if self.sent.is_none() && client.stream().is_none() {
-            return Ok(());
-        }
-        match client.poll_gone(cx) {
+        // Until the request is complete, the input of a connection belongs to it, so only a reset shows that the client is gone.
+        let gone = match self.sent {
+            Some(_) => client.poll_gone(cx),
+            None if is_blocked => client.poll_reset(cx),
+            None => Poll::Pending,
+        };
+        match gone {
             Poll::Ready(error) => Err(ExchangeError::ClientGone(error)),
             Poll::Pending => Ok(()),
         }

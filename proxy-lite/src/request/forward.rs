@@ -213,8 +213,7 @@ impl Forwarding<'_> {
         outcome.done(done);
         if status == 101 {
             // The future that serves an upgraded connection is in a box, because it is large and rarely needed.
-            Box::pin(self.upgraded(held)).await;
-            return Ok(After::Ends);
+            return Ok(Box::pin(self.upgraded(held)).await);
         }
         held.report_status(status);
         if outcome.attempts > 1 && status < 500 {
@@ -227,12 +226,16 @@ impl Forwarding<'_> {
     }
 
     /// Forwards the bytes of an upgraded connection until it ends or is idle for too long, or the RBAC rules deny the client.
-    async fn upgraded(&mut self, mut held: PooledConn) {
-        tokio::select! {
-            // An error is ignored, because it only concerns the client and the endpoint of the upgraded connection.
-            _ = tunnel(self.client, &mut held.conn, self.request.timeouts.idle, HalfClose::Ends) => {}
-            () = self.caller.until_denied(self.current) => {}
+    async fn upgraded(&mut self, mut held: PooledConn) -> After {
+        let ended = tokio::select! {
+            ended = tunnel(self.client, &mut held.conn, self.request.timeouts.idle, HalfClose::Ends) => ended,
+            () = self.caller.until_denied(self.current) => Ok(()),
+        };
+        if ended.is_ok() {
+            return After::Ends;
         }
+        held.reset();
+        After::Breaks
     }
 
     /// Counts an exchange without a complete response, and keeps its connection if that is still of use. `may_be_stale`:

@@ -154,6 +154,11 @@ impl Records {
         bytes + (bytes / CONTENT_MAX + 2) * (HEADER + EXPLICIT_NONCE + TAG)
     }
 
+    /// Whether a key that cannot be replaced has encrypted half of what is safe.
+    pub(super) const fn is_near_key_limit(&self) -> bool {
+        self.schedule.is_none() && self.encrypted >= self.encrypted_max / 2
+    }
+
     /// Appends the records for `data` to `output`.
     pub(super) fn seal(&mut self, data: &[u8], output: &mut Vec<u8>) -> Result<(), Error> {
         data.chunks(CONTENT_MAX).try_for_each(|content| {

@@ -33,6 +33,10 @@ impl TlsStream {
         Self { tcp, session, records, encrypted, is_from_handshake, sealed: Vec::new(), written: 0, is_closed: false }
     }
 
+    pub(crate) const fn is_near_key_limit(&self) -> bool {
+        self.records.is_near_key_limit()
+    }
+
     /// Appends received data to `input`, and returns its length; 0: the peer has ended its data.
     pub(crate) fn poll_fill(
         &mut self,

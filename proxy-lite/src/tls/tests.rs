@@ -215,7 +215,9 @@ async fn a_key_is_replaced_at_its_limit_and_on_request_or_encrypts_nothing_more(
     let (mut client, _server) = pair(SUITES[3]).await;
     assert_eq!(client.records.encrypted_max, 256 << 30);
     client.records.encrypted_max = 100;
+    assert!(!client.is_near_key_limit());
     assert_eq!([(); 2].map(|()| first_length(&mut client).ok()), [Some(129), None]);
+    assert!(client.is_near_key_limit() && !server.is_near_key_limit());
 }
 
 #[tokio::test]

@@ -94,7 +94,9 @@ async fn establish(target: &Target, address: &NetAddr, want: Want) -> Result<Con
         (stream, None, None) => {
             let conn = Conn::new(stream).counted(open);
             Ok(match (target.speaks(), want) {
-                (Protocol::Http2, Want::Any | Want::Fresh | Want::Upgrade) => Connected::Shared(conn, false),
+                (Protocol::Http2, Want::Any | Want::Soonest | Want::Fresh | Want::Upgrade) => {
+                    Connected::Shared(conn, false)
+                }
                 (Protocol::Http2, Want::Raw) | (Protocol::Http1 | Protocol::Tcp, _) => Connected::Single(conn),
             })
         }

@@ -151,6 +151,10 @@ impl EndpointPool {
                 return Ok((opened, true));
             }
             if may_share && self.shared.borrow().iter().any(|one| one.connection.has_room()) {
+                if want == Want::Soonest {
+                    self.open_further(target, endpoint);
+                    has_waited = true;
+                }
                 if let Some(opened) = has_waited.then(|| self.stream(target, false)).flatten() {
                     return Ok((opened, true));
                 }
@@ -184,9 +188,7 @@ impl EndpointPool {
     /// `false`: it has only waited for the settings of the first connection.
     async fn wait_for_further(self: &Rc<Self>, target: &Arc<Target>, endpoint: usize) -> bool {
         let wanted = self.wanted(&self.shared.borrow());
-        if wanted.is_some_and(|(count, _)| self.shared.borrow().len() + self.connecting.get() < count) {
-            self.connect_in_background(Arc::clone(target), endpoint);
-        }
+        self.open_further(target, endpoint);
         let opened = async {
             while self.connecting.get() > 0 && (wanted.is_some() || self.wanted(&self.shared.borrow()).is_none()) {
                 self.connected.notified().await;
@@ -196,6 +198,13 @@ impl EndpointPool {
             self.spreads_from.set(after(Some(SPREAD_PAUSE)));
         }
         wanted.is_some()
+    }
+
+    fn open_further(self: &Rc<Self>, target: &Arc<Target>, endpoint: usize) {
+        let wanted = self.wanted(&self.shared.borrow());
+        if wanted.is_some_and(|(count, _)| self.shared.borrow().len() + self.connecting.get() < count) {
+            self.connect_in_background(Arc::clone(target), endpoint);
+        }
     }
 
     /// Finds out whether a silent endpoint answers again.
@@ -215,7 +224,7 @@ impl EndpointPool {
     pub(super) fn at_once(&self, cx: &mut Context<'_>, target: &Target, want: Want) -> Option<Opened> {
         let stream = may_share(target, want).then(|| self.stream(target, true)).flatten();
         // An idle connection to an endpoint that speaks HTTP/2 is from the time before its protocol has changed.
-        let may_reuse = want == Want::Any && target.speaks() != Protocol::Http2;
+        let may_reuse = matches!(want, Want::Any | Want::Soonest) && target.speaks() != Protocol::Http2;
         stream.or_else(|| may_reuse.then(|| self.waiting(cx, target)).flatten())
     }
 
@@ -319,7 +328,7 @@ pub(super) fn is_past(until: Option<Instant>) -> bool {
 /// Whether a request may share its connection to the endpoint with other requests.
 fn may_share(target: &Target, want: Want) -> bool {
     match want {
-        Want::Any | Want::Fresh => target.identity.is_some() || target.speaks() == Protocol::Http2,
+        Want::Any | Want::Soonest | Want::Fresh => target.identity.is_some() || target.speaks() == Protocol::Http2,
         Want::Upgrade => target.speaks() == Protocol::Http2,
         Want::Raw => false,
     }

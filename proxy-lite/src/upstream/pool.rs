@@ -56,6 +56,8 @@ pub(crate) enum PoolError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Want {
     Any,
+    /// Like `Any`, for a request with little time: it waits for no further connection while an open one has room.
+    Soonest,
     /// No idle connection, because the endpoint may have closed it already: a new connection, or a new HTTP/2 stream.
     Fresh,
     /// A connection for a WebSocket. Over HTTP/1.1, no other request shares it.

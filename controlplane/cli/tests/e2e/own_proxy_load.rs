@@ -183,7 +183,7 @@ async fn new_tcp_connections_work_beside_250_open_ones_and_a_low_soft_limit_of_f
     let limits = std::fs::read_to_string(format!("/proc/{}/limits", sidecar.process.id())).unwrap();
     let files = Vec::from_iter(limits.lines().find(|line| line.contains("open files")).unwrap().split_whitespace());
     assert_eq!(files[3], files[4], "the soft limit is raised to the hard one");
-    for pair in &PAIRS[..2] {
+    for pair in &PAIRS {
         connections_work_beside_idle_ones(&paths, pair).await;
     }
 }
@@ -195,21 +195,45 @@ async fn fill(stream: &mut TcpStream) {
     }
 }
 
+/// The client's and the server's end of a new connection through the sidecars.
+async fn both_ends(port: u16, listener: &TcpListener) -> (TcpStream, TcpStream) {
+    let mut client = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+    client.write_u8(1).await.unwrap();
+    // Health checks connect, too.
+    loop {
+        let (mut server, _) = listener.accept().await.unwrap();
+        if server.read_u8().await.is_ok() {
+            return (client, server);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_connection_to_a_silent_server_ends_with_its_client() {
+    let (paths, listener) = (Paths::start().await, TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let path = paths.to(listener.local_addr().unwrap().port(), Protocol::Tcp, &PAIRS[0]).await;
+    let open = async || path.callee.sum_of_stats("^cluster.local_app.upstream_cx_active$").await;
+    let (mut client, _server) = both_ends(path.port, &listener).await;
+    fill(&mut client).await;
+    assert_eq!(open().await, 1);
+    client.set_zero_linger().unwrap();
+    drop(client);
+    until("the reset ends the full connection", 5 * SECOND, async || open().await == 0).await;
+
+    let (mut client, mut server) = both_ends(path.port, &listener).await;
+    client.shutdown().await.unwrap();
+    assert_eq!((server.read(&mut [0]).await.unwrap(), open().await), (0, 1));
+    path.caller.process.signal("KILL");
+    until("the end of the sidecar ends the half-closed connection", SECOND, async || open().await == 0).await;
+}
+
 #[tokio::test]
 async fn a_reset_reaches_the_other_end_of_a_full_connection() {
     let (paths, listener) = (Paths::start().await, TcpListener::bind("127.0.0.1:0").await.unwrap());
     let application = listener.local_addr().unwrap().port();
     let path = paths.to(application, Protocol::Tcp, &PAIRS[0]).await;
     for (client_resets, is_full_both_ways) in [(false, false), (true, false), (false, true), (true, true)] {
-        let mut client = TcpStream::connect(("127.0.0.1", path.port)).await.unwrap();
-        client.write_u8(1).await.unwrap();
-        // Health checks connect, too.
-        let server = loop {
-            let (mut server, _) = listener.accept().await.unwrap();
-            if server.read_u8().await.is_ok() {
-                break server;
-            }
-        };
+        let (client, server) = both_ends(path.port, &listener).await;
         let (mut gone, mut other) = if client_resets { (client, server) } else { (server, client) };
         fill(&mut other).await;
         gone.readable().await.unwrap();
@@ -266,7 +290,9 @@ async fn a_released_proxy_and_this_one_call_each_other() {
 #[tokio::test]
 async fn connections_and_requests_leave_a_frozen_sidecar_and_return_when_it_continues() {
     let paths = Paths::start().await;
-    for (protocol, program) in [(Protocol::Tcp, Own(1)), (Protocol::Http, Own(1)), (Protocol::Tcp, Envoy)] {
+    for (protocol, program) in
+        [(Protocol::Tcp, Own(1)), (Protocol::Http, Own(1)), (Protocol::Tcp, Envoy), (Protocol::Http, Envoy)]
+    {
         let service = paths.service(protocol).await;
         paths.agent.write_config(&json!({ "Kind": "service-resolver", "Name": service, "ConnectTimeout": "2s" })).await;
         let backend = async |name| match protocol {
@@ -310,12 +336,14 @@ async fn connections_and_requests_leave_a_frozen_sidecar_and_return_when_it_cont
 async fn deadlines_of_grpc_clients_eject_no_instance() {
     let (paths, backend) = (Paths::start().await, Backend::http("api").await);
     backend.fail(Failure::Silence);
-    let path = paths.to(backend.port, Protocol::Grpc, &PAIRS[0]).await;
-    for _ in 0..20 {
-        let reply = grpc_with(path.port, "/test.Echo/Say", &[("grpc-timeout", "20m")]).await.unwrap();
-        assert_eq!(reply.header("grpc-status"), Some("4"));
+    for pair in &PAIRS[..2] {
+        let path = paths.to(backend.port, Protocol::Grpc, pair).await;
+        for _ in 0..20 {
+            let reply = grpc_with(path.port, "/test.Echo/Say", &[("grpc-timeout", "20m")]).await.unwrap();
+            assert_eq!(reply.header("grpc-status"), Some("4"));
+        }
+        assert_eq!(path.caller.sum_of_stats("ejections_enforced_total").await, 0, "{pair:?}");
     }
-    assert_eq!(path.caller.sum_of_stats("ejections_enforced_total").await, 0);
 }
 
 #[tokio::test]

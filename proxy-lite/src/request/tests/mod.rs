@@ -8,4 +8,5 @@ mod headers;
 mod mirrors;
 mod refusals;
 mod retries;
+mod uploads;
 mod websockets;

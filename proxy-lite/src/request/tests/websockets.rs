@@ -1,5 +1,7 @@
 //! Upgrades to WebSocket.
 
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpListener;
 use weft_proto::envoy::route::RouteAction;
 use weft_proto::envoy::route::route::Action;
 use weft_proto::envoy::route::route_action::UpgradeConfig;
@@ -60,5 +62,25 @@ fn asking_for_an_upgrade_does_not_lift_the_timeout_of_the_route() {
         let proxy = Proxy::new(&table(vec![route(action)]), &[("up", &[silent.address])]);
         let response = tokio::time::timeout(std::time::Duration::from_secs(60), proxy.ask(REQUEST)).await.unwrap();
         assert!(response.ends_with("upstream request timeout"), "{response}");
+    });
+}
+
+#[test]
+fn the_reset_of_a_websocket_reaches_its_other_end() {
+    run(async {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let proxy =
+            Proxy::new(&table(vec![route(Action::Route(to("up")))]), &[("up", &[listener.local_addr().unwrap()])]);
+        for client_resets in [true, false] {
+            let mut client = proxy.send(REQUEST).await;
+            let (mut server, _) = listener.accept().await.unwrap();
+            message(&mut server).await.unwrap();
+            server.write_all(SWITCHING.as_bytes()).await.unwrap();
+            message(&mut client).await.unwrap();
+            let (gone, mut other) = if client_resets { (client, server) } else { (server, client) };
+            gone.set_zero_linger().unwrap();
+            drop(gone);
+            assert_eq!(other.read_u8().await.unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
+        }
     });
 }

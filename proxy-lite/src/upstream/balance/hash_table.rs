@@ -22,6 +22,13 @@ pub(super) enum HashTable {
 }
 
 impl HashTable {
+    pub(super) const fn len(&self) -> usize {
+        match self {
+            Self::Ring(points) => points.len(),
+            Self::Maglev(slots) => slots.len(),
+        }
+    }
+
     /// The number of an endpoint's points follows its weight. The endpoint with the smallest weight has a whole number,
     /// unless the ring would have more than `size_max` points.
     pub(super) fn ring(entries: &[Entry], size_min: u64, size_max: u64) -> Self {

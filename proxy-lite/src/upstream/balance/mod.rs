@@ -9,15 +9,15 @@ mod hash_table;
 mod priority;
 mod random;
 mod round_robin;
+mod shared_table;
 mod usable;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
-
 use self::hash_table::{Entry, HashTable};
+use self::shared_table::{SharedTable, Table};
 use self::usable::Usable;
 use super::load::Load;
 use super::outlier_detection::{Detector, Ejection, Health};
@@ -45,8 +45,7 @@ pub(crate) struct Balance {
 #[derive(Debug)]
 struct Priority {
     endpoints: Vec<usize>,
-    /// The hash table that was made last, with its endpoints. All threads use it.
-    table: Mutex<Option<(Vec<usize>, Arc<HashTable>)>>,
+    table: SharedTable,
 }
 
 impl Balance {
@@ -78,23 +77,25 @@ impl Balance {
 
     /// The hash table of these endpoints of a priority; `None`: the policy needs none. As in Envoy, an ejected endpoint
     /// is not in the table, so both proxies choose the same endpoints.
-    fn table(&self, priority: &Priority, members: impl Iterator<Item = usize>) -> Option<Arc<HashTable>> {
-        let make: &dyn Fn(&[Entry]) -> HashTable = match self.cluster.policy {
-            Policy::RingHash { size_min, size_max } => &move |entries| HashTable::ring(entries, size_min, size_max),
-            Policy::Maglev { size } => &move |entries| HashTable::maglev(entries, size),
+    fn table(&self, priority: &Priority, members: impl Iterator<Item = usize>) -> Option<Table> {
+        let endpoints = Arc::clone(&self.endpoints);
+        let entries = move |members: &[usize]| {
+            let entry = |index: &usize| {
+                let Endpoint { weight, address, .. } = endpoints.list.get(*index)?;
+                Some(Entry { endpoint: u32::try_from(*index).ok()?, weight: *weight, address: address.to_string() })
+            };
+            Vec::from_iter(members.iter().filter_map(entry))
+        };
+        let table = &priority.table;
+        Some(match self.cluster.policy {
+            Policy::RingHash { size_min, size_max } => {
+                table.get(members.collect(), move |members| HashTable::ring(&entries(members), size_min, size_max))
+            }
+            Policy::Maglev { size } => {
+                table.get(members.collect(), move |members| HashTable::maglev(&entries(members), size))
+            }
             Policy::LeastRequest { .. } | Policy::RoundRobin { .. } | Policy::Random => return None,
-        };
-        let entry = |index: &usize| {
-            let Endpoint { weight, address, .. } = self.endpoints.list.get(*index)?;
-            Some(Entry { endpoint: u32::try_from(*index).ok()?, weight: *weight, address: address.to_string() })
-        };
-        let (members, mut last) = (Vec::from_iter(members), priority.table.lock());
-        let table = match last.take() {
-            Some((known, table)) if known == members => table,
-            Some(_) | None => Arc::new(make(&Vec::from_iter(members.iter().filter_map(entry)))),
-        };
-        *last = Some((members, Arc::clone(&table)));
-        Some(table)
+        })
     }
 
     /// What is known about each endpoint, by its address.
@@ -160,7 +161,7 @@ fn priorities(endpoints: &[Endpoint]) -> Vec<Priority> {
     for (index, endpoint) in endpoints.iter().enumerate() {
         by_priority.entry(endpoint.priority).or_default().push(index);
     }
-    by_priority.into_values().map(|endpoints| Priority { endpoints, table: Mutex::default() }).collect()
+    by_priority.into_values().map(|endpoints| Priority { endpoints, table: SharedTable::default() }).collect()
 }
 
 fn millis_between(begun: Instant, now: Instant) -> u64 {

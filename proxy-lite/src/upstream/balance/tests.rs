@@ -138,3 +138,17 @@ fn a_cluster_without_healthy_endpoints_is_usable_above_a_panic_threshold_of_0() 
         assert!(!Balance::new(&cluster, &endpoints(&[]), None).is_usable());
     }
 }
+
+#[tokio::test]
+async fn a_large_ring_is_replaced_in_the_background() {
+    let mut cluster = cluster(LbPolicy::RingHash, None);
+    Arc::get_mut(&mut cluster).unwrap().policy = Policy::RingHash { size_min: 120_000, size_max: 120_000 };
+    let balance = Balance::new(&cluster, &endpoints(&[(1, 0), (2, 0), (3, 0)]), None);
+    let is_current = || matches!(balance.table(&balance.priorities[0], 1..3), Some(Table::Current(_)));
+    eject(&balance, 0);
+    assert!(!is_current());
+    let mut meanwhile = chosen(&Balancer::new(&balance), 100, &[]);
+    meanwhile.dedup();
+    assert_eq!(meanwhile, [1, 2]);
+    weft_testkit::until("the new ring is built", weft_testkit::SECOND, async || is_current()).await;
+}

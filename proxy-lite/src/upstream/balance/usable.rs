@@ -1,17 +1,19 @@
 //! The endpoints of a cluster that get requests now, in the form that the policy of the cluster needs.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use super::hash_table::HashTable;
 use super::priority::{Count, Load, loads};
 use super::random::{Candidates, Weighted};
 use super::round_robin::Turns;
+use super::shared_table::Table;
 use super::{Balance, Priority};
 use crate::config::Policy;
 
 /// The number of steps in which the weight of a new endpoint grows.
 const SLOW_START_STEPS: u32 = 100;
+
+/// How long an outdated hash table is used before the thread looks for the new one.
+const OUTDATED_MS: u64 = 20;
 
 /// The endpoints that get requests, until one of them is ejected, another one returns, or a weight changes.
 pub(super) struct Usable {
@@ -34,7 +36,7 @@ enum Selection {
     /// This number of endpoints is drawn, and the best one of them gets the request.
     Draws(u32),
     Turns(Turns),
-    Table(Arc<HashTable>),
+    Table(Table),
 }
 
 impl Usable {
@@ -51,7 +53,10 @@ impl Usable {
         let levels =
             balance.priorities.iter().zip(loads).map(|(priority, load)| Level::new(balance, priority, load, now));
         let returns = balance.detector.endpoints().iter().filter_map(|health| health.ejected_until(|| now));
-        Self { ejections, until: returns.chain(next_weights(balance, now)).min(), levels: levels.collect() }
+        let levels = Vec::from_iter(levels);
+        let is_outdated = levels.iter().any(|level| matches!(level.selection, Selection::Table(Table::Outdated(_))));
+        let until = returns.chain(next_weights(balance, now)).chain(is_outdated.then_some(now + OUTDATED_MS)).min();
+        Self { ejections, until, levels }
     }
 
     pub(super) fn is_valid(&self, balance: &Balance) -> bool {
@@ -121,9 +126,17 @@ impl Level {
             Selection::Table(table) => {
                 // Without this check, a search for an endpoint that is not there would read the whole table.
                 let is_left = |endpoint: usize| !skipped.contains(&endpoint);
-                candidates.list().iter().find(|one| is_left(one.endpoint))?;
+                let first = candidates.list().iter().find(|one| is_left(one.endpoint))?;
                 let hash = hash.unwrap_or_else(rand::random);
-                table.find(hash, is_left)
+                match table {
+                    Table::Current(table) => table.find(hash, is_left),
+                    Table::Outdated(table) => {
+                        let is_candidate = |endpoint| candidates.list().iter().any(|one| one.endpoint == endpoint);
+                        table
+                            .find(hash, |endpoint| is_left(endpoint) && is_candidate(endpoint))
+                            .or(Some(first.endpoint))
+                    }
+                }
             }
         }
     }

@@ -6,6 +6,7 @@
 //! | `hang` | none |
 //! | `stall`, `endless` | a body that stops, or goes on for ever |
 //! | `slow` | a body that takes [`SLOW`] |
+//! | `paced` | a head and a body, each after a little more than half of [`LIMIT`] |
 //! | `websocket` | an upgrade, and then the bytes of the client |
 
 use std::collections::HashMap;
@@ -24,7 +25,7 @@ use tokio::net::TcpStream;
 use tokio::time::sleep;
 use weft_testkit::{AnyError, Chunks, chunks, one_chunk, serve, serve_http};
 
-use super::SLOW;
+use super::{LIMIT, SLOW};
 
 /// The case of the requests without the header `x-case`, which sidecars send themselves.
 pub(super) const NO_CASE: &str = "";
@@ -128,6 +129,11 @@ async fn answer(request: Request<Incoming>, log: Log) -> Result<Response<Chunks>
         "late" => {
             sleep(SLOW).await;
             stream::empty().boxed()
+        }
+        "paced" => {
+            let pause = LIMIT * 11 / 20;
+            sleep(pause).await;
+            stream::once(sleep(pause)).map(|()| Ok(Bytes::from_static(b"."))).boxed()
         }
         "stall" => endless().take(1).chain(stream::pending()).boxed(),
         "endless" => endless().boxed(),
