@@ -20,4 +20,7 @@ as_root=()
 (cd "$made" && find . -type f -printf '%P\n') | while read -r file; do
     "${as_root[@]}" install -D -m "$(stat -c %a "$made/$file")" "$made/$file" "$prefix/$file"
 done
+# Programs that run `consul` find weft if this folder is on their PATH. A Consul in bin/ stays as it is.
+"${as_root[@]}" install -d "$prefix/lib/weft/bin"
+"${as_root[@]}" ln -sfn ../../../bin/weft "$prefix/lib/weft/bin/consul"
 echo "installed $prefix/bin/weft"

@@ -1,5 +1,5 @@
-//! Sealing of the secrets that users write through the API: the private keys of `inline-certificate` entries, and the
-//! tokens of prepared queries.
+//! Sealing of the secrets that users write through the API: the private keys of `inline-certificate` entries, the
+//! tokens of prepared queries, and with `acl.reveal_secrets` the secrets of ACL tokens.
 //!
 //! ```text
 //! Command ─seal─> Command with sealed secrets ─> State ─reseal─> Command of the leader
@@ -11,6 +11,7 @@ use weft_ca::seal::field::Field;
 use weft_ca::seal::secret::is_sealed_text;
 use weft_ca::seal::{Keyring, SealError, is_sealed};
 use weft_mesh::Unsealer;
+use weft_model::acl::{AclOp, Token};
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, Kind};
 use weft_model::feature::SEALED_ENTRIES;
 use weft_model::prepared_query::PreparedQuery;
@@ -18,8 +19,9 @@ use weft_model::secret::Secret;
 use weft_model::{Command, ConfigOp, TxnOp};
 use weft_state::{State, StateView};
 
-/// The largest number of certificates that one command seals again.
+/// The largest number of certificates, and of ACL tokens, that one command seals again.
 const RESEAL_MAX: usize = 32;
+const RESEAL_TOKENS_MAX: usize = 2000;
 
 /// Opens the private keys of certificates with a keyring.
 #[derive(Debug)]
@@ -148,6 +150,42 @@ pub fn reseal_query(keys: &Keyring, state: &State) -> Result<Option<Command>, Se
         }
     }
     Ok(None)
+}
+
+/// As [`reseal_certificates`], for the secrets of ACL tokens.
+///
+/// # Errors
+/// The cryptographic library fails.
+pub fn reseal_tokens(keys: &Keyring, state: &State) -> Result<Option<Command>, SealError> {
+    if keys.is_empty() {
+        return Ok(None);
+    }
+    let mut secrets = Vec::new();
+    for stored in StateView::new(state).tokens() {
+        let token = &*stored.value;
+        if secrets.len() < RESEAL_TOKENS_MAX
+            && (token.local || !state.is_secondary())
+            && keys.is_outdated(&token.sealed_secret)
+            && let Some(secret) = open_secret(keys, token)
+        {
+            secrets.push((token.accessor, stored.modify_index, seal_secret(keys, token, &secret)?));
+        }
+    }
+    Ok((!secrets.is_empty()).then(|| Command::Acl(Box::new(AclOp::TokensReseal(secrets)))))
+}
+
+/// The stored form of an ACL token's secret, which is never in clear text.
+pub(crate) fn seal_secret(keys: &Keyring, token: &Token, secret: &Secret) -> Result<String, SealError> {
+    if keys.is_empty() {
+        return Err(SealError::Unsealed);
+    }
+    keys.seal_field(Field::TokenSecret(&token.accessor.to_string()), secret)
+}
+
+/// The secret of an ACL token; `None`: it was not kept, or its sealing key is missing.
+pub(crate) fn open_secret(keys: &Keyring, token: &Token) -> Option<Secret> {
+    let opened = keys.open_field(Field::TokenSecret(&token.accessor.to_string()), &token.sealed_secret);
+    opened.ok().filter(|secret| !secret.is_empty())
 }
 
 fn seal_key(keys: &Keyring, state: &State, open: &InlineCertificate) -> Result<InlineCertificate, SealError> {

@@ -94,7 +94,17 @@ impl Call {
     /// # Errors
     /// 403 if the token does not exist.
     pub(crate) fn bearer(&self, state: &State) -> Result<Bearer, ApiError> {
-        self.host.access.bearer(&self.token, state).map_err(|UnknownToken| ApiError::forbidden("ACL not found"))
+        self.host.access.bearer(&self.token, state).map_err(|UnknownToken| {
+            let is_early = self.host.agent.is_consul && self.host.server.is_some() && state.awaits_acl_bootstrap();
+            let reason = "ACL system must be bootstrapped before making any requests that require authorization: ";
+            ApiError::forbidden(format!("{}ACL not found", if is_early { reason } else { "" }))
+        })
+    }
+
+    /// Whether `acl.reveal_secrets` is on, and the request's token has this permission.
+    pub(crate) fn may_read_secrets(&self, state: &State, need: &Permission) -> bool {
+        self.host.agent.reveals_secrets
+            && (!self.host.access.enabled() || self.bearer(state).is_ok_and(|bearer| bearer.authorizer.allows(need)))
     }
 
     /// The filter that removes elements from lists in the response if the token may not read them.

@@ -107,6 +107,10 @@ pub struct AgentInfo {
     pub translates_addresses: bool,
     /// Whether reads of `inline-certificate` entries return the private key.
     pub reveals_certificate_keys: bool,
+    /// `acl.reveal_secrets`.
+    pub reveals_secrets: bool,
+    /// `consul_compatibility`: where a released answer of weft differs from Consul's, the agent gives Consul's.
+    pub is_consul: bool,
     /// The keys of `connect.ca_seal_key_file`.
     pub sealing_keys: Keyring,
     /// The Consul release that the agent reports as its version.

@@ -1,5 +1,6 @@
 //! `/v1/config`: config entries of every kind.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -20,14 +21,14 @@ use crate::filter::{self, retain};
 use crate::notice::took_effect;
 use crate::query::go_uint;
 use crate::wire::Nothing;
-use crate::wire::config_entry::{Entry, entry_value};
+use crate::wire::config_entry::{Entry, HIDDEN_KEY, entry_value};
 
 const DECODE_FAILED: &str = "Bad request: Request decoding failed";
 
 /// Creates or replaces a config entry. The error lists all faults of the document.
 pub(crate) async fn put(call: Call) -> Outcome {
     let cas = cas(&call)?;
-    let entry = decode(call.json(DECODE_FAILED)?, |error| body::place(error, &call.body))?;
+    let entry = decode(&call, call.json(DECODE_FAILED)?, |error| body::place(error, &call.body))?;
     if let Some(need) = entry.kind().permission(entry.name(), AccessLevel::Write) {
         call.require_now(&need)?;
     }
@@ -39,35 +40,47 @@ pub(crate) async fn put(call: Call) -> Outcome {
 }
 
 /// Decodes and validates the document of a config entry. `place` describes where an error is in the request's body.
-pub(super) fn decode(mut document: Value, place: impl Fn(&DecodeError) -> String) -> Result<ConfigEntry, ApiError> {
+pub(super) fn decode(
+    call: &Call,
+    document: Value,
+    place: impl Fn(&DecodeError) -> String,
+) -> Result<ConfigEntry, ApiError> {
     let refuse = |text: String| ApiError::bad_request(format!("{DECODE_FAILED}: {text}"));
-    let Some(fields) = document.as_object_mut() else {
+    let Some(fields) = document.as_object() else {
         return Err(refuse("the document is not an object".into()));
     };
-    drop_read_only(fields);
     refuse_unwritable(fields)?;
+    let sources = document["Sources"].as_array().into_iter().flatten();
+    let legacy_ids = sources.filter_map(|source| source["LegacyID"].as_str().map(str::to_owned)).collect();
     let entry = ConfigEntry::decode(document).map_err(|error| refuse(format!("{error}{}", place(&error))))?;
     refuse_legacy(&entry).map_err(refuse)?;
+    let entry = completed(call, entry, &legacy_ids);
     let checked = entry.validate().and_then(|()| restrictions::check_entry(&entry));
     checked.map_err(|faults| ApiError::failed(faults.to_string()))?;
     Ok(entry)
 }
 
-/// Removes fields that only responses have, so that clients can send a config entry back.
-pub(crate) fn drop_read_only(fields: &mut serde_json::Map<String, Value>) {
-    for (key, dropped) in [
-        ("CreateIndex", None),
-        ("ModifyIndex", None),
-        ("Hash", None),
-        // Consul reports the conditions of gateways and routes in the response field `Status`.
-        ("Status", None),
-        ("Namespace", Some("default")),
-        ("Partition", Some("default")),
-    ] {
-        if dropped.is_none() || fields.get(key).and_then(Value::as_str) == dropped {
-            fields.shift_remove(key);
-        }
+/// Completes an entry that a client has read and sends back: its hidden private key, and what belongs to the IDs of its
+/// intentions.
+fn completed(call: &Call, entry: ConfigEntry, legacy_ids: &BTreeSet<String>) -> ConfigEntry {
+    let state = call.host.store.current();
+    let stored = StateView::new(&state).config_entry(entry.kind(), entry.name());
+    let stored = stored.as_ref().map(|stored| &*stored.value);
+    if let Some(sent) = entry.document::<InlineCertificate>().filter(|sent| sent.private_key.reveal() == HIDDEN_KEY)
+        && let Some(Ok(private_key)) = stored.and_then(ConfigEntry::document).map(|old| call.host.mesh.private_key(old))
+    {
+        return InlineCertificate { private_key, ..sent.clone() }.into();
     }
+    if let Some(mut sent) = entry.document::<ServiceIntentions>().filter(|_| !legacy_ids.is_empty()).cloned()
+        && let Some(stored) = stored.and_then(ConfigEntry::document::<ServiceIntentions>)
+    {
+        for source in &mut sent.sources {
+            let old = stored.sources.iter().find(|old| old.name == source.name && old.peer == source.peer);
+            source.legacy = old.and_then(|old| old.legacy.clone()).filter(|legacy| legacy_ids.contains(&legacy.id));
+        }
+        return sent.into();
+    }
+    entry.for_level(state.level())
 }
 
 /// Refuses the kinds of Consul that cannot be stored.
@@ -133,7 +146,10 @@ fn read_kind(name: &str) -> Result<Kind, ApiError> {
 
 fn with_status(call: &Call, view: &StateView<'_>, mut entry: Indexed<ConfigEntry>) -> Entry {
     let status = api_gateway::status(&call.host.mesh, view, &entry.value);
-    let mut reveals_key = call.host.agent.reveals_certificate_keys;
+    let (kind, name) = (entry.value.kind(), entry.value.name());
+    let is_writer =
+        || kind.permission(name, AccessLevel::Write).is_some_and(|need| call.may_read_secrets(view.state(), &need));
+    let mut reveals_key = kind == Kind::InlineCertificate && (call.host.agent.reveals_certificate_keys || is_writer());
     if let Some(certificate) = entry.value.document::<InlineCertificate>().filter(|_| reveals_key) {
         match call.host.mesh.private_key(certificate) {
             Ok(private_key) => entry.value = Arc::new(InlineCertificate { private_key, ..certificate.clone() }.into()),

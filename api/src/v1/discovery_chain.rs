@@ -13,6 +13,7 @@ use crate::access;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::wire::go_types;
 
 const DECODE_FAILED: &str = "Bad request: Request decoding failed";
 
@@ -48,6 +49,7 @@ fn compiled(call: &Call, view: &StateView<'_>, overrides: Overrides) -> Outcome 
     let service = ServiceName::from(name);
     let chain = weft_mesh::chain::compiled(view, &service, &datacenter, overrides).map_err(ApiError::failed)?;
     let mut shown = json!({"Chain": chain});
+    go_types::convert_chain(&mut shown["Chain"]);
     let (own, chosen) = (view.virtual_ip(&service), view.chosen_ips(&service));
     if let Some(own) = own {
         shown["Chain"]["AutoVirtualIPs"] = json!([own]);

@@ -1,5 +1,4 @@
-//! The JSON of ACL objects. A secret is included only in the response that creates its token, or if the request itself
-//! uses the token.
+//! The JSON of ACL objects.
 
 use std::borrow::Cow;
 
@@ -69,7 +68,7 @@ pub struct TokenRow {
     pub(crate) id: Option<String>,
     #[serde(rename = "AccessorID")]
     pub accessor_id: String,
-    /// `None` in lists.
+    /// `None` in lists, unless the request may read secrets.
     #[serde(rename = "SecretID", skip_serializing_if = "Option::is_none")]
     pub secret_id: Option<String>,
     pub description: String,

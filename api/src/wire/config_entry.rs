@@ -8,7 +8,10 @@ use weft_model::catalog::{Indexed, Meta};
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, ServiceIntentions, Source};
 use weft_model::intention::{Action, JwtRequirement, Permission};
 
-use super::{OpenEnum, or_default, rfc3339};
+use super::{OpenEnum, go_types, or_default, rfc3339};
+
+/// The text that replaces the private key of an `inline-certificate`.
+pub(crate) const HIDDEN_KEY: &str = "hidden";
 
 /// A config entry. `D` is its document, or the part of it that a client reads.
 #[derive(Default, Serialize, Deserialize)]
@@ -49,7 +52,7 @@ impl<'a> From<&'a Indexed<ConfigEntry>> for EntryRow<'a, Document<'a>> {
         let document = if let Some(intentions) = entry.value.document::<ServiceIntentions>() {
             Document::ServiceIntentions(intentions.into())
         } else if let Some(certificate) = entry.value.document::<InlineCertificate>() {
-            Document::InlineCertificate(InlineCertificate { private_key: "hidden".into(), ..certificate.clone() })
+            Document::InlineCertificate(InlineCertificate { private_key: HIDDEN_KEY.into(), ..certificate.clone() })
         } else {
             Document::AsWritten(&entry.value)
         };
@@ -72,7 +75,9 @@ impl Serialize for Entry {
         if self.reveals_key && matches!(row.document, Document::InlineCertificate(_)) {
             row.document = Document::AsWritten(&self.stored.value);
         }
-        row.serialize(serializer)
+        let mut document = serde_json::to_value(row).map_err(serde::ser::Error::custom)?;
+        go_types::convert_entry(self.stored.value.kind(), &mut document);
+        document.serialize(serializer)
     }
 }
 

@@ -17,6 +17,7 @@ pub mod edges;
 pub mod event;
 pub mod explain;
 pub(crate) mod federation;
+pub(crate) mod go_types;
 pub mod intention;
 pub mod kv;
 pub mod operator;

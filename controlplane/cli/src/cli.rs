@@ -166,7 +166,7 @@ impl Cli {
             Command::Top(top) => run_async(top.run(env)),
             Command::Troubleshoot(troubleshoot) => run_async(troubleshoot.run(env)),
             Command::Validate(validate) => validate.run(),
-            Command::Version(version) => version.run(),
+            Command::Version(version) => version.run(env),
             Command::Watch(watch) => run_async(watch.run(env)),
         }
     }

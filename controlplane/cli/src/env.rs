@@ -1,14 +1,19 @@
 //! Environment variables, read once at the start: `WEFT_<NAME>`, else Consul's `CONSUL_<NAME>`.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use weft_model::go_text::boolean;
 
 use crate::failure::Failure;
 
-/// The values of the environment variables by name.
+/// What a command knows about its process.
 #[derive(Clone, Default)]
-pub(crate) struct Env(BTreeMap<String, String>);
+pub(crate) struct Env {
+    variables: BTreeMap<String, String>,
+    /// The binary was started under the name `consul`.
+    pub(crate) is_consul: bool,
+}
 
 impl Env {
     /// The prefixes of weft's environment variables, in order of precedence.
@@ -16,11 +21,10 @@ impl Env {
 
     /// Reads the environment variables of this process.
     pub(crate) fn read() -> Self {
-        Self(
-            std::env::vars_os()
-                .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-                .collect(),
-        )
+        let variables =
+            std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+        let is_consul = std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with("consul"));
+        Self { variables: variables.collect(), is_consul }
     }
 
     /// The value of `WEFT_<name>` or `CONSUL_<name>`. An empty variable counts as not set.
@@ -47,14 +51,15 @@ impl Env {
 
     /// The value of the environment variable with this full name; `None` if it is empty.
     pub(crate) fn plain(&self, name: &str) -> Option<&str> {
-        self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
+        self.variables.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 }
 
 #[cfg(test)]
 impl<const N: usize> From<[(&str, &str); N]> for Env {
     fn from(variables: [(&str, &str); N]) -> Self {
-        Self(variables.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+        let variables = variables.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        Self { variables, is_consul: false }
     }
 }
 

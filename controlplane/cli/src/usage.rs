@@ -23,6 +23,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Parsed {
     let cli = command.try_get_matches_from_mut(&args).and_then(|matches| Cli::from_arg_matches(&matches));
     match cli {
         Ok(cli) => Parsed::Run(Box::new(cli)),
+        Err(error) if error.kind() == ErrorKind::DisplayVersion => parse(["weft", "version"].map(OsString::from)),
         Err(error) => {
             // If the output is closed, a failure to print cannot be reported anywhere.
             let _ = error.print();

@@ -28,13 +28,16 @@ const OWN_META: [&str; 5] = [SEGMENT, CONSUL_VERSION_META, WEFT_VERSION_META, LO
 pub const SERVER_SERVICE: &str = "consul";
 
 /// The catalog node of this agent, which runs `weft_version`.
-pub fn describe(config: &NodeConfig, id: String, weft_version: String) -> Node {
+pub fn describe(agent: &weft_settings::Config, id: String, weft_version: String) -> Node {
+    let config = &agent.node;
     let address = config.address.to_string();
     let mut meta = config.meta.clone();
     config.locality.clone().write(&mut meta);
     meta.entry(SEGMENT.to_owned()).or_default();
     meta.insert(CONSUL_VERSION_META.to_owned(), CONSUL_VERSION.to_owned());
-    meta.insert(WEFT_VERSION_META.to_owned(), weft_version);
+    if !agent.is_consul {
+        meta.insert(WEFT_VERSION_META.to_owned(), weft_version);
+    }
     Node {
         id,
         name: config.name.clone(),

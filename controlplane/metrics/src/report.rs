@@ -77,7 +77,9 @@ impl Report {
     pub(super) fn new(telemetry: &Telemetry, begun: SystemTime, shown: Shown) -> Self {
         let full = |name: &str| Some(telemetry.full(name)).filter(|name| telemetry.shows(name));
         let gauge = |gauge: Gauge| {
-            Some(GaugeRow { name: full(gauge.name)?, value: gauge.value, labels: gauge.labels.into_iter().collect() })
+            let host = telemetry.host.as_ref().filter(|_| telemetry.has_host_in_json);
+            let name = host.map_or(full(gauge.name)?, |host| telemetry.full(&format!("{host}.{}", gauge.name)));
+            Some(GaugeRow { name, value: gauge.value, labels: gauge.labels.into_iter().collect() })
         };
         let sample = |sample: Sample| {
             let name = full(sample.name).filter(|_| sample.sums.last.count > 0)?;

@@ -9,6 +9,8 @@ pub struct Telemetry {
     pub prefix: String,
     /// The host name that gauges for statsd and statsite contain, so that agents do not overwrite each other's values.
     pub host: Option<String>,
+    /// Whether the gauges of `/v1/agent/metrics` contain the host name, too.
+    pub has_host_in_json: bool,
     /// Whether Prometheus' format is enabled: `prometheus_retention_time` is above zero.
     pub prometheus: bool,
     /// Prefixes of metric names to show (true) or hide (false). The longest matching prefix decides; of two equal ones,
@@ -29,6 +31,7 @@ impl Default for Telemetry {
         Self {
             prefix: "consul".to_owned(),
             host: None,
+            has_host_in_json: false,
             prometheus: false,
             filters: Vec::new(),
             filter_default: true,

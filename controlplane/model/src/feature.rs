@@ -10,7 +10,7 @@ use crate::catalog::{Proxy, Service};
 use crate::config_entry::{ConfigEntry, InlineCertificate, Kind};
 use crate::datacenter::FederationOp;
 use crate::intention::Permission;
-use crate::replication::{Change, RowKey};
+use crate::replication::{Change, Row, RowKey};
 use crate::txn::{ConfigOp, TxnOp};
 
 /// A data format that older servers cannot read.
@@ -53,6 +53,13 @@ pub const SEALED_ENTRIES: u32 = 7;
 
 /// The feature level from which the state keeps the names of mesh gateways whose agents have left.
 pub const DEPARTED_GATEWAYS: u32 = 7;
+
+/// The feature level from which config entries may have further forms of Consul, such as negative timeouts, an
+/// intention keeps its create index when its source changes, and `SkipNodeUpdate` creates a node without an address.
+pub const CONSUL_FORMS: u32 = 8;
+
+/// The feature level from which ACL tokens may have their sealed secret.
+pub const SEALED_TOKENS: u32 = 8;
 
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
@@ -115,15 +122,42 @@ pub const FEATURES: &[Feature] = &[
     // Apply fills this table by itself, once the cluster has the level.
     Feature { level: DEPARTED_GATEWAYS, name: "the names of departed mesh gateways", is_written_by: |_| false },
     Feature { level: SEALED_ENTRIES, name: "sealed keys of certificates and tokens of queries", is_written_by: seals },
+    Feature {
+        level: CONSUL_FORMS,
+        name: "negative timeouts, and further forms of Consul's config entries",
+        is_written_by: |command| {
+            writes_entry(command, |entry| entry.level() >= CONSUL_FORMS)
+                || copies(command, |row| matches!(row, Row::Entry(entry) if entry.value.level() >= CONSUL_FORMS))
+        },
+    },
+    Feature {
+        level: SEALED_TOKENS,
+        name: "readable secrets of ACL tokens",
+        is_written_by: |command| {
+            matches!(command, Command::Acl(op) if op.has_sealed_token())
+                || copies(command, |row| matches!(row, Row::Token(token) if !token.value.sealed_secret.is_empty()))
+        },
+    },
 ];
 
 /// Whether a command writes the sealed key of an inline certificate, or seals the token of a prepared query.
 fn seals(command: &Command) -> bool {
-    let is_sealed = |entry: &ConfigEntry| entry.document().and_then(InlineCertificate::sealed_key).is_some();
-    let writes = |op: &TxnOp| matches!(op, TxnOp::Config(ConfigOp::Set { entry, .. }) if is_sealed(entry));
-    matches!(command, Command::ConfigUpsert { entry, .. } if is_sealed(entry))
-        || matches!(command, Command::Txn(ops) if ops.iter().any(writes))
+    writes_entry(command, |entry| entry.document().and_then(InlineCertificate::sealed_key).is_some())
         || matches!(command, Command::QueryReseal { .. })
+}
+
+/// Whether a command writes a config entry that fits, alone or in a transaction.
+fn writes_entry(command: &Command, fits: fn(&ConfigEntry) -> bool) -> bool {
+    let writes = |op: &TxnOp| matches!(op, TxnOp::Config(ConfigOp::Set { entry, .. }) if fits(entry));
+    matches!(command, Command::ConfigUpsert { entry, .. } if fits(entry))
+        || matches!(command, Command::Txn(ops) if ops.iter().any(writes))
+}
+
+/// Whether a command copies a row that fits from another cluster.
+fn copies(command: &Command, fits: fn(&Row) -> bool) -> bool {
+    let Command::Federation(op) = command else { return false };
+    let sets = |change: &Change| matches!(change, Change::Set(row) if fits(row));
+    matches!(&**op, FederationOp::Replicate(replication) if replication.changes.iter().any(sets))
 }
 
 /// Whether a command writes, deletes or copies a config entry of the kind `invariant`.

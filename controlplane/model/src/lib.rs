@@ -56,7 +56,7 @@ pub use faults::{Fault, Faults};
 pub use kv::{Key, KvEntry, KvOp, KvVerb};
 pub use names::{CheckId, Datacenter, NodeName, ServiceId, ServiceName};
 pub use session::{Session, SessionId};
-pub use time::{GoDuration, Timestamp};
+pub use time::{GoDuration, Timeout, Timestamp};
 pub use topic::Topic;
 pub use txn::{ConfigOp, TxnError, TxnOp, TxnResult};
 

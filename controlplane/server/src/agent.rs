@@ -19,7 +19,7 @@ use crate::{banner, log, systemd};
 /// # Errors
 /// The agent cannot start, or a listener has failed.
 pub fn run(config: Config) -> anyhow::Result<()> {
-    let log = log::init(&config.log).with_context(|| {
+    let log = log::init(&config.log, config.is_consul).with_context(|| {
         let file = config.log.file.as_ref().map(|file| file.path.display().to_string());
         format!("log_file {}", file.unwrap_or_default())
     })?;

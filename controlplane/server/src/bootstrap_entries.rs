@@ -64,7 +64,8 @@ pub(crate) async fn write(
             if StateView::new(&state).config_entry(entry.kind(), entry.name()).is_some() {
                 continue;
             }
-            let command = Command::ConfigUpsert { entry: Box::new(entry.clone()), cas: Some(0) };
+            let command =
+                Command::ConfigUpsert { entry: Box::new(entry.clone().for_level(state.level())), cas: Some(0) };
             let command = sealing::seal(keys, &state, command)?;
             let author = Some(Author { accessor: String::new(), name: "config_entries.bootstrap".to_owned() });
             let write = ProvenWrite { command, author, note: String::new(), overrides: Vec::new(), allows: &|_| true };

@@ -195,6 +195,8 @@ fn describe(config: &Config, node: &Node, addresses: &Addresses) -> AgentInfo {
         primary_datacenter: config.federation.primary.clone().unwrap_or_else(|| node.datacenter.clone()),
         translates_addresses: config.federation.translates_addresses,
         reveals_certificate_keys: config.http.reveals_certificate_keys,
+        reveals_secrets: config.acl.reveals_secrets,
+        is_consul: config.is_consul,
         sealing_keys: config.ca_seal_keys.clone(),
         version: CONSUL_VERSION.to_owned(),
         weft_version: VERSION.to_owned(),

@@ -70,7 +70,7 @@ impl SelfRegistration {
                 let name = "duty: write the default intention policy".to_owned();
                 store.propose_as(Author { accessor: String::new(), name }, String::new(), command).await?;
             }
-            authority::create_first_root(store, &config.ca, &config.ca_seal_keys).await?;
+            authority::create_first_root(store, config.cluster_id, &config.ca, &config.ca_seal_keys).await?;
         }
         node::register(store, &self.common.node.get(), self.server_port).await?;
         definitions::register(&self.common, None).await.context("definitions")

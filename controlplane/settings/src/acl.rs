@@ -24,6 +24,8 @@ pub struct AclConfig {
     /// How long a client agent caches a resolved token.
     pub token_ttl: Duration,
     pub down_policy: DownPolicy,
+    /// Whether the secrets of new tokens are kept, sealed, and whether those who may write a secret can read it.
+    pub reveals_secrets: bool,
 }
 
 /// How a client agent resolves tokens while no server is reachable. Servers always hold the ACL state themselves.
@@ -48,6 +50,7 @@ impl Default for AclConfig {
             initial_management: None,
             token_ttl: Duration::from_secs(30),
             down_policy: DownPolicy::default(),
+            reveals_secrets: false,
         }
     }
 }

@@ -33,6 +33,7 @@ pub(super) struct Draft {
     /// A warning about the configuration value that was just read. The name of its key and its source are added before
     /// it is logged.
     pub(super) remark: Option<&'static str>,
+    pub(super) is_consul: bool,
     pub(super) dev: Option<bool>,
     pub(super) server: Option<bool>,
     pub(super) bootstrap: Option<bool>,

@@ -85,9 +85,10 @@ fn read(file: &Path, format: Option<FileFormat>) -> Result<ConfigSource, String>
         return Err(format!("{name}: file is too large: a configuration file has at most {} MiB", BYTES_MAX >> 20));
     }
     let text = decode::text(&bytes).map_err(|error| format!("{name}: {error}"))?;
-    // An empty JSON file is an error: it is probably truncated, and must not pass for a file without settings.
+    // Consul accepts an empty JSON file, which may be a truncated one.
     if format == FileFormat::Json && text.trim().is_empty() {
-        return Err(format!("{name}: file is empty: JSON without settings is {{}}"));
+        let warnings = vec![format!("{name}: file is empty: JSON without settings is {{}}")];
+        return Ok(ConfigSource { warnings, ..settings(name, format, "{}")? });
     }
     settings(name, format, &text)
 }

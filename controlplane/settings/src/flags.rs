@@ -10,6 +10,8 @@ use super::keys::{ConfigSource, Origin};
 /// The command line of `weft agent`. Flags that are not given change nothing.
 #[derive(Clone, Debug, Default)]
 pub struct Flags {
+    /// The binary was started under the name `consul`, which is the default of `consul_compatibility`.
+    pub is_consul: bool,
     pub dev: bool,
     pub server: bool,
     pub bootstrap_expect: Option<i64>,

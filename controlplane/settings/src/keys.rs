@@ -52,6 +52,7 @@ const KEYS: &[(&str, Read)] = &[
     // `acl.policy_ttl` and `acl.role_ttl` have no effect: policies and roles are cached with the token.
     ("acl.policy_ttl", |_, value| read::duration(value).map(drop)),
     ("acl.role_ttl", |_, value| read::duration(value).map(drop)),
+    ("acl.reveal_secrets", |draft, value| read::into(&mut draft.acl.reveals_secrets, read::boolean(value))),
     ("acl.token_ttl", |draft, value| read::into(&mut draft.acl.token_ttl, read::duration(value))),
     ("acl.tokens.agent", |draft, value| token(draft, AgentToken::Agent, value)),
     ("acl.tokens.agent_master", |draft, value| token(draft, AgentToken::Recovery, value)),
@@ -121,6 +122,7 @@ const KEYS: &[(&str, Read)] = &[
     ("connect.enable_mesh_gateway_wan_federation", |draft, value| {
         read::into(&mut draft.wan_federation_by_gateways, read::boolean(value))
     }),
+    ("consul_compatibility", |draft, value| read::into(&mut draft.is_consul, read::boolean(value))),
     ("data_dir", |draft, value| set(&mut draft.data_dir, read::text(value).map(Into::into))),
     ("datacenter", |draft, value| set(&mut draft.datacenter, read::text(value))),
     ("default_intention_policy", |draft, value| set(&mut draft.default_intention_policy, read::policy(value))),
@@ -170,7 +172,8 @@ const KEYS: &[(&str, Read)] = &[
     ("key_file", |draft, value| file(&mut draft.tls.key, value)),
     ("leave_on_terminate", |draft, value| set(&mut draft.leave_on_terminate, read::boolean(value))),
     ("limits.http_max_conns_per_client", |draft, value| {
-        set(&mut draft.http_connections_per_client, read::count(value))
+        // A negative number means no limit.
+        set(&mut draft.http_connections_per_client, read::integer(value).map(|most| usize::try_from(most).unwrap_or(usize::MAX)))
     }),
     ("limits.kv_max_value_size", |draft, value| set(&mut draft.http.value_max, read::count(value))),
     ("limits.txn_max_req_len", |draft, value| set(&mut draft.http.transaction_max, read::count(value))),

@@ -75,6 +75,8 @@ pub struct Config {
     pub dev: bool,
     /// Whether this agent is a server; otherwise it is a client agent.
     pub server: bool,
+    /// `consul_compatibility`: where a released answer of weft differs from Consul's, the agent gives Consul's.
+    pub is_consul: bool,
     /// The data directory; `None` only with `dev`.
     pub data_dir: Option<PathBuf>,
     pub node: NodeConfig,
@@ -91,6 +93,8 @@ pub struct Config {
     pub acl: AclConfig,
     /// The CA configuration of a new cluster.
     pub ca: CaConfig,
+    /// The ID in the trust domain of a new cluster; `None`: a random one.
+    pub cluster_id: Option<uuid::Uuid>,
     /// How long a new CA root waits for the proxies at most; `None`: until they trust it.
     pub ca_rotation_wait_max: Option<Duration>,
     /// The keys that encrypt the CA's private keys; empty: those are stored unencrypted.
@@ -243,7 +247,7 @@ pub struct Definitions {
 /// All errors in the configuration, each with its file or flag.
 pub fn load(flags: &Flags) -> Result<Config, Faults> {
     let mut faults = Faults::default();
-    let mut draft = draft::Draft::default();
+    let mut draft = draft::Draft { is_consul: flags.is_consul, ..draft::Draft::default() };
     let files = file::read_all(&flags.config, flags.config_format, &mut faults);
     let variables = file::variables(&flags.variables, &mut faults);
     for source in files.into_iter().chain(variables).chain(file::fragments(&flags.hcl, &mut faults)) {

@@ -4,9 +4,11 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
+use uuid::Uuid;
 use weft_ca::{CaError, config as ca};
 use weft_metrics::{Sink, Telemetry};
 use weft_model::ca::CaConfig;
+use weft_model::names::parse_uuid;
 use weft_model::{Datacenter, Faults, NodeName};
 
 use super::ca_seal;
@@ -41,7 +43,7 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
     let dev = draft.dev == Some(true);
     // Ignore empty addresses in `retry_join`: scripts with unset variables pass them.
     draft.retry_join.retain(|address| !address.trim().is_empty());
-    validate_role(&draft, dev, faults);
+    validate_role(&mut draft, dev, faults);
     let any = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
     let bind = draft.bind.unwrap_or(if dev { LOOPBACK } else { any });
     let address = draft.advertise_addr.or_else(|| draft.advertise.lan(bind)).or_else(|| default_advertise_addr(bind));
@@ -49,10 +51,16 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
     if address.is_none() {
         faults.say("no address to advertise was found: set advertise_addr or bind_addr");
     }
+    tls::close_ports_without_certificate(&mut draft);
     let listen = listen(&draft, faults);
     let client_tls = listen.as_ref().map(|listen| client_tls(&draft, listen, faults)).unwrap_or_default();
+    let cluster_id = cluster_id(&mut draft, faults);
     let ca = ca_config(&draft, faults);
     let ca_seal_keys = ca_seal::keys(draft.ca_seal_key_file.as_deref(), draft.data_dir.as_deref(), faults);
+    let server = dev || draft.server == Some(true);
+    if server && draft.acl.reveals_secrets && draft.ca_seal_key_file.is_none() {
+        faults.say("acl.reveal_secrets: the secrets are stored encrypted: set connect.ca_seal_key_file");
+    }
     let certificates = tls::agents(&mut draft, faults);
     let auto_encrypt = auto_encrypt(&mut draft, certificates.is_some(), faults);
     node::validate_meta(&draft.node_meta, faults);
@@ -66,7 +74,8 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
     let dns = dns::settings(std::mem::take(&mut draft.dns), &datacenter, &name, faults);
     Some(Config {
         dev,
-        server: dev || draft.server == Some(true),
+        server,
+        is_consul: draft.is_consul,
         data_dir: draft.data_dir.clone().filter(|_| !dev),
         node: NodeConfig {
             name,
@@ -89,6 +98,7 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
         },
         default_policy: draft.default_intention_policy.or(draft.acl_default_policy).unwrap_or_default(),
         ca: ca?,
+        cluster_id,
         ca_rotation_wait_max: draft.ca_rotation_wait_max,
         ca_seal_keys,
         entries: draft.entries,
@@ -99,6 +109,7 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
         pid_file: draft.pid_file,
         telemetry: Telemetry {
             host: hostname().filter(|name| !name.is_empty() && !draft.disable_hostname),
+            has_host_in_json: draft.is_consul,
             sinks: sinks(draft.statsd, draft.statsite, draft.dogstatsd, draft.dogstatsd_tags),
             ..draft.telemetry
         },
@@ -116,17 +127,17 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
 
 const SERVER_ALONE: &str = "a server needs --bootstrap-expect to bootstrap a cluster, or --retry-join to join one";
 const CLIENT_ALONE: &str =
-    "a client agent needs the address of a server: set --retry-join; or use --server or --dev to run a server";
+    "this client agent waits for `weft join`: set --retry-join, or use --server or --dev to run a server";
 const NO_DATA_DIR: &str = "data_dir is missing: set --data-dir, or use --dev to keep all data in memory";
 
 /// Whether a flag can fix this error, so that configuration files alone are not invalid because of it.
 #[must_use]
 pub fn is_fixable_by_flag(fault: &str) -> bool {
-    [SERVER_ALONE, CLIENT_ALONE, NO_DATA_DIR].contains(&fault)
+    [SERVER_ALONE, NO_DATA_DIR].contains(&fault)
 }
 
 /// Checks the settings that depend on whether the agent is a server or a client agent.
-fn validate_role(draft: &Draft, dev: bool, faults: &mut Faults) {
+fn validate_role(draft: &mut Draft, dev: bool, faults: &mut Faults) {
     if dev {
         return;
     }
@@ -140,7 +151,7 @@ fn validate_role(draft: &Draft, dev: bool, faults: &mut Faults) {
             faults.say("bootstrap_expect: only servers bootstrap a cluster: add --server or remove --bootstrap-expect");
         }
         if draft.retry_join.is_empty() {
-            faults.say(CLIENT_ALONE);
+            draft.notes.push(CLIENT_ALONE.to_owned());
         }
     }
     match &draft.data_dir {
@@ -313,6 +324,19 @@ fn client_tls(draft: &Draft, listen: &Listen, faults: &mut Faults) -> ListenerTl
         https: tls::port("https", &draft.https_tls, draft, listen.https.port, faults),
         grpc: tls::port("grpc_tls", &draft.grpc_tls, draft, listen.grpc_tls.port, faults),
     }
+}
+
+/// Takes `cluster_id` out of `connect.ca_config`: it is no setting of the CA, and only applies to a new cluster.
+fn cluster_id(draft: &mut Draft, faults: &mut Faults) -> Option<Uuid> {
+    let config = draft.ca_config.as_mut()?;
+    let key = config.keys().find(|key| key.replace('_', "").eq_ignore_ascii_case("clusterid"))?.clone();
+    let written = config.shift_remove(&key)?;
+    draft.ca_config.take_if(|rest| rest.is_empty());
+    let id = written.as_str().and_then(|text| parse_uuid(text).ok());
+    if id.is_none() {
+        faults.say(format!("connect.ca_config.cluster_id: expected a UUID, found {written}"));
+    }
+    id
 }
 
 fn ca_config(draft: &Draft, faults: &mut Faults) -> Option<CaConfig> {

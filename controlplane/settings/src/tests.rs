@@ -92,6 +92,16 @@ const TOML: &str = r#"
 "#;
 
 #[test]
+fn what_consul_starts_with_is_only_warned_about() {
+    let flags = Flags { dev: false, data_dir: Some("/nowhere".into()), bind: Some("127.0.0.1".into()), ..dev() };
+    let config = load_files(&[("a.json", ""), ("b.hcl", "ports { https = 8501 }")], flags).unwrap();
+    assert_eq!(config.listen.https.port, Port::Off);
+    for part in ["file is empty", "ports.https stays closed", "waits for `weft join`"] {
+        assert!(config.warnings().iter().any(|warning| warning.contains(part)), "{part}");
+    }
+}
+
+#[test]
 fn hcl_json_and_toml_are_equivalent() {
     for (name, text) in [("a.hcl", HCL), ("a.json", JSON), ("a.toml", TOML)] {
         let config = load_files(&[(name, text)], dev()).unwrap();
@@ -151,8 +161,7 @@ fn invalid_combinations_of_role_and_bootstrap_expect_are_refused() {
     let ten = faults(&[], Flags { bootstrap_expect: Some(10), ..server() });
     assert_eq!(ten, ["bootstrap_expect = 10: expected 1 to 9 servers"]);
     let client = faults(&[], Flags::default());
-    assert!(client[0].starts_with("a client agent needs the address of a server"), "{client:?}");
-    assert!(client[1].starts_with("data_dir is missing"), "{client:?}");
+    assert!(client[0].starts_with("data_dir is missing"), "{client:?}");
     let bootstrapping = Flags { server: false, bootstrap_expect: Some(1), ..server() };
     assert!(faults(&[], bootstrapping)[0].starts_with("bootstrap_expect: only servers bootstrap a cluster"));
     let client = Flags { server: false, retry_join: vec!["127.0.0.1:8300".into()], ..server() };
@@ -431,7 +440,6 @@ fn malformed_files_are_errors_without_a_panic_or_hang() {
         ("a.hcl", deep_hcl.as_str(), "nested too deeply"),
         ("a.toml", deep_toml.as_str(), "recursion"),
         ("a.hcl", "node_name = <<EOT\nx\n", "this heredoc has no closing line with only \"EOT\""),
-        ("a.json", "", "file is empty"),
         ("a.json", "[1]", "expected keys and values at the top"),
     ];
     for (name, text, fault) in cases {

@@ -64,6 +64,21 @@ pub(super) fn suites(value: &Value) -> Result<(Vec<CipherSuite>, bool), String> 
     Ok((chosen, is_less))
 }
 
+/// Turns off the ports for TLS that have neither a certificate nor a key. Consul starts with them, and fails each handshake.
+pub(super) fn close_ports_without_certificate(draft: &mut Draft) {
+    let Draft { ports, https_tls, grpc_tls, tls, notes, .. } = draft;
+    for (name, port, own) in [("https", &mut ports.https, https_tls), ("grpc_tls", &mut ports.grpc_tls, grpc_tls)] {
+        let has_file = [&own.cert, &own.key, &tls.cert, &tls.key].iter().any(|file| file.is_some());
+        if matches!(port, Some(Port::At(_))) && !has_file {
+            *port = Some(Port::Off);
+            notes.push(format!(
+                "ports.{name} stays closed: set cert_file and key_file in tls.{} or tls.defaults",
+                block(name)
+            ));
+        }
+    }
+}
+
 /// The TLS settings of the listener `name`; `None` if it is off.
 pub(super) fn port(name: &str, own: &TlsDraft, draft: &Draft, port: Port, faults: &mut Faults) -> Option<TlsSettings> {
     if port == Port::Off {

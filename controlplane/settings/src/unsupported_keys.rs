@@ -191,6 +191,8 @@ const ROWS: &[Row] = &[
     ("verify_incoming_rpc", yes, Note(ALWAYS_VERIFIED)),
     ("verify_outgoing", yes, Note(ALWAYS_VERIFIED)),
     ("verify_server_hostname", yes, Note(ALWAYS_VERIFIED)),
+    // Consul's test SDK writes the version that the binary has reported.
+    ("version", any, Accept),
     ("xds", empty, Note("has no effect: updates to proxies are not rate-limited")),
 ];
 

@@ -62,6 +62,12 @@ impl State {
         Some(Grant { accessor: *accessor, expires: token.expires, rules: self.rules_of(token, datacenter) })
     }
 
+    /// Whether the first management token is still to be created in this datacenter.
+    #[must_use]
+    pub fn awaits_acl_bootstrap(&self) -> bool {
+        self.acl.bootstrapped_at == 0 && !self.is_secondary()
+    }
+
     /// The earliest expiration time of any ACL token.
     #[must_use]
     pub fn first_expiry(&self) -> Option<Timestamp> {

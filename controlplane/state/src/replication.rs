@@ -107,6 +107,9 @@ impl State {
             | AclOp::RoleDelete(_) => true,
             AclOp::TokenSet { token, .. } => !self.acl.tokens.get(&token.accessor).map_or(token.local, is_local),
             AclOp::TokenDelete(accessor) => !self.acl.tokens.get(accessor).is_some_and(is_local),
+            AclOp::TokensReseal(all) => {
+                all.iter().any(|(accessor, ..)| self.acl.tokens.get(accessor).is_some_and(|token| !is_local(token)))
+            }
             AclOp::TokenReap
             | AclOp::MethodSet(_)
             | AclOp::MethodDelete(_)

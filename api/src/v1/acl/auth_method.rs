@@ -4,10 +4,9 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 use weft_model::GoDuration;
 use weft_model::acl::{AclOp, AuthMethod};
-use weft_model::catalog::Indexed;
 use weft_state::StateView;
 
-use super::{check_same, propose};
+use super::{check_same, propose, secret};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
@@ -71,7 +70,7 @@ pub(crate) async fn put(call: Call) -> Outcome {
     let name = method.name.clone();
     propose(&call, AclOp::MethodSet(Box::new(method))).await?;
     let state = call.host.store.current();
-    Ok(shown(StateView::new(&state).auth_method(&name)))
+    Ok(shown(&call, &StateView::new(&state), &name))
 }
 
 /// Restores secrets from the stored configuration: clients may send back a configuration in which responses have
@@ -85,13 +84,18 @@ fn keep_hidden(config: &mut Map<String, Value>, former: &Map<String, Value>) {
     }
 }
 
-fn shown(method: Option<Indexed<AuthMethod>>) -> Answer {
-    method.map_or_else(Answer::missing, |method| Answer::json(MethodRow::whole(&method)))
+fn shown(call: &Call, view: &StateView<'_>, name: &str) -> Answer {
+    let Some(method) = view.auth_method(name) else { return Answer::missing() };
+    let mut row = MethodRow::whole(&method);
+    if let Some(Ok(open)) = secret::keys(call, view).map(|keys| keys.open_method(&method.value)) {
+        row.config = Some(open.config.clone().into());
+    }
+    Answer::json(row)
 }
 
 /// Returns an auth method.
 pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
-    Ok(shown(view.auth_method(call.path_name("Bad request: Missing auth method name")?)))
+    Ok(shown(call, view, call.path_name("Bad request: Missing auth method name")?))
 }
 
 /// Lists all auth methods.

@@ -3,10 +3,9 @@
 use uuid::Uuid;
 use weft_clock::now;
 use weft_model::acl::{AclOp, Token, is_reserved};
-use weft_model::secret::Secret;
-use weft_state::{StateView, secret_hash};
+use weft_state::StateView;
 
-use super::propose;
+use super::{propose, secret};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
@@ -25,13 +24,13 @@ pub(crate) async fn bootstrap(call: Call) -> Outcome {
             Ok(_) | Err(_) => return Err(ApiError::bad_request("Bad request: BootstrapSecret must be a UUID")),
         },
     };
-    let token = Token {
+    let mut token = Token {
         accessor: Uuid::new_v4(),
-        secret: secret_hash(&Secret::from(secret.as_str())),
         description: "Bootstrap Token (Global Management)".to_owned(),
         created: now(),
         ..Token::default()
     };
+    secret::set(&call, &mut token, &secret)?;
     let accessor = token.accessor;
     propose(&call, AclOp::Bootstrap { token: Box::new(token), reset: call.host.access.bootstrap_reset() }).await?;
     let state = call.host.store.current();

@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 use weft_clock::now;
 use weft_model::acl::{AclOp, Token, TokenForm};
-use weft_model::secret::Secret;
 use weft_state::{StateView, secret_hash};
 
-use super::{binding, propose, token};
+use super::{binding, propose, secret, token};
 use crate::access::LoginError;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
@@ -49,7 +48,7 @@ pub(crate) async fn login(call: Call) -> Outcome {
         }
     }
     let secret = Uuid::new_v4().to_string();
-    granted.secret = secret_hash(&Secret::from(secret.as_str()));
+    secret::set(&call, &mut granted, &secret)?;
     let accessor = granted.accessor;
     propose(&call, AclOp::TokenSet { token: Box::new(granted), form: TokenForm::Login }).await?;
     tracing::info!(target: "weft::audit", %accessor, method = method.name, "logged in");

@@ -30,24 +30,27 @@ pub(crate) async fn put(call: Call) -> Outcome {
     }
     propose(&call, AclOp::PolicySet { policy: Box::new(policy), create }).await?;
     let state = call.host.store.current();
-    shown(StateView::new(&state).policy(id))
+    shown(&call, StateView::new(&state).policy(id))
 }
 
-fn shown(policy: Option<Indexed<Policy>>) -> Outcome {
+fn shown(call: &Call, policy: Option<Indexed<Policy>>) -> Outcome {
     match policy {
         Some(policy) => Ok(Answer::json(PolicyRow::whole(&policy))),
+        None if call.host.agent.is_consul => {
+            Ok(ApiError::not_found("Requested policy does not exist: ACL not found").into())
+        }
         None => Ok(ApiError::forbidden("ACL not found").into()),
     }
 }
 
 /// Returns a policy.
 pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
-    shown(view.policy(id(call, "policy", "policy ID")?))
+    shown(call, view.policy(id(call, "policy", "policy ID")?))
 }
 
 /// Returns an ACL policy by name.
 pub(crate) fn by_name(call: &Call, view: &StateView<'_>) -> Outcome {
-    shown(view.policy_by_name(call.path_name("Bad request: Missing policy Name")?))
+    shown(call, view.policy_by_name(call.path_name("Bad request: Missing policy Name")?))
 }
 
 /// Lists all policies.

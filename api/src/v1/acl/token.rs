@@ -1,17 +1,15 @@
-//! ACL tokens. Only the response that creates a token contains its secret; afterwards the cluster keeps only a digest.
+//! ACL tokens.
 
 use serde_json::Value;
 use uuid::Uuid;
 use weft_clock::now;
 use weft_model::acl::{AclOp, Link, Token, TokenForm, is_reserved};
-use weft_model::catalog::Indexed;
 use weft_model::names::parse_uuid;
-use weft_model::secret::Secret;
 use weft_model::{GoDuration, Timestamp};
 use weft_state::{StateView, secret_hash};
 
 use super::body::{identities, links};
-use super::{check_same, id, propose};
+use super::{check_same, id, propose, secret};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
@@ -91,7 +89,7 @@ async fn create(call: &Call) -> Outcome {
         return Err(ApiError::failed("AuthMethod field is disallowed outside of Login"));
     }
     let mut token = body.into_token(accessor, now())?;
-    token.secret = secret_hash(&Secret::from(secret.as_str()));
+    secret::set(call, &mut token, &secret)?;
     propose(call, AclOp::TokenSet { token: Box::new(token), form: TokenForm::Create }).await?;
     written(call, accessor, secret)
 }
@@ -121,26 +119,14 @@ async fn update(call: &Call) -> Outcome {
     let given = Some(body.secret_id.clone()).filter(|given| !given.is_empty() && given != HIDDEN);
     let mut token = body.into_token(accessor, now())?;
     if let Some(given) = &given {
-        token.secret = secret_hash(&Secret::from(given.as_str()));
+        secret::set(call, &mut token, given)?;
     }
     propose(call, AclOp::TokenSet { token: Box::new(token), form: TokenForm::Update }).await?;
     let state = call.host.store.current();
     let view = StateView::new(&state);
     let stored = view.token(accessor).ok_or_else(|| ApiError::forbidden("ACL not found"))?;
-    let secret = given.unwrap_or_else(|| secret_for(call, &stored));
+    let secret = given.unwrap_or_else(|| secret::shown(call, &view, &stored.value));
     Ok(Answer::json(TokenRow::new(&view, &stored, Some(secret))))
-}
-
-/// The token's secret if the request itself uses this token, otherwise [`HIDDEN`]. The anonymous token's secret is
-/// public.
-fn secret_for(call: &Call, token: &Indexed<Token>) -> String {
-    if token.value.accessor == Token::ANONYMOUS {
-        Token::ANONYMOUS_SECRET.to_owned()
-    } else if secret_hash(&call.token) == token.value.secret {
-        call.token.reveal().to_owned()
-    } else {
-        HIDDEN.to_owned()
-    }
 }
 
 /// The response with a token that this request created, including its secret.
@@ -169,9 +155,8 @@ pub(crate) async fn clone(call: Call) -> Outcome {
     let lived = former.expires.map(|expires| expires.since(former.created));
     let known = StateView::new(&state);
     let by_id = |links: Vec<Link>| links.into_iter().map(|link| Link::to(link.id)).collect();
-    let token = Token {
+    let mut token = Token {
         accessor: Uuid::new_v4(),
-        secret: secret_hash(&Secret::from(secret.as_str())),
         description: if body.description.is_empty() { former.description.clone() } else { body.description },
         policies: by_id(known.named_policies(&former.policies)),
         roles: by_id(known.named_roles(&former.roles)),
@@ -179,6 +164,7 @@ pub(crate) async fn clone(call: Call) -> Outcome {
         created,
         ..(*former).clone()
     };
+    secret::set(&call, &mut token, &secret)?;
     let accessor = token.accessor;
     propose(&call, AclOp::TokenSet { token: Box::new(token), form: TokenForm::Create }).await?;
     written(&call, accessor, secret)
@@ -189,7 +175,7 @@ pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
     let token = view.token(id(call, "token", "token ID")?).filter(|token| !token.value.is_expired(now()));
     // A missing token is an `Ok` response with status 403, so that the response carries the index.
     let Some(token) = token else { return Ok(ApiError::forbidden("ACL not found").into()) };
-    let mut row = TokenRow::new(view, &token, Some(secret_for(call, &token)));
+    let mut row = TokenRow::new(view, &token, Some(secret::shown(call, view, &token.value)));
     if call.flag("expanded")? {
         row.expanded = Some(expanded(call, view, &token.value));
     }
@@ -226,10 +212,16 @@ pub(crate) fn itself(call: &Call, view: &StateView<'_>) -> Outcome {
 
 /// Lists the ACL tokens, optionally only those with a given policy, role, service identity or auth method.
 pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
+    let filters = ["policy", "role", "servicename", "authmethod"].map(|name| call.query.text(name));
+    if call.host.agent.is_consul && filters.iter().filter(|value| !value.is_empty()).count() > 1 {
+        return Err(ApiError::failed("can only filter by one of policy, role, serviceName, or methodName at a time"));
+    }
     let mut tokens = view.tokens();
     let now = now();
     tokens.retain(|token| !token.value.is_expired(now) && is_asked_for(call, &token.value));
-    let rows: Vec<_> = tokens.iter().map(|token| TokenRow::new(view, token, None)).collect();
+    let keys = secret::keys(call, view);
+    let secret = |token: &Token| keys.map(|_| secret::shown(call, view, token));
+    let rows: Vec<_> = tokens.iter().map(|token| TokenRow::new(view, token, secret(&token.value))).collect();
     Ok(Answer::json(rows))
 }
 

@@ -99,8 +99,10 @@ fn decision(call: &Call, view: &StateView<'_>, source: &ServiceName, target: &Se
     let intentions = view.enforced_intentions_to(target);
     let reason = match (deciding(&intentions, source), call.host.mesh.default_policy(view)) {
         (Some(intention), _) => format!("Matched intention: {}", shown(intention)),
-        (None, DefaultPolicy::Allow) => "ACLs disabled, access is allowed by default".to_owned(),
-        (None, DefaultPolicy::Deny) => "Default behavior configured by ACLs".to_owned(),
+        (None, DefaultPolicy::Allow) if !call.host.agent.is_consul => {
+            "ACLs disabled, access is allowed by default".to_owned()
+        }
+        (None, _) => "Default behavior configured by ACLs".to_owned(),
     };
     Authorization { authorized, reason }
 }

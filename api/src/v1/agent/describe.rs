@@ -95,6 +95,8 @@ fn debug_config(call: &Call) -> Value {
         "NodeID": node.id,
         "NodeName": node.name,
         "PrimaryDatacenter": agent.primary_datacenter,
+        // There is no gossip: other agents join at the server port.
+        "SerfAdvertiseAddrLAN": format!("tcp://{}", agent.server_address),
         "ServerMode": call.host.server.is_some(),
         "TaggedAddresses": node.tagged_addresses,
         "Version": agent.version,

@@ -136,6 +136,10 @@ pub(crate) async fn force_leave(call: Call) -> Outcome {
         return force_leave_wan(&call).await;
     }
     let node = NodeName::from(call.rest.as_str());
+    // Consul accepts the request, and the live agent then refutes it by gossip.
+    if call.host.agent.is_consul && node == *call.own_node() {
+        return Ok(Answer::empty());
+    }
     call.host.server()?.cluster.force_leave(node, call.query.has("prune")).await?;
     Ok(Answer::empty())
 }

@@ -1,6 +1,7 @@
 //! `/v1/agent/service(s)`: the service instances of this agent.
 
 use http::header::HeaderName;
+use serde_json::Value;
 use weft_mesh::restrictions;
 use weft_model::acl::AccessLevel;
 use weft_model::command::Target;
@@ -28,7 +29,18 @@ pub(crate) fn services(call: &Call, view: &StateView<'_>) -> Outcome {
     let acl_filter = call.acl_filter(view.state())?;
     acl_filter.retain(&mut services, |found| access::service(found.value.name.as_str(), AccessLevel::Read));
     retain(filter.as_ref(), &mut services, |service| agent_service_value(&service.value));
-    Ok(Answer::json(AgentServices(services)))
+    let mut rows = serde_json::json!(AgentServices(services));
+    rows.as_object_mut().into_iter().flatten().for_each(|(_, row)| as_nomad_wrote(row));
+    Ok(Answer::json(rows))
+}
+
+/// Nomad leaves the default `DestinationType` out, and would register a service again whenever it reads that value.
+fn as_nomad_wrote(row: &mut Value) {
+    let is_of_nomad = row["Meta"]["external-source"] == "nomad";
+    let upstreams = row.pointer_mut("/Proxy/Upstreams").and_then(Value::as_array_mut).filter(|_| is_of_nomad);
+    for upstream in upstreams.into_iter().flatten().filter_map(Value::as_object_mut) {
+        upstream.retain(|name, value| name != "DestinationType" || value != "service");
+    }
 }
 
 /// Returns one service instance. With the `hash` of a previous response, waits until the content differs.
@@ -49,6 +61,10 @@ pub(crate) async fn service(call: Call) -> Outcome {
         blocking::until(store, deadline, find, |found, _| found.hash != known).await?
     };
     let hash = found.hash.clone();
+    let mut found = serde_json::json!(found);
+    if call.host.agent.is_consul {
+        found["Datacenter"] = call.host.agent.node.datacenter.as_str().into();
+    }
     Ok(Answer::json(found).header(CONTENT_HASH, &hash))
 }
 

@@ -21,7 +21,7 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
         (found.source_peer.is_empty() && acl_filter.allows(&either[0])) || acl_filter.shows(&either[1])
     });
     retain(filter.as_ref(), &mut intentions, intention_value);
-    Ok(Answer::json(IntentionRows(intentions)))
+    answer(call, IntentionRows(intentions))
 }
 
 /// Lists the intentions that match the given service names, by precedence.
@@ -41,7 +41,7 @@ pub(crate) fn matching(call: &Call, view: &StateView<'_>) -> Outcome {
             matches.push((text.to_owned(), IntentionRows(found)));
         }
     }
-    Ok(Answer::json(Matches(matches)))
+    answer(call, Matches(matches))
 }
 
 fn read(name: &str) -> Permission {
@@ -61,4 +61,21 @@ pub(crate) fn check(call: &Call, view: &StateView<'_>) -> Outcome {
     call.require(view.state(), &access::service(destination.as_str(), AccessLevel::Read))?;
     let allowed = decide(call, view, &source, &destination);
     Ok(Answer::json(CheckAnswer { allowed: Some(allowed) }))
+}
+
+/// The response with intentions. Consul leaves out an empty `Meta`.
+pub(super) fn answer(call: &Call, rows: impl serde::Serialize + Send + Sync + 'static) -> Outcome {
+    fn drop_empty_meta(value: &mut serde_json::Value) {
+        if let Some(fields) = value.as_object_mut() {
+            fields.retain(|name, field| name != "Meta" || field.as_object().is_none_or(|meta| !meta.is_empty()));
+            fields.values_mut().for_each(drop_empty_meta);
+        }
+        value.as_array_mut().into_iter().flatten().for_each(drop_empty_meta);
+    }
+    if !call.host.agent.is_consul {
+        return Ok(Answer::json(rows));
+    }
+    let mut rows = serde_json::json!(rows);
+    drop_empty_meta(&mut rows);
+    Ok(Answer::json(rows))
 }

@@ -69,7 +69,7 @@ pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
     let id = id(call).map_err(|text| ApiError::bad_request(format!("Bad request: {text}")))?;
     let intention = find(view, id).ok_or_else(|| ApiError::not_found("Intention not found"))?;
     authorize::read(call, view, [intention.source.as_str(), intention.destination.as_str()])?;
-    Ok(Answer::json(One(intention)))
+    super::intention::answer(call, One(intention))
 }
 
 fn find(view: &StateView<'_>, id: &str) -> Option<Intention> {

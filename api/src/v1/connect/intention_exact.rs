@@ -63,7 +63,7 @@ pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
     let readable = if peer.is_empty() { &source } else { &destination };
     authorize::read(call, view, [readable.as_str(), destination.as_str()])?;
     match view.intention_of_peer(peer, &source, &destination) {
-        Some(intention) => Ok(Answer::json(One(intention))),
+        Some(intention) => super::intention::answer(call, One(intention)),
         None => Err(ApiError::not_found("Intention not found")),
     }
 }

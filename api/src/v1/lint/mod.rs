@@ -16,7 +16,6 @@ use crate::call::Call;
 use crate::error::ApiError;
 use crate::host::EdgeQuery;
 use crate::invariants;
-use crate::v1::config_entry::drop_read_only;
 use crate::v1::edges::WINDOW_MAX;
 use crate::verdicts::unused;
 
@@ -111,9 +110,8 @@ fn decode(call: &Call) -> Result<Vec<ConfigEntry>, ApiError> {
     if documents.len() > ENTRIES_MAX {
         return Err(ApiError::bad_request(format!("Too many config entries: expected at most {ENTRIES_MAX}")));
     }
-    let decoded = documents.into_iter().enumerate().map(|(position, mut document)| {
+    let decoded = documents.into_iter().enumerate().map(|(position, document)| {
         let invalid = |reason: String| ApiError::bad_request(format!("Config entry {position} is invalid: {reason}"));
-        document.as_object_mut().into_iter().for_each(drop_read_only);
         let entry = ConfigEntry::decode(document).map_err(|error| invalid(error.to_string()))?;
         entry
             .validate()

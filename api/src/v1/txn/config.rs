@@ -5,18 +5,19 @@ use weft_model::config_entry::InlineCertificate;
 use weft_model::{ConfigOp, TxnOp};
 
 use super::request::Op;
+use crate::call::Call;
 use crate::v1::{api_gateway, config_entry};
 use crate::wire::txn::ConfigRequest;
 
 impl ConfigRequest {
-    pub(super) fn into_op(self) -> Op {
-        self.parse().map_or_else(|what| Op::unfit(what, true), |op| Op::good(TxnOp::Config(op)))
+    pub(super) fn into_op(self, call: &Call) -> Op {
+        self.parse(call).map_or_else(|what| Op::unfit(what, true), |op| Op::good(TxnOp::Config(op)))
     }
 
-    fn parse(self) -> Result<ConfigOp, String> {
+    fn parse(self, call: &Call) -> Result<ConfigOp, String> {
         match self.verb.as_str() {
-            "set" => set(self.entry, None),
-            "cas" => set(self.entry, Some(self.index)),
+            "set" => set(call, self.entry, None),
+            "cas" => set(call, self.entry, Some(self.index)),
             "delete" => delete(&self.entry, None),
             "delete-cas" => delete(&self.entry, Some(self.index)),
             verb => Err(format!("unknown Config verb {verb:?}: expected set, cas, delete or delete-cas")),
@@ -24,8 +25,8 @@ impl ConfigRequest {
     }
 }
 
-fn set(document: Value, cas: Option<u64>) -> Result<ConfigOp, String> {
-    let entry = config_entry::decode(document, |_| String::new()).map_err(|error| error.text)?;
+fn set(call: &Call, document: Value, cas: Option<u64>) -> Result<ConfigOp, String> {
+    let entry = config_entry::decode(call, document, |_| String::new()).map_err(|error| error.text)?;
     entry.document::<InlineCertificate>().map(api_gateway::check_certificate).transpose()?;
     Ok(ConfigOp::Set { entry: Box::new(entry), cas })
 }

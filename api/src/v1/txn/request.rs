@@ -85,7 +85,7 @@ pub(super) fn ops(call: &Call) -> Result<Vec<Op>, ApiError> {
             }
             ops_max = OPS_MAX;
         }
-        ops.extend(request.config.map(ConfigRequest::into_op));
+        ops.extend(request.config.map(|config| config.into_op(call)));
         ops.extend(request.kv.map(|kv| kv.into_op(call.host.agent.limits.value_max_bytes)).transpose()?);
         ops.extend(request.node.map(|node| node.into_op(call)).transpose()?);
         ops.extend(request.service.map(catalog::ServiceRequest::into_op).transpose()?);

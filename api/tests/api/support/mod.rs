@@ -210,6 +210,8 @@ fn info(default_policy: DefaultPolicy) -> AgentInfo {
         primary_datacenter: own_node().datacenter,
         translates_addresses: false,
         reveals_certificate_keys: false,
+        reveals_secrets: false,
+        is_consul: false,
         sealing_keys: weft_ca::seal::Keyring::default(),
         version: "1.8.7".into(),
         weft_version: "0.1.0".into(),

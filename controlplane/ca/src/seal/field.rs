@@ -12,12 +12,15 @@ pub enum Field<'a> {
     CertificateKey(&'a str),
     /// The token of the prepared query with this ID.
     QueryToken(&'a str),
+    /// The secret of the ACL token with this accessor ID.
+    TokenSecret(&'a str),
 }
 
 impl<'a> Field<'a> {
     const fn context(self) -> SealContext<'a> {
         match self {
             Self::CertificateKey(place) => SealContext { purpose: b"weft inline certificate v1\0", place },
+            Self::TokenSecret(place) => SealContext { purpose: b"weft acl token v1\0", place },
             Self::QueryToken(place) => SealContext { purpose: b"weft query token v1\0", place },
         }
     }

@@ -73,12 +73,7 @@ fn fields(document: &Value, names_sources: bool) -> Fields {
 /// The entry as the agent would return it without its empty values. So an empty value that is there too has no meaning,
 /// unlike a subset without a filter, or a header that is set to the empty text. `null` for other documents.
 fn defaults(document: &Value) -> Value {
-    let mut written = without_empty(document);
-    retain(&mut written, |name| !["CreateIndex", "ModifyIndex"].contains(&name));
-    for source in written.get_mut("Sources").and_then(Value::as_array_mut).into_iter().flatten() {
-        retain(source, |name| !name.starts_with("Legacy"));
-    }
-    let entry = ConfigEntry::decode(written).ok();
+    let entry = ConfigEntry::decode(without_empty(document)).ok();
     entry.and_then(|entry| entry.serialize_document(serde_json::value::Serializer).ok()).unwrap_or_default()
 }
 

@@ -3,6 +3,7 @@
 use serde_json::json;
 use weft_model::CONSUL_VERSION;
 
+use crate::env::Env;
 use crate::failure::{CommandResult, DONE};
 use crate::output::{self, Format, FormatFlag};
 
@@ -15,9 +16,13 @@ pub(crate) struct Version {
 }
 
 impl Version {
-    pub(crate) fn run(&self) -> CommandResult {
+    pub(crate) fn run(&self, env: &Env) -> CommandResult {
         let version = env!("CARGO_PKG_VERSION");
         match self.format.format {
+            Format::Pretty if env.is_consul => output::print(&format!("Consul v{CONSUL_VERSION}\nweft v{version}"))?,
+            Format::Json if env.is_consul => {
+                output::print_json(&json!({ "Version": CONSUL_VERSION, "Prerelease": "", "WeftVersion": version }))?;
+            }
             Format::Pretty => output::print(&format!("weft v{version}"))?,
             Format::Json => output::print_json(&json!({ "Version": version, "ConsulVersion": CONSUL_VERSION }))?,
         }

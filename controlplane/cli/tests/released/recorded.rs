@@ -47,6 +47,8 @@ pub(crate) fn server(cluster: &Cluster, number: u8) -> Setup {
 /// Lists the differences between a recorded and a current API response. Additional fields are allowed, and the fields
 /// named in `passed_over` may differ.
 pub(crate) fn differences(place: &str, kept: &Value, found: &Value, passed_over: &[&str]) -> Vec<String> {
+    const NANOSECONDS: [&str; 4] =
+        ["PassiveHealthCheck.Interval", "CookieConfig.TTL", "TimeoutFilter.RequestTimeout", "CacheDuration"];
     match (kept, found) {
         (Value::Object(kept), Value::Object(found)) => {
             let fields = kept.iter().filter(|(name, _)| !passed_over.contains(&name.as_str()));
@@ -62,6 +64,16 @@ pub(crate) fn differences(place: &str, kept: &Value, found: &Value, passed_over:
             pairs
                 .flat_map(|(at, (kept, found))| differences(&format!("{place}[{at}]"), kept, found, passed_over))
                 .collect()
+        }
+        // The upgrade notes name these durations, which Go's client reads only as nanoseconds.
+        (Value::String(text), Value::Number(_)) if NANOSECONDS.iter().any(|field| place.ends_with(field)) => {
+            let nanos = weft_model::GoDuration::parse(text).unwrap().0.as_nanos() as u64;
+            differences(place, &nanos.into(), found, passed_over)
+        }
+        (Value::Array(kept), Value::Null)
+            if kept.is_empty() && ["http-route", "api-gateway"].iter().any(|kind| place.contains(kind)) =>
+        {
+            vec![]
         }
         _ if kept == found => vec![],
         _ => vec![format!("{place}: expected {kept}, found {found}")],

@@ -20,6 +20,7 @@ mod role;
 mod tests;
 
 use std::net::IpAddr;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +33,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ServerConfig};
 use weft_raft::peer::{self, Tls};
+use weft_secret_file::Durability;
 use weft_settings::join_secret::JoinSecret;
 use weft_settings::{CertificateFiles, Config};
 use weft_state::Store;
@@ -77,7 +79,10 @@ pub fn server_tls(config: &Config, raft_id: u64, alone: bool) -> anyhow::Result<
         Source::Given(files) => (Source::Given(files), role),
         Source::Issued(issuer) => (Source::Issued(issuer), role.with_any_raft_id()),
     };
-    Ok(PeerTls { is_lasting: !is_random(config, alone), ..PeerTls::new(source, others, config, ALPN)? })
+    Ok(PeerTls {
+        is_lasting: !is_random(config, alone) || kept_secret_file(config).is_some(),
+        ..PeerTls::new(source, others, config, ALPN)?
+    })
 }
 
 /// The TLS configuration of a client agent, whose certificate has the role of client agents.
@@ -118,7 +123,9 @@ fn source(config: &Config, alone: bool, given: &Role, issued: &Role) -> anyhow::
     }
     let secrets = match &config.security.encrypt {
         Some(text) => JoinSecret::read_all(text.reveal()).map_err(anyhow::Error::msg).context("encrypt")?,
-        None if is_random(config, alone) => vec![JoinSecret::random()],
+        None if is_random(config, alone) => {
+            vec![kept_secret_file(config).map_or_else(|| Ok(JoinSecret::random()), |file| kept_secret(&file))?]
+        }
         None if is_loopback(config) => {
             tracing::warn!(
                 "the server port is protected only by a publicly known secret, because all addresses are loopback; \
@@ -141,6 +148,21 @@ fn is_random(config: &Config, alone: bool) -> bool {
     let is_secondary = config.federation.primary.as_ref().is_some_and(|primary| *primary != config.node.datacenter);
     let has_trust = config.security.encrypt.is_some() || config.security.certificates.is_some();
     alone && !has_trust && !is_secondary && config.federation.addresses().next().is_none()
+}
+
+/// The file for a random join secret. Consul accepts peers without any secret, and they verify the server after a restart.
+fn kept_secret_file(config: &Config) -> Option<PathBuf> {
+    config.data_dir.as_ref().filter(|_| config.is_consul).map(|dir| dir.join("join-secret"))
+}
+
+fn kept_secret(file: &Path) -> anyhow::Result<JoinSecret> {
+    let read = || {
+        if !file.try_exists()? {
+            weft_secret_file::replace(file, weft_settings::join_secret::generate().as_bytes(), Durability::Synced)?;
+        }
+        JoinSecret::read(std::fs::read_to_string(file)?.trim()).map_err(anyhow::Error::msg)
+    };
+    read().with_context(|| file.display().to_string())
 }
 
 /// Whether this server and all servers that it joins have loopback addresses.

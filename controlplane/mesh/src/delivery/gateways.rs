@@ -71,7 +71,7 @@ fn of_http_listeners(router: &Router<'_>, listeners: &[BoundListener<'_>]) -> Ve
             for (position, rule) in route.rules.iter().enumerate() {
                 let services = rule.services.iter().map(|service| service.name.as_str().into()).collect();
                 let origin = GatewayRule { services, tokens: TokenRequirement::of_rule(listener, rule) };
-                for found in &rule.matches {
+                for found in rule.effective_matches() {
                     let routing = of_match(router, (route, position), (rule, found));
                     for host in gateway::domains(listener, route) {
                         let rank = (http_route::precedence(found), origin.tokens.is_empty());

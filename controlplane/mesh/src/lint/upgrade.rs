@@ -104,13 +104,13 @@ fn caller_limits(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
 fn grpc_timeouts(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
     let is_grpc = |service: &str| protocol(context.view, service) == "grpc";
     let routes = entry.document::<ServiceRouter>().into_iter().flat_map(|router| &router.routes);
-    let of_service = routes.flat_map(|route| &route.destination).any(|to| !to.request_timeout.is_zero())
-        || entry.document::<ServiceResolver>().is_some_and(|resolver| !resolver.request_timeout.is_zero())
+    let of_service = routes.flat_map(|route| &route.destination).any(|to| to.request_timeout.limit().is_some())
+        || entry.document::<ServiceResolver>().is_some_and(|resolver| resolver.request_timeout.limit().is_some())
         || entry.document::<ServiceDefaults>().is_some_and(|defaults| defaults.local_request_timeout_ms > 0);
     let mut rules = entry.document::<HttpRoute>().into_iter().flat_map(|route| &route.rules);
     let of_gateway = rules.any(|rule| {
         let filters = rule.services.iter().map(|service| &service.filters).chain([&rule.filters]);
-        filters.flat_map(|filters| &filters.timeout_filter).any(|filter| !filter.request_timeout.is_zero())
+        filters.flat_map(|filters| &filters.timeout_filter).any(|filter| filter.request_timeout.limit().is_some())
             && rule.services.iter().any(|service| is_grpc(&service.name))
     });
     let of_all =

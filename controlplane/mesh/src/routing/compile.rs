@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use weft_model::config_entry::{HeaderModifiers, Protocol, RouteDestination, RouteMirror};
 use weft_model::discovery_chain::{CompiledChain, CompiledResolver, CompiledRoute, CompiledSplit, Node, Target};
-use weft_model::{GoDuration, re2};
+use weft_model::{Timeout, re2};
 
 use super::forward::millis;
 use super::sticky;
@@ -222,7 +222,7 @@ impl Compiler<'_> {
 }
 
 /// The shortest request timeout of the resolvers, else 0: proxies have one timeout for all legs of a route.
-fn shortest_timeout<'a>(resolvers: impl Iterator<Item = &'a CompiledResolver>) -> GoDuration {
+fn shortest_timeout<'a>(resolvers: impl Iterator<Item = &'a CompiledResolver>) -> Timeout {
     resolvers.map(|resolver| resolver.request_timeout).filter(|timeout| !timeout.is_zero()).min().unwrap_or_default()
 }
 

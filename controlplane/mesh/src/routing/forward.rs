@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use weft_model::GoDuration;
 use weft_model::config_entry::{HeaderModifiers, RouteDestination, RouteFault, header_fault};
 use weft_model::discovery_chain::Target;
+use weft_model::{GoDuration, Timeout};
 use weft_names::patterns;
 
 use super::{HashPolicy, PathCriterion, millionths};
@@ -89,7 +89,7 @@ pub struct Timeouts {
     pub request_ms: Option<u64>,
     /// The limit of each try.
     pub try_ms: Option<u64>,
-    /// How long no bytes may move.
+    /// How long no bytes may move. 0: no limit.
     pub idle_ms: Option<u64>,
 }
 
@@ -202,13 +202,13 @@ impl Rewrite {
 impl Timeouts {
     /// The timeouts of the route. `of_target` is the request timeout of the target's resolver, which applies if the route
     /// sets none.
-    pub(super) fn of(to: Option<&RouteDestination>, of_target: GoDuration) -> Self {
-        let set = |duration: GoDuration| Some(duration).filter(|duration| !duration.is_zero()).map(millis);
+    pub(super) fn of(to: Option<&RouteDestination>, of_target: Timeout) -> Self {
+        let set = |timeout: Timeout| if timeout.is_off() { Some(0) } else { timeout.limit().map(millis) };
         let unlimited = to.filter(|to| to.no_timeout).map(|_| 0);
         let request = unlimited.or_else(|| to.and_then(|to| set(to.request_timeout)));
         Self {
             request_ms: request.or_else(|| set(of_target)),
-            try_ms: to.and_then(|to| set(to.per_try_timeout)),
+            try_ms: to.map(|to| millis(to.per_try_timeout)).filter(|limit| *limit > 0),
             idle_ms: to.and_then(|to| set(to.idle_timeout)),
         }
     }

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use weft_model::config_entry::{
     HeaderModifiers, HttpRouteFilters, HttpRouteMatch, HttpRouteRule, HttpRouteService, NamedMatch, RouteDestination,
 };
-use weft_model::{GoDuration, re2};
+use weft_model::{Timeout, re2};
 
 use super::compile::shares;
 use super::{
@@ -101,13 +101,17 @@ fn forward(
         idle_timeout: timeout.idle_timeout,
         ..RouteDestination::default()
     };
-    let mut timeouts = Timeouts::of(Some(&to), GoDuration::default());
-    let of_resolvers = parts.iter().filter_map(|(_, forward)| forward.timeouts.request_ms).min();
+    let mut timeouts = Timeouts::of(Some(&to), Timeout::default());
+    let of_resolvers = parts.iter().filter_map(|(_, forward)| forward.timeouts.request_ms);
+    // 0 is no limit.
+    let of_resolvers = of_resolvers.min_by_key(|limit| (*limit == 0, *limit));
     timeouts.request_ms = timeouts.request_ms.or(of_resolvers);
     let hashed = parts.iter().map(|(_, forward)| forward).find(|forward| !forward.hash.is_empty());
     let forward = Forward {
         legs: legs(parts, ignored),
-        rewrite: filters.url_rewrite.and_then(|rewrite| Rewrite::prefix(&criteria.path, false, &rewrite.path)),
+        rewrite: filters
+            .url_rewrite
+            .and_then(|rewrite| Rewrite::prefix(&criteria.path, false, &rewrite.absolute_path())),
         host: String::new(),
         request_headers: header_edits(&rule.filters.headers, ignored),
         response_headers: header_edits(&rule.response_filters.headers, ignored),
@@ -138,7 +142,7 @@ fn filters(
             continue;
         }
         if let Some(timeouts) = own.timeout_filter {
-            let shorter = |one: GoDuration, other: GoDuration| {
+            let shorter = |one: Timeout, other: Timeout| {
                 [one, other].into_iter().filter(|timeout| !timeout.is_zero()).min().unwrap_or_default()
             };
             let all = filters.timeout_filter.get_or_insert_default();

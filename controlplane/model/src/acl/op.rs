@@ -54,6 +54,16 @@ pub enum AclOp {
         method: Box<AuthMethod>,
         expected_modify_index: u64,
     },
+    /// Replaces the sealed secrets of tokens, each given by its accessor ID and its expected modify index.
+    TokensReseal(Vec<(Uuid, u64, String)>),
+}
+
+impl AclOp {
+    /// Whether the operation writes the sealed secret of a token.
+    pub(crate) fn has_sealed_token(&self) -> bool {
+        matches!(self, Self::Bootstrap { token, .. } | Self::TokenSet { token, .. } if !token.sealed_secret.is_empty())
+            || matches!(self, Self::TokensReseal(_))
+    }
 }
 
 /// An ACL table.

@@ -17,6 +17,9 @@ pub struct Token {
     /// The accessor ID, which identifies the token and is not secret.
     pub accessor: Uuid,
     pub secret: SecretHash,
+    /// The secret, encrypted with the sealing key; empty unless it was written with `acl.reveal_secrets`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub sealed_secret: String,
     pub description: String,
     pub policies: Vec<Link>,
     pub roles: Vec<Link>,

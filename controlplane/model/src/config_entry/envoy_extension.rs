@@ -378,7 +378,10 @@ mod tests {
             ),
             (of(WASM, json!({"PluginConfig": {}})), "Arguments.Protocol must be \"http\""),
             (
-                of(WASM, json!({"Protocol": "http", "PluginConfig": {"VmConfig": {"Code": {"Remote": {}}}}})),
+                of(
+                    WASM,
+                    json!({"Protocol": "http", "PluginConfig": {"VmConfig": {"Code": {"Remote": {"SHA256": "a"}}}}}),
+                ),
                 "Arguments.PluginConfig.VmConfig.Code.Remote",
             ),
         ] {

@@ -1,5 +1,7 @@
 //! `http-route`: routes HTTP requests from API gateways to services.
 
+use std::sync::LazyLock;
+
 use serde::{Deserialize, Serialize};
 
 use super::Entry;
@@ -10,7 +12,7 @@ use super::tcp_route::validate_parents;
 use crate::catalog::Meta;
 use crate::faults::Faults;
 use crate::intention::JwtRequirement;
-use crate::time::GoDuration;
+use crate::time::Timeout;
 
 /// The `http-route` config entry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -66,6 +68,15 @@ pub struct UrlRewrite {
     pub path: String,
 }
 
+impl UrlRewrite {
+    /// The path with its leading slash, which may be left out; empty: the path of the request stays.
+    #[must_use]
+    pub fn absolute_path(&self) -> String {
+        let is_relative = !self.path.is_empty() && !self.path.starts_with('/');
+        if is_relative { format!("/{}", self.path) } else { self.path.clone() }
+    }
+}
+
 /// The conditions under which an `http-route` retries a request.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -84,9 +95,9 @@ pub struct RetryFilter {
 #[serde(rename_all = "PascalCase", default)]
 pub struct TimeoutFilter {
     #[serde(skip_serializing_if = "is_default")]
-    pub request_timeout: GoDuration,
+    pub request_timeout: Timeout,
     #[serde(skip_serializing_if = "is_default")]
-    pub idle_timeout: GoDuration,
+    pub idle_timeout: Timeout,
 }
 
 /// The conditions of an `http-route` for a request, all of which must hold.
@@ -144,6 +155,19 @@ impl HttpRoute {
     }
 }
 
+impl HttpRouteRule {
+    /// The matches that apply. A rule without any matches all requests.
+    #[must_use]
+    pub fn effective_matches(&self) -> &[HttpRouteMatch] {
+        if self.matches.is_empty() { std::slice::from_ref(&*ANY_REQUEST) } else { &self.matches }
+    }
+}
+
+static ANY_REQUEST: LazyLock<HttpRouteMatch> = LazyLock::new(|| HttpRouteMatch {
+    path: PathMatch { kind: "prefix".into(), value: "/".into() },
+    ..HttpRouteMatch::default()
+});
+
 const PATHS: [&str; 3] = ["exact", "prefix", "regex"];
 const HEADERS: [&str; 5] = ["exact", "prefix", "suffix", "regex", "present"];
 const QUERIES: [&str; 3] = ["exact", "present", "regex"];
@@ -153,19 +177,23 @@ impl Entry for HttpRoute {
     fn normalize(&mut self) {
         super::tcp_route::name_parents(&mut self.parents);
         for rule in &mut self.rules {
-            if rule.matches.is_empty() {
-                rule.matches.push(HttpRouteMatch::default());
-            }
             for found in &mut rule.matches {
                 found.method.make_ascii_uppercase();
                 if found.path == PathMatch::default() {
-                    found.path = PathMatch { kind: "prefix".into(), value: "/".into() };
+                    found.path = ANY_REQUEST.path.clone();
                 }
             }
             for service in rule.services.iter_mut().filter(|service| service.weight <= 0) {
                 service.weight = 1;
             }
         }
+    }
+
+    fn has_consul_forms(&self) -> bool {
+        self.rules.iter().any(|rule| {
+            let mut filters = rule.services.iter().map(|service| &service.filters).chain([&rule.filters]);
+            rule.matches.is_empty() || filters.any(HttpRouteFilters::has_consul_forms)
+        })
     }
 
     fn validate(&self, faults: &mut Faults) {
@@ -195,12 +223,14 @@ impl HttpRouteFilters {
         if let Some(retry) = &self.retry_filter {
             validate_retry_on(place, &retry.retry_on, faults);
         }
-        if let Some(rewrite) = &self.url_rewrite
-            && !rewrite.path.is_empty()
-            && !rewrite.path.starts_with('/')
-        {
-            faults.add(format!("{place}.URLRewrite.Path"), format!("doesn't start with '/': {:?}", rewrite.path));
-        }
+    }
+
+    fn has_consul_forms(&self) -> bool {
+        self.url_rewrite.as_ref().is_some_and(|rewrite| rewrite.absolute_path() != rewrite.path)
+            || self
+                .timeout_filter
+                .as_ref()
+                .is_some_and(|limits| limits.request_timeout.is_off() || limits.idle_timeout.is_off())
     }
 }
 

@@ -37,7 +37,7 @@ use serde_json::Value;
 use crate::catalog::Meta;
 use crate::decode::{DecodeError, spelling_hint};
 use crate::faults::Faults;
-use crate::feature::ENTRY_ADDITIONS;
+use crate::feature::{CONSUL_FORMS, ENTRY_ADDITIONS};
 
 pub use api_gateway::{ApiGateway, ApiGatewayListener, ApiGatewayPolicy, ApiGatewayTls, BUILTIN_CA, ResourceReference};
 pub use envoy_extension::{EnvoyExtension, ExtensionSettings, ExternalProcessor, WasmPlugin};
@@ -106,6 +106,10 @@ trait Entry {
     fn level(&self) -> u32 {
         if self.has_additions() { ENTRY_ADDITIONS } else { 0 }
     }
+    /// Whether this config entry has fields or values of the level [`CONSUL_FORMS`].
+    fn has_consul_forms(&self) -> bool {
+        false
+    }
 }
 
 impl ConfigEntry {
@@ -123,6 +127,7 @@ impl ConfigEntry {
             .iter()
             .find(|row| Some(row.name) == kind.as_str())
             .ok_or_else(|| DecodeError::new(unknown_kind(&text_of(&kind))))?;
+        drop_read_only(&mut document);
         meta_fields::apply(&mut document)?;
         let mut entry = (row.decode)(document)?;
         entry.inner_mut().normalize();
@@ -143,7 +148,17 @@ impl ConfigEntry {
 
     /// The [feature level](crate::feature) that this config entry needs.
     pub(crate) fn level(&self) -> u32 {
-        self.inner().level()
+        if self.inner().has_consul_forms() { CONSUL_FORMS } else { self.inner().level() }
+    }
+
+    /// The entry as a cluster of this feature level stores it. Below [`CONSUL_FORMS`], each rule of an `http-route` has a match.
+    #[must_use]
+    pub fn for_level(self, level: u32) -> Self {
+        let Some(mut route) = self.document::<HttpRoute>().filter(|_| level < CONSUL_FORMS).cloned() else {
+            return self;
+        };
+        route.rules.iter_mut().for_each(|rule| rule.matches = rule.effective_matches().to_vec());
+        route.into()
     }
 
     /// Checks the whole config entry.
@@ -155,6 +170,19 @@ impl ConfigEntry {
         self.inner().validate(&mut faults);
         validate_meta(self.meta(), &mut faults);
         faults.into_result()
+    }
+}
+
+/// Removes the fields that only responses have, so that clients can send a config entry back.
+fn drop_read_only(document: &mut Value) {
+    let remove = |object: &mut Value, names: [&str; 4]| {
+        if let Some(fields) = object.as_object_mut() {
+            fields.retain(|key, _| !names.iter().any(|name| name.eq_ignore_ascii_case(key)));
+        }
+    };
+    remove(document, ["CreateIndex", "ModifyIndex", "Hash", "Status"]);
+    for source in document.get_mut("Sources").and_then(Value::as_array_mut).into_iter().flatten() {
+        remove(source, ["LegacyID", "LegacyMeta", "LegacyCreateTime", "LegacyUpdateTime"]);
     }
 }
 
@@ -173,7 +201,6 @@ fn text_of(value: &Value) -> String {
 }
 
 /// Checks Consul's limits on a config entry's metadata: 64 pairs, keys of 128 bytes and values of 512 bytes.
-/// Checks the limits of metadata.
 pub fn validate_meta(meta: &Meta, faults: &mut Faults) {
     if meta.len() > 64 {
         faults.add("Meta", format!("cannot contain more than 64 key/value pairs, has {}", meta.len()));

@@ -67,6 +67,8 @@ impl ProxyDefaults {
 
 impl Entry for ProxyDefaults {
     fn normalize(&mut self) {
+        // Responses have an empty block for none.
+        self.transparent_proxy.take_if(|settings| is_default(settings));
         if self.name.is_empty() {
             PROXY_DEFAULTS_NAME.clone_into(&mut self.name);
         }

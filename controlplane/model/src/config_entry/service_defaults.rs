@@ -88,6 +88,8 @@ impl ServiceDefaults {
 
 impl Entry for ServiceDefaults {
     fn normalize(&mut self) {
+        // Responses have an empty block for none.
+        self.transparent_proxy.take_if(|settings| is_default(settings));
         self.protocol.make_ascii_lowercase();
         self.port_protocols.values_mut().for_each(|protocol| protocol.make_ascii_lowercase());
         if let Some(config) = &mut self.upstream_config {

@@ -10,7 +10,7 @@ use super::shared::{is_default, validate_name, validate_tenancy};
 use crate::catalog::Meta;
 use crate::faults::Faults;
 use crate::filter;
-use crate::time::GoDuration;
+use crate::time::{GoDuration, Timeout};
 
 /// The `service-resolver` config entry.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -29,7 +29,7 @@ pub struct ServiceResolver {
     #[serde(skip_serializing_if = "is_default")]
     pub connect_timeout: GoDuration,
     #[serde(skip_serializing_if = "is_default")]
-    pub request_timeout: GoDuration,
+    pub request_timeout: Timeout,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub load_balancer: Option<LoadBalancer>,
     /// Whether proxies prefer the nearest instances. Part of Consul Enterprise.
@@ -151,6 +151,10 @@ impl Entry for ServiceResolver {
 
     fn has_additions(&self) -> bool {
         self.load_balancer.as_ref().is_some_and(LoadBalancer::has_additions) || self.prioritize_by_locality.is_some()
+    }
+
+    fn has_consul_forms(&self) -> bool {
+        self.request_timeout.is_off()
     }
 
     fn destinations(&self) -> Vec<&str> {

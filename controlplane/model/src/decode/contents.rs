@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use super::lenient::Lenient;
 use super::place::Place;
-use super::{DecodeError, fold, spelling_hint};
+use super::{DecodeError, Flavor, fold, spelling_hint};
 
 /// The items of a list in a document, as serde reads them.
 pub(super) struct Items<'a> {
@@ -64,7 +64,10 @@ impl<'a> Fields<'a> {
         for (written, value) in fields {
             let folded = fold(&written);
             let Some(name) = known.iter().find(|name| fold(name) == folded) else {
-                place.note_unknown(&written, similar(&folded, known));
+                let hint = similar(&folded, known);
+                if place.flavor == Flavor::File || !is_ignored(&folded, &value, hint.is_some()) {
+                    place.note_unknown(&written, hint);
+                }
                 continue;
             };
             if let Some(earlier) = matched.iter().position(|earlier| earlier.name == *name) {
@@ -88,6 +91,27 @@ impl<'a> Fields<'a> {
     fn current_value(&mut self) -> Result<Lenient<'_>, DecodeError> {
         let field = self.current.as_mut().ok_or_else(|| DecodeError::new("a map value was read before its key"))?;
         Ok(Lenient { value: field.value.take(), place: self.place.field(&field.written) })
+    }
+}
+
+/// Whether an unknown key asks for nothing. Go's clients send the zero values of fields that only later versions of Consul
+/// know. With a misspelt key, `0`, `false` and an empty block can have a meaning.
+fn is_ignored(folded: &str, value: &Value, is_misspelt: bool) -> bool {
+    let is_default_tenant = matches!(folded, "namespace" | "partition") && (value == "default" || value == "");
+    // In the wrong block, such a 0 would silently become the default: all requests, or no limit.
+    let is_quantity =
+        value.is_number() && ["percent", "weight", "max", "enforcing"].iter().any(|word| folded.contains(word));
+    value.is_null() || is_default_tenant || (is_zero(value) && !is_misspelt && !is_quantity)
+}
+
+fn is_zero(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(is_set) => !is_set,
+        Value::Number(number) => number.as_f64() == Some(0.0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.values().all(is_zero),
     }
 }
 

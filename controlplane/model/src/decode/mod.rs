@@ -1,6 +1,6 @@
 //! Decodes JSON and HCL documents in the same way as Consul. Keys match without regard to case and underscores
-//! (`EnableTagOverride`, `enable_tag_override`), and `null` means "not set". Errors name all unknown keys, and the path
-//! of each value of a wrong type.
+//! (`EnableTagOverride`, `enable_tag_override`), and `null` means "not set". Errors name all unknown keys with
+//! content, and the path of each value of a wrong type.
 //!
 //! ```text
 //! bytes -> text -> hcl::parse or JSON -> serde_json::Value -> Lenient (a Deserializer) -> the type's Deserialize

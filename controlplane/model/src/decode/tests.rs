@@ -116,3 +116,20 @@ fn all_errors_of_a_file_are_reported_in_its_terms() {
         ]
     );
 }
+
+#[test]
+fn an_unknown_key_without_content_is_ignored() {
+    let takes = |key: &str, value: Value| {
+        let entry = serde_json::json!({"Kind": "api-gateway", "Listeners": [{key: value}]});
+        crate::config_entry::ConfigEntry::decode(entry).is_ok()
+    };
+    for value in ["null", "0", "false", r#""""#, "[]", "{}", r#"{"Enabled": false, "Inner": {}}"#] {
+        assert!(takes("ExtProc", value.parse().unwrap()), "{value}");
+    }
+    for value in ["1", "true", r#""a""#, "[0]", r#"{"Inner": {"Enabled": true}}"#] {
+        assert!(!takes("ExtProc", value.parse().unwrap()), "{value}");
+    }
+    assert!(takes("Namespace", "default".into()) && !takes("Namespace", "shop".into()));
+    assert!(!takes("Hostnme", "".into()), "a misspelt key");
+    assert!(!takes("Percent", 0.into()), "a share in the wrong block");
+}

@@ -30,7 +30,7 @@ pub use target::{CompiledTarget, Target, is_ambiguous};
 
 use crate::Datacenter;
 use crate::config_entry::{ConfigEntry, Kind, LoadBalancer, Route, Split, Sticky, percent};
-use crate::time::GoDuration;
+use crate::time::{GoDuration, Timeout};
 
 /// The most splitters or redirects in a row in a discovery chain. Without such limits, a few entries could describe a
 /// chain of unlimited size.
@@ -152,8 +152,8 @@ pub struct CompiledResolver {
     /// Whether the service has no `service-resolver`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub default: bool,
-    #[serde(skip_serializing_if = "GoDuration::is_zero")]
-    pub request_timeout: GoDuration,
+    #[serde(skip_serializing_if = "Timeout::is_zero")]
+    pub request_timeout: Timeout,
     pub target: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failover: Option<Failover>,

@@ -9,7 +9,7 @@ use crate::catalog::MeshGateway;
 use crate::config_entry::{
     LOCAL_FIRST, PROXY_DEFAULTS_NAME, ProxyDefaults, ResolverFailover, ResolverTarget, ServiceDefaults, ServiceResolver,
 };
-use crate::time::GoDuration;
+use crate::time::{GoDuration, Timeout};
 
 impl Compiler<'_> {
     /// Compiles the resolver node of a target, after following redirects. Returns the node's key.
@@ -32,7 +32,7 @@ impl Compiler<'_> {
             let plain = CompiledResolver {
                 connect_timeout,
                 default: true,
-                request_timeout: GoDuration::default(),
+                request_timeout: Timeout::default(),
                 target: id,
                 failover: None,
             };

@@ -121,7 +121,7 @@ impl<'de> Deserialize<'de> for GoDuration {
     }
 }
 
-struct DurationVisitor;
+pub(super) struct DurationVisitor;
 
 impl Visitor<'_> for DurationVisitor {
     type Value = GoDuration;
@@ -138,7 +138,9 @@ impl Visitor<'_> for DurationVisitor {
     }
 
     fn visit_u64<E: de::Error>(self, nanos: u64) -> Result<GoDuration, E> {
-        Ok(GoDuration(Duration::from_nanos(nanos)))
+        // The text of a longer duration could not be parsed again.
+        let nanos = i64::try_from(nanos).map_err(|_| E::custom("expected a duration of at most 292 years"))?;
+        self.visit_i64(nanos)
     }
 
     fn visit_i64<E: de::Error>(self, nanos: i64) -> Result<GoDuration, E> {
@@ -149,7 +151,7 @@ impl Visitor<'_> for DurationVisitor {
 
     fn visit_f64<E: de::Error>(self, nanos: f64) -> Result<GoDuration, E> {
         if nanos.is_finite() && nanos >= 0.0 {
-            return Ok(GoDuration(Duration::from_nanos(nanos as u64)));
+            return self.visit_u64(nanos as u64);
         }
         Err(E::custom(format!("expected a duration of 0 or more nanoseconds, found {nanos}")))
     }

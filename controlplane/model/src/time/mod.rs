@@ -1,12 +1,14 @@
 //! Timestamps and durations.
 
 mod go_duration;
+mod timeout;
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 pub use go_duration::GoDuration;
+pub use timeout::Timeout;
 
 /// Nanoseconds since the Unix epoch. Apply uses only timestamps that the proposer has put into the command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

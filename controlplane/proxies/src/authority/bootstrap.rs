@@ -16,11 +16,16 @@ use weft_clock::now;
 ///
 /// # Errors
 /// The configured key or certificate cannot be a root, or the write fails.
-pub async fn create_first_root(store: &Store, config: &CaConfig, keys: &Keyring) -> anyhow::Result<()> {
+pub async fn create_first_root(
+    store: &Store,
+    cluster_id: Option<Uuid>,
+    config: &CaConfig,
+    keys: &Keyring,
+) -> anyhow::Result<()> {
     if StateView::new(&store.current()).ca().is_some() {
         return Ok(());
     }
-    let domain = TrustDomain::of_cluster(&Uuid::new_v4().to_string())?;
+    let domain = TrustDomain::of_cluster(&cluster_id.unwrap_or_else(Uuid::new_v4).to_string())?;
     let config = config.clone();
     let first = move || rotation::bootstrap(&domain, &config, &PlanInputs::new(now()), &mut CaKey::generate);
     let ca = tokio::task::spawn_blocking(first).await?.context("connect")?;

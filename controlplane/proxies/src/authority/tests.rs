@@ -29,7 +29,7 @@ impl Rig {
     async fn sealed(state: State, data_dir: Option<&TempDir>, keys: Keyring) -> Self {
         let (store, log) = weft_state::Store::without_raft(state, weft_clock::now);
         let log = tokio::spawn(log);
-        create_first_root(&store, &config::default_config(), &keys).await.unwrap();
+        create_first_root(&store, None, &config::default_config(), &keys).await.unwrap();
         let data_dir = data_dir.map(|dir| dir.path().to_owned());
         let scope = weft_mesh::Scope { datacenter: "dc1".into(), default_policy: Default::default(), unsealer: None };
         let rollouts = Rollouts::new(Default::default(), Arc::clone(&store), Arc::new(weft_mesh::Mesh::new(scope)));
@@ -191,7 +191,7 @@ async fn concurrent_changes_all_succeed() {
 async fn the_first_root_is_created_once() {
     let rig = Rig::start(State::default(), None).await;
     let ca = rig.ca();
-    create_first_root(&rig.store, &config::default_config(), &Keyring::default()).await.unwrap();
+    create_first_root(&rig.store, None, &config::default_config(), &Keyring::default()).await.unwrap();
     assert_eq!(rig.ca(), ca);
     let other = CaState { trust_domain: "x.consul".into(), ..(*ca).clone() };
     let command = Command::CaUpdate { expected_modify_index: 0, ca: Box::new(other) };

@@ -65,7 +65,7 @@ impl ClusterMember {
         let opened = spawn_blocking(move || formation::open(dir.as_deref(), datacenter.as_str(), rejoin)).await??;
         let raft_id = opened.identity.raft_id;
         let data_dir = config.data_dir.as_deref();
-        let node = Arc::new(node::describe(&config.node, node::id(&config.node, data_dir)?, crate::full_version()));
+        let node = Arc::new(node::describe(config, node::id(&config.node, data_dir)?, crate::full_version()));
         let peer_identity = Arc::new(PeerIdentity::new(raft_id, config.node.datacenter.as_str()));
         let for_tls = config.clone();
         let link = spawn_blocking(move || agent_tls::server_tls(&for_tls, raft_id, is_alone)).await??;

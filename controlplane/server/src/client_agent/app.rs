@@ -55,7 +55,7 @@ impl ClientAgent {
         let loaded = tokio::task::spawn_blocking(move || {
             let (dir, own) = (for_disk.data_dir.as_deref(), &for_disk.node);
             let lock = dir.map(|dir| data_dir::acquire(dir, own.datacenter.as_str())).transpose()?;
-            let node = node::describe(own, node::id(own, dir)?, crate::full_version());
+            let node = node::describe(&for_disk, node::id(own, dir)?, crate::full_version());
             let (store, writer) = LocalStateWriter::open(&node, RegistrationFiles::open(dir)?, saved_tokens)?;
             anyhow::Ok((lock, Arc::new(node), store, writer, agent_tls::client_tls(&for_disk)?))
         });

@@ -61,6 +61,10 @@ const DUTIES: &[Duty] = &[
         name: "seal the tokens of prepared queries",
         plan: |state, context| Ok(sealing::reseal_query(context.keys, state)?),
     },
+    Duty {
+        name: "seal the secrets of ACL tokens",
+        plan: |state, context| Ok(sealing::reseal_tokens(context.keys, state)?),
+    },
     // Encrypting the CA's private keys comes before the other duties of the CA, which copy the private keys unchanged.
     Duty { name: "seal the CA's private keys", plan: ca::seal_keys },
     Duty { name: "replace an ageing root", plan: ca::replace_ageing },

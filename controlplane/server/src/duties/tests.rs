@@ -222,3 +222,20 @@ fn stored_keys_and_tokens_are_sealed_without_a_revision_and_follow_the_first_sea
     assert!(undone.differences(&clear).is_empty() && !contains_secret(&undone));
     assert_eq!(opened(&undone, &[2]).unwrap(), KEY);
 }
+
+#[test]
+fn the_secrets_of_tokens_follow_the_first_sealing_key() {
+    use weft_model::acl::{AclOp, Token, TokenForm};
+    use weft_model::feature::{SEALED_TOKENS, missing};
+    let accessor = uuid::Uuid::from_u128(1 << 20);
+    let place = accessor.to_string();
+    let field = weft_ca::seal::field::Field::TokenSecret(&place);
+    let sealed_secret = keyring(&[1]).seal_field(field, &"t0ken".into()).unwrap();
+    let token = Box::new(Token { accessor, sealed_secret, ..Token::default() });
+    let create = Command::Acl(Box::new(AclOp::TokenSet { token, form: TokenForm::Create }));
+    assert!(missing(&create, SEALED_TOKENS - 1).is_some());
+    let state = with_sealing_keys(after(&after(&with_ca(now()), Command::Level(SEALED_TOKENS)), create), &[2, 1]);
+    let stored = StateView::new(&state).token(accessor).unwrap().value;
+    assert_eq!(keyring(&[2]).open_field(field, &stored.sealed_secret).unwrap().reveal(), "t0ken");
+    assert!(keyring(&[1]).open_field(field, &stored.sealed_secret).is_err());
+}

@@ -285,8 +285,14 @@ fn consuls_keys_are_read_at_the_top_level_and_in_the_tls_block() {
 fn tls_settings_that_cannot_be_met_are_errors() {
     let own = "cert_file = \"b\" key_file = \"c\"";
     for (text, why) in [
-        ("ports { https = 8501 }".to_owned(), "ports.https is set but cert_file is missing"),
-        ("ports { grpc_tls = 8503 }".to_owned(), "ports.grpc_tls is set but cert_file is missing"),
+        (
+            "ports { https = 8501 } tls { https { key_file = \"c\" } }".to_owned(),
+            "ports.https is set but cert_file is missing",
+        ),
+        (
+            "ports { grpc_tls = 8503 } tls { grpc { key_file = \"c\" } }".to_owned(),
+            "ports.grpc_tls is set but cert_file is missing",
+        ),
         (
             format!("ports {{ https = 1 }} tls {{ https {{ {own} verify_incoming = true }} }}"),
             "needs ca_file or ca_path",

@@ -41,13 +41,13 @@ impl Logging {
 ///
 /// # Errors
 /// The log file cannot be opened.
-pub(crate) fn init(config: &Log) -> io::Result<Logging> {
+pub(crate) fn init(config: &Log, is_consul: bool) -> io::Result<Logging> {
     let (stderr, handle) = reload::Layer::new(filter(config.level));
     let layer = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
     let layer =
         if config.json { layer.json().boxed() } else { layer.with_ansi(std::io::stderr().is_terminal()).boxed() };
     let monitors = Monitors::default();
-    let mut layers = monitors.layers();
+    let mut layers = monitors.layers(is_consul);
     layers.push(layer.with_filter(stderr).boxed());
     let mut filters = vec![handle];
     if let Some(settings) = &config.file {

@@ -10,9 +10,11 @@ use futures::stream::{self, BoxStream};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tracing::{Level, Metadata};
+use tracing::{Event, Level, Metadata};
 use tracing_subscriber::filter::Targets;
-use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::fmt::format::{DefaultFields, Writer};
+use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields as _, MakeWriter};
 use tracing_subscriber::layer::Layer;
 use tracing_subscriber::{Registry, fmt, reload};
 use weft_api::host::{Logs, TooManyLogStreams};
@@ -57,10 +59,28 @@ struct Follower {
 
 impl Monitors {
     /// The `tracing` layers for both formats of `/v1/agent/monitor`. They are disabled while there is no client.
-    pub(super) fn layers(&self) -> Vec<Box<dyn Layer<Registry> + Send + Sync>> {
+    pub(super) fn layers(&self, is_consul: bool) -> Vec<Box<dyn Layer<Registry> + Send + Sync>> {
         let text = fmt::layer().with_ansi(false).with_writer(self.text.clone());
+        let text = if is_consul { text.event_format(ConsulLine).boxed() } else { text.boxed() };
         let json = fmt::layer().json().with_writer(self.json.clone());
         vec![text.with_filter(self.text.reloadable()).boxed(), json.with_filter(self.json.reloadable()).boxed()]
+    }
+}
+
+/// A line of the log with its level in brackets, which Consul's tools search for.
+struct ConsulLine;
+
+impl FormatEvent<Registry, DefaultFields> for ConsulLine {
+    fn format_event(
+        &self,
+        context: &FmtContext<'_, Registry, DefaultFields>,
+        mut writer: Writer<'_>,
+        event: &Event<'_>,
+    ) -> std::fmt::Result {
+        SystemTime.format_time(&mut writer)?;
+        write!(writer, " [{}] {}: ", event.metadata().level(), event.metadata().target())?;
+        context.format_fields(writer.by_ref(), event)?;
+        writeln!(writer)
     }
 }
 
@@ -184,7 +204,7 @@ mod tests {
     fn logged(monitors: &Monitors, what: impl FnOnce()) {
         static ALONE: Mutex<()> = Mutex::new(());
         let _alone = ALONE.lock();
-        tracing::subscriber::with_default(tracing_subscriber::registry().with(monitors.layers()), what);
+        tracing::subscriber::with_default(tracing_subscriber::registry().with(monitors.layers(false)), what);
     }
 
     #[test]

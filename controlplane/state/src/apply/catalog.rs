@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use weft_model::catalog::{Indexed, Node, Service, ServiceKind};
 use weft_model::command::Target;
-use weft_model::feature::DEPARTED_GATEWAYS;
+use weft_model::feature::{CONSUL_FORMS, DEPARTED_GATEWAYS};
 use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::{ApplyError, CheckId, NodeName, Reply, ServiceId, ServiceName, Topic};
@@ -16,9 +16,9 @@ impl Txn {
     pub(super) fn register(&mut self, registration: &Registration) -> Result<Reply, ApplyError> {
         let node = &registration.node;
         if !registration.skip_node_update || !self.state.nodes.contains_key(&node.name) {
-            // As in Consul, registrations require a node address and transactions do not, so `put_node` does not check
-            // it.
-            if node.address.is_empty() && !node.name.is_empty() {
+            // As in Consul, transactions and `SkipNodeUpdate` need no node address, so `put_node` does not check it.
+            let is_exempt = registration.skip_node_update && self.state.level() >= CONSUL_FORMS;
+            if node.address.is_empty() && !node.name.is_empty() && !is_exempt {
                 return Err(ApplyError::Refused("Must provide address".into()));
             }
             self.put_node(node)?;

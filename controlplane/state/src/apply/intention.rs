@@ -2,6 +2,7 @@
 
 use weft_model::command::{IntentionForm, IntentionKey, IntentionWrite};
 use weft_model::config_entry::{Kind, ServiceIntentions, Source};
+use weft_model::feature::CONSUL_FORMS;
 use weft_model::intention::Legacy;
 use weft_model::{ApplyError, Reply, ServiceName};
 
@@ -9,7 +10,12 @@ use super::Txn;
 
 impl Txn {
     pub(super) fn intention_upsert(&mut self, write: &IntentionWrite) -> Result<Reply, ApplyError> {
+        let key = (Kind::ServiceIntentions, write.destination.as_str().to_owned());
+        let create_index = self.state.config.get(&key).map(|stored| stored.create_index);
         let legacy = self.legacy_part(write)?;
+        // A change of the only source has removed the entry.
+        let create_index =
+            create_index.filter(|_| self.state.level() >= CONSUL_FORMS && !self.state.config.contains_key(&key));
         let mut entry = self.intentions_of(&write.destination);
         let source = Source {
             name: write.source.clone(),
@@ -28,6 +34,9 @@ impl Txn {
         let entry = entry.into();
         self.check_jwt_providers(&entry)?;
         self.put_config(entry);
+        if let Some(create_index) = create_index {
+            self.set_create_index(key.0, &key.1, create_index);
+        }
         Ok(Reply::Done)
     }
 

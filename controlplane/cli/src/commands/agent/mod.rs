@@ -123,6 +123,7 @@ impl Agent {
 
     fn flags(&self, env: &Env) -> Flags {
         Flags {
+            is_consul: env.is_consul,
             dev: self.dev,
             server: self.server,
             bootstrap_expect: self.bootstrap_expect,

@@ -43,13 +43,7 @@ pub(crate) fn validate(entry: &Value) -> Result<(), Faults> {
 
 /// Decodes and validates a config entry as the agent does.
 pub(crate) fn decode(entry: &Value) -> Result<ConfigEntry, Faults> {
-    /// Fields that the API returns with a config entry. The agent ignores them in a write.
-    const READ_ONLY: [&str; 5] = ["CreateIndex", "ModifyIndex", "Hash", "Namespace", "Partition"];
-    let mut entry = entry.clone();
-    if let Some(fields) = entry.as_object_mut() {
-        fields.retain(|key, _| !READ_ONLY.iter().any(|name| name.eq_ignore_ascii_case(key)));
-    }
-    let entry = ConfigEntry::decode(entry).map_err(|error| error.faults())?;
+    let entry = ConfigEntry::decode(entry.clone()).map_err(|error| error.faults())?;
     entry.validate().map(|()| entry)
 }
 

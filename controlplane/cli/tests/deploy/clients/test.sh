@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests unmodified Consul clients against an agent: test.sh [HOST PORT]. Without an address, the script starts an agent
 # and stops it at the end. It exits at the first error.
-# QUICK=1 skips traefik, which takes long to build, and Patroni, which needs PostgreSQL.
+# QUICK=1 skips what takes minutes: Vault, Nomad, the test suites of the Go client, traefik and Patroni.
 # Requires python3, node with npm, and go. The clients are installed from their registries in fixed versions, once,
 # into $WEFT_CACHE.
 set -euo pipefail
@@ -47,10 +47,14 @@ NODE_PATH=$WEFT_CACHE/$npm/node_modules node "$here/check.js" "$host" "$port"
 build go api
 "$work/api" "$host:$port"
 
-for program in nomad vault esm; do
-    build go "$program" "./$program"
-    "$work/$program" "$host:$port"
-done
+build go esm ./esm
+"$work/esm" "$host:$port"
+
+build go entries ./entries
+(cd "$(folder entries)" && "$weft" tls ca create >/dev/null && "$weft" tls cert create --server >/dev/null &&
+    "$work/entries" "$host:$port" dc1-server-*-0.pem dc1-server-*-0-key.pem)
+
+"$here/programs/run.sh" terraform
 
 build go federation ./federation
 token=3f1c9a52-7d0e-4b6a-8c21-5e9d4f7a0b13
@@ -79,6 +83,8 @@ build go elect ./elect
 python3 "$here/elect.py" "$weft" "$work/elect" "$(folder elect)"
 
 if [ -z "${QUICK:-}" ]; then
+    for program in vault nomad; do "$here/programs/run.sh" "$program"; done
+    for version in v1.32.1 v1.35.0; do "$here/programs/run.sh" go-suite "$version"; done
     build traefik traefik
     "$work/traefik" "$host:$port"
     # PostgreSQL refuses to run as root, and the user postgres must be able to read Patroni's folder.

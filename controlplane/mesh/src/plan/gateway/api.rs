@@ -92,7 +92,7 @@ fn virtual_hosts(edge: &mut Edge<'_>, listeners: &[BoundListener<'_>]) -> Vec<Vi
         for route in bound.routes.iter().filter_map(|route| route.document::<HttpRoute>()) {
             let domains = gateway::domains(bound.listener, route);
             for (position, rule) in route.rules.iter().enumerate() {
-                for found in &rule.matches {
+                for found in rule.effective_matches() {
                     let routed = route.uses_service_routers().then(|| router_group(edge, bound.listener, rule));
                     let own = || group(edge, bound.listener, (&route.name, position), (rule, found));
                     let group = routed.flatten().unwrap_or_else(own);

@@ -8,7 +8,7 @@ use crate::config_entry::shared::{
     validate_tenancy,
 };
 use crate::faults::Faults;
-use crate::time::GoDuration;
+use crate::time::{GoDuration, Timeout};
 
 /// The target of the requests that match a route, with timeouts, retries and header changes. The fields from
 /// `host_rewrite` on are not part of Consul.
@@ -27,9 +27,9 @@ pub struct RouteDestination {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub prefix_rewrite: String,
     #[serde(skip_serializing_if = "is_default")]
-    pub request_timeout: GoDuration,
+    pub request_timeout: Timeout,
     #[serde(skip_serializing_if = "is_default")]
-    pub idle_timeout: GoDuration,
+    pub idle_timeout: Timeout,
     #[serde(skip_serializing_if = "is_default")]
     pub num_retries: u32,
     #[serde(skip_serializing_if = "is_default")]
@@ -197,7 +197,7 @@ impl RouteDestination {
         if !self.hedge_after.is_zero() && !self.per_try_timeout.is_zero() {
             faults.add(place, "should only contain one of PerTryTimeout or HedgeAfter");
         }
-        if self.no_timeout && !self.request_timeout.is_zero() {
+        if self.no_timeout && self.request_timeout.limit().is_some() {
             faults.add(place, "should only contain one of RequestTimeout or NoTimeout");
         }
     }

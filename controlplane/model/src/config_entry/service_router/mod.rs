@@ -75,6 +75,11 @@ impl Entry for ServiceRouter {
             .collect()
     }
 
+    fn has_consul_forms(&self) -> bool {
+        let mut destinations = self.routes.iter().flat_map(|route| &route.destination);
+        destinations.any(|to| to.request_timeout.is_off() || to.idle_timeout.is_off())
+    }
+
     fn has_additions(&self) -> bool {
         self.routes.iter().any(|route| {
             let http = route.criteria.as_ref().and_then(|criteria| criteria.http.as_ref());

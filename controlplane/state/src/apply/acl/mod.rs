@@ -33,6 +33,7 @@ impl Txn {
             AclOp::MethodDelete(name) => self.method_delete(name),
             AclOp::RuleSet { rule, create } => self.rule_set(rule, *create).map_err(refused)?,
             AclOp::RuleDelete(id) => self.rule_delete(*id),
+            AclOp::TokensReseal(secrets) => self.tokens_reseal(secrets),
             AclOp::MethodReseal { method, expected_modify_index } => {
                 return self.method_reseal(method, *expected_modify_index);
             }

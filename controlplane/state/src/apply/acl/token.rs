@@ -85,6 +85,8 @@ impl Txn {
         }
         Ok(Token {
             secret: former.secret,
+            sealed_secret: if token.sealed_secret.is_empty() { &former.sealed_secret } else { &token.sealed_secret }
+                .clone(),
             auth_method: former.auth_method.clone(),
             expires: former.expires,
             created: former.created,
@@ -116,6 +118,14 @@ impl Txn {
         }
         self.put_token(stored);
         Ok(())
+    }
+
+    pub(super) fn tokens_reseal(&mut self, secrets: &[(Uuid, u64, String)]) {
+        for (accessor, index, sealed) in secrets {
+            if let Some(stored) = self.state.acl.tokens.get(accessor).filter(|stored| stored.modify_index == *index) {
+                self.put_token(Token { sealed_secret: sealed.clone(), ..(*stored.value).clone() });
+            }
+        }
     }
 
     fn put_token(&mut self, token: Token) {

@@ -73,7 +73,9 @@ impl GatewayFlags {
         if self.expose_servers && kind != Some(ServiceKind::MeshGateway) {
             return Err(Failure::new("--expose-servers needs --gateway mesh"));
         }
-        match self.registration_flags().chain(self.service.as_ref().map(|_| "--service")).next() {
+        // Nomad passes --address to sidecars, too.
+        let of_gateways = self.registration_flags().filter(|flag| *flag != "--address");
+        match of_gateways.chain(self.service.as_ref().map(|_| "--service")).next() {
             Some(flag) if kind.is_none() => {
                 Err(Failure::new(format!("{flag} is only for gateways: add --gateway KIND")))
             }
