@@ -135,12 +135,33 @@ pub fn count(view: &StateView<'_>, local: &Datacenter, target: &Target) -> Insta
     InstanceCount { healthy: instances.iter().filter(is_called).count(), all: instances.len() }
 }
 
-/// The endpoints that a terminating gateway calls for `target`: the healthy instances of the service itself.
+/// The endpoints that a terminating gateway calls for `target`: the healthy instances without a sidecar, if there are any.
 #[must_use]
 pub fn outside_mesh(view: &StateView<'_>, target: &Target) -> Endpoints {
+    let (with_sidecar, without) = applications(view, target);
+    // Callers of other datacenters cannot know that the gateway has no such instance.
+    Endpoints::of(if without.is_empty() { with_sidecar } else { without }, &target.port, Network::Lan)
+}
+
+type Weighted = Vec<(Instance, Option<u32>)>;
+
+/// The healthy instances of a target's service: those with a sidecar, and those without one.
+fn applications(view: &StateView<'_>, target: &Target) -> (Weighted, Weighted) {
+    let proxies = view.connect_instances(&target.service);
+    let with_sidecar: BTreeSet<_> = proxies
+        .iter()
+        .filter_map(|one| {
+            Some((&one.node.value.name, one.service.value.proxy.as_ref()?.destination_service_id.as_str()))
+        })
+        .collect();
     let mut found = view.instances(&target.service);
     found.retain(|instance| instance.service.value.kind == ServiceKind::Typical && is_in(instance, &target.datacenter));
-    Endpoints::of(select(view, target, found), &target.port, Network::Lan)
+    let healthy = select(view, target, found).into_iter().filter(|(_, weight)| weight.is_some());
+    healthy.partition(|(one, _)| with_sidecar.contains(&(&one.node.value.name, one.service.value.id.as_str())))
+}
+
+fn is_terminating_gateway(instance: &Instance) -> bool {
+    instance.service.value.kind == ServiceKind::TerminatingGateway
 }
 
 /// The endpoints to which proxies connect to call `target`: its sidecars, Connect-native instances and terminating
@@ -224,7 +245,13 @@ pub(crate) fn locality(service: &Service, node: &Node) -> Option<Locality> {
 /// The mesh instances of a discovery chain target, each with its load balancing weight; `None` if proxies must not call
 /// it. A subset that the service's resolver does not define, or whose filter is invalid, has no instances.
 fn instances(view: &StateView<'_>, origin: Option<&Origin>, target: &Target) -> Vec<(Instance, Option<u32>)> {
-    select(view, target, connect_instances(view, origin, target))
+    let mut found = select(view, target, connect_instances(view, origin, target));
+    // Beside sidecars, a terminating gateway gets calls only if the target has instances behind it.
+    let gateways = found.iter().filter(|(instance, _)| is_terminating_gateway(instance)).count();
+    if origin.is_none() && (1..found.len()).contains(&gateways) && applications(view, target).1.is_empty() {
+        found.retain(|(instance, _)| !is_terminating_gateway(instance));
+    }
+    found
 }
 
 /// Those of the instances `found` that belong to the target, with their weights.
@@ -241,8 +268,9 @@ fn select(view: &StateView<'_>, target: &Target, mut found: Vec<Instance>) -> Ve
         if !subset.filter.is_empty() {
             let Ok(filter) = Filter::parse(&subset.filter, &HEALTH_ROW) else { return Vec::new() };
             // A terminating gateway applies the filter to the instances behind it.
-            let is_gateway = |instance: &Instance| instance.service.value.kind == ServiceKind::TerminatingGateway;
-            found.retain(|instance| is_gateway(instance) || health_value(instance).is_ok_and(|row| filter.keep(&row)));
+            found.retain(|instance| {
+                is_terminating_gateway(instance) || health_value(instance).is_ok_and(|row| filter.keep(&row))
+            });
         }
         only_passing = subset.only_passing;
     }

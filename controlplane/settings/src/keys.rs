@@ -173,7 +173,10 @@ const KEYS: &[(&str, Read)] = &[
     ("leave_on_terminate", |draft, value| set(&mut draft.leave_on_terminate, read::boolean(value))),
     ("limits.http_max_conns_per_client", |draft, value| {
         // A negative number means no limit.
-        set(&mut draft.http_connections_per_client, read::integer(value).map(|most| usize::try_from(most).unwrap_or(usize::MAX)))
+        set(
+            &mut draft.http_connections_per_client,
+            read::integer(value).map(|most| usize::try_from(most).unwrap_or(usize::MAX)),
+        )
     }),
     ("limits.kv_max_value_size", |draft, value| set(&mut draft.http.value_max, read::count(value))),
     ("limits.txn_max_req_len", |draft, value| set(&mut draft.http.transaction_max, read::count(value))),

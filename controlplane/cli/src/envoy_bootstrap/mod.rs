@@ -119,7 +119,7 @@ fn node(proxy: &Proxy) -> Value {
             "namespace": weft_names::NAMESPACE,
             "partition": weft_names::PARTITION,
             "node_name": proxy.node,
-            LISTENER_FORM: 2,
+            LISTENER_FORM: 3,
         },
     })
 }

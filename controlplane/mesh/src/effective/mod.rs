@@ -58,7 +58,7 @@ pub(crate) fn chosen_gateway_mode(view: &StateView<'_>, service: &Service, upstr
             proxy_defaults: ProxyDefaults::default(),
             registered_gateway: proxy.map(|proxy| proxy.mesh_gateway.mode.clone()).unwrap_or_default(),
         };
-        GatewayMode::parse(&sources.gateway(&upstream.destination_name))
+        GatewayMode::parse(&sources.gateway(&upstream.destination_name, &upstream.destination_peer))
     })
 }
 
@@ -77,6 +77,11 @@ fn merged(view: &StateView<'_>, service: &Service) -> (Proxy, upstreams::Sources
     (proxy, entries)
 }
 
+/// The `Config` map that config entries give the sidecars of a service.
+pub(crate) fn central_config(view: &StateView<'_>, service: &str) -> Map<String, Value> {
+    config(&view.service_defaults(service).unwrap_or_default(), &view.proxy_defaults().unwrap_or_default())
+}
+
 /// The `Config` map of a proxy that results from the config entries, without the registration.
 fn config(own: &ServiceDefaults, proxy_defaults: &ProxyDefaults) -> Map<String, Value> {
     let text = |value: &str| (!value.is_empty()).then(|| Value::from(value));
@@ -84,6 +89,7 @@ fn config(own: &ServiceDefaults, proxy_defaults: &ProxyDefaults) -> Map<String, 
     let own = [
         ("protocol", text(&own.protocol)),
         ("max_inbound_connections", number(own.max_inbound_connections.into())),
+        ("max_request_headers_kb", own.max_request_headers_kb.map(Value::from)),
         ("local_connect_timeout_ms", number(own.local_connect_timeout_ms)),
         ("local_request_timeout_ms", number(own.local_request_timeout_ms)),
         ("balance_inbound_connections", text(&own.balance_inbound_connections)),

@@ -30,7 +30,7 @@ impl Sources {
             proxy.upstreams.iter_mut().filter(|upstream| upstream.destination_type == DestinationType::Service);
         for upstream in services {
             if upstream.mesh_gateway.mode.is_empty() {
-                upstream.mesh_gateway.mode = self.gateway(&upstream.destination_name);
+                upstream.mesh_gateway.mode = self.gateway(&upstream.destination_name, &upstream.destination_peer);
             }
             let config = match upstream.destination_peer.is_empty() {
                 true => self.config(view, &upstream.destination_name, &upstream.destination_port),
@@ -45,10 +45,11 @@ impl Sources {
         let services = proxy.upstreams.iter().filter(|upstream| upstream.destination_type == DestinationType::Service);
         let registered: BTreeSet<_> = services.map(|upstream| upstream.destination_name.clone()).collect();
         let all = self.for_all().map(|_| ServiceName::from(ALL));
-        let overrides = self.own.upstream_config.iter().flat_map(|config| &config.overrides);
+        let overrides =
+            self.own.upstream_config.iter().flat_map(|config| &config.overrides).filter(|one| one.peer.is_empty());
         let named = all.into_iter().chain(overrides.map(|one| ServiceName::from(one.name.as_str())));
         proxy.upstreams.extend(named.filter(|name| !registered.contains(name)).map(|name| Upstream {
-            mesh_gateway: MeshGateway { mode: self.gateway(&name) },
+            mesh_gateway: MeshGateway { mode: self.gateway(&name, "") },
             config: self.config(view, &name, ""),
             destination_name: name,
             ..Upstream::default()
@@ -59,16 +60,17 @@ impl Sources {
         self.own.upstream_config.as_ref()?.defaults.as_ref()
     }
 
-    fn for_one(&self, name: &ServiceName) -> Option<&UpstreamDefaults> {
-        self.own.upstream_config.as_ref()?.overrides.iter().find(|one| one.name == name.as_str())
+    fn for_one(&self, name: &ServiceName, peer: &str) -> Option<&UpstreamDefaults> {
+        self.own.upstream_config.as_ref()?.overrides.iter().find(|one| one.name == name.as_str() && one.peer == peer)
     }
 
-    pub(super) fn gateway(&self, name: &ServiceName) -> String {
+    pub(super) fn gateway(&self, name: &ServiceName, peer: &str) -> String {
         let mode = |settings: Option<&UpstreamDefaults>| {
             settings.map(|settings| settings.mesh_gateway.mode.clone()).unwrap_or_default()
         };
         first(&[
-            &mode(self.for_one(name)),
+            &mode(self.for_one(name, peer)),
+            &mode(self.for_one(name, "")),
             &self.registered_gateway,
             &mode(self.for_all()),
             &self.own.mesh_gateway.mode,
@@ -76,9 +78,12 @@ impl Sources {
         ])
     }
 
-    /// The settings for a service of a cluster peer: the caller's defaults, and the protocol that the peer has sent.
+    /// The settings for a service of a cluster peer: those of the caller, and the protocol that the peer has sent.
     fn config_at_peer(&self, view: &StateView<'_>, upstream: &Upstream) -> Map<String, Value> {
         let mut config = self.for_all().map(settings_of).unwrap_or_default();
+        config.extend(
+            self.for_one(&upstream.destination_name, &upstream.destination_peer).map(settings_of).unwrap_or_default(),
+        );
         config.extend(crate::peers::protocol(view, upstream).map(|protocol| ("protocol".to_owned(), protocol.into())));
         config
     }
@@ -87,7 +92,7 @@ impl Sources {
         let mut config = self.for_all().map(settings_of).unwrap_or_default();
         // A block like `limits` in the `UpstreamConfig.Overrides` of one upstream replaces the block in
         // `UpstreamConfig.Defaults` as a whole.
-        config.extend(self.for_one(name).map(settings_of).unwrap_or_default());
+        config.extend(self.for_one(name, "").map(settings_of).unwrap_or_default());
         if *name != ALL
             && !config.contains_key("protocol")
             && let Some(protocol) = protocol(view, name, port)

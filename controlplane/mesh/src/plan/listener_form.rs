@@ -15,6 +15,8 @@ pub enum ListenerForm {
     Uniform,
     /// Uniform listeners that also report refused calls to the agent, name the rule in their replies, and can be tapped.
     Reporting,
+    /// Reporting listeners that also accept HTTP/1.0 and offers of TLS, and have the raised limits of their upstreams.
+    Tolerant,
     /// The listeners of weft's own proxy: as needed, and reporting.
     OwnProxy,
 }
@@ -27,20 +29,21 @@ impl ListenerForm {
         match number {
             0 => Self::AsNeeded,
             1 => Self::Uniform,
-            _ => Self::Reporting,
+            2 => Self::Reporting,
+            _ => Self::Tolerant,
         }
     }
 
     /// Whether listeners have the same filters and options for all HTTP protocols and settings.
     #[must_use]
     pub const fn is_uniform(self) -> bool {
-        matches!(self, Self::Uniform | Self::Reporting)
+        matches!(self, Self::Uniform | Self::Reporting | Self::Tolerant)
     }
 
     /// Whether the proxy sends refused calls to the agent, and all requests while it is tapped.
     #[must_use]
     pub const fn reports(self) -> bool {
-        matches!(self, Self::Reporting | Self::OwnProxy)
+        matches!(self, Self::Reporting | Self::Tolerant | Self::OwnProxy)
     }
 
     /// The protocol for which a listener has filters and options, if its service has the protocol `of_service`.

@@ -18,6 +18,7 @@ mod jwt;
 mod listener_form;
 mod outbound;
 mod peers;
+mod raised_limits;
 mod rate_limits;
 mod remote_targets;
 mod server_names;
@@ -54,6 +55,7 @@ pub use jwt::{TokenLocation, TokenProvider, Tokens, VerificationKeys};
 pub use listener_form::ListenerForm;
 pub use outbound::{Outbound, RouteTable};
 pub use peers::{PeerService, TrustBundle};
+pub use raised_limits::RaisedLimits;
 pub use rate_limits::{CallerKey, Limited, RateLimit, RateLimits, SharedLimit};
 pub use remote_targets::Pings;
 pub use server_names::ServerNameListener;
@@ -151,6 +153,7 @@ struct Listeners {
     form: ListenerForm,
     tracing: Option<Tracing>,
     extensions: Extensions,
+    raised: RaisedLimits,
 }
 
 /// Plans the configuration of a sidecar or gateway with listeners of this form. `None` if the instance does not exist or
@@ -198,6 +201,7 @@ fn sidecar(mut plan: Plan, mesh: &Mesh, view: &StateView<'_>, service: &Service,
         form,
         tracing: telemetry::add_tracing(&mut plan, &Opaque::new(&format!("proxy {id}"), [&effective.config])),
         extensions: filters::of_sidecar(&mut plan, mesh, view, (service, &effective), form),
+        raised: RaisedLimits::of(&effective.config),
     };
     inbound::add(&mut plan, view, service, &effective, &listeners);
     for (registered, upstream) in config.upstreams.iter().zip(&effective.upstreams) {

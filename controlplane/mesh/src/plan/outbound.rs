@@ -13,8 +13,8 @@ use weft_state::StateView;
 use super::cluster::UpstreamPolicy;
 use super::{
     ClusterId, ConnectionFilter, ConnectionPool, ExtensionFilterRef, HealthCheck, HealthRequest, Limits, ListenerForm,
-    Listeners, OtlpLog, OutlierDetection, Part, Plan, RetryBudget, Tracing, extensions, keeps_header_case, peers,
-    remote_targets,
+    Listeners, OtlpLog, OutlierDetection, Part, Plan, RaisedLimits, RetryBudget, Tracing, extensions,
+    keeps_header_case, peers, remote_targets,
 };
 use crate::address::Bind;
 use crate::no_effect::EXACT;
@@ -36,6 +36,7 @@ pub struct Outbound {
     /// The cluster of all connections; `None`: the route table selects a cluster for each request.
     pub cluster: Option<ClusterId>,
     pub keeps_header_case: bool,
+    pub raised: RaisedLimits,
     /// Whether a route may inject delays or errors.
     pub has_faults: bool,
     /// The filters that the user added.
@@ -159,8 +160,12 @@ pub(super) fn prepare(
     let is_for_own_proxy = listeners.form == ListenerForm::OwnProxy;
     let table = RouteTable { name: name.clone(), protocol: policy.protocol, is_for_own_proxy, routing, customization };
     let cluster = (!policy.protocol.is_http()).then(|| table.routing.targets.keys().next()).flatten();
+    let of_pool = RaisedLimits { tcp_idle_ms: policy.pool.idle_ms, ..RaisedLimits::default() };
+    // The routes do not count, because a change of them must not replace the listener.
+    let of_service = RaisedLimits::of(&effective::central_config(view, upstream.destination_name.as_str()));
     let outbound = Outbound {
         name,
+        raised: listeners.raised.max_with(of_service).max_with(of_pool).in_form(listeners.form),
         protocol: policy.protocol,
         form: listeners.form,
         bind,

@@ -23,6 +23,13 @@ const KNOWN: &str = "service-defaults:41f65f8c proxy-defaults:2009f481 service-i
 const LEVELS: &[(&str, &str, u32, &str)] = &[
     ("service-router", "Routes.Match.HTTP.Percent", 3, r#"{"Routes": [{"Match": {"HTTP": {"Percent": 5}}}]}"#),
     ("service-defaults", "TransparentProxy.TPROXY", 4, r#"{"TransparentProxy": {"TPROXY": true}}"#),
+    ("service-defaults", "MaxRequestHeadersKB", 8, r#"{"MaxRequestHeadersKB": 96}"#),
+    ("service-defaults", "UpstreamConfig.Overrides.Peer", 8, r#"{"UpstreamConfig": {"Overrides": [{"Peer": "a"}]}}"#),
+    ("service-defaults", "UpstreamConfig.Defaults.Peer", 8, r#"{"UpstreamConfig": {"Defaults": {"Peer": "a"}}}"#),
+    ("api-gateway", "Listeners.MaxRequestHeadersKB", 8, r#"{"Listeners": [{"MaxRequestHeadersKB": 96}]}"#),
+    ("service-resolver", "a negative timeout", 8, r#"{"RequestTimeout": "-1s"}"#),
+    ("service-router", "a negative timeout", 8, r#"{"Routes": [{"Destination": {"IdleTimeout": "-1s"}}]}"#),
+    ("http-route", "a rule without matches", 8, r#"{"Rules": [{}]}"#),
 ];
 
 #[test]

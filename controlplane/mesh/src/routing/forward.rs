@@ -215,6 +215,14 @@ impl Timeouts {
 }
 
 impl Retries {
+    /// The conditions for requests of the other methods: those under which no application has got the request.
+    #[must_use]
+    pub fn of_unsent(&self) -> Vec<&'static str> {
+        let covers =
+            |unsent: &&str| self.on.iter().any(|on| [*unsent, "5xx", "gateway-error", "reset"].contains(&on.as_str()));
+        ["connect-failure", "refused-stream"].into_iter().filter(covers).collect()
+    }
+
     pub(super) fn of(to: &RouteDestination, is_grpc: bool) -> Option<Self> {
         let mut on = to.retry_on.clone();
         if to.retry_on_connect_failure && !on.iter().any(|reason| reason == "connect-failure") {

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Entry;
-use super::shared::{not_one_of, validate_name, validate_tls_versions};
+use super::shared::{not_one_of, validate_header_size, validate_name, validate_tls_versions};
 use crate::catalog::Meta;
 use crate::faults::Faults;
 use crate::feature::DATACENTERS;
@@ -34,6 +34,9 @@ pub struct ApiGatewayListener {
     pub overrides: Option<ApiGatewayPolicy>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub default: Option<ApiGatewayPolicy>,
+    /// The size limit of a request's headers in KiB.
+    #[serde(rename = "MaxRequestHeadersKB", skip_serializing_if = "Option::is_none")]
+    pub max_request_headers_kb: Option<u32>,
 }
 
 /// The TLS settings of an API gateway's listener for clients outside the mesh.
@@ -80,6 +83,10 @@ impl Entry for ApiGateway {
                 "inline-certificate".clone_into(&mut certificate.kind);
             }
         }
+    }
+
+    fn has_consul_forms(&self) -> bool {
+        self.listeners.iter().any(|listener| listener.max_request_headers_kb.is_some())
     }
 
     fn level(&self) -> u32 {
@@ -138,6 +145,7 @@ impl ApiGatewayListener {
                 faults.say("certificate reference must have a name");
             }
         }
+        validate_header_size(&format!("{place}.MaxRequestHeadersKB"), self.max_request_headers_kb, faults);
         let tls = &self.tls;
         validate_tls_versions(&format!("{place}.TLS"), &tls.min_version, &tls.max_version, &tls.cipher_suites, faults);
     }

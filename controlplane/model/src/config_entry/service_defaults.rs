@@ -45,6 +45,9 @@ pub struct ServiceDefaults {
     pub local_request_timeout_ms: u64,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub balance_inbound_connections: String,
+    /// The size limit of a request's headers in KiB.
+    #[serde(rename = "MaxRequestHeadersKB", skip_serializing_if = "Option::is_none")]
+    pub max_request_headers_kb: Option<u32>,
     /// The number of requests that the service accepts. Part of Consul Enterprise.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate_limits: Option<Box<RateLimits>>,
@@ -106,6 +109,11 @@ impl Entry for ServiceDefaults {
             || self.upstream_config.as_ref().is_some_and(UpstreamConfig::has_additions)
     }
 
+    fn has_consul_forms(&self) -> bool {
+        let mut upstreams = self.upstream_config.iter().flat_map(|all| all.overrides.iter().chain(&all.defaults));
+        self.max_request_headers_kb.is_some() || upstreams.any(|upstream| !upstream.peer.is_empty())
+    }
+
     fn level(&self) -> u32 {
         let uses_tproxy = self.transparent_proxy.as_ref().is_some_and(|settings| settings.tproxy);
         let has_checks = self.upstream_config.as_ref().is_some_and(UpstreamConfig::has_health_checks);
@@ -129,6 +137,7 @@ impl Entry for ServiceDefaults {
                 .say(format!("invalid value for balance_inbound_connections: {:?}", self.balance_inbound_connections));
         }
         shared::validate_mesh_gateway(&self.mesh_gateway, faults);
+        shared::validate_header_size("MaxRequestHeadersKB", self.max_request_headers_kb, faults);
         shared::validate_expose(&self.expose, faults);
         if let Some(config) = &self.upstream_config {
             config.validate(faults);

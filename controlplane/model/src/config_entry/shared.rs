@@ -146,3 +146,10 @@ pub(super) fn validate_percent(place: &str, percent: Option<f64>, faults: &mut F
         faults.add(place, format!("must be between 0 and 100, not {percent}"));
     }
 }
+
+/// Checks `MaxRequestHeadersKB` against the range that Envoy accepts.
+pub(super) fn validate_header_size(place: &str, size_kb: Option<u32>, faults: &mut Faults) {
+    if let Some(size) = size_kb.filter(|size| !(1..=8192).contains(size)) {
+        faults.add(place, format!("must be between 1 and 8192, not {size}"));
+    }
+}

@@ -28,6 +28,9 @@ pub struct UpstreamConfig {
 pub struct UpstreamDefaults {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
+    /// The cluster peer of the upstream; empty: this cluster and its federation.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub peer: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub protocol: String,
     /// The timeout for connecting to the upstream, in milliseconds. 0 means 5000.
@@ -176,14 +179,19 @@ impl UpstreamConfig {
             if upstream.name.is_empty() {
                 faults.add(format!("{path}.Name"), "is required");
             }
-            if self.overrides[..position].iter().any(|earlier| earlier.name == upstream.name) {
+            if self.overrides[..position]
+                .iter()
+                .any(|earlier| earlier.name == upstream.name && earlier.peer == upstream.peer)
+            {
                 faults.add(&path, format!("defines {:?} more than once", upstream.name));
             }
             upstream.validate(&path, faults);
         }
         if let Some(defaults) = &self.defaults {
-            if !defaults.name.is_empty() {
-                faults.add("UpstreamConfig.Defaults.Name", "must be empty");
+            for (field, value) in [("Name", &defaults.name), ("Peer", &defaults.peer)] {
+                if !value.is_empty() {
+                    faults.add(format!("UpstreamConfig.Defaults.{field}"), "must be empty");
+                }
             }
             defaults.validate("UpstreamConfig.Defaults", faults);
         }

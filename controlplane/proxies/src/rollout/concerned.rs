@@ -100,7 +100,7 @@ pub(crate) fn concerns_absent(
         return true;
     }
     let compiler = ProxyCompiler::new(Arc::clone(resources), proxy.id.clone());
-    let mut compiler = compiler.with_listeners(ListenerForm::Reporting);
+    let mut compiler = compiler.with_listeners(ListenerForm::Tolerant);
     let _ = compiler.update(state, &BTreeSet::new());
     compiler.topics().iter().any(touched_by(state, change))
 }

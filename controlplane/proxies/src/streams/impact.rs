@@ -82,7 +82,7 @@ fn compare(
 
 /// The resources of an Envoy that this version of weft has started.
 fn compiled(shared: &Arc<SharedResources>, state: &State, proxy: &ProxyId) -> ProxyCompiler {
-    let mut compiler = ProxyCompiler::new(Arc::clone(shared), proxy.clone()).with_listeners(ListenerForm::Reporting);
+    let mut compiler = ProxyCompiler::new(Arc::clone(shared), proxy.clone()).with_listeners(ListenerForm::Tolerant);
     let _ = compiler.update(state, &BTreeSet::new());
     compiler
 }

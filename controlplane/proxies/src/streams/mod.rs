@@ -285,7 +285,7 @@ fn listener_form(node: &envoy::core::Node) -> ListenerForm {
         return ListenerForm::OwnProxy;
     }
     let number = if let Some(Value::NumberValue(number)) = asked { *number } else { 0.0 };
-    ListenerForm::numbered(u32::from(number >= 1.0) + u32::from(number >= 2.0))
+    ListenerForm::numbered(number as u32)
 }
 
 fn metadata<'a>(node: &'a envoy::core::Node, key: &str) -> Option<&'a Value> {

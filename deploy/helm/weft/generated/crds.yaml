@@ -99,6 +99,8 @@ spec:
                       properties:
                         name:
                           type: string
+                        peer:
+                          type: string
                         protocol:
                           type: string
                         connectTimeoutMs:
@@ -196,6 +198,8 @@ spec:
                     type: object
                     properties:
                       name:
+                        type: string
+                      peer:
                         type: string
                       protocol:
                         type: string
@@ -312,6 +316,9 @@ spec:
                 minimum: 0
               balanceInboundConnections:
                 type: string
+              maxRequestHeadersKB:
+                type: integer
+                minimum: 0
               rateLimits:
                 type: object
                 properties:

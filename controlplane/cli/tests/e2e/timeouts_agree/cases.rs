@@ -96,6 +96,7 @@ fn http(version: Version) -> Vec<Case> {
         case("RequestTimeout", "http", "/request/now", COMPLETE).sending(Sends::Slowly).after(SLOW),
         case("RequestTimeout", "frozen", "/request/now", TIMED_OUT),
         case("RequestTimeout of a resolver", "resolved-http", "/hang", TIMED_OUT),
+        case("negative timeouts", "resolved-http", "/negative/late", COMPLETE).after(SLOW),
         case("NoTimeout", "resolved-http", "/unlimited/late", COMPLETE).after(SLOW),
         case("IdleTimeout", "http", "/idle/hang", "stream timeout"),
         case("IdleTimeout", "http", "/idle/now", "stream timeout").sending(Sends::Part),

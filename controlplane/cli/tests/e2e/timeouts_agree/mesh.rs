@@ -74,7 +74,10 @@ fn entries() -> Vec<Value> {
         route("/both/", json!({ "PerTryTimeout": limit, "NumRetries": 5, "RequestTimeout": slow })),
         route("/hedged/", json!({ "HedgeAfter": limit, "RequestTimeout": slow })),
     ]);
-    let unlimited = json!([route("/unlimited/", json!({ "NoTimeout": true }))]);
+    let unlimited = json!([
+        route("/unlimited/", json!({ "NoTimeout": true })),
+        route("/negative/", json!({ "RequestTimeout": "-1s", "IdleTimeout": "-1s" })),
+    ]);
     let check = json!({ "HTTP": "/hang", "Interval": "1m", "Timeout": limit });
     let overrides = json!([
         { "Name": "connect-grpc", "ConnectTimeoutMs": CONNECT_LIMIT.as_millis() },

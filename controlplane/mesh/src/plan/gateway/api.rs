@@ -62,7 +62,14 @@ fn add_listener(
         let groups = hosts.iter().flat_map(|host| &host.groups);
         choices.extend(groups.map(RouteGroup::providers).filter(|providers| !providers.is_empty()));
         let names = hosts.iter().map(|host| host.name.clone()).collect();
-        ("http".to_owned(), names, edge.http(EdgeRoutes { name: port.to_string(), hosts }, true))
+        let mut traffic = edge.http(EdgeRoutes { name: port.to_string(), hosts }, true);
+        if let EdgeTraffic::Http(http) = &mut traffic {
+            let sizes = listeners
+                .iter()
+                .filter_map(|bound| bound.listener.max_request_headers_kb.or(http.max_request_headers_kb));
+            http.max_request_headers_kb = sizes.min();
+        }
+        ("http".to_owned(), names, traffic)
     } else {
         if listeners
             .iter()

@@ -19,7 +19,7 @@ use crate::address::Bind;
 use crate::gateway::hosts;
 use crate::opaque::Opaque;
 use crate::plan::filters::Extensions;
-use crate::plan::{ExtensionKind, Listeners, Outbound, Part, Plan, RouteTable, outbound, telemetry};
+use crate::plan::{ExtensionKind, Listeners, Outbound, Part, Plan, RaisedLimits, RouteTable, outbound, telemetry};
 use crate::routing::{Action, Criteria, PathCriterion, Respond, Route};
 use crate::settings::TlsRules;
 use crate::{Mesh, Notice, effective};
@@ -35,6 +35,8 @@ pub(super) struct Edge<'a> {
     upstreams: BTreeMap<ServiceName, (Settings, Result<Upstream, String>)>,
     /// The hosts of the certificate from the mesh's CA; `None` if no listener uses it.
     certified: Option<BTreeSet<String>>,
+    trusted_hops: u32,
+    has_proxy_protocol: bool,
 }
 
 /// Keys of an upstream's `Config` map.
@@ -50,10 +52,23 @@ pub(super) struct Upstream {
 
 impl<'a> Edge<'a> {
     pub(super) fn new(plan: &'a mut Plan, mesh: &'a Mesh, view: &'a StateView<'a>, gateway: &'a Gateway<'a>) -> Self {
-        let tracing = telemetry::add_tracing(plan, &Opaque::new(&gateway.about, [&gateway.config]));
+        let config = Opaque::new(&gateway.about, [&gateway.config]);
+        let trusted_hops = config.small("xff_num_trusted_hops", &mut plan.notices).unwrap_or_default();
+        let has_proxy_protocol = config.flag("proxy_protocol", &mut plan.notices).unwrap_or_default();
+        let tracing = telemetry::add_tracing(plan, &config);
         let extensions = Extensions { outbound: gateway.filters.clone(), ..Extensions::default() };
-        let listeners = Listeners { form: gateway.form, tracing, extensions };
-        Self { plan, mesh, view, gateway, listeners, upstreams: BTreeMap::new(), certified: None }
+        let listeners = Listeners { form: gateway.form, tracing, extensions, raised: RaisedLimits::default() };
+        Self {
+            plan,
+            mesh,
+            view,
+            gateway,
+            listeners,
+            upstreams: BTreeMap::new(),
+            certified: None,
+            trusted_hops,
+            has_proxy_protocol,
+        }
     }
 
     /// Adds the clusters of a service. `settings` replace keys of the upstream's `Config` map.
@@ -125,6 +140,7 @@ impl<'a> Edge<'a> {
             has_tokens,
             keeps_header_case,
             max_request_headers_kb: self.gateway.max_request_headers_kb,
+            trusted_hops: self.trusted_hops,
             extensions: filters.http.clone(),
             connection_filters: filters.of_connections(Protocol::Http),
             logs: filters.logs.clone(),
@@ -143,7 +159,12 @@ impl<'a> Edge<'a> {
     }
 
     fn add_listener(&mut self, prefix: &str, bind: Bind, chains: &[EdgeChain]) {
-        let listener = EdgeListener { name: format!("{prefix}:{bind}"), bind, chains: chains.to_vec() };
+        let listener = EdgeListener {
+            name: format!("{prefix}:{bind}"),
+            bind,
+            chains: chains.to_vec(),
+            has_proxy_protocol: self.has_proxy_protocol,
+        };
         self.plan.add_gateway_part(GatewayPart::Listener(listener));
     }
 
@@ -157,7 +178,8 @@ impl<'a> Edge<'a> {
     /// of the config entry, a listener there answers `/ready`.
     pub(super) fn finish(mut self, ports: &BTreeSet<u16>) {
         self.plan.leaves.extend(self.certified.take().map(LeafRequest::Hosts));
-        // The health check calls no service.
+        // The health check calls no service, and passes no load balancer.
+        self.has_proxy_protocol = false;
         self.listeners.extensions = Extensions::default();
         let of_bootstrap = Opaque::new("", [&self.gateway.config]).text("envoy_ready_bind_addr", &mut Vec::new());
         let of_bootstrap = of_bootstrap.and_then(|text| text.parse::<SocketAddr>().ok()).map(|address| address.port());

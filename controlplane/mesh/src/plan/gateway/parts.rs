@@ -48,6 +48,8 @@ pub struct EdgeListener {
     pub name: String,
     pub bind: Bind,
     pub chains: Vec<EdgeChain>,
+    /// Whether each connection has to begin with a header of the PROXY protocol.
+    pub has_proxy_protocol: bool,
 }
 
 /// A filter chain of a listener for clients outside the mesh.
@@ -78,6 +80,8 @@ pub struct EdgeHttp {
     pub has_tokens: bool,
     pub keeps_header_case: bool,
     pub max_request_headers_kb: Option<u32>,
+    /// The number of proxies before the gateway whose `x-forwarded-` headers are believed.
+    pub trusted_hops: u32,
     /// The HTTP filters of the gateway's own service.
     pub extensions: Vec<ExtensionFilterRef>,
     pub connection_filters: Vec<ConnectionFilter>,

@@ -101,11 +101,12 @@ impl Planner<'_> {
         let has_tokens = inbound.protocol.is_http() && !tokens.0.is_empty();
         self.tokens.0.extend(tokens.0);
         let config = Opaque::new(&self.gateway.about, [&self.gateway.config]);
+        let of_service = self.view.service_defaults(service.as_str()).and_then(|own| own.max_request_headers_kb);
         let inbound = Inbound {
             form: self.gateway.form,
             tracing: self.tracing.clone(),
             has_tokens,
-            max_request_headers_kb: self.gateway.max_request_headers_kb,
+            max_request_headers_kb: of_service.into_iter().chain(self.gateway.max_request_headers_kb).min(),
             connection_filters: filters.of_connections(inbound.protocol),
             extensions: filters.http,
             logs: filters.logs,

@@ -6,13 +6,15 @@ use weft_mesh::settings::{EscapedSlashes, HttpRules, Settings, Underscores};
 use weft_model::config_entry::Protocol;
 use weft_proto::envoy::accesslog::AccessLog;
 use weft_proto::envoy::core::http_protocol_options::HeadersWithUnderscoresAction;
-use weft_proto::envoy::core::{Http2ProtocolOptions, HttpProtocolOptions, TypedExtensionConfig};
+use weft_proto::envoy::core::{Http1ProtocolOptions, Http2ProtocolOptions, HttpProtocolOptions, TypedExtensionConfig};
 use weft_proto::envoy::extension::early_header_mutation;
 use weft_proto::envoy::filter::network::http_connection_manager::http_connection_manager::{
     CodecType, ForwardClientCertDetails, PathWithEscapedSlashesAction, RouteSpecifier, ServerHeaderTransformation,
     SetCurrentClientCertDetails, Tracing, UpgradeConfig,
 };
 use weft_proto::envoy::filter::network::http_connection_manager::{HttpConnectionManager, Rds};
+use weft_proto::envoy::matcher::StringMatcher;
+use weft_proto::envoy::matcher::string_matcher::MatchPattern;
 use weft_proto::envoy::mutation_rules::{HeaderMutation, header_mutation};
 use weft_proto::{Any, any};
 
@@ -76,6 +78,7 @@ pub(super) fn inbound(name: &str, spec: &Inbound, authorization: &Authorization,
 pub(super) fn outbound(spec: &Outbound, settings: &Settings) -> Any {
     any(&HttpConnectionManager {
         stat_prefix: spec.stat_prefix.clone(),
+        max_request_headers_kb: spec.raised.request_headers_kb.map(uint),
         ..common(Listener::Outbound(spec), &spec.name, settings)
     })
 }
@@ -91,7 +94,7 @@ pub(super) fn exposed(name: &str, spec: &ExposedPath, settings: &Settings) -> An
 }
 
 /// The HTTP connection manager of an ingress or API gateway. Its clients are outside the mesh: it normalizes their paths
-/// before it routes, and trusts none of their headers.
+/// before it routes, and trusts only the headers of the hops that the user names.
 pub(super) fn edge(spec: &EdgeHttp, settings: &Settings) -> Any {
     let rules = &settings.http;
     // A client could set a header of the authorization service by a name with underscores.
@@ -104,6 +107,7 @@ pub(super) fn edge(spec: &EdgeHttp, settings: &Settings) -> Any {
         }),
         // Appends the client's address to `x-forwarded-for`, and sets `x-forwarded-proto`.
         use_remote_address: Some(boolean(true)),
+        xff_num_trusted_hops: spec.trusted_hops,
         max_request_headers_kb: spec.max_request_headers_kb.map(uint),
         request_headers_timeout: Some(millis(HEADERS_TIMEOUT_MS)),
         normalize_path: Some(boolean(rules.normalize_path)),
@@ -127,7 +131,7 @@ fn common(listener: Listener<'_>, routes: &str, settings: &Settings) -> HttpConn
         // Keep the application's `server` header in responses.
         server_header_transformation: ServerHeaderTransformation::PassThrough.into(),
         upgrade_configs: vec![websocket],
-        http_protocol_options: listener.keeps_header_case().then(|| http1_protocol_options(true)),
+        http_protocol_options: http1_options(&listener),
         http2_protocol_options: http2_protocol_options(listener.protocol()),
         access_log: [
             access_log::of_filter(settings.access_log.as_ref()),
@@ -138,6 +142,24 @@ fn common(listener: Listener<'_>, routes: &str, settings: &Settings) -> HttpConn
         tracing: tracing(&listener),
         ..HttpConnectionManager::default()
     }
+}
+
+/// nginx calls with HTTP/1.0 unless it is told otherwise, and Apache's HttpClient offers `Upgrade: TLS/1.2`.
+fn http1_options(listener: &Listener<'_>) -> Option<Http1ProtocolOptions> {
+    let options = listener.keeps_header_case().then(|| http1_protocol_options(true));
+    let (Listener::Inbound(Inbound { form: ListenerForm::Tolerant, .. })
+    | Listener::Outbound(Outbound { form: ListenerForm::Tolerant, .. })
+    | Listener::Edge(EdgeHttp { form: ListenerForm::Tolerant, .. })) = listener
+    else {
+        return options;
+    };
+    let offer = StringMatcher { match_pattern: Some(MatchPattern::Prefix("TLS/".to_owned())), ignore_case: true };
+    Some(Http1ProtocolOptions {
+        accept_http_10: true,
+        default_host_for_http_10: "localhost".to_owned(),
+        ignore_http_11_upgrade: vec![offer],
+        ..options.unwrap_or_default()
+    })
 }
 
 fn access_logs_to_agent(listener: &Listener<'_>) -> Vec<AccessLog> {

@@ -24,7 +24,11 @@ pub(super) fn inbound(spec: &Inbound, filters: &[ConnectionFilter], settings: &S
 /// The filter of an upstream. Connections are not matched, so that all go to one cluster.
 pub(super) fn outbound(spec: &Outbound, trust_domain: &str, settings: &Settings) -> Any {
     let cluster = spec.cluster.as_ref().map(|cluster| cluster.name(trust_domain)).unwrap_or_default();
-    any(&after(&spec.connection_filters, proxy(spec.stat_prefix.clone(), cluster, settings)))
+    let idle_timeout = spec.raised.tcp_idle_ms.map(millis);
+    any(&TcpProxy {
+        idle_timeout,
+        ..after(&spec.connection_filters, proxy(spec.stat_prefix.clone(), cluster, settings))
+    })
 }
 
 /// The filter for connections to an address that the application has called, through this cluster.

@@ -3,8 +3,10 @@
 use weft_mesh::plan::{self, EdgeChain, EdgeListener, EdgeRoutes, EdgeTraffic, RouteGroup};
 use weft_mesh::settings::Settings;
 use weft_model::discovery_chain::Target;
+use weft_proto::any;
 use weft_proto::envoy::core::TrafficDirection;
-use weft_proto::envoy::listener::{FilterChain, FilterChainMatch, Listener};
+use weft_proto::envoy::filter::listener::proxy_protocol::ProxyProtocol;
+use weft_proto::envoy::listener::{FilterChain, FilterChainMatch, Listener, ListenerFilter, listener_filter};
 use weft_proto::envoy::route::{Route, RouteConfiguration, VirtualHost};
 
 use crate::resources::common::bind_address;
@@ -30,11 +32,24 @@ pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Setti
         name: spec.name.clone(),
         address: Some(bind_address(&spec.bind)),
         traffic_direction: TrafficDirection::Outbound.into(),
-        listener_filters: has_server_names.then(tls_inspector).into_iter().collect(),
+        listener_filters: spec
+            .has_proxy_protocol
+            .then(proxy_protocol)
+            .into_iter()
+            .chain(has_server_names.then(tls_inspector))
+            .collect(),
         filter_chains: spec.chains.iter().map(chain).collect(),
         access_log: access_log::of_listener(settings.access_log.as_ref()),
         ..Listener::default()
     })
+}
+
+fn proxy_protocol() -> ListenerFilter {
+    ListenerFilter {
+        name: "envoy.filters.listener.proxy_protocol".to_owned(),
+        config_type: Some(listener_filter::ConfigType::TypedConfig(any(&ProxyProtocol::default()))),
+        ..ListenerFilter::default()
+    }
 }
 
 pub(super) fn routes(table: &EdgeRoutes, trust_domain: &str) -> Resource {

@@ -39,23 +39,33 @@ pub(in crate::resources) struct Clusters<'a> {
     pub(in crate::resources) name: &'a dyn Fn(&Target) -> String,
 }
 
-/// The Envoy routes for one route. Envoy repeats each request after `HedgeAfter`, whatever its method. So only the first of
-/// two routes has this setting, and matches the methods whose requests may be sent again.
+/// The Envoy routes for one route. Envoy repeats each request after `HedgeAfter`, whatever its method, and has one list of
+/// methods for all other retries. So the first of two routes matches the methods whose requests may be sent again, and the
+/// second one only retries requests that were never sent. weft's own proxy does that without a policy.
 pub(in crate::resources) fn routes(spec: &Spec, to: &Clusters<'_>) -> Vec<Route> {
     let all = route(spec, to);
-    let Some(Action::Route(RouteAction { hedge_policy: Some(_), retry_policy: Some(retries), .. })) = &all.action
+    let (Some(Action::Route(action)), routing::Action::Forward(forward)) = (&all.action, &spec.action) else {
+        return vec![all];
+    };
+    let Some(policy) = action.retry_policy.as_ref().filter(|policy| !policy.retriable_request_headers.is_empty())
     else {
         return vec![all];
     };
-    if retries.retriable_request_headers.is_empty() {
+    let unsent = forward.retries.as_ref().filter(|_| !to.is_for_own_proxy).map(Retries::of_unsent).unwrap_or_default();
+    if unsent.is_empty() && action.hedge_policy.is_none() {
         return vec![all];
     }
-    let (mut hedged, mut rest) = (all.clone(), all.clone());
-    hedged.r#match.iter_mut().for_each(|matched| matched.headers.extend(retries.retriable_request_headers.clone()));
-    if let Some(Action::Route(action)) = &mut rest.action {
-        (action.hedge_policy, action.retry_policy) = (None, None);
-    }
-    vec![hedged, rest]
+    let retry_policy = (!unsent.is_empty()).then(|| RetryPolicy {
+        retry_on: unsent.join(","),
+        per_try_timeout: forward.timeouts.try_ms.map(millis),
+        retriable_status_codes: Vec::new(),
+        retriable_request_headers: Vec::new(),
+        ..policy.clone()
+    });
+    let (mut repeatable, mut rest) = (all.clone(), all.clone());
+    repeatable.r#match.iter_mut().for_each(|matched| matched.headers.extend(policy.retriable_request_headers.clone()));
+    rest.action = Some(Action::Route(RouteAction { hedge_policy: None, retry_policy, ..action.clone() }));
+    vec![repeatable, rest]
 }
 
 fn route(route: &Spec, to: &Clusters<'_>) -> Route {

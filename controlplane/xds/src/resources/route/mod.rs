@@ -49,7 +49,7 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorizati
     let decides = (rbac::HTTP.to_owned(), rbac::http_rules(authorization));
     let names = rule::of_host(authorization).filter(|_| inbound.form.reports());
     // The header of the application's responses is removed. weft's own proxy does that without a setting.
-    let removed = (inbound.form == ListenerForm::Reporting).then(|| RULE_HEADER.to_owned());
+    let removed = (inbound.form.reports() && inbound.form != ListenerForm::OwnProxy).then(|| RULE_HEADER.to_owned());
     let host = VirtualHost {
         typed_per_filter_config: std::iter::once(decides).chain(names).collect(),
         response_headers_to_remove: removed.into_iter().collect(),

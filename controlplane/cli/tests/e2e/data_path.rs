@@ -1,0 +1,154 @@
+//! What users of Consul and Envoy expect from the data path.
+
+use serde_json::{Value, json};
+use weft_testkit::Program::{Envoy, Own};
+use weft_testkit::{
+    Agent, Backend, Failure, Http1, Paths, Protocol, SECOND, Scratch, Sidecar, callee, caller, free_port, raw, until_ok,
+};
+
+const HTTP_10: &str = "GET / HTTP/1.0\r\nhost: api\r\n\r\n";
+const TLS_OFFER: &str = "GET / HTTP/1.1\r\nhost: api\r\nconnection: upgrade, close\r\nupgrade: TLS/1.2\r\n\r\n";
+
+/// Sends a request until the response has this part.
+async fn expect(port: u16, request: &str, part: &str) {
+    until_ok(&format!("{request:.80} gets {part}"), 5 * SECOND, async || match raw(port, request.as_bytes()).await? {
+        response if response.contains(part) => Ok(()),
+        response => Err(format!("{response:.600}")),
+    })
+    .await;
+}
+
+fn with_headers(lines: &str) -> String {
+    format!("GET / HTTP/1.1\r\nhost: api\r\nconnection: close\r\n{lines}\r\n")
+}
+
+fn of_size(kib: usize) -> String {
+    with_headers(&format!("x-large: {}\r\n", "a".repeat(1024)).repeat(kib))
+}
+
+#[tokio::test]
+async fn the_size_of_headers_applies_to_both_sidecars() {
+    let (paths, backend) = (Paths::start().await, Backend::http("api").await);
+    for pair in [[Envoy, Envoy], [Own(1), Own(1)]] {
+        let path = paths.to(backend.port, Protocol::Http, &pair).await;
+        for request in [HTTP_10, TLS_OFFER] {
+            expect(path.port, request, " 200 ").await;
+        }
+        for (limit, size, status) in [(96, 70, " 200 "), (8, 9, " 431 ")] {
+            let defaults = json!({ "Kind": "service-defaults", "Name": path.service, "Protocol": "http", "MaxRequestHeadersKB": limit });
+            paths.agent.write_config(&defaults).await;
+            expect(path.port, &of_size(size), status).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_post_is_retried_only_if_it_was_never_sent() {
+    let paths = Paths::start().await;
+    for program in [Envoy, Own(1)] {
+        let (service, backend) = (paths.service(Protocol::Http).await, Backend::http("api").await);
+        let route = json!({ "Destination": { "NumRetries": 5, "RetryOn": ["5xx"] } });
+        paths.agent.write_config(&json!({ "Kind": "service-router", "Name": service, "Routes": [route] })).await;
+        let _alive = paths.instance(&service, backend.port, &Own(1)).await;
+        paths.instance(&service, backend.port, &Own(1)).await.kill();
+        let (_caller, port) = paths.caller(&service, &program).await;
+        let post = async || Http1::to(port).send("POST", "/", &[]).await.unwrap().status;
+        for _ in 0..20 {
+            assert_eq!(post().await, 200, "{program:?}");
+        }
+        backend.fail(Failure::Status);
+        assert!(post().await >= 500);
+        assert_eq!(backend.seen(), 21, "{program:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_long_idle_time_reaches_the_caller_of_a_tcp_service() {
+    let paths = Paths::start().await;
+    let config = json!({ "local_idle_timeout_ms": 7_200_000 });
+    paths.agent.write_config(&json!({ "Kind": "proxy-defaults", "Name": "global", "Config": config })).await;
+    let (caller, _) = paths.caller("db", &Envoy).await;
+    let dump = caller.config_dump().await.to_string();
+    assert_eq!(dump.matches(r#""idle_timeout":"7200s""#).count(), 2, "the public listener and the upstream: {dump}");
+}
+
+#[tokio::test]
+async fn gateways_work_behind_a_load_balancer() {
+    let (scratch, backend, [of_api, of_ingress]) =
+        (Scratch::new(), Backend::of_heads().await, [free_port(), free_port()]);
+    let agent = Agent::dev(&scratch).await;
+    let defaults = |config: Value| json!({ "Kind": "proxy-defaults", "Name": "global", "Config": config });
+    let services = json!([{ "Name": "api" }]);
+    for entry in [
+        defaults(json!({ "protocol": "http" })),
+        json!({ "Kind": "api-gateway", "Name": "edge", "Listeners": [
+            { "Name": "http", "Port": of_api, "Protocol": "http", "MaxRequestHeadersKB": 8 },
+        ] }),
+        json!({ "Kind": "http-route", "Name": "all", "Parents": [{ "Name": "edge" }], "Rules": [{ "Services": services }] }),
+        json!({ "Kind": "ingress-gateway", "Name": "front", "Listeners": [
+            { "Port": of_ingress, "Protocol": "http", "Services": services },
+        ] }),
+    ] {
+        agent.write_config(&entry).await;
+    }
+    agent.register(&callee("api", "api", backend.port, free_port())).await;
+    let mut proxies = vec![Sidecar::own_sidecar_for(&scratch, &agent, "api").await];
+    for (kind, name) in [("api", "edge"), ("ingress", "front")] {
+        agent.register(&json!({ "Kind": format!("{kind}-gateway"), "Name": name, "Address": "127.0.0.1" })).await;
+        proxies.push(Sidecar::registered_gateway(&scratch, &agent, kind, name).await);
+    }
+    expect(of_api, &of_size(9), " 431 ").await;
+    let secure = with_headers("x-forwarded-proto: https\r\n");
+    let announced = format!("PROXY TCP4 192.0.2.7 127.0.0.1 5000 80\r\n{}", with_headers(""));
+    for (mut config, request, part) in [
+        (json!({}), HTTP_10, " 200 "),
+        (json!({}), TLS_OFFER, " 200 "),
+        (json!({}), &secure, "x-forwarded-proto: http\r"),
+        (json!({ "xff_num_trusted_hops": 1 }), &secure, "x-forwarded-proto: https\r"),
+        (json!({ "proxy_protocol": true }), &announced, "x-forwarded-for: 192.0.2.7\r"),
+    ] {
+        config["protocol"] = "http".into();
+        agent.write_config(&defaults(config)).await;
+        for port in [of_api, of_ingress] {
+            expect(port, request, part).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_terminating_gateway_gets_only_the_calls_for_instances_without_a_sidecar() {
+    let (scratch, port) = (Scratch::new(), free_port());
+    let (agent, inside, outside) =
+        (Agent::dev(&scratch).await, Backend::http("inside").await, Backend::http("outside").await);
+    // Only its sidecar reaches the application that is in the mesh.
+    let mut moved = callee("api", "inside", free_port(), free_port());
+    moved["Connect"]["SidecarService"]["Proxy"] = json!({ "LocalServicePort": inside.port });
+    for service in [
+        moved,
+        json!({ "Name": "api", "ID": "outside", "Port": outside.port }),
+        json!({ "Kind": "terminating-gateway", "Name": "out", "Address": "127.0.0.1", "Port": free_port() }),
+        caller("web", free_port(), &json!([{ "DestinationName": "api", "LocalBindPort": port }])),
+    ] {
+        agent.register(&service).await;
+    }
+    let route = json!({ "Match": { "HTTP": { "PathExact": "/new" } }, "Destination": { "ServiceSubset": "new" } });
+    let subsets = json!({ "new": { "Filter": "Service.ID matches \"inside.*\"" } });
+    for entry in [
+        json!({ "Kind": "service-defaults", "Name": "api", "Protocol": "http" }),
+        json!({ "Kind": "service-resolver", "Name": "api", "Subsets": subsets, "LoadBalancer": { "Policy": "round_robin" } }),
+        json!({ "Kind": "service-router", "Name": "api", "Routes": [route] }),
+        json!({ "Kind": "terminating-gateway", "Name": "out", "Services": [{ "Name": "api" }] }),
+    ] {
+        agent.write_config(&entry).await;
+    }
+    let _proxies = [
+        Sidecar::registered_gateway(&scratch, &agent, "terminating", "out").await,
+        Sidecar::own_sidecar_for(&scratch, &agent, "inside").await,
+        Sidecar::own_sidecar_for(&scratch, &agent, "web").await,
+    ];
+    expect(port, &HTTP_10.replacen('/', "/new", 1), "inside").await;
+    for path in ["/new", "/"].repeat(20) {
+        assert_eq!(Http1::to(port).get(path).await.unwrap().status, 200, "{path}");
+    }
+    assert!(outside.seen() > 0);
+}
