@@ -51,7 +51,7 @@ fn is_current(file: &str, made: &[u8]) {
 /// The protobuf descriptors of Envoy's types, from the sources of the crate `envoy-types`.
 fn descriptors() -> FileDescriptorSet {
     let metadata = Command::new(env!("CARGO"))
-        .args(["metadata", "--offline", "--format-version", "1"])
+        .args(["metadata", "--locked", "--format-version", "1"])
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .output()
         .unwrap();
