@@ -112,13 +112,13 @@ impl Connection {
 
     /// Waits until the connection has had no stream for at least this time.
     pub(super) async fn until_idle(&self, limit: Duration) {
-        const CHECKS: u32 = 10;
-        let (mut last, mut idle_checks) = (None, 0);
-        while idle_checks < CHECKS {
-            sleep(limit / CHECKS).await;
-            let before = std::mem::replace(&mut last, self.0.borrow().idle_after());
-            idle_checks = if last.is_some() && last == before { idle_checks + 1 } else { 0 };
+        while !self.is_idle_for(limit) {
+            sleep(limit / 10).await;
         }
+    }
+
+    pub(crate) fn is_idle_for(&self, limit: Duration) -> bool {
+        self.0.borrow().idle_since().is_some_and(|since| since.elapsed() >= limit)
     }
 
     /// Opens an HTTP/2 stream; `None`: the peer accepts no more streams now.

@@ -103,12 +103,17 @@ impl Half {
         Ok(())
     }
 
-    /// Ends this direction if the connection `to` is reset while the `opposite` direction does not read it. A stream that is
-    /// reset after its last byte still delivers all of them, however slowly they are read.
+    /// Ends this direction if the connection `to` is reset while the `opposite` direction does not read it. After a reset that
+    /// follows an ordinary end, all received bytes are still delivered, however slowly they are read.
     fn watch(&mut self, cx: &mut Context<'_>, opposite: Self, to: &mut Conn, from: &Conn) {
-        let is_unread = opposite.is_over() || (to.stream().is_none() && from.is_blocked());
-        if *self != Self::Failed && is_unread && !(self.is_over() && opposite.is_over()) && to.poll_reset(cx).is_ready()
-        {
+        let is_gone = match opposite.is_over() {
+            true => !self.is_over() && to.poll_reset(cx).is_ready(),
+            false if to.stream().is_none() && from.is_blocked() => {
+                matches!(to.poll_reset(cx), Poll::Ready(error) if error.kind() != io::ErrorKind::BrokenPipe)
+            }
+            false => false,
+        };
+        if is_gone {
             *self = Self::Failed;
         }
     }

@@ -63,6 +63,15 @@ impl Stream {
         if has_ended { Poll::Pending } else { self.poll_broken(cx) }
     }
 
+    /// The number of bytes of the received body that have not arrived yet; `None`: its length is unknown.
+    pub(crate) fn missing_bytes(&self) -> Option<u64> {
+        self.session
+            .borrow()
+            .streams
+            .get(&self.id)
+            .and_then(|stream| if stream.has_ended { Some(0) } else { stream.left })
+    }
+
     /// Whether a part of the body waits for its turn or for a window.
     pub(crate) fn is_sending(&self) -> bool {
         self.session.borrow().streams.get(&self.id).is_some_and(super::session::Stream::is_sending)
@@ -158,7 +167,9 @@ impl Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        self.session.borrow_mut().close(self.id);
+        let session = &mut *self.session.borrow_mut();
+        session.close(self.id);
+        session.last_closed = clock::now();
     }
 }
 

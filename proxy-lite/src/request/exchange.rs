@@ -313,13 +313,14 @@ impl Request {
     }
 
     /// The timeout that passes first. `is_blocked`: the endpoint accepts no more of the request.
-    fn next_timeout(&self, is_blocked: bool, hedges: bool) -> Option<(Instant, Expired)> {
-        let fits_buffer = match self.transfer.body {
-            Body::Done => true,
-            Body::Length(rest) => rest <= ENVOY_BUFFER,
-            Body::Chunked(_) | Body::UntilEnd => self.transfer.carried <= ENVOY_BUFFER,
+    fn next_timeout(&self, client: &Conn, is_blocked: bool, hedges: bool) -> Option<(Instant, Expired)> {
+        let rest = || match self.transfer.body {
+            Body::Done => Some(0),
+            Body::Length(rest) => Some(rest),
+            Body::Chunked(_) | Body::UntilEnd => client.stream()?.missing_bytes(),
         };
-        let waits_since = self.sent.or((is_blocked && fits_buffer).then_some(self.moved.1));
+        let counts_as_arrived = is_blocked && rest().is_some_and(|rest| rest <= ENVOY_BUFFER);
+        let waits_since = self.sent.or(counts_as_arrived.then_some(self.moved.1));
         let idle = if is_blocked || self.received.is_some() { Expired::Idle } else { Expired::Upload };
         let limits = [
             (waits_since, self.timeouts.response, Expired::Response),
@@ -356,10 +357,11 @@ impl Request {
         }
         self.note_progress(answered);
         let is_blocked = self.sent.is_none() && endpoint.is_blocked();
+        let next = self.next_timeout(client, is_blocked, hedges);
         // Use the timer of a connection, and not of an HTTP/2 stream: only a connection can use it again for the next
         // request.
         let keeper = if client.stream().is_some() { endpoint } else { &mut *client };
-        if let Some((until, expired)) = self.next_timeout(is_blocked, hedges)
+        if let Some((until, expired)) = next
             && keeper.answer_deadline.poll(cx, until).is_ready()
         {
             return Err(ExchangeError::TimedOut(expired));

@@ -68,8 +68,8 @@ struct Shared {
     is_for_tunnels: bool,
     /// The value of `EndpointPool::streams` at the connection's last stream.
     used_at: u64,
-    /// When the connection has been without a new request for too long; `None`: never.
-    until: Option<Instant>,
+    /// How long the connection is kept without a stream; `None`: for ever.
+    idle_max: Option<Duration>,
     identity: Option<Arc<Identity>>,
 }
 
@@ -271,7 +271,7 @@ impl EndpointPool {
             false => shared.connection.stream(),
         }?;
         self.streams.set(self.streams.get() + 1);
-        (shared.used_at, shared.until) = (self.streams.get(), after(target.cluster.connections.idle_max));
+        (shared.used_at, shared.idle_max) = (self.streams.get(), target.cluster.connections.idle_max);
         shared.usage.requests += 1;
         Some(Opened { conn: Box::new(Conn::of_stream(stream)), usage: shared.usage })
     }
@@ -307,7 +307,7 @@ impl EndpointPool {
     pub(super) fn tidy(&self) -> bool {
         let mut shared = self.shared.borrow_mut();
         shared.retain(|one| {
-            if one.connection.load() == 0 && is_past(one.until) {
+            if one.idle_max.is_some_and(|limit| one.connection.is_idle_for(limit)) {
                 one.connection.drain();
             }
             !one.connection.is_draining()
@@ -422,14 +422,14 @@ impl Connecting {
                         tracing::debug!(%error, "a connection to an endpoint has failed");
                     }
                 });
-                let (identity, until) = (target.identity.clone(), after(target.cluster.connections.idle_max));
+                let (identity, idle_max) = (target.identity.clone(), target.cluster.connections.idle_max);
                 let usage = Usage::begin();
                 pool.shared.borrow_mut().push(Shared {
                     connection,
                     usage,
                     is_for_tunnels,
                     used_at: 0,
-                    until,
+                    idle_max,
                     identity,
                 });
                 Ok(Established::Shared)

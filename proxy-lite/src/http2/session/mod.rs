@@ -97,6 +97,8 @@ pub(crate) struct Session {
     /// The number of bytes of the HTTP/2 preface that have not arrived yet.
     preface: usize,
     pub(crate) has_settings: bool,
+    /// When the last stream was closed, or the session has begun.
+    pub(super) last_closed: Instant,
     next: u32,
     /// The highest id of a stream that the peer has opened.
     last: u32,
@@ -162,6 +164,7 @@ impl Session {
             block: None,
             preface: if role == Role::Server { PREFACE.len() } else { 0 },
             has_settings: false,
+            last_closed: now,
             next: 1,
             last: 0,
             streams_max: STREAMS_FIRST,
@@ -194,9 +197,9 @@ impl Session {
         }
     }
 
-    /// The ids that the streams of both sides have reached; `None`: a stream is open.
-    pub(crate) fn idle_after(&self) -> Option<(u32, u32)> {
-        self.streams.is_empty().then_some((self.next, self.last))
+    /// Since when the session has had no stream; `None`: a stream is open.
+    pub(crate) fn idle_since(&self) -> Option<Instant> {
+        self.streams.is_empty().then_some(self.last_closed)
     }
 
     /// Whether [`Self::open`] would succeed.

@@ -29,7 +29,7 @@ pub(crate) struct Stream {
     pub(in crate::http2) trailers: Option<Vec<u8>>,
     /// The number of bytes of the body that have not arrived yet, by its content length; `None`: the length is not
     /// known.
-    pub(super) left: Option<u64>,
+    pub(in crate::http2) left: Option<u64>,
     pub(in crate::http2) has_head: bool,
     pub(super) has_sent_head: bool,
     /// The stream is a tunnel: its reader gets only the tunnelled bytes, and not the head of the response.
