@@ -20,6 +20,8 @@ use crate::upstream::Pools;
 
 /// How long unread input is discarded before the connection is closed, so that the client receives the response.
 const LINGER_MAX: Duration = Duration::from_secs(1);
+/// How long an HTTP/2 client may go on with its request after the response, if it makes no pause of [`LINGER_MAX`].
+const LATE_UPLOAD_MAX: Duration = Duration::from_secs(30);
 
 /// What to do with an HTTP request of a client.
 pub(super) enum Next {
@@ -71,7 +73,7 @@ pub(crate) async fn serve(mut client: Conn, caller: Rc<Caller>, current: Listene
             if stream.has_ended() || caller.peer.is_some() {
                 return;
             }
-            return drop(timeout(LINGER_MAX, Box::pin(client.linger())).await);
+            return drop(timeout(LATE_UPLOAD_MAX, Box::pin(discard_upload(&mut client))).await);
         }
         if after == After::Ends {
             break;
@@ -81,6 +83,13 @@ pub(crate) async fn serve(mut client: Conn, caller: Rc<Caller>, current: Listene
         return stream.refuse();
     }
     let _ = timeout(LINGER_MAX, Box::pin(client.linger())).await;
+}
+
+async fn discard_upload(client: &mut Conn) {
+    client.finish().await;
+    while matches!(timeout(LINGER_MAX, client.fill()).await, Ok(Ok(1..))) {
+        client.input.clear();
+    }
 }
 
 /// Serves the streams of a client's HTTP/2 connection until one side ends the connection.

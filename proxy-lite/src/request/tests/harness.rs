@@ -40,7 +40,7 @@ use crate::config::{Kind, Resource, Resources};
 use crate::conn::{Conn, Stream};
 use crate::listener::{Config, ListenerHandle};
 use crate::request::admit::Caller;
-use crate::request::serve;
+use crate::request::{serve, serve_streams};
 use crate::stats::{Server, Stats};
 use crate::upstream::Pools;
 
@@ -179,14 +179,26 @@ impl Proxy {
 
     /// Sends a request on a new connection, and returns the connection.
     pub(super) async fn send(&self, request: &str) -> TcpStream {
-        let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut client = TcpStream::connect(socket.local_addr().unwrap()).await.unwrap();
-        let conn = Conn::new(Stream::Tcp(socket.accept().await.unwrap().0));
-        let caller = Caller::new(&conn, None);
+        let (mut client, conn, caller) = connect().await;
         spawn_local(serve(conn, caller, self.current.clone(), Rc::clone(&self.pools)));
         client.write_all(request.as_bytes()).await.unwrap();
         client
     }
+
+    /// A new connection for HTTP/2.
+    pub(super) async fn connect_http2(&self) -> TcpStream {
+        let (client, conn, caller) = connect().await;
+        spawn_local(serve_streams(conn, caller, self.current.clone(), Rc::clone(&self.pools)));
+        client
+    }
+}
+
+async fn connect() -> (TcpStream, Conn, Rc<Caller>) {
+    let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client = TcpStream::connect(socket.local_addr().unwrap()).await.unwrap();
+    let conn = Conn::new(Stream::Tcp(socket.accept().await.unwrap().0));
+    let caller = Caller::new(&conn, None);
+    (client, conn, caller)
 }
 
 /// A route table with these routes.

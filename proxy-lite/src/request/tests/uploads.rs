@@ -60,3 +60,19 @@ fn the_reset_of_a_client_ends_a_request_that_the_endpoint_does_not_read() {
         until(async || !is_active()).await;
     });
 }
+
+#[test]
+fn an_http2_client_may_finish_its_upload_after_an_early_response() {
+    run(async {
+        let proxy = Proxy::new(&table(Vec::new()), &[]);
+        let (mut client, connection) = h2::client::handshake(proxy.connect_http2().await).await.unwrap();
+        tokio::task::spawn_local(connection);
+        let request = http::Request::post("http://a/a").body(()).unwrap();
+        let (response, mut body) = client.send_request(request, false).unwrap();
+        assert_eq!(response.await.unwrap().status(), 404);
+        for part in 0..=100 {
+            body.send_data("x".into(), part == 100).expect("the stream is not reset");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    });
+}
