@@ -10,7 +10,7 @@ from common import HERE, PROGRAM, certificate, run
 
 version, *only = sys.argv[1:]
 manual = (HERE / "../../../../../../docs/book/consul-programs.md").read_text()
-excepted = set(re.findall(r"`(Test\w+)`", manual))
+excepted = {name for name, only_in in re.findall(r"`(Test\w+)`(?: \((v[\d.]+)\))?", manual) if only_in in ("", version)}
 # The result of these depends on timing.
 undecided = set(re.findall(r"`(Test\w+)` \(at times\)", manual))
 
@@ -41,6 +41,6 @@ tests = [(binary, name) for binary in binaries for name in run(binary, "-test.li
 with ThreadPoolExecutor(3) as pool:
     results = list(zip((name for _, name in tests), pool.map(passes, tests)))
 print(f"Go client {version}: {sum(passed for _, passed in results)} of {len(results)} tests passed")
-if unexpected := [f"{name} {'passes' if passed else 'fails'}" for name, passed in results 
+if unexpected := [f"{name} {'passes' if passed else 'fails'}" for name, passed in results
                   if passed == (name in excepted) and name not in undecided]:
     sys.exit("unlike the manual says:\n" + "\n".join(unexpected))
