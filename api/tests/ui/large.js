@@ -5,7 +5,9 @@ import { assertAccessible, shows, visit, withTab } from './support/browser.js';
 import { answerWith, generate } from './support/generated.js';
 
 /** Ten times the second within which a page should be drawn. */
-const DEADLINE_MS = 10_000;
+const CPU_MAX_MS = 10_000;
+/** How long the test waits for a page on a busy machine. */
+const DEADLINE_MS = 60_000;
 
 /** The time from the navigation until the frame after the one that has `count` elements of `selector`. */
 function timeToDraw(tab, address, selector, count) {
@@ -47,11 +49,10 @@ export function large(agent) {
       ]) {
         const before = await cpuMs();
         const { ms, drawn } = await timeToDraw(tab, address, selector, count);
-        test.diagnostic(
-          `${address}: ${count} elements in ${ms} ms, ${Math.round((await cpuMs()) - before)} ms of the main thread's CPU`,
-        );
+        const cpu = Math.round((await cpuMs()) - before);
+        test.diagnostic(`${address}: ${count} elements in ${ms} ms, ${cpu} ms of the main thread's CPU`);
         assert.equal(drawn, count, address);
-        assert.ok(ms < DEADLINE_MS, `${address} took ${ms} ms`);
+        assert.ok(cpu < CPU_MAX_MS, `${address} took ${cpu} ms of CPU`);
       }
       await visit(tab, 'services?q=1');
       await tab.locator('table.long').waitFor();

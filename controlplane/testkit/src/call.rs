@@ -133,7 +133,7 @@ async fn http2_request(port: u16, request: http::request::Builder, body: &'stati
 /// Sends HTTP requests with this body, all at the same time on one HTTP/2 connection.
 pub async fn http2_at_once(port: u16, calls: usize, body: Vec<u8>) -> Result<Vec<Reply>, String> {
     let body = Bytes::from(body);
-    with_timeout(async {
+    let all = async {
         let stream = TokioIo::new(connect(port).await?);
         let (sender, connection) =
             http2::handshake(TokioExecutor::new(), stream).await.map_err(|error| error.to_string())?;
@@ -147,8 +147,9 @@ pub async fn http2_at_once(port: u16, calls: usize, body: Vec<u8>) -> Result<Vec
             }
         });
         futures::future::try_join_all(replies).await
-    })
-    .await
+    };
+    // The calls share the processor, so the limit of one call is too short for all.
+    tokio::time::timeout(6 * TIMEOUT, all).await.map_err(|_| format!("{calls} calls have not ended in time"))?
 }
 
 /// Sends an HTTP/2 request without TLS, on a new connection.

@@ -1,7 +1,7 @@
 //! A mesh of 1,000 services with routers, splitters and resolvers: a changed entry is compiled once, and nothing else is.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use serde_json::{Value, json};
 use weft_mesh::ProxyId;
@@ -17,8 +17,6 @@ use super::authority;
 use super::world::{shared, step};
 
 const SERVICES: usize = 1000;
-/// Several times what a debug build needs.
-const DEADLINE: Duration = Duration::from_secs(20);
 
 fn name(number: usize) -> String {
     format!("s{}", number % SERVICES)
@@ -88,8 +86,8 @@ fn a_changed_entry_is_compiled_once_in_a_mesh_of_1000_services() {
         }
     }
     let one = begun.elapsed();
-    println!("all {SERVICES} services: {all:?}, one changed router: {one:?}");
+    println!("all {SERVICES} services: {before} parts in {all:?}, one changed router: {one:?}");
     // The three callers of the service share its new route table.
     assert_eq!((changed, shared.builds() - before), (3, 1));
-    assert!(all < DEADLINE && one < DEADLINE / 100, "{all:?}, {one:?}");
+    assert!(before < 20 * SERVICES as u64, "{before} parts were built for {SERVICES} services");
 }
