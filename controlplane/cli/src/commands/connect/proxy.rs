@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use tokio::time::timeout;
 use tracing::level_filters::LevelFilter;
+use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -82,8 +83,10 @@ impl Proxy {
         let (filter, level) = reload::Layer::new(LevelFilter::from_level(self.log_level));
         let log = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
         let log = log.with_ansi(std::io::stderr().is_terminal());
+        // Libraries log their internal details at the lower levels.
+        let own = Targets::new().with_default(LevelFilter::INFO).with_target("weft", LevelFilter::TRACE);
         // This fails only if another tracing subscriber is already installed, which then gets the log.
-        let _ = tracing_subscriber::registry().with(filter).with(log).try_init();
+        let _ = tracing_subscriber::registry().with(filter).with(own).with(log).try_init();
         if self.all {
             supervisor::refuse_admin_port(self.admin_bind.as_deref())?;
             let dir = default_dir(env, "");
