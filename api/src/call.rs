@@ -177,6 +177,7 @@ impl Call {
             .map_err(|error| ApiError::failed(error.to_string()))?;
         let (area, begun) = (metrics::area(&command), Instant::now());
         let subjects = notice::subjects(&command);
+        let before = (!crate::enforced::topics(&command).is_empty()).then(|| self.host.store.current());
         let span = self.span.and_then(|parent| self.host.metrics.spans.of_command(parent, command.kind()));
         let outcome = self.propose_proven(command, self.overrides()?).await;
         self.host.metrics.write(area, begun.elapsed());
@@ -195,6 +196,9 @@ impl Call {
         };
         if !subjects.is_empty() && notice::took_effect(&reply) {
             self.notices.review(self, &subjects);
+        }
+        if let Some(before) = before.filter(|_| notice::took_effect(&reply)) {
+            self.notices.add_closed_connections(self, before).await;
         }
         Ok(reply)
     }

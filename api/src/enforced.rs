@@ -135,7 +135,7 @@ impl Written {
 }
 
 #[allow(clippy::wildcard_enum_match_arm, reason = "the other commands write no policy")]
-fn topics(command: &Command) -> Vec<Topic> {
+pub(crate) fn topics(command: &Command) -> Vec<Topic> {
     match command {
         Command::Once { command, .. } => topics(command),
         Command::ConfigUpsert { entry, .. } => vec![Topic::ConfigEntry(entry.kind(), entry.name().to_owned())],

@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::iter::once;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use weft_mesh::prove::unknown_names;
@@ -17,7 +18,7 @@ use weft_model::catalog::{Service, ServiceKind};
 use weft_model::config_entry::{Invariant, Kind};
 use weft_model::txn::{CatalogVerb, ConfigOp, TxnOp};
 use weft_model::{Command, NodeName, Reply, ServiceName};
-use weft_state::StateView;
+use weft_state::{State, StateView};
 
 use crate::access;
 use crate::answer::Answer;
@@ -130,6 +131,29 @@ impl Notices {
             let assertions = entry.iter().filter_map(|entry| entry.value.document()).flat_map(Invariant::assertions);
             let unknown: BTreeSet<_> = assertions.flat_map(|one| unknown_names(&view, one.calls, &may_see)).collect();
             self.0.lock().extend(unknown);
+        }
+    }
+
+    /// Adds a notice for each service whose Envoys close connections because of a write of policy.
+    pub(crate) async fn add_closed_connections(&self, call: &Call, before: Arc<State>) {
+        let (Some(server), state) = (&call.host.server, call.host.store.current()) else { return };
+        let (mut services, mut has_more) = server.proxies.closing(before, Arc::clone(&state)).await;
+        let Ok(bearer) = call.host.access.enabled().then(|| call.bearer(&state)).transpose() else { return };
+        let count = services.len();
+        services.retain(|row| {
+            let need = access::service(row.service.as_str(), AccessLevel::Read);
+            bearer.as_ref().is_none_or(|bearer| bearer.authorizer.allows(&need))
+        });
+        has_more |= services.len() < count;
+        for row in services {
+            let reason = format!("Envoy closes the open connections of {}", Vec::from_iter(row.listeners).join(", "));
+            self.note(Notice::new(format!("proxies of {}", row.service), reason));
+        }
+        if has_more && count > 0 {
+            self.note(Notice::new(
+                "proxies of other services",
+                "Envoy may close open connections; a dry run lists them",
+            ));
         }
     }
 

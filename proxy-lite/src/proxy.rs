@@ -282,9 +282,10 @@ impl Proxy {
         for (name, live) in config.listeners.iter().filter(|(name, live)| is_new(name, live)) {
             let inherited = match live.source {
                 ConnectionSource::Listener => None,
-                ConnectionSource::Address | ConnectionSource::ServerNames(_) | ConnectionSource::Redirected { .. } => {
-                    self.inherited.remove(&live.address.to_string())
-                }
+                ConnectionSource::Address
+                | ConnectionSource::Sources(_)
+                | ConnectionSource::ServerNames(_)
+                | ConnectionSource::Redirected { .. } => self.inherited.remove(&live.address.to_string()),
             };
             let sockets = match inherited {
                 Some(sockets) => adopt(&live.address, &live.source, &sockets, self.threads.count()),

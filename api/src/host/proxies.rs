@@ -25,6 +25,10 @@ pub trait ProxyLedger: Send + Sync {
     /// The effect of the change from a state to a candidate state on the registered proxies, by service.
     fn impact(&self, before: Arc<State>, after: State) -> BoxFuture<'_, Result<Vec<ServiceImpact>, PlanRefused>>;
 
+    /// The services whose running Envoys close connections because of a write that has been applied. Only some proxies are
+    /// compiled; the flag says whether others were left out.
+    fn closing(&self, before: Arc<State>, after: Arc<State>) -> BoxFuture<'_, (Vec<ServiceImpact>, bool)>;
+
     /// The metrics of this server's proxies.
     fn gauges(&self) -> Vec<Gauge>;
 
@@ -45,6 +49,9 @@ pub struct ServiceImpact {
     pub changed: usize,
     /// The number of proxies of which a listener is replaced or removed, which closes its connections.
     pub reconnecting: usize,
+    /// The first of these listeners. A name in parentheses is the only filter chain whose connections Envoy closes.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub listeners: BTreeSet<String>,
     /// The new notices of the proxies, about settings that they omit or replace.
     pub notices: BTreeSet<String>,
 }

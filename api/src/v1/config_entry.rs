@@ -8,7 +8,9 @@ use weft_mesh::restrictions;
 use weft_model::Command;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::Indexed;
-use weft_model::config_entry::{ConfigEntry, ENTERPRISE_KINDS, InlineCertificate, Kind, ServiceIntentions};
+use weft_model::config_entry::{
+    ConfigEntry, ENTERPRISE_KINDS, InlineCertificate, Kind, MESH_NAME, ServiceDefaults, ServiceIntentions,
+};
 use weft_model::decode::DecodeError;
 use weft_state::StateView;
 
@@ -57,7 +59,18 @@ pub(super) fn decode(
     let entry = completed(call, entry, &legacy_ids);
     let checked = entry.validate().and_then(|()| restrictions::check_entry(&entry));
     checked.map_err(|faults| ApiError::failed(faults.to_string()))?;
+    check_destination(call, &entry)?;
     Ok(entry)
+}
+
+/// A new `Destination` takes over the calls of all transparent proxies to its addresses, so it needs the permission for
+/// settings of the whole mesh.
+pub(super) fn check_destination(call: &Call, entry: &ConfigEntry) -> Result<(), ApiError> {
+    let Some(sent) = entry.document::<ServiceDefaults>().filter(|it| it.destination.is_some()) else { return Ok(()) };
+    let stored = StateView::new(&call.host.store.current()).service_defaults(&sent.name).unwrap_or_default();
+    let is_new = stored.destination != sent.destination || stored.protocol != sent.protocol;
+    let need = Kind::Mesh.permission(MESH_NAME, AccessLevel::Write).filter(|_| is_new);
+    need.map_or(Ok(()), |need| call.require_now(&need))
 }
 
 /// Completes an entry that a client has read and sends back: its hidden private key, and what belongs to the IDs of its

@@ -47,6 +47,8 @@ fn compiled(call: &Call, view: &StateView<'_>, overrides: Overrides) -> Outcome 
         named => named.into(),
     };
     let service = ServiceName::from(name);
+    let caller_datacenter = Some(call.host.agent.node.datacenter.clone()).filter(|own| *own != datacenter);
+    let overrides = Overrides { caller_datacenter, ..overrides };
     let chain = weft_mesh::chain::compiled(view, &service, &datacenter, overrides).map_err(ApiError::failed)?;
     let mut shown = json!({"Chain": chain});
     go_types::convert_chain(&mut shown["Chain"]);
@@ -71,6 +73,7 @@ fn overrides(call: &Call) -> Result<Overrides, ApiError> {
         return Err(ApiError::bad_request("Invalid OverrideMeshGateway.Mode parameter"));
     }
     Ok(Overrides {
+        caller_datacenter: None,
         connect_timeout: Some(wanted.override_connect_timeout.0).filter(|timeout| !timeout.is_zero()),
         protocol: wanted.override_protocol.to_lowercase(),
         mesh_gateway_mode: mode,

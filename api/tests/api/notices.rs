@@ -17,7 +17,7 @@ async fn every_kind_of_write_reports_settings_without_effect() {
         { "DestinationName": "api", "LocalBindPort": 5000, "Config": { "retries": 3 } },
         { "DestinationName": "near", "DestinationType": "prepared_query", "LocalBindPort": 5001 },
     ]);
-    let proxy = json!({ "DestinationServiceName": "web", "Expose": { "Checks": true }, "Upstreams": upstreams });
+    let proxy = json!({ "DestinationServiceName": "web", "AccessLogs": { "Enabled": true }, "Upstreams": upstreams });
     let sidecar =
         |proxy: &Value| json!({ "Name": "web", "Port": 80, "Connect": { "SidecarService": { "Proxy": proxy } } });
     let service =
@@ -27,9 +27,9 @@ async fn every_kind_of_write_reports_settings_without_effect() {
             "/v1/agent/service/register",
             sidecar(&proxy),
             vec![
-                "proxy web-sidecar-proxy: Expose.Checks is not supported",
+                "proxy web-sidecar-proxy: AccessLogs.Enabled is not supported",
                 "upstream api of web-sidecar-proxy: Config retries is not supported",
-                "upstream prepared_query:near of web-sidecar-proxy: prepared queries are not supported",
+                "upstream prepared_query:near of web-sidecar-proxy: the prepared query \"near\" does not exist",
             ],
         ),
         (

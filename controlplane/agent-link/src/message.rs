@@ -49,6 +49,8 @@ pub const COORDINATES: Call<Heartbeat, Coordinates> = Call::new("/weft/client/pl
 /// Asks whether a mesh gateway has this name.
 pub const MESH_GATEWAY: Call<ServiceName, bool> = Call::new("/weft/client/mesh-gateway");
 pub const ALIAS_HEALTH: Call<AskAliased, Aliased> = Call::new("/weft/client/aliased");
+/// Asks for the address at which a sidecar takes the requests of a check.
+pub const EXPOSED_CHECK: Call<(NodeName, CheckId), Option<String>> = Call::new("/weft/client/exposed-check");
 
 /// The first message of a client agent on each connection to a server.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -185,6 +187,7 @@ mod tests {
         LEAVE.assert_wire_format();
         COORDINATES.assert_wire_format();
         MESH_GATEWAY.assert_wire_format();
+        EXPOSED_CHECK.assert_wire_format();
         ALIAS_HEALTH.assert_wire_format();
     }
 }

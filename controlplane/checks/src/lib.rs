@@ -12,6 +12,7 @@
 mod alias;
 mod check_result;
 mod deregistration;
+mod exposed;
 mod grpc;
 mod h2ping;
 mod http;

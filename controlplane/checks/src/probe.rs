@@ -10,6 +10,7 @@ use weft_model::health::CheckStatus;
 use weft_net::http_client::go_request_name;
 
 use super::check_result::CheckResult;
+use super::exposed::Exposure;
 use super::method::{Probe, ProbeTarget};
 use super::tls::Tls;
 use super::{Message, grpc, h2ping, http, script, tcp, udp};
@@ -29,6 +30,7 @@ pub(super) struct Prober {
     pub(super) check: CheckId,
     pub(super) run: u64,
     pub(super) probe: Box<Probe>,
+    pub(super) exposure: Exposure,
     /// Whether the first probes follow each other quickly until one succeeds.
     pub(super) starts_quickly: bool,
     /// Notified to run the probe at once, before its interval has passed.
@@ -40,7 +42,7 @@ pub(super) struct Prober {
 
 impl Prober {
     /// Repeats a health check's probe until the runner of health checks ends.
-    pub(super) async fn run(self, first: Duration) {
+    pub(super) async fn run(mut self, first: Duration) {
         let mut pause = first;
         let mut first_probes = if self.starts_quickly { FIRST_PROBES } else { 0 };
         loop {
@@ -49,8 +51,7 @@ impl Prober {
                 () = self.soon.notified() => {}
             }
             let Ok(_turn) = self.gate.acquire().await else { return };
-            let result = timeout(self.probe.timeout, run(&self.probe, &self.tls)).await;
-            let result = result.unwrap_or_else(|_| timed_out(&self.probe));
+            let result = self.exposure.run(&self.probe, &self.tls).await;
             first_probes = if result.status == CheckStatus::Critical { first_probes.saturating_sub(1) } else { 0 };
             let Some(results) = self.results.upgrade() else { return };
             if results.send(Message::Probed { check: self.check.clone(), run: self.run, result }).await.is_err() {
@@ -63,6 +64,10 @@ impl Prober {
             }
         }
     }
+}
+
+pub(super) async fn run_in_time(probe: &Probe, tls: &Tls) -> CheckResult {
+    timeout(probe.timeout, run(probe, tls)).await.unwrap_or_else(|_| timed_out(probe))
 }
 
 /// Runs a health check's probe once, without a timeout.

@@ -15,6 +15,7 @@ use weft_state::StateView;
 
 use super::alias::{self, AliasTarget};
 use super::check_result::CheckResult;
+use super::exposed::Exposure;
 use super::method::{Method, Probe};
 use super::probe::Prober;
 use super::remote_alias;
@@ -144,6 +145,7 @@ impl Runner {
             run: self.runs,
             probe: Box::new(probe.clone()),
             starts_quickly,
+            exposure: Exposure::new(check, Arc::clone(&self.store), self.remote_health.clone()),
             soon: Arc::clone(&soon),
             gate: Arc::clone(&self.gate),
             tls: Arc::clone(&self.tls),

@@ -20,7 +20,7 @@ const RETRY: Duration = Duration::from_secs(1);
 /// The pause after a query was refused for a missing permission: the alias check's token may get the permission later.
 const DENIED: Duration = Duration::from_secs(15);
 
-/// A source of the health of other nodes.
+/// What the checks of a client agent need from the servers.
 pub trait RemoteHealth: Send + Sync {
     /// Blocks until the health of the target `of` has changed since `index`. Returns the new index and the result for
     /// `check`.
@@ -30,6 +30,9 @@ pub trait RemoteHealth: Send + Sync {
         of: AliasTarget,
         index: u64,
     ) -> BoxFuture<'static, Result<(u64, CheckResult), RemoteHealthError>>;
+
+    /// The `host:port` at which a sidecar takes the requests of a check; `None` if the check is not exposed.
+    fn exposed_at(&self, check: Arc<Check>) -> BoxFuture<'static, Result<Option<String>, RemoteHealthError>>;
 }
 
 /// Why the health of another node is unknown.

@@ -112,6 +112,7 @@ pub(crate) fn plan(plan: &Plan) -> String {
     lines.push(format!("Proxies: {}{}", effect(proxies.changed, proxies.reconnecting), scope.unwrap_or_default()));
     for service in &proxies.services {
         lines.push(format!("    {}: {}", service.service, effect(service.changed, service.reconnecting)));
+        lines.extend(service.listeners.iter().map(|name| format!("        Envoy closes the connections of {name}")));
         lines.extend(service.notices.iter().map(|notice| format!("        warning: {notice}")));
     }
     text(&lines)

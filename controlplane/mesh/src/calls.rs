@@ -85,7 +85,13 @@ fn upstreams(mesh: &Mesh, view: &StateView<'_>) -> BTreeSet<(ServiceName, Target
     let mut found = BTreeSet::new();
     let sidecars = view.registered_services().filter(|service| service.kind == ServiceKind::ConnectProxy);
     for proxy in sidecars.filter_map(|sidecar| sidecar.proxy.as_deref()) {
-        for upstream in proxy.upstreams.iter().filter(|one| one.destination_type == DestinationType::Service) {
+        for upstream in &proxy.upstreams {
+            if upstream.destination_type == DestinationType::PreparedQuery {
+                let first = crate::queries::targets(view, local, upstream).map(|(first, _)| first);
+                let target = first.map(|first| Target { peer: first.peer, ..here(first.service) });
+                found.extend(target.map(|target| (proxy.destination_service_name.clone(), target)));
+                continue;
+            }
             let mut target =
                 Target { peer: upstream.destination_peer.clone(), ..here(upstream.destination_name.clone()) };
             if !upstream.datacenter.is_empty() {

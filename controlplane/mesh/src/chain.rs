@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use weft_model::discovery_chain::{CompiledChain, Overrides, Request, compile};
+use weft_model::discovery_chain::{CompiledChain, Overrides, Request, Target, compile};
 use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
+use crate::defaults::Defaults;
 use crate::delivery::CHAIN_KINDS;
 use crate::routing::{self, Routing};
 use crate::{Notice, no_effect};
@@ -21,6 +22,14 @@ pub struct Chain {
     pub connections: Result<Arc<Routing>, String>,
     /// Settings of the service's router, splitter and resolver that proxies do not support.
     pub notices: Vec<Notice>,
+}
+
+impl Chain {
+    /// The chain without its router and splitter, and with other targets: for prepared queries and addresses outside the mesh.
+    pub(crate) fn to(&self, target: Target, failover: Vec<Target>) -> Self {
+        let routing = self.connections.clone().map(|routing| Arc::new(routing.to(target, failover)));
+        Self { requests: routing.clone(), connections: routing, ..self.clone() }
+    }
 }
 
 /// Compiles the discovery chain of a service for callers in `datacenter`, with the settings of an upstream. The REST
@@ -42,15 +51,17 @@ pub fn compiled(
 
 pub(crate) fn chain(view: &StateView<'_>, service: &ServiceName, datacenter: &Datacenter) -> Chain {
     let compiled = compiled(view, service, datacenter, Overrides::default());
+    let defaults = Defaults::of(view);
     let entries = CHAIN_KINDS.into_iter().filter_map(|kind| view.config_entry(kind, service.as_str()));
     let mut notices: Vec<Notice> = entries.flat_map(|entry| no_effect::entry(&entry.value)).collect();
-    let requests = compiled.as_ref().map(|chain| Arc::new(routing::compile(chain, &mut notices))).map_err(Clone::clone);
+    let requests =
+        compiled.as_ref().map(|chain| Arc::new(routing::compile(chain, defaults, &mut notices))).map_err(Clone::clone);
     let connections = match &compiled {
         // The chain has a router or splitter. With protocol `tcp` it has neither.
         Ok(chain) if chain.start_target().is_none() => {
             let tcp = Overrides { protocol: "tcp".into(), ..Overrides::default() };
             self::compiled(view, service, datacenter, tcp)
-                .map(|chain| Arc::new(routing::compile(&chain, &mut Vec::new())))
+                .map(|chain| Arc::new(routing::compile(&chain, defaults, &mut Vec::new())))
         }
         Ok(_) | Err(_) => requests.clone(),
     };

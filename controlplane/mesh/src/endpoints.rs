@@ -15,7 +15,7 @@ use weft_state::wire::health::health_value;
 use weft_state::{Instance, StateView};
 
 use crate::mesh_gateways::{GatewayMode, origin};
-use crate::{Mesh, Notice};
+use crate::{Mesh, Notice, destinations, queries};
 
 /// The key in the metadata of a sidecar whose application only calls others. With the value `true`, it gets no calls.
 pub const OUTBOUND_ONLY: &str = "weft-outbound-only";
@@ -138,6 +138,9 @@ pub fn count(view: &StateView<'_>, local: &Datacenter, target: &Target) -> Insta
 /// The endpoints that a terminating gateway calls for `target`: the healthy instances without a sidecar, if there are any.
 #[must_use]
 pub fn outside_mesh(view: &StateView<'_>, target: &Target) -> Endpoints {
+    if let Some(addresses) = destinations::endpoints(view, target) {
+        return addresses;
+    }
     let (with_sidecar, without) = applications(view, target);
     // Callers of other datacenters cannot know that the gateway has no such instance.
     Endpoints::of(if without.is_empty() { with_sidecar } else { without }, &target.port, Network::Lan)
@@ -259,12 +262,22 @@ fn select(view: &StateView<'_>, target: &Target, mut found: Vec<Instance>) -> Ve
     if !target.port.is_empty() {
         found.retain(|instance| instance.service.value.port_named(&target.port).is_some());
     }
+    if !target.query.is_empty() {
+        let Ok(query) = queries::find(view, &target.query) else { return Vec::new() };
+        found.retain(|instance| instance.matches(&query));
+        for instance in &mut found {
+            instance.checks.retain(|check| !query.ignore_check_ids.contains(&check.value.id));
+        }
+    }
     let mut only_passing = false;
     if !target.subset.is_empty() {
         let entry = view.config_entry(Kind::ServiceResolver, target.service.as_str());
         let resolver = entry.as_ref().and_then(|entry| entry.value.document::<ServiceResolver>());
         let subset = resolver.and_then(|resolver| resolver.subsets.get(&target.subset));
-        let Some(subset) = subset else { return Vec::new() };
+        let Some(subset) = subset else {
+            let is_address = destinations::endpoints(view, target).is_some();
+            return weighted(found.into_iter().filter(|it| is_address && is_terminating_gateway(it)), false);
+        };
         if !subset.filter.is_empty() {
             let Ok(filter) = Filter::parse(&subset.filter, &HEALTH_ROW) else { return Vec::new() };
             // A terminating gateway applies the filter to the instances behind it.

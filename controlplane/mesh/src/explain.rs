@@ -330,7 +330,7 @@ impl Guard {
     fn at_port(mesh: &Mesh, view: &StateView<'_>, service: &ServiceName, port: &str) -> Self {
         let protocols = Ports::of(view, service, Basis::Registrations).protocols(port);
         let protocol = protocols.into_iter().min_by_key(|protocol| protocol.is_http()).unwrap_or(Protocol::Tcp);
-        let guard_paths = mesh.settings(view).value.http.normalize_path;
+        let guard_paths = mesh.settings(view).value.http.guard_paths;
         let terms = Terms { default: mesh.default_policy(view), protocol, guard_paths };
         Self { service: service.clone(), intentions: view.enforced_intentions_to(service), terms }
     }
@@ -546,8 +546,6 @@ fn in_force(forward: &Forward, protocol: Protocol) -> Timeouts {
         Protocol::Grpc => 0,
     };
     let Timeouts { request_ms, try_ms, idle_ms } = forward.timeouts;
-    // Without retries, proxies do not limit the single try.
-    let try_ms = try_ms.filter(|_| forward.retries.is_some());
     Timeouts { request_ms: request_ms.or(Some(default_ms)), try_ms, idle_ms }
 }
 

@@ -8,14 +8,16 @@ use weft_model::discovery_chain::Target;
 use weft_model::intention::DefaultPolicy;
 use weft_model::replication::Origin;
 use weft_model::secret::Secret;
-use weft_model::{Datacenter, ServiceName};
+use weft_model::{Datacenter, NodeName, ServiceName};
 use weft_state::StateView;
 
 use crate::authz::{self, Authorization, Terms};
 use crate::chain::{self, Chain};
 use crate::endpoints::{self, Endpoints};
+use crate::exposed_checks::{self, ExposedCheck};
 use crate::memo::{Derived, Memo};
 use crate::mesh_gateways::{self, GatewayMode};
+use crate::plan::ListenerForm;
 use crate::settings::{self, Settings};
 use crate::trust::{self, Trust};
 
@@ -28,6 +30,8 @@ pub struct Scope {
     pub default_policy: DefaultPolicy,
     /// `None`: no sealed key can be opened.
     pub unsealer: Option<Arc<dyn Unsealer>>,
+    /// `domain` and `alt_domain`, without a final dot.
+    pub dns_domains: Vec<String>,
 }
 
 /// Opens the sealed private keys of `inline-certificate` entries with the sealing keys of this server.
@@ -51,6 +55,7 @@ pub struct Mesh {
     endpoints: Memo<(Target, GatewayMode), Endpoints>,
     gateways: Memo<Option<Origin>, Endpoints>,
     authorizations: Memo<(ServiceName, Protocol), Option<Authorization>>,
+    exposed_checks: Memo<NodeName, Vec<ExposedCheck>>,
     settings: Memo<(), Settings>,
     trust: Memo<(), Option<Trust>>,
 }
@@ -65,6 +70,7 @@ impl Mesh {
             endpoints: Memo::with_room(ROOM),
             gateways: Memo::with_room(ROOM),
             authorizations: Memo::with_room(ROOM),
+            exposed_checks: Memo::with_room(ROOM),
             settings: Memo::with_room(ROOM),
             trust: Memo::with_room(ROOM),
         }
@@ -140,7 +146,7 @@ impl Mesh {
         protocol: Protocol,
     ) -> Arc<Derived<Option<Authorization>>> {
         self.authorizations.read(view, &(service.clone(), protocol), |view| {
-            let guard_paths = self.settings(view).value.http.normalize_path;
+            let guard_paths = self.settings(view).value.http.guard_paths;
             let terms = Terms { default: self.default_policy(view), protocol, guard_paths };
             let trust = self.trust(view);
             Some(authz::authz(view, service, terms, &trust.value.as_ref()?.domain))
@@ -150,6 +156,17 @@ impl Mesh {
     /// The settings of all proxies for TLS, HTTP and access logs.
     pub fn settings(&self, view: &StateView<'_>) -> Arc<Derived<Settings>> {
         self.settings.read(view, &(), settings::settings)
+    }
+
+    /// The checks that the sidecars of a node expose.
+    pub(crate) fn exposed_checks(&self, view: &StateView<'_>, node: &NodeName) -> Arc<Derived<Vec<ExposedCheck>>> {
+        self.exposed_checks.read(view, node, |view| exposed_checks::of_node(view, node))
+    }
+
+    /// The settings as listeners of this form have them.
+    #[must_use]
+    pub fn listener_settings(&self, view: &StateView<'_>, form: ListenerForm) -> Settings {
+        self.settings(view).value.in_form(form)
     }
 
     /// The trust domain and root certificates of the mesh. `None` before the CA exists.

@@ -47,7 +47,7 @@ impl GatewayMode {
     /// precedence over the `service-defaults` of the target, and those over `proxy-defaults`. Calls within a datacenter
     /// never pass a gateway.
     pub(crate) fn of(view: &StateView<'_>, local: &Datacenter, target: &Target, chosen: Option<Self>) -> Self {
-        if origin(target, local).is_none() {
+        if origin(target, local).is_none() || crate::queries::is_filtered(view, target) {
             return Self::None;
         }
         let mode = chosen

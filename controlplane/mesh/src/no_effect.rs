@@ -219,7 +219,7 @@ mod tests {
         });
         let about = "service-defaults web: ";
         let end = " is not supported yet and has no effect";
-        assert_eq!(notices(defaults), ["Expose.Checks", "ExternalSNI"].map(|field| format!("{about}{field}{end}")));
+        assert_eq!(notices(defaults), ["ExternalSNI"].map(|field| format!("{about}{field}{end}")));
     }
 
     #[test]

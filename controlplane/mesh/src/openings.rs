@@ -8,7 +8,7 @@ use weft_model::catalog::{Service, ServiceKind};
 use weft_state::StateView;
 
 use crate::ports::Basis;
-use crate::{effective, plan};
+use crate::{effective, exposed_checks, plan};
 
 /// A way around the intentions of a service.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,7 +29,14 @@ pub(crate) fn of(view: &StateView<'_>, service: &ServiceName, basis: Basis) -> B
         .filter(|sidecar| sidecar.kind == ServiceKind::ConnectProxy && has_paths(sidecar))
         .chain([&unregistered]);
     let paths = sidecars.flat_map(|sidecar| effective::proxy(view, sidecar).expose.paths);
-    let exposed = paths.filter(|path| path.listener_port != 0).map(|path| Opening::Exposed(path.path));
+    let is_central = effective::proxy(view, &unregistered).expose.checks;
+    let exposing =
+        instances.iter().filter(|it| is_central || it.service.value.proxy.as_ref().is_some_and(|it| it.expose.checks));
+    let of_checks = exposing.flat_map(|instance| {
+        let checks = exposed_checks::of_node(view, &instance.node.value.name).into_iter();
+        checks.filter(|check| check.sidecar == instance.service.value.id).flat_map(|check| check.path)
+    });
+    let exposed = paths.chain(of_checks).filter(|path| path.listener_port != 0).map(|path| Opening::Exposed(path.path));
     exposed.chain(plan::is_permissive(view, service, &mut Vec::new()).then_some(Opening::Permissive)).collect()
 }
 

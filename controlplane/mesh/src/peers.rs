@@ -10,6 +10,7 @@ use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
 use crate::chain::Chain;
+use crate::defaults::Defaults;
 use crate::routing;
 
 /// The instances in the datacenter `local` that answer the calls of peers to a port of an exported service.
@@ -36,8 +37,10 @@ pub(crate) fn chain(view: &StateView<'_>, local: &Datacenter, upstream: &Upstrea
         &entries,
         &Request { service, datacenter, trust_domain: String::new(), overrides: Overrides::default() },
     );
-    let routing =
-        compiled.as_ref().map(|chain| Arc::new(routing::compile(chain, &mut Vec::new()))).map_err(Clone::clone);
+    let routing = compiled
+        .as_ref()
+        .map(|chain| Arc::new(routing::compile(chain, Defaults::of(view), &mut Vec::new())))
+        .map_err(Clone::clone);
     Chain { compiled, requests: routing.clone(), connections: routing, notices: Vec::new() }
 }
 

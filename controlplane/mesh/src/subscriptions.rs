@@ -7,10 +7,10 @@ use weft_model::config_entry::Kind;
 use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
-use crate::Mesh;
+use crate::{Mesh, queries};
 
-/// The services in other datacenters that are targets of a discovery chain, by datacenter. The result does not depend on
-/// the health of any instance.
+/// The services in other datacenters that are targets of a discovery chain or of an upstream's prepared query, by
+/// datacenter. The result does not depend on the health of any instance.
 ///
 /// A chain leads to another datacenter only through an upstream's `Datacenter`, or through a config entry with the name of
 /// the chain. All chains of the second kind count, because transparent proxies and gateways call services without a
@@ -26,8 +26,10 @@ pub fn subscriptions(mesh: &Mesh, view: &StateView<'_>) -> BTreeMap<Datacenter, 
         is_service && !upstream.datacenter.is_empty() && upstream.datacenter != *local
     };
     let proxies = view.registered_services().filter_map(|service| service.proxy.as_deref());
-    let upstreams = proxies.flat_map(|proxy| &proxy.upstreams).filter(is_far);
-    chains.extend(upstreams.map(|upstream| (upstream.destination_name.clone(), &upstream.datacenter)));
+    let is_query = |upstream: &&Upstream| upstream.destination_type == DestinationType::PreparedQuery;
+    let upstreams = proxies.flat_map(|proxy| &proxy.upstreams).filter(|it| is_far(it) || is_query(it));
+    let (to_queries, upstreams): (Vec<_>, Vec<_>) = upstreams.partition(is_query);
+    chains.extend(upstreams.into_iter().map(|upstream| (upstream.destination_name.clone(), &upstream.datacenter)));
 
     let mut found: BTreeMap<Datacenter, BTreeSet<ServiceName>> = BTreeMap::new();
     for (service, datacenter) in chains {
@@ -36,6 +38,10 @@ pub fn subscriptions(mesh: &Mesh, view: &StateView<'_>) -> BTreeMap<Datacenter, 
         for target in targets.filter(|target| target.peer.is_empty() && target.datacenter != *local) {
             found.entry(target.datacenter.clone()).or_default().insert(target.service.clone());
         }
+    }
+    let of_queries = to_queries.into_iter().filter_map(|upstream| queries::targets(view, local, upstream).ok());
+    for target in of_queries.flat_map(|(_, failover)| failover).filter(|target| target.peer.is_empty()) {
+        found.entry(target.datacenter).or_default().insert(target.service);
     }
     found
 }

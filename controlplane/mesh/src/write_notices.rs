@@ -132,6 +132,11 @@ fn entry(mesh: &Mesh, view: &StateView<'_>, kind: Kind, name: &str) -> Vec<Notic
     notices.extend(gateway::notices(mesh, view, &entry.value));
     if let Some(defaults) = entry.value.document::<ServiceDefaults>() {
         notices.extend(restrictions::on_tcp_ports(view, defaults));
+        if defaults.destination.is_some() && !view.is_linked(&name.into()) {
+            let reason = "no terminating-gateway entry has this service yet, so callers that the intentions allow \
+                          connect to its Destination directly";
+            notices.push(Notice::new(format!("service-defaults {name}"), reason));
+        }
     }
     // Intentions with permissions need an HTTP protocol, which `service-defaults` can change.
     if matches!(kind, Kind::ServiceIntentions | Kind::ServiceDefaults) {

@@ -58,6 +58,9 @@ pub const DEPARTED_GATEWAYS: u32 = 7;
 /// intention keeps its create index when its source changes, and `SkipNodeUpdate` creates a node without an address.
 pub const CONSUL_FORMS: u32 = 8;
 
+/// The feature level from which the state records the writes that may deny a caller.
+pub const REVOCATIONS: u32 = 9;
+
 /// The feature level from which ACL tokens may have their sealed secret.
 pub const SEALED_TOKENS: u32 = 8;
 
@@ -138,6 +141,8 @@ pub const FEATURES: &[Feature] = &[
                 || copies(command, |row| matches!(row, Row::Token(token) if !token.value.sealed_secret.is_empty()))
         },
     },
+    // Apply fills this table by itself, once the cluster has the level.
+    Feature { level: REVOCATIONS, name: "the indexes of revocations", is_written_by: |_| false },
 ];
 
 /// Whether a command writes the sealed key of an inline certificate, or seals the token of a prepared query.

@@ -45,6 +45,9 @@ pub fn parse_server_uri(uri: &str) -> Option<(&str, u64)> {
     Some((datacenter, raft_id.parse().ok()?))
 }
 
+/// In a hash policy of weft's own proxy, the beginning of a header name whose rest is the value to hash.
+pub const CONSTANT_HASH_HEADER: &str = ":weft-constant=";
+
 /// `<service>.<namespace>.<partition>`, with which the names in discovery chains and of upstreams' statistics begin.
 #[must_use]
 pub fn qualified(service: impl std::fmt::Display) -> String {

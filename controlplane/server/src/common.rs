@@ -184,7 +184,9 @@ pub(crate) async fn push_metrics(host: Host) {
 pub(crate) fn mesh(config: &Config, node: &Node) -> Arc<Mesh> {
     let (datacenter, default_policy) = (node.datacenter.clone(), config.default_policy);
     let unsealer = Arc::new(weft_api::sealing::CertificateKeys(config.ca_seal_keys.clone()));
-    Arc::new(Mesh::new(Scope { datacenter, default_policy, unsealer: Some(unsealer) }))
+    let domains = std::iter::once(&config.dns.domain).chain(&config.dns.alt_domain);
+    let dns_domains = domains.map(|name| name.to_ascii().trim_end_matches('.').to_owned()).collect();
+    Arc::new(Mesh::new(Scope { datacenter, default_policy, unsealer: Some(unsealer), dns_domains }))
 }
 
 /// What `/v1/agent/self` reports, among it the Consul version that weft is compatible with.

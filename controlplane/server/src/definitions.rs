@@ -73,7 +73,12 @@ pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> a
 fn log_notices(store: &Store, node: &Node, written: &[Written]) {
     // The default intention policy does not matter here: notices about intentions are not about this service's
     // settings.
-    let scope = Scope { datacenter: node.datacenter.clone(), default_policy: DefaultPolicy::Allow, unsealer: None };
+    let scope = Scope {
+        datacenter: node.datacenter.clone(),
+        default_policy: DefaultPolicy::Allow,
+        unsealer: None,
+        dns_domains: Vec::new(),
+    };
     let mesh = Mesh::new(scope);
     let state = store.current();
     let view = StateView::new(&state);

@@ -53,11 +53,6 @@ pub(super) fn settings(draft: &mut Draft, own: &Datacenter, faults: &mut Faults)
             (Ok(name), Some(of_token)) if name != *of_token => {
                 faults.say(format!("{key}: \"{name}\": the join token comes from {of_token}: remove one of the two"));
             }
-            (Ok(name), _) if name != *own && draft.dev == Some(true) => {
-                faults.say(format!(
-                    "{key}: \"{name}\": a server with --dev cannot be a secondary: use --server and --data-dir"
-                ));
-            }
             (Ok(name), _) => primary = Some(name),
             (Err(fault), _) => faults.say(format!("{key}: {fault}")),
         }

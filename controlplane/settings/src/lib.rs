@@ -126,6 +126,20 @@ pub struct Config {
     notes: Vec<String>,
 }
 
+impl Config {
+    /// Whether this datacenter takes its policy from another one.
+    #[must_use]
+    pub fn is_secondary(&self) -> bool {
+        self.federation.primary.as_ref().is_some_and(|primary| *primary != self.node.datacenter)
+    }
+
+    /// Whether a server listens for other agents. With `--dev` it does only if a setting suggests that one will connect.
+    #[must_use]
+    pub fn has_server_port(&self) -> bool {
+        !self.dev || self.is_consul || self.is_secondary() || self.security.encrypt.is_some()
+    }
+}
+
 /// How an agent joins a cluster, and its Raft settings.
 #[derive(Clone, Debug)]
 pub struct ClusterConfig {

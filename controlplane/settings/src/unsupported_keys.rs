@@ -30,7 +30,7 @@ const NO_GOSSIP_ADDRESS: &str =
     "has no effect: there is no gossip; agents connect to each other on bind_addr and ports.server";
 const NO_GOSSIP: &str = "has no effect: there is no gossip; agents detect failures on their connections";
 const ENTERPRISE: &str = "is a key of Consul Enterprise, which weft does not support; remove this key";
-const NO_EXPOSED: &str = "has no effect: health checks bypass sidecars and connect to the service itself";
+const NO_EXPOSED: &str = "has no effect: exposed checks always have ports from 21500 to 21755";
 const OWN_METRICS: &str = "has no effect: the web UI shows the metrics that proxies send to the agents";
 const ALWAYS_VERIFIED: &str = "has no effect: traffic between agents is always encrypted and verified";
 const NO_ALLOWED_CIDRS: &str = "there is no gossip: restrict ports.server with a firewall, and remove this key";

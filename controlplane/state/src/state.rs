@@ -88,6 +88,9 @@ pub struct State {
     /// The log index of the last cut of each service's connections. An empty table is not encoded, for the same reason.
     #[serde(skip_serializing_if = "OrdMap::is_empty")]
     pub(crate) cuts: OrdMap<ServiceName, u64>,
+    /// The log index of the last write that may have denied a caller of each service. An empty table is not encoded.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub(crate) revocations: OrdMap<ServiceName, u64>,
     /// The names of mesh gateways that were removed with the node of their agent, which registers them again when it
     /// returns. An empty table is not encoded, for the same reason.
     #[serde(skip_serializing_if = "OrdSet::is_empty")]

@@ -22,12 +22,13 @@ use crate::address::NetAddr;
 use crate::decode::refuse::{only, refuse};
 use crate::decode::{Fault, duration, unpack};
 use crate::filter::{AuthorizationService, ConnectionRate, FilterSettings, Rules};
-use crate::matcher::{CalledAddresses, ServerNames};
+use crate::matcher::{CalledAddresses, ServerNames, SourceRanges};
 use crate::routes::{InjectedFaults, takes_websockets};
 use crate::tls::Transport;
 
 /// The listener filter that finds out which address the client of a redirected connection has called.
 const ORIGINAL_DST: &str = "envoy.filters.listener.original_dst";
+const TLS_INSPECTOR: &str = "envoy.filters.listener.tls_inspector";
 
 /// The default maximum length of a request's head, in KiB, as in Envoy.
 const HEAD_KIB: u32 = 60;
@@ -52,6 +53,8 @@ pub(crate) struct Listener {
 pub(crate) enum ConnectionSource {
     /// Clients connect to the address of the listener.
     Address,
+    /// Only clients with these addresses may connect to the address of the listener.
+    Sources(Arc<SourceRanges>),
     /// The kernel redirects connections to the listener, by TPROXY if `uses_tproxy`. The chains for some of the called
     /// addresses are listeners of their own; see [`Listener::of_chain_named`].
     Redirected { chains: Arc<CalledAddresses>, uses_tproxy: bool },
@@ -127,6 +130,8 @@ pub(crate) enum ClientCert {
     Drop,
     /// `x-forwarded-client-cert` gets the identity in the client's certificate, whatever value the client has sent.
     Set,
+    /// The header also gets the certificate and its chain.
+    SetWithChain,
 }
 
 impl Listener {
@@ -146,7 +151,8 @@ impl Listener {
                 bypass_overload_manager
             ]
         );
-        let is_redirected = matches!(wire.listener_filters.as_slice(), [only] if only.name == ORIGINAL_DST);
+        let is_redirected = matches!(wire.listener_filters.as_slice(), [first, others @ ..]
+            if first.name == ORIGINAL_DST && others.iter().all(|other| other.name == TLS_INSPECTOR));
         let server_names = if inspects_tls(wire) { ServerNames::read(&wire.filter_chains) } else { None };
         if is_redirected {
             for chain in &wire.filter_chains {
@@ -194,8 +200,10 @@ impl Listener {
 
     fn read_one(wire: &Wire) -> Result<Self, Fault> {
         match wire.filter_chains.as_slice() {
-            [chain] if wire.listener_filters.is_empty() && chain.filter_chain_match.is_none() => {
-                Self::of_chain(wire, chain)
+            [chain] if wire.listener_filters.is_empty() => {
+                let sources = chain.filter_chain_match.as_ref().map(SourceRanges::read).transpose()?;
+                let source = sources.map(Arc::new).map_or(ConnectionSource::Address, ConnectionSource::Sources);
+                Ok(Self { source, ..Self::of_chain(wire, chain)? })
             }
             [secured, plain] if is_for(secured, "tls") && is_for(plain, "raw_buffer") && inspects_tls(wire) => {
                 let plain_text = Some(Arc::new(Self::of_chain(wire, plain)?));
@@ -235,7 +243,7 @@ fn is_for(chain: &WireChain, transport: &str) -> bool {
 }
 
 fn inspects_tls(wire: &Wire) -> bool {
-    matches!(wire.listener_filters.as_slice(), [only] if only.name == "envoy.filters.listener.tls_inspector")
+    matches!(wire.listener_filters.as_slice(), [only] if only.name == TLS_INSPECTOR)
 }
 
 /// Reads the filters of a listener's filter chain: an HTTP connection manager, or a TCP proxy with the filters that
@@ -287,10 +295,10 @@ fn http(wire: &HttpConnectionManager) -> Result<FilterChain, Fault> {
             stat_prefix, route_specifier, http_filters, common_http_protocol_options, http_protocol_options,
             http2_protocol_options, max_request_headers_kb, normalize_path, merge_slashes,
             path_with_escaped_slashes_action, early_header_mutation_extensions, forward_client_cert_details,
-            upgrade_configs, access_log, tracing
+            set_current_client_cert_details, upgrade_configs, access_log, tracing
         ],
         ignores [
-            http1_safe_max_connection_duration, set_current_client_cert_details, local_reply_config, server_name,
+            http1_safe_max_connection_duration, local_reply_config, server_name,
             server_header_transformation, add_user_agent, via, generate_request_id, preserve_external_request_id,
             always_set_request_id_in_response, proxy_100_continue, drain_timeout, drain_timeout_jitter,
             delayed_close_timeout, access_log_options, access_log_flush_interval, flush_access_log_on_new_request,
@@ -317,6 +325,7 @@ fn http(wire: &HttpConnectionManager) -> Result<FilterChain, Fault> {
             ignores [allow_connect, hpack_table_size, initial_stream_window_size, initial_connection_window_size]
         );
     }
+    let has_chain = wire.set_current_client_cert_details.as_ref().is_some_and(|details| details.cert || details.chain);
     let forwarded = ForwardClientCertDetails::try_from(wire.forward_client_cert_details);
     for upgrade in &wire.upgrade_configs {
         refuse!(upgrade, filters);
@@ -345,6 +354,7 @@ fn http(wire: &HttpConnectionManager) -> Result<FilterChain, Fault> {
         dropped: dropped(wire)?,
         client_cert: match forwarded {
             Ok(ForwardClientCertDetails::Sanitize) => ClientCert::Drop,
+            Ok(ForwardClientCertDetails::SanitizeSet) if has_chain => ClientCert::SetWithChain,
             Ok(ForwardClientCertDetails::SanitizeSet) => ClientCert::Set,
             _ => return Err("forward_client_cert_details has to be SANITIZE or SANITIZE_SET".to_owned()),
         },

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, SocketAddr};
+use std::str::FromStr;
 
-use weft_proto::envoy::extension::network_inputs::{DestinationIpInput, DestinationPortInput};
+use weft_proto::envoy::extension::network_inputs::{DestinationIpInput, DestinationPortInput, ServerNameInput};
 use weft_proto::google::protobuf::StringValue;
 use weft_proto::xds::r#type::matcher::v3::Matcher;
 use weft_proto::xds::r#type::matcher::v3::matcher::matcher_tree::TreeType;
@@ -12,49 +13,72 @@ use weft_proto::{Any, Name};
 
 use crate::decode::{Fault, unpack};
 
-/// The names of filter chains by IP address.
+/// The names of filter chains.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct CalledAddresses(BTreeMap<IpAddr, Ports>);
+pub(crate) struct CalledAddresses {
+    /// By IP address, and then by port.
+    addresses: BTreeMap<IpAddr, Chains<u16>>,
+    /// For other addresses: by port, and then by the server name of TLS.
+    hosts: BTreeMap<u16, Chains<String>>,
+}
 
-/// The names of the filter chains for the ports of an address.
-#[derive(Clone, Debug, Default)]
-struct Ports {
-    by_number: BTreeMap<u16, String>,
+/// The names of the filter chains for the values of one input.
+#[derive(Clone, Debug)]
+struct Chains<K> {
+    by_value: BTreeMap<K, String>,
     others: Option<String>,
 }
 
 impl CalledAddresses {
     pub(crate) fn read(wire: Option<&Matcher>) -> Result<Self, Fault> {
         let Some(wire) = wire else { return Ok(Self::default()) };
-        if wire.on_no_match.is_some() {
-            return Err("the matcher of the filter chains has on_no_match".to_owned());
-        }
-        let by_address = exact::<DestinationIpInput>(wire)?.iter().map(|(ip, called)| {
-            let ip = ip.parse().map_err(|_| format!("the matcher of the filter chains has the address {ip:?}"))?;
-            Ok::<_, Fault>((ip, Ports::read(called)?))
-        });
-        by_address.collect::<Result<_, _>>().map(Self)
+        let hosts = match wire.on_no_match.as_ref().map(|others| &others.on_match) {
+            None => BTreeMap::new(),
+            Some(Some(on_match::OnMatch::Matcher(ports))) if ports.on_no_match.is_none() => {
+                parsed(exact::<DestinationPortInput>(ports)?, Chains::read::<ServerNameInput>)?
+            }
+            Some(_) => return Err("on_no_match of the filter chains can only match ports".to_owned()),
+        };
+        Ok(Self { addresses: parsed(exact::<DestinationIpInput>(wire)?, Chains::read::<DestinationPortInput>)?, hosts })
     }
 
-    /// The name of the filter chain for this address; `None`: the default one.
-    pub(crate) fn chain(&self, called: SocketAddr) -> Option<&str> {
-        let ports = self.0.get(&called.ip().to_canonical())?;
-        ports.by_number.get(&called.port()).or(ports.others.as_ref()).map(String::as_str)
+    /// Whether the filter chain for this address depends on the server name.
+    pub(crate) fn needs_server_name(&self, called: SocketAddr) -> bool {
+        self.hosts.get(&called.port()).is_some_and(|hosts| !hosts.by_value.is_empty())
+            && self.of_address(called).is_none()
+    }
+
+    /// The name of the filter chain for this address and server name; `None`: the default one.
+    pub(crate) fn chain(&self, called: SocketAddr, server_name: &str) -> Option<&str> {
+        self.of_address(called).or_else(|| self.hosts.get(&called.port())?.get(&server_name.to_ascii_lowercase()))
+    }
+
+    fn of_address(&self, called: SocketAddr) -> Option<&str> {
+        self.addresses.get(&called.ip().to_canonical())?.get(&called.port())
     }
 }
 
-impl Ports {
-    fn read(wire: &OnMatch) -> Result<Self, Fault> {
+impl<K: FromStr + Ord> Chains<K> {
+    fn read<Input: Name>(wire: &OnMatch) -> Result<Self, Fault> {
         let Some(on_match::OnMatch::Matcher(matcher)) = &wire.on_match else {
-            return Ok(Self { by_number: BTreeMap::new(), others: Some(chain(wire)?) });
+            return Ok(Self { by_value: BTreeMap::new(), others: Some(chain(wire)?) });
         };
-        let by_number = exact::<DestinationPortInput>(matcher)?.iter().map(|(port, called)| {
-            let port = port.parse().map_err(|_| format!("the matcher of the filter chains has the port {port:?}"))?;
-            Ok::<_, Fault>((port, chain(called)?))
-        });
         let others = matcher.on_no_match.as_deref().map(chain).transpose()?;
-        Ok(Self { by_number: by_number.collect::<Result<_, _>>()?, others })
+        Ok(Self { by_value: parsed(exact::<Input>(matcher)?, chain)?, others })
     }
+
+    fn get(&self, value: &K) -> Option<&str> {
+        self.by_value.get(value).or(self.others.as_ref()).map(String::as_str)
+    }
+}
+
+fn parsed<K: FromStr + Ord, V>(
+    map: &HashMap<String, OnMatch>,
+    read: fn(&OnMatch) -> Result<V, Fault>,
+) -> Result<BTreeMap<K, V>, Fault> {
+    let key =
+        |text: &String| text.parse().map_err(|_| format!("the matcher of the filter chains has the value {text:?}"));
+    map.iter().map(|(text, matched)| Ok((key(text)?, read(matched)?))).collect()
 }
 
 /// The map of a matcher that compares this part of the called address.
@@ -65,7 +89,7 @@ fn exact<Input: Name>(wire: &Matcher) -> Result<&HashMap<String, OnMatch>, Fault
     let input = tree.input.as_ref().and_then(|input| input.typed_config.as_ref());
     match &tree.tree_type {
         Some(TreeType::ExactMatchMap(map)) if input.is_some_and(is::<Input>) => Ok(&map.map),
-        _ => Err("the filter chains can only be matched by the exact address, and then by the exact port".to_owned()),
+        _ => Err("the filter chains can only be matched by the exact address, port and server name".to_owned()),
     }
 }
 

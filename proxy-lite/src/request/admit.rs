@@ -165,9 +165,12 @@ impl Caller {
 
     /// Evaluates the newest RBAC rules for the client.
     fn evaluate(&self, live: &Arc<ActiveListener>, http: &Http) -> CachedDecision {
-        let tells = http.settings.client_cert == ClientCert::Set;
-        let both = live.secured.as_ref().zip(self.peer.as_ref()).filter(|_| tells);
-        let forwarded_cert = both.map(|((_, own), peer)| peer.header(&own.own).into());
+        let both = live.secured.as_ref().zip(self.peer.as_ref());
+        let forwarded_cert = both.and_then(|((_, own), peer)| match http.settings.client_cert {
+            ClientCert::Drop => None,
+            ClientCert::Set => Some(peer.header(&own.own).into()),
+            ClientCert::SetWithChain => Some(peer.header_with_chain(&own.own).into()),
+        });
         let audited = http.routes.audit.as_ref().zip(self.peer.as_ref());
         let audited = audited.map_or(Verdict::Denied, |(audit, peer)| audit.of(&peer.id));
         CachedDecision { forwarded_cert, verdict: self.verdict(http), audited, judged_by: Some(Arc::clone(live)) }

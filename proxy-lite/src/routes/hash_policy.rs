@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::net::IpAddr;
 
 use twox_hash::XxHash64;
+use weft_names::CONSTANT_HASH_HEADER;
 use weft_proto::envoy::route::route_action::HashPolicy as Wire;
 use weft_proto::envoy::route::route_action::hash_policy::{Cookie as WireCookie, PolicySpecifier};
 
@@ -25,6 +26,8 @@ enum Hashed {
     Header(String),
     Cookie(Cookie),
     SourceIp,
+    /// The same hash for all requests.
+    Constant(u64),
     QueryParameter(String),
 }
 
@@ -49,7 +52,8 @@ impl HashPolicy {
         let hashed = match &wire.policy_specifier {
             Some(PolicySpecifier::Header(header)) => {
                 refuse!(header, regex_rewrite);
-                Hashed::Header(header.header_name.to_ascii_lowercase())
+                let name = header.header_name.to_ascii_lowercase();
+                name.strip_prefix(CONSTANT_HASH_HEADER).map(digest).map_or(Hashed::Header(name), Hashed::Constant)
             }
             Some(PolicySpecifier::Cookie(cookie)) => Hashed::Cookie(Cookie::read(cookie)),
             Some(PolicySpecifier::ConnectionProperties(properties)) if properties.source_ip => Hashed::SourceIp,
@@ -79,6 +83,7 @@ impl HashPolicy {
                     values.iter().fold(None, |seed, value| Some(XxHash64::oneshot(seed.unwrap_or(0), value)))
                 }
                 Hashed::QueryParameter(name) => query_parameter(request, name).map(digest),
+                Hashed::Constant(hash) => Some(*hash),
                 Hashed::SourceIp => source.map(|source| digest(source.to_canonical().to_string())),
                 Hashed::Cookie(wanted) => {
                     cookie(request, &wanted.name).filter(|value| !value.is_empty()).map(digest).or_else(|| {

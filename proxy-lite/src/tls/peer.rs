@@ -7,6 +7,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::rc::{Rc, Weak};
 use std::time::{Duration, SystemTime};
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use rustls::pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
@@ -78,6 +79,21 @@ impl Peer {
     pub(crate) fn header(&self, called: &Self) -> String {
         format!("By={};{}", value(&called.id), self.description)
     }
+
+    /// Like [`Self::header`], with the certificate and its chain as percent-encoded PEM, in the place where Envoy has them.
+    pub(crate) fn header_with_chain(&self, called: &Self) -> String {
+        let all: Vec<_> = self.chain.iter().map(encoded_pem).collect();
+        let (hash, rest) = self.description.split_once(';').unwrap_or_default();
+        let (own, chain) = (all.first().map_or("", String::as_str), all.concat());
+        format!("By={};{hash};Cert=\"{own}\";Chain=\"{chain}\";{rest}", value(&called.id))
+    }
+}
+
+fn encoded_pem(certificate: &CertificateDer<'_>) -> String {
+    // 48 bytes are a line of 64 characters.
+    let lines = Vec::from_iter(certificate.chunks(48).map(|line| BASE64_STANDARD.encode(line))).join("%0A");
+    let lines = lines.replace('+', "%2B").replace('/', "%2F").replace('=', "%3D");
+    format!("-----BEGIN%20CERTIFICATE-----%0A{lines}%0A-----END%20CERTIFICATE-----%0A")
 }
 
 fn uri<'a>(name: &GeneralName<'a>) -> Option<&'a str> {

@@ -36,6 +36,9 @@ const INSPECTION_MAX: Duration = Duration::from_millis(200);
 /// How long a client may take until its TLS handshake names a server, as in Envoy, and the largest handshake that is read
 /// for it.
 const FIRST_TLS_MAX: Duration = Duration::from_secs(15);
+
+/// How long an application may send nothing before its redirected connection counts as one without a server name.
+const SERVER_NAME_MAX: Duration = Duration::from_secs(1);
 const CLIENT_HELLO_MAX: usize = 16 << 10;
 /// The pause before an incomplete handshake is read again.
 const PEEK_AGAIN: Duration = Duration::from_millis(5);
@@ -85,10 +88,28 @@ fn start((accepted, assigned): (Accepted, Option<Assigned>), current: &ListenerH
     let pools = Rc::clone(&shared.pools);
     match accepted {
         Accepted::Tcp(stream, remote) => {
-            if current.get().is_some_and(|live| matches!(live.source, ConnectionSource::ServerNames(_))) {
-                spawn(shared, assigned, serve_named(stream, remote, current.clone(), shared.clone()));
-            } else if let Some((called, current)) = find_chain(&stream, current, shared) {
-                spawn(shared, assigned, serve_tcp(stream, remote, called, current.begun(), pools));
+            let Some(live) = current.get() else { return };
+            match &live.source {
+                ConnectionSource::Sources(sources) if !sources.contain(remote.ip()) => {}
+                ConnectionSource::Address | ConnectionSource::Sources(_) | ConnectionSource::Listener => {
+                    spawn(shared, assigned, serve_tcp(stream, remote, None, current.begun(), pools));
+                }
+                ConnectionSource::ServerNames(_) => {
+                    spawn(shared, assigned, serve_named(stream, remote, current.clone(), shared.clone()));
+                }
+                ConnectionSource::Redirected { chains, uses_tproxy } => {
+                    let called = match uses_tproxy {
+                        true => stream.local_addr().ok(),
+                        false => SockRef::from(&stream).original_dst_v4().ok().and_then(|called| called.as_socket()),
+                    };
+                    // A client that calls the listener itself would make the proxy call itself for ever.
+                    let Some(called) = called.filter(|called| NetAddr::Ip(*called) != live.address) else { return };
+                    if chains.needs_server_name(called) {
+                        spawn(shared, assigned, serve_host(stream, remote, called, current.clone(), shared.clone()));
+                    } else if let Some(chain) = find_chain(called, "", current, shared) {
+                        spawn(shared, assigned, serve_tcp(stream, remote, Some(called), chain.begun(), pools));
+                    }
+                }
             }
         }
         Accepted::Unix(stream) => {
@@ -97,28 +118,31 @@ fn start((accepted, assigned): (Accepted, Option<Assigned>), current: &ListenerH
     }
 }
 
-/// The listener for a new connection, with the address that the client has called if the kernel has redirected the
-/// connection. `None`: nobody can serve it.
+/// The listener for a connection that the kernel has redirected. `None`: nobody can serve it.
 fn find_chain(
-    stream: &TcpStream,
+    called: SocketAddr,
+    server_name: &str,
     current: &ListenerHandle,
     shared: &Shared,
-) -> Option<(Option<SocketAddr>, ListenerHandle)> {
+) -> Option<ListenerHandle> {
     let live = current.get()?;
-    let ConnectionSource::Redirected { chains, uses_tproxy } = &live.source else {
-        return Some((None, current.clone()));
-    };
-    let called = match uses_tproxy {
-        true => stream.local_addr().ok()?,
-        false => SockRef::from(stream).original_dst_v4().ok()?.as_socket()?,
-    };
-    // A client that calls the listener itself would make the proxy call itself for ever.
-    if NetAddr::Ip(called) == live.address {
-        return None;
+    let ConnectionSource::Redirected { chains, .. } = &live.source else { return None };
+    let Some(chain) = chains.chain(called, server_name) else { return Some(current.clone()) };
+    shared.chains.borrow().get(&config::Listener::of_chain_named(&live.name, chain)).cloned()
+}
+
+/// Serves a redirected connection to a port on which server names select filter chains.
+async fn serve_host(
+    stream: TcpStream,
+    remote: SocketAddr,
+    called: SocketAddr,
+    current: ListenerHandle,
+    shared: Shared,
+) {
+    let name = timeout(SERVER_NAME_MAX, server_name(&stream)).await.ok().flatten().unwrap_or_default();
+    if let Some(chain) = find_chain(called, &name, &current, &shared) {
+        serve_tcp(stream, remote, Some(called), chain.begun(), Rc::clone(&shared.pools)).await;
     }
-    let Some(chain) = chains.chain(called) else { return Some((Some(called), current.clone())) };
-    let chain = shared.chains.borrow().get(&config::Listener::of_chain_named(&live.name, chain)).cloned();
-    Some((Some(called), chain?))
 }
 
 /// Serves a new connection whose filter chain depends on the server name in the client's TLS handshake. Other connections

@@ -97,6 +97,7 @@ fn on_node(call: &Call, view: &StateView<'_>, form: Form) -> Result<Option<NodeS
     let mut services = catalog.node_services(&node.value.name);
     acl_filter.retain(&mut services, |service| access::service(service.value.name.as_str(), AccessLevel::Read));
     catalog.complete(&mut services, |service| service);
+    super::central::add_checks(call, view, &node.value.name, &mut services);
     retain(filter.as_ref(), &mut services, service_value);
     Ok(Some(NodeServices { node, services, form }))
 }

@@ -154,7 +154,7 @@ impl IntentionRequest {
         }
         for (field, namespace) in [("SourceNS", &self.source_ns), ("DestinationNS", &self.destination_ns)] {
             if !matches!(namespace.as_str(), "" | "default") {
-                faults.push(format!("{field}: only \"default\" is supported, not {namespace:?}"));
+                faults.push(format!("{field}: only \"default\" is supported, not {namespace:?}: Namespaces is a Consul Enterprise feature"));
             }
         }
         if action.is_none() {

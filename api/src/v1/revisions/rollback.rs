@@ -3,7 +3,7 @@
 use http::StatusCode;
 use weft_model::acl::AccessLevel;
 use weft_model::{Command, Reply, TxnError};
-use weft_state::history::{LaterChanges, Revision, RollbackError, Subject};
+use weft_state::history::{LaterChanges, Revision, RollbackError, Setting, Subject};
 
 use super::{Reader, find, permission};
 use crate::answer::{Answer, Outcome};
@@ -36,6 +36,9 @@ pub(crate) async fn rollback(mut call: Call) -> Outcome {
     }
     for change in &changes {
         call.require(&state, &permission(&change.subject, AccessLevel::Write))?;
+        if let Some(Setting::Entry(former)) = &change.before {
+            crate::v1::config_entry::check_destination(&call, &former.value)?;
+        }
     }
     let ops = state.rollback(&changes, later).map_err(|error| refused(&error))?;
     let after = state.with(&ops, weft_clock::now()).map_err(|errors| failed(&errors))?;

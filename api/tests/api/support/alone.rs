@@ -106,6 +106,10 @@ impl ProxyLedger for Alone {
         json!([{"ID": "web-sidecar-proxy"}])
     }
 
+    fn closing(&self, _: Arc<State>, _: Arc<State>) -> BoxFuture<'_, (Vec<ServiceImpact>, bool)> {
+        Box::pin(async { (Vec::new(), false) })
+    }
+
     fn impact(&self, _: Arc<State>, _: State) -> BoxFuture<'_, Result<Vec<ServiceImpact>, PlanRefused>> {
         Box::pin(async { Ok(Vec::new()) })
     }

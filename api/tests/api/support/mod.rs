@@ -110,7 +110,12 @@ impl Agent {
             read_indexes: Arc::clone(&read_indexes),
         });
         let agent = info(default_policy);
-        let scope = Scope { datacenter: agent.node.datacenter.clone(), default_policy, unsealer: None };
+        let scope = Scope {
+            datacenter: agent.node.datacenter.clone(),
+            default_policy,
+            unsealer: None,
+            dns_domains: Vec::new(),
+        };
         let host = Host {
             store: Arc::clone(&store),
             mesh: Arc::new(Mesh::new(scope)),

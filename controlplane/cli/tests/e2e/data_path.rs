@@ -1,9 +1,12 @@
 //! What users of Consul and Envoy expect from the data path.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 use weft_testkit::Program::{Envoy, Own};
 use weft_testkit::{
-    Agent, Backend, Failure, Http1, Paths, Protocol, SECOND, Scratch, Sidecar, callee, caller, free_port, raw, until_ok,
+    Agent, Backend, Failure, Http1, OwnProxy, Paths, Protocol, SECOND, Scratch, Sidecar, call_once, callee, caller,
+    free_port, raw, tcp, until, until_ok,
 };
 
 const HTTP_10: &str = "GET / HTTP/1.0\r\nhost: api\r\n\r\n";
@@ -151,4 +154,126 @@ async fn a_terminating_gateway_gets_only_the_calls_for_instances_without_a_sidec
         assert_eq!(Http1::to(port).get(path).await.unwrap().status, 200, "{path}");
     }
     assert!(outside.seen() > 0);
+}
+
+/// The names of the instances that answer some calls.
+async fn answering(port: u16, protocol: Protocol) -> Result<BTreeSet<String>, String> {
+    let mut names = BTreeSet::new();
+    for _ in 0..16 {
+        let answer = if matches!(protocol, Protocol::Tcp) { tcp(port).await? } else { call_once(port).await?.text() };
+        names.extend(answer.split([' ', ':']).next().map(str::to_owned));
+    }
+    Ok(names)
+}
+
+#[tokio::test]
+async fn source_ip_keeps_a_caller_on_one_instance() {
+    let paths = Paths::start().await;
+    for protocol in [Protocol::Http, Protocol::Tcp] {
+        let (service, mut instances) = (paths.service(protocol).await, Vec::new());
+        let balancer = json!({ "Policy": "ring_hash", "HashPolicies": [{ "SourceIP": true }] });
+        paths
+            .agent
+            .write_config(&json!({ "Kind": "service-resolver", "Name": service, "LoadBalancer": balancer }))
+            .await;
+        for name in ["one", "two", "three"] {
+            let backend =
+                if matches!(protocol, Protocol::Tcp) { Backend::tcp(name).await } else { Backend::http(name).await };
+            instances.push((paths.instance(&service, backend.port, &Own(1)).await, backend));
+        }
+        let mut names = BTreeSet::new();
+        for program in [Envoy, Own(1)] {
+            let (_caller, port) = paths.caller(&service, &program).await;
+            names.extend(answering(port, protocol).await.unwrap());
+        }
+        assert!(
+            names.len() == 1 && instances.iter().any(|(_, backend)| backend.seen() >= 32),
+            "{protocol:?}: {names:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn an_upstream_follows_its_prepared_query() {
+    let (scratch, mut running) = (Scratch::new(), Vec::new());
+    let agent = Agent::dev(&scratch).await;
+    for tag in ["blue", "green"] {
+        let backend = Backend::tcp(tag).await;
+        let mut instance = callee("db", tag, backend.port, free_port());
+        instance["Tags"] = json!([tag]);
+        agent.register(&instance).await;
+        running.push((Sidecar::own_sidecar_for(&scratch, &agent, tag).await, backend));
+    }
+    let query = |tag| json!({ "Name": "live", "Service": { "Service": "db", "Tags": [tag] } });
+    let id = agent.send("POST", "/v1/query", query("blue").to_string()).await.json()["ID"].as_str().unwrap().to_owned();
+    for own in [OwnProxy::Neither, OwnProxy::Both] {
+        let [of_query, of_service] = [free_port(), free_port()];
+        let upstreams = json!([
+            { "DestinationType": "prepared_query", "DestinationName": "live", "LocalBindPort": of_query },
+            { "DestinationName": "db", "LocalBindPort": of_service },
+        ]);
+        agent.register(&caller("web", free_port(), &upstreams)).await;
+        let _web = own.sidecar_for(&scratch, &agent, "web").await;
+        for tag in ["green", "blue"] {
+            agent.put(&format!("/v1/query/{id}"), &query(tag)).await;
+            for (port, wanted) in [(of_query, vec![tag]), (of_service, vec!["blue", "green"])] {
+                let is_wanted =
+                    async || answering(port, Protocol::Tcp).await.is_ok_and(|names| names.iter().eq(&wanted));
+                until(&format!("{wanted:?} answer"), 5 * SECOND, is_wanted).await;
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn checks_reach_an_application_through_its_sidecar() {
+    let (scratch, backend) = (Scratch::new(), Backend::http("api").await);
+    let agent = Agent::dev(&scratch).await;
+    agent.write_config(&json!({ "Kind": "proxy-defaults", "Name": "global", "Expose": { "Checks": true } })).await;
+    for (own, name) in [(OwnProxy::Neither, "web"), (OwnProxy::Both, "api")] {
+        // The application does not listen on this address.
+        let url = format!("http://127.0.0.2:{}/health?full", backend.port);
+        let mut service = callee(name, name, backend.port, free_port());
+        service["Check"] = json!({ "CheckID": name, "HTTP": url, "Interval": "1s" });
+        service["Address"] = "127.0.0.3".into();
+        agent.register(&service).await;
+        let _sidecar = own.sidecar_for(&scratch, &agent, name).await;
+        let output = async || agent.get("/v1/agent/checks").await[name]["Output"].to_string();
+        until("the check passes", 5 * SECOND, async || output().await.contains("200 OK Output: api GET /health")).await;
+    }
+}
+
+#[tokio::test]
+async fn consuls_defaults_apply_with_one_setting() {
+    let (paths, backend) = (Paths::start().await, Backend::of_heads().await);
+    for pair in [[Envoy, Envoy], [Own(1), Own(1)]] {
+        let path = paths.to(backend.port, Protocol::Http, &pair).await;
+        let route = json!({ "Match": { "HTTP": { "PathPrefix": "/v1/" } }, "Destination": { "PrefixRewrite": "/x-" } });
+        paths.agent.write_config(&json!({ "Kind": "service-router", "Name": path.service, "Routes": [route] })).await;
+        let denied = [json!({ "PathPrefix": "/admin" }), json!({ "Header": [{ "Name": "x-b", "Present": true }] })];
+        paths
+            .agent
+            .permit("*", &path.service, &json!(denied.map(|http| json!({ "Action": "deny", "HTTP": http }))))
+            .await;
+        for is_consul in [false, true] {
+            paths.agent.write_config(&json!({ "Kind": "mesh", "ConsulDefaults": is_consul })).await;
+            for (target, lines, of_weft, of_consul) in [
+                ("/a//b", "", "GET /a/b ", "GET /a//b "),
+                ("/v1/a", "", "GET /x-/a ", "GET /x-a "),
+                ("/g%2Fp", "", " 403 ", " 200 "),
+                ("/cart;id=1", "", " 403 ", " 200 "),
+                ("/x/../admin", "", " 403 ", " 403 "),
+                ("/", "x_a: 1\r\n", " 400 ", " 200 "),
+                (
+                    "/",
+                    "",
+                    ";Subject=",
+                    "%0A-----END%20CERTIFICATE-----%0A\";Chain=\"-----BEGIN%20CERTIFICATE-----%0AMII",
+                ),
+            ] {
+                let request = with_headers(lines).replacen('/', target, 1);
+                expect(path.port, &request, if is_consul { of_consul } else { of_weft }).await;
+            }
+        }
+    }
 }

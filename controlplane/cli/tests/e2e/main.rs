@@ -8,6 +8,7 @@ mod answers_agree;
 mod authorization;
 mod bad_input;
 mod bad_registration;
+mod changes;
 mod data_path;
 mod demo;
 mod edges;

@@ -98,11 +98,14 @@ async fn outside() -> u16 {
     port
 }
 
-/// Calls a URL as the application, and waits for this answer; an empty one: the call fails.
+/// Calls a URL with options of curl as the application, and waits for this answer; an empty one: the call fails.
 async fn until_answered(url: &str, wanted: &str) {
     until_ok(&format!("{url} answers {wanted:?}"), 5 * SECOND, async || {
         let mut curl = command("setpriv --clear-groups --reuid");
-        curl.arg(APPLICATION.to_string()).args(["curl", "-sS", "--max-time", "5", url]).stdin(Stdio::null());
+        curl.arg(APPLICATION.to_string())
+            .args(["curl", "-sS", "--max-time", "5"])
+            .args(url.split(' '))
+            .stdin(Stdio::null());
         let ended = tokio::task::spawn_blocking(move || curl.output().unwrap()).await.unwrap();
         let text = String::from_utf8_lossy(&ended.stdout);
         if text == wanted { Ok(()) } else { Err(format!("{text:?} {}", String::from_utf8_lossy(&ended.stderr))) }
@@ -210,4 +213,75 @@ async fn virtual_addresses_lead_to_services(own: OwnProxy, uses_tproxy: bool) {
     let only = json!({ "Kind": "mesh", "TransparentProxy": { "MeshDestinationsOnly": true } });
     agent.write_config(&only).await;
     until_answered(&outside, "").await;
+}
+
+#[tokio::test]
+async fn envoy_calls_destinations_through_a_gateway() {
+    destinations_pass_a_gateway(OwnProxy::Neither).await;
+}
+
+#[tokio::test]
+async fn wefts_proxy_calls_destinations_through_a_gateway() {
+    destinations_pass_a_gateway(OwnProxy::Both).await;
+}
+
+/// Nothing listens at the address that the application has for `localhost`, so only the gateway reaches that host.
+async fn destinations_pass_a_gateway(own: OwnProxy) {
+    if !in_own_network() {
+        return;
+    }
+    sh("ip link add here type veth peer name there");
+    sh(&format!("ip addr add {HERE}/24 dev here"));
+    sh("ip link set here up");
+    let (scratch, by_ip, by_host, by_tls) = (Scratch::new(), outside().await, Backend::http("host").await, free_port());
+    let (pem, issued) = (scratch.path().join("pem"), rcgen::generate_simple_self_signed(["localhost".into()]).unwrap());
+    std::fs::write(&pem, issued.cert.pem() + &issued.signing_key.serialize_pem()).unwrap();
+    std::fs::write(scratch.path().join("page"), "secure").unwrap();
+    let mut server = command(&format!("openssl s_server -quiet -WWW -cert pem -accept 127.0.0.1:{by_tls}"));
+    let _server = Process::start("tls", server.current_dir(scratch.path()), scratch.path());
+
+    let agent = Agent::dev(&scratch).await;
+    let cases = [
+        ("by-ip", "tcp", HERE, by_ip, format!("http://{HERE}:{by_ip}/"), ["outside", ""]),
+        (
+            "by-host",
+            "http",
+            "localhost",
+            by_host.port,
+            format!("--connect-to ::{HERE}: http://localhost:{}/", by_host.port),
+            ["host GET /", "RBAC: access denied"],
+        ),
+        (
+            "by-tls",
+            "tcp",
+            "localhost",
+            by_tls,
+            format!("-k --connect-to ::{HERE}: https://localhost:{by_tls}/page"),
+            ["secure", ""],
+        ),
+    ];
+    for (name, protocol, address, port, ..) in &cases {
+        let to = json!({ "Addresses": [address, "192.0.2.1"], "Port": port });
+        agent
+            .write_config(&json!({ "Kind": "service-defaults", "Name": name, "Protocol": protocol, "Destination": to }))
+            .await;
+    }
+    agent.write_config(&json!({ "Kind": "terminating-gateway", "Name": "out", "Services": [{ "Name": "*" }] })).await;
+    let config = json!({ "envoy_dns_discovery_type": "LOGICAL_DNS" });
+    agent
+        .write_config(&json!({ "Kind": "proxy-defaults", "Name": "global", "Mode": "transparent", "Config": config }))
+        .await;
+    agent.register(&weft_testkit::caller("web", free_port(), &json!([]))).await;
+    let gateway = weft_testkit::Sidecar::gateway(&scratch, &agent, "terminating", "out", free_port(), &[]).await;
+    gateway.wait_for("LOGICAL_DNS").await;
+    let _web = own.sidecar_for(&scratch, &agent, "web").await;
+    let flags =
+        format!("connect redirect-traffic --proxy-id web-sidecar-proxy --proxy-uid 0 --http-addr {}", agent.address());
+    assert_eq!(run(&Vec::from_iter(flags.split(' '))).await.code, 0);
+    for (name, .., url, [allowed, denied]) in &cases {
+        until_answered(url, allowed).await;
+        agent.intend("web", name, "deny").await;
+        until_answered(url, denied).await;
+    }
+    until_answered(&format!("http://{HERE}:{}/", outside().await), "outside").await;
 }

@@ -66,7 +66,7 @@ impl Peerings {
         if !self.has_listener {
             return Err(
                 "a server with --dev has no server port that a peer could dial: generate the token in the other \
-                        cluster, or use --server, --data-dir and --encrypt"
+                        cluster, or start this one with --encrypt"
                     .to_owned(),
             );
         }

@@ -61,7 +61,7 @@ impl Peerings {
             streams: Streams::default(),
             allowed_networks,
             is_enabled,
-            has_listener: !config.dev,
+            has_listener: config.has_server_port(),
         }
     }
 

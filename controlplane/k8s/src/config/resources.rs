@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use weft_model::config_entry::{ConfigEntry, ProxyDefaults, ServiceDefaults, TerminatingGateway};
+use weft_model::config_entry::{ConfigEntry, MESH_NAME, ProxyDefaults, ServiceDefaults, TerminatingGateway};
 
 use super::conditions::{Conditions, Fault};
 use super::entries::{Entries, WantedEntry};
@@ -91,7 +91,9 @@ fn entry(settings: &Settings, cluster: &Cluster, kind: &CustomKind, object: &Obj
     }
     // A terminating gateway gets the identities of its services.
     let linked = entry.document::<TerminatingGateway>().into_iter().flat_map(|gateway| &gateway.services);
-    for name in std::iter::once(entry.name()).chain(linked.map(|service| service.name.as_str())) {
+    // A Destination concerns the calls of all transparent proxies.
+    let mesh = entry.document::<ServiceDefaults>().filter(|it| it.destination.is_some()).map(|_| MESH_NAME);
+    for name in std::iter::once(entry.name()).chain(mesh).chain(linked.map(|service| service.name.as_str())) {
         may_use(namespace, name).map_err(Fault::with("NameNotAllowed"))?;
     }
     Ok(entry)

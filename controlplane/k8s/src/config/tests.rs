@@ -77,7 +77,12 @@ impl Planned {
 
     /// The routes of a service.
     pub(crate) fn routes(&self, service: &str) -> Vec<Route> {
-        let mesh = Mesh::new(Scope { datacenter: "dc1".into(), default_policy: DefaultPolicy::Deny, unsealer: None });
+        let mesh = Mesh::new(Scope {
+            datacenter: "dc1".into(),
+            default_policy: DefaultPolicy::Deny,
+            unsealer: None,
+            dns_domains: Vec::new(),
+        });
         mesh.chain(&StateView::new(&self.state), &service.into()).value.requests.as_ref().unwrap().routes.clone()
     }
 

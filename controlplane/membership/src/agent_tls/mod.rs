@@ -80,7 +80,7 @@ pub fn server_tls(config: &Config, raft_id: u64, alone: bool) -> anyhow::Result<
         Source::Issued(issuer) => (Source::Issued(issuer), role.with_any_raft_id()),
     };
     Ok(PeerTls {
-        is_lasting: !is_random(config, alone) || kept_secret_file(config).is_some(),
+        is_lasting: !is_random(config, alone) || config.is_consul,
         ..PeerTls::new(source, others, config, ALPN)?
     })
 }
@@ -145,9 +145,8 @@ fn source(config: &Config, alone: bool, given: &Role, issued: &Role) -> anyhow::
 
 /// Whether a server has a random join secret, because nothing says that another agent will connect to it.
 fn is_random(config: &Config, alone: bool) -> bool {
-    let is_secondary = config.federation.primary.as_ref().is_some_and(|primary| *primary != config.node.datacenter);
     let has_trust = config.security.encrypt.is_some() || config.security.certificates.is_some();
-    alone && !has_trust && !is_secondary && config.federation.addresses().next().is_none()
+    alone && !has_trust && !config.is_secondary() && config.federation.addresses().next().is_none()
 }
 
 /// The file for a random join secret. Consul accepts peers without any secret, and they verify the server after a restart.

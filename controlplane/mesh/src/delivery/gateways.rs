@@ -8,6 +8,7 @@ use weft_model::config_entry::{ApiGateway, HttpRoute, HttpRouteMatch, HttpRouteR
 use weft_model::names::WILDCARD;
 
 use super::{GATEWAY_KINDS, GatewayRule, Listener, Router, Table};
+use crate::defaults::Defaults;
 use crate::gateway::{self, BoundListener, hosts};
 use crate::plan::TokenRequirement;
 use crate::routing::{Action, Routing, http_route};
@@ -74,7 +75,7 @@ fn of_http_listeners(router: &Router<'_>, listeners: &[BoundListener<'_>]) -> Ve
                 for found in rule.effective_matches() {
                     let routing = of_match(router, (route, position), (rule, found));
                     for host in gateway::domains(listener, route) {
-                        let rank = (http_route::precedence(found), origin.tokens.is_empty());
+                        let rank = (http_route::precedence(found, Defaults::of(router.view)), origin.tokens.is_empty());
                         by_host.entry((listener.port, host)).or_default().push((rank, routing.clone(), origin.clone()));
                     }
                 }
@@ -123,7 +124,7 @@ fn of_match(
     let services: Vec<_> = callable.iter().map(|(service, routing)| (*service, &**routing)).collect();
     let name = format!("{}[{position}]", route.name);
     Routing {
-        routes: http_route::routes(&name, (rule, found), &services, false, &mut Vec::new()),
+        routes: http_route::routes(&name, (rule, found), &services, false, Defaults::of(router.view), &mut Vec::new()),
         targets: services.iter().flat_map(|(_, routing)| routing.targets.clone()).collect(),
     }
 }

@@ -116,7 +116,12 @@ impl<'a> Router<'a> {
     }
 
     pub(crate) fn in_datacenter(view: &'a StateView<'a>, datacenter: Datacenter) -> Self {
-        let mesh = Mesh::new(Scope { datacenter, default_policy: DefaultPolicy::Deny, unsealer: None });
+        let mesh = Mesh::new(Scope {
+            datacenter,
+            default_policy: DefaultPolicy::Deny,
+            unsealer: None,
+            dns_domains: Vec::new(),
+        });
         Self {
             view,
             mesh,

@@ -32,6 +32,7 @@ const CHECKS: &[Check] = &[
     token_locations,
     certificate_keys,
     assertions,
+    new_listeners,
     super::restrictions::of_entry,
 ];
 
@@ -59,6 +60,18 @@ type Found = (&'static str, String, String);
 
 fn sentence_if(is_concerned: bool, sentence: &str) -> Vec<String> {
     Vec::from_iter(is_concerned.then(|| sentence.to_owned()))
+}
+
+fn new_listeners(_: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
+    let own = entry.document::<ServiceDefaults>();
+    let exposes =
+        own.is_some_and(|it| it.expose.checks) || entry.document::<ProxyDefaults>().is_some_and(|it| it.expose.checks);
+    let has_destination = own.is_some_and(|it| it.destination.is_some());
+    [
+        sentence_if(exposes, "Expose.Checks has an effect: sidecars get a listener for each check"),
+        sentence_if(has_destination, "Destination has an effect: the listeners of all transparent proxies change"),
+    ]
+    .concat()
 }
 
 fn authorizers(_: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {

@@ -26,6 +26,8 @@ pub struct ClusterId {
     pub is_member: bool,
     /// The place whose nearest endpoints get the requests; `None`: all endpoints do.
     pub near: Option<Locality>,
+    /// The address of a caller whose connections all go to one endpoint, which a hash of the address chooses.
+    pub source: Option<Arc<str>>,
     /// The mesh gateways that are the endpoints of the cluster.
     pub gateway: GatewayMode,
 }
@@ -77,8 +79,11 @@ pub(super) struct UpstreamPolicy {
     pub(super) keeps_header_case: bool,
     /// Whether sidecars call a service of the protocol `http` with HTTP/2.
     pub(super) uses_http2: bool,
-    /// Whether the plain names of clusters are taken: terminating and mesh gateways use them for their own clusters.
+    /// Whether the plain names of clusters are taken: terminating and mesh gateways use them for their own clusters,
+    /// and those of a prepared query belong to its service.
     pub(super) is_customized: bool,
+    /// See [`ClusterId::source`].
+    pub(super) source: Option<Arc<str>>,
     /// The targets in other datacenters and at peers.
     pub(super) remote: BTreeMap<Target, RemoteTarget>,
 }
@@ -138,12 +143,19 @@ pub struct OutlierDetection {
 impl ClusterId {
     /// The id of a cluster that is not customized.
     pub(super) fn plain(target: Target) -> Self {
-        Self { target, customization: String::new(), is_member: false, near: None, gateway: GatewayMode::None }
+        Self {
+            target,
+            customization: String::new(),
+            is_member: false,
+            near: None,
+            source: None,
+            gateway: GatewayMode::None,
+        }
     }
 
     /// The parts of the id that are in the name of the cluster.
     fn without_place(&self) -> Self {
-        Self { near: None, gateway: GatewayMode::None, ..self.clone() }
+        Self { near: None, source: None, gateway: GatewayMode::None, ..self.clone() }
     }
 
     /// The name of the cluster in proxies.
@@ -196,6 +208,7 @@ impl UpstreamPolicy {
             target: target.clone(),
             customization: customization.to_owned(),
             is_member,
+            source: self.source.clone(),
             near: locality.filter(|_| policy.is_local_first).cloned(),
             gateway: self.remote.get(target).map(|remote| remote.gateway).unwrap_or_default(),
         };

@@ -1,13 +1,16 @@
 //! HTTP paths of the application that anybody can call through the sidecar, without a certificate: for health checks
 //! and metrics.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use weft_model::catalog::{ExposePath, Proxy};
+use weft_model::catalog::{ExposePath, Proxy, Service};
 use weft_model::config_entry::Protocol;
+use weft_state::StateView;
 
-use super::{Part, Plan};
+use super::{ListenerForm, Part, Plan};
+use crate::Mesh;
 use crate::address::{Bind, Local};
 
 /// A listener for one path. It answers requests for other paths with status 404.
@@ -20,10 +23,19 @@ pub struct ExposedPath {
     pub protocol: Protocol,
     /// The address of the application.
     pub local: Local,
+    pub form: ListenerForm,
+    /// The addresses from which clients may connect, besides loopback; `None`: all.
+    pub sources: Option<BTreeSet<IpAddr>>,
 }
 
 /// Adds the listeners of the exposed paths to the plan of a proxy. `proxy` is the effective configuration.
-pub(super) fn add(plan: &mut Plan, proxy: &Proxy) {
+pub(super) fn add(
+    plan: &mut Plan,
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    (sidecar, proxy): (&Service, &Proxy),
+    form: ListenerForm,
+) {
     // The listeners have the IP address of the public listener.
     let public = plan.parts.iter().find_map(|part| {
         let Part::Inbound(inbound) = part.inner() else { return None };
@@ -34,16 +46,40 @@ pub(super) fn add(plan: &mut Plan, proxy: &Proxy) {
         Some(Bind::Pipe { .. }) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
         None => return,
     };
-    for path in &proxy.expose.paths {
+    let mut paths: Vec<_> = proxy.expose.paths.iter().map(|path| (path.clone(), None)).collect();
+    if proxy.expose.checks {
+        paths.extend(of_checks(plan, mesh, view, sidecar));
+    }
+    for (path, sources) in paths {
         let about = format!("exposed path {}", path.path);
-        match exposed(path, proxy, ip).and_then(|exposed| plan.check_bind(&exposed.bind).map(|()| exposed)) {
-            Ok(exposed) => drop(plan.parts.insert(Part::Exposed(Arc::new(exposed)))),
+        match exposed(&path, proxy, ip, form).and_then(|exposed| plan.check_bind(&exposed.bind).map(|()| exposed)) {
+            Ok(exposed) => drop(plan.parts.insert(Part::Exposed(Arc::new(ExposedPath { sources, ..exposed })))),
             Err(reason) => plan.notice(about, format!("{reason}; the path is not exposed")),
         }
     }
 }
 
-fn exposed(path: &ExposePath, proxy: &Proxy, ip: IpAddr) -> Result<ExposedPath, String> {
+/// The paths of the application's checks, which only the machine of the agent may call.
+fn of_checks(
+    plan: &mut Plan,
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    sidecar: &Service,
+) -> Vec<(ExposePath, Option<BTreeSet<IpAddr>>)> {
+    let node = view.node(&plan.proxy.node);
+    let addresses = node.iter().map(|node| &node.value.address).chain([&sidecar.address]);
+    let sources: BTreeSet<IpAddr> = addresses.filter_map(|address| address.parse().ok()).collect();
+    let mut paths = Vec::new();
+    for exposed in mesh.exposed_checks(view, &plan.proxy.node).value.iter().filter(|it| it.sidecar == sidecar.id) {
+        match exposed.path.clone() {
+            Ok(path) => paths.push((path, Some(sources.clone()))),
+            Err(why) => plan.notice(format!("check {}", exposed.check), format!("{why}; the check is not exposed")),
+        }
+    }
+    paths
+}
+
+fn exposed(path: &ExposePath, proxy: &Proxy, ip: IpAddr, form: ListenerForm) -> Result<ExposedPath, String> {
     if path.listener_port == 0 {
         return Err("ListenerPort is not set".into());
     }
@@ -60,5 +96,7 @@ fn exposed(path: &ExposePath, proxy: &Proxy, ip: IpAddr) -> Result<ExposedPath, 
         path: path.path.clone(),
         protocol: if path.protocol == "http2" { Protocol::Http2 } else { Protocol::Http },
         local: Local::Tcp { host: host.to_owned(), port },
+        form,
+        sources: None,
     })
 }

@@ -9,11 +9,13 @@ use weft_model::config_entry::Protocol;
 use weft_state::StateView;
 
 use super::filters::Extensions;
+use super::raised_limits::TCP_IDLE_MS;
 use super::{
     Authorizer, ConnectionFilter, ExtensionFilterRef, ListenerForm, Listeners, OtlpLog, Part, Plan, RateLimits,
     SharedLimit, Tokens, Tracing, extensions, keeps_header_case,
 };
 use crate::address::{Bind, Local};
+use crate::defaults::Defaults;
 use crate::no_effect::EXACT;
 use crate::opaque::Opaque;
 use crate::restrictions::limits;
@@ -59,6 +61,8 @@ pub struct Inbound {
     pub tracing: Option<Tracing>,
     /// The log index of the last cut of the service's connections; 0 if there was none.
     pub cut: u64,
+    /// Whether the allowed callers of a TCP service may be resources of their own.
+    pub has_separate_callers: bool,
     /// `None` for a sidecar.
     pub linked: Option<Linked>,
 }
@@ -156,12 +160,16 @@ fn add_listener(
                     logs: filters.logs.clone(),
                     tracing: listeners.tracing.clone(),
                     cut: view.last_cut(&inbound.service),
-                    ..inbound
+                    ..with_defaults(inbound, Defaults::of(view))
                 },
             );
             // The user's JSON replaces only the listener and the cluster of the default port, not those of named ports.
             let mut custom = |key| if port.is_empty() { config.text(key, &mut plan.notices) } else { None };
             let (listener, cluster) = (custom("envoy_public_listener_json"), custom("envoy_local_cluster_json"));
+            // The name of a filter chain of the user would not change with a revocation.
+            let is_own = listener.is_none() && listeners.extensions.patches.is_empty();
+            let inbound =
+                Inbound { has_separate_callers: is_own && inbound.form.separates_callers(inbound.protocol), ..inbound };
             plan.parts.insert(extensions::replaced(Part::Inbound(Arc::new(inbound)), listener));
             plan.parts.insert(extensions::replaced(Part::LocalApp(Arc::new(app)), cluster));
         }
@@ -184,7 +192,18 @@ pub(super) fn of_linked(
     limits::LINKED.check(&proxy.config, inbound.protocol)?;
     let defaults = view.service_defaults(service.as_str()).unwrap_or_default();
     let max_age_ms = Some(millis(defaults.max_connection_age)).filter(|ms| *ms > 0);
-    Ok((Inbound { max_age_ms, cut: view.last_cut(service), ..inbound }, max_connections(&config, notices)))
+    Ok((
+        Inbound { max_age_ms, cut: view.last_cut(service), ..with_defaults(inbound, Defaults::of(view)) },
+        max_connections(&config, notices),
+    ))
+}
+
+/// In Consul, `local_idle_timeout_ms` is meant for HTTP, so with its defaults the value closes no TCP connection sooner.
+fn with_defaults(mut inbound: Inbound, defaults: Defaults) -> Inbound {
+    if defaults.are_consuls() && !inbound.protocol.is_http() {
+        inbound.idle_timeout_ms.take_if(|ms| (1..TCP_IDLE_MS).contains(ms));
+    }
+    inbound
 }
 
 /// Adds the settings of the filters to the plan, and returns the listener with these filters.
@@ -312,6 +331,7 @@ fn listener(
         logs: Vec::new(),
         tracing: None,
         cut: 0,
+        has_separate_callers: false,
         linked: None,
     }
 }

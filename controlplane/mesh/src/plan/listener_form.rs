@@ -15,7 +15,8 @@ pub enum ListenerForm {
     Uniform,
     /// Uniform listeners that also report refused calls to the agent, name the rule in their replies, and can be tapped.
     Reporting,
-    /// Reporting listeners that also accept HTTP/1.0 and offers of TLS, and have the raised limits of their upstreams.
+    /// Reporting listeners that also accept HTTP/1.0 and offers of TLS, and have the raised limits of their upstreams. They
+    /// stay the same when the default access log or the header with the caller's identity is turned on or off.
     Tolerant,
     /// The listeners of weft's own proxy: as needed, and reporting.
     OwnProxy,
@@ -44,6 +45,12 @@ impl ListenerForm {
     #[must_use]
     pub const fn reports(self) -> bool {
         matches!(self, Self::Reporting | Self::Tolerant | Self::OwnProxy)
+    }
+
+    /// Whether a listener with this protocol stays the same when intentions allow a new caller. HTTP listeners have their
+    /// intentions in the route table anyway.
+    pub(super) const fn separates_callers(self, protocol: Protocol) -> bool {
+        matches!((self, protocol), (Self::Tolerant, Protocol::Tcp))
     }
 
     /// The protocol for which a listener has filters and options, if its service has the protocol `of_service`.

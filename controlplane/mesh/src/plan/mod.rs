@@ -8,6 +8,7 @@
 
 mod authorizer;
 mod cluster;
+mod destinations;
 mod exposed;
 mod extensions;
 mod filters;
@@ -44,6 +45,7 @@ use filters::Extensions;
 
 pub use authorizer::{AuthorizationService, Authorizer, CheckHeaders, LocalAuthorizer};
 pub use cluster::{AggregateCluster, Cluster, ClusterId, ConnectionPool, Limits, OutlierDetection, RetryBudget};
+pub use destinations::CalledHosts;
 pub use exposed::ExposedPath;
 pub use extensions::{Extension, ExtensionFilterRef, ExtensionKind, ExtensionSettings, HeaderProcessor, PatchedPart};
 pub use filters::ConnectionFilter;
@@ -154,6 +156,7 @@ struct Listeners {
     tracing: Option<Tracing>,
     extensions: Extensions,
     raised: RaisedLimits,
+    is_sidecar: bool,
 }
 
 /// Plans the configuration of a sidecar or gateway with listeners of this form. `None` if the instance does not exist or
@@ -202,6 +205,7 @@ fn sidecar(mut plan: Plan, mesh: &Mesh, view: &StateView<'_>, service: &Service,
         tracing: telemetry::add_tracing(&mut plan, &Opaque::new(&format!("proxy {id}"), [&effective.config])),
         extensions: filters::of_sidecar(&mut plan, mesh, view, (service, &effective), form),
         raised: RaisedLimits::of(&effective.config),
+        is_sidecar: true,
     };
     inbound::add(&mut plan, view, service, &effective, &listeners);
     for (registered, upstream) in config.upstreams.iter().zip(&effective.upstreams) {
@@ -219,7 +223,7 @@ fn sidecar(mut plan: Plan, mesh: &Mesh, view: &StateView<'_>, service: &Service,
     if effective.is_transparent() {
         transparent::add(&mut plan, mesh, view, service, &effective, &listeners);
     }
-    exposed::add(&mut plan, &effective);
+    exposed::add(&mut plan, mesh, view, (service, &effective), form);
     peers::add_callers(&mut plan, mesh, view);
     let patches = &listeners.extensions.patches;
     if !patches.is_empty() {

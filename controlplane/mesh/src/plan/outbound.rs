@@ -13,15 +13,20 @@ use weft_state::StateView;
 use super::cluster::UpstreamPolicy;
 use super::{
     ClusterId, ConnectionFilter, ConnectionPool, ExtensionFilterRef, HealthCheck, HealthRequest, Limits, ListenerForm,
-    Listeners, OtlpLog, OutlierDetection, Part, Plan, RaisedLimits, RetryBudget, Tracing, extensions,
+    Listeners, OtlpLog, OutlierDetection, Part, Plan, ProxyId, RaisedLimits, RetryBudget, Tracing, extensions,
     keeps_header_case, peers, remote_targets,
 };
 use crate::address::Bind;
+use crate::chain::Chain;
+use crate::defaults::Defaults;
 use crate::no_effect::EXACT;
 use crate::opaque::Opaque;
 use crate::restrictions::limits;
 use crate::routing::Routing;
-use crate::{Mesh, Notice, effective, names};
+use crate::{Mesh, Notice, effective, names, queries};
+
+/// Envoy's default for the share of the endpoints that outlier detection may eject.
+const CONSUL_EJECTION_PERCENT: u32 = 10;
 
 /// The listener of an upstream, to which the local application connects.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -45,6 +50,8 @@ pub struct Outbound {
     pub connection_filters: Vec<ConnectionFilter>,
     /// Balance connections evenly across the proxy's worker threads.
     pub balance: bool,
+    /// Whether a hash of the client's address chooses the endpoint of a TCP connection.
+    pub hashes_source: bool,
     /// The access logs that the user added.
     pub logs: Vec<OtlpLog>,
     pub tracing: Option<Tracing>,
@@ -107,21 +114,50 @@ pub(super) fn prepare(
     upstream: &Upstream,
     bind: Bind,
 ) -> Result<(Outbound, Vec<Part>), String> {
-    let datacenter = if upstream.datacenter.is_empty() { &mesh.scope().datacenter } else { &upstream.datacenter };
-    let (own, at_peer);
-    let chain = if upstream.destination_peer.is_empty() {
-        own = mesh.chain_in(view, &upstream.destination_name, datacenter);
+    let (own, derived);
+    let chain = if upstream.destination_type == DestinationType::PreparedQuery {
+        let (target, failover) = queries::targets(view, &mesh.scope().datacenter, upstream)?;
+        own = mesh.chain(view, &target.service);
+        derived = own.value.to(target, failover);
+        &derived
+    } else if upstream.destination_peer.is_empty() {
+        own = mesh.chain_in(view, &upstream.destination_name, datacenter(mesh, upstream));
         &own.value
     } else {
-        at_peer = crate::peers::chain(view, datacenter, upstream);
-        &at_peer
+        derived = crate::peers::chain(view, datacenter(mesh, upstream), upstream);
+        &derived
     };
+    prepare_chain(plan, mesh, view, about, listeners, (upstream, names::upstream(upstream), chain), bind)
+}
+
+fn datacenter<'a>(mesh: &'a Mesh, upstream: &'a Upstream) -> &'a Datacenter {
+    if upstream.datacenter.is_empty() { &mesh.scope().datacenter } else { &upstream.datacenter }
+}
+
+/// The address of a sidecar's machine or pod.
+fn own_address(view: &StateView<'_>, proxy: &ProxyId) -> String {
+    let own = view.own_service(&proxy.node, &proxy.id).map(|it| it.value.address.clone()).filter(|it| !it.is_empty());
+    own.or_else(|| view.node(&proxy.node).map(|node| node.value.address.clone())).unwrap_or_default()
+}
+
+/// Like [`prepare`], for an upstream with this name and discovery chain.
+pub(super) fn prepare_chain(
+    plan: &mut Plan,
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    about: &str,
+    listeners: &Listeners,
+    (upstream, name, chain): (&Upstream, String, &Chain),
+    bind: Bind,
+) -> Result<(Outbound, Vec<Part>), String> {
     plan.of_entries.extend(chain.notices.iter().cloned());
     let mut notices = Vec::new();
     let config = Opaque::new(about, [&upstream.config]);
-    let keeps_header_case = keeps_header_case(view, &upstream.destination_name);
-    let uses_http2 =
-        !keeps_header_case && upstream.destination_peer.is_empty() && uses_http2(view, &upstream.destination_name);
+    // The upstream may have the name of a prepared query.
+    let service =
+        chain.compiled.as_ref().map_or_else(|_| upstream.destination_name.clone(), |it| (&it.service_name).into());
+    let keeps_header_case = keeps_header_case(view, &service);
+    let uses_http2 = !keeps_header_case && upstream.destination_peer.is_empty() && uses_http2(view, &service);
     let mut policy = UpstreamPolicy { keeps_header_case, uses_http2, ..policy(&config, &mut notices) };
     let is_possible = |check: &HealthCheck| match &check.request {
         HealthRequest::Connect => true,
@@ -152,9 +188,19 @@ pub(super) fn prepare(
         policy.cluster_json = None;
     }
     plan.notices.append(&mut notices);
-    let (routing, name, filters) = (routing?, names::upstream(upstream), &listeners.extensions.outbound);
+    let (mut routing, filters) = (routing?, &listeners.extensions.outbound);
     limits::UPSTREAM.check(&upstream.config, policy.protocol)?;
     filters.check(policy.protocol)?;
+    let has_source_ip = routing.has_source_ip();
+    if has_source_ip && listeners.is_sidecar {
+        let address = own_address(view, &plan.proxy);
+        routing = Arc::new(routing.with_source(&address));
+        policy.source = (!policy.protocol.is_http()).then(|| address.into());
+    }
+    if Defaults::of(view).are_consuls() && routing.targets.values().all(|to| to.failover.is_empty()) {
+        policy.outliers.max_ejection_percent.get_or_insert(CONSUL_EJECTION_PERCENT);
+    }
+    policy.is_customized = upstream.destination_type == DestinationType::PreparedQuery;
     policy.remote = remote_targets::targets(mesh, view, &plan.proxy, upstream, &routing);
     let (customization, mut parts) = policy.clusters(&name, &routing, plan, view);
     let is_for_own_proxy = listeners.form == ListenerForm::OwnProxy;
@@ -162,7 +208,7 @@ pub(super) fn prepare(
     let cluster = (!policy.protocol.is_http()).then(|| table.routing.targets.keys().next()).flatten();
     let of_pool = RaisedLimits { tcp_idle_ms: policy.pool.idle_ms, ..RaisedLimits::default() };
     // The routes do not count, because a change of them must not replace the listener.
-    let of_service = RaisedLimits::of(&effective::central_config(view, upstream.destination_name.as_str()));
+    let of_service = RaisedLimits::of(&effective::central_config(view, service.as_str()));
     let outbound = Outbound {
         name,
         raised: listeners.raised.max_with(of_service).max_with(of_pool).in_form(listeners.form),
@@ -170,7 +216,7 @@ pub(super) fn prepare(
         form: listeners.form,
         bind,
         stat_prefix: match upstream.destination_peer.as_str() {
-            "" => stats::upstream_prefix(upstream.destination_name.as_str(), datacenter.as_str()),
+            "" => stats::upstream_prefix(upstream.destination_name.as_str(), datacenter(mesh, upstream).as_str()),
             peer => stats::upstream_prefix(upstream.destination_name.as_str(), peer),
         },
         cluster: cluster.map(|target| table.cluster(target)),
@@ -179,6 +225,7 @@ pub(super) fn prepare(
         extensions: if policy.protocol.is_http() { filters.http.clone() } else { Vec::new() },
         connection_filters: filters.of_connections(policy.protocol),
         balance,
+        hashes_source: has_source_ip && !listeners.is_sidecar && listeners.form == ListenerForm::Tolerant,
         logs: filters.logs.clone(),
         tracing: listeners.tracing.clone(),
     };
@@ -274,9 +321,6 @@ fn reachable(upstream: &Upstream, mesh: &Mesh, view: &StateView<'_>) -> Result<(
     if upstream.destination_name.is_empty() {
         return Err("DestinationName is not set".into());
     }
-    if upstream.destination_type == DestinationType::PreparedQuery {
-        return Err("prepared queries are not supported yet".into());
-    }
     if !upstream.destination_peer.is_empty() && view.peer(&upstream.destination_peer).is_none() {
         return Err(format!("peer {:?} is unknown", upstream.destination_peer));
     }
@@ -359,6 +403,7 @@ fn policy(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> UpstreamPolicy {
         keeps_header_case: false,
         uses_http2: false,
         is_customized: false,
+        source: None,
         remote: BTreeMap::new(),
     }
 }

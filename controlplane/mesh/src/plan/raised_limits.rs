@@ -8,7 +8,7 @@ use crate::opaque::Opaque;
 
 /// Envoy's defaults.
 const HEADERS_KB: u32 = 60;
-const TCP_IDLE_MS: u64 = 3_600_000;
+pub(super) const TCP_IDLE_MS: u64 = 3_600_000;
 
 /// The limits of an upstream's listener that exceed the defaults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

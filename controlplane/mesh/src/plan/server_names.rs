@@ -7,7 +7,7 @@ use std::sync::Arc;
 use weft_model::catalog::Upstream;
 use weft_state::StateView;
 
-use super::{Listeners, Outbound, Part, Plan, outbound};
+use super::{ListenerForm, Listeners, Outbound, Part, Plan, outbound};
 use crate::Mesh;
 use crate::address::Bind;
 
@@ -15,6 +15,7 @@ use crate::address::Bind;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServerNameListener {
     pub bind: Bind,
+    pub form: ListenerForm,
     /// For the name of each upstream: the server names (SNI) that select it, and the upstream's filters and cluster.
     pub upstreams: BTreeMap<String, (BTreeSet<String>, Arc<Outbound>)>,
 }
@@ -40,8 +41,11 @@ pub(super) fn add(
     if known.is_none() {
         plan.check_bind(&bind)?;
     }
-    let mut listener =
-        known.as_deref().cloned().unwrap_or_else(|| ServerNameListener { bind, upstreams: BTreeMap::new() });
+    let mut listener = known.as_deref().cloned().unwrap_or_else(|| ServerNameListener {
+        bind,
+        form: listeners.form,
+        upstreams: BTreeMap::new(),
+    });
     let names = upstream.server_names();
     let of_others = listener.upstreams.values().flat_map(|(names, _)| names);
     if let Some(name) = of_others.into_iter().find(|name| names.contains(name.as_str())) {

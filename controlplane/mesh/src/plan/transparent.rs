@@ -9,13 +9,13 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use weft_model::catalog::{DestinationType, Proxy, Service, Upstream};
-use weft_model::config_entry::{Kind, Protocol, ServiceDefaults};
+use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::{Target, protocol};
 use weft_model::intention::{Action, DefaultPolicy, Rule};
 use weft_model::{ServiceName, Topic};
 use weft_state::{MeshDestination, StateView};
 
-use super::{Listeners, Outbound, Part, Plan, outbound};
+use super::{CalledHosts, ListenerForm, Listeners, Outbound, Part, Plan, destinations, outbound};
 use crate::address::Bind;
 use crate::delivery::CHAIN_KINDS;
 use crate::{Mesh, authz, effective};
@@ -27,13 +27,16 @@ const REFUSED: &str = "refused";
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TransparentListener {
     pub bind: Bind,
+    pub form: ListenerForm,
     /// Whether connections arrive by TPROXY.
     pub uses_tproxy: bool,
     /// The filter chains by name.
     pub chains: BTreeMap<String, TransparentChain>,
     /// The filter chains by the address that the application has called.
     pub addresses: BTreeMap<IpAddr, CalledAddress>,
-    /// Where connections to other addresses go.
+    /// For other addresses: the filter chains of host names, by the called port.
+    pub hosts: BTreeMap<u16, CalledHosts>,
+    /// Where all other connections go.
     pub others: Passthrough,
 }
 
@@ -85,6 +88,8 @@ pub(super) fn add(
     let mut listener = TransparentListener {
         bind,
         uses_tproxy: settings.tproxy,
+        form: listeners.form,
+        hosts: BTreeMap::new(),
         chains: BTreeMap::new(),
         addresses: BTreeMap::new(),
         others: match view.mesh().is_some_and(|mesh| mesh.transparent_proxy.mesh_destinations_only) {
@@ -118,7 +123,7 @@ pub(super) fn add(
             listener.refuse(&destination);
         }
     }
-    listener.refuse_outside_services(plan, view, default);
+    destinations::add(&mut listener, plan, mesh, view, (sidecar, listeners));
     plan.parts.insert(Part::Passthrough(listener.others.clone()));
     let others = listener.chains.values().filter_map(|chain| match chain {
         TransparentChain::Passthrough(to) => Some(Part::Passthrough(to.clone())),
@@ -221,36 +226,8 @@ impl TransparentListener {
         }
     }
 
-    /// Closes the connections to the addresses in a stored `Destination` if the intentions of its service do not allow all
-    /// calls of the application. Any address could be that of a host name.
-    fn refuse_outside_services(&mut self, plan: &mut Plan, view: &StateView<'_>, default: DefaultPolicy) {
-        if self.others == Passthrough::Nowhere {
-            return;
-        }
-        for entry in view.config_entries(Kind::ServiceDefaults) {
-            let Some(ServiceDefaults { name, destination: Some(outside), .. }) = entry.value.document() else {
-                continue;
-            };
-            if authz::check(view, &plan.service, &name.as_str().into(), default) {
-                continue;
-            }
-            for address in &outside.addresses {
-                if let Ok(ip) = address.parse() {
-                    self.forward((ip, outside.port), REFUSED, Passthrough::Nowhere);
-                } else {
-                    self.others = Passthrough::Nowhere;
-                    let reason = format!(
-                        "the intentions refuse calls to {name}, whose Destination has the host name {address}; all \
-                         connections to addresses outside the mesh are closed"
-                    );
-                    plan.notice(format!("transparent mode of {}", plan.proxy.id), reason);
-                }
-            }
-        }
-    }
-
     /// Forwards connections to this address by the filter chain with this name.
-    fn forward(&mut self, (ip, port): (IpAddr, u16), chain: &str, to: Passthrough) {
+    pub(super) fn forward(&mut self, (ip, port): (IpAddr, u16), chain: &str, to: Passthrough) {
         self.addresses.entry(ip).or_default().by_port.entry(port).or_insert_with(|| chain.to_owned());
         self.chains.entry(chain.to_owned()).or_insert(TransparentChain::Passthrough(to));
     }

@@ -39,7 +39,7 @@ impl Destination {
         Self {
             name: name.clone(),
             default: view.default_policy().unwrap_or(default),
-            guard_paths: HttpRules::read(&view.mesh().unwrap_or_default()).normalize_path,
+            guard_paths: HttpRules::read(&view.mesh().unwrap_or_default()).guard_paths,
             ports: Ports::of(view, name, basis),
             openings: openings::of(view, name, basis),
             intentions,

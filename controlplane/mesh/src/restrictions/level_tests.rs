@@ -29,6 +29,7 @@ const LEVELS: &[(&str, &str, u32, &str)] = &[
     ("api-gateway", "Listeners.MaxRequestHeadersKB", 8, r#"{"Listeners": [{"MaxRequestHeadersKB": 96}]}"#),
     ("service-resolver", "a negative timeout", 8, r#"{"RequestTimeout": "-1s"}"#),
     ("service-router", "a negative timeout", 8, r#"{"Routes": [{"Destination": {"IdleTimeout": "-1s"}}]}"#),
+    ("mesh", "ConsulDefaults", 8, r#"{"ConsulDefaults": true}"#),
     ("http-route", "a rule without matches", 8, r#"{"Rules": [{}]}"#),
 ];
 

@@ -106,10 +106,11 @@ pub fn check_proxy(service: &Service) -> Result<(), Faults> {
 }
 
 fn service_defaults(defaults: &ServiceDefaults, faults: &mut Faults) {
-    if defaults.destination.is_some() {
-        let reason = "is not supported, so no gateway would enforce the intentions for these addresses: register \
-                      them as instances of the service, and link it to a terminating gateway";
-        faults.add("Destination", reason);
+    for (position, address) in defaults.destination.iter().flat_map(|it| &it.addresses).enumerate() {
+        if address.parse::<std::net::IpAddr>().is_err() && crate::destinations::host(address).is_none() {
+            let reason = format!("must be an IP address or a host name, not {address:?}");
+            faults.add(format!("Destination.Addresses[{position}]"), reason);
+        }
     }
     extensions(&defaults.envoy_extensions, faults);
     for (position, item) in defaults.envoy_extensions.iter().enumerate() {

@@ -2,6 +2,8 @@
 
 use weft_model::config_entry::{self, LoadBalancer, RING_MAX};
 
+use crate::defaults::Defaults;
+
 /// How a proxy selects an instance of a target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Balance {
@@ -51,19 +53,26 @@ pub enum Hashed {
         ttl_ms: Option<u64>,
     },
     QueryParameter(String),
+    /// `x-forwarded-for`, in which gateways name the client.
+    SourceIp,
+    /// The address of the calling instance, which its sidecar cannot see: the application connects over loopback.
+    Caller(String),
+    /// The address from which the connection comes.
+    Connection,
 }
 
 impl Balance {
     /// How many random instances `least_request` compares by default. Envoy rejects a lower `ChoiceCount`.
     const CHOICES: u32 = 2;
-    const DEFAULT: Self = Self::LeastRequest { choices: Self::CHOICES, slow_start: None };
 
-    pub(crate) fn of(settings: Option<&LoadBalancer>) -> Self {
-        let Some(settings) = settings else { return Self::DEFAULT };
+    pub(crate) fn of(settings: Option<&LoadBalancer>, defaults: Defaults) -> Self {
+        let unset = LoadBalancer::default();
+        let settings = settings.unwrap_or(&unset);
         let size = |size: u64| Some(size).filter(|size| *size > 0);
         let slow_start = settings.slow_start.as_ref().map(SlowStart::of);
         match settings.policy.as_str() {
             "round_robin" => Self::RoundRobin { slow_start },
+            "" if defaults.are_consuls() => Self::RoundRobin { slow_start },
             "random" => Self::Random,
             "maglev" => Self::Maglev,
             "ring_hash" => {
@@ -91,15 +100,21 @@ impl SlowStart {
     }
 }
 
-impl Hashed {
-    /// The address of the first caller. A sidecar sees the address of its own application, which is the same at every
-    /// sidecar, so that it would hash all requests to one instance.
-    pub(super) fn source_ip() -> Self {
-        Self::Header("x-forwarded-for".to_owned())
-    }
-}
-
 impl HashPolicy {
+    pub(crate) fn has_source_ip(policies: &[Self]) -> bool {
+        policies.iter().any(|policy| policy.hashed == Hashed::SourceIp)
+    }
+
+    /// Lets `SourceIP` mean `source` for requests that have none of the hashed parts.
+    pub(crate) fn fall_back(policies: &mut Vec<Self>, source: Hashed) {
+        if Self::has_source_ip(policies)
+            && let Some(last) = policies.last_mut()
+        {
+            last.is_terminal = true;
+            policies.push(Self { hashed: source, is_terminal: false });
+        }
+    }
+
     pub(super) fn of(settings: &config_entry::HashPolicy) -> Self {
         let name = settings.field_value.clone();
         let hashed = match settings.field.as_str() {
@@ -114,7 +129,7 @@ impl HashPolicy {
                     ttl_ms: ttl.map(|cookie| super::forward::millis(cookie.ttl)),
                 }
             }
-            _ => Hashed::source_ip(),
+            _ => Hashed::SourceIp,
         };
         Self { hashed, is_terminal: settings.terminal }
     }

@@ -13,13 +13,14 @@ use super::{
     Respond, Retries, Rewrite, Route, Routing, SHARES, TargetPolicy, Timeouts, millionths,
 };
 use crate::Notice;
+use crate::defaults::Defaults;
 
 /// The most legs of all routes together.
 const LEGS_MAX: usize = 20_000;
 
 /// Compiles the chain. Parts that proxies do not support are left out with a notice.
-pub(crate) fn compile(chain: &CompiledChain, notices: &mut Vec<Notice>) -> Routing {
-    let mut compiler = Compiler { chain, targets: BTreeMap::new(), ignored: Vec::new() };
+pub(crate) fn compile(chain: &CompiledChain, defaults: Defaults, notices: &mut Vec<Notice>) -> Routing {
+    let mut compiler = Compiler { chain, defaults, targets: BTreeMap::new(), ignored: Vec::new() };
     let Some(start) = chain.nodes.get(&chain.start_node) else { return Routing::default() };
     let mut routes: Vec<Route> = match start.routes.as_slice() {
         [] => {
@@ -86,6 +87,7 @@ fn add_earlier_shares(routes: &mut [Route]) {
 
 struct Compiler<'a> {
     chain: &'a CompiledChain,
+    defaults: Defaults,
     targets: BTreeMap<Target, Destination>,
     /// The reasons why parts of the chain have no effect.
     ignored: Vec<String>,
@@ -172,7 +174,8 @@ impl Compiler<'_> {
             request_headers: self.edits(to.and_then(|to| to.request_headers.as_ref())),
             response_headers: self.edits(to.and_then(|to| to.response_headers.as_ref())),
             timeouts: Timeouts::of(to, timeout),
-            retries: to.and_then(|to| Retries::of(to, Protocol::parse(&chain.protocol) == Protocol::Grpc)),
+            retries: to
+                .and_then(|to| Retries::of(to, Protocol::parse(&chain.protocol) == Protocol::Grpc, self.defaults)),
             hash: hash.into_iter().flatten().map(HashPolicy::of).collect(),
             is_sticky: false,
             mirrors: Vec::new(),
@@ -187,7 +190,7 @@ impl Compiler<'_> {
 
     fn rewrite(&mut self, to: &RouteDestination, criteria: &Criteria) -> Option<Rewrite> {
         let Some(regex) = &to.regex_rewrite else {
-            return Rewrite::prefix(&criteria.path, criteria.ignore_case, &to.prefix_rewrite);
+            return Rewrite::prefix(&criteria.path, criteria.ignore_case, &to.prefix_rewrite, self.defaults);
         };
         let Some(pattern) = re2::translate_with_groups(&regex.pattern) else {
             self.ignored.push(format!("RegexRewrite has no effect: proxies do not support {:?}", regex.pattern));
@@ -213,7 +216,7 @@ impl Compiler<'_> {
         let balancer = resolver.load_balancer.as_ref();
         let policy = TargetPolicy {
             connect_timeout_ms,
-            balance: Balance::of(balancer),
+            balance: Balance::of(balancer, self.defaults),
             panic_percent: balancer.and_then(|balancer| balancer.panic_threshold),
             is_local_first: resolver.is_local_first,
         };

@@ -225,7 +225,7 @@ fn path(http: &RouteHttpMatch) -> Result<PathCriterion, String> {
 }
 
 /// The condition that the host is one of these, with any port.
-fn host(hosts: &[String]) -> Option<HeaderCriterion> {
+pub(crate) fn host(hosts: &[String]) -> Option<HeaderCriterion> {
     let one = |host: &String| match host.strip_prefix("*.") {
         Some(domain) => format!("[^:]+\\.{}", patterns::literal(domain)),
         None => patterns::literal(host),

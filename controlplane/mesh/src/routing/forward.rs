@@ -8,6 +8,7 @@ use weft_model::{GoDuration, Timeout};
 use weft_names::patterns;
 
 use super::{HashPolicy, PathCriterion, millionths};
+use crate::defaults::Defaults;
 
 /// The sum of the shares of a route's legs: hundredths of a percent.
 pub const SHARES: u32 = 10_000;
@@ -15,6 +16,9 @@ pub const SHARES: u32 = 10_000;
 /// The conditions for a retry if `NumRetries` is set without conditions: the request did not reach the application, or
 /// the response says that a gateway before it failed.
 const RETRY_ON: [&str; 4] = ["connect-failure", "refused-stream", "reset", "gateway-error"];
+
+/// The methods whose requests are retried with Consul's defaults.
+const METHODS: [&str; 7] = ["GET", "HEAD", "OPTIONS", "PUT", "DELETE", "POST", "PATCH"];
 
 /// Sends a request to one of several legs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -176,12 +180,13 @@ impl Forward {
 
 impl Rewrite {
     /// The rewrite for `PrefixRewrite`. Between the replaced prefix and the rest of the path remains exactly one slash,
-    /// whether or not the two prefixes end with one.
-    pub(super) fn prefix(path: &PathCriterion, ignore_case: bool, to: &str) -> Option<Self> {
+    /// whether or not the two prefixes end with one. Consul only replaces the text.
+    pub(super) fn prefix(path: &PathCriterion, ignore_case: bool, to: &str, defaults: Defaults) -> Option<Self> {
         if to.is_empty() {
             return None;
         }
         let prefix = match path {
+            PathCriterion::Prefix(_) if defaults.are_consuls() => return Some(Self::Prefix(to.to_owned())),
             PathCriterion::Prefix(prefix) | PathCriterion::Segments(prefix) => prefix,
             PathCriterion::Exact(_) | PathCriterion::Regex(_) => return Some(Self::Prefix(to.to_owned())),
         };
@@ -223,7 +228,7 @@ impl Retries {
         ["connect-failure", "refused-stream"].into_iter().filter(covers).collect()
     }
 
-    pub(super) fn of(to: &RouteDestination, is_grpc: bool) -> Option<Self> {
+    pub(super) fn of(to: &RouteDestination, is_grpc: bool, defaults: Defaults) -> Option<Self> {
         let mut on = to.retry_on.clone();
         if to.retry_on_connect_failure && !on.iter().any(|reason| reason == "connect-failure") {
             on.push("connect-failure".to_owned());
@@ -232,18 +237,19 @@ impl Retries {
             on.push("retriable-status-codes".to_owned());
         }
         if on.is_empty() {
-            if to.num_retries == 0 && to.hedge_after.is_zero() {
+            if (to.num_retries == 0 || defaults.are_consuls()) && to.hedge_after.is_zero() {
                 return None;
             }
             // A gRPC call may have been executed when its connection fails or a gateway reports an error.
             let on_default = if is_grpc { &RETRY_ON[..2] } else { &RETRY_ON };
             on = on_default.iter().map(|reason| (*reason).to_owned()).collect();
         }
+        let repeats_all = defaults.are_consuls() && to.retry_methods.is_empty() && to.hedge_after.is_zero();
         Some(Self {
             on,
             status_codes: to.retry_on_status_codes.clone(),
             count: to.num_retries.max(1),
-            methods: to.retry_methods.clone(),
+            methods: if repeats_all { METHODS.map(str::to_owned).into() } else { to.retry_methods.clone() },
             back_off: to.retry_back_off.map(|pause| {
                 let base = millis(pause.base);
                 // Envoy's longest pause is ten times the first one unless it is set.

@@ -13,13 +13,16 @@ use super::{
     Action, Criteria, Forward, HeaderCriterion, HeaderEdits, Leg, Matcher, PathCriterion, Respond, Retries, Rewrite,
     Route, Routing, Timeouts, ValueCriterion,
 };
+use crate::defaults::Defaults;
 use crate::request::header_name;
 use crate::text::{Form, Text};
 
 /// The rank of a match among all of a host; the lowest applies first. As in the Gateway API: exact paths, then regular
-/// expressions, then the longest prefix, then a method, then the most headers, then the most query parameters.
-pub(crate) fn precedence(found: &HttpRouteMatch) -> impl Ord + use<> {
+/// expressions, then the longest prefix, then a method, then the most headers, then the most query parameters. Consul ranks
+/// paths of all kinds by their length.
+pub(crate) fn precedence(found: &HttpRouteMatch, defaults: Defaults) -> impl Ord + use<> {
     let (kind, length) = match found.path.kind.as_str() {
+        _ if defaults.are_consuls() => (0, found.path.value.len()),
         "exact" => (0, 0),
         "regex" => (1, 0),
         _ => (2, found.path.value.len()),
@@ -34,6 +37,7 @@ pub(crate) fn routes(
     (rule, found): (&HttpRouteRule, &HttpRouteMatch),
     services: &[(&HttpRouteService, &Routing)],
     is_grpc: bool,
+    defaults: Defaults,
     ignored: &mut Vec<String>,
 ) -> Vec<Route> {
     let route = |criteria, action| Route { name: name.to_owned(), criteria, callers: Vec::new(), action };
@@ -52,18 +56,19 @@ pub(crate) fn routes(
         }
     };
     let mut forward = |parts: &[(&HttpRouteService, &Forward)]| {
-        Action::Forward(Box::new(forward(rule, &criteria, parts, is_grpc, ignored)))
+        Action::Forward(Box::new(forward(rule, &criteria, parts, is_grpc, defaults, ignored)))
     };
     match services {
         [] => vec![route(criteria.clone(), error("the route has no service\n"))],
         // A splitter with a cookie has a route for each value of the cookie.
-        [(service, routing)] => defaults(routing)
+        [(service, routing)] => default_routes(routing)
             .map(|(own, to)| {
                 route(Criteria { cookies: own.cookies.clone(), ..criteria.clone() }, forward(&[(service, to)]))
             })
             .collect(),
         several => {
-            let parts = several.iter().filter_map(|(service, routing)| Some((*service, defaults(routing).last()?.1)));
+            let parts =
+                several.iter().filter_map(|(service, routing)| Some((*service, default_routes(routing).last()?.1)));
             vec![route(criteria.clone(), forward(&parts.collect::<Vec<_>>()))]
         }
     }
@@ -75,7 +80,7 @@ pub(crate) fn has_jwt(rule: &HttpRouteRule) -> bool {
 }
 
 /// The routes of a service for requests that no route of its router matches.
-fn defaults(routing: &Routing) -> impl Iterator<Item = (&Criteria, &Forward)> {
+fn default_routes(routing: &Routing) -> impl Iterator<Item = (&Criteria, &Forward)> {
     let last = routing.routes.last().map(|route| &route.name);
     routing.routes.iter().filter(move |route| Some(&route.name) == last).filter_map(|route| match &route.action {
         Action::Forward(forward) => Some((&route.criteria, &**forward)),
@@ -88,6 +93,7 @@ fn forward(
     criteria: &Criteria,
     parts: &[(&HttpRouteService, &Forward)],
     is_grpc: bool,
+    defaults: Defaults,
     ignored: &mut Vec<String>,
 ) -> Forward {
     let filters = filters(rule, parts, ignored);
@@ -111,12 +117,12 @@ fn forward(
         legs: legs(parts, ignored),
         rewrite: filters
             .url_rewrite
-            .and_then(|rewrite| Rewrite::prefix(&criteria.path, false, &rewrite.absolute_path())),
+            .and_then(|rewrite| Rewrite::prefix(&criteria.path, false, &rewrite.absolute_path(), defaults)),
         host: String::new(),
         request_headers: header_edits(&rule.filters.headers, ignored),
         response_headers: header_edits(&rule.response_filters.headers, ignored),
         timeouts,
-        retries: Retries::of(&to, is_grpc),
+        retries: Retries::of(&to, is_grpc, defaults),
         hash: hashed.map(|forward| forward.hash.clone()).unwrap_or_default(),
         is_sticky: parts.iter().any(|(_, forward)| forward.is_sticky),
         mirrors: Vec::new(),

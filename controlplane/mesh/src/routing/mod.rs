@@ -24,6 +24,7 @@ use weft_model::discovery_chain::Target;
 pub use balance::{Balance, HashPolicy, Hashed, SlowStart};
 pub(crate) use compile::compile;
 pub use condition::Condition;
+pub(crate) use criteria::host as host_criterion;
 pub use criteria::{Criteria, HeaderCriterion, Matcher, PathCriterion, ValueCriterion};
 pub(crate) use decide::received;
 pub use decide::{Decision, Outcome, decide};
@@ -110,6 +111,37 @@ impl Routing {
         });
         routing.targets = targets.collect();
         routing
+    }
+
+    /// Whether a route hashes the address of the client.
+    pub(crate) fn has_source_ip(&self) -> bool {
+        let hashes =
+            |route: &Route| matches!(&route.action, Action::Forward(to) if HashPolicy::has_source_ip(&to.hash));
+        self.routes.iter().any(hashes)
+    }
+
+    /// The routing for the sidecar with this address.
+    pub(crate) fn with_source(&self, address: &str) -> Self {
+        let mut routing = self.clone();
+        for route in &mut routing.routes {
+            let Action::Forward(forward) = &mut route.action else { continue };
+            HashPolicy::fall_back(&mut forward.hash, Hashed::Caller(address.to_owned()));
+        }
+        routing
+    }
+
+    /// The routing of a resolver with other targets. Its timeouts and its load balancer stay.
+    pub(crate) fn to(&self, target: Target, failover: Vec<Target>) -> Self {
+        let mut routes = self.routes.clone();
+        for route in &mut routes {
+            let Action::Forward(forward) = &mut route.action else { continue };
+            forward.legs.iter_mut().for_each(|leg| leg.target = target.clone());
+        }
+        let only = self.targets.values().next().map(|Destination { policy, .. }| {
+            let failover = failover.into_iter().map(|target| (target, policy.clone())).collect();
+            (target, Destination { policy: policy.clone(), failover })
+        });
+        Self { routes, targets: only.into_iter().collect() }
     }
 
     /// The routing for the proxies of one calling service. `None` if it is the same.

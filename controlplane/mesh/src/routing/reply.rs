@@ -3,6 +3,7 @@
 use weft_model::config_entry::{RouteRedirect, RouteRespond};
 
 use super::{Criteria, Rewrite};
+use crate::defaults::Defaults;
 
 /// Redirects a request. `None` and empty fields keep the part of the URL.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -34,7 +35,7 @@ pub struct Respond {
 impl Redirect {
     pub(super) fn of(redirect: &RouteRedirect, criteria: &Criteria) -> Self {
         let whole = (!redirect.path.is_empty()).then(|| RedirectPath::Whole(redirect.path.clone()));
-        let prefix = || Rewrite::prefix(&criteria.path, criteria.ignore_case, &redirect.path_prefix);
+        let prefix = || Rewrite::prefix(&criteria.path, criteria.ignore_case, &redirect.path_prefix, Defaults::Weft);
         Self {
             scheme: redirect.scheme.clone(),
             host: redirect.host.clone(),

@@ -15,7 +15,7 @@ pub(super) fn apply(mut route: Route, sticky: Option<&Sticky>) -> Vec<Route> {
         } else if !sticky.query_parameter.is_empty() {
             Hashed::QueryParameter(sticky.query_parameter.clone())
         } else {
-            Hashed::source_ip()
+            Hashed::SourceIp
         };
         // The policies of the load balancer apply to requests without this part.
         forward.hash.insert(0, HashPolicy { hashed, is_terminal: true });
@@ -23,31 +23,36 @@ pub(super) fn apply(mut route: Route, sticky: Option<&Sticky>) -> Vec<Route> {
         return vec![route];
     };
     let legs = forward.legs.clone();
-    for leg in &mut forward.legs {
-        let value = set_cookie(cookie, &value(leg));
+    for (position, leg) in forward.legs.iter_mut().enumerate() {
+        let value = set_cookie(cookie, &value(&legs[..position], leg));
         leg.response_headers.add.push(("set-cookie".to_owned(), value));
     }
-    let mut routes: Vec<Route> = legs.iter().filter_map(|leg| returning(&route, leg, cookie)).collect();
+    let mut routes: Vec<Route> = legs
+        .iter()
+        .enumerate()
+        .filter_map(|(at, leg)| returning(&route, leg, cookie, &value(&legs[..at], leg)))
+        .collect();
     routes.push(route);
     routes
 }
 
 /// The route for callers whose cookie names the leg.
-fn returning(route: &Route, leg: &Leg, cookie: &StickyCookie) -> Option<Route> {
+fn returning(route: &Route, leg: &Leg, cookie: &StickyCookie, value: &str) -> Option<Route> {
     let Action::Forward(forward) = &route.action else { return None };
     let only = Leg { share: SHARES, ..leg.clone() };
     let mut route = Route {
         action: Action::Forward(Box::new(Forward { legs: vec![only], ..Forward::clone(forward) })),
         ..route.clone()
     };
-    let matcher = Matcher::Text(Text::of(Form::Exact, &value(leg)));
+    let matcher = Matcher::Text(Text::of(Form::Exact, value));
     route.criteria.cookies.push(ValueCriterion { name: cookie.name.clone(), matcher });
     Some(route)
 }
 
 /// The value that names a leg: a digest, because callers must not see the names of services.
-fn value(leg: &Leg) -> String {
-    digest(&leg.target.id())
+fn value(earlier: &[Leg], leg: &Leg) -> String {
+    let repeats = earlier.iter().filter(|other| other.target == leg.target).count();
+    digest(&(leg.target.id() + &"+".repeat(repeats)))
 }
 
 fn set_cookie(cookie: &StickyCookie, value: &str) -> String {

@@ -10,6 +10,8 @@ pub struct AccessLog {
     pub format: Format,
     /// Whether the access log also contains connections that match no filter chain.
     pub listener: bool,
+    /// Whether the runtime layer turns the log on and off, so that this changes no listener.
+    pub is_switched: bool,
 }
 
 /// The destination of a proxy's access log.
@@ -45,7 +47,12 @@ impl AccessLog {
             (text, _) if text.ends_with('\n') => Format::Text(text.to_owned()),
             (text, _) => Format::Text(format!("{text}\n")),
         };
-        Some(Self { sink, format, listener: !logs.disable_listener_logs })
+        Some(Self { sink, format, listener: !logs.disable_listener_logs, is_switched: false })
+    }
+
+    /// The log with the default destination and format, which the runtime layer turns on and off.
+    pub(super) fn switched() -> Self {
+        Self { sink: Sink::Stdout, format: Format::Json(default_fields()), listener: true, is_switched: true }
     }
 }
 

@@ -9,6 +9,8 @@ pub struct HttpRules {
     /// Whether proxies resolve dot segments and decode unreserved characters in paths. If the operator disables this,
     /// authorization uses paths as they are.
     pub normalize_path: bool,
+    /// Whether permissions with a path deny ambiguous paths.
+    pub guard_paths: bool,
     /// Whether proxies merge adjacent slashes in paths. True by default; if the `mesh` entry has a
     /// `RequestNormalization` block, its value applies.
     pub merge_slashes: bool,
@@ -18,16 +20,20 @@ pub struct HttpRules {
     pub underscores: Option<Underscores>,
     /// Whether proxies drop the `x-forwarded-client-cert` header instead of writing the caller's identity into it.
     pub drop_client_cert_header: bool,
+    /// Whether that header also contains the caller's certificate and its chain.
+    pub forward_certificate: bool,
 }
 
 impl Default for HttpRules {
     fn default() -> Self {
         Self {
             normalize_path: true,
+            guard_paths: true,
             merge_slashes: true,
             escaped_slashes: EscapedSlashes::Keep,
             underscores: None,
             drop_client_cert_header: false,
+            forward_certificate: false,
         }
     }
 }
@@ -54,11 +60,18 @@ impl HttpRules {
     #[must_use]
     pub fn read(mesh: &Mesh) -> Self {
         let drop_client_cert_header = mesh.http.as_ref().is_some_and(|http| http.sanitize_x_forwarded_client_cert);
-        let Some(normalization) = mesh.request_normalization() else {
-            return Self { drop_client_cert_header, ..Self::default() };
+        let of_consul = Self {
+            guard_paths: false,
+            merge_slashes: false,
+            underscores: Some(Underscores::Allow),
+            forward_certificate: true,
+            ..Self::default()
         };
+        let unset = Self { drop_client_cert_header, ..if mesh.consul_defaults { of_consul } else { Self::default() } };
+        let Some(normalization) = mesh.request_normalization() else { return unset };
         Self {
             normalize_path: !normalization.insecure_disable_path_normalization,
+            guard_paths: unset.guard_paths && !normalization.insecure_disable_path_normalization,
             merge_slashes: normalization.merge_slashes,
             escaped_slashes: match normalization.path_with_escaped_slashes_action.as_str() {
                 "REJECT_REQUEST" => EscapedSlashes::Reject,
@@ -70,9 +83,9 @@ impl HttpRules {
                 "ALLOW" => Some(Underscores::Allow),
                 "REJECT_REQUEST" => Some(Underscores::Reject),
                 "DROP_HEADER" => Some(Underscores::Drop),
-                _ => None,
+                _ => unset.underscores,
             },
-            drop_client_cert_header,
+            ..unset
         }
     }
 }

@@ -7,6 +7,7 @@ mod tls;
 use weft_model::config_entry::{Kind, MESH_NAME, PROXY_DEFAULTS_NAME, TlsDirection};
 use weft_state::StateView;
 
+use crate::plan::ListenerForm;
 use crate::{Notice, no_effect};
 
 pub use access_log::{AccessLog, Format, Sink};
@@ -25,6 +26,22 @@ pub struct Settings {
     pub notices: Vec<Notice>,
 }
 
+impl Settings {
+    /// The settings in listeners of this form. The newest form leaves to the runtime layer and to route tables what these can
+    /// do, because Envoy closes the connections of a listener that changes.
+    pub(crate) fn in_form(&self, form: ListenerForm) -> Self {
+        let mut settings = self.clone();
+        if form == ListenerForm::Tolerant {
+            let switched = AccessLog::switched();
+            if self.access_log.as_ref().is_none_or(|log| log.sink == switched.sink && log.format == switched.format) {
+                settings.access_log = Some(switched);
+            }
+            settings.http.drop_client_cert_header = false;
+        }
+        settings
+    }
+}
+
 /// Reads the settings that all proxies share: those of the `mesh` entry, and the access logs of `proxy-defaults`.
 #[must_use]
 pub fn settings(view: &StateView<'_>) -> Settings {
@@ -32,7 +49,13 @@ pub fn settings(view: &StateView<'_>) -> Settings {
     let entries = [(Kind::Mesh, MESH_NAME), (Kind::ProxyDefaults, PROXY_DEFAULTS_NAME)];
     let entries = entries.into_iter().filter_map(|(kind, name)| view.config_entry(kind, name));
     let mut notices: Vec<Notice> = entries.flat_map(|entry| no_effect::entry(&entry.value)).collect();
-    let tls = mesh.tls.clone().unwrap_or_default();
+    let mut tls = mesh.tls.clone().unwrap_or_default();
+    for direction in [&mut tls.incoming, &mut tls.outgoing].into_iter().filter(|_| mesh.consul_defaults) {
+        let min = &mut direction.get_or_insert_default().tls_min_version;
+        if matches!(min.as_str(), "" | "TLS_AUTO") {
+            "TLSv1_2".clone_into(min);
+        }
+    }
     let incoming = TlsRules::read(tls.incoming.as_ref(), "mesh TLS.Incoming", &mut notices);
     let outgoing = TlsRules::read(tls.outgoing.as_ref(), "mesh TLS.Outgoing", &mut notices);
     for (about, direction) in [("mesh TLS.Incoming", &tls.incoming), ("mesh TLS.Outgoing", &tls.outgoing)] {

@@ -110,7 +110,12 @@ fn state(entries: impl IntoIterator<Item = Value>) -> State {
 }
 
 fn mesh() -> Mesh {
-    Mesh::new(Scope { datacenter: "dc1".into(), default_policy: DefaultPolicy::Deny, unsealer: None })
+    Mesh::new(Scope {
+        datacenter: "dc1".into(),
+        default_policy: DefaultPolicy::Deny,
+        unsealer: None,
+        dns_domains: Vec::new(),
+    })
 }
 
 /// Each listener of `edge` with its routes.

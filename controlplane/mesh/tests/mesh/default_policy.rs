@@ -9,8 +9,9 @@ use weft_state::{State, StateView, apply};
 
 #[test]
 fn servers_with_different_configurations_derive_the_same_authorization() {
-    let servers = [DefaultPolicy::Allow, DefaultPolicy::Deny]
-        .map(|default_policy| Mesh::new(Scope { datacenter: "dc1".into(), default_policy, unsealer: None }));
+    let servers = [DefaultPolicy::Allow, DefaultPolicy::Deny].map(|default_policy| {
+        Mesh::new(Scope { datacenter: "dc1".into(), default_policy, unsealer: None, dns_domains: Vec::new() })
+    });
     let root = CaRoot { active: true, root_cert: "root".into(), ..CaRoot::default() };
     let ca = CaState { trust_domain: "t.consul".into(), roots: vec![root], ..CaState::default() };
     let mut state = after(&State::default(), Command::CaUpdate { expected_modify_index: 0, ca: Box::new(ca) });

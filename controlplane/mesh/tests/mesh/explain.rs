@@ -108,7 +108,12 @@ fn request(method: &str, path: &str) -> Request {
 }
 
 fn explained(state: &State, from: &str, to: &str, request: Option<&Request>) -> Explanation {
-    let mesh = Mesh::new(Scope { datacenter: "dc1".into(), default_policy: DefaultPolicy::Deny, unsealer: None });
+    let mesh = Mesh::new(Scope {
+        datacenter: "dc1".into(),
+        default_policy: DefaultPolicy::Deny,
+        unsealer: None,
+        dns_domains: Vec::new(),
+    });
     answer(
         &mesh,
         &StateView::new(state),

@@ -21,6 +21,9 @@ pub struct Mesh {
     pub allow_enabling_permissive_mutual_tls: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub validate_clusters: bool,
+    /// Whether proxies have Consul's defaults where those of weft differ. Not part of Consul.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub consul_defaults: bool,
     #[serde(rename = "TLS", skip_serializing_if = "Option::is_none")]
     pub tls: Option<MeshTls>,
     #[serde(rename = "HTTP", skip_serializing_if = "Option::is_none")]
@@ -107,6 +110,10 @@ const ESCAPED_SLASHES: [&str; 6] = [
 const UNDERSCORES: [&str; 4] = ["", "ALLOW", "REJECT_REQUEST", "DROP_HEADER"];
 
 impl Entry for Mesh {
+    fn has_consul_forms(&self) -> bool {
+        self.consul_defaults
+    }
+
     fn validate(&self, faults: &mut Faults) {
         if !matches!(self.name.as_str(), "" | MESH_NAME) {
             faults.say(format!("invalid name ({:?}), only {MESH_NAME:?} is supported", self.name));

@@ -122,7 +122,9 @@ impl Entry for ServiceSplitter {
             }
             let of = |split: &Split| if split.service.is_empty() { self.name.clone() } else { split.service.clone() };
             let same = |other: &Split| of(other) == of(split) && other.service_subset == split.service_subset;
-            if self.splits[..position].iter().any(same) {
+            // Splits with the same destination can differ in their headers.
+            let is_plain = |split: &Split| split.request_headers.is_none() && split.response_headers.is_none();
+            if is_plain(split) && self.splits[..position].iter().any(|other| is_plain(other) && same(other)) {
                 faults.say(format!(
                     "split destination occurs more than once: service={:?}, subset={:?}, namespace={:?}",
                     of(split),

@@ -65,6 +65,8 @@ pub struct Overrides {
     pub protocol: String,
     /// The mesh gateway mode of the upstream. Empty means no override.
     pub mesh_gateway_mode: String,
+    /// The datacenter of the caller, if the chain is compiled for another one.
+    pub caller_datacenter: Option<Datacenter>,
 }
 
 /// The discovery chain of a service.

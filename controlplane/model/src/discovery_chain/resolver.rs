@@ -138,7 +138,8 @@ impl Compiler<'_> {
 
     /// The mesh gateway mode for a discovery chain's target, which is set only for other datacenters and peers.
     fn mesh_gateway(&mut self, target: &Target) -> MeshGateway {
-        if target.datacenter == self.request.datacenter && target.peer.is_empty() {
+        let own = self.request.overrides.caller_datacenter.as_ref().unwrap_or(&self.request.datacenter);
+        if target.datacenter == *own && target.peer.is_empty() {
             return MeshGateway::default();
         }
         let own = self.document::<ServiceDefaults>(target.service.as_str()).map(|defaults| defaults.mesh_gateway);

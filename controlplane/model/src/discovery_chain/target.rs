@@ -54,6 +54,7 @@ impl CompiledTarget {
             datacenter: self.datacenter.clone(),
             peer: self.peer.clone(),
             port: String::new(),
+            query: String::new(),
             is_escaped: self.is_escaped,
         }
     }
@@ -70,6 +71,8 @@ pub struct Target {
     pub peer: String,
     /// The name of the called port. Empty means the default port.
     pub port: String,
+    /// The name or ID of the prepared query that selects the instances. Empty means none.
+    pub query: String,
     /// Whether [`ESCAPE`] precedes the name of the service in the id and the server name. [`Target::named_in`] decides.
     pub is_escaped: bool,
 }

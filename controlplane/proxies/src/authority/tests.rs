@@ -31,7 +31,12 @@ impl Rig {
         let log = tokio::spawn(log);
         create_first_root(&store, None, &config::default_config(), &keys).await.unwrap();
         let data_dir = data_dir.map(|dir| dir.path().to_owned());
-        let scope = weft_mesh::Scope { datacenter: "dc1".into(), default_policy: Default::default(), unsealer: None };
+        let scope = weft_mesh::Scope {
+            datacenter: "dc1".into(),
+            default_policy: Default::default(),
+            unsealer: None,
+            dns_domains: Vec::new(),
+        };
         let rollouts = Rollouts::new(Default::default(), Arc::clone(&store), Arc::new(weft_mesh::Mesh::new(scope)));
         let authority = LocalAuthority::new(Arc::clone(&store), rollouts, "dc1".into(), data_dir, keys);
         Self { store, authority, _log: log }

@@ -42,6 +42,10 @@ impl ProxyLedger for LedgerView {
         self.planner.impact(before, after).boxed()
     }
 
+    fn closing(&self, before: Arc<State>, after: Arc<State>) -> BoxFuture<'_, (Vec<ServiceImpact>, bool)> {
+        self.planner.closing(self.ledger.clone(), before, after).boxed()
+    }
+
     fn gauges(&self) -> Vec<Gauge> {
         let states: Vec<_> = self.ledger.list().iter().map(|record| sync_state(record).0).collect();
         let names = [("in-step", SyncState::InStep), ("waiting", SyncState::Waiting), ("refused", SyncState::Refused)];

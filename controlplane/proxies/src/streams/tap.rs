@@ -38,7 +38,7 @@ impl Tap {
     pub(super) fn applied_to(&self, compiled: &ResourceSet) -> ResourceSet {
         let mut set = compiled.clone();
         if self.percent > 0 {
-            set.insert(runtime::layer(self.percent));
+            set.insert(runtime::tapped(compiled, self.percent));
         }
         set
     }

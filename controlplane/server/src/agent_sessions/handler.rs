@@ -19,7 +19,7 @@ use weft_model::catalog::Node;
 use weft_model::command::Target;
 use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_model::secret::Secret;
-use weft_model::{ApplyError, Command, NodeName, ServiceName, Topic};
+use weft_model::{ApplyError, CheckId, Command, NodeName, ServiceName, Topic};
 use weft_raft::Raft;
 use weft_state::{ProposeError, State, StateView, Store};
 
@@ -96,6 +96,21 @@ impl AgentHandler {
             Ok((index, Aliased { index, status, output }))
         })
         .await
+    }
+
+    /// The address at which a sidecar takes the requests of a check.
+    pub(super) fn exposed_at(
+        &self,
+        node: &NodeName,
+        check: &CheckId,
+        token: &Secret,
+    ) -> Result<Option<String>, AgentError> {
+        let state = self.store.current();
+        let view = StateView::new(&state);
+        let Some(check) = view.check(node, check) else { return Ok(None) };
+        let service = check.value.service_name.to_string();
+        self.require(token, &state, &Permission::Named(NamedResource::Service, service, AccessLevel::Read))?;
+        Ok(weft_mesh::exposed_checks::address(&view, &check.value))
     }
 
     /// Waits until `read` returns an index above `index`, for at most [`WAIT_MAX`], and returns the last value.

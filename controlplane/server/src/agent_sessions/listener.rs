@@ -25,8 +25,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tower::ServiceExt as _;
 use weft_agent_link::message::{
-    ALIAS_HEALTH, APPLY, COORDINATES, DNS, DNS_CLIENT, DNS_SETTINGS, DNS_TRANSPORT, HEADERS_MAX, HEARTBEAT, HELLO,
-    LEAVE, MESH_GATEWAY, NODE, NODE_ENTRIES, RESOLVE_TOKEN, TOKEN,
+    ALIAS_HEALTH, APPLY, COORDINATES, DNS, DNS_CLIENT, DNS_SETTINGS, DNS_TRANSPORT, EXPOSED_CHECK, HEADERS_MAX,
+    HEARTBEAT, HELLO, LEAVE, MESH_GATEWAY, NODE, NODE_ENTRIES, RESOLVE_TOKEN, TOKEN,
 };
 use weft_api::OnBehalf;
 use weft_calls::Message;
@@ -242,6 +242,9 @@ impl Services {
             }
             _ if path == ALIAS_HEALTH.name => {
                 ALIAS_HEALTH.answer(&body, async |ask| handler.alias_health(&ask, &token).await).await
+            }
+            _ if path == EXPOSED_CHECK.name => {
+                EXPOSED_CHECK.answer(&body, async |(node, check)| handler.exposed_at(&node, &check, &token)).await
             }
             _ if path == MESH_GATEWAY.name => {
                 MESH_GATEWAY.answer(&body, async |name| handler.is_mesh_gateway(&name).await).await

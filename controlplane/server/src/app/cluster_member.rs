@@ -42,7 +42,7 @@ pub(super) struct ClusterMember {
     pub(super) cluster: LocalCluster,
     /// Accepts connections of client agents, and serves them once all services have started.
     pub(super) agents: Arc<AgentListener>,
-    /// The task that accepts connections of other agents; `None` with `--dev`.
+    /// The task that accepts connections of other agents, if the server has a port for them.
     pub(super) peers: Option<AbortOnDropHandle<()>>,
     /// The TLS configuration for connections to other datacenters.
     pub(super) to_datacenters: DatacenterTls,
@@ -121,14 +121,22 @@ fn leads(raft: &Arc<Raft>) -> LeaderTerm {
     })
 }
 
-/// Binds the listener for other agents. With `--dev` there is none: a server without stored data cannot be joined.
+/// Binds the listener for other agents, if the server has one.
 pub(super) async fn servers_port(config: &Config) -> anyhow::Result<(Option<TcpListener>, u16)> {
     let port = config.listen.server_port;
-    if config.dev {
+    if !config.has_server_port() {
         return Ok((None, listeners::server_port(config.bind, port)?));
     }
-    let mut listeners =
-        listeners::bind("server", &Endpoint { addresses: vec![config.bind], port: Port::At(port) }).await?;
+    let bind =
+        async |port| listeners::bind("server", &Endpoint { addresses: vec![config.bind], port: Port::At(port) }).await;
+    let mut listeners = match bind(port).await {
+        // Several `--dev` servers may run on one machine with the same setting.
+        Err(error) if config.dev => {
+            tracing::warn!("{error:#}; the server takes a free port");
+            bind(0).await?
+        }
+        bound => bound?,
+    };
     let port = listeners::address(&listeners)?.map_or(port, |address| address.port());
     Ok((listeners.pop(), port))
 }

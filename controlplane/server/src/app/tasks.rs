@@ -55,7 +55,7 @@ pub(super) fn after_registration(
     vec![
         always("self registration", registration),
         always("autopilot", autopilot.run()),
-        when(!config.dev, "heartbeats", heartbeats::run(store(), raft(), member.last_seen.clone())),
+        when(config.has_server_port(), "heartbeats", heartbeats::run(store(), raft(), member.last_seen.clone())),
         when(config.acl.enabled, "ACL tokens", duties::acl_tokens::run(store(), raft(), management)),
         when(
             !entries.is_empty(),

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use http::StatusCode;
 use weft_access::Acl;
 use weft_agent_link::connection::{RequestError, Servers};
-use weft_agent_link::message::{self, ALIAS_HEALTH, AskAliased};
+use weft_agent_link::message::{self, ALIAS_HEALTH, AskAliased, EXPOSED_CHECK};
 use weft_api::host::{HeartbeatError, LocalChecks};
 use weft_checks::{AliasTarget, CheckResult, Checks, RemoteHealth, RemoteHealthError};
 use weft_model::CheckId;
@@ -22,6 +22,9 @@ use super::registration_files::Key;
 
 /// The time limit of a blocking read of another node's health: the server answers after 60 seconds at the latest.
 const READ_MAX: Duration = Duration::from_secs(70);
+
+/// How long the result of a check waits for the address at which it is exposed.
+const LOOKUP_MAX: Duration = Duration::from_millis(500);
 
 pub(super) struct ClientChecks {
     pub(super) checks: Checks,
@@ -51,6 +54,15 @@ pub(super) struct RemoteNodeHealth {
 }
 
 impl RemoteHealth for RemoteNodeHealth {
+    fn exposed_at(&self, check: Arc<Check>) -> BoxFuture<'static, Result<Option<String>, RemoteHealthError>> {
+        let (servers, token) = (self.servers.clone(), self.tokens.token_for(&Key::of(&check), &self.acl));
+        async move {
+            let answer = servers.ask(EXPOSED_CHECK, &(check.node.clone(), check.id.clone()), &token, LOOKUP_MAX).await;
+            answer.map_err(|error| RemoteHealthError::Unavailable(error.to_string()))
+        }
+        .boxed()
+    }
+
     fn health(
         &self,
         check: Arc<Check>,

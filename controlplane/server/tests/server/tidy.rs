@@ -68,7 +68,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
         &["weft-calls", "weft-clock", "weft-model", "weft-names", "weft-state", "weft-mesh", "weft-ca", "weft-metrics"],
     ),
     ("weft-settings", &["weft-model", "weft-metrics", "weft-secret-file", "weft-ca", "weft-dns", "weft-api"]),
-    ("weft-checks", &["weft-model", "weft-state", "weft-net", "weft-settings", "weft-api"]),
+    ("weft-checks", &["weft-model", "weft-state", "weft-mesh", "weft-net", "weft-settings", "weft-api"]),
     (
         "weft-access",
         &[

@@ -187,7 +187,7 @@ async fn the_proxies_endpoint_shows_notices_while_they_apply() {
     };
     // The removal of the listener also adds a notice with the reason.
     web.until::<Listener>(|listeners| listeners.len() == 1).await;
-    assert!(shown().await.contains("prepared queries are not supported yet"), "{}", shown().await);
+    assert!(shown().await.contains("does not exist; the upstream has no listener"), "{}", shown().await);
     client.put("/v1/agent/service/register", &service("web", &calls_api())).await;
     web.until::<Listener>(|listeners| listeners.len() == 2).await;
     assert_eq!(shown().await, "");

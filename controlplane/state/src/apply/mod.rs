@@ -20,6 +20,7 @@ mod prepared_query;
 mod replication;
 mod restore;
 mod retire;
+mod revocation;
 mod session;
 mod transaction;
 mod trial;
@@ -27,6 +28,8 @@ mod virtual_ips;
 
 use std::collections::BTreeSet;
 
+use weft_model::feature::REVOCATIONS;
+use weft_model::names::WILDCARD;
 use weft_model::{ApplyError, Command, Envelope, Reply, Timestamp, Topic};
 
 use crate::state::State;
@@ -76,6 +79,7 @@ pub fn apply(state: &State, index: u64, envelope: &Envelope) -> Applied {
             after.touched.remove(topic);
         }
     }
+    after.record_revocations(state);
     after.record_revision(state, envelope, &changed);
     after.requests.remember(envelope, index, reply.clone());
     Applied { state: after, reply, changed }
@@ -133,6 +137,9 @@ impl Txn {
             // The raft state machine executes `Mark` and `Verify` itself; they do not change the state.
             Command::Mark | Command::Verify { .. } => Ok(Reply::Done),
             Command::Level(level) => {
+                if self.state.level < REVOCATIONS && *level >= REVOCATIONS {
+                    self.touch(Topic::Cut(WILDCARD.into()));
+                }
                 self.state.level = self.state.level.max(*level);
                 self.drop_keys_set_aside();
                 Ok(Reply::Done)

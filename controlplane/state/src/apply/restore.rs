@@ -76,8 +76,9 @@ impl Txn {
         restored.staged = None;
         // A trial is about the policy from which it was made, and its counts are in no snapshot.
         restored.trial = None;
-        // Other indexes of cuts would close connections.
+        // Other indexes of cuts and revocations would close connections.
         restored.cuts = former.cuts.clone();
+        restored.revocations = former.revocations.clone();
         // If the restored snapshot has no default intention policy, keep the one of the cluster: without any, each
         // server would use its own configuration, and these may differ. Below the feature level `DEFAULT_POLICY`,
         // always keep it, because older servers drop the snapshot's policy.

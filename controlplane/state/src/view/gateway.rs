@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::ServiceName;
 use weft_model::catalog::ServiceKind;
-use weft_model::config_entry::{IngressGateway, IngressListener, Kind, LinkedService, TerminatingGateway};
+use weft_model::config_entry::{
+    IngressGateway, IngressListener, Kind, LinkedService, ServiceDefaults, TerminatingGateway,
+};
 use weft_model::discovery_chain::protocol;
 use weft_model::names::{SERVERS, WILDCARD};
 
@@ -59,14 +61,18 @@ impl StateView<'_> {
     }
 
     /// The services that a terminating gateway stands for, each with its item in the entry. The wildcard stands for the
-    /// ordinary services that have neither a sidecar nor a Connect-native instance.
+    /// ordinary services, and those with a `Destination`, that have neither a sidecar nor a Connect-native instance.
     #[must_use]
     pub fn linked_services<'e>(&self, gateway: &'e TerminatingGateway) -> BTreeMap<ServiceName, &'e LinkedService> {
         let (all, named): (Vec<_>, Vec<_>) = gateway.services.iter().partition(|linked| linked.name == WILDCARD);
         let mut found = BTreeMap::new();
         for linked in all {
             let outside = self.ordinary_services().into_iter().filter(|name| self.own_mesh_instances(name).is_empty());
-            found.extend(outside.map(|name| (name, linked)));
+            let defaults = self.config_entries(Kind::ServiceDefaults);
+            let defaults = defaults.iter().filter_map(|entry| entry.value.document::<ServiceDefaults>());
+            let destinations = defaults.filter(|it| it.destination.is_some()).map(|it| ServiceName::from(&it.name));
+            let destinations = destinations.filter(|name| self.own_mesh_instances(name).is_empty());
+            found.extend(outside.chain(destinations).map(|name| (name, linked)));
         }
         found.extend(named.into_iter().map(|linked| (ServiceName::from(&linked.name), linked)));
         found
@@ -75,14 +81,26 @@ impl StateView<'_> {
     /// The instances of the terminating gateways that stand for a service. `is_in_mesh` says whether the service has mesh
     /// endpoints of its own.
     pub(super) fn terminating_gateways_to(&self, service: &ServiceName, is_in_mesh: bool) -> Vec<Instance> {
+        let instances = self.links_to(service, is_in_mesh).into_iter().flat_map(|gateway| self.instances(&gateway));
+        instances.filter(|found| found.service.value.kind == ServiceKind::TerminatingGateway).collect()
+    }
+
+    /// Whether the config entry of a terminating gateway stands for a service.
+    #[must_use]
+    pub fn is_linked(&self, service: &ServiceName) -> bool {
+        !self.links_to(service, !self.own_mesh_instances(service).is_empty()).is_empty()
+    }
+
+    fn links_to(&self, service: &ServiceName, is_in_mesh: bool) -> Vec<ServiceName> {
+        let is_destination = || self.service_defaults(service.as_str()).is_some_and(|it| it.destination.is_some());
         let links = |gateway: &&TerminatingGateway| {
             let names = |name: &str| gateway.services.iter().any(|linked| linked.name == name);
-            names(service.as_str()) || (!is_in_mesh && names(WILDCARD) && self.is_ordinary(service))
+            names(service.as_str())
+                || (!is_in_mesh && names(WILDCARD) && (self.is_ordinary(service) || is_destination()))
         };
         let entries = self.config_entries(Kind::TerminatingGateway);
         let gateways = entries.iter().filter_map(|entry| entry.value.document::<TerminatingGateway>()).filter(links);
-        let instances = gateways.flat_map(|gateway| self.instances(&ServiceName::from(&gateway.name)));
-        instances.filter(|found| found.service.value.kind == ServiceKind::TerminatingGateway).collect()
+        gateways.map(|gateway| ServiceName::from(&gateway.name)).collect()
     }
 
     fn exposes(&self, listener: &IngressListener, service: &ServiceName) -> bool {

@@ -75,6 +75,22 @@ impl StateView<'_> {
         self.state.trial.clone()
     }
 
+    /// The log index of the last write that may have denied a caller of a service; 0 if there was none. `None` while the
+    /// feature level is too low to record these writes.
+    #[must_use]
+    pub fn last_revocation(&self, service: &ServiceName) -> Option<u64> {
+        // The rise to that level touches this topic.
+        self.note(Topic::Cut(WILDCARD.into()));
+        self.note(Topic::DefaultPolicy);
+        let of = |name: ServiceName| {
+            let index = self.state.revocations.get(&name).copied();
+            self.note(Topic::Intentions(name));
+            index
+        };
+        (self.state.level >= weft_model::feature::REVOCATIONS)
+            .then(|| of(service.clone()).or(of(WILDCARD.into())).unwrap_or(0))
+    }
+
     /// The log index of the last cut of the connections to a service; 0 if there was none.
     #[must_use]
     pub fn last_cut(&self, service: &ServiceName) -> u64 {

@@ -91,7 +91,7 @@ impl StateView<'_> {
         } else {
             self.instances(&query.service)
         };
-        found.retain(|instance| is_healthy(query, instance) && matches_filters(query, instance));
+        found.retain(|instance| instance.matches(query));
         found
     }
 
@@ -114,6 +114,14 @@ impl StateView<'_> {
         if let Some(own) = instances.iter().position(|instance| instance.node.value.name == *node) {
             instances[..=own].rotate_right(1);
         }
+    }
+}
+
+impl Instance {
+    /// Whether the instance has the health, the tags and the metadata that a prepared query asks for.
+    #[must_use]
+    pub fn matches(&self, query: &ServiceQuery) -> bool {
+        is_healthy(query, self) && matches_filters(query, self)
     }
 }
 

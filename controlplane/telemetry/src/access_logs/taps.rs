@@ -133,12 +133,14 @@ impl Taps {
 
     /// The node and the ID of each proxy of the selected services that has acknowledged a tap.
     pub(super) fn tapping(&self, selects: impl Fn(&ServiceName) -> bool) -> BTreeSet<(String, String)> {
-        let mut off = ResourceSet::default();
-        off.insert(runtime::layer(0));
-        let off = off.version(ResourceType::Runtime).to_string();
+        let off = runtime::untapped().map(|layer| {
+            let mut set = ResourceSet::default();
+            set.insert(layer);
+            set.version(ResourceType::Runtime).to_string()
+        });
         let is_on = |record: &ProxyRecord| {
             let layer = record.types.get(ResourceType::Runtime.kind().short);
-            layer.is_some_and(|layer| !layer.acked_version.is_empty() && layer.acked_version != off)
+            layer.is_some_and(|layer| !layer.acked_version.is_empty() && !off.contains(&layer.acked_version))
         };
         let state = self.store.current();
         let is_of_service = |proxy: &Identity| {

@@ -183,6 +183,11 @@ impl Ledger {
         self.list_of(|_| true)
     }
 
+    /// What `read` finds in the identities of the connected proxies.
+    pub fn identities<T, All: FromIterator<T>>(&self, read: impl Fn(&Identity) -> Option<T>) -> All {
+        self.shared.proxies.read().values().filter_map(|proxy| read(&proxy.record.lock().identity)).collect()
+    }
+
     /// Like [`Self::list`], but only the proxies that `is_wanted` selects.
     pub fn list_of(&self, is_wanted: impl Fn(&Identity) -> bool) -> Vec<ProxyRecord> {
         let proxies = self.shared.proxies.read();

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use weft_mesh::settings::{AccessLog as Asked, Format, Sink};
 use weft_proto::envoy::accesslog::access_log_filter::FilterSpecifier;
-use weft_proto::envoy::accesslog::{AccessLog, AccessLogFilter, ResponseFlagFilter, access_log};
+use weft_proto::envoy::accesslog::{AccessLog, AccessLogFilter, AndFilter, ResponseFlagFilter, access_log};
 use weft_proto::envoy::core::{SubstitutionFormatString, substitution_format_string};
 use weft_proto::envoy::extension::file_access_log::{FileAccessLog, file_access_log};
 use weft_proto::envoy::extension::stream_access_log::{
@@ -11,6 +11,9 @@ use weft_proto::envoy::extension::stream_access_log::{
 };
 use weft_proto::google::protobuf::{self, ListValue, NullValue, Struct, value};
 use weft_proto::{Any, any};
+
+use super::agent_log::switch;
+use super::runtime;
 
 /// The access log of a listener's filter, if the `proxy-defaults` entry enables it.
 pub(super) fn of_filter(asked: Option<&Asked>) -> Vec<AccessLog> {
@@ -22,8 +25,10 @@ pub(super) fn of_filter(asked: Option<&Asked>) -> Vec<AccessLog> {
 pub(super) fn of_listener(asked: Option<&Asked>) -> Vec<AccessLog> {
     let unrouted = ResponseFlagFilter { flags: vec!["NR".to_owned()] };
     let only = AccessLogFilter { filter_specifier: Some(FilterSpecifier::ResponseFlagFilter(unrouted)) };
-    let logs = of_filter(asked.filter(|asked| asked.listener)).into_iter();
-    logs.map(|log| AccessLog { filter: Some(only.clone()), ..log }).collect()
+    let Some(asked) = asked.filter(|asked| asked.listener) else { return Vec::new() };
+    let both = FilterSpecifier::AndFilter(AndFilter { filters: vec![only.clone(), switch(runtime::LISTENER_LOG)] });
+    let filter = if asked.is_switched { AccessLogFilter { filter_specifier: Some(both) } } else { only };
+    vec![AccessLog { filter: Some(filter), ..log(asked) }]
 }
 
 fn log(asked: &Asked) -> AccessLog {
@@ -45,7 +50,7 @@ fn log(asked: &Asked) -> AccessLog {
     AccessLog {
         name: name.to_owned(),
         config_type: Some(access_log::ConfigType::TypedConfig(config)),
-        ..Default::default()
+        filter: asked.is_switched.then(|| switch(runtime::ACCESS_LOG)),
     }
 }
 

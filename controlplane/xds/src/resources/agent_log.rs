@@ -88,7 +88,7 @@ fn expression(expression: &str) -> AccessLogFilter {
 }
 
 /// Selects the percentage of requests that the runtime layer has under this key; 0 by default.
-fn switch(key: &str) -> AccessLogFilter {
+pub(super) fn switch(key: &str) -> AccessLogFilter {
     let filter = RuntimeFilter {
         runtime_key: key.to_owned(),
         percent_sampled: Some(FractionalPercent::default()),

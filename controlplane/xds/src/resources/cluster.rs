@@ -6,8 +6,8 @@ use weft_mesh::address::Local;
 use weft_mesh::endpoints::Endpoints;
 use weft_mesh::names;
 use weft_mesh::plan::{
-    self, AggregateCluster, Cluster as Spec, Collector, CollectorProtocol, ConnectionPool, ExposedPath, HealthRequest,
-    Limits, LocalApp, LocalAuthorizer, Passthrough, Pings, RetryBudget,
+    self, AggregateCluster, Cluster as Spec, Collector, CollectorProtocol, ConnectionPool, DnsDiscovery, ExposedPath,
+    HealthRequest, Limits, LocalApp, LocalAuthorizer, Passthrough, Pings, RetryBudget,
 };
 use weft_mesh::routing::{Balance, SlowStart};
 use weft_mesh::settings::TlsRules;
@@ -237,10 +237,17 @@ pub(super) fn passthrough(to: &Passthrough, rules: &TlsRules, trust_domain: &str
     })
 }
 
+/// The type of a gateway's cluster that resolves host names. Envoy rejects `LOGICAL_DNS` with several endpoints.
+pub(super) fn by_name(dns: DnsDiscovery, endpoints: &Endpoints) -> DiscoveryType {
+    match dns {
+        DnsDiscovery::Logical if endpoints.list.len() + endpoints.names.len() == 1 => DiscoveryType::LogicalDns,
+        DnsDiscovery::Logical | DnsDiscovery::Strict => DiscoveryType::StrictDns,
+    }
+}
+
 /// A cluster of a mesh gateway, without TLS. It resolves the host names among its `own` endpoints; without these, its
 /// endpoints come over EDS.
-pub(super) fn plain(name: &str, own: Option<ClusterLoadAssignment>) -> Resource {
-    let discovery = if own.is_some() { DiscoveryType::StrictDns } else { DiscoveryType::Eds };
+pub(super) fn plain(name: &str, discovery: DiscoveryType, own: Option<ClusterLoadAssignment>) -> Resource {
     // Envoy counts connections that are being opened as waiting requests.
     let limits = Limits { max_pending_requests: Some(u32::MAX), ..Limits::default() };
     Resource::of(&Cluster {

@@ -12,7 +12,7 @@ use weft_proto::envoy::endpoint::{
 };
 
 use super::common::{ip_address, socket, uint};
-use crate::set::Resource;
+use crate::set::{Resource, Version};
 
 /// The value at which a priority gets all requests while one of its endpoints is healthy.
 const UNTIL_THE_LAST: u32 = 100_000;
@@ -52,8 +52,12 @@ fn load_assignment<'a>(
         let distance = cluster.and_then(|cluster| cluster.near.as_ref()).map_or(0, |near| near.distance(locality));
         by_distance.entry(distance).or_default().push(host);
     }
+    let mut groups: Vec<_> = by_distance.into_values().collect();
+    if let Some(source) = cluster.and_then(|cluster| cluster.source.as_deref()) {
+        groups = groups.into_iter().flat_map(|hosts| by_affinity(hosts, source)).collect();
+    }
     // Envoy refuses priorities with a gap.
-    let endpoints = (0..).zip(by_distance.into_values()).map(|(priority, lb_endpoints)| LocalityLbEndpoints {
+    let endpoints = (0..).zip(groups).map(|(priority, lb_endpoints)| LocalityLbEndpoints {
         lb_endpoints,
         priority,
         ..LocalityLbEndpoints::default()
@@ -68,6 +72,18 @@ fn load_assignment<'a>(
         policy,
         ..Default::default()
     }
+}
+
+/// The first choice of a caller, its second one, and the other endpoints. With this rendezvous hash, a caller moves only if
+/// its own endpoint goes or a new one wins.
+fn by_affinity(mut hosts: Vec<LbEndpoint>, source: &str) -> impl Iterator<Item = Vec<LbEndpoint>> + use<> {
+    hosts.sort_by_cached_key(|host| {
+        let mut bytes = source.as_bytes().to_vec();
+        host.host_identifier.iter().for_each(|address| address.encode(&mut bytes));
+        Version::of(&bytes)
+    });
+    let others = hosts.split_off(hosts.len().min(2));
+    hosts.into_iter().map(|host| vec![host]).chain([others]).filter(|group| !group.is_empty())
 }
 
 fn host(endpoint: &Endpoint) -> (Option<&Locality>, LbEndpoint) {

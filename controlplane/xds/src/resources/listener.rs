@@ -6,13 +6,13 @@ use weft_mesh::plan::{ExposedPath, Inbound, Outbound, ServerNameListener};
 use weft_mesh::settings::Settings;
 use weft_proto::any;
 use weft_proto::envoy::accesslog::AccessLog;
-use weft_proto::envoy::core::{TrafficDirection, TransportSocket};
+use weft_proto::envoy::core::{CidrRange, TrafficDirection, TransportSocket};
 use weft_proto::envoy::filter::listener::tls_inspector::TlsInspector;
 use weft_proto::envoy::listener::listener::ConnectionBalanceConfig;
 use weft_proto::envoy::listener::listener::connection_balance_config::{BalanceType, ExactBalance};
 use weft_proto::envoy::listener::{Filter, FilterChain, FilterChainMatch, Listener, ListenerFilter, listener_filter};
 
-use super::common::{bind_address, millis};
+use super::common::{bind_address, millis, uint};
 use super::{access_log, agent_log, filter, tls};
 use crate::set::Resource;
 use weft_mesh::authz::Authorization;
@@ -21,10 +21,10 @@ use weft_mesh::authz::Authorization;
 const INSPECTION_MS: u64 = 200;
 
 /// The public listener, to which other proxies connect.
-pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorization, settings: &Settings) -> Resource {
+pub(super) fn inbound(name: &str, inbound: &Inbound, chain: FilterChain, settings: &Settings) -> Resource {
     let mut listener = Listener {
         traffic_direction: TrafficDirection::Inbound.into(),
-        filter_chains: vec![inbound_chain(name, inbound, authorization, settings)],
+        filter_chains: vec![chain],
         ..listener(name, &inbound.bind, inbound.balance, Vec::new(), None)
     };
     if inbound.is_permissive {
@@ -111,12 +111,20 @@ pub(super) fn outbound(outbound: &Outbound, trust_domain: &str, settings: &Setti
     Resource::of(&Listener { access_log: access_log::of_listener(settings.access_log.as_ref()), ..listener })
 }
 
-/// The listener of a path that anybody can call.
+/// The listener of a path that clients without a certificate can call.
 pub(super) fn exposed(name: &str, exposed: &ExposedPath, settings: &Settings) -> Resource {
-    let listener = Listener {
+    let mut listener = Listener {
         traffic_direction: TrafficDirection::Inbound.into(),
         ..listener(name, &exposed.bind, false, filter::exposed(name, exposed, settings), None)
     };
+    if let Some(sources) = &exposed.sources {
+        let range = |ip: &str, length| CidrRange { address_prefix: ip.to_owned(), prefix_len: Some(uint(length)) };
+        let single = sources.iter().filter(|ip| !ip.is_loopback());
+        let single = single.map(|ip| range(&ip.to_string(), if ip.is_ipv4() { 32 } else { 128 }));
+        let source_prefix_ranges = single.chain([range("127.0.0.0", 8), range("::1", 128)]).collect();
+        let from = FilterChainMatch { source_prefix_ranges, ..FilterChainMatch::default() };
+        listener.filter_chains.iter_mut().for_each(|chain| chain.filter_chain_match = Some(from.clone()));
+    }
     Resource::of(&Listener { access_log: access_log::of_listener(settings.access_log.as_ref()), ..listener })
 }
 

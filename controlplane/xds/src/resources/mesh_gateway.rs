@@ -3,6 +3,7 @@
 use weft_mesh::endpoints::Endpoints;
 use weft_mesh::plan::{ConnectionFilter, Hop, MeshGatewayListener, SniChain};
 use weft_mesh::settings::Settings;
+use weft_proto::envoy::cluster::cluster::DiscoveryType;
 use weft_proto::envoy::filter::network::sni_cluster::SniCluster;
 use weft_proto::envoy::filter::network::tcp_proxy::TcpProxy;
 use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::ClusterSpecifier;
@@ -43,9 +44,9 @@ pub(super) fn listener(spec: &MeshGatewayListener, settings: &Settings) -> Resou
 pub(super) fn hop(hop: &Hop, endpoints: &Endpoints) -> Vec<Resource> {
     let assignment = endpoint::unordered(&hop.name, endpoints);
     if endpoints.names.is_empty() {
-        vec![cluster::plain(&hop.name, None), Resource::of(&assignment)]
+        vec![cluster::plain(&hop.name, DiscoveryType::Eds, None), Resource::of(&assignment)]
     } else {
-        vec![cluster::plain(&hop.name, Some(assignment))]
+        vec![cluster::plain(&hop.name, cluster::by_name(hop.dns, endpoints), Some(assignment))]
     }
 }
 

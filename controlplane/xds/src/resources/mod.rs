@@ -11,6 +11,7 @@
 
 mod access_log;
 pub mod agent_log;
+mod callers;
 mod cluster;
 mod common;
 mod compiler;
@@ -24,6 +25,7 @@ mod mesh_gateway;
 mod otlp_log;
 mod part;
 mod property_override;
+mod replaced;
 mod route;
 pub mod runtime;
 mod secret;
@@ -35,5 +37,6 @@ mod transparent;
 pub use compiler::{ProxyCompiler, Readiness, Update};
 pub use json::to_json;
 pub use part::{Built, build, build_by_name};
+pub use replaced::replaced_listeners;
 pub use secret::{LEAF, ROOTS, leaf, roots};
 pub use shared::{Compiled, SharedResources};

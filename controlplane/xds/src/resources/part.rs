@@ -8,7 +8,8 @@ use weft_state::StateView;
 
 use super::filter::{ext_authz, extension, jwt_authn, local_ratelimit, ratelimit};
 use super::{
-    cluster, endpoint, gateway, listener, mesh_gateway, property_override, route, runtime, secret, spans, transparent,
+    callers, cluster, endpoint, gateway, listener, mesh_gateway, property_override, route, runtime, secret, spans,
+    transparent,
 };
 use crate::set::Resource;
 
@@ -29,15 +30,17 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
     let trust = mesh.trust(view);
     let Some(trust) = trust.value.as_ref() else { return Built::default() };
     match part {
-        Part::Roots => Built::of([secret::roots(&trust.roots_pem), runtime::layer(0)]),
+        Part::Roots => {
+            Built::of([secret::roots(&trust.roots_pem), runtime::layer(mesh.settings(view).value.access_log.as_ref())])
+        }
         Part::TrustBundle(bundle) => Built::of(secret::trust_bundle(view, bundle, trust)),
         Part::LocalApp(app) => Built::of([cluster::local_app(app)]),
         Part::Exposed(exposed) => {
             let name = names::exposed_listener(&exposed.path, &exposed.bind);
-            let settings = mesh.settings(view);
+            let settings = mesh.listener_settings(view, exposed.form);
             Built::of([
                 cluster::exposed(&name, exposed),
-                listener::exposed(&name, exposed, &settings.value),
+                listener::exposed(&name, exposed, &settings),
                 route::exposed(&name, exposed),
             ])
         }
@@ -55,28 +58,33 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
         Part::Collector(collector) => Built::of([cluster::collector(collector)]),
         Part::CustomTracing(json) => Built { notices: Vec::from_iter(spans::check(json)), ..Built::default() },
         Part::Inbound(inbound) => {
-            let settings = mesh.settings(view);
+            let settings = mesh.listener_settings(view, inbound.form);
             let authorization = mesh.authorization(view, &inbound.service, inbound.protocol);
             // Before the certificate authority exists there are no authorization rules, and the proxy gets no public
             // listener.
             let Some(authorization) = authorization.value.as_ref() else { return Built::default() };
             let name = names::public_listener(&inbound.bind);
-            let listener = listener::inbound(&name, inbound, authorization, &settings.value);
-            let routes = inbound.protocol.is_http().then(|| route::inbound(&name, inbound, authorization));
-            let notices = settings.value.notices.iter().chain(&authorization.notices).cloned().collect();
-            Built { notices, ..Built::of(std::iter::once(listener).chain(routes)) }
+            let mut chain = listener::inbound_chain(&name, inbound, authorization, &settings);
+            let callers = callers::separate(mesh, view, (&mut chain, &name), (inbound, authorization), &settings);
+            let listener = listener::inbound(&name, inbound, chain, &settings);
+            let routes = inbound
+                .protocol
+                .is_http()
+                .then(|| route::inbound(&name, inbound, authorization, mesh.settings(view).value.http));
+            let notices = settings.notices.iter().chain(&authorization.notices).cloned().collect();
+            Built { notices, ..Built::of(std::iter::once(listener).chain(routes).chain(callers)) }
         }
         Part::Outbound(outbound) => {
-            let settings = mesh.settings(view);
-            Built::of([listener::outbound(outbound, &trust.domain, &settings.value)])
+            let settings = mesh.listener_settings(view, outbound.form);
+            Built::of([listener::outbound(outbound, &trust.domain, &settings)])
         }
         Part::ServerNames(spec) => {
-            let settings = mesh.settings(view);
-            Built::of([listener::by_server_name(spec, &trust.domain, &settings.value)])
+            let settings = mesh.listener_settings(view, spec.form);
+            Built::of([listener::by_server_name(spec, &trust.domain, &settings)])
         }
         Part::Transparent(spec) => {
-            let settings = mesh.settings(view);
-            Built::of([transparent::listener(spec, &trust.domain, &settings.value)])
+            let settings = mesh.listener_settings(view, spec.form);
+            Built::of([transparent::listener(spec, &trust.domain, &settings)])
         }
         Part::Passthrough(to) => {
             let settings = mesh.settings(view);
@@ -89,7 +97,7 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
             Built::of([cluster::target(spec, &settings.value.outgoing, &trust.domain)])
         }
         Part::Gateway(part) => gateway::build(mesh, view, part, &trust.domain),
-        Part::MeshGateway(spec) => Built::of([mesh_gateway::listener(spec, &mesh.settings(view).value)]),
+        Part::MeshGateway(spec) => Built::of([mesh_gateway::listener(spec, &mesh.listener_settings(view, spec.form))]),
         Part::Hop(hop) => {
             let endpoints = hop.to.endpoints(mesh, view);
             Built { notices: endpoints.notices.clone(), ..Built::of(mesh_gateway::hop(hop, &endpoints)) }

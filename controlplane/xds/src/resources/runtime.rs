@@ -1,10 +1,11 @@
 //! The runtime layer of proxies. Its values switch parts of listeners on without a change of the listeners.
 
+use weft_mesh::settings::AccessLog;
 use weft_proto::envoy::runtime::Runtime;
 use weft_proto::google::protobuf::value::Kind;
 use weft_proto::google::protobuf::{Struct, Value};
 
-use crate::set::Resource;
+use crate::set::{Resource, ResourceSet, ResourceType};
 
 /// The name of the layer in the bootstrap configuration of Envoys.
 const NAME: &str = "weft";
@@ -12,10 +13,34 @@ const NAME: &str = "weft";
 /// The key for the percentage of its requests that a proxy sends to the agent.
 pub(super) const TAP: &str = "weft.tap";
 
-/// The layer of a proxy that sends this percentage of its requests to the agent.
+/// The keys that turn on the default access log of filters, and that of listeners.
+pub(super) const ACCESS_LOG: &str = "weft.access_log";
+pub(super) const LISTENER_LOG: &str = "weft.listener_log";
+
+/// The keys of a layer without a tap: with no access log, with that of filters, and with both.
+const LOGS: [&[&str]; 3] = [&[], &[ACCESS_LOG], &[ACCESS_LOG, LISTENER_LOG]];
+
+/// The layer of a proxy that is not tapped.
+pub(super) fn layer(log: Option<&AccessLog>) -> Resource {
+    with(LOGS[log.map_or(0, |log| 1 + usize::from(log.listener))], 0)
+}
+
+/// All layers that a proxy can have while it is not tapped.
 #[must_use]
-pub fn layer(tap_percent: u8) -> Resource {
-    let tap = (TAP.to_owned(), Value { kind: Some(Kind::NumberValue(tap_percent.into())) });
-    let fields = (tap_percent > 0).then_some(tap).into_iter().collect();
+pub fn untapped() -> [Resource; 3] {
+    LOGS.map(|keys| with(keys, 0))
+}
+
+/// The layer of these resources for a proxy that sends this percentage of its requests to the agent.
+#[must_use]
+pub fn tapped(set: &ResourceSet, percent: u8) -> Resource {
+    let is_current = |keys: &&[&str]| set.get(ResourceType::Runtime, NAME).is_some_and(|it| **it == with(keys, 0));
+    with(LOGS.into_iter().find(is_current).unwrap_or_default(), percent)
+}
+
+fn with(logs: &[&str], tap_percent: u8) -> Resource {
+    let shares = logs.iter().map(|key| (*key, 100)).chain((tap_percent > 0).then_some((TAP, tap_percent)));
+    let fields =
+        shares.map(|(key, share)| (key.to_owned(), Value { kind: Some(Kind::NumberValue(share.into())) })).collect();
     Resource::of(&Runtime { name: NAME.to_owned(), layer: Some(Struct { fields }) })
 }

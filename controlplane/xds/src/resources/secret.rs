@@ -8,7 +8,7 @@ use weft_proto::any;
 use weft_proto::envoy::core::{DataSource, TypedExtensionConfig, data_source};
 use weft_proto::envoy::extension::tls::spiffe_cert_validator_config::TrustDomain;
 use weft_proto::envoy::extension::tls::{
-    CertificateValidationContext, Secret, SpiffeCertValidatorConfig, TlsCertificate, secret,
+    CertificateValidationContext, Secret, SpiffeCertValidatorConfig, SubjectAltNameMatcher, TlsCertificate, secret,
 };
 use weft_state::StateView;
 
@@ -41,6 +41,11 @@ pub fn leaf(leaf: &Leaf) -> Resource {
 #[must_use]
 pub fn roots(pem: &str) -> Resource {
     validation(ROOTS.to_owned(), trusting(pem))
+}
+
+/// An SDS secret with the root certificates and the only names that they may vouch for.
+pub(super) fn roots_for(name: String, pem: &str, names: Vec<SubjectAltNameMatcher>) -> Resource {
+    validation(name, CertificateValidationContext { match_typed_subject_alt_names: names, ..trusting(pem) })
 }
 
 /// The SDS secret with the root certificates of cluster peers. `own` are those of this mesh.

@@ -27,6 +27,23 @@ use super::secret::{CALLERS, LEAF, ROOTS, of_peer};
 /// The TLS transport socket of a public listener. Clients need a certificate with a SPIFFE ID that the
 /// authorization admits.
 pub(super) fn downstream(rules: &TlsRules, inbound: &Inbound, authorization: &Authorization) -> TransportSocket {
+    // Terminating gateways have only the roots of this mesh, so that they refuse the services of peers.
+    let roots = if authorization.peer_domains.is_empty() || inbound.linked.is_some() { ROOTS } else { CALLERS };
+    downstream_with(rules, inbound, callers(inbound, authorization), roots)
+}
+
+/// The SPIFFE IDs that may connect. The list is never empty, because Envoy would then accept all.
+pub(super) fn callers(inbound: &Inbound, authorization: &Authorization) -> Vec<SubjectAltNameMatcher> {
+    authorization.callers(inbound.protocol).iter().map(|pattern| uri(matching(pattern))).collect()
+}
+
+/// The socket of a public listener that accepts these callers, and those that the secret `roots` names.
+pub(super) fn downstream_with(
+    rules: &TlsRules,
+    inbound: &Inbound,
+    callers: Vec<SubjectAltNameMatcher>,
+    roots: &str,
+) -> TransportSocket {
     let alpn: &[&str] = match (inbound.protocol, inbound.form.is_uniform()) {
         (Protocol::Tcp, _) => &[],
         // Weft's own proxy offers both protocols for an `http` service, and gets the first one: Envoy resets the HTTP/2
@@ -35,9 +52,6 @@ pub(super) fn downstream(rules: &TlsRules, inbound: &Inbound, authorization: &Au
         (Protocol::Http, false) => &["http/1.1"],
         (Protocol::Http2 | Protocol::Grpc, false) => &["h2", "http/1.1"],
     };
-    let callers = authorization.callers(inbound.protocol).iter().map(|pattern| matching(pattern)).collect();
-    // Terminating gateways have only the roots of this mesh, so that they refuse the services of peers.
-    let roots = if authorization.peer_domains.is_empty() || inbound.linked.is_some() { ROOTS } else { CALLERS };
     let mut common = common(rules, alpn, callers, roots);
     if inbound.linked.is_some() {
         common.tls_certificate_sds_secret_configs =
@@ -75,7 +89,7 @@ fn verifying(rules: &TlsRules, protocol: Protocol, (sni, spiffe_id): (&str, &str
         Protocol::Http2 | Protocol::Grpc => &["h2"],
     };
     let context = UpstreamTlsContext {
-        common_tls_context: Some(common(rules, alpn, vec![exact(spiffe_id)], roots)),
+        common_tls_context: Some(common(rules, alpn, vec![uri(exact(spiffe_id))], roots)),
         sni: weft_names::server_name::for_tls(sni),
         ..UpstreamTlsContext::default()
     };
@@ -104,7 +118,7 @@ pub(super) fn origination(spec: &Origination, protocol: Protocol, names: &BTreeS
     };
     let validation = CombinedCertificateValidationContext {
         default_validation_context: Some(CertificateValidationContext {
-            match_typed_subject_alt_names: names.iter().map(matcher).collect(),
+            match_typed_subject_alt_names: names.iter().filter(|_| !spec.accepts_any_name).map(matcher).collect(),
             ..CertificateValidationContext::default()
         }),
         validation_context_sds_secret_config: Some(secret(&spec.roots)),
@@ -147,15 +161,18 @@ fn referenced(reference: &SecretRef) -> SdsSecretConfig {
     SdsSecretConfig { name: reference.name.clone(), sds_config: Some(source) }
 }
 
-fn common(rules: &TlsRules, alpn: &[&str], peers: Vec<StringMatcher>, roots: &str) -> CommonTlsContext {
-    let uri = |matcher| SubjectAltNameMatcher {
+fn uri(matcher: StringMatcher) -> SubjectAltNameMatcher {
+    SubjectAltNameMatcher {
         san_type: subject_alt_name_matcher::SanType::Uri.into(),
         matcher: Some(matcher),
         ..SubjectAltNameMatcher::default()
-    };
+    }
+}
+
+fn common(rules: &TlsRules, alpn: &[&str], peers: Vec<SubjectAltNameMatcher>, roots: &str) -> CommonTlsContext {
     let validation = CombinedCertificateValidationContext {
         default_validation_context: Some(CertificateValidationContext {
-            match_typed_subject_alt_names: peers.into_iter().map(uri).collect(),
+            match_typed_subject_alt_names: peers,
             ..CertificateValidationContext::default()
         }),
         validation_context_sds_secret_config: Some(secret(roots)),

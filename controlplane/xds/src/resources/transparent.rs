@@ -3,12 +3,16 @@
 use std::collections::HashMap;
 
 use weft_mesh::names;
-use weft_mesh::plan::{CalledAddress, TransparentChain, TransparentListener};
+use weft_mesh::plan::{CalledAddress, CalledHosts, TransparentChain, TransparentListener};
 use weft_mesh::settings::Settings;
 use weft_proto::envoy::core::TrafficDirection;
-use weft_proto::envoy::extension::network_inputs::{DestinationIpInput, DestinationPortInput};
+use weft_proto::envoy::extension::network_inputs::{DestinationIpInput, DestinationPortInput, ServerNameInput};
 use weft_proto::envoy::filter::listener::original_dst::OriginalDst;
-use weft_proto::envoy::listener::{FilterChain, Listener, ListenerFilter, listener_filter};
+use weft_proto::envoy::kind::Int32Range;
+use weft_proto::envoy::listener::listener_filter_chain_match_predicate::{MatchSet, Rule};
+use weft_proto::envoy::listener::{
+    FilterChain, Listener, ListenerFilter, ListenerFilterChainMatchPredicate, listener_filter,
+};
 use weft_proto::google::protobuf::StringValue;
 use weft_proto::xds::core::v3::TypedExtensionConfig;
 use weft_proto::xds::r#type::matcher::v3::Matcher;
@@ -16,9 +20,13 @@ use weft_proto::xds::r#type::matcher::v3::matcher::matcher_tree::{MatchMap, Tree
 use weft_proto::xds::r#type::matcher::v3::matcher::{MatcherTree, MatcherType, OnMatch, on_match};
 use weft_proto::{Message, Name, any};
 
-use super::common::{bind_address, boolean};
+use super::common::{bind_address, boolean, millis};
+use super::listener::tls_inspector;
 use super::{access_log, filter};
 use crate::set::Resource;
+
+/// How long a client may send nothing before its connection counts as one without a server name.
+const INSPECTION_MS: u64 = 1000;
 
 pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings: &Settings) -> Resource {
     let chains = spec.chains.iter().map(|(name, chain)| FilterChain {
@@ -35,16 +43,21 @@ pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings:
         filters: vec![filter::passthrough(&names::passthrough(&spec.others, trust_domain), settings)],
         ..FilterChain::default()
     };
+    let inspector = inspector(spec);
     Resource::of(&Listener {
         name: names::transparent_listener(&spec.bind),
         address: Some(bind_address(&spec.bind)),
         traffic_direction: TrafficDirection::Outbound.into(),
         transparent: spec.uses_tproxy.then(|| boolean(true)),
-        listener_filters: vec![ListenerFilter {
+        listener_filters: std::iter::once(ListenerFilter {
             name: "envoy.filters.listener.original_dst".to_owned(),
             config_type: Some(listener_filter::ConfigType::TypedConfig(any(&OriginalDst::default()))),
             ..ListenerFilter::default()
-        }],
+        })
+        .chain(inspector.clone())
+        .collect(),
+        listener_filters_timeout: inspector.is_some().then(|| millis(INSPECTION_MS)),
+        continue_on_listener_filters_timeout: inspector.is_some(),
         filter_chains: chains.collect(),
         filter_chain_matcher: Some(by_address(spec)),
         default_filter_chain: Some(others),
@@ -53,21 +66,44 @@ pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings:
     })
 }
 
+/// Reads server names, but only on the ports that need them: the filter delays protocols in which the server speaks first.
+fn inspector(spec: &TransparentListener) -> Option<ListenerFilter> {
+    let predicate = |rule| ListenerFilterChainMatchPredicate { rule: Some(rule) };
+    let ports =
+        spec.hosts.iter().filter(|(_, hosts)| !hosts.by_server_name.is_empty()).map(|(port, _)| i32::from(*port));
+    let mut rules: Vec<_> =
+        ports.map(|port| predicate(Rule::DestinationPortRange(Int32Range { start: port, end: port + 1 }))).collect();
+    // Envoy rejects a set of one rule.
+    let inspected = if rules.len() > 1 { predicate(Rule::OrMatch(MatchSet { rules })) } else { rules.pop()? };
+    Some(ListenerFilter { filter_disabled: Some(predicate(Rule::NotMatch(Box::new(inspected)))), ..tls_inspector() })
+}
+
 /// Selects the filter chain by the called address. Unlike the `filter_chain_match` of the chains, this finds the chain
 /// for all ports of an address also if another address has a chain for the same port.
 fn by_address(spec: &TransparentListener) -> Matcher {
     let addresses = spec.addresses.iter().map(|(ip, called)| (ip.to_string(), by_port(called)));
-    Matcher { matcher_type: tree(&DestinationIpInput::default(), addresses.collect()), on_no_match: None }
+    let ports = spec.hosts.iter().map(|(port, hosts)| (port.to_string(), by_host(hosts))).collect();
+    let of_hosts = (!spec.hosts.is_empty()).then(|| Box::new(choice(&DestinationPortInput::default(), ports, None)));
+    Matcher { matcher_type: tree(&DestinationIpInput::default(), addresses.collect()), on_no_match: of_hosts }
+}
+
+fn by_host(hosts: &CalledHosts) -> OnMatch {
+    let names = hosts.by_server_name.iter().map(|(name, chain)| (name.clone(), select(chain))).collect();
+    choice(&ServerNameInput::default(), names, hosts.http.as_deref())
 }
 
 fn by_port(called: &CalledAddress) -> OnMatch {
-    let others = called.others.as_ref().map(|chain| select(chain));
-    if called.by_port.is_empty() {
+    let ports = called.by_port.iter().map(|(port, chain)| (port.to_string(), select(chain))).collect();
+    choice(&DestinationPortInput::default(), ports, called.others.as_deref())
+}
+
+/// Chooses by the value of an input. Other values select the chain `others`.
+fn choice<M: Message + Name>(input: &M, map: HashMap<String, OnMatch>, others: Option<&str>) -> OnMatch {
+    let others = others.map(select);
+    if map.is_empty() {
         return others.unwrap_or_default();
     }
-    let ports = called.by_port.iter().map(|(port, chain)| (port.to_string(), select(chain))).collect();
-    let matcher =
-        Matcher { matcher_type: tree(&DestinationPortInput::default(), ports), on_no_match: others.map(Box::new) };
+    let matcher = Matcher { matcher_type: tree(input, map), on_no_match: others.map(Box::new) };
     OnMatch { on_match: Some(on_match::OnMatch::Matcher(Box::new(matcher))), ..OnMatch::default() }
 }
 

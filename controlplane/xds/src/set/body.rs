@@ -205,8 +205,10 @@ fn route_clusters(specifier: &route_action::ClusterSpecifier) -> Vec<Ref> {
 /// Returns the references to other resources in the HTTP connection manager and the TCP proxy. A listener does not wait
 /// for clusters to which only other filters refer, but clusters are sent before listeners anyway.
 fn filter_references(filter: &Filter) -> Vec<Ref> {
-    let Some(ConfigType::TypedConfig(config)) = &filter.config_type else {
-        return Vec::new();
+    let config = match &filter.config_type {
+        Some(ConfigType::TypedConfig(config)) => config,
+        Some(ConfigType::ConfigDiscovery(_)) => return vec![pointer(ResourceType::ExtensionConfig, &filter.name)],
+        None => return Vec::new(),
     };
     let value = config.value.as_slice();
     if config.type_url == <HttpConnectionManager as prost::Name>::type_url() {

@@ -14,6 +14,7 @@ use super::{
     EdgeChain, EdgeRoutes, EdgeTls, EdgeTokens, EdgeTraffic, Gateway, GatewayPart, GatewaySecret, RouteGroup,
     SecretRef, SecretSource, TokenRequirement, VirtualHost,
 };
+use crate::defaults::Defaults;
 use crate::gateway::{self, BoundListener, hosts};
 use crate::plan::{Plan, Tokens};
 use crate::routing::http_route;
@@ -104,7 +105,7 @@ fn virtual_hosts(edge: &mut Edge<'_>, listeners: &[BoundListener<'_>]) -> Vec<Vi
                     let own = || group(edge, bound.listener, (&route.name, position), (rule, found));
                     let group = routed.flatten().unwrap_or_else(own);
                     // If two listeners of a port have the route, the one that requires a JWT applies.
-                    let rank = || (http_route::precedence(found), group.tokens.is_empty());
+                    let rank = || (http_route::precedence(found, Defaults::of(edge.view)), group.tokens.is_empty());
                     for domain in &domains {
                         by_domain.entry(domain.clone()).or_default().push((rank(), group.clone()));
                     }
@@ -152,7 +153,7 @@ fn group(
     let routings =
         upstreams.iter().filter_map(|(service, upstream)| Some((*service, &*upstream.table.as_ref()?.routing)));
     let (name, routings) = (format!("{route}[{position}]"), routings.collect::<Vec<_>>());
-    let routes = http_route::routes(&name, (rule, found), &routings, is_grpc, &mut ignored);
+    let routes = http_route::routes(&name, (rule, found), &routings, is_grpc, Defaults::of(edge.view), &mut ignored);
     for why in ignored {
         edge.plan
             .of_entries

@@ -16,6 +16,7 @@ use super::{
     LeafRequest, RouteGroup, SecretRef, VirtualHost,
 };
 use crate::address::Bind;
+use crate::defaults::Defaults;
 use crate::gateway::hosts;
 use crate::opaque::Opaque;
 use crate::plan::filters::Extensions;
@@ -53,11 +54,14 @@ pub(super) struct Upstream {
 impl<'a> Edge<'a> {
     pub(super) fn new(plan: &'a mut Plan, mesh: &'a Mesh, view: &'a StateView<'a>, gateway: &'a Gateway<'a>) -> Self {
         let config = Opaque::new(&gateway.about, [&gateway.config]);
-        let trusted_hops = config.small("xff_num_trusted_hops", &mut plan.notices).unwrap_or_default();
+        let trusted_hops = config
+            .small("xff_num_trusted_hops", &mut plan.notices)
+            .unwrap_or_else(|| Defaults::of(view).are_consuls().into());
         let has_proxy_protocol = config.flag("proxy_protocol", &mut plan.notices).unwrap_or_default();
         let tracing = telemetry::add_tracing(plan, &config);
         let extensions = Extensions { outbound: gateway.filters.clone(), ..Extensions::default() };
-        let listeners = Listeners { form: gateway.form, tracing, extensions, raised: RaisedLimits::default() };
+        let listeners =
+            Listeners { form: gateway.form, tracing, extensions, raised: RaisedLimits::default(), is_sidecar: false };
         Self {
             plan,
             mesh,
@@ -163,6 +167,7 @@ impl<'a> Edge<'a> {
             name: format!("{prefix}:{bind}"),
             bind,
             chains: chains.to_vec(),
+            form: self.listeners.form,
             has_proxy_protocol: self.has_proxy_protocol,
         };
         self.plan.add_gateway_part(GatewayPart::Listener(listener));

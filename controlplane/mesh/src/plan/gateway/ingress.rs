@@ -13,6 +13,7 @@ use weft_state::StateView;
 use super::edge::{self, Edge};
 use super::{EdgeChain, EdgeRoutes, EdgeTls, EdgeTraffic, Gateway, SecretRef, VirtualHost};
 use crate::Mesh;
+use crate::defaults::Defaults;
 use crate::gateway::{check_protocol, hosts};
 use crate::plan::Plan;
 use crate::routing::http_route::header_edits;
@@ -117,7 +118,8 @@ impl Listener<'_> {
         if has_own_tls && (written.is_empty() || domains.iter().any(|domain| domain == hosts::ANY)) {
             return Err("a service with its own TLS.SDS needs Hosts other than \"*\"".to_owned());
         }
-        if written.is_empty() && self.spec.services.len() == 1 && service.name != WILDCARD {
+        let is_alone = self.spec.services.len() == 1 && service.name != WILDCARD;
+        if written.is_empty() && is_alone && !Defaults::of(edge.view).are_consuls() {
             // There is nothing to choose from, so clients need no particular Host header.
             domains.push(hosts::ANY.to_owned());
         } else if written.is_empty() && hosts::is_name(name.as_str()) {
@@ -168,7 +170,10 @@ impl Listener<'_> {
             Some(sds) => SecretRef { name: sds.cert_resource.clone(), server: Some(sds.cluster_name.clone()) },
             None if self.blocks().any(|tls| tls.enabled) => {
                 let datacenter = edge.mesh.scope().datacenter.as_str();
-                let of_dns = ["*.ingress.consul".to_owned(), format!("*.ingress.{datacenter}.consul")];
+                let domains = edge.mesh.scope().dns_domains.iter().map(String::as_str).chain(["consul"]);
+                let of_dns: Vec<_> = domains
+                    .flat_map(|domain| [format!("*.ingress.{domain}"), format!("*.ingress.{datacenter}.{domain}")])
+                    .collect();
                 let written = self.spec.services.iter().flat_map(|service| service.hosts.iter().flatten());
                 edge.builtin_certificate(of_dns.iter().chain(written).filter_map(|host| hosts::parse(host).ok()))
             }

@@ -36,6 +36,7 @@ use crate::plan::{ConnectionFilter, Part, Plan};
 /// A listener of a mesh gateway.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MeshGatewayListener {
+    pub form: crate::plan::ListenerForm,
     pub name: String,
     pub bind: Bind,
     /// The filter chains by server name, in lower case. A name may begin with the wildcard `*.`.
@@ -60,6 +61,7 @@ pub struct Hop {
     /// The name of the cluster, in lower case, because Envoy converts server names to lower case.
     pub name: String,
     pub to: NextHop,
+    pub dns: super::DnsDiscovery,
 }
 
 /// The instances to which a cluster of a mesh gateway leads.
@@ -120,13 +122,19 @@ pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &
         let reason = format!("several services or subsets have the server name {name}; only one of them can be called");
         plan.notice(&gateway.about, reason);
     }
-    plan.parts.extend(hops.into_iter().map(|(name, to)| Part::Hop(Arc::new(Hop { name, to }))));
+    let dns = gateway.dns_discovery(plan, view);
+    plan.parts.extend(hops.into_iter().map(|(name, to)| Part::Hop(Arc::new(Hop { name, to, dns }))));
     for address in &gateway.addresses {
         match gateway.filters.check(Protocol::Tcp).and_then(|()| address.bind()) {
             Ok(bind) => {
                 let filters = gateway.filters.of_connections(Protocol::Tcp);
-                let listener =
-                    MeshGatewayListener { name: address.listener_name(), bind, chains: chains.clone(), filters };
+                let listener = MeshGatewayListener {
+                    name: address.listener_name(),
+                    bind,
+                    chains: chains.clone(),
+                    filters,
+                    form: gateway.form,
+                };
                 plan.parts.insert(Part::MeshGateway(Arc::new(listener)));
             }
             Err(reason) => plan.notice(&gateway.about, format!("{reason}; the gateway does not listen on it")),

@@ -25,6 +25,7 @@ use weft_state::StateView;
 
 use super::filters::{self, Filters};
 use super::{ListenerForm, Part, Plan, inbound};
+use crate::defaults::Defaults;
 use crate::opaque::Opaque;
 use crate::restrictions::limits;
 use crate::{Mesh, effective, no_effect};
@@ -84,6 +85,21 @@ pub(super) fn add(
 }
 
 impl Gateway<'_> {
+    fn dns_discovery(&self, plan: &mut Plan, view: &StateView<'_>) -> DnsDiscovery {
+        let config = Opaque::new(&self.about, [&self.config]);
+        let text = config.text("envoy_dns_discovery_type", &mut plan.notices).unwrap_or_default();
+        match text.to_ascii_uppercase().as_str() {
+            "STRICT_DNS" => return DnsDiscovery::Strict,
+            "LOGICAL_DNS" => return DnsDiscovery::Logical,
+            "" => {}
+            _ => {
+                let expected = "expected \"STRICT_DNS\" or \"LOGICAL_DNS\"";
+                plan.notice(&self.about, format!("Config envoy_dns_discovery_type {text:?} has no effect: {expected}"));
+            }
+        }
+        if Defaults::of(view).are_consuls() { DnsDiscovery::Logical } else { DnsDiscovery::Strict }
+    }
+
     /// The gateway's config entry, or an empty one. Adds the notices about the entry to the plan.
     fn entry<T: Document + Clone + Default>(&self, plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>) -> T {
         let (kind, name) = (T::KIND.as_str(), &self.service.name);

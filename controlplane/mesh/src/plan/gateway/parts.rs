@@ -10,7 +10,9 @@ use weft_model::discovery_chain::Target;
 use super::TokenRequirement;
 use crate::address::Bind;
 use crate::authz::Expr;
-use crate::plan::{ClusterId, ConnectionFilter, ExtensionFilterRef, Inbound, OtlpLog, Outbound, Tokens, Tracing};
+use crate::plan::{
+    ClusterId, ConnectionFilter, ExtensionFilterRef, Inbound, ListenerForm, OtlpLog, Outbound, Tokens, Tracing,
+};
 use crate::routing::{Balance, HeaderEdits, Route};
 use crate::settings::TlsRules;
 
@@ -48,6 +50,7 @@ pub struct EdgeListener {
     pub name: String,
     pub bind: Bind,
     pub chains: Vec<EdgeChain>,
+    pub form: ListenerForm,
     /// Whether each connection has to begin with a header of the PROXY protocol.
     pub has_proxy_protocol: bool,
 }
@@ -75,7 +78,7 @@ pub enum EdgeTraffic {
 pub struct EdgeHttp {
     /// The name of the route table.
     pub routes: String,
-    pub form: crate::plan::ListenerForm,
+    pub form: ListenerForm,
     /// Whether routes may require JWTs.
     pub has_tokens: bool,
     pub keeps_header_case: bool,
@@ -172,6 +175,7 @@ pub struct TerminatingListener {
     pub bind: Bind,
     /// A filter chain for each linked service and each of its subsets.
     pub chains: Vec<Arc<Inbound>>,
+    pub form: ListenerForm,
 }
 
 /// The cluster for the instances of a service outside the mesh, or of a subset.
@@ -184,6 +188,16 @@ pub struct LinkedCluster {
     pub max_connections: Option<u32>,
     pub keeps_header_case: bool,
     pub tls: Option<Origination>,
+    pub dns: DnsDiscovery,
+}
+
+/// How a gateway uses the addresses of a host name: `envoy_dns_discovery_type`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum DnsDiscovery {
+    /// Each address is an endpoint.
+    Strict,
+    /// New connections go to the first address, and open ones survive a change. Only for a cluster with one endpoint.
+    Logical,
 }
 
 /// The TLS from a terminating gateway to a service.
@@ -195,6 +209,8 @@ pub struct Origination {
     pub certificate: Option<String>,
     /// The name that the gateway asks for and that the service's certificate must have; empty: an instance's address.
     pub server_name: String,
+    /// Whether the certificate may have any name.
+    pub accepts_any_name: bool,
 }
 
 impl LeafRequest {

@@ -10,15 +10,17 @@ use weft_model::discovery_chain::Target;
 use weft_state::StateView;
 
 use super::{
-    Gateway, GatewayPart, GatewaySecret, LeafRequest, LinkedCluster, Origination, SecretSource, TerminatingListener,
+    DnsDiscovery, Gateway, GatewayPart, GatewaySecret, LeafRequest, LinkedCluster, Origination, SecretSource,
+    TerminatingListener,
 };
 use crate::address::Bind;
+use crate::defaults::Defaults;
 use crate::gateway::hosts;
 use crate::opaque::Opaque;
 use crate::plan::inbound::{self, CONNECT_TIMEOUT_MS, Linked};
 use crate::plan::{ClusterId, Inbound, Part, Plan, Tokens, Tracing, filters, telemetry};
-use crate::routing::{Action, Balance, HashPolicy};
-use crate::{Mesh, Notice};
+use crate::routing::{Action, Balance, HashPolicy, Hashed};
+use crate::{Mesh, Notice, destinations};
 
 /// The plan of a terminating gateway while it is built.
 struct Planner<'a> {
@@ -32,6 +34,7 @@ struct Planner<'a> {
     server_names: BTreeSet<String>,
     tokens: Tokens,
     tracing: Option<Tracing>,
+    dns: DnsDiscovery,
 }
 
 /// Adds the listeners and clusters of a terminating gateway to its plan, except those of the services in `withheld`.
@@ -54,6 +57,7 @@ pub(super) fn add(
     let (Some(trust), Some((_, first))) = (&trust.value, binds.first()) else { return };
     let tracing = telemetry::add_tracing(plan, &Opaque::new(&gateway.about, [&gateway.config]));
     let mut planner = Planner {
+        dns: gateway.dns_discovery(plan, view),
         plan,
         mesh,
         view,
@@ -80,7 +84,12 @@ pub(super) fn add(
         plan.parts.insert(Part::Tokens(Arc::new(tokens)));
     }
     for (name, bind) in binds {
-        plan.add_gateway_part(GatewayPart::Terminating(TerminatingListener { name, bind, chains: chains.clone() }));
+        plan.add_gateway_part(GatewayPart::Terminating(TerminatingListener {
+            name,
+            bind,
+            chains: chains.clone(),
+            form: gateway.form,
+        }));
     }
 }
 
@@ -106,13 +115,15 @@ impl Planner<'_> {
             form: self.gateway.form,
             tracing: self.tracing.clone(),
             has_tokens,
+            has_separate_callers: self.gateway.form.separates_callers(inbound.protocol),
             max_request_headers_kb: of_service.into_iter().chain(self.gateway.max_request_headers_kb).min(),
             connection_filters: filters.of_connections(inbound.protocol),
             extensions: filters.http,
             logs: filters.logs,
             ..inbound
         };
-        let (of_resolver, balance, hash) = self.balancing(service);
+        let (of_resolver, balance, mut hash) = self.balancing(service);
+        HashPolicy::fall_back(&mut hash, Hashed::Connection);
         let own_timeout = config.number("connect_timeout_ms", &mut self.plan.notices).filter(|ms| *ms > 0);
         let tls = self.origination(service, linked);
         for target in self.targets(service) {
@@ -135,6 +146,7 @@ impl Planner<'_> {
                 max_connections,
                 keeps_header_case: chain.keeps_header_case,
                 tls: tls.clone(),
+                dns: self.dns,
             })));
             self.chains.push(chain);
         }
@@ -156,7 +168,7 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// The service and each of its subsets.
+    /// The service, each of its subsets, and each address of its `Destination`.
     fn targets(&self, service: &ServiceName) -> Vec<Target> {
         let entry = self.view.config_entry(Kind::ServiceResolver, service.as_str());
         let resolver = entry.as_ref().and_then(|entry| entry.value.document::<ServiceResolver>());
@@ -164,7 +176,9 @@ impl Planner<'_> {
         let all =
             Target { service: service.clone(), datacenter: self.mesh.scope().datacenter.clone(), ..Target::default() };
         let target = |subset| Target { subset, ..all.clone() }.named_in(self.view);
-        std::iter::once(String::new()).chain(subsets).map(target).collect()
+        let outside = self.view.service_defaults(service.as_str()).and_then(|defaults| defaults.destination);
+        let addresses = outside.iter().flat_map(|it| &it.addresses).map(|address| destinations::subset(address));
+        std::iter::once(String::new()).chain(subsets).chain(addresses).map(target).collect()
     }
 
     /// The connect timeout and the load balancer of the service's resolver, because the gateway chooses the instance.
@@ -172,7 +186,9 @@ impl Planner<'_> {
         let chain = self.mesh.chain(self.view, service);
         let routing = chain.value.connections.as_deref().ok();
         let own = routing.and_then(|routing| routing.targets.iter().find(|(target, _)| target.service == *service));
-        let Some((_, destination)) = own else { return (CONNECT_TIMEOUT_MS, Balance::of(None), Vec::new()) };
+        let Some((_, destination)) = own else {
+            return (CONNECT_TIMEOUT_MS, Balance::of(None, Defaults::of(self.view)), Vec::new());
+        };
         let hash = match routing.and_then(|routing| routing.routes.last()).map(|route| &route.action) {
             Some(Action::Forward(forward)) => forward.hash.clone(),
             Some(Action::Redirect(_) | Action::Respond(_)) | None => Vec::new(),
@@ -193,6 +209,7 @@ impl Planner<'_> {
         let roots = add("ca-file", SecretSource::CaFile(linked.ca_file.clone()));
         let files = SecretSource::Files { certificate: linked.cert_file.clone(), key: linked.key_file.clone() };
         let certificate = (!linked.cert_file.is_empty()).then(|| add("cert-file", files));
-        Some(Origination { roots, certificate, server_name: linked.sni.clone() })
+        let accepts_any_name = linked.sni.is_empty() && Defaults::of(self.view).are_consuls();
+        Some(Origination { roots, certificate, server_name: linked.sni.clone(), accepts_any_name })
     }
 }

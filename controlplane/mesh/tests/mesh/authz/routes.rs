@@ -320,7 +320,7 @@ fn explained(state: &State, from: &str, port: Option<&str>, headers: &[&str]) ->
 }
 
 fn mesh() -> Mesh {
-    Mesh::new(Scope { datacenter: "dc1".into(), default_policy: Deny, unsealer: None })
+    Mesh::new(Scope { datacenter: "dc1".into(), default_policy: Deny, unsealer: None, dns_domains: Vec::new() })
 }
 
 /// `web` calls `api` and may do so. `v2` runs, and allows nobody.

@@ -149,6 +149,7 @@ fn http1_options(listener: &Listener<'_>) -> Option<Http1ProtocolOptions> {
     let options = listener.keeps_header_case().then(|| http1_protocol_options(true));
     let (Listener::Inbound(Inbound { form: ListenerForm::Tolerant, .. })
     | Listener::Outbound(Outbound { form: ListenerForm::Tolerant, .. })
+    | Listener::Exposed(ExposedPath { form: ListenerForm::Tolerant, .. })
     | Listener::Edge(EdgeHttp { form: ListenerForm::Tolerant, .. })) = listener
     else {
         return options;
@@ -217,6 +218,8 @@ fn client_certificate(rules: &HttpRules, manager: HttpConnectionManager) -> Http
             subject: Some(boolean(true)),
             dns: true,
             uri: true,
+            cert: rules.forward_certificate,
+            chain: rules.forward_certificate,
             ..SetCurrentClientCertDetails::default()
         }),
         ..manager

@@ -72,7 +72,7 @@ pub(in crate::resources) fn of_route(condition: &Expr) -> Any {
 }
 
 /// The RBAC filter for connections to a service whose protocol is TCP.
-pub(super) fn network(authorization: &Authorization) -> Any {
+pub(in crate::resources) fn network(authorization: &Authorization) -> Any {
     any(&network::rbac::Rbac {
         stat_prefix: "connect_authz".to_owned(),
         rules: Some(rules(authorization)),

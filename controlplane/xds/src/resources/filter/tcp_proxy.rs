@@ -1,9 +1,11 @@
 //! The TCP proxy filter, which forwards connections to a cluster.
 
-use weft_mesh::plan::{ConnectionFilter, Inbound, Outbound};
+use weft_mesh::plan::{ConnectionFilter, Inbound, ListenerForm, Outbound};
+use weft_mesh::routing::Hashed;
 use weft_mesh::settings::Settings;
 use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::ClusterSpecifier;
 use weft_proto::envoy::filter::network::tcp_proxy::{TcpProxy, UpstreamConnectMode};
+use weft_proto::envoy::kind::{HashPolicy, hash_policy};
 use weft_proto::{Any, any};
 
 use super::inbound_stat_prefix;
@@ -18,7 +20,13 @@ const EARLY_BYTES_MAX: u32 = 64 << 10;
 /// The TCP proxy filter of a public listener, which forwards to the local application.
 pub(super) fn inbound(spec: &Inbound, filters: &[ConnectionFilter], settings: &Settings) -> Any {
     let idle_timeout = spec.idle_timeout_ms.map(millis);
-    any(&TcpProxy { idle_timeout, ..after(filters, proxy(inbound_stat_prefix(spec), spec.cluster(), settings)) })
+    let hashes_source = spec.linked.iter().flat_map(|linked| &linked.hash).any(|it| it.hashed == Hashed::Connection);
+    let hash_policy = (hashes_source && spec.form == ListenerForm::Tolerant).then(source_ip).into_iter().collect();
+    any(&TcpProxy {
+        idle_timeout,
+        hash_policy,
+        ..after(filters, proxy(inbound_stat_prefix(spec), spec.cluster(), settings))
+    })
 }
 
 /// The filter of an upstream. Connections are not matched, so that all go to one cluster.
@@ -27,6 +35,7 @@ pub(super) fn outbound(spec: &Outbound, trust_domain: &str, settings: &Settings)
     let idle_timeout = spec.raised.tcp_idle_ms.map(millis);
     any(&TcpProxy {
         idle_timeout,
+        hash_policy: spec.hashes_source.then(source_ip).into_iter().collect(),
         ..after(&spec.connection_filters, proxy(spec.stat_prefix.clone(), cluster, settings))
     })
 }
@@ -44,6 +53,10 @@ fn after(filters: &[ConnectionFilter], proxy: TcpProxy) -> TcpProxy {
     }
     let upstream_connect_mode = UpstreamConnectMode::OnDownstreamData.into();
     TcpProxy { upstream_connect_mode, max_early_data_bytes: Some(uint(EARLY_BYTES_MAX)), ..proxy }
+}
+
+fn source_ip() -> HashPolicy {
+    HashPolicy { policy_specifier: Some(hash_policy::PolicySpecifier::SourceIp(hash_policy::SourceIp {})) }
 }
 
 fn proxy(stat_prefix: String, cluster: String, settings: &Settings) -> TcpProxy {

@@ -16,7 +16,9 @@ pub(super) use secret::leaf;
 /// Builds the resources for a part of a gateway's configuration.
 pub(super) fn build(mesh: &Mesh, view: &StateView<'_>, part: &GatewayPart, trust_domain: &str) -> Built {
     match part {
-        GatewayPart::Listener(spec) => Built::of([edge::listener(spec, trust_domain, &mesh.settings(view).value)]),
+        GatewayPart::Listener(spec) => {
+            Built::of([edge::listener(spec, trust_domain, &mesh.listener_settings(view, spec.form))])
+        }
         GatewayPart::Routes(table) => Built::of([edge::routes(table, trust_domain)]),
         GatewayPart::Tokens(tokens) => Built::of([jwt_authn::of_gateway(tokens)]),
         GatewayPart::Secret(spec) => Built::of(secret::build(mesh, view, spec)),

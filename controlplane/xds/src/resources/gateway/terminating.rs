@@ -11,10 +11,10 @@ use weft_proto::envoy::core::TrafficDirection;
 use weft_proto::envoy::listener::{FilterChain, FilterChainMatch, Listener};
 use weft_state::StateView;
 
-use crate::resources::cluster::{balancer, circuit_breakers, keepalive, outlier_detection, protocol_options};
+use crate::resources::cluster::{balancer, by_name, circuit_breakers, keepalive, outlier_detection, protocol_options};
 use crate::resources::common::{ads, bind_address, millis};
 use crate::resources::listener::{inbound_chain, inbound_logs, tls_inspector};
-use crate::resources::{Built, endpoint, route, tls};
+use crate::resources::{Built, callers, endpoint, route, tls};
 use crate::set::Resource;
 
 /// How long an idle HTTP connection to a service stays open. Servers commonly close theirs after 5 seconds, and a request
@@ -22,18 +22,21 @@ use crate::set::Resource;
 const IDLE_MS: u64 = 4000;
 
 pub(super) fn listener(mesh: &Mesh, view: &StateView<'_>, spec: &TerminatingListener) -> Built {
-    let settings = mesh.settings(view);
-    let (mut chains, mut notices) = (Vec::new(), settings.value.notices.clone());
+    let settings = mesh.listener_settings(view, spec.form);
+    let (mut chains, mut resources, mut notices) = (Vec::new(), Vec::new(), settings.notices.clone());
     for inbound in &spec.chains {
         let authorization = mesh.authorization(view, &inbound.service, inbound.protocol);
         let (Some(authorization), Some(linked)) = (&authorization.value, &inbound.linked) else { continue };
         notices.extend(authorization.notices.iter().cloned());
         let name = linked.server_name.to_ascii_lowercase();
         let server_names = Vec::from_iter(BTreeSet::from([weft_names::server_name::for_tls(&name), name]));
-        chains.push(FilterChain {
+        let mut chain = FilterChain {
             filter_chain_match: Some(FilterChainMatch { server_names, ..FilterChainMatch::default() }),
-            ..inbound_chain(&linked.cluster, inbound, authorization, &settings.value)
-        });
+            ..inbound_chain(&linked.cluster, inbound, authorization, &settings)
+        };
+        let key = format!("{}:{}", spec.name, linked.cluster);
+        resources.extend(callers::separate(mesh, view, (&mut chain, &key), (inbound, authorization), &settings));
+        chains.push(chain);
     }
     let listener = Listener {
         name: spec.name.clone(),
@@ -43,15 +46,20 @@ pub(super) fn listener(mesh: &Mesh, view: &StateView<'_>, spec: &TerminatingList
         filter_chains: chains,
         // A chain without filters closes its connections. With it, a gateway without services passes its health check.
         default_filter_chain: Some(FilterChain::default()),
-        access_log: inbound_logs(spec.chains.iter().any(|chain| chain.form.reports()), &settings.value),
+        access_log: inbound_logs(spec.chains.iter().any(|chain| chain.form.reports()), &settings),
         ..Listener::default()
     };
-    Built { notices, ..Built::of([Resource::of(&listener)]) }
+    Built { notices, ..Built::of(resources.into_iter().chain([Resource::of(&listener)])) }
 }
 
 pub(super) fn routes(mesh: &Mesh, view: &StateView<'_>, inbound: &Inbound) -> Built {
     let authorization = mesh.authorization(view, &inbound.service, inbound.protocol);
-    Built::of(authorization.value.as_ref().map(|rules| route::inbound(&inbound.cluster(), inbound, rules)))
+    Built::of(
+        authorization
+            .value
+            .as_ref()
+            .map(|rules| route::inbound(&inbound.cluster(), inbound, rules, mesh.settings(view).value.http)),
+    )
 }
 
 /// The cluster of a linked service, with its endpoints. Envoy resolves host names itself, all of them.
@@ -83,7 +91,7 @@ pub(super) fn cluster(view: &StateView<'_>, spec: &LinkedCluster, trust_domain: 
         cluster.eds_cluster_config = Some(EdsClusterConfig { eds_config: Some(ads()), ..EdsClusterConfig::default() });
         Some(endpoint::assignment(&spec.id, &name, &endpoints))
     } else {
-        cluster.cluster_discovery_type = Some(ClusterDiscoveryType::Type(DiscoveryType::StrictDns.into()));
+        cluster.cluster_discovery_type = Some(ClusterDiscoveryType::Type(by_name(spec.dns, &endpoints).into()));
         cluster.dns_lookup_family = DnsLookupFamily::V4Preferred.into();
         cluster.load_assignment = Some(endpoint::with_names(&spec.id, &name, &endpoints));
         None

@@ -6,6 +6,7 @@ use weft_mesh::routing::{
 };
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::Target;
+use weft_names::CONSTANT_HASH_HEADER;
 use weft_proto::any;
 use weft_proto::envoy::core::header_value_option::HeaderAppendAction;
 use weft_proto::envoy::core::{DataSource, HeaderValue, HeaderValueOption, RuntimeFractionalPercent, data_source};
@@ -14,7 +15,9 @@ use weft_proto::envoy::matcher::RegexMatchAndSubstitute;
 use weft_proto::envoy::route::redirect_action::{PathRewriteSpecifier, RedirectResponseCode, SchemeRewriteSpecifier};
 use weft_proto::envoy::route::retry_policy::{RetryBackOff, RetryHostPredicate, retry_host_predicate};
 use weft_proto::envoy::route::route::Action;
-use weft_proto::envoy::route::route_action::hash_policy::{Cookie, Header, PolicySpecifier, QueryParameter};
+use weft_proto::envoy::route::route_action::hash_policy::{
+    ConnectionProperties, Cookie, Header, PolicySpecifier, QueryParameter,
+};
 use weft_proto::envoy::route::route_action::{self, ClusterSpecifier, HostRewriteSpecifier, RequestMirrorPolicy};
 use weft_proto::envoy::route::weighted_cluster::{ClusterWeight, RandomValueSpecifier};
 use weft_proto::envoy::route::{
@@ -136,7 +139,7 @@ fn forwarding(forward: &Forward, to: &Clusters<'_>) -> RouteAction {
             .as_ref()
             .and_then(|retries| retries.hedge_ms)
             .map(|_| HedgePolicy { hedge_on_per_try_timeout: true, ..HedgePolicy::default() }),
-        hash_policy: forward.hash.iter().map(hash_policy).collect(),
+        hash_policy: forward.hash.iter().map(|policy| hash_policy(policy, to.is_for_own_proxy)).collect(),
         request_mirror_policies: forward.mirrors.iter().map(mirror).collect(),
         ..RouteAction::default()
     }
@@ -241,9 +244,16 @@ fn retry_policy(retries: &Retries, forward: &Forward, protocol: Protocol) -> Ret
     }
 }
 
-pub(super) fn hash_policy(policy: &HashPolicy) -> route_action::HashPolicy {
+pub(super) fn hash_policy(policy: &HashPolicy, is_for_own_proxy: bool) -> route_action::HashPolicy {
+    let header =
+        |name: &str, regex_rewrite| PolicySpecifier::Header(Header { header_name: name.to_owned(), regex_rewrite });
     let specifier = match &policy.hashed {
-        Hashed::Header(name) => PolicySpecifier::Header(Header { header_name: name.clone(), ..Header::default() }),
+        Hashed::Header(name) => header(name, None),
+        Hashed::SourceIp => header("x-forwarded-for", None),
+        // Older versions of weft's own proxy reject a rewrite, but skip a header that no request has.
+        Hashed::Caller(address) if is_for_own_proxy => header(&format!("{CONSTANT_HASH_HEADER}{address}"), None),
+        Hashed::Caller(address) => header(":method", Some(regex_rewrite("^.+$", &address.to_ascii_lowercase()))),
+        Hashed::Connection => PolicySpecifier::ConnectionProperties(ConnectionProperties { source_ip: true }),
         Hashed::Cookie { name, path, ttl_ms } => PolicySpecifier::Cookie(Cookie {
             name: name.clone(),
             path: path.clone(),

@@ -6,6 +6,7 @@ mod criteria;
 use weft_mesh::authz::Authorization;
 use weft_mesh::plan::{ExposedPath, ExtensionKind, Inbound, ListenerForm, RouteTable};
 use weft_mesh::routing::{Criteria, PathCriterion};
+use weft_mesh::settings::HttpRules;
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::Target;
 use weft_proto::envoy::route::route::Action;
@@ -19,7 +20,7 @@ use super::filter::{ratelimit, rbac, rule};
 use crate::set::Resource;
 
 /// The routes of the public listener: all allowed requests go to the local application, or to the linked service.
-pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorization) -> Resource {
+pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorization, http: HttpRules) -> Resource {
     let linked = inbound.linked.as_ref();
     let has_shared_limit =
         inbound.has_rate_limits || inbound.extensions.iter().any(|filter| filter.kind == ExtensionKind::SharedLimit);
@@ -28,7 +29,7 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorizati
         host_rewrite_specifier: linked
             .filter(|linked| linked.rewrites_host)
             .map(|_| HostRewriteSpecifier::AutoHostRewrite(boolean(true))),
-        hash_policy: linked.iter().flat_map(|linked| &linked.hash).map(action::hash_policy).collect(),
+        hash_policy: linked.iter().flat_map(|linked| &linked.hash).map(|it| action::hash_policy(it, false)).collect(),
         // The caller's proxy limits the time of a request. A second limit here would end requests for which the caller
         // allows more time.
         timeout: Some(inbound.request_timeout_ms.map(millis).unwrap_or_default()),
@@ -50,7 +51,9 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorizati
     let names = rule::of_host(authorization).filter(|_| inbound.form.reports());
     // The header of the application's responses is removed. weft's own proxy does that without a setting.
     let removed = (inbound.form.reports() && inbound.form != ListenerForm::OwnProxy).then(|| RULE_HEADER.to_owned());
+    let drops_identity = http.drop_client_cert_header && inbound.form == ListenerForm::Tolerant;
     let host = VirtualHost {
+        request_headers_to_remove: drops_identity.then(|| "x-forwarded-client-cert".to_owned()).into_iter().collect(),
         typed_per_filter_config: std::iter::once(decides).chain(names).collect(),
         response_headers_to_remove: removed.into_iter().collect(),
         ..host("public_listener", vec![route])

@@ -6,5 +6,6 @@ mod golden;
 mod laws;
 mod own_proxy;
 mod render;
+mod revocations;
 mod scale;
 pub(crate) mod world;

@@ -176,7 +176,12 @@ pub(crate) fn set_leaves(compiler: &mut ProxyCompiler, state: &State, leaf: &Lea
 }
 
 pub(crate) fn shared(default_policy: DefaultPolicy) -> Arc<SharedResources> {
-    SharedResources::new(Arc::new(Mesh::new(Scope { datacenter: "dc1".into(), default_policy, unsealer: None })))
+    SharedResources::new(Arc::new(Mesh::new(Scope {
+        datacenter: "dc1".into(),
+        default_policy,
+        unsealer: None,
+        dns_domains: Vec::new(),
+    })))
 }
 
 pub(crate) fn replay(history: &[Command]) -> State {

@@ -1,10 +1,13 @@
 //! `weft connect envoy`: runs Envoy as a sidecar or gateway, or prints its bootstrap configuration.
 
+mod drain;
 mod gateway;
 mod start;
 mod version;
 
 use std::ffi::OsString;
+
+use weft_model::GoDuration;
 
 use super::control_plane;
 use super::sidecar::{ResolvedProxy, SidecarFlags, admin_address};
@@ -13,6 +16,7 @@ use crate::env::Env;
 use crate::envoy_bootstrap::{self, ControlPlaneTls, EnvoySettings};
 use crate::failure::{CommandResult, Context, Failure};
 use crate::output;
+use drain::Drain;
 use gateway::GatewayFlags;
 
 /// Run Envoy as the sidecar of a service or as a gateway, or print its bootstrap configuration
@@ -58,6 +62,10 @@ pub(crate) struct Envoy {
     /// Ignore the config entry proxy-defaults
     #[arg(long)]
     no_central_config: bool,
+    /// How long running calls may go on after SIGTERM; with 0s, Envoy ends at once
+    #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = GoDuration::parse)]
+    shutdown_grace_period: GoDuration,
+
     /// Arguments for Envoy
     #[arg(last = true, value_name = "ENVOY ARGUMENTS")]
     extra: Vec<OsString>,
@@ -67,7 +75,10 @@ pub(crate) struct Envoy {
 
 impl Envoy {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let bootstrap = self.build(env).await.map_err(|failure| Failure::new(format!("==> {failure}")))?;
+        if let Some(drain) = Drain::of(env) {
+            return drain.run().await;
+        }
+        let (bootstrap, drain) = self.build(env).await.map_err(|failure| Failure::new(format!("==> {failure}")))?;
         if self.bootstrap {
             return output::finish(&bootstrap);
         }
@@ -75,7 +86,7 @@ impl Envoy {
         if !self.ignore_envoy_compatibility {
             version::check(binary)?;
         }
-        Err(start::replace_process(binary, &bootstrap, &self.extra))
+        Err(start::replace_process(binary, &bootstrap, &self.extra, &drain))
     }
 
     /// Queries the agent for the sidecar or gateway that the flags select, after registering the gateway if they say so.
@@ -92,7 +103,7 @@ impl Envoy {
         Ok(resolved)
     }
 
-    async fn build(&self, env: &Env) -> Result<String, Failure> {
+    async fn build(&self, env: &Env) -> Result<(String, Drain), Failure> {
         let admin = admin_address(&self.admin_bind)?;
         let resolved = self.resolve(env).await?;
         let ResolvedProxy { client, proxy, control_plane, tls_settings, .. } = &resolved;
@@ -119,6 +130,10 @@ impl Envoy {
             token: client.token().cloned().unwrap_or_default(),
         };
         let bootstrap = envoy_bootstrap::build(proxy, &settings, env).context(format!("proxy {:?}", proxy.id))?;
-        Ok(output::json_text(&bootstrap, "  "))
+        let (pid, grace_period) = (std::process::id(), self.shutdown_grace_period.0);
+        Ok((
+            output::json_text(&bootstrap, "  "),
+            Drain { pid, admin, grace_period, is_sidecar: !resolved.kind.is_gateway() },
+        ))
     }
 }

@@ -9,11 +9,14 @@ use std::io::{self, ErrorKind, Seek, Write};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
+use super::drain::Drain;
 use crate::failure::{Failure, plain_io};
 
 /// Arguments that only make sense with Envoy's hot restart.
 const HOT_RESTART: &[&str] =
     &["--restart-epoch", "--hot-restart-version", "--parent-shutdown-time-s", "--base-id", "--use-dynamic-base-id"];
+
+const ADMIN_FILE: &str = "--admin-address-path";
 
 const DRAIN_TIME: &str = "--drain-time-s";
 /// How long connections stay open after the listener that accepted them was replaced. With Envoy's default of ten
@@ -25,12 +28,23 @@ const DRAIN_STRATEGY: &str = "--drain-strategy";
 const AT_ONCE: &str = "immediate";
 
 /// Replaces this process with Envoy. Returns only on failure.
-pub(super) fn replace_process(binary: &str, bootstrap: &str, extra: &[OsString]) -> Failure {
+pub(super) fn replace_process(binary: &str, bootstrap: &str, extra: &[OsString], drain: &Drain) -> Failure {
     let file = match inheritable(bootstrap) {
         Ok(file) => file,
         Err(error) => return Failure::new(format!("==> cannot pass the bootstrap to Envoy: {}", plain_io(&error))),
     };
-    let error = Command::new(binary).args(arguments(extra)).stdin(file).exec();
+    let mut arguments = arguments(extra);
+    // After a hot restart, the old Envoy gets SIGTERM, and the admin interface belongs to the new one.
+    if !drain.grace_period.is_zero() && !names(extra, HOT_RESTART) {
+        match drain.start() {
+            Ok(path) if drain.admin.port() == 0 && !names(extra, &[ADMIN_FILE]) => {
+                arguments.extend([ADMIN_FILE.into(), path.into()])
+            }
+            Ok(_) => {}
+            Err(error) => eprintln!("==> SIGTERM will end Envoy's running calls: {}", plain_io(&error)),
+        }
+    }
+    let error = Command::new(binary).args(arguments).stdin(file).exec();
     if error.kind() == ErrorKind::NotFound && !binary.contains('/') {
         return Failure::new(format!(
             "==> Couldn't find {binary} on PATH: install Envoy, or name it with --envoy-binary"

@@ -20,7 +20,7 @@ var preconditions = []string{
 var notWritten = regexp.MustCompile(`^(CreateIndex|ModifyIndex|Status|Legacy.*|Namespace|Partition|SamenessGroup)$`)
 
 // The fields that weft refuses. Consul refuses those of Defaults, too.
-var unsupported = regexp.MustCompile(`defaults Destination|Defaults\.(Name|Peer)|Failover\.Policy|CaCertificateProviderInstance`)
+var unsupported = regexp.MustCompile(`Defaults\.(Name|Peer)|Failover\.Policy|CaCertificateProviderInstance`)
 
 // Valid values of the client's types that cannot be empty.
 var blocks = map[string][]string{
@@ -30,6 +30,7 @@ var blocks = map[string][]string{
 	"APIGatewayListener":                  {`{"Name": "a", "Port": 1, "Protocol": "http"}`},
 	"APIGatewayTLSConfiguration":          {`{"MinVersion": "TLSv1_2", "Certificates": [{"Kind": "inline-certificate", "Name": "a"}]}`},
 	"AccessLogsConfig":                    {`{"Type": "file", "Path": "/log"}`},
+	"DestinationConfig":                   {`{"Addresses": ["a.test"], "Port": 443}`},
 	"EnvoyExtension":                      {`{"Name": "builtin/lua", "Arguments": {"Listener": "inbound", "Script": "-- nothing"}}`},
 	"ExportedService":                     {`{"Name": "other", "Consumers": [{"Peer": "west"}]}`},
 	"ExportedServicesConfigEntry":         {`{"Name": "default"}`},

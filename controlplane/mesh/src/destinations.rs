@@ -1,0 +1,33 @@
+//! `Destination` of `service-defaults`: addresses outside the mesh that transparent proxies call through a terminating
+//! gateway. Each address is a subset of the service, so that the server name tells the gateway which one was called.
+
+use weft_model::config_entry::Destination;
+use weft_model::discovery_chain::{Target, digest};
+use weft_state::StateView;
+
+use crate::endpoints::{Endpoint, Endpoints, Named};
+
+/// The name of the subset for an address.
+pub(crate) fn subset(address: &str) -> String {
+    format!("destination-{}", digest(address))
+}
+
+/// The addresses that a target stands for; `None` if it stands for registered instances.
+pub(crate) fn endpoints(view: &StateView<'_>, target: &Target) -> Option<Endpoints> {
+    let Destination { addresses, port } = view.service_defaults(target.service.as_str())?.destination?;
+    let is_all = target.subset.is_empty() && view.instances(&target.service).is_empty();
+    let mut found = Endpoints::default();
+    for address in addresses.into_iter().filter(|address| is_all || target.subset == subset(address)) {
+        match address.parse() {
+            Ok(ip) => found.list.push(Endpoint { ip, port, weight: 1, locality: None }),
+            Err(_) => found.names.extend(host(&address).map(|host| Named { host, port, weight: 1, locality: None })),
+        }
+    }
+    (!found.is_empty()).then_some(found)
+}
+
+/// A host name in the form in which clients send it; `None` if the address is not a valid one.
+pub(crate) fn host(address: &str) -> Option<String> {
+    let name = address.trim_end_matches('.').to_ascii_lowercase();
+    crate::gateway::hosts::is_name(&name).then_some(name)
+}

@@ -1,0 +1,108 @@
+//! `Expose.Checks`: the HTTP and gRPC checks that an agent sends through the sidecar of their service, and their ports.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use weft_model::catalog::{ExposePath, Service, ServiceKind};
+use weft_model::discovery_chain::digest;
+use weft_model::health::Check;
+use weft_model::{CheckId, NodeName, ServiceId};
+use weft_state::{Instance, StateView};
+
+use crate::effective;
+
+/// Consul's default range.
+const PORTS: RangeInclusive<u16> = 21500..=21755;
+
+/// A check that passes a sidecar.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ExposedCheck {
+    pub check: CheckId,
+    pub sidecar: ServiceId,
+    /// The error says why the agent calls the application itself.
+    pub path: Result<ExposePath, &'static str>,
+}
+
+/// The exposed checks of a node. The ID of a check chooses its port, so that other checks can come and go. Of two checks with
+/// the same choice, the older one gets the port.
+#[must_use]
+pub fn of_node(view: &StateView<'_>, node: &NodeName) -> Vec<ExposedCheck> {
+    let services = view.node_services(node);
+    let (mut sidecars, mut taken) = (BTreeMap::new(), BTreeSet::new());
+    for service in services.iter().map(|service| &*service.value) {
+        taken.insert(service.port);
+        if service.kind == ServiceKind::ConnectProxy {
+            let proxy = effective::proxy(view, service);
+            taken.extend(proxy.expose.paths.iter().map(|path| path.listener_port));
+            taken.extend(proxy.upstreams.iter().map(|upstream| upstream.local_bind_port));
+            if proxy.expose.checks && !proxy.destination_service_id.is_empty() {
+                sidecars.insert(proxy.destination_service_id, &service.id);
+            }
+        }
+    }
+    let mut checks = view.node_checks(node);
+    checks.sort_by_key(|check| check.create_index);
+    let exposed = checks.iter().map(|check| &*check.value).filter(|check| is_request(check)).filter_map(|check| {
+        let sidecar = (*sidecars.get(&check.service_id)?).clone();
+        let path = path(check).ok_or("the check uses TLS, or has no valid port").and_then(|path| {
+            let first = usize::from_str_radix(&digest(check.id.as_str()), 16).unwrap_or_default() % PORTS.len();
+            let free = PORTS.cycle().skip(first).take(PORTS.len()).find(|port| taken.insert(*port));
+            Ok(ExposePath { listener_port: free.ok_or("all ports from 21500 to 21755 are in use")?, ..path })
+        });
+        Some(ExposedCheck { check: check.id.clone(), sidecar, path })
+    });
+    exposed.collect()
+}
+
+/// The sidecar that could expose a check.
+#[must_use]
+pub fn sidecar(view: &StateView<'_>, check: &Check) -> Option<Instance> {
+    let represents =
+        |proxy: &Service| proxy.proxy.as_ref().is_some_and(|it| it.destination_service_id == check.service_id);
+    let is_it = |proxy: &Instance| proxy.node.value.name == check.node && represents(&proxy.service.value);
+    // Most sidecars have this ID, which saves the search among all instances.
+    let usual = is_request(check).then(|| format!("{}-sidecar-proxy", check.service_id))?;
+    let found = view.instance(&check.node, &usual.as_str().into()).filter(is_it);
+    found.or_else(|| view.connect_instances(&check.service_name).into_iter().find(is_it))
+}
+
+/// The `host:port` at which a sidecar takes the requests of a check; `None` if the check is not exposed.
+#[must_use]
+pub fn address(view: &StateView<'_>, check: &Check) -> Option<String> {
+    let Instance { node, service, .. } =
+        sidecar(view, check).filter(|sidecar| effective::proxy(view, &sidecar.service.value).expose.checks)?;
+    let port = of_node(view, &check.node).into_iter().find(|it| it.check == check.id)?.path.ok()?.listener_port;
+    let host = if service.value.address.is_empty() { &node.value.address } else { &service.value.address };
+    Some(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
+}
+
+/// Splits a URL without TLS into its `host:port`, and its path with the query.
+#[must_use]
+pub fn split_url(url: &str) -> Option<(&str, &str)> {
+    let (_, rest) = url.split_once("://").filter(|(scheme, _)| scheme.eq_ignore_ascii_case("http"))?;
+    let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    Some((authority.rsplit('@').next()?, path))
+}
+
+fn is_request(check: &Check) -> bool {
+    !check.definition_public && matches!(check.kind.as_str(), "http" | "grpc")
+}
+
+fn path(check: &Check) -> Option<ExposePath> {
+    let definition = &*check.definition;
+    let (authority, path, protocol) = if check.kind == "grpc" {
+        let authority = definition.grpc.split('/').next().filter(|_| !definition.grpc_use_tls)?;
+        (authority, "/grpc.health.v1.Health/Check", "http2")
+    } else {
+        let (authority, rest) = split_url(&definition.http)?;
+        (authority, rest.split(['?', '#']).next().filter(|path| !path.is_empty()).unwrap_or("/"), "http")
+    };
+    let port = authority.rsplit_once(':').filter(|_| !authority.ends_with(']')).map_or("80", |(_, port)| port);
+    Some(ExposePath {
+        listener_port: 0,
+        path: path.to_owned(),
+        local_path_port: port.parse().ok()?,
+        protocol: protocol.to_owned(),
+        parsed_from_check: true,
+    })
+}

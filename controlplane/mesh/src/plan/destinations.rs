@@ -1,0 +1,142 @@
+//! The filter chains of a transparent proxy for the addresses in `Destination` of `service-defaults`. An IP address selects
+//! its chain with the port. A host name does so as the server name of TLS, or as the host of an HTTP request.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use weft_model::ServiceName;
+use weft_model::catalog::Service;
+use weft_model::config_entry::{Kind, Protocol, ServiceDefaults};
+use weft_model::discovery_chain::{Target, protocol};
+use weft_state::StateView;
+
+use super::{
+    Listeners, Outbound, Part, Passthrough, Plan, RouteTable, TransparentChain, TransparentListener, outbound,
+};
+use crate::routing::{Route, host_criterion};
+use crate::{Mesh, authz, destinations, effective};
+
+/// The filter chains for the host names of one port.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct CalledHosts {
+    pub by_server_name: BTreeMap<String, String>,
+    /// The chain of all other connections, which routes requests by their host.
+    pub http: Option<String>,
+}
+
+/// Adds the filter chains of all destinations. The addresses of the mesh's services keep their chains.
+pub(super) fn add(
+    listener: &mut TransparentListener,
+    plan: &mut Plan,
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    (sidecar, listeners): (&Service, &Listeners),
+) {
+    let mut by_host = BTreeMap::new();
+    let (intercepted, direct) = addresses(mesh, view, &plan.service);
+    for (service, address, port) in intercepted {
+        let about = format!("calls of {} to {address}:{port}", plan.proxy.id);
+        let (ip, host) = (address.parse::<IpAddr>().ok(), destinations::host(&address));
+        let known = ip.and_then(|ip| listener.addresses.get(&ip));
+        if known.is_some_and(|known| known.others.is_some() || known.by_port.contains_key(&port)) {
+            plan.notice(about, format!("Destination of {service} has no effect: another service has this address"));
+            continue;
+        }
+        let (subset, datacenter) = (destinations::subset(&address), mesh.scope().datacenter.clone());
+        let target = Target { service: service.clone(), subset, datacenter, ..Target::default() };
+        let (name, chain) =
+            (format!("{service}?address={address}"), mesh.chain(view, &service).value.to(target, Vec::new()));
+        let upstream = effective::unregistered_upstream(view, sidecar, &service, "");
+        let called = (&upstream, name.clone(), &chain);
+        let prepared = outbound::prepare_chain(plan, mesh, view, &about, listeners, called, listener.bind.clone());
+        let prepared = prepared.map_err(|why| plan.notice(&about, format!("{why}; the calls are refused"))).ok();
+        let of_service = || Protocol::parse(&protocol(view, service.as_str()));
+        let is_http = prepared.as_ref().map_or_else(of_service, |(outbound, _)| outbound.protocol).is_http();
+        match (ip, host) {
+            (Some(ip), _) => drop(listener.addresses.entry(ip).or_default().by_port.insert(port, name.clone())),
+            (None, Some(host)) if is_http => {
+                add_host(by_host.entry(port).or_default(), plan, host, prepared);
+                continue;
+            }
+            (None, Some(host)) => {
+                listener.hosts.entry(port).or_default().by_server_name.entry(host).or_insert_with(|| name.clone());
+            }
+            (None, None) => continue,
+        }
+        listener.add_chain(plan, name, prepared);
+    }
+    for (port, shared) in by_host {
+        let name = format!("destinations?port={port}");
+        listener.hosts.entry(port).or_default().http = Some(name.clone());
+        let prepared = shared.map(|(outbound, table)| {
+            let routes = Part::Routes(Arc::new(RouteTable { name: name.clone(), ..table }));
+            (Outbound { name: name.clone(), stat_prefix: format!("destinations_{port}"), ..outbound }, vec![routes])
+        });
+        listener.add_chain(plan, name, prepared);
+    }
+    // A deny replaces these chains, which closes their connections.
+    for (service, address, port) in direct {
+        let is_free = |ip: &IpAddr| listener.addresses.get(ip).is_none_or(|known| known.others.is_none());
+        if let Some(ip) = address.parse().ok().filter(is_free).filter(|_| !listener.hosts.contains_key(&port)) {
+            listener.forward((ip, port), &format!("{service}?direct"), listener.others.clone());
+        }
+    }
+}
+
+/// Addresses, each with its service and port.
+type Addresses = Vec<(ServiceName, String, u16)>;
+
+/// The addresses for which a terminating gateway stands or whose intentions refuse calls, and those that may be called directly.
+fn addresses(mesh: &Mesh, view: &StateView<'_>, caller: &ServiceName) -> (Addresses, Addresses) {
+    let mut found = (Vec::new(), Vec::new());
+    for entry in view.config_entries(Kind::ServiceDefaults) {
+        let Some(ServiceDefaults { name, destination: Some(outside), .. }) = entry.value.document() else { continue };
+        let service = ServiceName::from(name);
+        let is_direct = !view.is_linked(&service) && authz::check(view, caller, &service, mesh.default_policy(view));
+        let list = if is_direct { &mut found.1 } else { &mut found.0 };
+        list.extend(outside.addresses.iter().map(|address| (service.clone(), address.clone(), outside.port)));
+    }
+    found
+}
+
+/// Adds the routes of a host to the listener that all HTTP hosts of its port share.
+fn add_host(
+    shared: &mut Option<(Outbound, RouteTable)>,
+    plan: &mut Plan,
+    host: String,
+    prepared: Option<(Outbound, Vec<Part>)>,
+) {
+    let Some((outbound, parts)) = prepared else { return };
+    let criterion = host_criterion(&[host]);
+    for part in parts {
+        let Part::Routes(own) = part else {
+            plan.parts.insert(part);
+            continue;
+        };
+        let empty = || (outbound.clone(), RouteTable { routing: Arc::default(), ..RouteTable::clone(&own) });
+        let (listener, table) = shared.get_or_insert_with(empty);
+        listener.raised = listener.raised.max_with(outbound.raised);
+        // The default timeout of HTTP would end gRPC streams.
+        if own.protocol == Protocol::Grpc {
+            (listener.protocol, table.protocol) = (own.protocol, own.protocol);
+        }
+        let routing = Arc::make_mut(&mut table.routing);
+        routing.targets.extend(own.routing.targets.clone());
+        routing.routes.extend(own.routing.routes.iter().cloned().map(|mut route: Route| {
+            route.criteria.headers.extend(criterion.clone());
+            route
+        }));
+    }
+}
+
+impl TransparentListener {
+    /// Adds the chain of an upstream, or one that closes connections.
+    fn add_chain(&mut self, plan: &mut Plan, name: String, prepared: Option<(Outbound, Vec<Part>)>) {
+        let chain = prepared.map_or(TransparentChain::Passthrough(Passthrough::Nowhere), |(outbound, parts)| {
+            plan.parts.extend(parts);
+            TransparentChain::Upstream(Arc::new(outbound))
+        });
+        self.chains.insert(name, chain);
+    }
+}

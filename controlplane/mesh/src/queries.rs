@@ -1,0 +1,47 @@
+//! Upstreams to prepared queries. The query's service and each place of its failover become a target, whose endpoints pass
+//! the query's filters.
+
+use weft_model::Datacenter;
+use weft_model::catalog::Upstream;
+use weft_model::discovery_chain::Target;
+use weft_model::prepared_query::ServiceQuery;
+use weft_model::replication::Origin;
+use weft_state::StateView;
+
+/// The query with this name or ID.
+pub(crate) fn find(view: &StateView<'_>, name: &str) -> Result<ServiceQuery, String> {
+    let query = view.resolve_query(name, "")?.ok_or_else(|| format!("the prepared query {name:?} does not exist"))?;
+    Ok(query.value.service.clone())
+}
+
+/// The target of an upstream to a prepared query, and its failover targets.
+pub(crate) fn targets(
+    view: &StateView<'_>,
+    local: &Datacenter,
+    upstream: &Upstream,
+) -> Result<(Target, Vec<Target>), String> {
+    if !upstream.destination_peer.is_empty() || (!upstream.datacenter.is_empty() && upstream.datacenter != *local) {
+        return Err("only prepared queries of this datacenter can be called: use the query's Failover".to_owned());
+    }
+    let name = upstream.destination_name.to_string();
+    let query = find(view, &name)?;
+    let here = Target { service: query.service.clone(), datacenter: local.clone(), query: name, ..Target::default() };
+    let others: Vec<_> = view.datacenters().keys().filter(|name| *name != local).cloned().collect();
+    let failover = query.failover.order(&others).into_iter().map(|origin| match origin {
+        Origin::Datacenter(datacenter) => Target { datacenter, ..here.clone() },
+        Origin::Peer(peer) => Target { peer, ..here.clone() },
+    });
+    let first = Target { peer: query.peer.clone(), ..here.clone() }.named_in(view);
+    if !first.peer.is_empty() && is_filtered(view, &first) {
+        return Err("the mesh gateway of a peer cannot select instances by the query's tags or metadata".to_owned());
+    }
+    let is_usable = |target: &Target| *target != first && (target.peer.is_empty() || !is_filtered(view, target));
+    let failover = failover.map(|target| target.named_in(view)).filter(is_usable).collect();
+    Ok((first, failover))
+}
+
+/// Whether the query of a target selects instances by tags or metadata. A mesh gateway would choose among all instances.
+pub(crate) fn is_filtered(view: &StateView<'_>, target: &Target) -> bool {
+    let selects = |it: ServiceQuery| !(it.tags.is_empty() && it.node_meta.is_empty() && it.service_meta.is_empty());
+    !target.query.is_empty() && find(view, &target.query).is_ok_and(selects)
+}

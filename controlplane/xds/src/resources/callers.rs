@@ -1,0 +1,50 @@
+//! Keeps the allowed callers of a TCP service in resources of their own, so that a new caller closes no connection. The name
+//! of the filter chain changes with each revocation, and Envoy then closes the connections.
+
+use weft_mesh::Mesh;
+use weft_mesh::authz::Authorization;
+use weft_mesh::plan::Inbound;
+use weft_mesh::settings::Settings;
+use weft_model::discovery_chain::digest;
+use weft_proto::envoy::core::{ExtensionConfigSource, TypedExtensionConfig};
+use weft_proto::envoy::listener::filter::ConfigType;
+use weft_proto::envoy::listener::{Filter, FilterChain};
+use weft_state::StateView;
+
+use super::common::ads;
+use super::filter::rbac;
+use super::{secret, tls};
+use crate::set::Resource;
+
+/// Moves the callers out of a filter chain, and returns their resources: a secret for the TLS handshake, and the settings of
+/// the RBAC filter. No other chain of the proxy has the same `key`.
+pub(super) fn separate(
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    (chain, key): (&mut FilterChain, &str),
+    (inbound, authorization): (&Inbound, &Authorization),
+    settings: &Settings,
+) -> Vec<Resource> {
+    // Exports and peerings also decide about the callers of an exported service, and record no revocation.
+    if !inbound.has_separate_callers || !authorization.peer_domains.is_empty() {
+        return Vec::new();
+    }
+    let trust = mesh.trust(view);
+    let (Some(trust), Some(revoked)) = (&trust.value, view.last_revocation(&inbound.service)) else {
+        return Vec::new();
+    };
+    let (name, rules) = (format!("callers:{key}"), rbac::network(authorization));
+    let type_urls = vec![rules.type_url.clone()];
+    let source = ExtensionConfigSource { config_source: Some(ads()), type_urls, ..ExtensionConfigSource::default() };
+    if let Some(filter) = chain.filters.iter_mut().find(|filter| filter.name == rbac::NETWORK) {
+        *filter = Filter { name: name.clone(), config_type: Some(ConfigType::ConfigDiscovery(source)) };
+    }
+    // A new default policy of the cluster is a recorded write, but not that of a server's configuration.
+    let configured = view.default_policy().map_or(authorization.listed.as_str(), |_| "");
+    chain.name = format!("{key}@{}-{}", revoked.max(inbound.cut), digest(&format!("{configured} {}", trust.domain)));
+    // A new chain waits for a secret of its own. With the former one, it could admit the denied caller, and keep the connection.
+    let own = format!("callers:{}", chain.name);
+    chain.transport_socket = Some(tls::downstream_with(&settings.incoming, inbound, Vec::new(), &own));
+    let callers = secret::roots_for(own, &trust.roots_pem, tls::callers(inbound, authorization));
+    vec![callers, Resource::of(&TypedExtensionConfig { name, typed_config: Some(rules) })]
+}

@@ -1,0 +1,38 @@
+//! Which connections Envoy closes when it gets other resources.
+
+use prost::Message as _;
+use weft_proto::envoy::listener::{FilterChain, Listener};
+
+use crate::set::{ResourceSet, ResourceType};
+
+/// The listeners that Envoy replaces or removes. If only some filter chains of a listener change, the connections of the
+/// others stay open, and the result names the chains.
+#[must_use]
+pub fn replaced_listeners(was: &ResourceSet, is: &ResourceSet) -> Vec<String> {
+    let mut found = Vec::new();
+    for name in was.changed(is, ResourceType::Listener) {
+        let of = |set: &ResourceSet| Listener::decode(set.get(ResourceType::Listener, name)?.body().clone()).ok();
+        let Some((old, chains)) = of(was).map(split) else { continue };
+        let kept = of(is).map(split).filter(|(new, _)| *new == old).map(|(_, chains)| chains).unwrap_or_default();
+        let gone: Vec<_> = chains.iter().filter(|chain| !kept.contains(chain)).collect();
+        if gone.len() == chains.len() {
+            found.extend(gone.first().map(|_| name.to_string()));
+        } else {
+            found.extend(gone.into_iter().map(|chain| format!("{name} ({})", label(chain))));
+        }
+    }
+    found
+}
+
+/// The settings of a listener itself, and its filter chains that can have connections.
+fn split(mut listener: Listener) -> (Listener, Vec<FilterChain>) {
+    let chains = std::mem::take(&mut listener.filter_chains).into_iter().chain(listener.default_filter_chain.take());
+    let chains = chains.filter(|chain| !chain.filters.is_empty()).collect();
+    // Envoy's comparison does not notice the empty message of the balancer.
+    (Listener { filter_chain_matcher: None, connection_balance_config: None, ..listener }, chains)
+}
+
+fn label(chain: &FilterChain) -> &str {
+    let matched = chain.filter_chain_match.iter().flat_map(|it| it.server_names.iter().chain([&it.transport_protocol]));
+    matched.chain([&chain.name]).find(|text| !text.is_empty()).map_or("other connections", String::as_str)
+}
