@@ -19,6 +19,7 @@ mod body;
 mod call;
 mod clean_path;
 mod consistency;
+pub mod consul_snapshot;
 mod datacenter;
 mod enforced;
 mod error;

@@ -103,7 +103,7 @@ fn seal_query(keys: &Keyring, state: &State, query: &mut PreparedQuery) -> Resul
 }
 
 /// Refuses a secret in clear text in a cluster whose other servers have a sealing key.
-fn allow_clear_text(state: &State) -> Result<(), SealError> {
+pub(crate) fn allow_clear_text(state: &State) -> Result<(), SealError> {
     let ca = StateView::new(state).ca();
     let seals = ca.is_some_and(|ca| ca.value.roots.iter().any(|root| is_sealed(&root.signing_key)));
     if seals { Err(SealError::Unsealed) } else { Ok(()) }

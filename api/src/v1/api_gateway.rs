@@ -11,7 +11,7 @@ use weft_model::config_entry::{ApiGateway, ConfigEntry, InlineCertificate};
 use weft_state::StateView;
 
 /// The kind under which Consul shows the routes and certificates that are bound to the listeners of an API gateway.
-pub(super) const BOUND: &str = "bound-api-gateway";
+pub(crate) const BOUND: &str = "bound-api-gateway";
 
 /// The `Status` of a config entry; `None` if its kind has none.
 pub(super) fn status(mesh: &Mesh, view: &StateView<'_>, entry: &ConfigEntry) -> Option<Value> {
@@ -51,7 +51,7 @@ pub(super) fn bound(mesh: &Mesh, view: &StateView<'_>, entry: &Indexed<ConfigEnt
 }
 
 /// Checks that a gateway can serve TLS with an inline certificate.
-pub(super) fn check_certificate(entry: &InlineCertificate) -> Result<(), String> {
+pub(crate) fn check_certificate(entry: &InlineCertificate) -> Result<(), String> {
     let leaf = entry.certificate.split_inclusive("-----END CERTIFICATE-----").next().unwrap_or_default();
     let certificate = CertificateInfo::from_pem(leaf).map_err(|why| format!("Certificate: {why}"))?;
     let key = CaKey::from_pem(&PrivateKeyPem(entry.private_key.reveal().to_owned())).map_err(|_| {

@@ -5,7 +5,7 @@
 pub mod access_logs;
 pub mod acl;
 pub mod agent;
-mod api_gateway;
+pub(crate) mod api_gateway;
 pub mod catalog;
 pub mod changes;
 pub mod config_entry;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! GET  state -> archive, on a blocking thread -> chunks -> client
-//! PUT  client -> temporary file -> archive verified -> [decrypted] -> RestoreChunk … -> RestoreCommit
+//! PUT  client -> temporary file -> archive verified -> [decrypted, or converted from Consul's] -> RestoreChunk … -> RestoreCommit
 //! ```
 //!
 //! An upload reaches the Raft log only after all of it is verified, and takes effect only with the commit. If the
@@ -26,15 +26,18 @@ use uuid::Uuid;
 use weft_mesh::Notice;
 use weft_model::Command;
 use weft_model::feature::LEVEL;
-use weft_state::{DecodeError, State};
+use weft_model::intention::DefaultPolicy;
+use weft_state::{DecodeError, State, StateView};
 
 use crate::answer::{Answer, INDEX, Outcome};
 use crate::archive::{self, Content, Damage, Meta, STATE_MAX_BYTES, SealKey};
 use crate::call::Call;
 use crate::consistency::Freshness;
+use crate::consul_snapshot::{self, Target};
 use crate::error::ApiError;
 use crate::host::RaftConfiguration;
 use crate::options;
+use crate::wire::snapshot::{Report, Treatment};
 
 /// The largest part of a restored state in one Raft log entry, in bytes.
 const CHUNK_BYTES: usize = 1024 * 1024;
@@ -114,18 +117,22 @@ impl io::Write for Pieces {
 
 /// Replaces the cluster's state with that of a snapshot archive.
 pub(crate) async fn restore(call: Call, upload: Body) -> Outcome {
-    let spool = spool(upload).await?;
-    let keys = call.host.server()?.cluster.seal_keys();
-    let checked = tokio::task::spawn_blocking(move || check(spool, &keys)).await;
-    let checked =
-        checked.map_err(|failure| ApiError::failed(format!("checking the snapshot was interrupted: {failure}")))?;
-    let (meta, state) = checked.map_err(|damage| ApiError::failed(damage.to_string()))?;
-    if meta.level > LEVEL {
-        let why = DecodeError::Level(meta.level);
-        return Err(ApiError::bad_request(format!("failed to restore the snapshot: {why}")));
+    if call.flag("dry-run")? {
+        return Err(ApiError::bad_request("nothing was restored: a dry run is PUT /v1/weft/snapshot/dry-run"));
     }
-    if meta.level > call.host.store.current().level() {
-        return Err(call.too_early("a snapshot from a newer cluster", meta.level));
+    let accepts_loss = call.flag("accept-loss")?;
+    let Prepared { meta, state, report } = prepare(&call, upload).await?;
+    let losses: Vec<_> = report.with(Treatment::Lost).map(ToString::to_string).collect();
+    if !losses.is_empty() && !accepts_loss {
+        return Err(ApiError::bad_request(format!(
+            "nothing was restored, because weft cannot take all of this snapshot of Consul. Correct the following, or \
+             restore the rest with ?accept-loss:\n{}",
+            losses.join("\n")
+        )));
+    }
+    // Log first: a restore that times out may still take effect.
+    for row in report.rows.iter().filter(|row| row.treatment != Treatment::Taken) {
+        warn!(treatment = ?row.treatment, count = row.count, what = ?row.to_string(), "in the snapshot of Consul");
     }
     put_in_place(&call, state).await?;
     warn!(id = meta.id, index = meta.index, "restored a snapshot");
@@ -136,11 +143,120 @@ pub(crate) async fn restore(call: Call, upload: Body) -> Outcome {
     Ok(Answer::empty())
 }
 
+/// Restores a snapshot archive into a copy of the state, and returns the report.
+pub(crate) async fn dry_run(call: Call, upload: Body) -> Outcome {
+    let Prepared { mut state, report, .. } = prepare(&call, upload).await?;
+    let mut copy = (*call.host.store.current()).clone();
+    blocking(move || {
+        let bytes = Bytes::from(read(&mut state, STATE_MAX_BYTES)?);
+        let (id, now, mut chunks) = (Uuid::new_v4(), weft_clock::now(), 0);
+        for chunk in bytes.chunks(CHUNK_BYTES) {
+            copy = copy.after(Command::RestoreChunk { id, seq: chunks, bytes: bytes.slice_ref(chunk) }, now).state;
+            chunks += 1;
+        }
+        let commit = Command::RestoreCommit { id, chunks, sha256: Sha256::digest(&bytes).into() };
+        copy.after(commit, now).reply.map_err(refused)
+    })
+    .await?;
+    Ok(Answer::json(report))
+}
+
+/// An upload that has been verified.
+struct Prepared {
+    meta: Meta,
+    /// The state in weft's encoding.
+    state: File,
+    report: Report,
+}
+
+async fn prepare(call: &Call, upload: Body) -> Result<Prepared, ApiError> {
+    let spool = spool(upload).await?;
+    let keys = call.host.server()?.cluster.seal_keys();
+    let (meta, state, is_consul) = blocking(move || {
+        let (meta, mut state) = check(spool, &keys).map_err(|damage| ApiError::failed(damage.to_string()))?;
+        let is_consul = consul_snapshot::is_consul(&read(&mut state, 1)?);
+        Ok((meta, state, is_consul))
+    })
+    .await?;
+    if is_consul {
+        let (call, present) = (call.clone(), call.caught_up().await?);
+        let (state, report) = blocking(move || convert(&call, &present, state)).await?;
+        return Ok(Prepared { meta, state, report });
+    }
+    if stated_policy(call)?.is_some() {
+        return Err(refused("default-intention-policy is only for snapshots of Consul"));
+    }
+    if meta.level > LEVEL {
+        return Err(refused(DecodeError::Level(meta.level)));
+    }
+    if meta.level > call.host.store.current().level() {
+        return Err(call.too_early("a snapshot from a newer cluster", meta.level));
+    }
+    Ok(Prepared { meta, state, report: Report::default() })
+}
+
+/// Converts the state of a snapshot of Consul.
+fn convert(call: &Call, present: &State, mut state: File) -> Result<(File, Report), ApiError> {
+    if present.level() < LEVEL {
+        return Err(call.too_early("a snapshot of Consul", LEVEL));
+    }
+    let agent = &call.host.agent;
+    let target = Target {
+        present,
+        datacenter: Some(&agent.node.datacenter),
+        access: Some(&*call.host.access),
+        default_policy: Some(call.host.mesh.default_policy(&StateView::new(present))),
+        stated_policy: stated_policy(call)?,
+        keys: &agent.sealing_keys,
+        reveals_secrets: agent.reveals_secrets,
+        now: weft_clock::now(),
+    };
+    let (state, report) = consul_snapshot::convert(&read(&mut state, STATE_MAX_BYTES)?, &target).map_err(refused)?;
+    let mut file = tempfile::tempfile().map_err(spool_error)?;
+    let size = state.encode_to(&mut file).and_then(|()| file.stream_position()).map_err(spool_error)?;
+    if size > STATE_MAX_BYTES {
+        return Err(refused(format!("the converted state has {size} bytes, the limit is {STATE_MAX_BYTES}")));
+    }
+    file.rewind().map_err(spool_error)?;
+    Ok((file, report))
+}
+
+fn stated_policy(call: &Call) -> Result<Option<DefaultPolicy>, ApiError> {
+    match call.query.text("default-intention-policy") {
+        "" => Ok(None),
+        "allow" => Ok(Some(DefaultPolicy::Allow)),
+        "deny" => Ok(Some(DefaultPolicy::Deny)),
+        other => Err(refused(format!("default-intention-policy: expected allow or deny, found {other:?}"))),
+    }
+}
+
+/// Reads the beginning of a file, and rewinds the file.
+fn read(file: &mut File, bytes_max: u64) -> Result<Vec<u8>, ApiError> {
+    let mut bytes = Vec::new();
+    file.take(bytes_max).read_to_end(&mut bytes).and_then(|_| file.rewind()).map_err(spool_error)?;
+    Ok(bytes)
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
+) -> Result<T, ApiError> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|failure| ApiError::failed(format!("checking the snapshot was interrupted: {failure}")))?
+}
+
+fn refused(why: impl std::fmt::Display) -> ApiError {
+    ApiError::bad_request(format!("failed to restore the snapshot: {why}"))
+}
+
+fn spool_error(error: io::Error) -> ApiError {
+    ApiError::failed(Damage::Spool(error).to_string())
+}
+
 /// Writes an uploaded snapshot archive to an unnamed temporary file.
 async fn spool(upload: Body) -> Result<File, ApiError> {
-    let keep = |error: io::Error| ApiError::failed(Damage::Spool(error).to_string());
-    let file = tokio::task::spawn_blocking(tempfile::tempfile).await.map_err(|error| keep(io::Error::other(error)))?;
-    let mut file = tokio::fs::File::from_std(file.map_err(keep)?);
+    let file =
+        tokio::task::spawn_blocking(tempfile::tempfile).await.map_err(|error| spool_error(io::Error::other(error)))?;
+    let mut file = tokio::fs::File::from_std(file.map_err(spool_error)?);
     let mut pieces = upload.into_data_stream();
     let mut size = 0;
     loop {
@@ -159,9 +275,9 @@ async fn spool(upload: Body) -> Result<File, ApiError> {
             let text = format!("Request body too large, max size: {STATE_MAX_BYTES} bytes.");
             return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text));
         }
-        file.write_all(&piece).await.map_err(keep)?;
+        file.write_all(&piece).await.map_err(spool_error)?;
     }
-    file.flush().await.map_err(keep)?;
+    file.flush().await.map_err(spool_error)?;
     Ok(file.into_std().await)
 }
 
@@ -193,7 +309,7 @@ async fn put_in_place(call: &Call, state: File) -> Result<(), ApiError> {
         .await
         .map_err(|failure| ApiError::failed(format!("reading the snapshot was interrupted: {failure}")))?;
         reader = next;
-        let chunk = outcome.map_err(|error| ApiError::failed(Damage::Spool(error).to_string()))?;
+        let chunk = outcome.map_err(spool_error)?;
         if chunk.is_empty() && chunks > 0 {
             break;
         }

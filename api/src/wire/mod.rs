@@ -29,6 +29,7 @@ pub mod proxies;
 pub mod revision;
 pub mod rotation;
 pub mod session;
+pub mod snapshot;
 pub mod topology;
 pub mod trial;
 pub mod txn;

@@ -7,6 +7,7 @@ mod accept;
 mod author;
 mod blocking;
 mod central;
+mod consul_snapshot;
 mod corpus;
 mod filters;
 mod fuzz_api;

@@ -12,7 +12,7 @@ use crate::access::Verified;
 use crate::filter::{CLAIMS, Filter, SERVICE_ACCOUNT};
 
 /// Validates a binding rule against the variables that its auth method provides.
-pub(super) fn check(rule: &BindingRule, variables: &Verified) -> Result<(), String> {
+pub(crate) fn check(rule: &BindingRule, variables: &Verified) -> Result<(), String> {
     if !rule.selector.is_empty() {
         selector(rule, variables).map_err(|reason| format!("invalid Binding Rule: Selector is invalid: {reason}"))?;
     }

@@ -7,7 +7,7 @@ use weft_model::names::parse_uuid;
 use crate::error::ApiError;
 use crate::wire::acl_body::{LinkBody, NodeIdentityBody, ServiceIdentityBody, TemplatedPolicyBody};
 
-pub(super) fn identities(
+pub(crate) fn identities(
     services: Vec<ServiceIdentityBody>,
     nodes: Vec<NodeIdentityBody>,
     templates: Vec<TemplatedPolicyBody>,

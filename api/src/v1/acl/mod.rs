@@ -2,9 +2,9 @@
 
 pub(crate) mod auth_method;
 pub(crate) mod authorize;
-mod binding;
+pub(crate) mod binding;
 pub(crate) mod binding_rule;
-mod body;
+pub(crate) mod body;
 pub(crate) mod bootstrap;
 pub(crate) mod login;
 pub(crate) mod policy;

@@ -12,7 +12,7 @@ use weft_model::command::Target;
 use weft_model::faults::Faults;
 use weft_model::health::{Check, CheckDefinition, CheckStatus};
 use weft_model::registration::{ConnectBody, Registration, ServiceDefinition, ServiceRegistration};
-use weft_model::{Command, NodeName, ServiceName};
+use weft_model::{Command, Datacenter, NodeName, ServiceName};
 use weft_state::StateView;
 
 use super::{authorize, node_name};
@@ -23,7 +23,7 @@ use crate::error::ApiError;
 /// The body of `PUT /v1/catalog/register`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct RegisterRequest {
+pub(crate) struct RegisterRequest {
     #[serde(rename = "ID")]
     id: String,
     node: String,
@@ -126,7 +126,7 @@ struct DeregisterRequest {
 pub(crate) async fn register(call: Call) -> Outcome {
     let request: RegisterRequest = call.decode()?;
     call.check_datacenter(&request.datacenter)?;
-    let registration = request.into_registration(&call)?;
+    let registration = request.into_registration(call.host.agent.node.datacenter.clone())?;
     let command = Command::Register(Box::new(registration.clone()));
     authorize::write(&call, &command)?;
     refuse_reserved(&call, &registration)?;
@@ -170,7 +170,7 @@ pub(crate) async fn deregister(call: Call) -> Outcome {
 }
 
 impl RegisterRequest {
-    fn into_registration(self, call: &Call) -> Result<Registration, ApiError> {
+    pub(crate) fn into_registration(self, datacenter: Datacenter) -> Result<Registration, ApiError> {
         if self.node.is_empty() {
             return Err(ApiError::failed("Must provide node"));
         }
@@ -188,7 +188,7 @@ impl RegisterRequest {
                 id: self.id,
                 name,
                 address: self.address,
-                datacenter: call.host.agent.node.datacenter.clone(),
+                datacenter,
                 tagged_addresses: self.tagged_addresses,
                 meta,
             },

@@ -60,3 +60,31 @@ async fn the_snapshot_agent_keeps_the_newest_snapshots() {
     assert!(files.contains(&"weft-other.snap".to_owned()));
     assert!(done(&agent, home, &["snapshot", "inspect", &files[1]]).contains("Index"));
 }
+
+#[tokio::test]
+async fn a_snapshot_of_consul_is_restored_only_if_its_losses_are_accepted() {
+    let agent = Agent::standalone(&[]).await;
+    let home = tempfile::tempdir().unwrap();
+    let home = home.path();
+    // The header, a key, a token, and a record of an unknown type.
+    let state = b"\x81\xa9LastIndex\x09\x02\x82\xa3Key\xa1k\xa5Value\xa6consul\x11\x81\xa8SecretID\xa1s\x3f\x80";
+    let (mut archive, meta) = (Vec::new(), weft_api::archive::Meta { version: 1, ..Default::default() });
+    weft_api::archive::pack(&mut archive, meta, state.as_slice(), None).unwrap();
+    fs::write(home.join("consul.snap"), &archive).unwrap();
+    done(&agent, home, &["snapshot", "save", "weft.snap"]);
+    done(&agent, home, &["kv", "put", "k", "weft"]);
+
+    assert!(done(&agent, home, &["snapshot", "inspect", "consul.snap"]).contains("Lost:\n      1  record of type 63"));
+    assert_eq!(run(&agent, home, &["snapshot", "restore", "consul.snap"]).status.code(), Some(1));
+    for query in ["", "?accept-loss&dry-run", "?accept-loss&default-intention-policy=maybe"] {
+        assert_eq!(agent.send("PUT", &format!("/v1/snapshot{query}"), archive.clone()).await.status, 400, "{query}");
+    }
+    let report = done(&agent, home, &["snapshot", "restore", "--dry-run", "--accept-loss", "consul.snap"]);
+    assert!(report.contains("Lost:\n      1  ACL enforcement"), "{report}");
+    done(&agent, home, &["snapshot", "restore", "--dry-run", "weft.snap"]);
+    assert_eq!(done(&agent, home, &["kv", "get", "k"]), "weft\n");
+
+    done(&agent, home, &["snapshot", "restore", "--accept-loss", "--default-intention-policy=deny", "consul.snap"]);
+    assert_eq!(done(&agent, home, &["kv", "get", "k"]), "consul\n");
+    assert!(!agent.check("web", "db").await);
+}

@@ -1,43 +1,34 @@
 //! `weft snapshot`: saves the state of a cluster to a file, and restores it.
 
 mod agent;
+mod consul;
+mod restore;
 
 use std::fs::File;
 use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use clap::Subcommand;
 use weft_api::archive::{Meta, unpack};
+use weft_api::consul_snapshot;
 
 use crate::client::{Client, HttpFlags};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure, plain_io};
 use crate::output;
 
-/// The timeout of a snapshot's restore request: a large state takes long to pass through the Raft log.
-const RESTORE_TIMEOUT: Duration = Duration::from_secs(600);
-
 /// Save, restore and inspect snapshots
 #[derive(Debug, Subcommand)]
 pub(crate) enum Snapshot {
     Agent(agent::Agent),
-    /// Verify a snapshot file and print its metadata
+    /// Verify a snapshot file and print its metadata, and for a snapshot of Consul what a restore takes
     #[command(after_help = "Examples:\n  weft snapshot inspect backup.snap")]
     Inspect {
         /// Snapshot file to verify
         #[arg(value_name = "FILE")]
         file: PathBuf,
     },
-    /// Restore a snapshot, which replaces the state of the cluster
-    #[command(after_help = "Examples:\n  weft snapshot restore backup.snap")]
-    Restore {
-        /// Snapshot file to restore
-        #[arg(value_name = "FILE")]
-        file: PathBuf,
-        #[command(flatten)]
-        http: HttpFlags,
-    },
+    Restore(restore::Restore),
     /// Save the state of a cluster to a snapshot file
     #[command(after_help = "\
 Examples:
@@ -57,12 +48,7 @@ impl Snapshot {
         match self {
             Self::Agent(agent) => agent.run(env).await,
             Self::Inspect { file } => inspect(file),
-            Self::Restore { file, http } => {
-                let (file, client) = (open(file)?, http.client(env)?);
-                let request = client.put("/v1/snapshot").file(file).timeout(RESTORE_TIMEOUT);
-                request.send().await.context("Error restoring snapshot")?;
-                output::finish("Restored snapshot")
-            }
+            Self::Restore(restore) => restore.run(env).await,
             Self::Save { file, http } => {
                 let meta = save_to(&http.client(env)?, file).await?;
                 output::finish(&format!("Saved and verified snapshot to index {}", meta.index))
@@ -72,7 +58,7 @@ impl Snapshot {
 }
 
 fn inspect(path: &Path) -> CommandResult {
-    let meta = verify(path)?;
+    let (meta, of_consul) = consul::read(path)?;
     let lines = [
         ("ID", meta.id),
         ("Size", meta.size.to_string()),
@@ -81,7 +67,13 @@ fn inspect(path: &Path) -> CommandResult {
         ("Version", meta.version.to_string()),
         ("Sealed", meta.sealed.to_string()),
     ];
-    output::finish(&lines.map(|(name, value)| format!("{name:<13}{value}\n")).concat())
+    let mut text = lines.map(|(name, value)| format!("{name:<13}{value}\n")).concat();
+    if let Some(state) = of_consul {
+        let report = consul_snapshot::inspect(&state).context("Error reading the snapshot of Consul")?;
+        text += "\nThis is a snapshot of Consul. `weft snapshot restore --dry-run` also checks it against a cluster.\n";
+        text += &consul::text(&report);
+    }
+    output::finish(&text)
 }
 
 fn open(path: &Path) -> Result<File, Failure> {

@@ -1,0 +1,122 @@
+//! Intentions: the records of Consul 1.8, their IDs, and the default policy, which no snapshot of Consul contains.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+use weft_model::Command;
+use weft_model::config_entry::{Kind, ServiceIntentions, Source};
+use weft_model::intention::{Action, DefaultPolicy};
+use weft_model::names::WILDCARD;
+use weft_state::StateView;
+
+use super::document::{self, Document};
+use super::packed::Packed;
+use super::{Import, records};
+use crate::wire::snapshot::Treatment::{Changed, LeftOut, Lost, Taken};
+
+const INTENTION: &str = "intention";
+const DEFAULT_POLICY: &str = "default intention policy";
+
+/// The fields of an intention of Consul 1.8 that have other names in a source of `service-intentions`.
+const RENAMED: [(&str, &str); 6] = [
+    ("SourceName", "Name"),
+    ("SourceType", "Type"),
+    ("ID", "LegacyID"),
+    ("Meta", "LegacyMeta"),
+    ("CreatedAt", "LegacyCreateTime"),
+    ("UpdatedAt", "LegacyUpdateTime"),
+];
+/// Consul stores `DefaultAddr` and `DefaultPort`, and never uses them.
+const NOT_OF_SOURCE: [&str; 5] = ["SourceNS", "DestinationNS", "DestinationName", "DefaultAddr", "DefaultPort"];
+
+impl Import<'_> {
+    /// The intentions of Consul 1.8 as `service-intentions`, by destination.
+    pub(super) fn legacy_intentions(&mut self) -> Vec<(String, Result<Document, String>)> {
+        let mut records: Vec<_> = self.records.take(records::INTENTION).collect();
+        records.sort_by_key(|record| Reverse(record.number("Precedence")));
+        let (mut sources, mut seen) = (BTreeMap::<String, Vec<_>>::new(), BTreeSet::new());
+        for record in records {
+            let (from, to) = (record.text("SourceName"), record.text("DestinationName"));
+            let namespaces = [record.text("SourceNS"), record.text("DestinationNS")];
+            let name = format!("{}/{from} => {}/{to}", namespaces[0], namespaces[1]);
+            if namespaces.iter().any(|namespace| !matches!(namespace.as_str(), "" | "default" | WILDCARD)) {
+                self.note(Lost, INTENTION, &name, "weft has only the namespace \"default\"");
+            } else if seen.insert((from, to.clone())) {
+                if namespaces.iter().any(|namespace| namespace == WILDCARD) {
+                    self.note(Changed, INTENTION, &name, "the namespace * becomes default, with a higher precedence");
+                }
+                sources.entry(to).or_default().push(source(&record));
+            } else {
+                self.note(LeftOut, INTENTION, &name, "an intention for the same services has a higher precedence");
+            }
+        }
+        let entry = |name: String, sources: Vec<Result<Value, String>>| {
+            let sources = sources.into_iter().collect::<Result<Value, _>>()?;
+            Ok(Document::from_iter([("Name".to_owned(), name.into()), ("Sources".to_owned(), sources)]))
+        };
+        sources.into_iter().map(|(name, sources)| (name.clone(), entry(name, sources))).collect()
+    }
+
+    /// Replaces lost intentions, so that no wildcard and no default admits a caller whom they have denied.
+    pub(super) fn deny_all_callers(&mut self, destination: &str) -> Result<(), String> {
+        let description = "Replaces intentions that could not be taken from Consul".to_owned();
+        let all = Source { name: WILDCARD.into(), action: Some(Action::Deny), description, ..Source::default() };
+        let mut entry = ServiceIntentions { name: destination.into(), sources: vec![all], ..Default::default() };
+        entry.normalize();
+        let reason = "one intention that denies all callers replaces the lost ones";
+        self.note(Changed, Kind::ServiceIntentions.as_str(), destination, reason);
+        self.apply(Command::ConfigUpsert { entry: Box::new(entry.into()), cas: None }).map(drop)
+    }
+
+    pub(super) fn default_policy(&mut self) -> Result<(), String> {
+        if let Some(policy) = self.target.stated_policy {
+            self.note(Taken, DEFAULT_POLICY, policy.as_str(), "");
+            return self.apply(Command::DefaultPolicySet { policy, cas: None }).map(drop);
+        }
+        let policy = self.target.default_policy;
+        let (treatment, effect) = if policy == Some(DefaultPolicy::Allow) && self.intentions_need_default() {
+            (Lost, "this cluster would allow all calls without an intention: name it with default-intention-policy")
+        } else {
+            (LeftOut, "the cluster keeps its own")
+        };
+        let reason = format!("Consul's policy is in its configuration files, and {effect}");
+        self.note(treatment, DEFAULT_POLICY, policy.map_or("", DefaultPolicy::as_str), &reason);
+        Ok(())
+    }
+
+    /// Whether there are intentions that leave some calls to the default policy.
+    fn intentions_need_default(&self) -> bool {
+        let entries = StateView::new(&self.state).config_entries(Kind::ServiceIntentions);
+        let (mut covers_all, mut has_permissions) = (false, false);
+        for entry in entries.iter().filter_map(|entry| entry.value.document::<ServiceIntentions>()) {
+            for source in &entry.sources {
+                covers_all |= entry.name == WILDCARD && source.name == WILDCARD && source.peer.is_empty();
+                // A request that matches no permission gets the default policy, not the next intention.
+                has_permissions |= !source.permissions.is_empty();
+            }
+        }
+        !entries.is_empty() && (has_permissions || !covers_all)
+    }
+}
+
+fn source(record: &Packed) -> Result<Value, String> {
+    let fields = document::of(record)?.into_iter().filter(|(field, _)| !NOT_OF_SOURCE.contains(&field.as_str()));
+    let renamed = |field: String| RENAMED.iter().find(|(old, _)| *old == field).map_or(field, |(_, new)| (*new).into());
+    Ok(fields.map(|(field, value)| (renamed(field), value)).collect())
+}
+
+/// Gives the ID, `Meta` and times of each intention their stored form. The decoder drops them from writes of clients.
+pub(super) fn keep_legacy_fields(entry: &mut Document) {
+    let sources = entry.get_mut("Sources").and_then(Value::as_array_mut).into_iter().flatten();
+    for source in sources.filter_map(Value::as_object_mut) {
+        let Some(id) = source.remove("LegacyID") else { continue };
+        let legacy = json!({
+            "id": id,
+            "meta": source.remove("LegacyMeta").unwrap_or_else(|| json!({})),
+            "created_at": document::take_time(source, "LegacyCreateTime").unwrap_or_default(),
+            "updated_at": document::take_time(source, "LegacyUpdateTime").unwrap_or_default(),
+        });
+        source.insert("Legacy".to_owned(), legacy);
+    }
+}

@@ -1,0 +1,148 @@
+//! ACL tokens, with their accessor IDs and secrets. The report names a token only by its accessor ID.
+
+use uuid::Uuid;
+use weft_model::acl::{AclOp, Identities, Link, Policy, Rules, Token, TokenForm};
+use weft_model::secret::Secret;
+use weft_state::{State, StateView, secret_hash};
+
+use super::acl::{LostNames, id};
+use super::packed::Packed;
+use super::{Import, document, records};
+use crate::sealing;
+use crate::v1::acl::body::identities;
+use crate::wire::acl_body::TokenBody;
+use crate::wire::snapshot::Treatment::{Changed, LeftOut, Lost};
+
+const TOKEN: &str = "ACL token";
+
+impl Import<'_> {
+    pub(super) fn tokens(&mut self, lost: &LostNames) -> Result<(), String> {
+        let mut records = self.records.take(records::TOKEN).peekable();
+        if records.peek().is_some() {
+            self.compare_acl_settings();
+        } else if StateView::new(self.target.present).tokens().is_empty() {
+            return Ok(());
+        }
+        self.close_bootstrap()?;
+        for record in records {
+            let (name, token) = (record.text("AccessorID"), self.token(&record, lost));
+            if token.as_ref().is_ok_and(|token| token.is_expired(self.target.now)) {
+                self.note(LeftOut, TOKEN, &name, "the token has expired");
+                continue;
+            }
+            let result = token.and_then(|token| self.with_legacy_rights(token, &record));
+            let result = result.and_then(|token| self.add_token(token));
+            self.report(TOKEN, &name, result);
+        }
+        self.keep_management();
+        Ok(())
+    }
+
+    fn compare_acl_settings(&mut self) {
+        if self.target.access.is_some_and(|access| !access.enabled()) {
+            let reason = "the snapshot has tokens, but this server allows every request: set acl.enabled";
+            self.note(Lost, "ACL enforcement", "", reason);
+        } else {
+            let reason = "acl.default_policy is in Consul's configuration files: give weft's agents the same value";
+            self.note(LeftOut, "ACL default policy", "", reason);
+        }
+    }
+
+    /// Creates the anonymous token, and marks the ACL system as bootstrapped. Otherwise anybody could ask for a management
+    /// token after the restore.
+    fn close_bootstrap(&mut self) -> Result<(), String> {
+        let anonymous = Box::new(Token {
+            accessor: Token::ANONYMOUS,
+            secret: secret_hash(&Token::ANONYMOUS_SECRET.into()),
+            description: "Anonymous Token".to_owned(),
+            created: self.target.now,
+            ..Token::default()
+        });
+        self.apply_acl(AclOp::Establish { anonymous, initial: Some(Box::default()) })?;
+        self.apply_acl(AclOp::TokenDelete(Uuid::nil()))
+    }
+
+    fn token(&self, record: &Packed, lost: &LostNames) -> Result<Token, String> {
+        let mut fields = document::of(record)?;
+        let created = document::take_time(&mut fields, "CreateTime").unwrap_or(self.target.now);
+        let expires = document::take_time(&mut fields, "ExpirationTime");
+        fields.remove("Type");
+        let body: TokenBody = document::decode(fields)?;
+        let secret = Secret::from(body.secret_id.as_str());
+        if secret.is_empty() {
+            return Err("SecretID: is empty".to_owned());
+        }
+        let mut token = Token {
+            // Only a legacy token can lack an accessor ID.
+            accessor: if body.accessor_id.is_empty() { Uuid::new_v4() } else { id(record, "AccessorID")? },
+            secret: secret_hash(&secret),
+            sealed_secret: String::new(),
+            description: body.description,
+            policies: self.links(&body.policies, lost)?,
+            roles: self.links(&body.roles, lost)?,
+            identities: identities(body.service_identities, body.node_identities, body.templated_policies),
+            local: body.local,
+            auth_method: body.auth_method,
+            expires,
+            created,
+        };
+        if body.secret_id == Token::ANONYMOUS_SECRET {
+            token.accessor = Token::ANONYMOUS;
+        } else if self.target.reveals_secrets {
+            let sealed = sealing::seal_secret(self.target.keys, &token, &secret);
+            token.sealed_secret = sealed.map_err(|error| error.to_string())?;
+        }
+        Ok(token)
+    }
+
+    /// Replaces the type and the rules of a token from before Consul 1.4 by a policy.
+    fn with_legacy_rights(&mut self, mut token: Token, record: &Packed) -> Result<Token, String> {
+        let (rules, is_management) = (record.text("Rules"), record.text("Type") == "management");
+        let has_links = !record.get("Policies").is_zero() || !record.get("Roles").is_zero();
+        let reason = if has_links || token.identities != Identities::default() {
+            (!rules.is_empty()).then_some("the legacy rules are dropped: the token's links replace them, as in Consul")
+        } else if is_management {
+            token.policies.push(Link::to(Policy::MANAGEMENT));
+            Some("the legacy management token gets the policy global-management")
+        } else if !rules.is_empty() {
+            let rules = Rules::parse(&rules).map_err(|faults| format!("Rules: {faults}"))?.from_legacy().to_string();
+            let (id, name) = (Uuid::new_v4(), format!("legacy-{}", token.accessor));
+            self.add_policy(Policy { id, name, rules, ..Policy::default() })?;
+            token.policies.push(Link::to(id));
+            Some("the legacy rules become the policy legacy-<accessor ID>")
+        } else {
+            None
+        };
+        if let Some(reason) = reason {
+            self.note(Changed, TOKEN, &record.text("AccessorID"), reason);
+        }
+        Ok(token)
+    }
+
+    fn add_token(&mut self, token: Token) -> Result<(), String> {
+        let form = if token.accessor == Token::ANONYMOUS { TokenForm::Update } else { TokenForm::Create };
+        self.apply_acl(AclOp::TokenSet { token: Box::new(token), form })
+    }
+
+    /// Keeps the cluster's management tokens if the snapshot brings none, so that the operator is not locked out.
+    fn keep_management(&mut self) {
+        if !management_tokens(&self.state).is_empty() {
+            return;
+        }
+        for token in management_tokens(self.target.present) {
+            let name = token.accessor.to_string();
+            let policies = vec![Link::to(Policy::MANAGEMENT)];
+            match self.add_token(Token { policies, roles: Vec::new(), ..token }) {
+                Ok(()) => {
+                    self.note(Changed, TOKEN, &name, "the cluster's management token stays: the snapshot has none")
+                }
+                Err(why) => self.note(Lost, "management token of this cluster", &name, &why),
+            }
+        }
+    }
+}
+
+fn management_tokens(state: &State) -> Vec<Token> {
+    let tokens = StateView::new(state).tokens().into_iter().map(|token| (*token.value).clone());
+    tokens.filter(|token| token.expires.is_none() && token.policies.contains(&Link::to(Policy::MANAGEMENT))).collect()
+}

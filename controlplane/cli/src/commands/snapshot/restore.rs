@@ -1,0 +1,78 @@
+//! `weft snapshot restore`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use weft_api::wire::snapshot::{Report, Treatment};
+
+use super::{consul, open};
+use crate::client::{Client, HttpFlags, Request};
+use crate::env::Env;
+use crate::failure::{CommandResult, Context, Failure};
+use crate::output;
+
+/// The timeout of a snapshot's restore request: a large state takes long to pass through the Raft log.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Restore a snapshot of weft or Consul, which replaces the state of the cluster
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  weft snapshot restore backup.snap
+  weft snapshot restore --dry-run consul.snap          # lists what is taken, changed, left out and lost")]
+pub(crate) struct Restore {
+    /// Snapshot file to restore
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// Check the snapshot against the cluster, and write nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Restore a snapshot of Consul without the records that weft cannot take
+    #[arg(long)]
+    accept_loss: bool,
+    /// Set Consul's default intention policy, which a snapshot of Consul does not contain
+    #[arg(long, value_name = "POLICY", value_parser = ["allow", "deny"])]
+    default_intention_policy: Option<String>,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+impl Restore {
+    pub(super) async fn run(&self, env: &Env) -> CommandResult {
+        let client = self.http.client(env)?;
+        // Consul lacks the endpoint of the dry run, so a forgotten CONSUL_HTTP_ADDR cannot reset Consul to its snapshot.
+        if self.dry_run || (self.file.is_file() && consul::read(&self.file).is_ok_and(|(_, state)| state.is_some())) {
+            self.check(&client).await?;
+        }
+        if self.dry_run {
+            return output::finish("The snapshot can be restored. Nothing was written");
+        }
+        let request = self.upload(&client, "/v1/snapshot")?.param_if("accept-loss", self.accept_loss.then_some("true"));
+        request.send().await.context("Error restoring snapshot")?;
+        output::finish("Restored snapshot")
+    }
+
+    /// Prints the report of a dry run, and fails if the restore would.
+    async fn check(&self, client: &Client) -> Result<(), Failure> {
+        const FAILED: &str = "Error checking snapshot";
+        let answer = self.upload(client, "/v1/weft/snapshot/dry-run")?.send_optional().await.context(FAILED)?;
+        let unknown = || Failure::new(format!("{FAILED}: {} is Consul, or an older version of weft", client.address()));
+        let report: Report = answer.ok_or_else(unknown)?.read().context(FAILED)?;
+        if !report.rows.is_empty() {
+            output::print(&consul::text(&report))?;
+        }
+        if report.count(Treatment::Lost) > 0 && !self.accept_loss {
+            return Err(Failure::new(
+                "Error: nothing was written, because of what is listed under \"Lost\". Correct that, or restore the rest \
+                 with --accept-loss",
+            ));
+        }
+        Ok(())
+    }
+
+    fn upload<'a>(&self, client: &'a Client, path: &str) -> Result<Request<'a>, Failure> {
+        let request = client.put(path).file(open(&self.file)?).timeout(RESTORE_TIMEOUT);
+        Ok(request.param_if("default-intention-policy", self.default_intention_policy.as_deref()))
+    }
+}
