@@ -241,6 +241,13 @@ pub(super) fn only_off(value: &Value, reason: &str) -> Result<(), String> {
     if boolean(value)? { Err(reason.to_owned()) } else { Ok(()) }
 }
 
+/// The error for a value of another type. Blocks are not repeated, because they may contain secrets.
 fn expected(wanted: &str, value: &Value) -> String {
-    format!("expected {wanted}, found {value}")
+    match value.as_array() {
+        Some(items) if items.iter().any(|item| item.is_object() || item.is_array()) => {
+            format!("expected {wanted}, found a list of {}", items.len())
+        }
+        None if value.is_object() => format!("expected {wanted}, found a block"),
+        Some(_) | None => format!("expected {wanted}, found {value}"),
+    }
 }
