@@ -4,7 +4,7 @@
 use serde::Serialize;
 use serde_json::{Map, Value};
 use weft_model::Timestamp;
-use weft_model::ca::{CaRoot, CaState};
+use weft_model::ca::{CaConfig, CaRoot, CaState};
 use weft_model::catalog::Indexed;
 
 use super::time;
@@ -92,9 +92,19 @@ pub(crate) struct Configuration {
     modify_index: u64,
 }
 
+impl Configuration {
+    /// The configuration with the decrypted secrets for Vault.
+    pub(crate) fn revealed(ca: Indexed<CaState>, open: &CaConfig) -> Self {
+        Self { config: open.config.clone(), ..ca.into() }
+    }
+}
+
 impl From<Indexed<CaState>> for Configuration {
     fn from(ca: Indexed<CaState>) -> Self {
-        let config = &ca.value.config;
+        let mut config = ca.value.config.clone();
+        for (_, secret) in weft_ca::vault::secrets::of(&mut config) {
+            weft_ca::config::HIDDEN.clone_into(secret);
+        }
         Self {
             provider: config.provider.clone(),
             config: config.config.iter().map(|(key, value)| (key.clone(), shown(key, value))).collect(),
@@ -109,7 +119,11 @@ impl From<Indexed<CaState>> for Configuration {
 /// Replaces the secrets in the CA configuration by a placeholder. If a client sends the placeholder back, the stored
 /// secret is kept.
 fn shown(key: &str, value: &Value) -> Value {
-    if is_secret(key) && value.as_str() != Some("") { weft_ca::config::HIDDEN.into() } else { value.clone() }
+    if is_secret(key) && !value.is_null() && value.as_str() != Some("") {
+        weft_ca::config::HIDDEN.into()
+    } else {
+        value.clone()
+    }
 }
 
 /// Whether a key of the CA configuration holds a secret. Case and underscores are ignored.

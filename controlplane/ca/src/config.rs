@@ -4,7 +4,7 @@
 //! the same fault.
 
 pub(crate) mod faults;
-mod keys;
+pub(crate) mod keys;
 
 use serde_json::Map;
 use weft_model::ca::{CaConfig, CaSettings};
@@ -12,6 +12,7 @@ use weft_model::{Faults, GoDuration};
 
 use crate::error::CaError;
 use crate::key::KeySpec;
+use crate::vault::{self, VaultSettings};
 
 pub use faults::ConfigFaults;
 
@@ -27,10 +28,13 @@ const LEAF_TTL_MAX: GoDuration = GoDuration::from_secs(8760 * 3600);
 /// A valid CA configuration with the canonical spelling of each setting's name, and the settings parsed from it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CheckedConfig {
-    /// The CA configuration as it will be stored and shown: the private key, if any, is replaced by [`HIDDEN`].
+    /// The CA configuration as it will be stored: the private key, if any, is replaced by [`HIDDEN`]. The secrets for
+    /// Vault are as given.
     pub config: CaConfig,
     /// The CA settings with defaults applied; the private key is as given in the configuration.
     pub settings: CaSettings,
+    /// `None` with the built-in provider.
+    pub vault: Option<VaultSettings>,
 }
 
 /// The CA configuration of a new cluster.
@@ -51,18 +55,27 @@ pub fn default_config() -> CaConfig {
 /// # Errors
 /// [`CaError::UnknownProvider`], or [`CaError::Config`] with every fault.
 pub fn check(config: &CaConfig) -> Result<CheckedConfig, CaError> {
-    if config.provider != PROVIDER {
+    if config.provider != PROVIDER && !config.is_vault() {
         return Err(CaError::UnknownProvider(config.provider.clone()));
     }
     let mut faults = ConfigFaults::default();
     let mut settings = CaSettings::default();
     let mut stored = Map::new();
     for (key, value) in &config.config {
-        let Some(name) = keys::canonical(key) else {
+        if config.is_vault() && is_root_key(key) {
+            if vault::settings::has_content(value) {
+                faults.refused.say(format!("{key}: is a setting of the built-in provider: Vault has the root"));
+            }
+            continue;
+        }
+        let of_vault = config.is_vault().then(|| keys::spelled(&vault::settings::KEYS, key)).flatten();
+        let Some(name) = of_vault.or_else(|| keys::canonical(key)) else {
             faults.unreadable.push(format!("invalid config key {key:?}"));
             continue;
         };
-        if let Err(fault) = keys::set(&mut settings, name, value) {
+        if of_vault.is_none()
+            && let Err(fault) = keys::set(&mut settings, name, value)
+        {
             faults.unreadable.push(fault);
         }
         if stored.insert(name.to_owned(), value.clone()).is_some() {
@@ -70,13 +83,14 @@ pub fn check(config: &CaConfig) -> Result<CheckedConfig, CaError> {
         }
     }
     check_settings(&settings, &mut faults.refused);
+    let vault = config.is_vault().then(|| vault::settings::read(&stored, &mut faults));
     if faults != ConfigFaults::default() {
         return Err(faults.into());
     }
     if settings.private_key.is_some() {
         stored.insert("PrivateKey".into(), HIDDEN.into());
     }
-    Ok(CheckedConfig { config: CaConfig { config: stored, ..config.clone() }, settings })
+    Ok(CheckedConfig { config: CaConfig { config: stored, ..config.clone() }, settings, vault })
 }
 
 /// Whether a configuration key gives the CA an operator's root, however it is spelled.

@@ -15,10 +15,10 @@ pub enum CaError {
     /// The CA provider's configuration is not valid.
     #[error("error configuring provider: {0}")]
     Config(#[from] ConfigFaults),
-    /// The operator's private key or certificate cannot serve as a root.
+    /// A private key, certificate or credential that the configuration names cannot be used.
     #[error("error configuring provider: {field}: {reason}")]
     Material {
-        /// The faulty configuration key: `PrivateKey` or `RootCert`.
+        /// The faulty configuration key, such as `PrivateKey`.
         field: &'static str,
         reason: String,
     },

@@ -1,4 +1,4 @@
-//! The built-in certificate authority: roots, leaf signing, cross-signing and root rotation.
+//! The certificate authority: roots, leaf signing, cross-signing and root rotation.
 //!
 //! ```text
 //! CaConfig ─> config ─> CaSettings ─┐
@@ -29,6 +29,7 @@ pub mod root;
 pub mod rotation;
 pub mod seal;
 mod signature;
+pub mod vault;
 
 pub use error::CaError;
 pub use key::{CaKey, KeySpec};

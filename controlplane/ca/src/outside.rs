@@ -27,7 +27,7 @@ use crate::rotation::{self, Activation, PlanInputs};
 const ROOT_NAME: &str = "Intermediate of an outside CA";
 
 /// The longest chain, with its root. Each TLS handshake in the mesh carries the chain.
-const CHAIN_MAX: usize = 5;
+pub(crate) const CHAIN_MAX: usize = 5;
 
 /// Whether an outside CA has signed the key of this root.
 #[must_use]
@@ -73,24 +73,36 @@ pub fn install(state: &CaState, chain: &str, inputs: &PlanInputs) -> Result<CaSt
     let key = CaKey::from_pem(state.request_key.as_ref().ok_or_else(no_request)?).map_err(CaError::Internal)?;
     let chain = read_chain(chain).map_err(CaError::Chain)?;
     check_chain(&chain, &key, inputs.now).map_err(CaError::Chain)?;
-    let ttl = chain.iter().map(|info| info.not_after.since(inputs.now)).min().unwrap_or_default();
+    if !chain.last().is_some_and(CertificateInfo::is_self_signed) {
+        let last = chain.len();
+        return Err(CaError::Chain(format!("certificate {last}: is not self-signed: end the chain with the root")));
+    }
+    let successor = root_of(&state.trust_domain.parse()?, &chain, &key, inputs)?;
     let retention = rotation::retention(state)?;
-    if ttl <= retention {
+    if successor.not_after.since(inputs.now) <= retention {
         return Err(CaError::Chain(format!("the chain ends within twice LeafCertTTL ({})", GoDuration(retention))));
     }
-    let trust_domain = state.trust_domain.parse()?;
-    let (now, serial_number) = (inputs.now, inputs.root_serial);
-    let params = RootParams { trust_domain: &trust_domain, tag: &inputs.tag, serial_number, now, ttl };
-    let authority = Authority { name: chain[0].subject.clone(), key_id: chain[0].key_id.clone(), key: &key };
-    let without_root = chain[..chain.len() - 1].iter().map(|info| pem::encode(pem::CERTIFICATE, &info.der));
-    let successor = CaRoot {
-        name: ROOT_NAME.to_owned(),
-        // OpenSSL tries only the first certificate with the issuer's name, so these precede the cross-signed one.
-        intermediate_certs: without_root.collect(),
-        ..root::self_signed(&params, &authority)?
-    };
     let config = rotation::without_operator_root(state)?;
     Ok(CaState { request_key: None, ..rotation::add_successor(state, config, successor, Activation::Later, inputs)? })
+}
+
+/// The root for a chain that has passed [`check_chain`]. The root is not active yet.
+pub(crate) fn root_of(
+    trust_domain: &TrustDomain,
+    chain: &[CertificateInfo],
+    key: &CaKey,
+    inputs: &PlanInputs,
+) -> Result<CaRoot, CaError> {
+    let ttl = chain.iter().map(|info| info.not_after.since(inputs.now)).min().unwrap_or_default();
+    let params = RootParams { trust_domain, tag: &inputs.tag, serial_number: inputs.root_serial, now: inputs.now, ttl };
+    let authority = Authority { name: chain[0].subject.clone(), key_id: chain[0].key_id.clone(), key };
+    let without_root = &chain[..chain.len() - usize::from(chain.last().is_some_and(CertificateInfo::is_self_signed))];
+    Ok(CaRoot {
+        name: ROOT_NAME.to_owned(),
+        // OpenSSL tries only the first certificate with the issuer's name, so these precede the cross-signed one.
+        intermediate_certs: without_root.iter().map(|info| pem::encode(pem::CERTIFICATE, &info.der)).collect(),
+        ..root::self_signed(&params, &authority)?
+    })
 }
 
 /// Parses two or more certificates.
@@ -112,7 +124,7 @@ fn read_chain(text: &str) -> Result<Vec<CertificateInfo>, String> {
 }
 
 /// Checks that a verifier with the last certificate of `chain` would accept the leaves that `key` signs.
-fn check_chain(chain: &[CertificateInfo], key: &CaKey, now: Timestamp) -> Result<(), String> {
+pub(crate) fn check_chain(chain: &[CertificateInfo], key: &CaKey, now: Timestamp) -> Result<(), String> {
     match chain.iter().position(|info| info.public_key == key.public_key()) {
         Some(0) => {}
         Some(at) => return Err(format!("the signed certificate must be the first one, but is number {}", at + 1)),
@@ -124,12 +136,8 @@ fn check_chain(chain: &[CertificateInfo], key: &CaKey, now: Timestamp) -> Result
         if info.path_len.is_some_and(|limit| (limit as usize) < below) {
             return Err(fault(&format!("its path length constraint allows fewer than {below} CAs below it")));
         }
-        match chain.get(below + 1) {
-            Some(issuer) if !info.is_issued_by(issuer) => {
-                return Err(fault("is not signed by the next certificate with a supported signature"));
-            }
-            None if !info.is_self_signed() => return Err(fault("is not self-signed: end the chain with the root")),
-            Some(_) | None => {}
+        if chain.get(below + 1).is_some_and(|issuer| !info.is_issued_by(issuer)) {
+            return Err(fault("is not signed by the next certificate with a supported signature"));
         }
     }
     Ok(())

@@ -26,6 +26,7 @@ use crate::cross_sign::{CrossSignParams, cross_sign};
 use crate::error::CaError;
 use crate::key::{CaKey, KeySpec};
 use crate::root::{self, RootParams};
+use crate::seal::state::Decrypted;
 
 pub use plan_inputs::PlanInputs;
 
@@ -58,7 +59,7 @@ pub enum Plan {
     Rotate(CaState),
 }
 
-/// The first state of a cluster's CA: the trust domain and one active root.
+/// The first state of a cluster's CA: the trust domain and one active root. With Vault, the root comes later.
 ///
 /// # Errors
 /// The configuration, or a key or certificate in it, is not usable.
@@ -68,6 +69,9 @@ pub fn bootstrap(
     inputs: &PlanInputs,
     make_key: MakeKey<'_>,
 ) -> Result<CaState, CaError> {
+    if config.is_vault() {
+        return crate::vault::unsigned(trust_domain.to_string(), config, Vec::new());
+    }
     let checked = config::check(config)?;
     let mut first = new_root(trust_domain, &checked.settings, inputs, make_key)?;
     first.active = true;
@@ -79,7 +83,7 @@ pub fn bootstrap(
     })
 }
 
-/// Plans the change to a CA configuration that a user has sent.
+/// Plans the change to a configuration of the built-in provider that a user has sent.
 ///
 /// The root changes when the operator's key or certificate differs from the current root's, or when
 /// the operator removes them from the configuration. As in Consul, another `PrivateKeyType` alone
@@ -96,6 +100,13 @@ pub fn plan(
     make_key: MakeKey<'_>,
 ) -> Result<Plan, CaError> {
     let checked = config::check(wanted)?;
+    if state.config.is_vault() {
+        let next = match state.roots.is_empty() {
+            true => bootstrap(&state.trust_domain.parse()?, wanted, inputs, make_key),
+            false => add_root(state, checked, activation, inputs, make_key),
+        };
+        return next.map(Plan::Rotate);
+    }
     let present = newest_root(state).ok_or(CaError::NoActiveRoot)?;
     if keeps_root(&checked.settings, state, present)? {
         let next = CaState { config: checked.config, ..state.clone() };
@@ -198,10 +209,12 @@ pub fn has_operator_root(state: &CaState) -> bool {
 }
 
 /// Whether weft may replace the active root by a generated one before it expires. A root of the operator or of an outside CA
-/// is replaced by the operator.
+/// is replaced by the operator, and one from Vault by Vault.
 #[must_use]
 pub fn replaces_itself(state: &CaState) -> bool {
-    !has_operator_root(state) && !state.active_root().is_some_and(crate::outside::has_signed)
+    !state.config.is_vault()
+        && !has_operator_root(state)
+        && !state.active_root().is_some_and(crate::outside::has_signed)
 }
 
 /// The root that a new CA configuration is compared with: the staged root (not active yet) if there is one, else the
@@ -249,13 +262,20 @@ fn add_root(
     make_key: MakeKey<'_>,
 ) -> Result<CaState, CaError> {
     let successor = new_root(&state.trust_domain.parse()?, &checked.settings, inputs, make_key)?;
-    add_successor(state, checked, successor, activation, inputs)
+    add_successor(&without_lasting_roots(state, inputs.now), checked, successor, activation, inputs)
+}
+
+/// Begins the retention of the roots that are kept for Consul's sidecars, so that [`prune`] will remove them.
+pub(crate) fn without_lasting_roots(state: &CaState, now: Timestamp) -> Decrypted<CaState> {
+    let mut next = state.clone();
+    next.roots.iter_mut().for_each(|root| root.rotated_out_at = root.rotated_out_at.map(|at| at.min(now)));
+    Decrypted::new(next)
 }
 
 /// Adds a root to the CA's state, and lets the active root cross-sign it.
 pub(crate) fn add_successor(
     state: &CaState,
-    CheckedConfig { config, settings }: CheckedConfig,
+    CheckedConfig { config, settings, .. }: CheckedConfig,
     mut successor: CaRoot,
     activation: Activation,
     inputs: &PlanInputs,

@@ -23,11 +23,19 @@ impl fmt::Debug for PrivateKeyPem {
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CaConfig {
-    /// The CA provider. `consul` is the built-in one.
+    /// The CA provider. `consul` is the built-in one, and `vault` the other.
     pub provider: String,
     /// The CA provider's settings as the user wrote them. The CA crate validates them.
     pub config: Map<String, Value>,
     pub force_without_cross_signing: bool,
+}
+
+impl CaConfig {
+    /// Whether Vault signs the CA's certificate.
+    #[must_use]
+    pub fn is_vault(&self) -> bool {
+        self.provider == "vault"
+    }
 }
 
 impl fmt::Debug for CaConfig {
@@ -94,7 +102,8 @@ pub struct CaRoot {
     pub active: bool,
     pub private_key_type: String,
     pub private_key_bits: u32,
-    /// When another root certificate replaced this one as the active one.
+    /// When another root certificate replaced this one as the active one. A time in the future keeps the root trusted,
+    /// because Consul still signs below it.
     pub rotated_out_at: Option<Timestamp>,
 }
 

@@ -64,6 +64,9 @@ pub const REVOCATIONS: u32 = 9;
 /// The feature level from which ACL tokens may have their sealed secret.
 pub const SEALED_TOKENS: u32 = 8;
 
+/// The feature level from which the provider of the CA may be Vault.
+pub const VAULT_CA: u32 = 9;
+
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
     // `Command::Level`, which raises the feature level, is itself a feature. The leader proposes it when all servers
@@ -143,6 +146,11 @@ pub const FEATURES: &[Feature] = &[
     },
     // Apply fills this table by itself, once the cluster has the level.
     Feature { level: REVOCATIONS, name: "the indexes of revocations", is_written_by: |_| false },
+    Feature {
+        level: VAULT_CA,
+        name: "Vault as the CA provider",
+        is_written_by: |command| matches!(command, Command::CaUpdate { ca, .. } if ca.config.is_vault()),
+    },
 ];
 
 /// Whether a command writes the sealed key of an inline certificate, or seals the token of a prepared query.

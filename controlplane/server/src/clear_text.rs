@@ -55,10 +55,7 @@ async fn step(store: &Store, raft: &Raft, marker: &Path) -> anyhow::Result<()> {
 fn has_clear_text(state: &State) -> bool {
     let view = StateView::new(state);
     let is_clear = |text: &str| !text.is_empty() && !is_sealed_text(text);
-    let of_ca = view.ca().is_some_and(|ca| {
-        let keys = ca.value.roots.iter().map(|root| &root.signing_key);
-        keys.chain(&ca.value.request_key).any(|key| is_clear(&key.0))
-    });
+    let of_ca = view.ca().is_some_and(|ca| weft_ca::seal::state::has_clear_text(&ca.value));
     let (certificates, peerings) = (view.config_entries(Kind::InlineCertificate), view.peerings());
     let mut certificates = certificates.iter().filter_map(|entry| entry.value.document::<InlineCertificate>());
     of_ca

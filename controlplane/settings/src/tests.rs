@@ -201,12 +201,10 @@ fn cluster_keys_are_read() {
 fn a_missing_file_and_a_bad_ca_are_faults() {
     let flags = Flags { config: vec!["/nowhere/x.hcl".into()], ..dev() };
     assert!(load(&flags).unwrap_err().0[0].message.starts_with("/nowhere/x.hcl: "));
-    let found = faults(&[("a.json", r#"{"connect": {"ca_provider": "vault"}}"#)], dev());
+    let found = faults(&[("a.json", r#"{"connect": {"ca_provider": "aws-pca"}}"#)], dev());
     assert_eq!(
         found,
-        [
-            "connect: could not initialize provider: unknown CA provider \"vault\": weft supports only its built-in CA: remove ca_provider"
-        ]
+        ["connect: could not initialize provider: unknown CA provider \"aws-pca\": expected \"consul\" or \"vault\""]
     );
 }
 

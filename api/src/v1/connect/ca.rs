@@ -5,6 +5,7 @@ use serde_json::{Map, Value};
 use weft_model::Topic;
 use weft_model::ca::CaConfig;
 use weft_model::catalog::Indexed;
+use weft_model::feature::VAULT_CA;
 use weft_state::StateView;
 
 use crate::answer::{Answer, Outcome};
@@ -18,6 +19,8 @@ const PEM: &str = "application/pem-certificate-chain";
 const STAGED: &str =
     "the new root does not sign until all proxies trust it: \"weft connect ca rotation\" names the others";
 
+const OWN_KEY: &str = "IntermediatePKIPath has no effect: the servers keep the key that signs service certificates";
+
 /// Lists all CA roots, or only their PEM certificates.
 pub(crate) fn roots(call: &Call, view: &StateView<'_>) -> Outcome {
     let ca =
@@ -29,12 +32,17 @@ pub(crate) fn roots(call: &Call, view: &StateView<'_>) -> Outcome {
     Ok(Answer::json(RootList(ca)))
 }
 
-/// Returns the CA's configuration without secrets.
-pub(crate) fn configuration(_: &Call, view: &StateView<'_>) -> Outcome {
-    match view.ca() {
-        Some(ca) => Ok(Answer::json(Configuration::from(ca))),
-        None => Err(ApiError::failed("CA is uninitialized")),
+/// Returns the CA's configuration. It has no secrets, except those for Vault with `acl.reveal_secrets`; the route needs
+/// `operator:write`.
+pub(crate) fn configuration(call: &Call, view: &StateView<'_>) -> Outcome {
+    let (ca, agent) = (view.ca().ok_or_else(|| ApiError::failed("CA is uninitialized"))?, &call.host.agent);
+    if agent.reveals_secrets
+        && ca.value.config.is_vault()
+        && let Ok(open) = weft_ca::seal::state::open_config(&agent.sealing_keys, &ca.value.config)
+    {
+        return Ok(Answer::json(Configuration::revealed(ca, &open)));
     }
+    Ok(Answer::json(Configuration::from(ca)))
 }
 
 /// The request body that changes the CA's configuration. Accepts all fields of a response, so that clients can send the
@@ -55,7 +63,11 @@ pub(crate) async fn configure(call: Call) -> Outcome {
     let ConfigureRequest { provider, config, force_without_cross_signing, .. } =
         call.decode_as("Bad request: Request decode failed")?;
     let by = Authorship { author: Some(call.author()), note: call.note.clone() };
-    call.host.server()?.authority.configure(CaConfig { provider, config, force_without_cross_signing }, by).await?;
+    let config = CaConfig { provider, config, force_without_cross_signing };
+    if config.is_vault() && call.caught_up().await?.level() < VAULT_CA {
+        return Err(call.too_early("Vault as the CA provider", VAULT_CA));
+    }
+    call.host.server()?.authority.configure(config, by).await?;
     // The state of a follower that lags would name an earlier change.
     if let Some(policy) = &call.policy
         && call.caught_up().await.is_ok()
@@ -63,8 +75,9 @@ pub(crate) async fn configure(call: Call) -> Outcome {
         policy.found_written(vec![Topic::Ca]);
     }
     let ca = StateView::new(&call.host.store.current()).ca();
-    Ok(match ca.is_some_and(|ca| weft_ca::rotation::staged(&ca.value).is_some()) {
-        true => Answer::empty().notice(STAGED),
-        false => Answer::empty(),
-    })
+    let notices = ca.into_iter().flat_map(|ca| {
+        let has_mount = ca.value.config.config.contains_key("IntermediatePKIPath");
+        [weft_ca::rotation::staged(&ca.value).map(|_| STAGED), has_mount.then_some(OWN_KEY)]
+    });
+    Ok(notices.flatten().fold(Answer::empty(), Answer::notice))
 }

@@ -22,8 +22,13 @@ const KEYS: [&str; 10] = [
 
 /// The canonical spelling of a configuration key: both `leafcertttl` and `leaf_cert_ttl` are `LeafCertTTL`.
 pub(super) fn canonical(given: &str) -> Option<&'static str> {
+    spelled(&KEYS, given)
+}
+
+/// The one of `keys` that differs from `given` only in case and underscores.
+pub(crate) fn spelled(keys: &[&'static str], given: &str) -> Option<&'static str> {
     let plain = given.replace('_', "");
-    KEYS.into_iter().find(|key| key.eq_ignore_ascii_case(&plain))
+    keys.iter().copied().find(|key| key.replace('_', "").eq_ignore_ascii_case(&plain))
 }
 
 pub(super) fn set(settings: &mut CaSettings, key: &str, value: &Value) -> Result<(), String> {
@@ -50,7 +55,15 @@ fn given(text: String) -> Option<String> {
     (!text.is_empty()).then_some(text)
 }
 
-fn text(key: &str, value: &Value) -> Result<String, String> {
+pub(crate) fn boolean(key: &str, value: &Value) -> Result<bool, String> {
+    match value.as_str().map_or_else(|| value.to_string(), str::to_ascii_lowercase).as_str() {
+        "true" | "1" => Ok(true),
+        "false" | "0" => Ok(false),
+        _ => Err(unconvertible(key, "bool", value)),
+    }
+}
+
+pub(crate) fn text(key: &str, value: &Value) -> Result<String, String> {
     value.as_str().map(str::to_owned).ok_or_else(|| unconvertible(key, "string", value))
 }
 

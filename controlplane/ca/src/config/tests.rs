@@ -74,7 +74,7 @@ fn all_faults_are_listed() {
 
 #[test]
 fn other_providers_are_unknown() {
-    for provider in ["", "vault", "aws-pca", "bogus"] {
+    for provider in ["", "aws-pca", "bogus"] {
         let config = CaConfig { provider: provider.into(), ..CaConfig::default() };
         let text = check(&config).unwrap_err().to_string();
         assert_eq!(text, format!("could not initialize provider: unknown CA provider \"{provider}\""));

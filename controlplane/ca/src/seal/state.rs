@@ -1,4 +1,4 @@
-//! Sealing of all keys of a CA: keys are opened for a plan, sealed before the plan is proposed, and
+//! Sealing of all keys of a CA, and of its secrets for Vault: they are opened for a plan, sealed before the plan is proposed, and
 //! sealed again after the sealing key has changed.
 //!
 //! ```text
@@ -14,10 +14,15 @@ use serde_json::Value;
 use weft_model::ca::{CaConfig, CaRoot, CaState, PrivateKeyPem};
 use zeroize::Zeroize;
 
-use super::{Keyring, SealError, is_sealed, sealed_with};
+use super::secret::is_sealed_text;
+use super::{CA_KEY, Keyring, SealContext, SealError, is_sealed, seal_key_id};
+use crate::vault::secrets;
 
 /// Takes the place of a root's id when the key of a certificate request is sealed.
 const REQUEST: &str = "certificate request";
+
+/// The purpose that is authenticated with the ciphertext of a secret for Vault.
+const VAULT: &[u8] = b"weft vault credential v1\0";
 
 /// Whether a server can decrypt the private keys of the CA, and whether it can encrypt them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,12 +53,13 @@ impl WithKeys for CaRoot {
 
 impl WithKeys for CaState {
     fn wipe(&mut self) {
-        keys_of(self).for_each(|(_, key)| key.0.zeroize());
+        keys_of(self).for_each(|(_, key)| key.zeroize());
     }
 }
 
 impl WithKeys for CaConfig {
     fn wipe(&mut self) {
+        secrets::of(self).into_iter().for_each(|(_, secret)| secret.zeroize());
         for value in self.config.values_mut() {
             if let Value::String(text) = value {
                 text.zeroize();
@@ -83,10 +89,39 @@ impl<T: WithKeys> Drop for Decrypted<T> {
     }
 }
 
-/// The private keys of the CA, each with the place for which it is sealed.
-fn keys_of(state: &mut CaState) -> impl Iterator<Item = (&str, &mut PrivateKeyPem)> {
+/// The private keys of the CA and its secrets for Vault, each with the context for which it is sealed.
+fn keys_of(state: &mut CaState) -> impl Iterator<Item = (SealContext<'_>, &mut String)> {
     let of_roots = state.roots.iter_mut().map(|root| (root.id.as_str(), &mut root.signing_key));
-    of_roots.chain(state.request_key.iter_mut().map(|key| (REQUEST, key))).filter(|(_, key)| !key.0.is_empty())
+    let keys = of_roots.chain(state.request_key.iter_mut().map(|key| (REQUEST, key)));
+    let keys = keys.map(|(place, key)| (SealContext { purpose: CA_KEY, place }, &mut key.0));
+    keys.filter(|(_, key)| !key.is_empty()).chain(secrets_of(&mut state.config))
+}
+
+fn secrets_of(config: &mut CaConfig) -> impl Iterator<Item = (SealContext<'_>, &mut String)> {
+    secrets::of(config).into_iter().map(|(place, secret)| (SealContext { purpose: VAULT, place }, secret))
+}
+
+/// Whether a private key or a secret for Vault is stored in clear text.
+#[must_use]
+pub fn has_clear_text(state: &CaState) -> bool {
+    keys_of(&mut Decrypted(state.clone()).0).any(|(_, key)| !is_sealed_text(key))
+}
+
+/// Whether a private key or a secret for Vault is sealed, which shows that the cluster has a sealing key.
+fn has_sealed_text(state: &CaState) -> bool {
+    keys_of(&mut Decrypted(state.clone()).0).any(|(_, key)| is_sealed_text(key))
+}
+
+/// A copy of the configuration with its secrets for Vault decrypted.
+///
+/// # Errors
+/// As [`Keyring::open`].
+pub fn open_config(keys: &Keyring, config: &CaConfig) -> Result<Decrypted<CaConfig>, SealError> {
+    let mut open = Decrypted(config.clone());
+    for (context, secret) in secrets_of(&mut open.0) {
+        *secret = keys.open_text(context, secret)?;
+    }
+    Ok(open)
 }
 
 /// The decrypted key of the pending certificate request for an outside CA.
@@ -110,8 +145,8 @@ pub fn open_root(keys: &Keyring, root: &CaRoot) -> Result<Decrypted<CaRoot>, Sea
 #[must_use]
 pub fn open(keys: &Keyring, state: &CaState) -> Decrypted<CaState> {
     let mut opened = state.clone();
-    for (place, key) in keys_of(&mut opened) {
-        if let Ok(open) = keys.open(place, key) {
+    for (context, key) in keys_of(&mut opened) {
+        if let Ok(open) = keys.open_text(context, key) {
             *key = open;
         }
     }
@@ -125,13 +160,13 @@ pub fn open(keys: &Keyring, state: &CaState) -> Decrypted<CaState> {
 pub fn seal(keys: &Keyring, present: &CaState, next: CaState) -> Result<CaState, SealError> {
     // Wipes the clear-text keys if sealing fails.
     let mut next = Decrypted(next);
-    let must_seal = present.roots.iter().any(|root| is_sealed(&root.signing_key));
-    for (place, key) in keys_of(&mut next.0).filter(|(_, key)| !is_sealed(key)) {
+    let must_seal = has_sealed_text(present);
+    for (context, key) in keys_of(&mut next.0).filter(|(_, key)| !is_sealed_text(key)) {
         if keys.is_empty() && must_seal {
             return Err(SealError::Unsealed);
         }
-        let sealed = keys.seal(place, key)?;
-        key.0.zeroize();
+        let sealed = keys.seal_text(context, key)?;
+        key.zeroize();
         *key = sealed;
     }
     Ok(std::mem::take(&mut next.0))
@@ -146,10 +181,10 @@ pub fn reseal(keys: &Keyring, state: &CaState) -> Result<Option<CaState>, SealEr
     let Some(first) = keys.first_id() else { return Ok(None) };
     let mut next = state.clone();
     let mut changed = false;
-    for (place, key) in keys_of(&mut next).filter(|(_, key)| sealed_with(key) != Some(first)) {
-        if let Ok(mut open) = keys.open(place, key) {
-            let sealed = keys.seal(place, &open);
-            open.0.zeroize();
+    for (context, key) in keys_of(&mut next).filter(|(_, key)| seal_key_id(key) != Some(first)) {
+        if let Ok(mut open) = keys.open_text(context, key) {
+            let sealed = keys.seal_text(context, &open);
+            open.zeroize();
             *key = sealed?;
             changed = true;
         }

@@ -7,3 +7,4 @@ mod csr;
 mod handshake;
 mod root;
 mod rotation;
+mod vault;

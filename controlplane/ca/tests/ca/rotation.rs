@@ -103,8 +103,8 @@ fn a_bad_configuration_plans_nothing() {
     {
         assert!(plan(&state, &config(values)).is_err());
     }
-    let vault = CaConfig { provider: "vault".into(), ..CaConfig::default() };
-    assert_eq!(plan(&state, &vault), Err(CaError::UnknownProvider("vault".into())));
+    let other = CaConfig { provider: "aws-pca".into(), ..CaConfig::default() };
+    assert_eq!(plan(&state, &other), Err(CaError::UnknownProvider("aws-pca".into())));
 }
 
 #[test]

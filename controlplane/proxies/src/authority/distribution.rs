@@ -99,6 +99,8 @@ impl LocalAuthority {
                 datacenters = ?distribution.datacenters,
                 "the new CA root does not sign until these trust it: see \"weft connect ca rotation\""
             ),
+            // The renewal from Vault logs its own failures.
+            Ok(_) if ca.config.is_vault() => return false,
             Ok(_) if !rotation::replaces_itself(&ca) && rotation::is_root_ageing(&ca, now()) == Ok(true) => {
                 tracing::warn!(
                     "the CA root expires soon, and weft does not replace it: see \"weft connect ca rotation\""

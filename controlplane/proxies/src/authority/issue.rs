@@ -51,6 +51,9 @@ pub(super) async fn issue(
 
 /// The active CA root with its decrypted private key.
 fn open_root(ca: &CaState, keys: &Keyring) -> Result<Decrypted<CaRoot>, CaError> {
+    if ca.config.is_vault() && !weft_ca::vault::can_sign(ca) {
+        return Err(CaError::Internal("Vault has not signed its certificate yet: see the leader's log".to_owned()));
+    }
     Ok(seal::state::open_root(keys, ca.active_root().ok_or(CaError::NoActiveRoot)?)?)
 }
 

@@ -18,6 +18,7 @@ mod leaves;
 mod rate_limit;
 mod root_rotation;
 mod sealing;
+mod vault;
 
 #[cfg(test)]
 mod tests;
@@ -59,6 +60,8 @@ pub struct LocalAuthority {
     /// `connect.ca_rotation_wait_max`.
     rotation_wait_max: Option<Duration>,
     first_seen: FirstSeen,
+    /// `connect.ca_provider` and `connect.ca_config`.
+    local_config: Arc<CaConfig>,
     keys: Keyring,
     leaves: Arc<Leaves>,
 }
@@ -75,7 +78,21 @@ impl LocalAuthority {
     ) -> Self {
         let leaves = Leaves::new(Arc::clone(&store), datacenter, data_dir, keys.clone());
         let (datacenters, first_seen) = (None, FirstSeen::default());
-        Self { store, rollouts, datacenters, rotation_wait_max: None, first_seen, keys, leaves }
+        Self {
+            store,
+            rollouts,
+            datacenters,
+            rotation_wait_max: None,
+            first_seen,
+            local_config: Arc::default(),
+            keys,
+            leaves,
+        }
+    }
+
+    /// Sets the CA configuration of this server's files, which names the files that a login to Vault may read.
+    pub fn with_local_config(self, config: CaConfig) -> Self {
+        Self { local_config: Arc::new(config), ..self }
     }
 
     /// Lets root rotations wait for the proxies of the secondary datacenters too, and for at most `wait_max`.
@@ -132,6 +149,11 @@ impl Authority for LocalAuthority {
         let view = StateView::new(&state);
         let ca = view.ca().and_then(|ca| match condition(&self.keys, &ca.value) {
             Condition::Locked(fault) => Some(format!("certificates cannot be issued: {fault}")),
+            Condition::Encrypted | Condition::Unencrypted
+                if ca.value.config.is_vault() && !weft_ca::vault::can_sign(&ca.value) =>
+            {
+                Some("no certificates are issued until the leader has reached Vault".to_owned())
+            }
             Condition::Encrypted | Condition::Unencrypted => None,
         });
         let methods = view.auth_methods().into_iter().filter_map(|method| {

@@ -26,6 +26,9 @@ impl LocalAuthority {
     pub(super) async fn reconfigure(&self, wanted: CaConfig, by: Authorship) -> Result<(), AuthorityError> {
         // The CA configuration may contain a private key, which `Decrypted` erases from memory.
         let wanted = Decrypted::new(wanted);
+        if wanted.is_vault() {
+            return self.configure_vault(&wanted, by).await;
+        }
         let (keys, store) = (self.keys.clone(), Arc::clone(&self.store));
         self.change_as(by, move |ca| {
             if store.current().is_secondary() {
@@ -41,8 +44,12 @@ impl LocalAuthority {
         .map(drop)
     }
 
-    /// Stages a generated root, unless a root is staged already.
+    /// Stages a generated root or a certificate from Vault, unless a root is staged already.
     pub(super) async fn stage_generated(&self) -> Result<(), AuthorityError> {
+        let ca = current_ca(&self.store)?.value;
+        if ca.config.is_vault() {
+            return self.stage_from_vault(&ca).await;
+        }
         let keys = self.keys.clone();
         self.change(move |ca| {
             if rotation::staged(ca).is_some() {
@@ -60,6 +67,10 @@ impl LocalAuthority {
     pub(super) async fn outside_request(&self, new_key: bool) -> Result<String, AuthorityError> {
         let keys = self.keys.clone();
         self.change(move |ca| {
+            if ca.config.is_vault() {
+                let reason = "Vault signs the CA's certificate: change to the provider \"consul\" first".to_owned();
+                return Err(CaError::Material { field: "Provider", reason });
+            }
             if ca.request_key.is_some() && !new_key {
                 return Ok(None);
             }
@@ -98,7 +109,7 @@ impl LocalAuthority {
     }
 
     /// Like [`Self::change`], with the author and the note for the history.
-    async fn change_as(
+    pub(super) async fn change_as(
         &self,
         by: Authorship,
         plan: impl Fn(&CaState) -> Result<Option<CaState>, CaError> + Send + Sync + 'static,
@@ -129,7 +140,7 @@ fn without_rotation(ca: &CaState, wanted: &CaConfig) -> Result<CaState, CaError>
     Ok(CaState { config: checked.config, ..ca.clone() })
 }
 
-fn contended() -> AuthorityError {
+pub(super) fn contended() -> AuthorityError {
     AuthorityError::Unavailable("the CA configuration is being changed by other requests, try again".to_owned())
 }
 

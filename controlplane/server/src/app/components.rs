@@ -74,6 +74,7 @@ impl Components {
         let edges = LocalEdges::default();
         let access_logs = LocalAccessLogs::new(Arc::clone(&store), ledger.clone(), Arc::clone(&common.metrics));
         let authority = LocalAuthority::new(Arc::clone(&store), rollouts.clone(), datacenter, data_dir, seal_keys)
+            .with_local_config(config.ca.clone())
             .with_rotation(Arc::new(SecondariesThere(datacenters.downgrade())), config.ca_rotation_wait_max);
         let sidecar_checks = common.checks.clone();
         let proxies = Proxies::new(

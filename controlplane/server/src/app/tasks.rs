@@ -25,6 +25,7 @@ pub(super) fn before_registration(components: &Components, member: &ClusterMembe
     vec![
         always("trials", access_logs.clone().follow_trials()),
         always("staged CA roots", authority.clone().activate_staged_roots(Arc::clone(&member.cluster.raft))),
+        always("Vault", authority.clone().renew_with_vault(Arc::clone(&member.cluster.raft))),
         optional("span export", span_export::start(host)),
         always("datacenters", datacenters.clone().run()),
         always("peerings", peerings.clone().run()),

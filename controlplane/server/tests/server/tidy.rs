@@ -53,6 +53,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
             "weft-metrics",
             "weft-calls",
             "weft-clock",
+            "weft-net",
             "weft-secret-file",
             "weft-backoff",
             "weft-ca",

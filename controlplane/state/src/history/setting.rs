@@ -19,7 +19,7 @@ use crate::state::State;
 const DIGEST: &str = "sha256:";
 
 /// The settings of the CA that the history keeps, in lower case and without underscores. Others may be secret.
-const PUBLIC_CA_SETTINGS: [&str; 8] = [
+const PUBLIC_CA_SETTINGS: [&str; 10] = [
     "leafcertttl",
     "intermediatecertttl",
     "rootcertttl",
@@ -28,6 +28,8 @@ const PUBLIC_CA_SETTINGS: [&str; 8] = [
     "csrmaxpersecond",
     "csrmaxconcurrent",
     "rootcert",
+    "address",
+    "rootpkipath",
 ];
 
 /// An object whose changes the history records.

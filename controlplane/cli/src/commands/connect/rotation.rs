@@ -12,7 +12,7 @@ use crate::{input, wait};
 
 const ROTATION: &str = "/v1/weft/rotation";
 
-/// Replace the CA root by a generated one
+/// Replace the CA root by a generated one, which Vault signs if it is the provider
 ///
 /// The new root signs when all proxies trust it. Exit code 2 means that some do not yet; the servers continue without this
 /// command.

@@ -1,0 +1,117 @@
+//! Sends requests to Vault: with limits of time and size, without redirects, and without secrets in errors.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::time::timeout;
+use weft_ca::vault::{VaultSettings, secrets};
+use weft_model::secret::Secret;
+use weft_net::http_client::{self, Dialer, Failure, Options};
+use weft_net::tls::{self, Trust};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+const ANSWER_MAX_BYTES: usize = 256 << 10;
+const REASON_MAX_CHARS: usize = 300;
+
+/// A caller in one of Vault's namespaces. The token is empty for a login.
+pub(super) struct Client<'a> {
+    pub(super) settings: &'a VaultSettings,
+    pub(super) namespace: &'a str,
+    pub(super) token: &'a Secret,
+}
+
+/// A request that has failed, with the status of the answer if there was one.
+pub(super) struct RequestError {
+    pub(super) status: Option<u16>,
+    message: String,
+}
+
+impl From<RequestError> for String {
+    fn from(error: RequestError) -> Self {
+        error.message
+    }
+}
+
+impl Client<'_> {
+    pub(super) async fn get(&self, path: &str) -> Result<String, RequestError> {
+        self.send("GET", path, &Value::Null).await
+    }
+
+    /// Returns the JSON of the answer; `null` if it has none.
+    pub(super) async fn post(&self, path: &str, body: &Value) -> Result<Value, RequestError> {
+        Ok(serde_json::from_str(&self.send("POST", path, body).await?).unwrap_or_default())
+    }
+
+    async fn send(&self, method: &str, path: &str, body: &Value) -> Result<String, RequestError> {
+        let url = format!("{}/v1/{path}", self.settings.endpoint.address);
+        let (status, why) = match timeout(TIMEOUT, self.exchange(method, &url, body)).await {
+            Ok(Ok((200..300, text))) => return Ok(text),
+            Ok(Ok((status @ 300..400, _))) => {
+                (Some(status), format!("status {status}: redirects are not followed: set Address to the active node"))
+            }
+            Ok(Ok((status, text))) => (Some(status), format!("status {status}: {}", self.reason(&text, body))),
+            Ok(Err(error)) => (None, error.to_string()),
+            Err(_) => (None, format!("no response within {} seconds", TIMEOUT.as_secs())),
+        };
+        Err(RequestError { status, message: format!("Vault: {method} {url}: {why}") })
+    }
+
+    async fn exchange(&self, method: &str, url: &str, body: &Value) -> Result<(u16, String), Failure> {
+        let headers = [
+            ("Accept", "*/*"),
+            ("Content-Type", "application/json"),
+            // Vault Agent and Vault Proxy can require this header.
+            ("X-Vault-Request", "true"),
+            ("X-Vault-Namespace", self.namespace),
+            ("X-Vault-Token", self.token.reveal()),
+        ];
+        let mut headers = BTreeMap::from(headers.map(|(name, value)| (name.to_owned(), vec![value.to_owned()])));
+        headers.retain(|_, values| *values != [""]);
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let request = http_client::request(method, &url.parse()?, &headers, body)?;
+        let response = http_client::send(request, self.options()).await?;
+        let status = response.status().as_u16();
+        let text = response.into_body().start(ANSWER_MAX_BYTES + 1).await;
+        if text.len() > ANSWER_MAX_BYTES {
+            return Err(format!("the response has more than {ANSWER_MAX_BYTES} bytes").into());
+        }
+        Ok((status, text))
+    }
+
+    /// The files for TLS are read for each connection, so that they can be replaced at any time.
+    fn options(&self) -> Options<'_> {
+        let (endpoint, own) = (self.settings.endpoint.clone(), self.settings.client_certificate.clone());
+        let read = move || {
+            let ca = (!endpoint.ca.is_empty()).then(|| Path::new(&endpoint.ca));
+            let trust = if endpoint.skip_verify { Trust::Anyone } else { Trust::of(ca) };
+            let own = own.as_ref().map(|(certificate, key)| (Path::new(certificate), Path::new(key)));
+            // A device or a pipe could be read without end.
+            let mut files = ca.into_iter().chain(own.into_iter().flat_map(<[&Path; 2]>::from));
+            if let Some(odd) = files.find(|path| !is_regular(path)) {
+                return Err(format!("{}: expected a regular file, or a folder of them", odd.display()));
+            }
+            tls::config(trust, own).map_err(|error| format!("{error:#}"))
+        };
+        let tls = Box::pin(async { tokio::task::spawn_blocking(read).await.map_err(|error| error.to_string())? });
+        Options { dialer: Dialer::Restricted, server_name: &self.settings.endpoint.server_name, tls }
+    }
+
+    /// Vault's error messages in one line, without the secrets of the request.
+    fn reason(&self, answer: &str, request: &Value) -> String {
+        let answer: Value = serde_json::from_str(answer).unwrap_or_default();
+        let Some(errors) = answer["errors"].as_array() else { return "the response is not Vault's JSON".to_owned() };
+        let text = errors.iter().filter_map(Value::as_str).collect::<Vec<_>>().join("; ");
+        let fields = request.as_object().into_iter().flatten().filter(|(name, _)| secrets::is_secret(name));
+        let sent = fields.filter_map(|(_, value)| value.as_str()).chain([self.token.reveal()]);
+        let text = sent.filter(|secret| !secret.is_empty()).fold(text, |text, secret| text.replace(secret, "<hidden>"));
+        let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        line.chars().filter(|one| !one.is_control()).take(REASON_MAX_CHARS).collect()
+    }
+}
+
+fn is_regular(path: &Path) -> bool {
+    let is_plain = |entry: std::fs::DirEntry| entry.path().is_file() || entry.path().is_dir();
+    path.is_file() || path.read_dir().is_ok_and(|entries| entries.flatten().all(is_plain))
+}

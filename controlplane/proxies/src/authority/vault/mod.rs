@@ -1,0 +1,99 @@
+//! Changes of the CA with Vault as its provider. Vault is asked first, so a change that fails there stores nothing.
+//!
+//! ```text
+//! configuration, rotation or `renewal` ─> pki ─> Signed ─weft_ca::vault─> staged root
+//! ```
+
+mod client;
+mod pki;
+mod renewal;
+mod token;
+
+use std::sync::Arc;
+
+use weft_api::host::{AuthorityError, Authorship};
+use weft_ca::config::{self, CheckedConfig};
+use weft_ca::rotation::{self, PlanInputs};
+use weft_ca::vault::{self, secrets};
+use weft_ca::{CaError, seal};
+use weft_clock::now;
+use weft_model::ca::{CaConfig, CaState};
+
+use super::root_rotation::{contended, refused};
+use super::{LocalAuthority, current_ca};
+use pki::Purpose;
+
+impl LocalAuthority {
+    /// Applies a configuration whose provider is Vault. A secondary datacenter only stores it.
+    pub(super) async fn configure_vault(&self, wanted: &CaConfig, by: Authorship) -> Result<(), AuthorityError> {
+        let open = seal::state::open(&self.keys, &current_ca(&self.store)?.value);
+        let wanted = secrets::resolve(wanted, &open.config, &self.local_config).map_err(|error| refused(&error))?;
+        let signed = match !self.store.current().is_secondary() && vault::needs_signature(&open, &wanted) {
+            true => Some(sign(&wanted, &open, Purpose::Setup).await?),
+            false => None,
+        };
+        let (keys, store) = (self.keys.clone(), Arc::clone(&self.store));
+        self.change_as(by, move |ca| {
+            let open = seal::state::open(&keys, ca);
+            let next = match store.current().is_secondary() {
+                true => CaState { config: wanted.config.clone(), ..(*open).clone() },
+                false => vault::configure(&open, wanted.clone(), signed.as_ref(), &PlanInputs::new(now()))?,
+            };
+            Ok((next != *open).then(|| seal::state::seal(&keys, ca, next)).transpose()?)
+        })
+        .await
+        .map(drop)
+    }
+
+    /// Stages a new certificate from Vault, unless a root is staged already.
+    pub(super) async fn stage_from_vault(&self, ca: &CaState) -> Result<(), AuthorityError> {
+        if rotation::staged(ca).is_some() {
+            return Ok(());
+        }
+        let signed = sign(&self.open_config(ca)?, ca, Purpose::Setup).await?;
+        self.replace(ca, move |open, inputs| vault::rotate(open, &signed, inputs)).await
+    }
+
+    /// Gets the certificate that is due.
+    async fn renew_from_vault(&self, ca: &CaState) -> Result<(), AuthorityError> {
+        if let Some(active) = ca.active_root() {
+            let signed = sign(&self.open_config(ca)?, ca, Purpose::Renewal(active)).await?;
+            return self.replace(ca, move |open, inputs| vault::renew(open, &signed, inputs)).await;
+        }
+        // Until the cluster has a root, a mistake in the server's files can be corrected there.
+        let wanted = match self.local_config.is_vault() {
+            true => config::check(&self.local_config).map_err(|error| refused(&error))?,
+            false => self.open_config(ca)?,
+        };
+        let signed = sign(&wanted, ca, Purpose::Setup).await?;
+        self.replace(ca, move |open, inputs| vault::configure(open, wanted.clone(), Some(&signed), inputs)).await
+    }
+
+    /// Writes what `plan` makes of the decrypted CA, unless the CA has changed while Vault was asked.
+    async fn replace(
+        &self,
+        asked_for: &CaState,
+        plan: impl Fn(&CaState, &PlanInputs) -> Result<CaState, CaError> + Send + Sync + 'static,
+    ) -> Result<(), AuthorityError> {
+        let (asked_for, keys, store) = (asked_for.clone(), self.keys.clone(), Arc::clone(&self.store));
+        let written = self.change(move |ca| {
+            if *ca != asked_for || store.current().is_secondary() {
+                return Ok(None);
+            }
+            let next = plan(&seal::state::open(&keys, ca), &PlanInputs::new(now()))?;
+            Ok(Some(seal::state::seal(&keys, ca, next)?))
+        });
+        let index = written.await?.ok_or_else(contended)?;
+        tracing::info!(index, "Vault has signed a new CA certificate");
+        Ok(())
+    }
+
+    fn open_config(&self, ca: &CaState) -> Result<CheckedConfig, AuthorityError> {
+        let open = seal::state::open_config(&self.keys, &ca.config).map_err(CaError::from);
+        open.and_then(|open| config::check(&open)).map_err(|error| refused(&error))
+    }
+}
+
+async fn sign(config: &CheckedConfig, ca: &CaState, purpose: Purpose<'_>) -> Result<vault::Signed, AuthorityError> {
+    pki::sign(config, &ca.trust_domain, purpose).await.map_err(AuthorityError::Unavailable)
+}

@@ -1,0 +1,60 @@
+//! Vault's tokens: gets one by a login, and extends the lease of a configured one.
+
+use std::time::Duration;
+
+use serde_json::{Map, Value, json};
+use tokio::io::AsyncReadExt as _;
+use weft_ca::vault::{Login, Param, VaultSettings};
+use weft_model::secret::Secret;
+
+use super::client::Client;
+
+const FILE_MAX_BYTES: u64 = 64 << 10;
+
+pub(super) async fn log_in(settings: &VaultSettings, login: &Login) -> Result<Secret, String> {
+    let mut fields = Map::new();
+    for (name, param) in &login.fields {
+        let value = match param {
+            Param::Text(text) => text.reveal().to_owned(),
+            Param::File(file) => read(file).await.map_err(|error| format!("AuthMethod.Params: {file}: {error}"))?,
+        };
+        fields.insert((*name).to_owned(), value.trim().into());
+    }
+    let path = format!("auth/{}/login", login.mount_path);
+    let answer = client(settings, &Secret::default()).post(&path, &fields.into()).await?;
+    answer["auth"]["client_token"].as_str().map(Secret::from).ok_or_else(|| format!("Vault: {path} returned no token"))
+}
+
+/// Revokes the token of a login. If that fails, the token ends with its lease.
+pub(super) async fn log_out(settings: &VaultSettings, token: &Secret) {
+    drop(client(settings, token).post("auth/token/revoke-self", &json!({})).await);
+}
+
+/// Extends the lease of a token, and returns its new duration; `None` if the token is not renewable.
+pub(super) async fn renew(settings: &VaultSettings, token: &Secret) -> Result<Option<Duration>, String> {
+    let client = client(settings, token);
+    let found: Value = serde_json::from_str(&client.get("auth/token/lookup-self").await?).unwrap_or_default();
+    let seconds_left = found["data"]["ttl"].as_u64().ok_or("Vault: auth/token/lookup-self returned no ttl")?;
+    if found["data"]["renewable"] != true {
+        if seconds_left > 0 {
+            tracing::warn!(seconds_left, "the token for Vault is not renewable: replace it before it expires");
+        }
+        return Ok(None);
+    }
+    let renewed = client.post("auth/token/renew-self", &json!({ "increment": found["data"]["creation_ttl"] })).await?;
+    let lease = renewed["auth"]["lease_duration"].as_u64().ok_or("Vault: auth/token/renew-self returned no lease")?;
+    Ok(Some(Duration::from_secs(lease)))
+}
+
+fn client<'a>(settings: &'a VaultSettings, token: &'a Secret) -> Client<'a> {
+    Client { settings, namespace: &settings.namespace, token }
+}
+
+async fn read(file: &str) -> anyhow::Result<String> {
+    let metadata = tokio::fs::metadata(file).await?;
+    let fits = metadata.is_file() && metadata.len() <= FILE_MAX_BYTES;
+    anyhow::ensure!(fits, "expected a regular file of at most {FILE_MAX_BYTES} bytes");
+    let mut bytes = Vec::new();
+    tokio::fs::File::open(file).await?.take(FILE_MAX_BYTES).read_to_end(&mut bytes).await?;
+    Ok(weft_model::decode::text(&bytes).map_err(|_| anyhow::anyhow!("expected text"))?.into())
+}
