@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests weft with an unmodified program for Consul: run.sh terraform|vault|nomad|go-suite [VERSION OF THE SUITE [TEST...]]
+# Tests weft with an unmodified program for Consul: run.sh terraform|vault|vault-ca|nomad|go-suite [VERSION OF THE SUITE [TEST...]]
 # The program finds weft as `consul`, and runs in namespaces whose only network is loopback. Nomad needs root.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -25,14 +25,17 @@ if [ "$1" = go-suite ]; then
     export PROGRAM=$WEFT_CACHE/go-suite-$2
     (build_suite "$PROGRAM" "$2")
 else
-    PROGRAM=$("$scripts/hashicorp.sh" "$1")
+    PROGRAM=$("$scripts/hashicorp.sh" "${1%-ca}")
     export PROGRAM
 fi
 "$scripts/setup.sh" iproute2 openssl
 if [ "$1" = nomad ]; then
     "$scripts/setup.sh" containernetworking-plugins iptables
-    ln -s "$("$scripts/envoy.sh")" "$work/bin/envoy"
+elif [ "$1" = vault-ca ]; then
+    TERRAFORM=$("$scripts/hashicorp.sh" terraform)
+    export TERRAFORM
 fi
+case $1 in nomad | vault-ca) ln -s "$("$scripts/envoy.sh")" "$work/bin/envoy" ;; esac
 
 namespaces=(--net --mount --pid --fork --kill-child --mount-proc)
 [ "$(id -u)" = 0 ] || namespaces+=(--map-root-user)
