@@ -1,7 +1,7 @@
 //! The certificate authority: its trust domain, its configuration, its roots, and the key of the active root.
 
 use weft_ca::cert::CertificateInfo;
-use weft_ca::{config, root, seal};
+use weft_ca::{config, root, seal, vault};
 use weft_model::ca::{CaConfig, CaRoot, CaState, PrivateKeyPem};
 use weft_model::{Command, Timestamp};
 use weft_names::TrustDomain;
@@ -52,8 +52,8 @@ fn convert(record: &Packed, roots: &[Packed], keys: &[Packed], now: Timestamp) -
     let (Some(active), None) = (active.next(), active.next()) else {
         return Err("expected exactly one active root".to_owned());
     };
-    if config.provider != config::PROVIDER {
-        return Err(format!("the provider {:?} keeps its key outside the snapshot", config.provider));
+    if config.is_vault() {
+        return vault::unsigned(domain.to_string(), &config, roots).map_err(|error| error.to_string());
     }
     *active = with_key(active, keys, &domain, now)?;
     Ok(CaState { trust_domain: domain.to_string(), config, roots, ..CaState::default() })

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use weft_mesh::{restrictions, settings_without_effect};
-use weft_model::config_entry::{ConfigEntry, InlineCertificate, Kind};
+use weft_model::config_entry::{ConfigEntry, InlineCertificate, Kind, Mesh};
 use weft_model::{Command, ConfigOp, Reply, TxnOp};
+use weft_state::StateView;
 
 use super::document::{self, Document};
 use super::packed::Packed;
@@ -39,7 +40,17 @@ impl Import<'_> {
                 Err(reason) => self.lose_entry(&kind, &name, &reason)?,
             }
         }
-        self.write_entries(entries)
+        self.write_entries(entries)?;
+        self.keep_defaults()
+    }
+
+    /// Turns `ConsulDefaults` on. The key in `Meta` keeps it on when a client of Consul reads the entry and writes it back.
+    fn keep_defaults(&mut self) -> Result<(), String> {
+        let mut mesh = Mesh { consul_defaults: true, ..StateView::new(&self.state).mesh().unwrap_or_default() };
+        mesh.meta.insert("weft.ConsulDefaults".to_owned(), "true".to_owned());
+        let reason = "the entry gets ConsulDefaults, which later writes of it have to keep";
+        self.note(Changed, Kind::Mesh.as_str(), "", reason);
+        self.apply(Command::ConfigUpsert { entry: Box::new(mesh.into()), cas: None }).map(drop)
     }
 
     /// Repeats the transaction without the entries that it refuses, which others may have needed.

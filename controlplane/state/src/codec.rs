@@ -32,8 +32,8 @@ impl fmt::Display for DecodeError {
         match self {
             // Consul's snapshots begin with a MessagePack map, whose first byte is at least 0x80.
             Self::Format(0x80..) => f.write_str(
-                "this is not a weft snapshot; Consul's snapshots cannot be restored: \
-                 copy the data from a running Consul",
+                "this is not a weft snapshot; if it is a snapshot of Consul, \
+                 use `weft snapshot inspect` or `weft snapshot restore`",
             ),
             Self::Format(format) => {
                 write!(f, "the state has format {format}, but this version of weft supports only format {FORMAT}")
