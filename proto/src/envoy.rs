@@ -66,6 +66,7 @@ pub mod filter {
         pub use v3::rbac::v3 as rbac;
         pub use v3::sni_cluster::v3 as sni_cluster;
         pub use v3::tcp_proxy::v3 as tcp_proxy;
+        pub use v3::wasm::v3 as wasm;
     }
 
     /// Listener filters.

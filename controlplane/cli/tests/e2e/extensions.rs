@@ -102,6 +102,37 @@ async fn envoy_runs_extensions() {
     until_user(&mut client, None).await;
 }
 
+/// A module that puts `wasm` before the data of clients.
+const TCP_MODULE: &str = r#"(module
+    (import "env" "proxy_set_buffer_bytes" (func $set (param i32 i32 i32 i32 i32) (result i32)))
+    (memory (export "memory") 1)
+    (data (i32.const 16) "wasm")
+    (func (export "proxy_abi_version_0_2_1"))
+    (func (export "proxy_on_memory_allocate") (param i32) (result i32) (i32.const 1024))
+    (func (export "proxy_on_downstream_data") (param i32 i32 i32) (result i32)
+        (drop (call $set (i32.const 2) (i32.const 0) (i32.const 0) (i32.const 16) (i32.const 4)))
+        (i32.const 0)))"#;
+
+#[tokio::test]
+async fn envoy_runs_a_module_for_tcp_unless_it_is_for_other_versions() {
+    let mesh = Plan::of(Protocol::Tcp).start().await;
+    let path = mesh.scratch.path().join("tcp.wasm");
+    std::fs::write(&path, wat::parse_str(TCP_MODULE).unwrap()).unwrap();
+    for (file, versions, is_required, runs) in [
+        (json!(path), ">= 1.20", false, Some(true)),
+        (json!(path), "< 1.20", false, Some(false)),
+        (json!("/missing"), "", true, None),
+    ] {
+        let plugin = json!({ "VmConfig": { "Code": { "Local": { "Filename": file } } } });
+        let arguments = json!({ "Protocol": "tcp", "ListenerType": "inbound", "PluginConfig": plugin });
+        let item = json!({ "Name": "builtin/wasm", "Required": is_required, "EnvoyVersion": versions, "Arguments": arguments });
+        mesh.agent.write_config(&json!({ "Kind": "service-defaults", "Name": "api", "EnvoyExtensions": [item] })).await;
+        let found = async || weft_testkit::tcp(mesh.upstream).await.ok().map(|line| line.contains("wasm"));
+        weft_testkit::until(&format!("{item} runs: {runs:?}"), 3 * SECOND, async || found().await == runs).await;
+        mesh.api.envoy.wait_drained().await;
+    }
+}
+
 #[tokio::test]
 async fn wefts_proxy_skips_extensions_unless_they_are_required() {
     let mesh = Plan::of(Protocol::Http).with_own(OwnProxy::Both).start().await;

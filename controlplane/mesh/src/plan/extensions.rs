@@ -19,6 +19,8 @@ pub enum ExtensionSettings {
     /// A Lua script.
     Lua(String),
     Wasm(WasmPlugin),
+    /// A module for TCP connections, whose filter is a [`ConnectionFilter`](super::ConnectionFilter).
+    TcpWasm(WasmPlugin),
     ExtProc(HeaderProcessor),
     Authorizer(Box<AuthorizationService>),
     /// The rate limits of a gateway, or of a service behind one.
@@ -59,7 +61,7 @@ impl ExtensionSettings {
     pub(super) const fn kind(&self) -> ExtensionKind {
         match self {
             Self::Lua(_) => ExtensionKind::Lua,
-            Self::Wasm(_) => ExtensionKind::Wasm,
+            Self::Wasm(_) | Self::TcpWasm(_) => ExtensionKind::Wasm,
             Self::ExtProc(_) => ExtensionKind::ExtProc,
             Self::Authorizer(_) => ExtensionKind::Authorizer,
             Self::RateLimits(_) => ExtensionKind::RateLimits,

@@ -32,6 +32,7 @@ pub enum ConnectionFilter {
         burst: u32,
     },
     Authorizer(Box<AuthorizationService>),
+    Wasm(ExtensionFilterRef),
 }
 
 /// The filters of some listeners of a proxy.
@@ -200,6 +201,7 @@ impl Planner<'_> {
             }
             let added = match EnvoyExtension::read(item) {
                 _ if self.is_sidecar() && restrictions::names_api_gateways(item) => Ok(()),
+                Ok(extension) if extension.is_for_other_versions => Ok(()),
                 Ok(extension) => self.add_item(position, item, extension),
                 Err(_) => Err("an item of EnvoyExtensions is invalid".to_owned()),
             };
@@ -252,6 +254,10 @@ impl Planner<'_> {
                 self.filters(is_outbound).logs.extend(log);
                 return Ok(());
             }
+            config_entry::ExtensionSettings::TcpWasm(plugin) => {
+                self.add_tcp(is_outbound, &filter, ExtensionSettings::TcpWasm(plugin), is_required);
+                return Ok(());
+            }
             config_entry::ExtensionSettings::Lua(script) => ExtensionSettings::Lua(script),
             config_entry::ExtensionSettings::Wasm(plugin) => ExtensionSettings::Wasm(plugin),
             config_entry::ExtensionSettings::ExtProc(processor) => self.processor(&about, &processor),
@@ -295,6 +301,21 @@ impl Planner<'_> {
             self.found.authorizer = Some(service);
         } else {
             self.add_http(is_outbound, name, ExtensionSettings::Authorizer(service.into()), true);
+        }
+    }
+
+    /// Adds a WebAssembly module to TCP listeners. As in Consul, it is not meant for HTTP listeners.
+    fn add_tcp(&mut self, is_outbound: bool, name: &str, settings: ExtensionSettings, is_required: bool) {
+        const OWN: &str = "weft's own proxy does not support builtin/wasm: use Envoy";
+        if self.form != ListenerForm::OwnProxy {
+            let (name, kind) = (format!("tcp-{name}{}", self.suffix), settings.kind());
+            let filter = ConnectionFilter::Wasm(ExtensionFilterRef { name: name.clone(), kind, is_required });
+            self.filters(is_outbound).connections.push(filter);
+            self.plan.parts.insert(Part::Extension(Arc::new(Extension { name, settings })));
+        } else if is_required {
+            self.filters(is_outbound).refuse_tcp(OWN.to_owned());
+        } else {
+            self.plan.of_entries.push(Notice::new(format!("EnvoyExtensions of {}", self.service), OWN));
         }
     }
 

@@ -226,7 +226,7 @@ pub(crate) fn names_api_gateways(item: &Value) -> bool {
 pub(crate) fn needs_http(extension: &EnvoyExtension) -> Option<String> {
     match extension.settings.as_ref()? {
         ExtensionSettings::ExtAuthz(config) => config.grpc_service.is_none().then(|| needs_grpc(&extension.name)),
-        ExtensionSettings::Override(_) | ExtensionSettings::AccessLog(_) => None,
+        ExtensionSettings::Override(_) | ExtensionSettings::AccessLog(_) | ExtensionSettings::TcpWasm(_) => None,
         ExtensionSettings::Lua(_) | ExtensionSettings::Wasm(_) | ExtensionSettings::ExtProc(_) => {
             (extension.is_required && !extension.is_outbound)
                 .then(|| format!("{} is Required, but needs an HTTP protocol", extension.name))

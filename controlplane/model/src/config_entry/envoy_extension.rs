@@ -38,8 +38,10 @@ pub struct EnvoyExtension {
     pub is_outbound: bool,
     /// Whether the extension is for API gateways, and not for sidecars.
     pub is_for_api_gateways: bool,
-    /// Whether the item has `ConsulVersion` or `EnvoyVersion`. The extension runs with all versions nevertheless.
+    /// Whether the item has `ConsulVersion` or `EnvoyVersion`.
     pub names_versions: bool,
+    /// Whether proxies skip the extension, because it is only for versions that weft does not support and is not required.
+    pub is_for_other_versions: bool,
     /// `None`: no proxy runs the extension.
     pub settings: Option<ExtensionSettings>,
 }
@@ -49,6 +51,8 @@ pub enum ExtensionSettings {
     /// A Lua script.
     Lua(String),
     Wasm(WasmPlugin),
+    /// A WebAssembly module for the connections of TCP listeners.
+    TcpWasm(WasmPlugin),
     ExtProc(ExternalProcessor),
     ExtAuthz(Box<ExtAuthzConfig>),
     /// No filter, but an access log.
@@ -171,6 +175,7 @@ impl EnvoyExtension {
     /// # Errors
     /// All errors of the item, with paths within the item.
     pub fn read(item: &Value) -> Result<Self, Faults> {
+        let must_run = Self::must_run(item);
         let item: Item = decode::from_value(item.clone(), Flavor::ConfigEntry).map_err(|error| error.faults())?;
         let mut faults = Faults::default();
         let (proxy_type, (field, listener), settings) = match item.name.as_str() {
@@ -183,11 +188,12 @@ impl EnvoyExtension {
             }
             WASM => {
                 let WasmArguments { proxy_type, listener_type, protocol, plugin_config } = arguments(item.arguments)?;
-                if protocol != "http" {
-                    faults.add("Arguments.Protocol", "must be \"http\": modules for TCP are not supported");
+                if protocol != "http" && protocol != "tcp" {
+                    faults.add("Arguments.Protocol", "must be \"http\" or \"tcp\"");
                 }
                 plugin_config.vm_config.validate(&mut faults);
-                (proxy_type, ("ListenerType", listener_type), Some(ExtensionSettings::Wasm(plugin_config)))
+                let settings = if protocol == "tcp" { ExtensionSettings::TcpWasm } else { ExtensionSettings::Wasm };
+                (proxy_type, ("ListenerType", listener_type), Some(settings(plugin_config)))
             }
             EXT_PROC => {
                 let ExtProcArguments { proxy_type, listener, service, timeout, fail_open: fails_open } =
@@ -246,6 +252,8 @@ impl EnvoyExtension {
             is_outbound: listener == "outbound",
             is_for_api_gateways: proxy_type == "api-gateway",
             names_versions: !item.consul_version.is_empty() || !item.envoy_version.is_empty(),
+            is_for_other_versions: !must_run
+                && super::version_constraint::exclude_all(&item.consul_version, &item.envoy_version),
             settings,
         })
     }

@@ -31,6 +31,7 @@ mod shared;
 mod tcp_route;
 mod terminating_gateway;
 mod upstream_config;
+mod version_constraint;
 
 use serde_json::Value;
 

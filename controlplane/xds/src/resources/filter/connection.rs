@@ -8,7 +8,7 @@ use weft_proto::envoy::kind::TokenBucket;
 use weft_proto::envoy::listener::Filter;
 use weft_proto::google::protobuf::UInt64Value;
 
-use super::{ext_authz, network};
+use super::{ext_authz, extension, network};
 use crate::resources::common::{millis, uint};
 
 const STAT_PREFIX: &str = "connections";
@@ -32,6 +32,7 @@ fn filter(spec: &ConnectionFilter) -> Filter {
             let limit = LocalRateLimit { stat_prefix, token_bucket, ..LocalRateLimit::default() };
             network("envoy.filters.network.local_ratelimit", any(&limit))
         }
+        ConnectionFilter::Wasm(module) => extension::of_connections(module),
         ConnectionFilter::Authorizer(service) => network(ext_authz::NETWORK, ext_authz::of_connections(service)),
     }
 }

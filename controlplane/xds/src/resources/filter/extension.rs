@@ -18,6 +18,10 @@ use weft_proto::envoy::filter::http::ratelimit::RateLimit;
 use weft_proto::envoy::filter::http::rbac::Rbac;
 use weft_proto::envoy::filter::http::wasm::Wasm;
 use weft_proto::envoy::filter::network::http_connection_manager::{HttpFilter, http_filter};
+use weft_proto::envoy::filter::network::rbac::Rbac as NetworkRbac;
+use weft_proto::envoy::filter::network::wasm::Wasm as NetworkWasm;
+use weft_proto::envoy::listener::Filter;
+use weft_proto::envoy::listener::filter::ConfigType;
 use weft_proto::google::protobuf::StringValue;
 use weft_proto::{Any, Name, any};
 
@@ -52,6 +56,19 @@ pub(super) fn filter(extension: &ExtensionFilterRef) -> HttpFilter {
     }
 }
 
+/// The filter of a WebAssembly module in a TCP listener. Without settings and without a default, Envoy closes connections.
+pub(super) fn of_connections(module: &ExtensionFilterRef) -> Filter {
+    let idle =
+        (!module.is_required).then(|| any(&NetworkRbac { stat_prefix: "idle".to_owned(), ..NetworkRbac::default() }));
+    let source = ExtensionConfigSource {
+        config_source: Some(ads()),
+        type_urls: vec![NetworkWasm::type_url(), NetworkRbac::type_url()],
+        default_config: idle,
+        ..ExtensionConfigSource::default()
+    };
+    Filter { name: module.name.clone(), config_type: Some(ConfigType::ConfigDiscovery(source)) }
+}
+
 /// The settings of the filter.
 pub(in crate::resources) fn settings(extension: &Extension, datacenter: &Datacenter, trust_domain: &str) -> Resource {
     let config = match &extension.settings {
@@ -60,6 +77,11 @@ pub(in crate::resources) fn settings(extension: &Extension, datacenter: &Datacen
             any(&Lua { default_source_code: Some(code), ..Lua::default() })
         }
         ExtensionSettings::Wasm(plugin) => any(&Wasm { config: Some(wasm(plugin)) }),
+        ExtensionSettings::TcpWasm(plugin) => {
+            // Only HTTP filters can reload a module.
+            let policy = if plugin.fail_open { FailurePolicy::FailOpen } else { FailurePolicy::FailClosed };
+            any(&NetworkWasm { config: Some(PluginConfig { failure_policy: policy.into(), ..wasm(plugin) }) })
+        }
         ExtensionSettings::ExtProc(processor) => any(&ext_proc(processor, trust_domain)),
         ExtensionSettings::Authorizer(service) => ext_authz::of_requests(service),
         ExtensionSettings::RateLimits(limits) => {
