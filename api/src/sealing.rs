@@ -9,7 +9,8 @@
 
 use weft_ca::seal::field::Field;
 use weft_ca::seal::secret::is_sealed_text;
-use weft_ca::seal::{Keyring, SealError, is_sealed};
+use weft_ca::seal::state::has_sealed_text;
+use weft_ca::seal::{Keyring, SealError};
 use weft_mesh::Unsealer;
 use weft_model::acl::{AclOp, Token};
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, Kind};
@@ -105,7 +106,7 @@ fn seal_query(keys: &Keyring, state: &State, query: &mut PreparedQuery) -> Resul
 /// Refuses a secret in clear text in a cluster whose other servers have a sealing key.
 pub(crate) fn allow_clear_text(state: &State) -> Result<(), SealError> {
     let ca = StateView::new(state).ca();
-    let seals = ca.is_some_and(|ca| ca.value.roots.iter().any(|root| is_sealed(&root.signing_key)));
+    let seals = ca.is_some_and(|ca| has_sealed_text(&ca.value));
     if seals { Err(SealError::Unsealed) } else { Ok(()) }
 }
 

@@ -38,7 +38,7 @@ impl Import<'_> {
         let mut fields = document::of(record)?;
         fields.remove("Type");
         let mut method = AuthMethod { kind: record.text("Type"), ..document::decode(fields)? };
-        method.validate()?;
+        method.validate(self.state.level())?;
         if let Some(access) = self.target.access {
             method = access.check_method(method, &self.state)?;
         }

@@ -1,7 +1,7 @@
 //! The certificate authority: its trust domain, its configuration, its roots, and the key of the active root.
 
 use weft_ca::cert::CertificateInfo;
-use weft_ca::{config, root, seal, vault};
+use weft_ca::{config, root, rotation, seal, vault};
 use weft_model::ca::{CaConfig, CaRoot, CaState, PrivateKeyPem};
 use weft_model::{Command, Timestamp};
 use weft_names::TrustDomain;
@@ -29,6 +29,12 @@ impl Import<'_> {
             match convert(&config, &roots, &keys, self.target.now) {
                 Ok(ca) => {
                     self.note(Taken, CA, &ca.trust_domain, "");
+                    if rotation::replaces_itself(&ca) && rotation::is_root_ageing(&ca, self.target.now).unwrap_or(false)
+                    {
+                        let reason =
+                            "the root ends soon, so weft would replace it during the move: rotate it in Consul first";
+                        self.note(Lost, "trust between the meshes", "", reason);
+                    }
                     let sealed = seal::state::seal(self.target.keys, &CaState::default(), ca);
                     next = Some(sealed.map_err(|error| error.to_string())?);
                 }

@@ -95,6 +95,10 @@ fn set_fields(fields: &[(Packed, Packed)]) -> Result<Document, String> {
         };
         document.insert(name.to_owned(), converted.map_err(|why| format!("{name}: {why}"))?);
     }
+    // The default of this field is true.
+    if document.contains_key("H2PING") {
+        document.entry("H2PingUseTLS").or_insert(false.into());
+    }
     Ok(document)
 }
 

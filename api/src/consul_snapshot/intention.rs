@@ -85,7 +85,7 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Whether there are intentions that leave some calls to the default policy.
+    /// Whether intentions leave some calls to the default policy. Without intentions and ACLs, that is almost always `allow`.
     fn intentions_need_default(&self) -> bool {
         let entries = StateView::new(&self.state).config_entries(Kind::ServiceIntentions);
         let (mut covers_all, mut has_permissions) = (false, false);
@@ -96,7 +96,8 @@ impl Import<'_> {
                 has_permissions |= !source.permissions.is_empty();
             }
         }
-        !entries.is_empty() && (has_permissions || !covers_all)
+        let has_acls = !StateView::new(&self.state).tokens().is_empty();
+        (has_acls || !entries.is_empty()) && (has_permissions || !covers_all)
     }
 }
 

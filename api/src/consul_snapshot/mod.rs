@@ -93,8 +93,8 @@ pub fn convert(state: &[u8], target: &Target<'_>) -> Result<(State, Report), Str
     import.ca()?;
     import.catalog();
     import.config_entries()?;
-    import.default_policy()?;
     import.acls()?;
+    import.default_policy()?;
     import.keys();
     import.other_records();
     Ok(import.finish())

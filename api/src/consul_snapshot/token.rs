@@ -1,7 +1,8 @@
 //! ACL tokens, with their accessor IDs and secrets. The report names a token only by its accessor ID.
 
 use uuid::Uuid;
-use weft_model::acl::{AclOp, Identities, Link, Policy, Rules, Token, TokenForm};
+use weft_model::acl::{AccessLevel, AclOp, Identities, Link, Policy, Rules, Token, TokenForm};
+use weft_model::intention::DefaultPolicy;
 use weft_model::secret::Secret;
 use weft_state::{State, StateView, secret_hash};
 
@@ -18,12 +19,14 @@ const TOKEN: &str = "ACL token";
 impl Import<'_> {
     pub(super) fn tokens(&mut self, lost: &LostNames) -> Result<(), String> {
         let mut records = self.records.take(records::TOKEN).peekable();
-        if records.peek().is_some() {
-            self.compare_acl_settings();
-        } else if StateView::new(self.target.present).tokens().is_empty() {
+        let has_tokens = records.peek().is_some();
+        if !has_tokens && StateView::new(self.target.present).tokens().is_empty() {
             return Ok(());
         }
         self.close_bootstrap()?;
+        if has_tokens {
+            self.compare_acl_settings();
+        }
         for record in records {
             let (name, token) = (record.text("AccessorID"), self.token(&record, lost));
             if token.as_ref().is_ok_and(|token| token.is_expired(self.target.now)) {
@@ -42,10 +45,19 @@ impl Import<'_> {
         if self.target.access.is_some_and(|access| !access.enabled()) {
             let reason = "the snapshot has tokens, but this server allows every request: set acl.enabled";
             self.note(Lost, "ACL enforcement", "", reason);
+        } else if self.allows_by_default() && self.target.stated_policy != Some(DefaultPolicy::Allow) {
+            let reason = "this server allows what no rule denies. If Consul does not, set acl.default_policy to deny";
+            self.note(Lost, "ACL default policy", "", reason);
         } else {
             let reason = "acl.default_policy is in Consul's configuration files: give weft's agents the same value";
             self.note(LeftOut, "ACL default policy", "", reason);
         }
+    }
+
+    /// The anonymous token has no policies yet.
+    fn allows_by_default(&self) -> bool {
+        let anonymous = self.target.access.and_then(|it| it.bearer(&Token::ANONYMOUS_SECRET.into(), &self.state).ok());
+        anonymous.is_some_and(|bearer| bearer.authorizer.allows(&crate::access::service("any", AccessLevel::Write)))
     }
 
     /// Creates the anonymous token, and marks the ACL system as bootstrapped. Otherwise anybody could ask for a management

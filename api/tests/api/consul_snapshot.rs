@@ -156,7 +156,7 @@ fn tokens_keep_their_rights_and_nobody_can_bootstrap_again() {
         record(TOKEN, json!({"SecretID": "secret-1", "Type": "client", "Rules": r#"key "a" { policy = "deny" }"#})),
         record(TOKEN, json!({"AccessorID": id(2), "SecretID": "secret-2", "Type": "management"})),
         record(TOKEN, json!({"AccessorID": id(3), "SecretID": "secret-3", "ExpirationTime": time(-1)})),
-        record(TOKEN, json!({"AccessorID": id(4), "SecretID": "secret-4", "ExpirationTime": time(60)})),
+        record(TOKEN, json!({"AccessorID": id(4), "SecretID": "secret-4", "ExpirationTime": time(6_000_000)})),
         record(POLICY, json!({"ID": id(1), "Name": "read", "Rules": r#"operator = "read""#, "Syntax": 0})),
     ]);
     let view = StateView::new(&state);
@@ -164,7 +164,7 @@ fn tokens_keep_their_rights_and_nobody_can_bootstrap_again() {
     assert_eq!(token("anonymous").policies, [Link::to(id(1).parse().unwrap())]);
     assert!(view.policy(token("secret-1").policies[0].id).unwrap().value.rules.starts_with(r#"key_prefix "a""#));
     assert_eq!(token("secret-2").policies, [Link::to(Policy::MANAGEMENT)]);
-    assert_eq!(token("secret-4").expires, Some(Timestamp(NOW.0 + 60_000_000_000)));
+    assert_eq!(token("secret-4").expires, Some(Timestamp(NOW.0 + 6_000_000_000_000_000)));
     assert_eq!((view.tokens().len(), report.count(Treatment::Changed), lost(&report).len()), (4, 3, 0));
     assert!(!format!("{report:?}").contains("secret-"));
     let bootstrap = Command::Acl(Box::new(AclOp::Bootstrap { token: Box::default(), reset: 0 }));

@@ -266,7 +266,8 @@ fn add_root(
 }
 
 /// Begins the retention of the roots that are kept for Consul's sidecars, so that [`prune`] will remove them.
-pub(crate) fn without_lasting_roots(state: &CaState, now: Timestamp) -> Decrypted<CaState> {
+#[must_use]
+pub fn without_lasting_roots(state: &CaState, now: Timestamp) -> Decrypted<CaState> {
     let mut next = state.clone();
     next.roots.iter_mut().for_each(|root| root.rotated_out_at = root.rotated_out_at.map(|at| at.min(now)));
     Decrypted::new(next)
@@ -296,7 +297,9 @@ pub(crate) fn add_successor(
     // A promoted secondary has only an intermediate of the active root, which cannot sign another CA.
     // An outside CA's certificate that has ended can only be replaced.
     let has_ended = crate::outside::has_signed(active) && active.not_after <= inputs.now;
-    let can_cross_sign = crate::intermediate::of_root(active).is_none() && !has_ended;
+    // The key of a root that Consul had from Vault is in Vault.
+    let lacks_key = state.config.is_vault() && !crate::vault::can_sign(state);
+    let can_cross_sign = crate::intermediate::of_root(active).is_none() && !has_ended && !lacks_key;
     if can_cross_sign && !config.force_without_cross_signing && !mutant::active(Mutant::RootWithoutCrossSigning) {
         let ttl = settings.intermediate_cert_ttl.0;
         let params = CrossSignParams { serial_number: inputs.cross_serial, now: inputs.now, ttl };

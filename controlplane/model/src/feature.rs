@@ -64,6 +64,9 @@ pub const REVOCATIONS: u32 = 9;
 /// The feature level from which ACL tokens may have their sealed secret.
 pub const SEALED_TOKENS: u32 = 8;
 
+/// The feature level from which ACL tokens may expire after more than a day.
+pub const LONG_TOKENS: u32 = 9;
+
 /// The feature level from which the provider of the CA may be Vault.
 pub const VAULT_CA: u32 = 9;
 
@@ -146,6 +149,8 @@ pub const FEATURES: &[Feature] = &[
     },
     // Apply fills this table by itself, once the cluster has the level.
     Feature { level: REVOCATIONS, name: "the indexes of revocations", is_written_by: |_| false },
+    // Apply refuses fewer commands from this level on.
+    Feature { level: LONG_TOKENS, name: "tokens that expire after more than a day", is_written_by: |_| false },
     Feature {
         level: VAULT_CA,
         name: "Vault as the CA provider",

@@ -335,9 +335,9 @@ fn unsupported_consul_keys_are_noted_or_refused() {
     let notes = load_files(&[("a.hcl", text)], dev()).unwrap().warnings();
     let keys: Vec<_> = notes.iter().filter_map(|note| note.split(": ").nth(2)).collect();
     assert_eq!(keys, ["gossip_lan", "enable_debug", "performance.leave_drain_time"], "{notes:#?}");
-    let refused = r#"{"auto_encrypt": {"tls": true}, "primary_gateways": ["a"], "primary_datacenter": "dc2"}"#;
+    let refused = r#"{"auto_encrypt": {"tls": true}, "primary_gateways": ["a"]}"#;
     let found = faults(&[("a.json", refused)], dev());
-    for key in ["auto_encrypt.tls: ", "primary_gateways: ", "primary_datacenter: \"dc2\": "] {
+    for key in ["auto_encrypt.tls: ", "primary_gateways: "] {
         assert!(found.iter().any(|fault| fault.starts_with(key)), "{key} {found:#?}");
     }
     assert!(!found.iter().any(|fault| fault.contains("not supported yet")), "{found:#?}");

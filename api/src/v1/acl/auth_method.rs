@@ -64,7 +64,7 @@ pub(crate) async fn put(call: Call) -> Outcome {
         }
         keep_hidden(&mut method.config, &former.value.config);
     }
-    method.validate().map_err(ApiError::failed)?;
+    method.validate(call.host.store.current().level()).map_err(ApiError::failed)?;
     let fault = |text: String| ApiError::failed(format!("Invalid Auth Method: {text}"));
     let method = call.host.access.check_method(method, &state).map_err(fault)?;
     let name = method.name.clone();

@@ -108,7 +108,8 @@ pub fn has_clear_text(state: &CaState) -> bool {
 }
 
 /// Whether a private key or a secret for Vault is sealed, which shows that the cluster has a sealing key.
-fn has_sealed_text(state: &CaState) -> bool {
+#[must_use]
+pub fn has_sealed_text(state: &CaState) -> bool {
     keys_of(&mut Decrypted(state.clone()).0).any(|(_, key)| is_sealed_text(key))
 }
 

@@ -88,6 +88,7 @@ async fn lint_finds_what_the_upgrade_changes_in_a_snapshot() {
             "binding-rule",
             "invariant cards",
             "jwt-provider j",
+            "proxy-defaults global",
             "service v1.web",
             "service-defaults guarded",
             "service-defaults kept",

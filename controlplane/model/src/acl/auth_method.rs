@@ -72,11 +72,11 @@ impl AuthMethod {
         texts.map(|(key, text)| (key.clone(), text)).collect()
     }
 
-    /// Checks the auth method's fields that do not depend on its kind.
+    /// Checks the auth method's fields that do not depend on its kind, for a cluster of this feature level.
     ///
     /// # Errors
     /// Consul's error text.
-    pub fn validate(&self) -> Result<(), String> {
+    pub fn validate(&self, level: u32) -> Result<(), String> {
         const TTL: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(24 * 3600));
         if self.name.is_empty() {
             return Err("Invalid Auth Method: no Name is set".to_owned());
@@ -93,7 +93,7 @@ impl AuthMethod {
         if !ttl.is_zero() && ttl.0 < TTL.0 {
             return Err(format!("MaxTokenTTL {ttl} cannot be less than {}", GoDuration(TTL.0)));
         }
-        if ttl.0 > TTL.1 {
+        if ttl.0 > TTL.1 && level < crate::feature::LONG_TOKENS {
             return Err(format!("MaxTokenTTL {ttl} cannot be more than {}", GoDuration(TTL.1)));
         }
         if !matches!(self.token_locality.as_str(), "" | "local" | "global") {

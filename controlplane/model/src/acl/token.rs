@@ -50,11 +50,11 @@ impl Token {
     /// The secret of the anonymous token.
     pub const ANONYMOUS_SECRET: &'static str = "anonymous";
 
-    /// Checks the expiration time of a new ACL token.
+    /// Checks the expiration time of a new ACL token in a cluster of this feature level.
     ///
     /// # Errors
     /// Consul's error text.
-    pub fn check_expiry(&self) -> Result<(), String> {
+    pub fn check_expiry(&self, level: u32) -> Result<(), String> {
         const LEAST: GoDuration = GoDuration(Duration::from_secs(60));
         const MOST: GoDuration = GoDuration(Duration::from_secs(24 * 3600));
         let Some(expires) = self.expires else { return Ok(()) };
@@ -65,7 +65,7 @@ impl Token {
         if left.0 < LEAST.0 {
             return Err(format!("ExpirationTime cannot be less than {LEAST} in the future (was {left})"));
         }
-        if left.0 > MOST.0 {
+        if left.0 > MOST.0 && level < crate::feature::LONG_TOKENS {
             return Err(format!("ExpirationTime cannot be more than {MOST} in the future (was {left})"));
         }
         Ok(())

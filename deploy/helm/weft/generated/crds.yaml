@@ -1432,6 +1432,8 @@ spec:
                 type: boolean
               validateClusters:
                 type: boolean
+              consulDefaults:
+                type: boolean
               tls:
                 type: object
                 properties:

@@ -11,12 +11,23 @@ use super::open;
 use crate::failure::{Context, Failure};
 use crate::output;
 
-/// Verifies a snapshot file. Returns its metadata, and its state if that is Consul's.
-pub(super) fn read(path: &Path) -> Result<(Meta, Option<Vec<u8>>), Failure> {
-    const FAILED: &str = "Error verifying snapshot";
+const FAILED: &str = "Error verifying snapshot";
+
+/// Whether a file is a snapshot of Consul, of any size.
+pub(super) fn is_of_consul(path: &Path) -> bool {
+    path.is_file() && unpacked(path).is_ok_and(|(_, state)| state.is_some())
+}
+
+fn unpacked(path: &Path) -> Result<(Meta, Option<Vec<u8>>), Failure> {
     let mut state = ConsulState(Vec::new());
     let meta = unpack(BufReader::new(open(path)?), &mut state, u64::MAX).context(FAILED)?.meta;
     let state = Some(state.0).filter(|state| !meta.sealed && is_consul(state));
+    Ok((meta, state))
+}
+
+/// Verifies a snapshot file. Returns its metadata, and its state if that is Consul's.
+pub(super) fn read(path: &Path) -> Result<(Meta, Option<Vec<u8>>), Failure> {
+    let (meta, state) = unpacked(path)?;
     if state.is_some() && meta.size > STATE_MAX_BYTES {
         return Err(Failure::new(format!(
             "{FAILED}: the state has {} bytes, the limit is {STATE_MAX_BYTES}",

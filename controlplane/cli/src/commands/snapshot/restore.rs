@@ -42,7 +42,7 @@ impl Restore {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
         // Consul lacks the endpoint of the dry run, so a forgotten CONSUL_HTTP_ADDR cannot reset Consul to its snapshot.
-        if self.dry_run || (self.file.is_file() && consul::read(&self.file).is_ok_and(|(_, state)| state.is_some())) {
+        if self.dry_run || consul::is_of_consul(&self.file) {
             self.check(&client).await?;
         }
         if self.dry_run {

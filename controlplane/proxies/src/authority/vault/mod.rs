@@ -48,7 +48,11 @@ impl LocalAuthority {
     /// Stages a new certificate from Vault, unless a root is staged already.
     pub(super) async fn stage_from_vault(&self, ca: &CaState) -> Result<(), AuthorityError> {
         if rotation::staged(ca).is_some() {
-            return Ok(());
+            // A staged renewal has kept the trust in Consul's root.
+            let ended = |ca: &CaState| {
+                Ok(Some((*rotation::without_lasting_roots(ca, now())).clone()).filter(|next| next != ca))
+            };
+            return self.change(ended).await.map(drop);
         }
         let signed = sign(&self.open_config(ca)?, ca, Purpose::Setup).await?;
         self.replace(ca, move |open, inputs| vault::rotate(open, &signed, inputs)).await

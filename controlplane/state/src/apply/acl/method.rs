@@ -19,7 +19,7 @@ impl Txn {
                 return Err("the Type field of an Auth Method is immutable".to_owned());
             }
         }
-        stored.validate()?;
+        stored.validate(self.state.level)?;
         if put(&mut self.state.acl.methods, stored.name.clone(), stored, self.index) {
             self.touch_acl(AclTable::Methods);
         }

@@ -63,7 +63,7 @@ impl Txn {
         if is_reserved(token.accessor) {
             return Err(reserved());
         }
-        token.check_expiry()?;
+        token.check_expiry(self.state.level)?;
         Ok(token.clone())
     }
 
