@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use weft_mesh::prove::unknown_names;
-use weft_mesh::{Notice, Written, review};
+use weft_mesh::{Notice, Written, review, review_on_client};
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::{Service, ServiceKind};
 use weft_model::config_entry::{Invariant, Kind};
@@ -124,6 +124,7 @@ impl Notices {
             bearer.as_ref().is_none_or(|bearer| bearer.authorizer.allows(&need))
         };
         let view = StateView::new(&state);
+        let review = if call.host.server.is_some() { review } else { review_on_client };
         self.0.lock().extend(written.iter().flat_map(|written| review(&call.host.mesh, &view, written, &may_see)));
         for written in written {
             let Written::Entry { kind: kind @ Kind::Invariant, name } = written else { continue };

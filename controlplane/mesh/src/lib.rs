@@ -50,4 +50,4 @@ pub use no_effect::entry as settings_without_effect;
 pub use notice::Notice;
 pub use plan::{Part, Plan, ProxyId};
 pub use subscriptions::subscriptions;
-pub use write_notices::{Written, review};
+pub use write_notices::{Written, review, review_on_client};

@@ -1,7 +1,7 @@
 //! Notices for the response to a write in the REST API: settings in the written object that proxies ignore or replace.
 //! The configuration of proxies does not depend on this module; the plan of each proxy reports its own notices.
 
-use weft_model::catalog::{Service, ServiceKind};
+use weft_model::catalog::{DestinationType, Service, ServiceKind};
 use weft_model::config_entry::{Kind, Protocol, ServiceDefaults};
 use weft_model::discovery_chain::protocol;
 use weft_model::intention::{HttpPermission, Rule};
@@ -46,6 +46,31 @@ pub fn review(
     };
     notices.sort();
     notices.dedup();
+    notices
+}
+
+/// Like [`review`], for the state of a client agent. That has no datacenters, peers and prepared queries, so it cannot tell
+/// whether an upstream to one of them can be called.
+#[must_use]
+pub fn review_on_client(
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    written: &Written,
+    may_see: &dyn Fn(&ServiceName) -> bool,
+) -> Vec<Notice> {
+    let mut notices = review(mesh, view, written, may_see);
+    let Written::Instance { node, id } = written else { return notices };
+    let service = view.own_service(node, id);
+    for upstream in service.iter().flat_map(|service| &service.value.proxy).flat_map(|proxy| &proxy.upstreams) {
+        let is_far = !upstream.datacenter.is_empty() && upstream.datacenter != mesh.scope().datacenter;
+        if is_far
+            || !upstream.destination_peer.is_empty()
+            || upstream.destination_type == DestinationType::PreparedQuery
+        {
+            let about = plan::about_upstream(id, upstream);
+            notices.retain(|notice| notice.about != about || !notice.reason.ends_with(plan::NO_LISTENER));
+        }
+    }
     notices
 }
 

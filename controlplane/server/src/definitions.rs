@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, bail};
 use serde::{Deserialize, Serialize};
-use weft_mesh::{Mesh, Scope, Written, review};
+use weft_mesh::{Mesh, Scope, Written, review, review_on_client};
 use weft_model::catalog::Node;
 use weft_model::command::Target;
 use weft_model::intention::DefaultPolicy;
@@ -14,7 +14,7 @@ use weft_model::registration::{CheckBody, Registration, ServiceDefinition};
 use weft_model::{CheckId, Command, ServiceId};
 use weft_secret_file::Durability;
 use weft_settings::Definitions;
-use weft_state::{StateView, Store};
+use weft_state::StateView;
 
 use crate::common::Common;
 
@@ -44,7 +44,7 @@ pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> a
         let written: Vec<_> = written.map(|id| Written::Instance { node: node.name.clone(), id }).collect();
         let command = Command::Register(Box::new(registration));
         store.propose(command).await.with_context(|| format!("service {:?}", definition.name.as_str()))?;
-        log_notices(store, node, &written);
+        log_notices(common, node, &written);
     }
     for definition in &definitions.checks {
         let service = ServiceId::from(definition.service_id.as_str());
@@ -70,7 +70,7 @@ pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> a
 }
 
 /// Logs which settings of a service have no effect. Over the API, the response contains these notices.
-fn log_notices(store: &Store, node: &Node, written: &[Written]) {
+fn log_notices(common: &Common, node: &Node, written: &[Written]) {
     // The default intention policy does not matter here: notices about intentions are not about this service's
     // settings.
     let scope = Scope {
@@ -80,8 +80,9 @@ fn log_notices(store: &Store, node: &Node, written: &[Written]) {
         dns_domains: Vec::new(),
     };
     let mesh = Mesh::new(scope);
-    let state = store.current();
+    let state = common.store.current();
     let view = StateView::new(&state);
+    let review = if common.config.server { review } else { review_on_client };
     for notice in written.iter().flat_map(|written| review(&mesh, &view, written, &|_| true)) {
         tracing::warn!("{notice}");
     }

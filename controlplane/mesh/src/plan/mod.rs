@@ -31,7 +31,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use weft_model::catalog::Service;
+use weft_model::catalog::{Service, Upstream};
 use weft_model::config_entry::Kind;
 use weft_model::{NodeName, ServiceId, ServiceName};
 use weft_names::spiffe;
@@ -212,12 +212,12 @@ fn sidecar(mut plan: Plan, mesh: &Mesh, view: &StateView<'_>, service: &Service,
         if effective.is_transparent() && upstream.local_bind_port == 0 && upstream.local_bind_socket_path.is_empty() {
             continue;
         }
-        let about = format!("upstream {} of {id}", names::upstream(registered));
+        let about = about_upstream(id, registered);
         no_effect::upstream(&about, registered, &mut plan.notices);
         let add = if upstream.server_names().is_empty() { outbound::add } else { server_names::add };
         match add(&mut plan, mesh, view, &about, &listeners, upstream) {
             Ok(parts) => plan.parts.extend(parts),
-            Err(reason) => plan.notice(about, format!("{reason}; the upstream has no listener")),
+            Err(reason) => plan.notice(about, format!("{reason}; {NO_LISTENER}")),
         }
     }
     if effective.is_transparent() {
@@ -230,6 +230,14 @@ fn sidecar(mut plan: Plan, mesh: &Mesh, view: &StateView<'_>, service: &Service,
         plan.parts = plan.parts.into_iter().map(|part| extensions::patched(part, patches)).collect();
     }
     Some(plan)
+}
+
+/// The end of the notice about an upstream that cannot be called.
+pub(crate) const NO_LISTENER: &str = "the upstream has no listener";
+
+/// The subject of the notices about an upstream.
+pub(crate) fn about_upstream(proxy: &ServiceId, upstream: &Upstream) -> String {
+    format!("upstream {} of {proxy}", names::upstream(upstream))
 }
 
 /// Whether the HTTP/1.1 headers of calls to a service keep the upper and lower case of their names.

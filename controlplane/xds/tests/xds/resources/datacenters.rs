@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use weft_mesh::explain::{Action, Question, answer};
 use weft_mesh::plan::{Cluster, ListenerForm, plan};
-use weft_mesh::{Part, subscriptions};
+use weft_mesh::{Part, Written, review, review_on_client, subscriptions};
 use weft_state::{State, StateView};
 
 use super::authority;
@@ -188,4 +188,20 @@ fn an_explanation_follows_the_upstream_to_its_datacenter() {
     assert_eq!((target.datacenter.as_str(), count.healthy), ("dc2", 1));
     let reach = &legs[0].remote[target];
     assert_eq!((reach.mode.as_str(), &reach.lacks_gateway), ("local", &Some("dc1".into())));
+}
+
+#[test]
+fn a_client_agent_does_not_report_what_only_servers_know() {
+    let list = "/nodes/0/services/0/Connect/SidecarService/Proxy/Upstreams/-";
+    let upstreams = [
+        json!({"DestinationName": "a", "Datacenter": "dc9", "LocalBindPort": 1, "Config": {"retries": 1}}),
+        json!({"DestinationName": "b", "DestinationPeer": "east", "LocalBindPort": 2}),
+        json!({"DestinationName": "c", "DestinationType": "prepared_query", "LocalBindPort": 3}),
+    ];
+    let (case, state) = world(&upstreams.map(|upstream| (list, upstream)));
+    let written = Written::Instance { node: "n1".into(), id: "web-sidecar-proxy".into() };
+    let (shared, view) = (case.shared(), StateView::new(&state));
+    assert_eq!(review(shared.mesh(), &view, &written, &|_| true).len(), 4);
+    let found = review_on_client(shared.mesh(), &view, &written, &|_| true);
+    assert!(matches!(found.as_slice(), [only] if only.reason.contains("retries")), "{found:?}");
 }
