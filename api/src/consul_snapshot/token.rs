@@ -56,7 +56,11 @@ impl Import<'_> {
 
     /// The anonymous token has no policies yet.
     fn allows_by_default(&self) -> bool {
-        let anonymous = self.target.access.and_then(|it| it.bearer(&Token::ANONYMOUS_SECRET.into(), &self.state).ok());
+        // The agent caches the tokens of the state that it is given, so that must not be the converted one.
+        let anonymous = self
+            .target
+            .access
+            .and_then(|it| it.bearer(&Token::ANONYMOUS_SECRET.into(), &weft_state::State::default()).ok());
         anonymous.is_some_and(|bearer| bearer.authorizer.allows(&crate::access::service("any", AccessLevel::Write)))
     }
 
