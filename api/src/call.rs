@@ -131,7 +131,24 @@ impl Call {
     /// Refuses a request for another datacenter. An empty name means this datacenter.
     pub(crate) fn check_datacenter(&self, wanted: &str) -> Result<(), ApiError> {
         let own: &Datacenter = &self.host.agent.node.datacenter;
-        if wanted.is_empty() || *own == wanted { Ok(()) } else { Err(ApiError::no_path_to_datacenter()) }
+        if wanted.is_empty() || *own == wanted {
+            return Ok(());
+        }
+        let error = ApiError::no_path_to_datacenter();
+        Err(match self.status_of_mistake().is_client_error() {
+            true => {
+                ApiError::bad_request(format!("{error} {wanted:?}: `weft catalog datacenters` lists the known ones"))
+            }
+            false => error,
+        })
+    }
+
+    /// The status for a request that the cluster refuses. Consul's endpoints answer 500, as Consul does.
+    pub(crate) fn status_of_mistake(&self) -> http::StatusCode {
+        match self.path.starts_with("/v1/weft/") {
+            true => http::StatusCode::BAD_REQUEST,
+            false => http::StatusCode::INTERNAL_SERVER_ERROR,
+        }
     }
 
     /// Proposes a command as [`Call::propose`] does, but at most once per `request_id`. Only for handlers that build
@@ -192,6 +209,9 @@ impl Call {
         let reply = match outcome {
             Ok((_, reply)) => reply,
             Err(ProposeError::TooEarly { feature, level }) => return Err(self.too_early(feature, level)),
+            Err(error @ ProposeError::Refused(weft_model::ApplyError::Refused(_))) => {
+                return Err(ApiError::new(self.status_of_mistake(), error.to_string()));
+            }
             Err(error) => return Err(error.into()),
         };
         if !subjects.is_empty() && notice::took_effect(&reply) {

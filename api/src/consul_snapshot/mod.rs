@@ -136,6 +136,6 @@ impl Import<'_> {
 
     fn finish(self) -> (State, Report) {
         let row = |((treatment, kind, reason), (count, names))| ReportRow { treatment, kind, count, names, reason };
-        (self.state, Report { rows: self.rows.into_iter().map(row).collect() })
+        (self.state, Report { rows: self.rows.into_iter().map(row).collect(), impact: None })
     }
 }

@@ -6,12 +6,13 @@ use std::time::Duration;
 use axum::body::Body;
 use futures::future::BoxFuture;
 use http::{Request, Response};
+use serde::{Deserialize, Serialize};
 use weft_model::prepared_query::ServiceQuery;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, ServiceName, Timestamp};
 use weft_state::FailoverResult;
 
-use super::{Change, VisibleEnforcement};
+use super::{Change, ClusterError, VisibleEnforcement};
 
 /// The servers of other datacenters. Errors are texts for users.
 pub trait Datacenters: Send + Sync {
@@ -44,16 +45,16 @@ pub trait Datacenters: Send + Sync {
     fn join(&self, address: String) -> BoxFuture<'_, Result<(), String>>;
 
     /// Creates a token with which a datacenter can join this one as a secondary, once and for a limited time.
-    fn join_token(&self, secondary: Datacenter, ttl: Duration) -> BoxFuture<'_, Result<String, String>>;
+    fn join_token(&self, secondary: Datacenter, ttl: Duration) -> BoxFuture<'_, Result<String, ClusterError>>;
 
     /// Makes this datacenter a secondary of its configured primary, although it has data of its own.
-    fn become_secondary(&self) -> BoxFuture<'_, Result<(), String>>;
+    fn become_secondary(&self) -> BoxFuture<'_, Result<(), ClusterError>>;
 
     /// Checks that [`Datacenters::become_secondary`] would succeed now.
-    fn check_join(&self) -> BoxFuture<'_, Result<(), String>>;
+    fn check_join(&self) -> BoxFuture<'_, Result<(), ClusterError>>;
 
     /// Makes this datacenter the primary; with `is_forced`, also if the primary does not answer.
-    fn promote(&self, is_forced: bool) -> BoxFuture<'_, Result<(), String>>;
+    fn promote(&self, is_forced: bool) -> BoxFuture<'_, Result<(), ClusterError>>;
 }
 
 /// A server's connection to another datacenter.
@@ -67,6 +68,26 @@ pub struct DatacenterLink {
     pub last_contact: Option<Timestamp>,
     /// For the primary: the latest time at which the copy here is known to have had all of its rows.
     pub in_step_at: Option<Timestamp>,
+}
+
+/// A secondary datacenter or a cluster peer that has not confirmed that its proxies trust a root.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct OpenCluster {
+    /// For a peer, the datacenter that has the peering.
+    pub datacenter: Datacenter,
+    pub peer: String,
+    /// Whether its servers answer, so that only some of its proxies lack the root.
+    pub connected: bool,
+}
+
+impl std::fmt::Display for OpenCluster {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.peer.as_str() {
+            "" => write!(f, "datacenter {}", self.datacenter),
+            peer => write!(f, "peer {peer} of {}", self.datacenter),
+        }
+    }
 }
 
 /// The datacenters by their distance, and those that do not answer last. Distances within the same ten milliseconds count

@@ -45,7 +45,7 @@ pub use access_logs::{
     Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, ReportingProxy, RequestLine, TapEvent, TapQuery,
     TapStatus, TappedRequest, Taps, TooManyTaps,
 };
-pub use datacenters::{DatacenterLink, Datacenters, nearest_first};
+pub use datacenters::{DatacenterLink, Datacenters, OpenCluster, nearest_first};
 pub use edges::{EdgeHistory, EdgePoint, EdgeQuery, EdgeSummary, Edges, Figures, ObservedEdge, ObservedService};
 pub use peerings::{PeeringRequest, Peerings, StreamStatus};
 pub use proxies::{
@@ -262,9 +262,8 @@ pub struct RootDistribution {
     pub index: u64,
     /// The proxies of this datacenter.
     pub proxies: Enforcement,
-    /// The secondary datacenters that have not confirmed that all their proxies trust the root.
-    pub datacenters: Vec<Datacenter>,
-    /// The time after which proxies that are not connected, and `datacenters`, no longer delay the activation.
+    pub clusters: Vec<OpenCluster>,
+    /// The time after which proxies that are not connected no longer delay the activation.
     pub absent_count_until: Timestamp,
 }
 

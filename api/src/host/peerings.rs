@@ -1,5 +1,7 @@
 //! The part of the agent that talks to cluster peers.
 
+use std::collections::BTreeSet;
+
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -43,11 +45,20 @@ pub struct StreamStatus {
     pub last_send: Option<Timestamp>,
     /// When and why a stream has ended or could not be opened.
     pub error: Option<(Timestamp, String)>,
+    /// The IDs of this cluster's roots that all proxies of the peer trust; `None` from a peer that does not say so.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trusted_roots: Option<BTreeSet<String>>,
+    /// When the cluster that has opened the stream was rebuilt from a snapshot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rebuilt: Option<Timestamp>,
 }
 
 impl StreamStatus {
     /// Adds what another server knows.
     pub fn merge(&mut self, other: Self) {
+        if other.last_receive > self.last_receive {
+            (self.trusted_roots, self.rebuilt) = (other.trusted_roots, other.rebuilt);
+        }
         self.working += other.working;
         self.last_heartbeat = self.last_heartbeat.max(other.last_heartbeat);
         self.last_receive = self.last_receive.max(other.last_receive);

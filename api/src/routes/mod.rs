@@ -17,6 +17,7 @@ mod operator;
 mod peering;
 mod prove;
 mod query;
+mod recovery;
 mod revisions;
 mod session;
 mod snapshot;
@@ -93,6 +94,7 @@ static AREAS: &[&[Route]] = &[
     ui::ROUTES,
     mesh::ROUTES,
     snapshot::ROUTES,
+    recovery::ROUTES,
     operator::ROUTES,
     status::ROUTES,
     prove::ROUTES,

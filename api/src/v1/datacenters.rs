@@ -10,6 +10,7 @@ use weft_state::StateView;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::host::ClusterError;
 use crate::wire::datacenters::{JoinTokenAnswer, JoinTokenRequest, Overview, SetAsideRows};
 
 /// The default and the longest time for which a join token is valid.
@@ -22,12 +23,23 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
 
 /// Removes another datacenter from the registry.
 pub(crate) async fn forget(call: Call) -> Outcome {
+    call.propose(FederationOp::Forget(known_name(&call).await?).into()).await?;
+    Ok(Answer::json(true))
+}
+
+/// The other datacenter that the path names.
+pub(super) async fn known_name(call: &Call) -> Result<Datacenter, ApiError> {
     let name = Datacenter::from(call.path_name("Missing datacenter name")?);
     if !StateView::new(&*call.caught_up().await?).datacenters().contains_key(&name) {
-        return Err(ApiError::not_found(format!("No other datacenter has the name {name:?}")));
+        return Err(ApiError::not_found(format!(
+            "No other datacenter has the name {name:?}: see `weft datacenter list`"
+        )));
     }
-    call.propose(FederationOp::Forget(name).into()).await?;
-    Ok(Answer::json(true))
+    Ok(name)
+}
+
+pub(super) fn refused(error: ClusterError) -> ApiError {
+    if let ClusterError::Refused(why) = error { ApiError::bad_request(why) } else { error.into() }
 }
 
 /// Creates a join token. Its owner can copy all ACLs and sign certificates, so this needs `acl:write` too.
@@ -41,34 +53,34 @@ pub(crate) async fn token(call: Call) -> Outcome {
     let Some(valid) = parsed.filter(|valid| !valid.is_zero() && *valid <= TOKEN_TTL) else {
         return Err(ApiError::bad_request(format!("TTL: expected a duration of at most 24h, found {ttl:?}")));
     };
-    let token = call.host.server()?.datacenters.join_token(secondary, valid.0).await.map_err(ApiError::failed)?;
+    let token = call.host.server()?.datacenters.join_token(secondary, valid.0).await.map_err(refused)?;
     Ok(Answer::json(JoinTokenAnswer { token }))
 }
 
 /// Makes this datacenter a secondary. The primary's ACLs replace its own, so this needs `acl:write` too.
 pub(crate) async fn join(call: Call) -> Outcome {
     require_acl_write(&call)?;
-    call.host.server()?.datacenters.become_secondary().await.map_err(ApiError::failed)?;
+    call.host.server()?.datacenters.become_secondary().await.map_err(refused)?;
     Ok(Answer::json(true))
 }
 
 /// Answers as [`join`] would, and changes nothing.
 pub(crate) async fn check_join(call: Call) -> Outcome {
     require_acl_write(&call)?;
-    call.host.server()?.datacenters.check_join().await.map_err(ApiError::failed)?;
+    call.host.server()?.datacenters.check_join().await.map_err(refused)?;
     Ok(Answer::json(true))
 }
 
 /// Makes this datacenter the primary. It then owns the ACLs of all datacenters, so this needs `acl:write` too.
 pub(crate) async fn promote(call: Call) -> Outcome {
     require_acl_write(&call)?;
-    call.host.server()?.datacenters.promote(call.flag("force")?).await.map_err(ApiError::failed)?;
+    call.host.server()?.datacenters.promote(call.flag("force")?).await.map_err(refused)?;
     Ok(Answer::json(true))
 }
 
 /// Lists the rows of this datacenter that the first copy from a primary has replaced or removed.
 pub(crate) fn set_aside(_: &Call, view: &StateView<'_>) -> Outcome {
-    Ok(Answer::json(SetAsideRows::new(view.set_aside())))
+    Ok(Answer::json(SetAsideRows::new(view.set_aside(), super::revived::rows(view.state()))))
 }
 
 /// Removes the rows that were set aside.

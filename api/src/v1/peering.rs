@@ -92,7 +92,7 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 /// What all servers know about the streams. A server that does not answer counts as one without streams.
-async fn streams(all: &AllServers) -> BTreeMap<Uuid, StreamStatus> {
+pub async fn streams(all: &AllServers) -> BTreeMap<Uuid, StreamStatus> {
     let mut merged = BTreeMap::<Uuid, StreamStatus>::new();
     for (id, status) in all.ask(PEERING_STREAMS, &(), ANSWER_MAX).await.split().0.into_iter().flatten() {
         merged.entry(id).or_default().merge(status);

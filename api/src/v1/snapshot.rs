@@ -25,8 +25,9 @@ use tracing::warn;
 use uuid::Uuid;
 use weft_mesh::Notice;
 use weft_model::Command;
-use weft_model::feature::LEVEL;
+use weft_model::feature::{LEVEL, RECOVERY, REVISIONS};
 use weft_model::intention::DefaultPolicy;
+use weft_state::history::REVISIONS_MAX;
 use weft_state::{DecodeError, State, StateView};
 
 use crate::answer::{Answer, INDEX, Outcome};
@@ -37,6 +38,8 @@ use crate::consul_snapshot::{self, Target};
 use crate::error::ApiError;
 use crate::host::RaftConfiguration;
 use crate::options;
+use crate::v1::impact;
+use crate::wire::impact::KnownCalls;
 use crate::wire::snapshot::{Report, Treatment};
 
 /// The largest part of a restored state in one Raft log entry, in bytes.
@@ -134,7 +137,14 @@ pub(crate) async fn restore(call: Call, upload: Body) -> Outcome {
     for row in report.rows.iter().filter(|row| row.treatment != Treatment::Taken) {
         warn!(treatment = ?row.treatment, count = row.count, what = ?row.to_string(), "in the snapshot of Consul");
     }
+    let before = call.host.store.current();
+    if before.level() >= RECOVERY && meta.level >= REVISIONS {
+        lengthen_log(&call, meta.index.min(REVISIONS_MAX as u64).saturating_sub(before.index())).await?;
+    }
     put_in_place(&call, state).await?;
+    for note in impact::restore::notes(&before, &call.host.store.current()) {
+        call.notices.note(Notice::new("the restore", note));
+    }
     warn!(id = meta.id, index = meta.index, "restored a snapshot");
     // Add a notice if secrets in the snapshot are encrypted with a key that this cluster lacks.
     for fault in call.host.server()?.authority.faults() {
@@ -146,8 +156,9 @@ pub(crate) async fn restore(call: Call, upload: Body) -> Outcome {
 /// Restores a snapshot archive into a copy of the state, and returns the report.
 pub(crate) async fn dry_run(call: Call, upload: Body) -> Outcome {
     let Prepared { mut state, report, .. } = prepare(&call, upload).await?;
-    let mut copy = (*call.host.store.current()).clone();
-    blocking(move || {
+    let (known, before) = (KnownCalls::everywhere(&call).await?, call.host.store.current());
+    let impact = blocking(move || {
+        let mut copy = State::clone(&before);
         let bytes = Bytes::from(read(&mut state, STATE_MAX_BYTES)?);
         let (id, now, mut chunks) = (Uuid::new_v4(), weft_clock::now(), 0);
         for chunk in bytes.chunks(CHUNK_BYTES) {
@@ -155,10 +166,12 @@ pub(crate) async fn dry_run(call: Call, upload: Body) -> Outcome {
             chunks += 1;
         }
         let commit = Command::RestoreCommit { id, chunks, sha256: Sha256::digest(&bytes).into() };
-        copy.after(commit, now).reply.map_err(refused)
+        let applied = copy.after(commit, now);
+        applied.reply.map_err(refused)?;
+        Ok(impact::restore::judge(known, &call.host.mesh, &before, &applied.state))
     })
     .await?;
-    Ok(Answer::json(report))
+    Ok(Answer::json(Report { impact: Some(impact), ..report }))
 }
 
 /// An upload that has been verified.
@@ -172,8 +185,9 @@ struct Prepared {
 async fn prepare(call: &Call, upload: Body) -> Result<Prepared, ApiError> {
     let spool = spool(upload).await?;
     let keys = call.host.server()?.cluster.seal_keys();
-    let (meta, state, is_consul) = blocking(move || {
-        let (meta, mut state) = check(spool, &keys).map_err(|damage| ApiError::failed(damage.to_string()))?;
+    let status = call.status_of_mistake();
+    let (meta, mut state, is_consul) = blocking(move || {
+        let (meta, mut state) = check(spool, &keys).map_err(|damage| ApiError::new(status, damage.to_string()))?;
         let is_consul = consul_snapshot::is_consul(&read(&mut state, 1)?);
         Ok((meta, state, is_consul))
     })
@@ -191,6 +205,11 @@ async fn prepare(call: &Call, upload: Body) -> Result<Prepared, ApiError> {
     }
     if meta.level > call.host.store.current().level() {
         return Err(call.too_early("a snapshot from a newer cluster", meta.level));
+    }
+    if call.flag("isolated")? {
+        state =
+            blocking(move || encode(&State::decode(&read(&mut state, STATE_MAX_BYTES)?).map_err(refused)?.isolated()))
+                .await?;
     }
     Ok(Prepared { meta, state, report: Report::default() })
 }
@@ -212,13 +231,17 @@ fn convert(call: &Call, present: &State, mut state: File) -> Result<(File, Repor
         now: weft_clock::now(),
     };
     let (state, report) = consul_snapshot::convert(&read(&mut state, STATE_MAX_BYTES)?, &target).map_err(refused)?;
+    Ok((encode(&state)?, report))
+}
+
+fn encode(state: &State) -> Result<File, ApiError> {
     let mut file = tempfile::tempfile().map_err(spool_error)?;
     let size = state.encode_to(&mut file).and_then(|()| file.stream_position()).map_err(spool_error)?;
     if size > STATE_MAX_BYTES {
         return Err(refused(format!("the converted state has {size} bytes, the limit is {STATE_MAX_BYTES}")));
     }
     file.rewind().map_err(spool_error)?;
-    Ok((file, report))
+    Ok(file)
 }
 
 fn stated_policy(call: &Call) -> Result<Option<DefaultPolicy>, ApiError> {
@@ -294,6 +317,16 @@ fn check(mut spool: File, keys: &[SealKey]) -> Result<(Meta, File), Damage> {
     archive::open(BufReader::new(stored), BufWriter::new(&opened), keys, &archive.meta_bytes)?;
     opened.rewind().map_err(Damage::Spool)?;
     Ok((archive.meta, opened))
+}
+
+/// Appends entries without effect to the log of a new cluster. Each revision of a snapshot's history needs an index below
+/// that of the restore.
+async fn lengthen_log(call: &Call, entries: u64) -> Result<(), ApiError> {
+    const AT_ONCE: usize = 256;
+    let proposals = futures::stream::iter(0..entries).map(|_| call.host.store.propose(Command::Level(RECOVERY)));
+    let mut proposals = proposals.buffer_unordered(AT_ONCE);
+    while proposals.next().await.transpose()?.is_some() {}
+    Ok(())
 }
 
 /// Proposes the restored state chunk by chunk, then the commit that makes it effective.

@@ -9,6 +9,7 @@ use weft_model::{Datacenter, GoDuration, NodeName};
 use weft_state::StateView;
 
 use super::config_entry::Entry;
+use super::impact::RevivedRow;
 use super::{OpenEnum, rfc3339};
 use crate::host::{DatacenterLink, Datacenters, Host};
 
@@ -142,6 +143,8 @@ pub(crate) struct SetAsideRows {
     policies: Vec<AclRow>,
     roles: Vec<AclRow>,
     tokens: Vec<AclRow>,
+    /// What this datacenter had deleted, and the copy has brought back.
+    revived: Vec<RevivedRow>,
 }
 
 #[derive(Default, Serialize)]
@@ -164,10 +167,10 @@ struct AclRow {
 }
 
 impl SetAsideRows {
-    pub(crate) fn new(rows: Vec<Row>) -> Self {
+    pub(crate) fn new(rows: Vec<Row>, revived: Vec<RevivedRow>) -> Self {
         let ids = |links: Vec<Link>| links.into_iter().map(|link| link.id).collect();
         let some = |identities: Identities| (identities != Identities::default()).then_some(identities);
-        let mut all = Self::default();
+        let mut all = Self { revived, ..Self::default() };
         for row in rows {
             if let Row::Entry(entry) = row {
                 all.config_entries.push(Entry { stored: entry, status: None, reveals_key: false });

@@ -18,6 +18,7 @@ pub mod event;
 pub mod explain;
 pub(crate) mod federation;
 pub(crate) mod go_types;
+pub mod impact;
 pub mod intention;
 pub mod kv;
 pub mod operator;

@@ -7,6 +7,7 @@ use weft_model::Datacenter;
 
 use super::OpenEnum;
 use super::changes::ChangeReport;
+use crate::host::OpenCluster;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -37,6 +38,8 @@ pub struct RootRow {
 pub struct Distribution {
     pub proxies: ChangeReport,
     pub open_datacenters: Vec<Datacenter>,
+    /// These datacenters again, and the peers of all datacenters.
+    pub open_clusters: Vec<OpenCluster>,
     pub absent_count_until: String,
 }
 

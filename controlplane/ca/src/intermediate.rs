@@ -64,7 +64,7 @@ pub fn follow(own: &CaState, primary: &CaState) -> Result<CaState, CaError> {
 }
 
 /// A root that signs nothing here: without a key, and without the intermediate of the datacenter that has listed it.
-fn inactive(root: &CaRoot) -> Result<CaRoot, CaError> {
+pub(crate) fn inactive(root: &CaRoot) -> Result<CaRoot, CaError> {
     let cross_signed = root.intermediate_certs.iter().skip(usize::from(of_root(root).is_some()));
     Ok(CaRoot {
         signing_key_id: parse(&root.root_cert)?.signing_key_id(),
@@ -98,7 +98,7 @@ pub fn sign(
 ) -> Result<String, CaError> {
     let info = parse(&root.root_cert)?;
     if of_root(root).is_some() {
-        return Err(CaError::internal("the new primary is still distributing its root certificate"));
+        return Err(CaError::internal("the root of the new primary is still staged: see `weft connect ca rotation`"));
     }
     if info.path_len == Some(0) {
         let reason = "has a path length constraint that allows no intermediate for a secondary datacenter".to_owned();

@@ -29,6 +29,7 @@ pub mod root;
 pub mod rotation;
 pub mod seal;
 mod signature;
+pub mod succession;
 pub mod vault;
 
 pub use error::CaError;

@@ -41,6 +41,12 @@ impl Schedule {
         }
     }
 
+    /// The root that has signed the leaf, until another one is noted as active.
+    #[must_use]
+    pub fn root_id(&self) -> &str {
+        &self.root_id
+    }
+
     /// Whether the leaf should be replaced now.
     #[must_use]
     pub fn is_due(&self, now: Timestamp) -> bool {

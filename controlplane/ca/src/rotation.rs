@@ -301,10 +301,7 @@ pub(crate) fn add_successor(
     let lacks_key = state.config.is_vault() && !crate::vault::can_sign(state);
     let can_cross_sign = crate::intermediate::of_root(active).is_none() && !has_ended && !lacks_key;
     if can_cross_sign && !config.force_without_cross_signing && !mutant::active(Mutant::RootWithoutCrossSigning) {
-        let ttl = settings.intermediate_cert_ttl.0;
-        let params = CrossSignParams { serial_number: inputs.cross_serial, now: inputs.now, ttl };
-        let cross_signed = cross_sign(&successor, active, &trust_domain, params)?;
-        for certificate in std::iter::once(cross_signed).chain(earlier_cross_certs(active)) {
+        for certificate in cross_certs(&successor, active, &trust_domain, &settings, inputs)? {
             if !successor.intermediate_certs.contains(&certificate) {
                 successor.intermediate_certs.push(certificate);
             }
@@ -318,6 +315,23 @@ pub(crate) fn add_successor(
     }
     roots.push(successor);
     Ok(with(config, roots))
+}
+
+/// The certificates that link a new root to the decrypted active root, and that one to earlier roots.
+///
+/// # Errors
+/// The active root cannot cross-sign.
+pub fn cross_certs(
+    successor: &CaRoot,
+    active: &CaRoot,
+    trust_domain: &TrustDomain,
+    settings: &CaSettings,
+    inputs: &PlanInputs,
+) -> Result<Vec<String>, CaError> {
+    let ttl = settings.intermediate_cert_ttl.0;
+    let params = CrossSignParams { serial_number: inputs.cross_serial, now: inputs.now, ttl };
+    let cross_signed = cross_sign(successor, active, trust_domain, params)?;
+    Ok(std::iter::once(cross_signed).chain(earlier_cross_certs(active)).collect())
 }
 
 /// The cross-signed certificates that link the active root to earlier roots, for verifiers that are

@@ -6,5 +6,6 @@
 //! ```
 
 pub mod datacenters;
+mod duplicate;
 pub mod peering;
 mod replication;

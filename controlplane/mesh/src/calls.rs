@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use weft_model::catalog::{DestinationType, ServiceKind};
 use weft_model::config_entry::{ApiGateway, IngressGateway, Kind};
 use weft_model::discovery_chain::Target;
-use weft_model::intention::Action;
+use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_model::names::WILDCARD;
 use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
 use crate::explain::Guard;
-use crate::{Mesh, gateway};
+use crate::{Mesh, authz, gateway};
 
 /// A call from one service to another that the configuration provides for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,6 +76,26 @@ pub fn declared(mesh: &Mesh, view: &StateView<'_>) -> Vec<DeclaredCall> {
         DeclaredCall { from, to, datacenter, peer, is_upstream, ruling }
     });
     calls.collect()
+}
+
+/// The calls that intentions allow to cluster peers, at least in part: the peer, its service or `*`, and the exported service.
+#[must_use]
+pub fn of_peers(mesh: &Mesh, view: &StateView<'_>) -> Vec<(String, ServiceName, ServiceName)> {
+    let mut all = Vec::new();
+    for peer in view.peers().into_keys() {
+        for to in view.exported_to(&peer) {
+            let enforced: Vec<_> = view.intentions_to(&to).into_iter().filter(Intention::is_enforced).collect();
+            let intentions = authz::intentions_of_peer(&enforced, &peer).into_iter();
+            let rules = intentions.map(|one| (one.source, one.rule != Rule::Action(Action::Deny)));
+            let mut decided = BTreeSet::<ServiceName>::new();
+            for (from, allows) in rules.chain([(WILDCARD.into(), mesh.default_policy(view) == DefaultPolicy::Allow)]) {
+                if !decided.contains(&ServiceName::from(WILDCARD)) && decided.insert(from.clone()) && allows {
+                    all.push((peer.clone(), from, to.clone()));
+                }
+            }
+        }
+    }
+    all
 }
 
 /// Each service or gateway with each service that it calls by name.

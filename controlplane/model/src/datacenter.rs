@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::acl::SecretHash;
 use crate::peering::PeeringOp;
-use crate::replication::Replication;
+use crate::replication::{Feed, Replication};
 use crate::{Datacenter, NodeName, Timestamp};
 
 /// The largest number of other datacenters.
@@ -38,7 +38,7 @@ impl Datacenter {
 #[serde(default)]
 pub struct OtherDatacenter {
     pub name: Datacenter,
-    /// The ID of its cluster. Another cluster under a known name is refused.
+    /// The ID of its cluster. Another cluster under a known name is refused, unless it was rebuilt later.
     pub cluster: String,
     pub servers: BTreeSet<WanServer>,
     /// The addresses of the mesh gateways behind which its servers are, `HOST:PORT`. Empty: they are called directly.
@@ -49,6 +49,9 @@ pub struct OtherDatacenter {
     pub primary: Datacenter,
     /// Its log index at the time of the description. An older description never replaces a newer one.
     pub index: u64,
+    /// When its cluster took the place of a lost one, by restoring its snapshot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rebuilt: Option<Timestamp>,
 }
 
 /// A server, as other datacenters see it.
@@ -81,7 +84,13 @@ impl OtherDatacenter {
     /// Whether this description of a datacenter differs from the `former` one, and is not older.
     #[must_use]
     pub fn replaces(&self, former: &Self) -> bool {
-        self.index >= former.index && *former != Self { index: former.index, ..self.clone() }
+        self.succeeds(former) || (self.index >= former.index && *former != Self { index: former.index, ..self.clone() })
+    }
+
+    /// Whether this is another cluster than the `former` one, and was rebuilt later.
+    #[must_use]
+    pub fn succeeds(&self, former: &Self) -> bool {
+        self.cluster != former.cluster && self.rebuilt > former.rebuilt
     }
 }
 
@@ -146,4 +155,10 @@ pub enum FederationOp {
     /// Writes copies of rows, together with the cursor of their feed.
     Replicate(Replication),
     Peering(PeeringOp),
+    /// Records that a feed works again after this cluster was rebuilt.
+    CaughtUp(Feed),
+    /// Gives up the place of the cluster whose snapshot this one has restored, because that cluster still runs.
+    CancelRebuild,
+    /// Empties the list of the objects that have come back after their deletion. The objects stay.
+    KeepRevived,
 }

@@ -70,6 +70,10 @@ pub const LONG_TOKENS: u32 = 9;
 /// The feature level from which the provider of the CA may be Vault.
 pub const VAULT_CA: u32 = 9;
 
+/// The feature level from which an empty cluster takes the place of the one whose snapshot it restores, and the state
+/// records deletions.
+pub const RECOVERY: u32 = 10;
+
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
     // `Command::Level`, which raises the feature level, is itself a feature. The leader proposes it when all servers
@@ -156,7 +160,20 @@ pub const FEATURES: &[Feature] = &[
         name: "Vault as the CA provider",
         is_written_by: |command| matches!(command, Command::CaUpdate { ca, .. } if ca.config.is_vault()),
     },
+    Feature { level: RECOVERY, name: "rebuilt datacenters and revived objects", is_written_by: recovers },
 ];
+
+/// Whether a command stores a rebuilt datacenter, or ends a step of a recovery.
+fn recovers(command: &Command) -> bool {
+    let Command::Federation(op) = command else { return false };
+    if let FederationOp::Add(other) | FederationOp::Update(other) | FederationOp::Redeem { datacenter: other, .. } =
+        &**op
+    {
+        return other.rebuilt.is_some();
+    }
+    matches!(**op, FederationOp::CaughtUp(_) | FederationOp::CancelRebuild | FederationOp::KeepRevived)
+        || copies(command, |row| matches!(row, Row::Datacenter(other) if other.rebuilt.is_some()))
+}
 
 /// Whether a command writes the sealed key of an inline certificate, or seals the token of a prepared query.
 fn seals(command: &Command) -> bool {

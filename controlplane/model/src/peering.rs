@@ -89,6 +89,9 @@ pub struct PeerCluster {
     pub addresses: BTreeSet<String>,
     /// Of an acceptor: the CAs of its servers.
     pub server_roots: BTreeSet<String>,
+    /// Only on a stream, and never stored: the IDs of those roots of the receiver that all its proxies trust.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trusted_roots: Option<BTreeSet<String>>,
 }
 
 /// The protocols of an exported service, as its config entries name them.

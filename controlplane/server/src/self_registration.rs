@@ -50,6 +50,13 @@ impl SelfRegistration {
             if StateView::new(&state).ca().is_some() || (state.is_secondary() && place.is_none()) {
                 break;
             }
+            let awaits_restore = config.federation.awaits_restore;
+            if awaits_restore && state.level() > 0 {
+                tracing::warn!(
+                    "the cluster is empty, and has no CA until `weft snapshot restore`, because of await_restore"
+                );
+                break;
+            }
             // The leader creates the CA; the other servers wait for it.
             if !raft.leads() {
                 sleep(CA_CHECK_INTERVAL).await;
@@ -59,6 +66,10 @@ impl SelfRegistration {
             let level = formation.common_level(raft);
             if level > raft.level() {
                 store.propose(Command::Level(level)).await?;
+            }
+            if awaits_restore {
+                sleep(CA_CHECK_INTERVAL).await;
+                continue;
             }
             if let Some(place) = place {
                 store.propose(place.into()).await?;

@@ -94,6 +94,7 @@ pub(super) struct Draft {
     pub(super) leave_on_terminate: Option<bool>,
     pub(super) skip_leave_on_interrupt: Option<bool>,
     pub(super) read_replica: Option<bool>,
+    pub(super) await_restore: Option<bool>,
     pub(super) rejoin_as_new: Option<bool>,
     pub(super) autopilot: AutopilotConfig,
     pub(super) definitions: Definitions,

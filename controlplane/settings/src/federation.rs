@@ -22,6 +22,8 @@ pub struct FederationConfig {
     pub token: Option<JoinToken>,
     /// Whether answers about nodes and services of other datacenters have their WAN addresses.
     pub translates_addresses: bool,
+    /// Whether an empty cluster waits for a snapshot, instead of creating a CA or joining a primary.
+    pub awaits_restore: bool,
 }
 
 impl FederationConfig {
@@ -69,6 +71,7 @@ pub(super) fn settings(draft: &mut Draft, own: &Datacenter, faults: &mut Faults)
         uses_gateways: draft.wan_federation_by_gateways,
         token,
         translates_addresses: draft.translate_wan_addrs,
+        awaits_restore: draft.await_restore == Some(true),
     }
 }
 

@@ -31,6 +31,7 @@ pub struct Flags {
     pub recursor: Vec<String>,
     pub server_port: Option<i64>,
     pub retry_join: Vec<String>,
+    pub await_restore: bool,
     pub rejoin_as_new: bool,
     pub encrypt: Option<Secret>,
     pub ca_seal_key_file: Option<PathBuf>,
@@ -102,7 +103,7 @@ impl Flags {
     }
 
     /// Each flag with its configuration key and its value; the value is null if the flag is not given.
-    fn rows(&self) -> [(&'static str, &'static str, Value); 25] {
+    fn rows(&self) -> [(&'static str, &'static str, Value); 26] {
         let switch = |on: bool| if on { json!(true) } else { Value::Null };
         [
             ("--dev", "dev", switch(self.dev)),
@@ -124,6 +125,7 @@ impl Flags {
             ("--recursor", "recursors", json!(self.recursor)),
             ("--server-port", "ports.server", json!(self.server_port)),
             ("--retry-join", "retry_join", json!(self.retry_join)),
+            ("--await-restore", "await_restore", switch(self.await_restore)),
             ("--rejoin-as-new", "rejoin_as_new", switch(self.rejoin_as_new)),
             ("--encrypt", "encrypt", json!(self.encrypt)),
             ("--ca-seal-key-file", "connect.ca_seal_key_file", json!(self.ca_seal_key_file)),

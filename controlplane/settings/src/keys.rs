@@ -106,6 +106,7 @@ const KEYS: &[(&str, Read)] = &[
     ("autopilot.server_stabilization_time", |draft, value| {
         read::into(&mut draft.autopilot.server_stabilization_time.0, read::duration(value))
     }),
+    ("await_restore", |draft, value| set(&mut draft.await_restore, read::boolean(value))),
     ("bind_addr", |draft, value| set(&mut draft.bind, read::address(value))),
     ("bootstrap", |draft, value| set(&mut draft.bootstrap, read::boolean(value))),
     ("bootstrap_expect", |draft, value| set(&mut draft.bootstrap_expect, read::integer(value))),

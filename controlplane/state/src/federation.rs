@@ -15,7 +15,7 @@ use weft_model::{NodeName, ServiceId, Topic};
 /// Identifies an imported instance.
 pub(crate) type ImportedKey = (Origin, Listing, NodeName, ServiceId);
 
-/// What this cluster knows of other clusters. A snapshot restore keeps these tables.
+/// What this cluster knows of other clusters. A snapshot restore keeps these tables, except in an empty cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct FederationTables {

@@ -65,6 +65,24 @@ impl State {
         primary.into_iter().chain(others.map(|other| other.name.clone())).collect()
     }
 
+    /// Checks that this datacenter can become the primary, and returns its place.
+    ///
+    /// # Errors
+    /// The datacenter is independent, or has not finished joining. The text says what to do.
+    pub fn check_promotion(&self) -> Result<&Federation, String> {
+        let independent = "this datacenter belongs to no federation: `weft datacenter token` lets another one join it";
+        let place = self.place().ok_or(independent)?;
+        let domains = self.ca.as_ref().zip(self.federation.primary_roots.as_ref());
+        let has_copy = domains.is_some_and(|(ca, roots)| ca.value.trust_domain == roots.trust_domain);
+        if place.is_secondary() && !has_copy {
+            return Err(format!(
+                "this datacenter has no complete copy of {} yet: see `weft datacenter list`",
+                place.primary
+            ));
+        }
+        Ok(place)
+    }
+
     /// How far the copy of a feed has come.
     #[must_use]
     pub fn cursor(&self, feed: &Feed) -> Cursor {

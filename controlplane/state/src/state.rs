@@ -26,6 +26,7 @@ use crate::kv::KvTable;
 use crate::lock_delay::LockDelay;
 use crate::mesh_destinations::ChangedAt;
 use crate::pending_restore::PendingRestore;
+use crate::recovery::Recovery;
 use crate::requests::Requests;
 use crate::virtual_ips::VirtualIps;
 
@@ -95,6 +96,9 @@ pub struct State {
     /// returns. An empty table is not encoded, for the same reason.
     #[serde(skip_serializing_if = "OrdSet::is_empty")]
     pub(crate) departed_gateways: OrdSet<ServiceName>,
+    /// Unused tables are not encoded, for the same reason.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) recovery: Recovery,
     #[serde(skip)]
     pub(crate) derived: Derived,
     #[serde(skip)]

@@ -79,7 +79,13 @@ fn describe(call: &Call, distribution: Option<RootDistribution>) -> Outcome {
     };
     let distribution = distribution.map(|found| Distribution {
         proxies: ChangeReport::new(call, found.index, found.proxies),
-        open_datacenters: found.datacenters,
+        open_datacenters: found
+            .clusters
+            .iter()
+            .filter(|one| one.peer.is_empty())
+            .map(|one| one.datacenter.clone())
+            .collect(),
+        open_clusters: found.clusters,
         absent_count_until: rfc3339(found.absent_count_until),
     });
     let roots = ca.roots.iter().map(row).collect();

@@ -54,20 +54,20 @@ impl Datacenters for Alone {
         refused()
     }
 
-    fn join_token(&self, _: Datacenter, _: Duration) -> BoxFuture<'_, Result<String, String>> {
-        refused()
+    fn join_token(&self, _: Datacenter, _: Duration) -> BoxFuture<'_, Result<String, ClusterError>> {
+        Box::pin(async { refused().await.map_err(ClusterError::Refused) })
     }
 
-    fn become_secondary(&self) -> BoxFuture<'_, Result<(), String>> {
-        refused()
+    fn become_secondary(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
+        Box::pin(async { refused().await.map_err(ClusterError::Refused) })
     }
 
-    fn check_join(&self) -> BoxFuture<'_, Result<(), String>> {
-        refused()
+    fn check_join(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
+        Box::pin(async { refused().await.map_err(ClusterError::Refused) })
     }
 
-    fn promote(&self, _: bool) -> BoxFuture<'_, Result<(), String>> {
-        refused()
+    fn promote(&self, _: bool) -> BoxFuture<'_, Result<(), ClusterError>> {
+        Box::pin(async { refused().await.map_err(ClusterError::Refused) })
     }
 }
 

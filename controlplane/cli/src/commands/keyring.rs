@@ -7,7 +7,7 @@ use crate::failure::{CommandResult, Failure};
 const REASON: &str = "\
 there is no keyring, because weft has no gossip. Agents use TLS 1.3 between each other. Their certificates are based on
 the join secret (the key \"encrypt\"; `weft keygen` creates one) and are renewed automatically, or you provide them (the
-block tls.internal_rpc).";
+block tls.internal_rpc). Before you change the join secret, `weft operator join-secret` shows who would be locked out.";
 
 /// Explain what replaces Consul's gossip encryption keys
 #[derive(Debug, clap::Args)]

@@ -13,18 +13,23 @@ use weft_agent_link::message::TOKEN;
 use weft_calls::Message;
 use weft_dns::Handler;
 use weft_model::Datacenter;
-use weft_model::datacenter::FederationOp;
+use weft_model::datacenter::{FederationOp, OtherDatacenter};
 use weft_model::secret::Secret;
 use weft_state::secret_hash;
 
 use super::Datacenters;
-use super::certificates::{INTERMEDIATE, ROOT_ROLLOUT};
+use super::certificates::INTERMEDIATE;
 use super::feeds::{INSTANCE_FEED, PRIMARY_FEED};
 use super::introduction::{self, INTRODUCTION, Introduction};
 use super::joining::{JOIN, JoinRequest};
 use super::lookup::{DNS, QUERY};
 use super::promotion::HANDOVER;
 use super::rollout::{CUT, ROLLOUT};
+use super::root_rollout::{ROOT_PEERS, ROOT_ROLLOUT};
+use super::succession::CROSS_SIGN;
+
+/// A part of the answer of every version of weft to a message that it does not know.
+pub(super) const UNSUPPORTED: &str = "does not support";
 
 /// The HTTP path prefix of the messages between datacenters. Other paths belong to the REST API.
 const MESSAGES: &str = "/weft/datacenter/";
@@ -86,6 +91,12 @@ impl Datacenters {
     ) -> Result<Introduction, String> {
         // The registry may have lost the datacenter, and with it its CAs, since the connection was opened.
         other.check(&self.registry().tls.verify(chain)?)?;
+        let OtherDatacenter { name, cluster, rebuilt, .. } = &other.datacenter;
+        if rebuilt.is_some()
+            && self.link(name).is_some_and(|link| link.cluster != *cluster && link.servers.is_connected())
+        {
+            return Err(crate::duplicate::ORIGINAL_ANSWERS.to_owned());
+        }
         introduction::store(self.registry(), &other, true).await?;
         if let Some(link) = self.link(&other.datacenter.name).filter(|link| !link.servers.is_connected()) {
             link.introduce_again();
@@ -104,7 +115,7 @@ impl Datacenters {
             Secret::from(request.headers().get(TOKEN).and_then(|token| token.to_str().ok()).unwrap_or_default());
         let body = bytes(request, MESSAGE_MAX).await?;
         let answer = match path.as_str() {
-            PRIMARY_FEED => return self.send_primary(caller.clone()),
+            PRIMARY_FEED => return self.send_primary(caller.clone(), Message::decode(&body)?).await,
             INSTANCE_FEED => return self.send_instances(caller.clone(), Message::decode(&body)?),
             _ if path == INTERMEDIATE.name => {
                 INTERMEDIATE.answer(&body, async |key| self.sign_intermediate(caller, &key).await).await
@@ -112,6 +123,10 @@ impl Datacenters {
             _ if path == ROOT_ROLLOUT.name => {
                 ROOT_ROLLOUT.answer(&body, async |root| Ok(self.root_rollout(&root).await)).await
             }
+            _ if path == ROOT_PEERS.name => {
+                ROOT_PEERS.answer(&body, async |root| self.peers_for(caller, &root).await).await
+            }
+            _ if path == CROSS_SIGN.name => CROSS_SIGN.answer(&body, async |root| self.cross_sign(caller, root)).await,
             _ if path == ROLLOUT.name => {
                 ROLLOUT.answer(&body, async |change| self.answer_rollout(caller, &change, &token).await).await
             }
@@ -122,7 +137,7 @@ impl Datacenters {
                 let names = names.with_access(self.0.parts.acl.for_dns(token));
                 DNS.answer(&body, |question| self.answer_dns(names, question)).await
             }
-            _ => Err(format!("datacenter {} does not support {path}: upgrade its servers", self.registry().name())),
+            _ => Err(format!("datacenter {} {UNSUPPORTED} {path}: upgrade its servers", self.registry().name())),
         };
         answer.map(Body::from)
     }
@@ -171,6 +186,8 @@ mod tests {
         JOIN.assert_wire_format();
         INTERMEDIATE.assert_wire_format();
         ROOT_ROLLOUT.assert_wire_format();
+        ROOT_PEERS.assert_wire_format();
+        CROSS_SIGN.assert_wire_format();
         ROLLOUT.assert_wire_format();
         CUT.assert_wire_format();
         HANDOVER.assert_wire_format();

@@ -16,10 +16,11 @@ use weft_model::replication::{Feed, ImportedInstance, Listing, Origin};
 use weft_model::{Datacenter, ServiceName};
 use weft_state::{Instance, State, StateView, primary_topics};
 
+use super::succession::Knowledge;
 use super::{Datacenters, LEADER_CHECK, RETRY_MIN};
 use crate::replication::{self, Export, InstanceExport, Selection, Update};
 
-/// The HTTP path of the stream of the rows that the primary owns.
+/// The HTTP path of the stream of the rows that the primary owns. For a first copy, the body is [`Knowledge`].
 pub(super) const PRIMARY_FEED: &str = "/weft/datacenter/primary";
 
 /// The HTTP path of the stream of mesh gateways and mesh endpoints. The body names the services.
@@ -123,7 +124,10 @@ impl Datacenters {
         let (Stream::Primary(name) | Stream::Instances(name, _)) = stream;
         let Some(link) = self.link(name) else { return "the datacenter is not known".to_owned() };
         let (feed, opened) = match stream {
-            Stream::Primary(_) => (Feed::Primary(name.clone()), link.open(PRIMARY_FEED, &()).await),
+            Stream::Primary(_) => {
+                let known = Knowledge::of(&self.registry().store.current(), name);
+                (Feed::Primary(name.clone()), link.open(PRIMARY_FEED, &known).await)
+            }
             Stream::Instances(_, services) => {
                 (Feed::Instances(Origin::Datacenter(name.clone())), link.open(INSTANCE_FEED, services).await)
             }
@@ -138,9 +142,17 @@ impl Datacenters {
         why
     }
 
-    pub(super) fn send_primary(&self, secondary: Datacenter) -> Result<Body, String> {
+    pub(super) async fn send_primary(&self, secondary: Datacenter, known: Option<Knowledge>) -> Result<Body, String> {
         let registry = self.registry();
         check_secondary(&registry.store.current(), &secondary)?;
+        if let Some(known) = known {
+            registry.raft.read_index().await.map_err(|error| error.to_string())?;
+            self.learn(&secondary, known).await.map_err(|error| format!("{error:#}"))?;
+        } else if registry.store.current().is_catching_up(weft_clock::now())
+            && registry.store.current().awaited().any(|feed| *feed == Feed::Primary(secondary.clone()))
+        {
+            return Err("the primary was rebuilt, and waits until the secondary has stored that".to_owned());
+        }
         let export = PrimaryExport { secondary, sent: Arc::default() };
         Ok(replication::send(Arc::clone(&registry.store), &registry.raft, export))
     }

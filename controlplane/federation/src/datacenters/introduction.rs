@@ -11,12 +11,14 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use weft_agent_link::connection::{Connection, GREETING_MAX, Greeting, RequestError};
 use weft_calls::Call;
-use weft_model::datacenter::{Federation, OtherDatacenter};
+use weft_model::datacenter::{Federation, FederationOp, OtherDatacenter};
+use weft_model::replication::Origin;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, GoDuration, Timestamp};
 use weft_settings::join;
 
 use super::registry::Registry;
+use crate::duplicate;
 
 /// Exchanges the introductions of two datacenters.
 pub(super) const INTRODUCTION: Call<Introduction, Introduction> = Call::new("/weft/datacenter/introduction");
@@ -47,26 +49,35 @@ pub(super) struct Introduction {
     pub(super) primary_index: u64,
     /// The time by the server's clock.
     pub(super) at: Timestamp,
+    /// The number of deleted objects that have come back there.
+    #[serde(skip_serializing_if = "weft_model::is_default")]
+    pub(super) revived: usize,
 }
 
 impl Introduction {
     /// Checks the form of an introduction from a server of the datacenter `certified`.
     pub(super) fn check(&self, certified: &Datacenter) -> Result<(), String> {
-        let OtherDatacenter { name, cluster, servers, gateways, roots, primary, index: _ } = &self.datacenter;
+        let name = &self.datacenter.name;
         if name != certified {
             return Err(format!("a server of datacenter {certified} cannot speak for datacenter {name}"));
         }
-        let is_address = |address: &String| join::address(address).as_ref() == Ok(address);
-        let names = servers.iter().flat_map(|server| [server.name.as_str(), &server.id]);
-        let is_valid = !cluster.is_empty()
-            && !servers.is_empty()
-            && [servers.len(), gateways.len(), roots.len()].iter().all(|count| *count <= COUNT_MAX)
-            && names.chain([cluster.as_str(), primary.as_str()]).all(|name| name.len() <= LENGTH_MAX)
-            && servers.iter().map(|server| &server.address).chain(gateways).all(is_address);
-        match is_valid {
-            true => Ok(()),
-            false => Err(format!("datacenter {name} does not describe its cluster and its servers correctly")),
-        }
+        check_description(&self.datacenter)
+    }
+}
+
+/// Checks the form and the size of the description of a datacenter.
+pub(super) fn check_description(datacenter: &OtherDatacenter) -> Result<(), String> {
+    let OtherDatacenter { name, cluster, servers, gateways, roots, primary, index: _, rebuilt: _ } = datacenter;
+    let is_address = |address: &String| join::address(address).as_ref() == Ok(address);
+    let names = servers.iter().flat_map(|server| [server.name.as_str(), &server.id]);
+    let is_valid = !cluster.is_empty()
+        && !servers.is_empty()
+        && [servers.len(), gateways.len(), roots.len()].iter().all(|count| *count <= COUNT_MAX)
+        && names.chain([cluster.as_str(), primary.as_str()]).all(|name| name.len() <= LENGTH_MAX)
+        && servers.iter().map(|server| &server.address).chain(gateways).all(is_address);
+    match is_valid {
+        true => Ok(()),
+        false => Err(format!("datacenter {name} does not describe its cluster and its servers correctly")),
     }
 }
 
@@ -87,10 +98,14 @@ pub(super) fn judge(
     if here == there {
         return Err(format!("{there} is the name of this datacenter, and each datacenter needs its own"));
     }
-    if former.is_some_and(|former| former.cluster != other.datacenter.cluster) {
+    let is_rebuilt = |former: &OtherDatacenter| {
+        let is_member = place.is_some() && former.is_member();
+        other.datacenter.succeeds(former) && (!is_member || own.trust_domain == other.trust_domain)
+    };
+    if former.is_some_and(|former| former.cluster != other.datacenter.cluster && !is_rebuilt(former)) {
         return Err(format!(
-            "datacenter {there} is already known with another cluster: give the new one another name, or remove the old \
-             one with `weft datacenter forget {there}` in {here}"
+            "datacenter {there} is already known with another cluster: restore a snapshot of {there} in the new one, \
+             give the new one another name, or remove the old one with `weft datacenter forget {there}` in {here}"
         ));
     }
     let skew = own.at.since(other.at).max(other.at.since(own.at));
@@ -132,7 +147,8 @@ pub(super) fn judge(
     let is_same_federation = is_admitted && !own.trust_domain.is_empty() && own.trust_domain == other.trust_domain;
     match is_same_federation {
         true if own.epoch > other.epoch => Ok(None),
-        true if own.epoch < other.epoch && theirs != here => Ok(Some(adopted)),
+        // The snapshot of a rebuilt datacenter can be older than its promotion.
+        true if own.epoch < other.epoch && (theirs != here || own.datacenter.rebuilt.is_some()) => Ok(Some(adopted)),
         true => Err(format!(
             "datacenters {ours} and {theirs} were both promoted: run `weft datacenter promote --force` in the one that \
              stays the primary"
@@ -161,7 +177,14 @@ impl IntroductionGreeting {
             return Err(refused(format!("{} belongs to datacenter {name}, not to {expected}", connection.address)));
         }
         let own = self.registry.own().map_err(refused)?;
-        let other: Introduction = connection.ask(INTRODUCTION, &own, &Secret::default(), GREETING_MAX).await?;
+        let answer = connection.ask(INTRODUCTION, &own, &Secret::default(), GREETING_MAX).await;
+        if let Err(RequestError::Refused(_, why)) = &answer
+            && duplicate::gives_up(&self.registry.store.current(), Origin::Datacenter(name.clone()), why)
+        {
+            tracing::error!(datacenter = %name, "this cluster does not take the place of another one: {why}");
+            self.registry.propose(FederationOp::CancelRebuild).await.map_err(refused)?;
+        }
+        let other: Introduction = answer?;
         other.check(&name).map_err(refused)?;
         store(&self.registry, &other, self.expected.is_none()).await.map_err(refused)?;
         Ok(other)

@@ -55,6 +55,7 @@ struct Measured {
     answered: Option<(Timestamp, u64)>,
     /// The latest time at which the copy here is known to have had all of these rows.
     in_step_at: Option<Timestamp>,
+    revived: usize,
 }
 
 impl Link {
@@ -114,8 +115,18 @@ impl Link {
         let mut measured = self.measured.lock();
         // A slow answer says more about the load of the servers than about the distance, so the estimate grows slowly.
         let round_trip = measured.round_trip.map_or(took, |former| took.min(former + former / 8));
-        *measured = Measured { round_trip: Some(round_trip), answered: Some((at, other.primary_index)), in_step_at };
+        *measured = Measured {
+            round_trip: Some(round_trip),
+            answered: Some((at, other.primary_index)),
+            in_step_at,
+            revived: other.revived,
+        };
         Ok(())
+    }
+
+    /// The number of deleted objects that have come back in the datacenter.
+    pub(super) fn revived(&self) -> usize {
+        self.measured.lock().revived
     }
 
     pub(super) fn status(&self) -> DatacenterLink {

@@ -18,6 +18,8 @@ mod promotion;
 mod registry;
 mod rest;
 mod rollout;
+mod root_rollout;
+mod succession;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -98,6 +100,10 @@ impl Datacenters {
 
     pub fn registry(&self) -> &Registry {
         &self.0.parts.registry
+    }
+
+    pub(crate) fn rollouts(&self) -> Arc<dyn LocalRollouts> {
+        Arc::clone(&self.0.parts.rollouts)
     }
 
     /// The link to a datacenter of the registry.

@@ -7,9 +7,10 @@ use axum::body::Body;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::{Request, Response};
-use weft_api::host::{self, Change, DatacenterLink, VisibleEnforcement};
+use weft_api::host::{self, Change, ClusterError, DatacenterLink, VisibleEnforcement};
 use weft_model::datacenter::{Federation, FederationOp, JoinGrant};
 use weft_model::prepared_query::ServiceQuery;
+use weft_model::replication::{Feed, Origin};
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, ServiceName};
 use weft_settings::{JoinToken, join};
@@ -29,7 +30,23 @@ impl host::Datacenters for Datacenters {
     }
 
     fn problems(&self) -> Vec<String> {
-        self.0.problems.lock().iter().map(|(subject, why)| format!("{subject}: {why}")).collect()
+        let state = self.registry().store.current();
+        let mut all: Vec<_> = self.0.problems.lock().iter().map(|(subject, why)| format!("{subject}: {why}")).collect();
+        let has_revived = |name: &Datacenter| self.link(name).is_some_and(|link| link.revived() > 0);
+        if state.revived().len() > 0 || state.other_members().iter().any(has_revived) {
+            all.push("deleted tokens or rules have come back: see `weft operator revived`".to_owned());
+        }
+        if state.is_catching_up(weft_clock::now()) {
+            let names = state.awaited().map(|feed| match feed {
+                Feed::Primary(name) | Feed::Instances(Origin::Datacenter(name)) => name.to_string(),
+                Feed::Instances(Origin::Peer(name)) => format!("the peer {name}"),
+            });
+            let names = Vec::from_iter(names.collect::<BTreeSet<_>>()).join(", ");
+            all.push(format!(
+                "this rebuilt cluster configures no running proxy while it waits for {names}, for a minute at most"
+            ));
+        }
+        all
     }
 
     fn fail_over(&self, query: ServiceQuery, token: Secret) -> BoxFuture<'_, FailoverResult> {
@@ -61,25 +78,29 @@ impl host::Datacenters for Datacenters {
         .boxed()
     }
 
-    fn join_token(&self, secondary: Datacenter, ttl: Duration) -> BoxFuture<'_, Result<String, String>> {
-        self.create_token(secondary, ttl).boxed()
+    fn join_token(&self, secondary: Datacenter, ttl: Duration) -> BoxFuture<'_, Result<String, ClusterError>> {
+        async move {
+            self.check_invitation(&secondary).map_err(ClusterError::Refused)?;
+            self.create_token(secondary, ttl).await.map_err(ClusterError::Unavailable)
+        }
+        .boxed()
     }
 
-    fn become_secondary(&self) -> BoxFuture<'_, Result<(), String>> {
+    fn become_secondary(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
         self.follow_primary().boxed()
     }
 
-    fn check_join(&self) -> BoxFuture<'_, Result<(), String>> {
+    fn check_join(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
         std::future::ready(self.place_as_secondary(&self.registry().store.current()).map(drop)).boxed()
     }
 
-    fn promote(&self, is_forced: bool) -> BoxFuture<'_, Result<(), String>> {
+    fn promote(&self, is_forced: bool) -> BoxFuture<'_, Result<(), ClusterError>> {
         self.promote_this(is_forced).boxed()
     }
 }
 
 impl Datacenters {
-    async fn create_token(&self, secondary: Datacenter, ttl: Duration) -> Result<String, String> {
+    fn check_invitation(&self, secondary: &Datacenter) -> Result<(), String> {
         let registry = self.registry();
         let (state, own) = (registry.store.current(), registry.name());
         if !registry.tls.is_lasting {
@@ -89,19 +110,26 @@ impl Datacenters {
                     .to_owned(),
             );
         }
-        if secondary == *own {
+        if secondary == own {
             return Err(format!("{own} is the name of this datacenter, and each datacenter needs its own"));
         }
-        if registry.others().contains_key(&secondary) {
+        if registry.others().contains_key(secondary) {
             return Err(format!(
                 "datacenter {secondary} is already known: choose another name, or remove it first with `weft datacenter \
                  forget {secondary}`"
             ));
         }
+        match registry.configured_primary().filter(|_| state.place().is_none()) {
+            Some(primary) => Err(format!("the configuration names {primary} as the primary: create the token there")),
+            None => Ok(()),
+        }
+    }
+
+    async fn create_token(&self, secondary: Datacenter, ttl: Duration) -> Result<String, String> {
+        let registry = self.registry();
+        let (state, own) = (registry.store.current(), registry.name());
+        registry.own()?;
         if state.place().is_none() {
-            if let Some(primary) = registry.configured_primary() {
-                return Err(format!("the configuration names {primary} as the primary: create the token there"));
-            }
             let place = Federation { own: own.clone(), primary: own.clone(), ..Federation::default() };
             registry.set_place(&state, place).await?;
         }
@@ -114,27 +142,35 @@ impl Datacenters {
     }
 
     /// Makes this datacenter a secondary of the configured primary, although it has data of its own.
-    async fn follow_primary(&self) -> Result<(), String> {
+    async fn follow_primary(&self) -> Result<(), ClusterError> {
         let state = self.registry().store.current();
         let Some(place) = self.place_as_secondary(&state)? else { return Ok(()) };
-        self.registry().set_place(&state, place).await
+        self.registry().set_place(&state, place).await.map_err(ClusterError::Unavailable)
     }
 
     /// The place that this datacenter gets by joining the configured primary; `None` if it has joined already.
-    fn place_as_secondary(&self, state: &State) -> Result<Option<Federation>, String> {
+    fn place_as_secondary(&self, state: &State) -> Result<Option<Federation>, ClusterError> {
         let registry = self.registry();
-        let primary = registry.configured_primary().ok_or("set primary_datacenter to the name of the primary first")?;
+        let unset = || ClusterError::Refused("set primary_datacenter to the name of the primary first".to_owned());
+        let primary = registry.configured_primary().ok_or_else(unset)?;
         if state.place().is_some_and(|place| place.primary == *primary) {
             return Ok(None);
         }
-        if !is_independent(state) {
-            return Err("this datacenter already belongs to another federation".to_owned());
+        if let Some(place) = state.place().filter(|_| !is_independent(state)) {
+            return Err(ClusterError::Refused(format!(
+                "this datacenter already belongs to a federation with the primary {}: `weft datacenter promote` changes the \
+                 primary",
+                place.primary
+            )));
         }
         let link = self.link(primary).filter(|link| link.servers.is_connected());
-        link.ok_or_else(|| format!("no server of {primary} can be reached: see `weft datacenter list`"))?;
+        link.ok_or_else(|| {
+            ClusterError::Unavailable(format!("no server of {primary} can be reached: see `weft datacenter list`"))
+        })?;
         let theirs = registry.others().get(primary).map(|other| other.primary.clone()).unwrap_or_default();
         if !theirs.is_empty() && theirs != *primary {
-            return Err(format!("datacenter {primary} is a secondary itself: set primary_datacenter = \"{theirs}\""));
+            let why = format!("datacenter {primary} is a secondary itself: set primary_datacenter = \"{theirs}\"");
+            return Err(ClusterError::Refused(why));
         }
         Ok(Some(Federation { own: registry.name().clone(), primary: primary.clone(), ..Federation::default() }))
     }

@@ -9,12 +9,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::timeout;
+use weft_api::host::ClusterError;
 use weft_calls::Call;
 use weft_model::datacenter::Federation;
 use weft_model::replication::Feed;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, Topic};
-use weft_state::StateView;
 
 use super::Datacenters;
 use super::feeds::check_secondary;
@@ -28,31 +28,27 @@ const STEP_MAX: Duration = Duration::from_secs(5);
 
 impl Datacenters {
     /// Makes this datacenter the primary. In the primary, cancels a promotion that has not finished.
-    pub(super) async fn promote_this(&self, is_forced: bool) -> Result<(), String> {
+    pub(super) async fn promote_this(&self, is_forced: bool) -> Result<(), ClusterError> {
         let registry = self.registry();
-        registry.raft.read_index().await.map_err(|error| error.to_string())?;
+        registry.raft.read_index().await.map_err(|error| ClusterError::Unavailable(error.to_string()))?;
         let state = registry.store.current();
-        let place = state.place().ok_or("this datacenter belongs to no federation")?;
+        let place = state.check_promotion().map_err(ClusterError::Refused)?;
+        let store = async |next| registry.set_place(&state, next).await.map_err(ClusterError::Unavailable);
         let promoted =
             Federation { primary: place.own.clone(), epoch: place.epoch + 1, successor: None, ..place.clone() };
         if !place.is_secondary() {
             let next = if is_forced { promoted } else { Federation { successor: None, ..place.clone() } };
-            return if next == *place { Ok(()) } else { registry.set_place(&state, next).await };
-        }
-        let view = StateView::new(&state);
-        let domains = view.ca().zip(view.primary_roots());
-        if domains.is_none_or(|(ca, roots)| ca.value.trust_domain != roots.trust_domain) {
-            return Err(format!("this datacenter has no complete copy of {} yet", place.primary));
+            return if next == *place { Ok(()) } else { store(next).await };
         }
         if !is_forced && let Err(why) = self.take_over(&place.primary).await {
             drop(self.ask_for_handover(&place.primary, false).await);
-            return Err(format!(
+            return Err(ClusterError::Unavailable(format!(
                 "datacenter {} cannot hand over: {why}. If it is lost, promote with --force: its changes that were not \
                  copied yet are then missing",
                 place.primary
-            ));
+            )));
         }
-        registry.set_place(&state, promoted).await
+        store(promoted).await
     }
 
     async fn take_over(&self, primary: &Datacenter) -> Result<(), String> {

@@ -59,6 +59,9 @@ impl Registry {
         let state = self.store.current();
         let cluster = self.formation.status().cluster.filter(|_| state.level() >= DATACENTERS).ok_or(NOT_READY)?;
         let (view, place) = (StateView::new(&state), state.place());
+        if self.config.awaits_restore && place.is_none() && view.ca().is_none() {
+            return Err(format!("datacenter {} is empty, and waits for `weft snapshot restore`", self.name()));
+        }
         let primary = match (place, self.configured_primary()) {
             (Some(place), _) => place.primary.clone(),
             // The first leader is about to make this datacenter a secondary.
@@ -79,6 +82,7 @@ impl Registry {
             roots: self.tls.roots(),
             primary,
             index: state.index(),
+            rebuilt: state.rebuilt_at(),
         };
         let trust_domain = view.ca().map(|ca| ca.value.trust_domain.clone()).unwrap_or_default();
         Ok(Introduction {
@@ -88,6 +92,7 @@ impl Registry {
             epoch: place.map_or(0, |place| place.epoch),
             primary_index: state.primary_index(),
             at: weft_clock::now(),
+            revived: state.revived().len(),
         })
     }
 

@@ -12,9 +12,10 @@ use serde::{Deserialize, Serialize};
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 use weft_agent_link::message::TOKEN;
-use weft_calls::Call;
+use weft_calls::{AllServers, Call};
+use weft_model::Timestamp;
 use weft_model::acl::SecretHash;
-use weft_model::peering::{PeerCluster, Peering, PeeringOp, Side};
+use weft_model::peering::{PeerCluster, Peering, PeeringOp, Phase, Side};
 use weft_model::secret::Secret;
 use weft_state::{State, StateView, secret_hash};
 
@@ -31,6 +32,9 @@ pub(super) const EXCHANGE: Call<Exchange, PeerCluster> = Call::new("/weft/peerin
 /// The HTTP path of the stream, and the call that says that the dialer has deleted the peering. Both need the stream secret.
 pub(super) const STREAM: &str = "/weft/peering/stream";
 pub(super) const TERMINATE: Call<(), ()> = Call::new("/weft/peering/terminate");
+
+/// The header of a stream with the time at which the dialer's cluster was rebuilt, or 0.
+pub(super) const REBUILT: &str = "x-weft-rebuilt";
 
 /// The size limit of an [`Exchange`] in bytes.
 const EXCHANGE_MAX: usize = 4 << 20;
@@ -112,7 +116,11 @@ impl Peerings {
                 let body = Limited::new(body, EXCHANGE_MAX).collect().await.map_err(|error| error.to_string())?;
                 Ok(EXCHANGE.answer(&body.to_bytes(), |exchange| self.accept(peering, secret, exchange)).await?.into())
             }
-            STREAM => Ok(self.stream(Session::of(authenticate(&state, id, secret)?), body, remote)),
+            STREAM => {
+                let session = Session::of(authenticate(&state, id, secret)?);
+                self.refuse_copy(id, &head.headers).await?;
+                Ok(self.stream(session, body, remote))
+            }
             path if path == TERMINATE.name => {
                 let peering = authenticate(&state, id, secret)?;
                 self.propose(PeeringOp::Terminate { id, expected: peering.side.clone() }).await?;
@@ -127,9 +135,24 @@ impl Peerings {
         let Exchange { stream, cluster } = exchange;
         description::check(&cluster)?;
         let own = self.describe_acceptor(&StateView::new(&self.registry.store.current()), &peering.name)?;
-        self.propose(PeeringOp::Accept { id: peering.id, secret, stream, cluster: Arc::new(cluster) }).await?;
+        let cluster = Arc::new(PeerCluster { trusted_roots: None, ..cluster });
+        self.propose(PeeringOp::Accept { id: peering.id, secret, stream, cluster }).await?;
         tracing::info!(peer = peering.name, "a cluster peer has presented its token");
         Ok(own)
+    }
+
+    /// Refuses a rebuilt dialer while the stream of the former cluster works.
+    async fn refuse_copy(&self, id: Uuid, headers: &HeaderMap) -> Result<(), String> {
+        let rebuilt = headers.get(REBUILT).and_then(|value| value.to_str().ok()?.parse().ok());
+        let rebuilt = rebuilt.filter(|at| *at > 0).map(Timestamp);
+        if rebuilt.is_some() {
+            let streams = weft_api::v1::peering::streams(&AllServers::new(&self.registry.raft)).await;
+            if streams.get(&id).is_some_and(|stream| stream.working > 0 && stream.rebuilt < rebuilt) {
+                return Err(crate::duplicate::ORIGINAL_ANSWERS.to_owned());
+            }
+        }
+        self.streams.update(id, |status| status.rebuilt = rebuilt);
+        Ok(())
     }
 
     /// The response body of a stream. When one direction ends, the other one does too.
@@ -143,8 +166,15 @@ impl Peerings {
 
 /// The established peering with this ID and stream secret.
 fn authenticate(state: &State, id: Uuid, secret: SecretHash) -> Result<&Peering, Refusal> {
-    let Some(peering) = state.peering_by_id(id).filter(|peering| peering.peer().is_some()) else {
-        return Err(Refusal(StatusCode::GONE, "the other cluster has deleted the peering".to_owned()));
+    let found = state.peering_by_id(id);
+    let Some(peering) = found.filter(|peering| peering.peer().is_some()) else {
+        // This may be an empty cluster at the address of a lost one, whose snapshot has the peering.
+        if found.map_or_else(|| state.has_deleted_peering(id), |peering| peering.phase == Phase::Terminated) {
+            return Err(Refusal(StatusCode::GONE, "the other cluster has deleted the peering".to_owned()));
+        }
+        let why = "the other cluster does not know this peering: if that cluster is new, restore its snapshot there, or \
+                   establish the peering again with a new token";
+        return Err(why.to_owned().into());
     };
     match peering.side {
         Side::Acceptor { stream: Some(own), .. } if own == secret => Ok(peering),

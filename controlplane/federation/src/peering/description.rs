@@ -18,7 +18,8 @@ use crate::datacenters::host_and_port;
 const ROOTS_MAX: usize = 64;
 const ADDRESSES_MAX: usize = 256;
 
-/// The size limit of one root certificate in PEM, in bytes.
+/// The size limits of the ID of a root certificate, and of the certificate in PEM, in bytes.
+const ROOT_ID_MAX: usize = 128;
 const ROOT_SIZE_MAX: usize = 16 << 10;
 
 /// The size limit of the subjects of all roots, in bytes. Envoy lists the subjects of all importers in a TLS message that
@@ -75,6 +76,9 @@ pub(super) fn check(cluster: &PeerCluster) -> Result<(), String> {
     peering::check_name(&cluster.name_for_us).map_err(|why| fault("name for this cluster", why))?;
     if !(1..=ROOTS_MAX).contains(&cluster.roots.len()) {
         return Err(fault("trust bundle", format!("expected 1 to {ROOTS_MAX} roots, found {}", cluster.roots.len())));
+    }
+    if cluster.trusted_roots.iter().any(|ids| ids.len() > ROOTS_MAX || ids.iter().any(|id| id.len() > ROOT_ID_MAX)) {
+        return Err(fault("list of trusted roots", format!("expected at most {ROOTS_MAX} IDs")));
     }
     let mut subjects = 0;
     for root in &cluster.roots {

@@ -17,16 +17,18 @@ use weft_agent_link::message::TOKEN;
 use weft_api::host::PeeringRequest;
 use weft_backoff::Backoff;
 use weft_model::peering::{Dialer, PeerCluster, Peering, PeeringOp, Phase};
+use weft_model::replication::Origin;
 use weft_model::secret::Secret;
 use weft_model::{Timestamp, Topic};
 use weft_names::server_name;
 use weft_state::{StateView, secret_hash};
 
-use super::acceptor::{EXCHANGE, Exchange, STREAM, TERMINATE, credential};
+use super::acceptor::{EXCHANGE, Exchange, REBUILT, STREAM, TERMINATE, credential};
 use super::streams::Session;
 use super::token::PeeringToken;
 use super::{Peerings, addresses, description};
 use crate::datacenters::{LEADER_CHECK, RETRY_MIN};
+use crate::duplicate;
 
 /// The time limit for finding a server of the acceptor, and that for each of its answers.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -84,7 +86,13 @@ impl Peerings {
         let answer = dialed.connection.ask(EXCHANGE, &exchange, &credential, ANSWER_MAX).await;
         let cluster: PeerCluster = answer.map_err(|error| error.to_string())?;
         description::check(&cluster)?;
-        Ok(PeeringOp::Dial { id: Uuid::new_v4(), name, meta, dialer, cluster: Arc::new(cluster) })
+        Ok(PeeringOp::Dial {
+            id: Uuid::new_v4(),
+            name,
+            meta,
+            dialer,
+            cluster: Arc::new(PeerCluster { trusted_roots: None, ..cluster }),
+        })
     }
 
     async fn dial(&self, dialer: &Dialer, peer: &PeerCluster) -> Result<Dialed, String> {
@@ -158,6 +166,7 @@ impl Peerings {
     async fn open_stream(&self, peering: &Peering) -> Result<bool, String> {
         let (session, (dialed, credential)) = (Session::of(peering), self.redial(peering).await?);
         let request = Request::post(format!("https://server{STREAM}")).header(TOKEN, credential.reveal());
+        let request = request.header(REBUILT, self.registry.store.current().rebuilt_at().unwrap_or_default().0);
         let request = request.body(self.send(&session)).map_err(|error| error.to_string())?;
         let response = timeout(ANSWER_MAX, dialed.connection.send(request)).await;
         let response = response.map_err(|_| format!("no answer within {ANSWER_MAX:?}"))?;
@@ -169,7 +178,13 @@ impl Peerings {
                 self.propose(PeeringOp::Terminate { id: peering.id, expected: peering.side.clone() }).await?;
                 Ok(false)
             }
-            status => Err(timeout(ANSWER_MAX, refusal(response)).await.unwrap_or_else(|_| status.to_string())),
+            status => {
+                let why = timeout(ANSWER_MAX, refusal(response)).await.unwrap_or_else(|_| status.to_string());
+                if duplicate::gives_up(&self.registry.store.current(), Origin::Peer(peering.name.clone()), &why) {
+                    self.propose(PeeringOp::Terminate { id: peering.id, expected: peering.side.clone() }).await?;
+                }
+                Err(why)
+            }
         }
     }
 

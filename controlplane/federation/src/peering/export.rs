@@ -17,6 +17,7 @@ use weft_model::{CheckId, ServiceName};
 use weft_state::{Instance, State, StateView};
 
 use super::Peerings;
+use super::acknowledgement::TrustedRoots;
 use super::streams::Session;
 use crate::replication::{Export, InstanceExport, Selection, Update};
 
@@ -25,6 +26,7 @@ pub(super) struct PeerExport {
     peerings: Peerings,
     session: Session,
     instances: InstanceExport<Exported>,
+    trusted: TrustedRoots,
     sent: Option<Arc<PeerCluster>>,
     /// The log index of the last state in which a row had changed.
     changed_at: u64,
@@ -35,7 +37,9 @@ impl PeerExport {
         let exported =
             Exported { peer: session.name.clone(), mesh: Arc::clone(&peerings.mesh), gateways: Memo::with_room(1) };
         let instances = InstanceExport::new(exported);
-        Self { peerings: peerings.clone(), session: session.clone(), instances, sent: None, changed_at: 1 }
+        let (store, rollouts) = (Arc::clone(&peerings.registry.store), Arc::clone(&peerings.rollouts));
+        let trusted = TrustedRoots::watch(store, rollouts, session.name.clone());
+        Self { peerings: peerings.clone(), session: session.clone(), instances, trusted, sent: None, changed_at: 1 }
     }
 }
 
@@ -45,10 +49,12 @@ impl Export for PeerExport {
     fn update(&mut self, state: &Arc<State>) -> Result<Update, String> {
         let (view, name) = (StateView::new(state), &self.session.name);
         self.session.check(&view)?;
-        let cluster = Arc::new(match self.session.is_acceptor() {
+        let cluster = match self.session.is_acceptor() {
             true => self.peerings.describe_acceptor(&view, name)?,
             false => self.peerings.describe(&view, name)?,
-        });
+        };
+        let cluster =
+            Arc::new(PeerCluster { trusted_roots: Some(self.trusted.ids.borrow_and_update().clone()), ..cluster });
         let Update { mut changes, mut topics, .. } = self.instances.update(state)?;
         if self.sent.as_ref() != Some(&cluster) {
             changes.insert(0, Change::Set(Row::Peer(Arc::clone(&cluster))));
@@ -59,6 +65,12 @@ impl Export for PeerExport {
         }
         topics.extend(view.reads().topics);
         Ok(Update { changes, index: self.changed_at, topics })
+    }
+
+    async fn changed(&mut self) {
+        if self.trusted.ids.changed().await.is_err() {
+            std::future::pending().await
+        }
     }
 }
 

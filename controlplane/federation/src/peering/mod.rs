@@ -8,6 +8,7 @@
 //! The dialer verifies the acceptor by the CAs in the token, and the acceptor verifies the dialer by a secret.
 
 mod acceptor;
+mod acknowledgement;
 mod addresses;
 mod description;
 mod dialer;
@@ -30,7 +31,7 @@ use weft_model::peering::PeeringOp;
 use weft_model::secret::Secret;
 use weft_settings::Config;
 
-use crate::datacenters::Registry;
+use crate::datacenters::{Datacenters, LocalRollouts, Registry};
 pub use acceptor::MESSAGES;
 use streams::Streams;
 
@@ -39,6 +40,7 @@ use streams::Streams;
 pub struct Peerings {
     registry: Registry,
     mesh: Arc<Mesh>,
+    rollouts: Arc<dyn LocalRollouts>,
     /// The keys that seal stream secrets.
     seal_keys: Keyring,
     streams: Streams,
@@ -51,11 +53,12 @@ pub struct Peerings {
 }
 
 impl Peerings {
-    pub fn new(config: &Config, registry: Registry, mesh: Arc<Mesh>) -> Self {
+    pub fn new(config: &Config, datacenters: &Datacenters, mesh: Arc<Mesh>) -> Self {
         let (seal_keys, is_enabled) = (config.ca_seal_keys.clone(), config.has_peering);
         let allowed_networks = config.peer_networks.as_slice().into();
         Self {
-            registry,
+            registry: datacenters.registry().clone(),
+            rollouts: datacenters.rollouts(),
             mesh,
             seal_keys,
             streams: Streams::default(),

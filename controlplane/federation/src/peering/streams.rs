@@ -16,7 +16,7 @@ use weft_calls::Handlers;
 use weft_clock::now;
 use weft_model::Topic;
 use weft_model::peering::{Peering, Side};
-use weft_model::replication::{Change, Feed, Origin};
+use weft_model::replication::{Change, Feed, Origin, Row};
 use weft_state::{State, StateView};
 
 use super::Peerings;
@@ -68,7 +68,7 @@ pub(super) struct Streams {
 }
 
 impl Streams {
-    fn update(&self, id: Uuid, change: impl FnOnce(&mut StreamStatus)) {
+    pub(super) fn update(&self, id: Uuid, change: impl FnOnce(&mut StreamStatus)) {
         change(self.statuses.lock().entry(id).or_default());
     }
 
@@ -140,11 +140,16 @@ impl Drop for Working<'_> {
 struct PeerAdmission<'a> {
     quota: Quota,
     guard: &'a AddressGuard,
+    working: &'a Working<'a>,
 }
 
 impl Admission for PeerAdmission<'_> {
     async fn admit(&mut self, change: &mut Change) -> Result<(), String> {
         self.quota.admit(change)?;
+        if let Change::Set(Row::Peer(cluster)) = change {
+            let trusted = Arc::make_mut(cluster).trusted_roots.take();
+            self.working.streams.update(self.working.session.id, |status| status.trusted_roots = trusted);
+        }
         self.guard.mark(change).await
     }
 }
@@ -175,7 +180,7 @@ impl Peerings {
             }
         };
         let guard = AddressGuard::new(&session.name, &self.allowed_networks, server);
-        let admission = PeerAdmission { quota: Quota::default(), guard: &guard };
+        let admission = PeerAdmission { quota: Quota::default(), guard: &guard, working: &working };
         let copying = replication::receive(store, feed, body, admission, || working.caught_up());
         tokio::select! {
             // Nothing of a former peer may be stored under a name that another one has got.

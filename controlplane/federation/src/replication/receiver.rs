@@ -74,6 +74,9 @@ async fn copy(
                     (after, _) = store.propose(op.into()).await.map_err(|error| error.to_string())?;
                 }
             }
+            if matches!(feed, Feed::Instances(_)) && state.awaited().any(|awaited| awaited == feed) {
+                store.propose(FederationOp::CaughtUp(feed.clone()).into()).await.map_err(|error| error.to_string())?;
+            }
             written_at = Some(after);
         }
         caught_up();

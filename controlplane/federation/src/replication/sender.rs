@@ -25,6 +25,11 @@ pub(crate) trait Export: Send + 'static {
     /// # Errors
     /// The receiver may not have the rows any more. The text is sent to it.
     fn update(&mut self, state: &Arc<State>) -> Result<Update, String>;
+
+    /// Completes when the rows have changed for a reason outside the state.
+    fn changed(&mut self) -> impl Future<Output = ()> + Send {
+        std::future::pending()
+    }
 }
 
 /// What has changed among the rows of a stream.
@@ -95,6 +100,7 @@ impl<E: Export> Sender<E> {
             } else if !self.is_outdated {
                 tokio::select! {
                     _ = self.subscription.changed() => {}
+                    () = self.export.changed() => {}
                     () = sleep_until(self.next_beat) => continue,
                     () = self.store.waits_ended() => return Err(SHUTTING_DOWN.to_owned()),
                 }

@@ -1,8 +1,8 @@
-//! Activates a staged root when every registered proxy of every server and of every secondary datacenter trusts it, so
-//! that no proxy meets a leaf of a root that it does not know.
+//! Activates a staged root when every registered proxy of every server, secondary datacenter and cluster peer trusts it,
+//! so that no proxy meets a leaf of a root that it does not know.
 //!
 //! A proxy that is not connected stops counting after `LeafCertTTL`: its leaf has expired by then, and it gets the new root
-//! with its next leaf.
+//! with its next leaf. A datacenter or a peer that is not connected always counts, because it renews its own leaves.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use weft_api::host::{AuthorityError, Change, RootDistribution, UnconfirmedReason};
-use weft_ca::{CaError, config, intermediate, rotation};
+use weft_ca::{CaError, config, rotation, succession};
 use weft_clock::now;
 use weft_model::ca::CaState;
 use weft_model::catalog::Indexed;
@@ -21,15 +21,14 @@ use weft_raft::Raft;
 use super::root_rotation::refused;
 use super::{LocalAuthority, current_ca};
 
-/// How long one attempt to activate a root waits for the proxies. After a promotion, the root is activated after this
-/// time in any case: the other datacenters get no intermediates until then, and the former primary may never answer.
+/// How long one attempt to activate a root waits for the proxies.
 pub(super) const ATTEMPT: Duration = Duration::from_secs(5);
 
 /// The pause between two attempts, and between two warnings about a root.
 const PAUSE: Duration = Duration::from_secs(1);
 const WARN_EVERY: Duration = Duration::from_secs(600);
 
-const ABSENT_TOO_LONG: &str = "some proxies or datacenters have not acknowledged it within LeafCertTTL";
+const ABSENT_TOO_LONG: &str = "some proxies have not acknowledged it within LeafCertTTL";
 
 /// The number of unconfirmed proxies that a line of the log names.
 const LOGGED_MAX: usize = 20;
@@ -96,7 +95,7 @@ impl LocalAuthority {
             Err(error) => tracing::warn!(%error, "cannot activate the new CA root"),
             Ok(Some(distribution)) if rotation::staged(&ca).is_some() => tracing::warn!(
                 proxies = ?names(&distribution),
-                datacenters = ?distribution.datacenters,
+                clusters = ?distribution.clusters,
                 "the new CA root does not sign until these trust it: see \"weft connect ca rotation\""
             ),
             // The renewal from Vault logs its own failures.
@@ -123,7 +122,7 @@ impl LocalAuthority {
                 None => Vec::new(),
             }
         };
-        let (proxies, datacenters) = tokio::join!(self.rollouts.of_change(change, max_wait), elsewhere);
+        let (proxies, clusters) = tokio::join!(self.rollouts.of_change(change, max_wait), elsewhere);
         let mut seen = self.first_seen.0.lock();
         let lacking = proxies.open.iter().filter(|open| is_connected(open.standing));
         let lacking = lacking.map(|open| (open.node.clone(), open.proxy.clone())).collect();
@@ -133,7 +132,7 @@ impl LocalAuthority {
         seen.lacking = lacking;
         let absent_count_until = seen.lacking_at.plus(leaf_life);
         let (root_id, index) = (root.id.clone(), ca.modify_index);
-        Ok(Some(RootDistribution { root_id, index, proxies, datacenters, absent_count_until }))
+        Ok(Some(RootDistribution { root_id, index, proxies, clusters, absent_count_until }))
     }
 
     /// Makes one attempt to activate the staged root. Returns who trusted it; `None` if no root was staged.
@@ -142,7 +141,7 @@ impl LocalAuthority {
         let Some(distribution) = self.distribution(max_wait).await? else { return Ok(None) };
         let waited = now().since(self.first_seen.0.lock().at);
         let is_overdue = self.rotation_wait_max.is_some_and(|limit| waited >= limit);
-        let verdict = judge(&current_ca(&self.store)?.value, &distribution, now(), waited, is_overdue);
+        let verdict = judge(&current_ca(&self.store)?.value, &distribution, now(), is_overdue);
         self.activate(&distribution, verdict.map_err(|error| refused(&error))?).await?;
         Ok(Some(distribution))
     }
@@ -171,7 +170,7 @@ impl LocalAuthority {
                 index,
                 why,
                 proxies = ?names(distribution),
-                datacenters = ?distribution.datacenters,
+                clusters = ?distribution.clusters,
                 "a new CA root is active although not all proxies have acknowledged it"
             ),
             (Some(index), Verdict::Proven | Verdict::Wait) => tracing::info!(index, "a new CA root is active"),
@@ -180,26 +179,23 @@ impl LocalAuthority {
     }
 }
 
-/// Decides about a root that was staged `waited` ago. `is_overdue`: the configured limit of the wait has passed.
-fn judge(
-    ca: &CaState,
-    distribution: &RootDistribution,
-    now: Timestamp,
-    waited: Duration,
-    is_overdue: bool,
-) -> Result<Verdict, CaError> {
+/// Decides about the staged root. `is_overdue`: the configured limit of the wait has passed.
+fn judge(ca: &CaState, distribution: &RootDistribution, now: Timestamp, is_overdue: bool) -> Result<Verdict, CaError> {
     let unconfirmed = &distribution.proxies.open;
     let active = ca.active_root().ok_or(CaError::NoActiveRoot)?;
-    Ok(if unconfirmed.is_empty() && distribution.datacenters.is_empty() {
+    let only_absent_proxies = !unconfirmed.iter().any(|one| is_connected(one.standing))
+        && distribution.clusters.iter().all(|one| one.connected);
+    // No operator has asked for the root that follows a promotion, so no setting lets it stop calls.
+    let would_stop_calls =
+        succession::lacks_root_key(ca) && !rotation::staged(ca).is_some_and(succession::is_cross_signed);
+    Ok(if unconfirmed.is_empty() && distribution.clusters.is_empty() {
         Verdict::Proven
-    } else if now >= distribution.absent_count_until && !unconfirmed.iter().any(|one| is_connected(one.standing)) {
+    } else if now >= distribution.absent_count_until && only_absent_proxies {
         Verdict::Unproven(ABSENT_TOO_LONG)
-    } else if is_overdue {
+    } else if is_overdue && !would_stop_calls {
         Verdict::Unproven("connect.ca_rotation_wait_max has passed")
-    } else if intermediate::of_root(active).is_some() && waited >= ATTEMPT {
-        Verdict::Unproven("this datacenter was promoted, and needs a root of its own")
-    } else if active.not_after.since(now) < rotation::retention(ca)? {
-        Verdict::Unproven("the old root expires within twice LeafCertTTL")
+    } else if succession::signs_until(active).since(now) < rotation::retention(ca)? {
+        Verdict::Unproven("the certificate that signs expires within twice LeafCertTTL")
     } else {
         Verdict::Wait
     })
@@ -216,7 +212,7 @@ fn names(distribution: &RootDistribution) -> Vec<String> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use weft_api::host::{Enforcement, UnconfirmedProxy};
+    use weft_api::host::{Enforcement, OpenCluster, UnconfirmedProxy};
     use weft_ca::CaKey;
     use weft_ca::rotation::PlanInputs;
     use weft_names::TrustDomain;
@@ -230,7 +226,7 @@ mod tests {
         let (start, domain) = (now(), TrustDomain::of_cluster("30976b10-1e07-f80a-d0c2-d985611970e8").unwrap());
         let inputs = PlanInputs::new(start);
         let ca = rotation::bootstrap(&domain, &config::default_config(), &inputs, &mut CaKey::generate).unwrap();
-        let verdict = |standing: Option<UnconfirmedReason>, datacenter: Option<&str>, hours: u32, is_overdue| {
+        let verdict = |standing: Option<UnconfirmedReason>, datacenter: Option<bool>, hours: u32, is_overdue| {
             let open = standing.map(|standing| UnconfirmedProxy {
                 node: "n1".into(),
                 proxy: "web".into(),
@@ -242,10 +238,12 @@ mod tests {
                 root_id: String::new(),
                 index: 1,
                 proxies: Enforcement { open: open.into_iter().collect(), ..Enforcement::default() },
-                datacenters: datacenter.into_iter().map(Into::into).collect(),
+                clusters: Vec::from_iter(
+                    datacenter.map(|connected| OpenCluster { connected, ..OpenCluster::default() }),
+                ),
                 absent_count_until: start.plus(HOUR * 72),
             };
-            judge(&ca, &distribution, start.plus(HOUR * hours), HOUR * hours, is_overdue).unwrap()
+            judge(&ca, &distribution, start.plus(HOUR * hours), is_overdue).unwrap()
         };
         assert_eq!(verdict(None, None, 0, false), Verdict::Proven);
         for (standing, datacenter, later) in [
@@ -253,7 +251,8 @@ mod tests {
             (Some(UnconfirmedReason::Refused), None, Verdict::Wait),
             (Some(UnconfirmedReason::Away), None, Verdict::Unproven(ABSENT_TOO_LONG)),
             (Some(UnconfirmedReason::Unreported), None, Verdict::Unproven(ABSENT_TOO_LONG)),
-            (None, Some("dc2"), Verdict::Unproven(ABSENT_TOO_LONG)),
+            (None, Some(true), Verdict::Unproven(ABSENT_TOO_LONG)),
+            (None, Some(false), Verdict::Wait),
         ] {
             assert_eq!(verdict(standing, datacenter, 71, false), Verdict::Wait, "{standing:?}");
             assert_eq!(verdict(standing, datacenter, 72, false), later, "{standing:?}");

@@ -35,7 +35,9 @@ pub(super) async fn due(
         if let Some(ca) = StateView::new(&leaves.store.current()).ca()
             && let Some(active) = ca.value.active_root()
         {
-            schedule.note_active_root(&active.id, now(), leaves.jitter());
+            // Calls fail with a leaf whose root is not trusted, as after the datacenter has joined a federation.
+            let is_trusted = ca.value.roots.iter().any(|root| root.id == schedule.root_id());
+            schedule.note_active_root(&active.id, now(), if is_trusted { leaves.jitter() } else { Duration::ZERO });
         }
         if schedule.is_due(now()) {
             return Some(leaves);

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use weft_api::host::{Authority, AuthorityError, Authorship, IssuedLeaf, RootChange, RootDistribution};
+use weft_api::host::{Authority, AuthorityError, Authorship, IssuedLeaf, OpenCluster, RootChange, RootDistribution};
 use weft_ca::seal::Keyring;
 use weft_ca::seal::state::{Condition, condition};
 use weft_model::ca::{CaConfig, CaState};
@@ -45,10 +45,10 @@ pub use sealing::log_key_encryption;
 
 use crate::rollout::Rollouts;
 
-/// The secondary datacenters, whose proxies must trust a new root too.
+/// The secondary datacenters and the cluster peers, whose proxies must trust a new root too.
 pub trait Secondaries: Send + Sync {
-    /// Waits a few seconds for their proxies, and returns the datacenters that have not confirmed the root.
-    fn distribute_root<'a>(&'a self, root_id: &'a str) -> BoxFuture<'a, Vec<Datacenter>>;
+    /// Waits a few seconds for their proxies, and returns the clusters that have not confirmed the root.
+    fn distribute_root<'a>(&'a self, root_id: &'a str) -> BoxFuture<'a, Vec<OpenCluster>>;
 }
 
 /// The mesh's certificate authority. Cheap to clone.

@@ -45,7 +45,8 @@ pub(crate) fn touched_by(state: &State, change: Change) -> impl Fn(&Topic) -> bo
     let known: Option<BTreeSet<Topic>> = change.revision(state).map(|one| one.subjects().flat_map(topics).collect());
     move |topic| match &known {
         Some(known) => known.contains(topic),
-        None => is_policy(topic) && state.touched_at(topic) >= change.since,
+        // A peer waits until the proxies here have its roots.
+        None => (is_policy(topic) || *topic == Topic::Peerings) && state.touched_at(topic) >= change.since,
     }
 }
 

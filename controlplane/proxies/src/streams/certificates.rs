@@ -48,6 +48,9 @@ impl CertificateService for Issuer {
         let IssueRequest { proxy_id, node_name, .. } = request.get_ref();
         let (proxy, service) = Authenticator(self.shared.clone()).authenticate(&request, proxy_id, node_name)?;
         let (shared, request) = (Arc::clone(&self.shared), request.into_inner());
+        if !request.current.is_empty() && shared.lags_behind_proxies() {
+            return Err(Status::unavailable("the cluster is being rebuilt, and the proxy keeps its certificate"));
+        }
         if !self.quota.lock().take(&proxy, Instant::now()) {
             return Err(Status::resource_exhausted("this proxy has requested too many certificates; try again later"));
         }

@@ -30,7 +30,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tonic::Extensions;
 use weft_api::OnBehalf;
 use weft_api::access::{AccessControl, UnknownToken};
@@ -70,6 +70,9 @@ pub const OWN_PROXY_FORM: &str = "own-proxy";
 /// How long a new xDS stream waits for a current state. After this time, a proxy without resources gets the newest
 /// state of this server, so that proxies start without a leader too. Any other proxy keeps its resources.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
+
+/// How often a stream checks whether a rebuilt cluster has caught up.
+const REBUILD_CHECK: Duration = Duration::from_millis(100);
 
 /// The source of the resources on all ADS streams.
 pub struct Proxies {
@@ -159,6 +162,9 @@ impl ResourceSource for Proxies {
             shared.wait_current(&opening).await?;
         }
         let service = shared.admit(&shared.store.current(), &token, &proxy)?;
+        while opening.resumes && shared.lags_behind_proxies() {
+            sleep(REBUILD_CHECK).await;
+        }
         if proxy.node == shared.node {
             // The proxy is about to open its listeners: probe it soon, so that its check turns passing.
             (shared.probe_sidecars)();
@@ -190,6 +196,12 @@ impl Admission for Shared {
 }
 
 impl Shared {
+    /// Whether the cluster is being rebuilt, so that running proxies may have later roots and endpoints than the state.
+    fn lags_behind_proxies(&self) -> bool {
+        let state = self.store.current();
+        StateView::new(&state).ca().is_none() || state.is_catching_up(weft_clock::now())
+    }
+
     /// Waits until this server's state is current, for at most [`CATCH_UP_MAX`].
     async fn wait_current(&self, opening: &Opening) -> Result<(), StreamRefused> {
         if mutant::active(Mutant::UnconfirmedStream) {

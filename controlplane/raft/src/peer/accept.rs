@@ -126,19 +126,21 @@ async fn accept_tls(
     tls: &Tls,
     log_throttle: &LogThrottle,
 ) -> Option<TlsStream<TcpStream>> {
-    match timeout(HANDSHAKE_MAX, handshake(socket, tls)).await {
+    let mut protocol = Vec::new();
+    match timeout(HANDSHAKE_MAX, handshake(socket, tls, &mut protocol)).await {
         Ok(Ok(stream)) => return Some(stream),
         // A port probe ends its connection in the same way, so this error is not worth a warning.
         Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
             tracing::debug!(%remote, "a connection ended during the handshake");
         }
-        Ok(Err(error)) => log_throttle.warn(remote.ip(), explain(&error).message()),
+        Ok(Err(error)) => log_throttle.warn(remote.ip(), explain(&error, &protocol).message()),
         Err(_) => log_throttle.warn(remote.ip(), "the TLS handshake timed out"),
     }
     None
 }
 
-async fn handshake(socket: TcpStream, tls: &Tls) -> io::Result<TlsStream<TcpStream>> {
+/// `protocol` gets the ALPN protocol of the connection, also if the handshake fails.
+async fn handshake(socket: TcpStream, tls: &Tls, protocol: &mut Vec<u8>) -> io::Result<TlsStream<TcpStream>> {
     socket.set_nodelay(true)?;
     let start = LazyConfigAcceptor::new(Acceptor::default(), socket).await?;
     let wants = |protocol| start.client_hello().alpn().is_some_and(|mut wanted| wanted.any(|one| one == protocol));
@@ -148,6 +150,7 @@ async fn handshake(socket: TcpStream, tls: &Tls) -> io::Result<TlsStream<TcpStre
         () if wants(ALPN_TOKEN) => &tls.tokens,
         () => &tls.server,
     };
+    *protocol = config.alpn_protocols.concat();
     let mut stream = start.into_stream(Arc::clone(config)).await?;
     stream.write_all(GREETING).await?;
     stream.flush().await?;

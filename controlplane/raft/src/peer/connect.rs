@@ -60,7 +60,7 @@ pub async fn connect_stream(address: &str, tls: &Tls) -> Result<TlsStream<TcpStr
     socket.set_nodelay(true).map_err(|error| unreachable(address, &error.to_string()))?;
     match timeout(HANDSHAKE_MAX, handshake(socket, tls)).await {
         Ok(Ok(stream)) => Ok(stream),
-        Ok(Err(error)) => Err(handshake_failed(address, &explain(&error))),
+        Ok(Err(error)) => Err(handshake_failed(address, &explain(&error, &tls.client.alpn_protocols.concat()))),
         Err(_) => Err(unreachable(address, "the TLS handshake timed out")),
     }
 }

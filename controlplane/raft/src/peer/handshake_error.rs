@@ -7,6 +7,8 @@ use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error};
 
+use super::{ALPN_DATACENTER, ALPN_TOKEN};
+
 /// Why a TLS handshake failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum HandshakeError {
@@ -24,23 +26,31 @@ impl HandshakeError {
     }
 }
 
-pub(super) fn explain(error: &io::Error) -> HandshakeError {
+/// Explains the failure of a handshake whose caller has asked for this ALPN protocol.
+pub(super) fn explain(error: &io::Error, protocol: &[u8]) -> HandshakeError {
     let Some(cause) = error.get_ref().and_then(|cause| cause.downcast_ref::<Error>()) else {
         return HandshakeError::Other(match error.kind() {
             io::ErrorKind::UnexpectedEof => "the other end closed the connection during the handshake".to_owned(),
             _ => error.to_string(),
         });
     };
-    distrust(cause).map_or_else(|| HandshakeError::Other(broken(cause)), HandshakeError::Untrusted)
+    let remedy = if [ALPN_DATACENTER, ALPN_TOKEN].contains(&protocol) { OTHER_CLUSTER } else { OTHER_SECRET };
+    distrust(cause, remedy).map_or_else(|| HandshakeError::Other(broken(cause)), HandshakeError::Untrusted)
 }
 
 /// Why two agents of one cluster do not trust each other's CA.
 const OTHER_SECRET: &str = "the join secret (encrypt) or the CA of ca_file differs between the two; a server that was \
                             started alone and without either accepts no other agent";
 
-fn distrust(cause: &Error) -> Option<String> {
+/// Why the servers of two clusters do not trust each other's CA. Their join secrets may differ.
+const OTHER_CLUSTER: &str = "one cluster does not know the CA of the other one. If a join secret or CA was changed while \
+                             the two were apart, put the former one first in its file again until `weft operator \
+                             join-secret` reports nobody away. If a cluster was rebuilt, restore its snapshot. Otherwise \
+                             join or peer with a new token";
+
+fn distrust(cause: &Error, remedy: &str) -> Option<String> {
     if let Error::InvalidCertificate(fault) = cause {
-        return Some(certificate(fault));
+        return Some(certificate(fault, remedy));
     }
     if let Error::NoCertificatesPresented = cause {
         return Some("the other end sent no certificate: it is neither a server nor a client agent".to_owned());
@@ -48,7 +58,7 @@ fn distrust(cause: &Error) -> Option<String> {
     let Error::AlertReceived(alert) = cause else { return None };
     let text = match *alert {
         AlertDescription::UnknownCA | AlertDescription::DecryptError => {
-            return Some(format!("the other end does not trust the CA of this server's certificate: {OTHER_SECRET}"));
+            return Some(format!("the other end does not trust the CA of this server's certificate: {remedy}"));
         }
         AlertDescription::CertificateExpired => {
             "the other end refused this server's certificate as expired or not valid yet: set the clocks, or renew \
@@ -68,10 +78,10 @@ fn distrust(cause: &Error) -> Option<String> {
     Some(text.to_owned())
 }
 
-fn certificate(fault: &CertificateError) -> String {
+fn certificate(fault: &CertificateError, remedy: &str) -> String {
     match fault {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            format!("the other end's certificate was issued by another CA: {OTHER_SECRET}")
+            format!("the other end's certificate was issued by another CA: {remedy}")
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
             "the other end's certificate is expired: renew it, or set the clocks".to_owned()

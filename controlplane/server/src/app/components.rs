@@ -8,13 +8,12 @@ use futures::future::BoxFuture;
 use tonic::service::Routes;
 use weft_access::Acl;
 use weft_api::Host;
-use weft_api::host::{Change, Enforcement, ServerParts};
+use weft_api::host::{Change, Enforcement, OpenCluster, ServerParts};
 use weft_calls::{AllServers, Handlers};
 use weft_federation::datacenters::{self, Datacenters, LocalRollouts, Registry, WeakDatacenters};
 use weft_federation::peering::Peerings;
 use weft_membership::agent_tls::DatacenterTls;
 use weft_mesh::Mesh;
-use weft_model::Datacenter;
 use weft_proxies::authority::{LocalAuthority, Secondaries};
 use weft_proxies::rate_limits;
 use weft_proxies::rollout::Rollouts;
@@ -67,7 +66,7 @@ impl Components {
         let all = AllServers::new(&raft);
         let rollouts = Rollouts::new(all.clone(), Arc::clone(&store), Arc::clone(&mesh));
         let datacenters = datacenters(config, cluster, member.to_datacenters.clone(), &acl, &mesh, rollouts.clone());
-        let peerings = Peerings::new(config, datacenters.registry().clone(), Arc::clone(&mesh));
+        let peerings = Peerings::new(config, &datacenters, Arc::clone(&mesh));
         let names = dns::handler(config.dns.clone(), Arc::clone(&store), Arc::clone(&raft), acl.clone())
             .with_datacenters(Arc::new(datacenters.clone()));
         let (common, runner) = Common::new(config, &node, &store, &acl, names, listeners, log);
@@ -174,7 +173,7 @@ impl LocalRollouts for RolloutsHere {
 struct SecondariesThere(WeakDatacenters);
 
 impl Secondaries for SecondariesThere {
-    fn distribute_root<'a>(&'a self, root_id: &'a str) -> BoxFuture<'a, Vec<Datacenter>> {
+    fn distribute_root<'a>(&'a self, root_id: &'a str) -> BoxFuture<'a, Vec<OpenCluster>> {
         Box::pin(async move {
             match self.0.upgrade() {
                 Some(datacenters) => datacenters.distribute_root(root_id).await,

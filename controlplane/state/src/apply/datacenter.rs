@@ -28,6 +28,9 @@ impl Txn {
             }
             FederationOp::Replicate(replication) => self.replicate(replication)?,
             FederationOp::Peering(op) => self.peering(op)?,
+            FederationOp::CaughtUp(feed) => self.stop_awaiting(feed),
+            FederationOp::CancelRebuild => self.state.recovery.rebuilt = None,
+            FederationOp::KeepRevived => self.state.recovery.revived.clear(),
         }
         Ok(Reply::Done)
     }
@@ -58,11 +61,13 @@ impl Txn {
     fn datacenter_set(&mut self, other: &OtherDatacenter) -> Result<(), ApplyError> {
         let known = &self.state.federation.datacenters;
         match known.get(&other.name) {
-            Some(former) if former.cluster != other.cluster => Err(ApplyError::Refused(format!(
-                "datacenter {0} is already known with another cluster: give the new one another name, or remove the old \
+            Some(former) if former.cluster != other.cluster && !other.succeeds(former) => {
+                Err(ApplyError::Refused(format!(
+                    "datacenter {0} is already known with another cluster: give the new one another name, or remove the old \
                  one with `weft datacenter forget {0}`",
-                other.name
-            ))),
+                    other.name
+                )))
+            }
             None if known.len() >= OTHERS_MAX => {
                 Err(ApplyError::Refused(format!("there are {OTHERS_MAX} other datacenters already")))
             }
@@ -76,6 +81,10 @@ impl Txn {
     /// Stores a datacenter, unless the state has this or a newer description of the same cluster.
     pub(super) fn put_datacenter(&mut self, other: &OtherDatacenter) {
         let known = &mut self.state.federation.datacenters;
+        if known.get(&other.name).is_some_and(|former| other.succeeds(former)) {
+            // The cursor is an index in the log of the lost cluster.
+            self.state.federation.cursors.remove(&Feed::Primary(other.name.clone()));
+        }
         if known.get(&other.name).is_none_or(|former| former.cluster != other.cluster || other.replaces(former)) {
             Arc::make_mut(known).insert(other.name.clone(), other.clone());
             self.touch(Topic::Datacenters);
@@ -86,10 +95,18 @@ impl Txn {
         if self.state.federation.datacenters.contains_key(name) {
             Arc::make_mut(&mut self.state.federation.datacenters).remove(name);
             self.state.federation.cursors.remove(&Feed::Primary(name.clone()));
+            self.stop_awaiting(&Feed::Primary(name.clone()));
             self.retain_grants(|grant| grant.used_by.is_none() || grant.datacenter != *name);
             self.remove_imported(&Origin::Datacenter(name.clone()));
             self.touch(Topic::Datacenters);
         }
+    }
+
+    /// A secondary that has the rows of its primary does not wait for those of other datacenters.
+    pub(super) fn stop_awaiting(&mut self, feed: &Feed) {
+        let is_copy = self.state.place().is_some_and(|place| *feed == Feed::Primary(place.primary.clone()));
+        let is_open = |other: &&Feed| *other != feed && !(is_copy && matches!(other, Feed::Primary(_)));
+        self.state.recovery.awaited = self.state.awaited().filter(is_open).cloned().collect();
     }
 
     fn federation_set(&mut self, federation: &Federation, expected: Option<&Federation>) -> Result<(), ApplyError> {

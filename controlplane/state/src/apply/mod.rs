@@ -17,6 +17,7 @@ mod jwt_keys;
 mod kv;
 mod peering;
 mod prepared_query;
+mod rebuild;
 mod replication;
 mod restore;
 mod retire;
@@ -32,6 +33,7 @@ use weft_model::feature::REVOCATIONS;
 use weft_model::names::WILDCARD;
 use weft_model::{ApplyError, Command, Envelope, Reply, Timestamp, Topic};
 
+use crate::recovery::Revives;
 use crate::state::State;
 use crate::waiters::Changes;
 
@@ -52,7 +54,8 @@ pub fn apply(state: &State, index: u64, envelope: &Envelope) -> Applied {
     {
         return Applied { state: State { index, ..state.clone() }, reply, changed: Changes::default() };
     }
-    let mut txn = Txn { state: state.clone(), index, at: envelope.at, touched: BTreeSet::new() };
+    let mut txn =
+        Txn { state: state.clone(), index, at: envelope.at, touched: BTreeSet::new(), revives: Revives::None };
     let mut reply = txn.run(&envelope.command);
     if reply.is_ok() && state.lacks_proof(envelope, &txn.state, &txn.touched) {
         reply = Err(ApplyError::Unproven);
@@ -80,6 +83,7 @@ pub fn apply(state: &State, index: u64, envelope: &Envelope) -> Applied {
         }
     }
     after.record_revocations(state);
+    after.record_deletions(state, txn.revives, envelope.at);
     after.record_revision(state, envelope, &changed);
     after.requests.remember(envelope, index, reply.clone());
     Applied { state: after, reply, changed }
@@ -91,6 +95,7 @@ struct Txn {
     index: u64,
     at: Timestamp,
     touched: BTreeSet<Topic>,
+    revives: Revives,
 }
 
 impl Txn {

@@ -131,7 +131,9 @@ impl Txn {
     }
 
     fn remove_peering(&mut self, name: &str) {
-        self.state.federation.peerings.remove(name);
+        if let Some(removed) = self.state.federation.peerings.remove(name) {
+            self.state.record_deleted_peering(removed.value.id);
+        }
         self.touch(Topic::Peerings);
     }
 }

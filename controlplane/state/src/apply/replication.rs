@@ -12,6 +12,7 @@ use weft_model::{ApplyError, Datacenter, Topic};
 
 use super::Txn;
 use crate::federation::ImportedKey;
+use crate::recovery::Revives;
 
 impl Txn {
     pub(super) fn replicate(&mut self, replication: &Replication) -> Result<(), ApplyError> {
@@ -23,10 +24,18 @@ impl Txn {
         // Mutant M22, a deliberate bug for tests: the rows of every eighth command are lost, and its cursor is written.
         let is_lost =
             mutant::active(Mutant::CursorWithoutRows) && cursor.source_index > 0 && self.index.is_multiple_of(8);
+        // A rebuilt secondary has only an old copy, and no rows of its own.
+        let has_old_copy = self.state.recovery.awaited.contains(feed) && self.state.federation.primary_roots.is_some();
+        let is_first = cursor.source_index == 0 && !has_old_copy;
+        if let (Feed::Primary(primary), true) = (feed, is_first) {
+            let is_rebuilt =
+                self.state.federation.datacenters.get(primary).is_some_and(|other| other.rebuilt.is_some());
+            self.revives = if is_rebuilt { Revives::DeletedNames } else { Revives::Deleted };
+        }
         for change in changes.iter().filter(|_| !is_lost) {
             match feed {
                 Feed::Primary(primary) => {
-                    if cursor.source_index == 0 {
+                    if is_first {
                         self.set_aside(change);
                     }
                     self.copy(primary, change)?;
@@ -161,6 +170,7 @@ impl Txn {
 
     /// Removes the copies of all instances of another cluster, with their cursor.
     pub(super) fn remove_imported(&mut self, origin: &Origin) {
+        self.stop_awaiting(&Feed::Instances(origin.clone()));
         let rows = self.state.federation.imported_from(origin, &Listing::MeshGateways);
         for key in rows.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
             self.put_imported(key, None);

@@ -8,13 +8,14 @@ use imbl::OrdMap;
 use uuid::Uuid;
 use weft_model::catalog::Indexed;
 use weft_model::datacenter::OtherDatacenter;
-use weft_model::feature::{DEFAULT_POLICY, ENTRY_ADDITIONS, REVISIONS};
+use weft_model::feature::{DEFAULT_POLICY, ENTRY_ADDITIONS, RECOVERY, REVISIONS};
 use weft_model::mutant::{self, Mutant};
 use weft_model::{ApplyError, Reply, Topic};
 
 use super::Txn;
 use crate::lock_delay::LockDelay;
 use crate::pending_restore::PendingRestore;
+use crate::recovery::Revives;
 use crate::replication::reconcile;
 use crate::state::State;
 
@@ -63,6 +64,17 @@ impl Txn {
 
     fn replace_with(&mut self, mut restored: State) -> Result<(), ApplyError> {
         let (index, former) = (self.index, &self.state);
+        let recovers = former.level >= RECOVERY;
+        let is_own = recovers && former.is_source_of(&restored);
+        let takes_place = recovers && !is_own && former.takes_place_of(&restored);
+        // A cluster with entries of its own keeps its history, in which the restore can be rolled back.
+        let has_own_entries = former.config.keys().any(|key| !restored.config.contains_key(key));
+        if !recovers || is_own || has_own_entries || former.has_relations() {
+            restored.history = None;
+        }
+        if recovers && !is_own {
+            restored.renumber_policy(index);
+        }
         if !mutant::active(Mutant::RestoreResetsIndex) {
             restored.move_to(index, former);
         }
@@ -94,12 +106,19 @@ impl Txn {
         }
         // A snapshot restore keeps the user events of the cluster, and their Lamport times continue.
         restored.events = former.events.clone();
-        restored.federation = former.federation.clone();
-        // The revisions in a snapshot are named by the indexes of another log.
-        restored.history.clone_from(&former.history);
+        restored.history = restored.history.or_else(|| former.history.clone());
+        if takes_place {
+            restored.take_place(former, index, self.at);
+        } else {
+            (restored.federation, restored.recovery) = (former.federation.clone(), former.recovery.clone());
+        }
+        if is_own {
+            restored.keep_roots(former, self.at);
+            self.revives = Revives::All;
+        }
         let former = std::mem::replace(&mut self.state, restored);
         self.touch(Topic::Everything);
-        self.keep_copies(&former)
+        if takes_place { Ok(()) } else { self.keep_copies(&former) }
     }
 
     /// Keeps what a secondary datacenter has from its primary, so that no deleted row returns with a snapshot.
@@ -143,7 +162,7 @@ impl State {
     }
 }
 
-fn set_index<K: Clone + Ord, T: Clone>(table: &mut OrdMap<K, Indexed<T>>, index: u64) {
+pub(super) fn set_index<K: Clone + Ord, T: Clone>(table: &mut OrdMap<K, Indexed<T>>, index: u64) {
     *table = table.iter().map(|(key, stored)| (key.clone(), at(stored, index))).collect();
 }
 

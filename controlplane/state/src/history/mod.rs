@@ -9,6 +9,7 @@
 //! history depends on the changes, not on the size of the mesh.
 
 mod marks;
+mod renumber;
 mod rollback;
 mod setting;
 
@@ -153,6 +154,10 @@ impl State {
         if self.history.is_none() {
             let floor = Floor { index: self.index, at: envelope.at };
             self.history = (self.level >= REVISIONS).then(|| History { floor, bytes: 0, revisions: OrdMap::new() });
+            return;
+        }
+        // The history of a snapshot already ends with the restored policy.
+        if changes.0.contains(&Topic::Everything) && self.history != before.history {
             return;
         }
         let is_touched = [Topic::DefaultPolicy, Topic::Ca, Topic::Everything].iter().any(|one| changes.0.contains(one));

@@ -39,16 +39,16 @@ fn primary_feed() -> Feed {
 }
 
 /// The command with which a cluster writes changes of a feed.
-fn replicate(world: &World, feed: Feed, changes: Vec<Change>) -> Command {
+pub(crate) fn replicate(world: &World, feed: Feed, changes: Vec<Change>) -> Command {
     let after = world.state.cursor(&feed).written_at;
     FederationOp::Replicate(Replication { feed, after, source_index: Some(1), changes }).into()
 }
 
-fn all_rows(primary: &State) -> Vec<Row> {
+pub(crate) fn all_rows(primary: &State) -> Vec<Row> {
     primary.primary_changes(&State::default()).into_iter().filter_map(Change::into_row).collect()
 }
 
-fn restore(world: &mut World, snapshot: &State) {
+pub(crate) fn restore(world: &mut World, snapshot: &State) {
     let bytes = snapshot.encode();
     let (id, sha256) = (Uuid::nil(), Sha256::digest(&bytes).into());
     world.run(Command::RestoreChunk { id, seq: 0, bytes: bytes.into() }).unwrap();
@@ -105,7 +105,7 @@ fn a_join_token_works_once_and_for_one_datacenter() {
     assert!(world.run(redeem("dc2")).unwrap_err().to_string().contains("was used already"));
 }
 
-fn token(number: u8, local: bool) -> Command {
+pub(crate) fn token(number: u8, local: bool) -> Command {
     let (accessor, secret) = (Uuid::from_u128(0x1000 + u128::from(number)), SecretHash([number; 32]));
     let token = Box::new(Token { accessor, secret, local, ..Token::default() });
     Command::Acl(Box::new(AclOp::TokenSet { token, form: TokenForm::Create }))

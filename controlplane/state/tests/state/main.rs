@@ -13,6 +13,7 @@ mod levels;
 mod locks;
 mod ports;
 mod queries;
+mod recovery;
 mod restore;
 mod spelling;
 mod transactions;

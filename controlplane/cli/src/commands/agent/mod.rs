@@ -93,6 +93,9 @@ pub(crate) struct Agent {
     /// Empty the data directory, which the cluster has refused, and join as a new server
     #[arg(long)]
     rejoin_as_new: bool,
+    /// Let an empty cluster wait for `weft snapshot restore`, so that running proxies keep their configuration
+    #[arg(long)]
+    await_restore: bool,
     /// Join secret of the servers, from `weft keygen`. Other users can read the command line: prefer --encrypt-file
     #[arg(long, value_name = "KEY")]
     encrypt: Option<Secret>,
@@ -143,6 +146,7 @@ impl Agent {
             recursor: self.recursor.clone(),
             server_port: self.server_port,
             retry_join: self.retry_join.clone(),
+            await_restore: self.await_restore,
             rejoin_as_new: self.rejoin_as_new,
             encrypt: self.encrypt.clone(),
             ca_seal_key_file: self.ca_seal_key_file.clone(),

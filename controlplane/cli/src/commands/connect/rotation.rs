@@ -1,5 +1,6 @@
 //! `weft connect ca rotate`, `rotation`, `request` and `install`: the replacement of the CA root.
 
+use weft_api::host::OpenCluster;
 use weft_api::wire::rotation::{Distribution, RotationAnswer, RotationPhase};
 
 use crate::changes::time;
@@ -8,7 +9,7 @@ use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE};
 use crate::output::{self, printable};
 use crate::view::{FOUND_FAULT, View, ViewFlags};
-use crate::{input, wait};
+use crate::{impact, input, wait};
 
 const ROTATION: &str = "/v1/weft/rotation";
 
@@ -20,11 +21,15 @@ const ROTATION: &str = "/v1/weft/rotation";
 #[command(after_help = "\
 Examples:
   weft connect ca rotate
+  weft connect ca rotate --force --dry-run
   weft connect ca rotate --force     # do not wait for the proxies that \"weft connect ca rotation\" names")]
 pub(crate) struct Rotate {
     /// Activate the staged root now, although proxies may not trust it
     #[arg(long)]
     force: bool,
+    /// List the calls that would stop, and change nothing; exit code 2 means that some would
+    #[arg(long, requires = "force")]
+    dry_run: bool,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -73,6 +78,16 @@ pub(crate) struct Install {
 impl Rotate {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
+        let of_force = client.get("/v1/weft/impact/force-rotation");
+        if self.dry_run {
+            return impact::dry_run(of_force).await;
+        }
+        // An older server has no dry run, and the request below reports all other errors.
+        if self.force
+            && let Ok(found) = of_force.read().await
+        {
+            eprintln!("{}\n", impact::text(&found));
+        }
         let rotation = client.post(ROTATION).param_if("force", self.force.then_some("")).read_json().await;
         print(rotation.context("Error rotating the CA root")?)
     }
@@ -132,9 +147,15 @@ fn view(Json { typed: rotation, raw: json }: Json<RotationAnswer>) -> View {
 fn describe(distribution: &Distribution, is_staged: bool) -> String {
     let proxies = &distribution.proxies;
     let mut pending = wait::pending_proxies(proxies);
-    for datacenter in &distribution.open_datacenters {
-        pending +=
-            &format!("  The datacenter {} has not confirmed it for its proxies.\n", printable(datacenter.as_str()));
+    let mut clusters = distribution.open_clusters.clone();
+    if clusters.is_empty() {
+        // An older server names only datacenters.
+        let names = distribution.open_datacenters.iter().cloned();
+        clusters.extend(names.map(|datacenter| OpenCluster { datacenter, peer: String::new(), connected: true }));
+    }
+    for cluster in clusters {
+        let away = if cluster.connected { "" } else { " It is away, and counts until it returns or is removed." };
+        pending += &format!("  The {} has not confirmed it for its proxies.{away}\n", printable(&cluster.to_string()));
     }
     let trust = format!("{} of {} proxies trust the new root", proxies.enforced, proxies.concerned);
     let until = time(&distribution.absent_count_until);
@@ -142,7 +163,10 @@ fn describe(distribution: &Distribution, is_staged: bool) -> String {
         (true, true) => format!("\nStaged: {trust}.\n"),
         (false, true) => format!("\nActive: {trust}.\n"),
         (true, false) => {
-            format!("\nStaged: {trust}. Waiting for:\n{pending}Proxies that are not connected count until {until}.\n")
+            format!(
+                "\nStaged: {trust}. Waiting for:\n{pending}Proxies that are not connected count until {until}.\n\
+                 \"weft connect ca rotate --force --dry-run\" lists the calls that would stop without waiting.\n"
+            )
         }
         (false, false) => format!("\nActive: {trust}. Calls of these may fail until they have it:\n{pending}"),
     }

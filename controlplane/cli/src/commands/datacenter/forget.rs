@@ -6,11 +6,11 @@ use super::OVERVIEW;
 use crate::client::{HttpFlags, encode_segment};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
-use crate::output;
+use crate::{impact, output};
 
-/// Remove a datacenter that no longer exists or was rebuilt
+/// Remove a datacenter that no longer exists
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  weft datacenter forget dc3")]
+#[command(after_help = "Examples:\n  weft datacenter forget --dry-run dc3\n  weft datacenter forget dc3")]
 pub(crate) struct Forget {
     /// Name of the datacenter
     #[arg(value_name = "NAME")]
@@ -18,6 +18,9 @@ pub(crate) struct Forget {
     /// Remove the primary although it answers. This datacenter may need a new join token afterwards
     #[arg(long)]
     force: bool,
+    /// List the calls that would stop, and change nothing; exit code 2 means that some would
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -25,6 +28,9 @@ pub(crate) struct Forget {
 impl Forget {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?;
+        if self.dry_run {
+            return impact::dry_run(client.get(format!("/v1/weft/impact/forget/{}", encode_segment(&self.name)))).await;
+        }
         let overview: Overview =
             client.get(OVERVIEW).param("stale", "").read().await.context("Error removing the datacenter")?;
         let named = overview.others.iter().find(|other| other.name.as_str() == self.name);

@@ -10,11 +10,11 @@ use weft_api::wire::intention::DefaultPolicyDocument;
 
 use super::OVERVIEW;
 use super::import::{self, Import};
-use crate::changes;
 use crate::client::{Client, ClientError, HttpFlags};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::output::{self, printable};
+use crate::{changes, impact};
 
 /// Make a datacenter that has data of its own a secondary of its primary_datacenter
 #[derive(Debug, clap::Args)]
@@ -27,7 +27,7 @@ Examples:
 #[command(group = clap::ArgGroup::new("choice").required(true).multiple(true))]
 #[allow(clippy::doc_markdown, reason = "the comment is the help text")]
 pub(crate) struct Join {
-    /// List what the primary's data would replace, or with --import print the plan of the import; change nothing
+    /// List the calls that would stop, and what the primary's data would replace or with --import the plan of the import; change nothing
     #[arg(long, group = "choice")]
     dry_run: bool,
     /// First write the config entries and intentions to the primary in one transaction, without overwriting any there
@@ -59,6 +59,9 @@ impl Join {
                 "Error joining: the servers of {own} name no other datacenter as the primary. Run this command in the \
                  datacenter that joins, after restarting its servers with --primary-token or primary_datacenter"
             )));
+        }
+        if self.dry_run {
+            self.print_impact(&client).await?;
         }
         let entries = import::config_entries(&client).await?;
         let OwnData { config_entries, policies, roles, tokens, .. } = overview.own_data.unwrap_or_default();
@@ -98,6 +101,17 @@ impl Join {
             join(&client).await.context("Error joining")?;
         }
         output::finish(&format!("Datacenter {own} is a secondary of {primary}"))
+    }
+
+    /// Fails if this datacenter cannot join. The rest of a dry run needs neither the primary nor a new server.
+    async fn print_impact(&self, client: &Client) -> Result<(), Failure> {
+        match client.get("/v1/weft/impact/join").param_if("import", self.import.then_some("true")).read().await {
+            Ok(found) => output::print(&impact::text(&found)),
+            Err(error @ ClientError::Status { status: StatusCode::BAD_REQUEST, .. }) => {
+                Err(error).context("Error joining")
+            }
+            Err(error) => output::print(&printable(&format!("Not known: the calls that would stop: {error}"))),
+        }
     }
 
     /// Whether to import and join although the data `left` is not imported. A dry run does neither.

@@ -13,7 +13,7 @@ use crate::failure::CommandResult;
 use crate::output::QueryFlags;
 
 /// The description of the agent's datacenter and of all others.
-const OVERVIEW: &str = "/v1/weft/datacenters";
+pub(super) const OVERVIEW: &str = "/v1/weft/datacenters";
 
 /// Manage the federation of datacenters
 #[derive(Debug, clap::Subcommand)]

@@ -9,7 +9,7 @@ use super::list::copy_age;
 use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context};
-use crate::output;
+use crate::{impact, output};
 
 /// How long the datacenters may take to hand over.
 const PROMOTION_MAX: Duration = Duration::from_secs(30);
@@ -26,6 +26,9 @@ pub(crate) struct Promote {
     /// Do not ask the primary. Its changes that were not copied yet are missing afterwards
     #[arg(long)]
     force: bool,
+    /// List the calls that would stop, and change nothing; exit code 2 means that some would
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -33,12 +36,21 @@ pub(crate) struct Promote {
 impl Promote {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let client = self.http.client(env)?.in_datacenter(&self.name);
+        let force = self.force.then_some("true");
+        if self.dry_run {
+            return impact::dry_run(client.get("/v1/weft/impact/promote").param_if("force", force)).await;
+        }
         let context = format!("Error promoting datacenter {}", self.name);
         let before: Overview = client.get(OVERVIEW).param("stale", "").read().await.context(&context)?;
-        let request = client.post("/v1/weft/federation/promote").param_if("force", self.force.then_some("true"));
+        let request = client.post("/v1/weft/federation/promote").param_if("force", force);
         request.timeout(PROMOTION_MAX).send().await.context(&context)?;
         if self.force && before.role.is(DatacenterRole::Secondary) {
             output::print(&copy_age(&before))?;
+            output::print(&format!(
+                "What {0} has deleted since then is back: when {0} returns, `weft operator revived` lists it.\n\
+                 Calls go on. The new CA root waits for {0}: see `weft connect ca rotation`.",
+                before.primary
+            ))?;
         }
         output::finish(&format!("Datacenter {} is the primary", self.name))
     }

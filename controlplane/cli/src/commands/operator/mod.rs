@@ -1,15 +1,17 @@
 //! `weft operator`: administration of the cluster.
 
 mod autopilot;
+mod join_secret;
 mod policy;
 mod raft;
+mod revived;
 
 use clap::Subcommand;
 
 use crate::env::Env;
 use crate::failure::CommandResult;
 
-/// Manage the cluster: Raft peers, Autopilot and the default intention policy
+/// Manage the cluster: Raft peers, Autopilot, the default intention policy and recovery
 #[derive(Debug, Subcommand)]
 pub(crate) enum Operator {
     #[command(subcommand)]
@@ -18,6 +20,8 @@ pub(crate) enum Operator {
     Policy(policy::Policy),
     #[command(subcommand)]
     Raft(raft::Raft),
+    JoinSecret(join_secret::JoinSecret),
+    Revived(revived::Revived),
 }
 
 impl Operator {
@@ -26,6 +30,8 @@ impl Operator {
             Self::Autopilot(autopilot) => autopilot.run(env).await,
             Self::Policy(policy) => policy.run(env).await,
             Self::Raft(raft) => raft.run(env).await,
+            Self::JoinSecret(secret) => secret.run(env).await,
+            Self::Revived(revived) => revived.run(env).await,
         }
     }
 }

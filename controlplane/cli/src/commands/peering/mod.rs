@@ -61,8 +61,11 @@ pub(crate) enum Peering {
     #[command(after_help = "Examples:\n  weft peering list\n  weft peering list --format json")]
     List(QueryFlags),
     /// Delete a peering with all that was imported from the peer
-    #[command(after_help = "Examples:\n  weft peering delete --name west")]
+    #[command(after_help = "Examples:\n  weft peering delete --name west --dry-run\n  weft peering delete --name west")]
     Delete {
+        /// List the calls that would stop, and change nothing; exit code 2 means that some would
+        #[arg(long)]
+        dry_run: bool,
         /// This cluster's name for the peer
         #[arg(long, value_name = "NAME")]
         name: String,
@@ -104,7 +107,11 @@ impl Peering {
                 let table = |all: &Vec<PeeringRow>| show::table(all);
                 query.print(env, "/v1/peerings", "Error listing peerings", table).await
             }
-            Self::Delete { name, http } => delete(&http.client(env)?, name).await,
+            Self::Delete { name, dry_run: true, http } => {
+                let path = format!("/v1/weft/impact/delete-peering/{}", encode_segment(name));
+                crate::impact::dry_run(http.client(env)?.get(path)).await
+            }
+            Self::Delete { name, dry_run: false, http } => delete(&http.client(env)?, name).await,
         }
     }
 }

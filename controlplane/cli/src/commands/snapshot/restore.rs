@@ -25,9 +25,12 @@ pub(crate) struct Restore {
     /// Snapshot file to restore
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Check the snapshot against the cluster, and write nothing
+    /// Check the snapshot against the cluster, list the calls that would stop, and write nothing
     #[arg(long)]
     dry_run: bool,
+    /// Leave out the snapshot's other datacenters and peerings, for a copy of a cluster that still runs
+    #[arg(long)]
+    isolated: bool,
     /// Restore a snapshot of Consul without the records that weft cannot take
     #[arg(long)]
     accept_loss: bool,
@@ -62,6 +65,9 @@ impl Restore {
         if !report.rows.is_empty() {
             output::print(&consul::text(&report))?;
         }
+        if let Some(impact) = report.impact.as_ref().filter(|found| found.known > 0 || report.rows.is_empty()) {
+            output::print(&crate::impact::text(impact))?;
+        }
         if report.count(Treatment::Lost) > 0 && !self.accept_loss {
             return Err(Failure::new(
                 "Error: nothing was written, because of what is listed under \"Lost\". Correct that, or restore the rest \
@@ -73,6 +79,7 @@ impl Restore {
 
     fn upload<'a>(&self, client: &'a Client, path: &str) -> Result<Request<'a>, Failure> {
         let request = client.put(path).file(open(&self.file)?).timeout(RESTORE_TIMEOUT);
+        let request = request.param_if("isolated", self.isolated.then_some("true"));
         Ok(request.param_if("default-intention-policy", self.default_intention_policy.as_deref()))
     }
 }

@@ -6,6 +6,7 @@ mod joining;
 mod lookups;
 mod permissions;
 mod promotion;
+mod recovery;
 mod replication;
 mod sealing;
 

@@ -1,6 +1,6 @@
 //! A secondary becomes the primary: planned, and after the loss of the primary.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use weft_testkit::{Server, until_ok};
 
 use super::{ACLS, DEFAULTS, SECOND, defaults, federation, names, ok, send, until, weft};
@@ -29,6 +29,8 @@ async fn an_operator_promotes_a_secondary() {
     assert_eq!(weft(dc3, "datacenter promote dc2").await.unwrap(), "Datacenter dc2 is the primary\n");
     assert_eq!(names(&ok(dc2, "GET", DEFAULTS, &Value::Null).await), ["before"]);
     let second = until_following(&[dc2, dc1, dc3], "dc2", &first).await;
+    let leaf = ok(dc2, "GET", "/v1/agent/connect/ca/leaf/web", &Value::Null).await["CertPEM"].to_string();
+    assert_eq!(leaf.matches("BEGIN").count(), 2, "the former primary has cross-signed the root");
     ok(dc1, "PUT", "/v1/config", &defaults("planned", "http")).await;
     until(dc3, DEFAULTS, |entries| names(entries) == ["before", "planned"]).await;
     assert_eq!(ok(dc1, "GET", "/v1/weft/datacenters", &Value::Null).await["SetAside"], 0);
@@ -45,12 +47,15 @@ async fn an_operator_promotes_a_secondary() {
     let refusal = weft(dc3, "datacenter promote dc3").await.unwrap_err();
     assert!(refusal.contains("promote with --force"), "{refusal}");
     assert!(weft(dc3, "datacenter promote --force dc3").await.unwrap().contains("The copy of dc2"));
-    until_following(&[dc3, dc1], "dc3", &second).await;
+    until(dc1, "/v1/weft/datacenters", |overview| overview["Primary"] == "dc3").await;
+    let away = json!([{"Datacenter": "dc2", "Peer": "", "Connected": false}]);
+    until(dc3, "/v1/weft/rotation", |rotation| rotation["Distribution"]["OpenClusters"] == away).await;
+    assert_eq!(active_root(dc3).await, second, "the proxies of dc2 would refuse the new root");
     ok(dc1, "PUT", "/v1/config", &defaults("forced", "http")).await;
 
     dc2.restart();
     until(dc2, DEFAULTS, |entries| names(entries) == ["before", "forced", "planned"]).await;
-    until_following(&[dc3, dc2], "dc3", &second).await;
+    until_following(&[dc3, dc2, dc1], "dc3", &second).await;
     let (listed, _) = until_ok("the list is shown", SECOND, async || weft(dc2, "datacenter set-aside").await).await;
     assert_eq!(names(&serde_json::from_str::<Value>(&listed).unwrap()["ConfigEntries"]), ["uncopied"]);
 }

@@ -1,0 +1,69 @@
+//! The calls that the restore of a snapshot would stop, and its other effects.
+
+use weft_mesh::Mesh;
+use weft_mesh::calls::Rulings;
+use weft_model::catalog::ServiceKind;
+use weft_model::intention::Action;
+use weft_model::names::WILDCARD;
+use weft_state::{State, StateView};
+
+use super::known::declared;
+use crate::v1::revived;
+use crate::wire::impact::{CallEnd, Impact, KnownCalls};
+
+/// Judges calls by the states before and after a restore. `mesh` is that of the running agent.
+pub(crate) fn judge(known: KnownCalls, mesh: &Mesh, before: &State, after: &State) -> Impact {
+    let [old_mesh, new_mesh] = [(); 2].map(|()| Mesh::new(mesh.scope().clone()));
+    let (old, new, own) = (StateView::new(before), StateView::new(after), &mesh.scope().datacenter);
+    let (was_declared, is_declared) = (declared(&old_mesh, &old), declared(&new_mesh, &new));
+    let (mut old_rulings, mut new_rulings) = (Rulings::new(&old_mesh, &old), Rulings::new(&new_mesh, &new));
+    let domain = |view: &StateView<'_>| view.ca().map(|ca| ca.value.trust_domain.clone());
+    let loses = |has: &dyn Fn(&StateView<'_>) -> bool| has(&old) && !has(&new);
+    let loses_gateways = loses(&|view| !view.instances_of(ServiceKind::MeshGateway).is_empty());
+    let is_here = |end: &CallEnd| end.peer.is_empty() && end.datacenter == *own;
+    known.judge(notes(before, after), |call| {
+        let (from, to) = (&call.from, &call.to);
+        let (ends, of_all) =
+            ((from.clone(), to.clone()), (CallEnd { service: WILDCARD.into(), ..from.clone() }, to.clone()));
+        let is_gone = was_declared.contains(&ends) && !is_declared.contains(&ends) && !is_declared.contains(&of_all);
+        let [was, is] = [&mut old_rulings, &mut new_rulings].map(|all| all.of(&from.service, &to.service).action);
+        let rules =
+            |view: &StateView<'_>| view.intention(&from.service, &to.service).map(|found| (found.rule, found.jwt));
+        let reason = match () {
+            () if !call.has_peer() && is == Some(Action::Deny) => "the snapshot's intentions deny the call",
+            () if is_gone && !from.peer.is_empty() => "the snapshot lacks the export or the intention",
+            () if domain(&old) != domain(&new) => super::other_trust_domain(call),
+            () if is_here(to) && loses(&|view| !view.connect_instances(&to.service).is_empty()) => {
+                "the snapshot has no instance of the service, which has to be registered again"
+            }
+            () if is_gone => "the snapshot lacks the caller's upstream, or routes it elsewhere",
+            () if loses_gateways && is_here(from) != is_here(to) => {
+                "the snapshot has no mesh gateway, which has to be registered again"
+            }
+            () if !call.has_peer() && is.is_none() && (was.is_some() || rules(&old) != rules(&new)) => {
+                "the snapshot's intentions have other permissions, which may deny some requests"
+            }
+            () => return None,
+        };
+        Some(reason.to_owned())
+    })
+}
+
+/// The effects of a restore that an operator has to know.
+pub(crate) fn notes(before: &State, after: &State) -> Vec<String> {
+    let mut notes = Vec::new();
+    if after.rebuilt_at() != before.rebuilt_at() {
+        let view = StateView::new(after);
+        let mut others: Vec<_> = view.datacenters().keys().map(|name| format!("the datacenter {name}")).collect();
+        others.extend(view.peers().into_keys().map(|name| format!("the peer {name}")));
+        notes.push(format!(
+            "this cluster takes the place of the snapshot's cluster for {}. What was deleted since the snapshot comes back, \
+             and `weft operator revived` lists what other datacenters know of it",
+            if others.is_empty() { "its peerings".to_owned() } else { others.join(", ") }
+        ));
+    }
+    notes.extend(revived::summary(after).map(|names| {
+        format!("deleted objects come back: {names}. `weft operator revived --delete` deletes them again")
+    }));
+    notes
+}

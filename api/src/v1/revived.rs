@@ -1,0 +1,60 @@
+//! `/v1/weft/revived`: the tokens and rules that were deleted, and that a restore or a new primary has brought back.
+
+use weft_model::datacenter::FederationOp;
+use weft_state::{Object, State, StateView};
+
+use crate::answer::{Answer, Outcome};
+use crate::call::Call;
+use crate::wire::impact::RevivedRow;
+
+/// The number of objects that a sentence names.
+const NAMED_MAX: usize = 10;
+
+pub(crate) fn list(_: &Call, view: &StateView<'_>) -> Outcome {
+    Ok(Answer::json(rows(view.state())))
+}
+
+/// Empties the list, and keeps the objects.
+pub(crate) async fn keep(call: Call) -> Outcome {
+    call.propose(FederationOp::KeepRevived.into()).await?;
+    Ok(Answer::json(true))
+}
+
+pub(super) fn rows(state: &State) -> Vec<RevivedRow> {
+    state.revived().map(|object| row(&StateView::new(state), object)).collect()
+}
+
+/// Names the first objects; `None` if there are none.
+pub(super) fn summary(state: &State) -> Option<String> {
+    let (view, count) = (StateView::new(state), state.revived().len());
+    let mut named: Vec<_> = state.revived().take(NAMED_MAX).map(|object| row(&view, object).to_string()).collect();
+    named.extend((count > NAMED_MAX).then(|| format!("and {} more", count - NAMED_MAX)));
+    (count > 0).then(|| named.join(", "))
+}
+
+fn row(view: &StateView<'_>, object: &Object) -> RevivedRow {
+    let row = |kind: &str, name: &dyn ToString, detail: Option<String>| RevivedRow {
+        kind: kind.to_owned(),
+        name: name.to_string(),
+        detail: detail.unwrap_or_default(),
+        ..RevivedRow::default()
+    };
+    match object {
+        Object::Intention { destination, peer, source, allows } => {
+            let action = allows.map_or("permissions", |allows| if allows { "allow" } else { "deny" });
+            RevivedRow {
+                source: source.clone(),
+                source_peer: peer.clone(),
+                ..row("intention", destination, Some(action.into()))
+            }
+        }
+        Object::Entry(kind, name) => row(kind.as_str(), name, None),
+        Object::BindingRule(id) => {
+            row("acl-binding-rule", id, view.binding_rule(*id).map(|it| it.value.description.clone()))
+        }
+        Object::AuthMethod(name) => row("acl-auth-method", name, None),
+        Object::Token(id) => row("acl-token", id, view.token(*id).map(|token| token.value.description.clone())),
+        Object::Role(id) => row("acl-role", id, view.role(*id).map(|role| role.value.name.clone())),
+        Object::Policy(id) => row("acl-policy", id, view.policy(*id).map(|policy| policy.value.name.clone())),
+    }
+}

@@ -1,0 +1,92 @@
+//! The JSON of `/v1/weft/impact` and `/v1/weft/revived`.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use weft_model::{Datacenter, ServiceName};
+
+/// What an operation would do to calls.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Impact {
+    /// The number of calls that were judged.
+    pub known: usize,
+    pub stopped: Vec<StoppedCall>,
+    /// Why further calls may stop.
+    pub not_known: Vec<String>,
+    /// The other effects of the operation.
+    pub notes: Vec<String>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct StoppedCall {
+    #[serde(flatten)]
+    pub call: KnownCall,
+    pub reason: String,
+}
+
+/// The calls that intentions allow, and that proxies have reported or the configuration declares.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(crate) struct KnownCalls {
+    pub(crate) calls: Vec<KnownCall>,
+    /// Why calls may be missing.
+    pub(crate) not_known: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct KnownCall {
+    pub from: CallEnd,
+    pub to: CallEnd,
+    /// `None`: no proxy has reported such a call in the last hour.
+    pub last_call: Option<String>,
+}
+
+/// The caller or the called service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct CallEnd {
+    pub service: ServiceName,
+    /// For a service of a peer, the datacenter that has the peering.
+    pub datacenter: Datacenter,
+    pub peer: String,
+}
+
+impl fmt::Display for CallEnd {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.peer.as_str() {
+            "" => write!(f, "{} in {}", self.service, self.datacenter),
+            peer => write!(f, "{} at peer {peer}", self.service),
+        }
+    }
+}
+
+/// An object that was deleted, and that a restore or a new primary has brought back.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RevivedRow {
+    /// `intention`, the kind of a config entry, or `acl-` and `token`, `role`, `policy`, `auth-method` or `binding-rule`.
+    pub kind: String,
+    /// The name or the ID; of an intention, its destination.
+    pub name: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub source: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub source_peer: String,
+    /// The description of a token, the name of a role or a policy, or the action of an intention.
+    pub detail: String,
+}
+
+impl fmt::Display for RevivedRow {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { kind, name, source, source_peer, detail } = self;
+        match (source_peer.as_str(), source.as_str()) {
+            (_, "") => write!(f, "{kind} {name}")?,
+            ("", _) => write!(f, "{kind} {source} => {name}")?,
+            (peer, _) => write!(f, "{kind} {peer}/{source} => {name}")?,
+        }
+        if detail.is_empty() { Ok(()) } else { write!(f, " ({detail})") }
+    }
+}

@@ -1,0 +1,56 @@
+//! `weft operator join-secret`.
+
+use weft_api::wire::agent::Member;
+use weft_api::wire::datacenters::Overview;
+use weft_api::wire::peering::PeeringRow;
+
+use crate::client::{ClientError, HttpFlags};
+use crate::commands::datacenter::OVERVIEW;
+use crate::env::Env;
+use crate::failure::{CommandResult, Context};
+use crate::output::{self, printable};
+use crate::view::FOUND_FAULT;
+
+/// The status of a member that does not answer.
+const FAILED: u8 = 4;
+
+/// Show who is away, and would be locked out by a change of the join secret or of the agents' CA
+///
+/// Other datacenters and peers learn a new secret's CA only while they are connected. Run this command after each round of a
+/// rotation. Exit code 2 means that the next round must wait.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  weft operator join-secret")]
+pub(crate) struct JoinSecret {
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+impl JoinSecret {
+    pub(super) async fn run(&self, env: &Env) -> CommandResult {
+        let client = self.http.client(env)?;
+        let overview: Overview = client.get(OVERVIEW).read().await.context("Error listing datacenters")?;
+        let members: Vec<Member> = client.get("/v1/agent/members").read().await.context("Error listing agents")?;
+        let peerings: Vec<PeeringRow> = match client.get("/v1/peerings").read().await {
+            // Peering is disabled.
+            Err(ClientError::Status { status: http::StatusCode::BAD_REQUEST, .. }) => Vec::new(),
+            answer => answer.context("Error listing peerings")?,
+        };
+        let agents = members.iter().filter(|one| one.status == FAILED).map(|one| format!("the agent {}", one.name));
+        let others =
+            overview.others.iter().filter(|one| !one.reachable).map(|one| format!("the datacenter {}", one.name));
+        // Only a peer that dials this cluster verifies its servers.
+        let peers = peerings.iter().filter(|one| one.peer_id.is_none()).filter_map(|one| match &*one.state {
+            "PENDING" => Some(format!("the peer {}, which has not used its token", one.name)),
+            "ESTABLISHING" | "FAILING" => Some(format!("the peer {}", one.name)),
+            _ => None,
+        });
+        let away: String = agents.chain(others).chain(peers).map(|who| format!("  {}\n", printable(&who))).collect();
+        if away.is_empty() {
+            return output::finish("Nobody is away. The next round of a rotation can begin.");
+        }
+        output::print(&format!(
+            "Away, and locked out by the next round of a rotation:\n{away}Wait until they are connected, or remove them."
+        ))?;
+        Ok(FOUND_FAULT)
+    }
+}

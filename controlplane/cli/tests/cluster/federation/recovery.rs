@@ -1,0 +1,62 @@
+//! A primary that is rebuilt from its snapshot, and the answers to mistakes. `docs/book/lost-datacenter.md` runs under calls.
+
+use serde_json::{Value, json};
+
+use super::{ACLS, DEFAULTS, datacenter, defaults, federation, names, ok, send, status, until, until_problem, weft};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rebuilt_primary_takes_its_place_and_a_copy_does_not() {
+    let mut cluster = federation(2, ACLS).await;
+    cluster.add(datacenter(&cluster, 3, "dc1", &format!("await_restore = true\n{ACLS}")));
+    let [dc1, dc2, copy] = &mut cluster.servers[..] else { panic!("three servers") };
+    let file = dc1.setup.data_dir.with_extension("snap").display().to_string();
+    let accessor = ok(dc1, "PUT", "/v1/acl/token", &json!({"Description": "leaked"})).await["AccessorID"].clone();
+    let token = format!("/v1/acl/token/{}", accessor.as_str().unwrap());
+    ok(dc2, "PUT", "/v1/config", &defaults("saved", "http")).await;
+    weft(dc1, &format!("snapshot save {file}")).await.unwrap();
+    ok(dc2, "DELETE", &token, &Value::Null).await;
+    let first = ok(dc1, "GET", "/v1/connect/ca/roots", &Value::Null).await["ActiveRootID"].clone();
+    ok(dc1, "POST", "/v1/weft/rotation", &Value::Null).await;
+    let later =
+        until(dc2, "/v1/connect/ca/roots", |roots| roots["ActiveRootID"] != first).await["ActiveRootID"].clone();
+
+    until(copy, "/v1/acl/token/self", Value::is_object).await;
+    weft(copy, &format!("snapshot restore {file}")).await.unwrap();
+    until_problem(copy, "still answers").await;
+    copy.kill();
+
+    dc1.kill();
+    std::fs::remove_dir_all(&dc1.setup.data_dir).unwrap();
+    dc1.restart();
+    until(dc1, "/v1/connect/ca/roots", |roots| roots["Roots"][0].is_object()).await;
+    until(dc1, "/v1/acl/token/self", Value::is_object).await;
+    weft(dc1, &format!("snapshot restore {file}")).await.unwrap();
+    assert!(weft(dc1, "history").await.unwrap().contains("service-defaults/saved"));
+    ok(dc1, "PUT", "/v1/config", &defaults("then", "http")).await;
+    until(dc2, DEFAULTS, |entries| names(entries) == ["saved", "then"]).await;
+    let roots = until(dc2, "/v1/connect/ca/roots", |roots| ![&first, &later].contains(&&roots["ActiveRootID"])).await;
+    assert!(roots["Roots"].as_array().unwrap().iter().any(|root| root["ID"] == later), "{roots}");
+
+    until_problem(dc1, "weft operator revived").await;
+    assert!(weft(dc1, "operator revived --delete").await.unwrap().contains("(leaked)"));
+    assert_ne!(status(dc1, &token).await, 200);
+    until(dc2, "/v1/weft/revived", |rows| *rows == json!([])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mistakes_are_answered_with_their_cure() {
+    let cluster = federation(2, "encrypt = \"pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=\"").await;
+    let [dc1, dc2] = &cluster.servers[..] else { panic!("two servers") };
+    weft(dc1, "datacenter promote dc2").await.unwrap();
+    for (method, path, body, cure) in [
+        ("POST", "federation/token", json!({"Datacenter": "dc1"}), "weft datacenter forget dc1"),
+        ("POST", "federation/token", json!({"Datacenter": "dc2"}), "needs its own"),
+        ("POST", "federation/promote?dc=dc9", Value::Null, "weft catalog datacenters"),
+        ("POST", "federation/join", Value::Null, "weft datacenter promote"),
+        ("GET", "impact/delete-peering/west", Value::Null, "weft peering list"),
+    ] {
+        let (status, text) = send(dc2, method, &format!("/v1/weft/{path}"), &body).await;
+        assert!(status == 400 && text.contains(cure), "{path}: {status} {text}");
+    }
+    assert!(weft(dc2, "datacenter join --dry-run").await.unwrap_err().contains("with the primary dc2"));
+}

@@ -1,0 +1,51 @@
+//! Finds out which of a peer's roots the proxies of this cluster trust, so that the peer's rotation can wait for them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
+use weft_api::host::Change;
+use weft_backoff::Backoff;
+use weft_ca::cert::CertificateInfo;
+use weft_model::Topic;
+use weft_state::{StateView, Store};
+
+use crate::datacenters::{LocalRollouts, RETRY_MIN};
+
+/// How long one attempt waits for the proxies, and the longest pause between two attempts.
+const ATTEMPT: Duration = Duration::from_secs(5);
+const RETRY_MAX: Duration = Duration::from_secs(5);
+
+/// The IDs of those roots of a peer that all proxies have acknowledged.
+pub(super) struct TrustedRoots {
+    pub(super) ids: watch::Receiver<BTreeSet<String>>,
+    _task: AbortOnDropHandle<()>,
+}
+
+impl TrustedRoots {
+    pub(super) fn watch(store: Arc<Store>, rollouts: Arc<dyn LocalRollouts>, peer: String) -> Self {
+        let (sender, ids) = watch::channel(BTreeSet::new());
+        Self { ids, _task: AbortOnDropHandle::new(tokio::spawn(run(store, rollouts, peer, sender))) }
+    }
+}
+
+async fn run(store: Arc<Store>, rollouts: Arc<dyn LocalRollouts>, peer: String, ids: watch::Sender<BTreeSet<String>>) {
+    let mut changes = store.subscribe(BTreeSet::from([Topic::Peerings]));
+    let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
+    loop {
+        let Some(row) = StateView::new(&store.current()).peering(&peer) else { return };
+        let roots = row.value.peer().into_iter().flat_map(|cluster| &cluster.roots);
+        let stored: BTreeSet<_> = roots.filter_map(|root| Some(CertificateInfo::from_pem(root).ok()?.id)).collect();
+        if *ids.borrow() == stored {
+            backoff.reset();
+            changes.changed().await;
+        } else if rollouts.of_change(Change::at(row.modify_index), ATTEMPT).await.open.is_empty() {
+            ids.send_replace(stored);
+        } else {
+            sleep(backoff.pause()).await;
+        }
+    }
+}
