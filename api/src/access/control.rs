@@ -26,8 +26,9 @@ pub trait AccessControl: Send + Sync {
     /// The token does not exist or has expired.
     fn bearer(&self, token: &Secret, state: &State) -> Result<Bearer, UnknownToken>;
 
-    /// On a client agent, asks a server to resolve the token, unless a cached answer is still valid.
-    fn prepare<'a>(&'a self, token: &'a Secret) -> BoxFuture<'a, ()>;
+    /// On a client agent, asks a server to resolve the token, unless a cached answer is still valid. Fails if nothing
+    /// is known about the token, because no server answers.
+    fn prepare<'a>(&'a self, token: &'a Secret) -> BoxFuture<'a, Result<(), NoServer>>;
 
     /// Replaces one of the agent's own ACL tokens.
     ///
@@ -55,6 +56,10 @@ pub trait AccessControl: Send + Sync {
 /// The error for an ACL token that does not exist or has expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnknownToken;
+
+/// The error for an ACL token that a client agent cannot resolve.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NoServer;
 
 /// The ACL tokens that are configured for the agent itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -106,8 +111,8 @@ impl AccessControl for AccessOff {
         Ok(Bearer { authorizer, name: BearerName::Token(Token::ANONYMOUS) })
     }
 
-    fn prepare<'a>(&'a self, _: &'a Secret) -> BoxFuture<'a, ()> {
-        futures::future::ready(()).boxed()
+    fn prepare<'a>(&'a self, _: &'a Secret) -> BoxFuture<'a, Result<(), NoServer>> {
+        futures::future::ready(Ok(())).boxed()
     }
 
     fn set_token(&self, _: AgentToken, _: Secret) -> Result<(), String> {

@@ -19,7 +19,7 @@ mod token;
 pub(crate) use acl_filter::AclFilter;
 pub(crate) use authorization_state::AuthorizationState;
 pub use bearer::{Bearer, BearerName};
-pub use control::{AccessControl, AccessOff, AgentToken, LoginError, UnknownToken, Verified};
+pub use control::{AccessControl, AccessOff, AgentToken, LoginError, NoServer, UnknownToken, Verified};
 pub(crate) use rule::{Rule, rule};
 pub(crate) use token::of_request;
 
@@ -39,7 +39,9 @@ const FILTERED: HeaderName = HeaderName::from_static("x-consul-results-filtered-
 /// accepted. Reads that accept a consistency mode wait later, as that mode requires.
 pub(crate) async fn await_current_state(route: &Route, call: &Call) -> Result<(), ApiError> {
     if call.host.access.enabled() && route.access != Access::Open {
-        call.host.access.prepare(&call.token).await;
+        call.host.access.prepare(&call.token).await.map_err(|NoServer| {
+            ApiError::failed("No known Consul servers: this agent cannot check the ACL token until it reaches a server")
+        })?;
     }
     let own_options = matches!(route.run, Run::Read(_))
         || (matches!(route.run, Run::Look(_)) && route.options == Options::Datacenter);

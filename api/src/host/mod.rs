@@ -107,6 +107,8 @@ pub struct AgentInfo {
     pub translates_addresses: bool,
     /// Whether reads of `inline-certificate` entries return the private key.
     pub reveals_certificate_keys: bool,
+    /// Where an agent that has joined with a token writes the tokens of its services.
+    pub service_token_dir: Option<std::path::PathBuf>,
     /// `acl.reveal_secrets`.
     pub reveals_secrets: bool,
     /// `consul_compatibility`: where a released answer of weft differs from Consul's, the agent gives Consul's.
@@ -337,6 +339,12 @@ pub trait ServerCluster: Send + Sync {
 
     /// The servers not known to support this feature level, each with its name, address and version.
     fn below(&self, level: u32) -> Vec<String>;
+
+    /// The text of a machine's join token, with the addresses and the CAs of the servers.
+    ///
+    /// # Errors
+    /// No machine could verify the servers.
+    fn machine_token(&self, node: NodeName, secret: Secret) -> Result<String, String>;
 
     /// The snapshot encryption keys, derived from the join secrets. New snapshots are encrypted with the first key; all
     /// keys are tried for decryption.

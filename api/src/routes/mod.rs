@@ -12,6 +12,7 @@ mod edges;
 mod event;
 mod health;
 mod kv;
+mod machine;
 mod mesh;
 mod operator;
 mod peering;
@@ -87,6 +88,7 @@ static AREAS: &[&[Route]] = &[
     revisions::ROUTES,
     trial::ROUTES,
     acl::ROUTES,
+    machine::ROUTES,
     datacenter::ROUTES,
     edges::ROUTES,
     access_logs::ROUTES,

@@ -49,11 +49,8 @@ pub(crate) async fn token(call: Call) -> Outcome {
     let JoinTokenRequest { datacenter, ttl } = call.decode()?;
     let secondary =
         Datacenter::parse(&datacenter).map_err(|fault| ApiError::bad_request(format!("Datacenter: {fault}")))?;
-    let parsed = if ttl.is_empty() { Some(TOKEN_TTL) } else { GoDuration::parse(&ttl).ok() };
-    let Some(valid) = parsed.filter(|valid| !valid.is_zero() && *valid <= TOKEN_TTL) else {
-        return Err(ApiError::bad_request(format!("TTL: expected a duration of at most 24h, found {ttl:?}")));
-    };
-    let token = call.host.server()?.datacenters.join_token(secondary, valid.0).await.map_err(refused)?;
+    let valid = token_ttl(&ttl, TOKEN_TTL)?;
+    let token = call.host.server()?.datacenters.join_token(secondary, valid).await.map_err(refused)?;
     Ok(Answer::json(JoinTokenAnswer { token }))
 }
 
@@ -87,6 +84,13 @@ pub(crate) fn set_aside(_: &Call, view: &StateView<'_>) -> Outcome {
 pub(crate) async fn drop_set_aside(call: Call) -> Outcome {
     call.propose(FederationOp::DropSetAside.into()).await?;
     Ok(Answer::json(true))
+}
+
+/// The time for which a join token is valid.
+pub(super) fn token_ttl(ttl: &str, default: GoDuration) -> Result<Duration, ApiError> {
+    let parsed = if ttl.is_empty() { Some(default) } else { GoDuration::parse(ttl).ok() };
+    let valid = parsed.filter(|valid| !valid.is_zero() && *valid <= TOKEN_TTL).map(|valid| valid.0);
+    valid.ok_or_else(|| ApiError::bad_request(format!("TTL: expected a duration of at most 24h, found {ttl:?}")))
 }
 
 fn require_acl_write(call: &Call) -> Result<(), ApiError> {

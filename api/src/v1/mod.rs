@@ -24,6 +24,7 @@ mod imported;
 pub mod internal_ui;
 pub mod kv;
 pub mod lint;
+pub(crate) mod machines;
 pub mod nodes;
 pub mod operator;
 pub mod peering;

@@ -21,6 +21,7 @@ pub(crate) mod go_types;
 pub mod impact;
 pub mod intention;
 pub mod kv;
+pub mod machine;
 pub mod operator;
 pub mod peering;
 pub mod plan;

@@ -11,7 +11,9 @@ use support::Agent;
 use tower::ServiceExt as _;
 use uuid::Uuid;
 use weft_api::OnBehalf;
-use weft_api::access::{AccessControl, AccessOff, AgentToken, Bearer, BearerName, LoginError, UnknownToken, Verified};
+use weft_api::access::{
+    AccessControl, AccessOff, AgentToken, Bearer, BearerName, LoginError, NoServer, UnknownToken, Verified,
+};
 use weft_model::acl::{AclOp, AuthMethod, Authorizer, Fallback, Rules, Token, TokenForm};
 use weft_model::intention::DefaultPolicy;
 use weft_model::secret::Secret;
@@ -68,7 +70,7 @@ impl AccessControl for OneToken {
         Ok(Bearer { authorizer, name: BearerName::Token(ACCESSOR) })
     }
 
-    fn prepare<'a>(&'a self, token: &'a Secret) -> BoxFuture<'a, ()> {
+    fn prepare<'a>(&'a self, token: &'a Secret) -> BoxFuture<'a, Result<(), NoServer>> {
         AccessOff.prepare(token)
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::OnceLock;
 
 use parking_lot::Mutex;
 use weft_api::access::AgentToken;
@@ -12,6 +13,7 @@ use weft_state::secret_hash;
 
 pub(super) struct AgentTokens {
     tokens: Mutex<Tokens>,
+    of_machine: OnceLock<BTreeMap<AgentToken, Secret>>,
     saved_in: Option<PathBuf>,
 }
 
@@ -36,13 +38,21 @@ impl Tokens {
 impl AgentTokens {
     pub(super) fn open(configured: BTreeMap<AgentToken, Secret>, saved_in: Option<PathBuf>) -> anyhow::Result<Self> {
         let set_by_api = saved_in.as_deref().map(saved_tokens::read).transpose()?.unwrap_or_default();
-        Ok(Self { tokens: Mutex::new(Tokens::new(configured, set_by_api)), saved_in })
+        Ok(Self { tokens: Mutex::new(Tokens::new(configured, set_by_api)), of_machine: OnceLock::new(), saved_in })
     }
 
     /// Replaces the agent tokens of the configuration. Agent tokens set over the API keep precedence.
     pub(super) fn configure(&self, configured: &BTreeMap<AgentToken, Secret>) {
         let mut tokens = self.tokens.lock();
-        *tokens = Tokens::new(configured.clone(), tokens.set_by_api.clone());
+        let mut all = configured.clone();
+        all.extend(self.of_machine.get().cloned().unwrap_or_default());
+        *tokens = Tokens::new(all, tokens.set_by_api.clone());
+    }
+
+    pub(super) fn set_of_machine(&self, tokens: BTreeMap<AgentToken, Secret>) {
+        drop(self.of_machine.set(tokens));
+        let all = self.tokens.lock().all.clone();
+        self.configure(&all);
     }
 
     /// The agent's own ACL token of this kind, or else its default token; empty if neither is set.

@@ -23,7 +23,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use weft_api::access::{AccessControl, AgentToken, Bearer, BearerName, LoginError, UnknownToken, Verified};
+use weft_api::access::{AccessControl, AgentToken, Bearer, BearerName, LoginError, NoServer, UnknownToken, Verified};
 use weft_ca::seal::Keyring;
 use weft_model::acl::{AuthMethod, Authorizer, Fallback, NamedResource, Rule, RulePolicy, Rules, SecretHash, Token};
 use weft_model::intention::DefaultPolicy;
@@ -103,6 +103,11 @@ impl Acl {
     /// Applies the agent tokens of a reloaded configuration.
     pub fn configure(&self, tokens: &BTreeMap<AgentToken, Secret>) {
         self.shared.own.configure(tokens);
+    }
+
+    /// Sets the tokens that the agent has because it has joined with a token. They take precedence over the configuration.
+    pub fn set_machine_tokens(&self, tokens: BTreeMap<AgentToken, Secret>) {
+        self.shared.own.set_of_machine(tokens);
     }
 
     /// The agent's default ACL token, for requests without a token; empty if it is not set.
@@ -237,14 +242,19 @@ impl AccessControl for Acl {
         self.resolve(hash, state)
     }
 
-    fn prepare<'a>(&'a self, token: &'a Secret) -> BoxFuture<'a, ()> {
+    fn prepare<'a>(&'a self, token: &'a Secret) -> BoxFuture<'a, Result<(), NoServer>> {
         async move {
-            let Some(remote) = self.shared.remote.get() else { return };
+            let Some(remote) = self.shared.remote.get() else { return Ok(()) };
             let token = self.effective(token);
             let hash = secret_hash(&token);
-            if !self.shared.own.is_recovery(&hash) {
-                remote.prepare(hash, token).await;
+            if self.shared.own.is_recovery(&hash) {
+                return Ok(());
             }
+            remote.prepare(hash, token).await;
+            if remote.known(&hash).is_some() {
+                return Ok(());
+            }
+            self.resolve_remote(remote, hash).map(drop).map_err(|UnknownToken| NoServer)
         }
         .boxed()
     }

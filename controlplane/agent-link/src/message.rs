@@ -1,16 +1,18 @@
 //! Messages between client agents and servers: JSON over HTTP/2, next to the forwarded requests.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Deserializer, Serialize};
 use weft_access::Known;
 use weft_calls::Call;
 use weft_membership::coordinates::Coordinates;
+use weft_model::acl::{MachineRequest, SecretHash};
 use weft_model::catalog::{Node, Service};
 use weft_model::command::Target;
 use weft_model::coordinate::NodeCoordinate;
 use weft_model::health::{Check, CheckStatus};
 use weft_model::registration::Registration;
+use weft_model::secret::Secret;
 use weft_model::{CheckId, Command, NodeName, ServiceId, ServiceName};
 
 /// The version of the protocol between client agents and servers.
@@ -51,6 +53,28 @@ pub const MESH_GATEWAY: Call<ServiceName, bool> = Call::new("/weft/client/mesh-g
 pub const ALIAS_HEALTH: Call<AskAliased, Aliased> = Call::new("/weft/client/aliased");
 /// Asks for the address at which a sidecar takes the requests of a check.
 pub const EXPOSED_CHECK: Call<(NodeName, CheckId), Option<String>> = Call::new("/weft/client/exposed-check");
+/// Presents a join token, on a connection without a certificate.
+pub const JOIN: Call<JoinRequest, ()> = Call::new("/weft/client/join");
+/// Asks for the current credentials of the machine that the connection's certificate names.
+pub const RENEW: Call<HeldTokens, Renewal> = Call::new("/weft/client/renew");
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct JoinRequest {
+    pub secret: Secret,
+    pub request: MachineRequest,
+}
+
+/// The tokens that a machine has, by service.
+pub type HeldTokens = BTreeMap<String, SecretHash>;
+
+/// The answer to [`RENEW`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Renewal {
+    /// The CAs of the servers.
+    pub roots: BTreeSet<String>,
+    /// All services of the machine, each with a new token unless the machine holds a valid one.
+    pub services: BTreeMap<String, Option<Secret>>,
+}
 
 /// The first message of a client agent on each connection to a server.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -184,6 +208,8 @@ mod tests {
         NODE_ENTRIES.assert_wire_format();
         APPLY.assert_wire_format();
         RESOLVE_TOKEN.assert_wire_format();
+        JOIN.assert_wire_format();
+        RENEW.assert_wire_format();
         LEAVE.assert_wire_format();
         COORDINATES.assert_wire_format();
         MESH_GATEWAY.assert_wire_format();

@@ -9,6 +9,7 @@ use crate::commands::{
 };
 use crate::commands::{apply, history, rollback};
 use crate::commands::{edges, stat};
+use crate::commands::{init, machine};
 use crate::commands::{lint, prove, proxy, troubleshoot};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context};
@@ -20,6 +21,7 @@ First steps:
   weft connect envoy --sidecar-for web           # run Envoy as the sidecar
   weft intention create --deny web api           # deny connections from web to api
   weft proxies                                   # check that every proxy has its configuration
+  weft init                                      # configure a secured datacenter for production
 
 Flags may be written with one dash or two. WEFT_HTTP_ADDR and WEFT_HTTP_TOKEN (or CONSUL_…) set
 the agent's address and the ACL token. \"weft <command> --help\" has examples.";
@@ -63,6 +65,7 @@ enum Command {
     ForceLeave(force_leave::ForceLeave),
     History(history::History),
     Info(info::Info),
+    Init(init::Init),
     #[command(subcommand)]
     Intention(intention::Intention),
     Join(join::Join),
@@ -78,6 +81,8 @@ enum Command {
     Lock(lock::Lock),
     Login(login::Login),
     Logout(logout::Logout),
+    #[command(subcommand)]
+    Machine(machine::Machine),
     Maint(maint::Maint),
     #[command(hide = true)]
     Man(man::Man),
@@ -133,6 +138,7 @@ impl Cli {
             Command::ForceLeave(force_leave) => run_async(force_leave.run(env)),
             Command::History(history) => run_async(history.run(env)),
             Command::Info(info) => run_async(info.run(env)),
+            Command::Init(init) => init.run(),
             Command::Intention(intention) => run_async(intention.run(env)),
             Command::Join(join) => run_async(join.run(env)),
             #[cfg(feature = "k8s")]
@@ -145,6 +151,7 @@ impl Cli {
             Command::Lock(lock) => run_async(lock.run(env)),
             Command::Login(login) => run_async(login.run(env)),
             Command::Logout(logout) => run_async(logout.run(env)),
+            Command::Machine(machine) => run_async(machine.run(env)),
             Command::Maint(maint) => run_async(maint.run(env)),
             Command::Man(man) => man.run(),
             Command::Members(members) => run_async(members.run(env)),

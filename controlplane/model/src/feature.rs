@@ -6,6 +6,7 @@
 //! leader raises the level when every server has reported that it supports the next one.
 
 use crate::Command;
+use crate::acl::AclOp;
 use crate::catalog::{Proxy, Service};
 use crate::config_entry::{ConfigEntry, InlineCertificate, Kind};
 use crate::datacenter::FederationOp;
@@ -73,6 +74,9 @@ pub const VAULT_CA: u32 = 9;
 /// The feature level from which an empty cluster takes the place of the one whose snapshot it restores, and the state
 /// records deletions.
 pub const RECOVERY: u32 = 10;
+
+/// The feature level from which client agents may join with a token.
+pub const MACHINES: u32 = 10;
 
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
@@ -161,6 +165,11 @@ pub const FEATURES: &[Feature] = &[
         is_written_by: |command| matches!(command, Command::CaUpdate { ca, .. } if ca.config.is_vault()),
     },
     Feature { level: RECOVERY, name: "rebuilt datacenters and revived objects", is_written_by: recovers },
+    Feature {
+        level: MACHINES,
+        name: "join tokens of machines",
+        is_written_by: |command| matches!(command, Command::Acl(op) if matches!(**op, AclOp::Machine(_))),
+    },
 ];
 
 /// Whether a command stores a rebuilt datacenter, or ends a step of a recovery.

@@ -45,6 +45,18 @@ pub fn parse_server_uri(uri: &str) -> Option<(&str, u64)> {
     Some((datacenter, raft_id.parse().ok()?))
 }
 
+/// The URI in the certificate of a client agent that has joined with a token.
+#[must_use]
+pub fn machine_uri(datacenter: &str, node: &str) -> String {
+    format!("weft://{datacenter}/node/{node}")
+}
+
+/// The datacenter and the node in a [`machine_uri`].
+#[must_use]
+pub fn parse_machine_uri(uri: &str) -> Option<(&str, &str)> {
+    uri.strip_prefix("weft://")?.split_once("/node/")
+}
+
 /// In a hash policy of weft's own proxy, the beginning of a header name whose rest is the value to hash.
 pub const CONSTANT_HASH_HEADER: &str = ":weft-constant=";
 

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use weft_access::Acl;
-use weft_api::host::{AgentInfo, Cluster, Reload};
+use weft_api::host::{AgentInfo, Cluster, LocalChecks, Reload};
 use weft_api::{ApiMetrics, Host, Limits};
 use weft_checks::{Checks, Runner};
 use weft_membership::node::OwnNode;
@@ -45,6 +45,8 @@ pub(crate) struct Common {
     pub(crate) node: OwnNode,
     pub(crate) acl: Acl,
     pub(crate) checks: Checks,
+    /// `checks`, as registrations use them: a client agent also records their tokens.
+    pub(crate) local_checks: Arc<dyn LocalChecks>,
     pub(crate) names: weft_dns::Handler,
     pub(crate) tls_listeners: TlsListeners,
     pub(crate) log: Logging,
@@ -85,6 +87,7 @@ impl Common {
             store: Arc::clone(store),
             node: OwnNode::new(Arc::clone(node)),
             acl: acl.clone(),
+            local_checks: Arc::new(checks.clone()),
             checks,
             names,
             tls_listeners: listeners.tls.clone(),
@@ -111,7 +114,7 @@ impl Common {
             store: Arc::clone(&self.store),
             mesh,
             agent: Arc::new(describe(&self.config, &self.node.get(), addresses)),
-            checks: Arc::new(self.checks.clone()),
+            checks: Arc::clone(&self.local_checks),
             cluster,
             server: None,
             access: Arc::new(self.acl.clone()),
@@ -197,6 +200,7 @@ fn describe(config: &Config, node: &Node, addresses: &Addresses) -> AgentInfo {
         primary_datacenter: config.federation.primary.clone().unwrap_or_else(|| node.datacenter.clone()),
         translates_addresses: config.federation.translates_addresses,
         reveals_certificate_keys: config.http.reveals_certificate_keys,
+        service_token_dir: config.machine.as_ref().map(|machine| machine.service_token_dir.clone()),
         reveals_secrets: config.acl.reveals_secrets,
         is_consul: config.is_consul,
         sealing_keys: config.ca_seal_keys.clone(),

@@ -40,6 +40,7 @@ pub(crate) async fn register(common: &Common, former: Option<&Definitions>) -> a
         let mut registration = definition.clone().into_registration(node, common.config.listen.sidecar_ports, true)?;
         StateView::new(&store.current()).settle_ports(&mut registration);
         registration.checks.iter_mut().for_each(|check| check.definition.from_file = true);
+        common.local_checks.registering(&registration, &definition.token);
         let written = registration.services.iter().map(|service| service.service.id.clone());
         let written: Vec<_> = written.map(|id| Written::Instance { node: node.name.clone(), id }).collect();
         let command = Command::Register(Box::new(registration));

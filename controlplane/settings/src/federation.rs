@@ -42,7 +42,12 @@ pub(super) fn settings(draft: &mut Draft, own: &Datacenter, faults: &mut Faults)
                 join::servers(key, std::mem::take(written), &mut draft.notes, faults)
             },
         );
-    let token = draft.primary_token_file.as_deref().and_then(|file| {
+    // The state of a server that has run before, or the snapshot that it waits for, knows its primary, so the used token may be gone.
+    let has_state =
+        draft.await_restore == Some(true) || draft.data_dir.as_ref().is_some_and(|dir| dir.join("raft").exists());
+    let is_optional = has_state && draft.primary_datacenter.is_some();
+    let file = draft.primary_token_file.as_deref().filter(|file| !is_optional || file.exists());
+    let token = file.and_then(|file| {
         read_token(file, own)
             .map_err(|fault| faults.say(format!("primary_token_file: {}: {fault}", file.display())))
             .ok()
@@ -59,7 +64,7 @@ pub(super) fn settings(draft: &mut Draft, own: &Datacenter, faults: &mut Faults)
             (Err(fault), _) => faults.say(format!("{key}: {fault}")),
         }
     }
-    if !primary_gateways.is_empty() && primary.as_ref().is_none_or(|primary| primary == own) {
+    if !primary_gateways.is_empty() && primary.as_ref().map_or(!has_state, |primary| primary == own) {
         faults.say(
             "primary_gateways: only a secondary datacenter needs them: set primary_datacenter, or remove this key",
         );

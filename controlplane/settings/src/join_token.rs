@@ -1,18 +1,22 @@
-//! Join tokens: with one, a new datacenter finds its primary, verifies it, and is accepted once, although the two have
-//! different join secrets or CAs.
+//! Join tokens: with one, a new datacenter or a machine finds servers, verifies them, and is accepted once, without
+//! their join secret or a certificate of their CA.
 
 use std::collections::BTreeSet;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use weft_model::Datacenter;
 use weft_model::secret::Secret;
 
-/// The beginning of a token's text, with the version of its format.
-const PREFIX: &str = "weft-join-1.";
+use crate::machine::Membership;
 
-/// The contents of a join token.
+/// The beginning of a token's text, with the version of its format.
+const DATACENTER: &str = "weft-join-1.";
+const MACHINE: &str = "weft-machine-1.";
+
+/// The contents of a datacenter's join token.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct JoinToken {
     pub primary: Datacenter,
@@ -25,22 +29,66 @@ pub struct JoinToken {
     pub secret: Secret,
 }
 
+/// The contents of a machine's join token. The services that it names are in the state of the servers.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct MachineToken {
+    pub membership: Membership,
+    pub secret: Secret,
+}
+
 impl JoinToken {
     pub fn encode(&self) -> String {
-        format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(serde_json::to_vec(self).expect("a token is plain data")))
+        encode(DATACENTER, self)
     }
 
-    /// Parses the text of a token. White space, such as line breaks from a mail program, is ignored.
-    ///
     /// # Errors
-    /// The text is not a join token. The error does not repeat it.
+    /// The text is not a datacenter's join token. The error does not repeat it.
     pub fn decode(text: &str) -> Result<Self, String> {
-        let text: String = text.split_whitespace().collect();
+        if text.trim_start().starts_with(MACHINE) {
+            return Err("is the join token of a machine: give it to `weft agent --join-token`".to_owned());
+        }
         let fault = |what| format!("{what}: create one with `weft datacenter token` in the primary datacenter");
-        let encoded = text.strip_prefix(PREFIX).ok_or_else(|| fault("is not a join token"))?;
-        let token = URL_SAFE_NO_PAD.decode(encoded).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        token.ok_or_else(|| fault("holds an incomplete join token"))
+        decode(DATACENTER, text).map_err(fault)
     }
+}
+
+impl MachineToken {
+    pub fn encode(&self) -> String {
+        encode(MACHINE, self)
+    }
+
+    /// # Errors
+    /// The text is not a machine's join token. The error does not repeat it.
+    pub fn decode(text: &str) -> Result<Self, String> {
+        if text.trim_start().starts_with(DATACENTER) {
+            return Err("is the join token of a datacenter: give it to `weft init --join`".to_owned());
+        }
+        decode(MACHINE, text).map_err(|what| format!("{what}: create one with `weft machine token`"))
+    }
+}
+
+/// Refuses a token in place of the name of its file, which later errors would print.
+///
+/// # Errors
+/// The text is a join token.
+pub fn check_token_path(path: &str) -> Result<(), String> {
+    // The JSON of every token begins with `{"`, which is `eyJ` in base64.
+    match [DATACENTER, MACHINE].iter().any(|prefix| path.contains(&format!("{prefix}eyJ"))) {
+        true => Err("expected the name of a file, found a join token: write the token to a file".to_owned()),
+        false => Ok(()),
+    }
+}
+
+fn encode(prefix: &str, token: &impl Serialize) -> String {
+    format!("{prefix}{}", URL_SAFE_NO_PAD.encode(serde_json::to_vec(token).expect("a token is plain data")))
+}
+
+/// Parses the text of a token. White space, such as line breaks from a mail program, is ignored.
+fn decode<T: DeserializeOwned>(prefix: &str, text: &str) -> Result<T, &'static str> {
+    let text: String = text.split_whitespace().collect();
+    let encoded = text.strip_prefix(prefix).ok_or("is not a join token")?;
+    let token = URL_SAFE_NO_PAD.decode(encoded).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+    token.ok_or("holds an incomplete join token")
 }
 
 #[cfg(test)]

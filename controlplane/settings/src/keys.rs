@@ -170,6 +170,7 @@ const KEYS: &[(&str, Read)] = &[
     ("http_config.reveal_certificate_keys", |draft, value| {
         read::into(&mut draft.http.reveals_certificate_keys, read::boolean(value))
     }),
+    ("join_token_file", |draft, value| token_file(&mut draft.join_token_file, value)),
     ("key_file", |draft, value| file(&mut draft.tls.key, value)),
     ("leave_on_terminate", |draft, value| set(&mut draft.leave_on_terminate, read::boolean(value))),
     ("limits.http_max_conns_per_client", |draft, value| {
@@ -211,7 +212,7 @@ const KEYS: &[(&str, Read)] = &[
     ("ports.sidecar_min_port", |draft, value| set(&mut draft.ports.sidecar_min, read::port_number(value))),
     ("primary_datacenter", |draft, value| set(&mut draft.primary_datacenter, read::text(value))),
     ("primary_gateways", |draft, value| add(&mut draft.primary_gateways, read::texts(value))),
-    ("primary_token_file", |draft, value| set(&mut draft.primary_token_file, read::text(value).map(Into::into))),
+    ("primary_token_file", |draft, value| token_file(&mut draft.primary_token_file, value)),
     // `protocol` has no effect: the protocol between agents has only one version.
     ("protocol", |_, value| read::integer(value).map(drop)),
     ("raft_snapshot_threshold", |draft, value| set(&mut draft.raft_snapshot_threshold, read::integer(value))),
@@ -224,6 +225,7 @@ const KEYS: &[(&str, Read)] = &[
     ("retry_join", |draft, value| add(&mut draft.retry_join, read::texts(value))),
     ("retry_join_wan", |draft, value| add(&mut draft.retry_join_wan, read::texts(value))),
     ("server", |draft, value| set(&mut draft.server, read::boolean(value))),
+    ("service_token_dir", |draft, value| file(&mut draft.service_token_dir, value)),
     ("session_ttl_min", |draft, value| set(&mut draft.http.session_ttl_min, read::duration(value))),
     ("skip_leave_on_interrupt", |draft, value| set(&mut draft.skip_leave_on_interrupt, read::boolean(value))),
     ("start_join", |draft, value| add(&mut draft.retry_join, read::texts(value))),
@@ -332,6 +334,11 @@ fn token(draft: &mut Draft, kind: AgentToken, value: &Value) -> Result<(), Strin
 
 fn file(place: &mut Option<PathBuf>, value: &Value) -> Result<(), String> {
     set(place, read::text(value).map(PathBuf::from))
+}
+
+fn token_file(place: &mut Option<PathBuf>, value: &Value) -> Result<(), String> {
+    crate::check_token_path(&read::text(value)?)?;
+    file(place, value)
 }
 
 fn set<T>(place: &mut Option<T>, value: Result<T, String>) -> Result<(), String> {

@@ -25,6 +25,7 @@ pub mod join_secret;
 mod join_token;
 mod keys;
 mod log;
+pub mod machine;
 mod node;
 mod read;
 mod resolve;
@@ -60,7 +61,7 @@ pub use diff::SetKeys;
 pub use federation::FederationConfig;
 pub use flags::{FileFormat, FlagValue, Flags};
 pub use http::Http;
-pub use join_token::JoinToken;
+pub use join_token::{JoinToken, MachineToken, check_token_path};
 pub use log::{KeptFiles, Log, LogFile};
 pub use resolve::is_fixable_by_flag;
 pub use sockaddr::expand as expand_addresses;
@@ -117,6 +118,8 @@ pub struct Config {
     /// `peering.allowed_networks`.
     pub peer_networks: Vec<weft_api::Network>,
     pub security: ServerSecurity,
+    /// The join token and the credentials of a client agent that has them in place of `security`.
+    pub machine: Option<machine::MachineConfig>,
     /// Whether the agent measures and publishes network coordinates.
     pub tells_coordinates: bool,
     /// The agent's command line, from which a reload loads the configuration again.

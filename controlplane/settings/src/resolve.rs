@@ -43,6 +43,7 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
     let dev = draft.dev == Some(true);
     // Ignore empty addresses in `retry_join`: scripts with unset variables pass them.
     draft.retry_join.retain(|address| !address.trim().is_empty());
+    let machine = super::machine::settings(&mut draft, source, faults);
     validate_role(&mut draft, dev, faults);
     let any = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
     let bind = draft.bind.unwrap_or(if dev { LOOPBACK } else { any });
@@ -118,6 +119,7 @@ pub(super) fn finish(mut draft: Draft, source: &Flags, faults: &mut Faults) -> O
         has_peering: draft.peering.unwrap_or(true),
         peer_networks: draft.peer_networks.clone(),
         security: ServerSecurity { encrypt: draft.encrypt, certificates, auto_encrypt },
+        machine,
         source: source.clone(),
         tells_coordinates: !draft.disable_coordinates,
         written: draft.written,

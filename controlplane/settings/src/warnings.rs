@@ -71,7 +71,7 @@ fn unrunnable_checks(config: &Config) -> Vec<String> {
 /// Settings that `acl.default_policy = "deny"` makes necessary, and that are missing.
 fn missing_acl_settings(config: &Config) -> Vec<&'static str> {
     let acl = &config.acl;
-    if !acl.enabled || acl.default_policy != DefaultPolicy::Deny {
+    if !acl.enabled || acl.default_policy != DefaultPolicy::Deny || config.machine.is_some() {
         return Vec::new();
     }
     // Tokens set over the API count as well: they are saved in the data directory.

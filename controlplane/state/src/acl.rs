@@ -4,10 +4,12 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
-use weft_model::Timestamp;
-use weft_model::acl::{AuthMethod, BindingRule, Link, Policy, Role, Rules, SecretHash, Token, management, read_only};
+use weft_model::acl::{
+    AuthMethod, BindingRule, Link, Machine, MachineGrant, Policy, Role, Rules, SecretHash, Token, management, read_only,
+};
 use weft_model::catalog::Indexed;
 use weft_model::secret::Secret;
+use weft_model::{NodeName, Timestamp};
 
 use crate::state::State;
 
@@ -24,6 +26,11 @@ pub(crate) struct AclTables {
     pub(crate) bootstrapped_at: u64,
     /// Log index of the last change to any ACL table.
     pub(crate) changed_at: u64,
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub(crate) machines: OrdMap<NodeName, Machine>,
+    /// The unused join tokens of machines.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub(crate) machine_grants: OrdMap<NodeName, MachineGrant>,
 }
 
 /// The digest under which the state stores the secret of an ACL token.

@@ -129,6 +129,7 @@ impl State {
                 all.iter().any(|(accessor, ..)| self.acl.tokens.get(accessor).is_some_and(|token| !is_local(token)))
             }
             AclOp::TokenReap
+            | AclOp::Machine(_)
             | AclOp::MethodSet(_)
             | AclOp::MethodDelete(_)
             | AclOp::RuleSet { .. }

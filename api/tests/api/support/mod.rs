@@ -211,6 +211,7 @@ impl Logs for TwoLines {
 
 fn info(default_policy: DefaultPolicy) -> AgentInfo {
     AgentInfo {
+        service_token_dir: None,
         node: own_node(),
         primary_datacenter: own_node().datacenter,
         translates_addresses: false,
@@ -566,6 +567,10 @@ impl ServerCluster for Members {
 
     fn below(&self, _: u32) -> Vec<String> {
         vec!["n2 at 127.0.0.2:8300 (weft 0.1.0)".to_owned()]
+    }
+
+    fn machine_token(&self, _: NodeName, _: Secret) -> Result<String, String> {
+        Err("this test has no server port".to_owned())
     }
 
     fn seal_keys(&self) -> Vec<SealKey> {

@@ -1,7 +1,7 @@
 //! Addresses of agents: `host:port`, `http://host:port`, `https://host:port`, or `unix:///path`.
 
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
 
 use crate::failure::Failure;
@@ -104,6 +104,11 @@ impl fmt::Display for Address {
             Self::Unix(path) => write!(f, "unix://{}", path.display()),
         }
     }
+}
+
+/// Whether a process on this machine can listen on the address.
+pub(crate) fn is_local(host: &str) -> bool {
+    host.parse::<IpAddr>().is_ok_and(|ip| UdpSocket::bind((ip, 0)).is_ok())
 }
 
 #[cfg(test)]

@@ -53,7 +53,7 @@ fn from_text(token: Option<&Secret>, source: &str) -> Result<Option<TokenSource>
     Ok(Some(TokenSource { token: Some(token.into()), source: source.to_owned() }))
 }
 
-fn from_file(file: Option<&str>, source: &str) -> Result<Option<TokenSource>, Failure> {
+pub(super) fn from_file(file: Option<&str>, source: &str) -> Result<Option<TokenSource>, Failure> {
     let Some(file) = file.filter(|file| !file.is_empty()) else { return Ok(None) };
     let token = input::text(file).context(format!("{source}: cannot read the token file {file}"))?;
     from_text(Some(&token.as_str().into()), &format!("the file {file}"))

@@ -65,6 +65,7 @@ impl HttpFlags {
             path_prefix: path_prefix.to_owned(),
             write_params: Vec::new(),
             token_source: TokenSource::read(self.token.as_ref(), non_empty(&self.token_file), env)?,
+            token_dir: None,
             authorization: env.get("HTTP_AUTH").map(credentials::basic_auth),
             notices: Notices::default(),
             changes: std::sync::Arc::default(),

@@ -15,6 +15,7 @@ mod json;
 mod notice;
 mod probe;
 mod send;
+mod service_tokens;
 mod tls;
 mod url;
 
@@ -28,7 +29,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use weft_model::secret::Secret;
 
-pub(crate) use address::{Address, GRPC, HTTP, Security};
+pub(crate) use address::{Address, GRPC, HTTP, Security, is_local};
 use body::Body;
 use credentials::TokenSource;
 pub(crate) use error::ClientError;
@@ -73,6 +74,8 @@ pub(crate) struct Client {
     /// The query parameters of each write, such as its note.
     write_params: Vec<(&'static str, String)>,
     token_source: TokenSource,
+    /// The directory with the tokens of the agent's services, if the client's token comes from there.
+    token_dir: Option<std::path::PathBuf>,
     /// The header `Authorization`, for a reverse proxy in front of the agent.
     authorization: Option<Secret>,
     notices: Notices,

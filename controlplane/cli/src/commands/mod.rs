@@ -20,6 +20,7 @@ pub(crate) mod explain;
 pub(crate) mod force_leave;
 pub(crate) mod history;
 pub(crate) mod info;
+pub(crate) mod init;
 pub(crate) mod intention;
 pub(crate) mod join;
 #[cfg(feature = "k8s")]
@@ -33,6 +34,7 @@ pub(crate) mod lint;
 pub(crate) mod lock;
 pub(crate) mod login;
 pub(crate) mod logout;
+pub(crate) mod machine;
 pub(crate) mod maint;
 pub(crate) mod man;
 pub(crate) mod members;

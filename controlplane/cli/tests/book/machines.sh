@@ -48,6 +48,16 @@ exit 1
 SYSTEMCTL
 chmod +x "$tools/systemctl"
 
+# A replacement for `ssh MACHINE COMMAND`.
+cat >"$tools/ssh" <<'SSH'
+#!/bin/bash
+set -eu
+root=$shared/../$1
+shift
+exec nsenter --target "$(cat "$root/pid")" --mount --net --uts env -i --chdir="$root/home" PATH="$PATH" bash -c "$*"
+SSH
+chmod +x "$tools/ssh"
+
 machine() {
     local name=$1 root=$work/$1 ready
     count=$((count + 1))
@@ -66,6 +76,7 @@ machine() {
         touch "$root/ready"
         exec sleep infinity' machine "$root" "$name" &
     holder[$name]=$!
+    echo $! >"$root/pid"
     until [ -e "$ready" ]; do sleep 0.01; done
     if [ "$count" = 1 ]; then
         ip link add weft0 type bridge

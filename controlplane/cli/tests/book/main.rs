@@ -68,6 +68,17 @@ fn each_page_is_in_one_shard() {
     assert!(!scripts(|_| true).is_empty(), "no page has commands; does BOOK name a page?");
 }
 
+#[test]
+fn a_secured_mesh_takes_ten_commands_and_only_the_files_of_services() {
+    let page = std::fs::read_to_string(repository().join("docs/book/secure-mesh.md")).unwrap();
+    let (steps, _) = page.split_once("## Three servers").unwrap();
+    let mut blocks = markdown::blocks(steps).unwrap();
+    blocks.retain(|block| steps.lines().nth(block.line - 2).unwrap().starts_with("```"));
+    let lines = blocks.iter().filter(|block| block.kind == Kind::Commands).flat_map(|block| block.text.lines());
+    assert_eq!(lines.map(|line| line.matches("weft ").count().max(1)).sum::<usize>(), 10);
+    assert!(blocks.iter().all(|block| !matches!(block.kind, Kind::File(_)) || block.text.contains("service {")));
+}
+
 fn shard<T>(all: &[T], number: usize, count: usize) -> impl Iterator<Item = &T> {
     all.iter().skip(number).step_by(count)
 }

@@ -10,6 +10,7 @@ mod invariants;
 mod join_secret;
 mod leaving;
 mod listeners;
+mod machines;
 mod peering;
 mod proxies;
 mod recovery;

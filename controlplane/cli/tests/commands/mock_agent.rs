@@ -47,6 +47,11 @@ fn serve(listener: &TcpListener, answers: Vec<Exchange>, ended: &AtomicBool) -> 
         }
         let mut stream = stream.unwrap();
         let request = read(&stream);
+        // The mock has not joined with a token, and scripts leave out the question for that.
+        if request.starts_with("GET /v1/agent/service-tokens") {
+            stream.write_all(b"HTTP/1.1 404 x\r\nContent-Length: 0\r\nConnection: close\r\n\r\n").unwrap();
+            continue;
+        }
         let unwritten =
             || Exchange { answer: "599 the script has no response for this request".to_owned(), ..Exchange::default() };
         let Exchange { headers, answer, .. } = answers.next().unwrap_or_else(unwritten);

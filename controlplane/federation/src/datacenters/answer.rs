@@ -22,7 +22,7 @@ use super::certificates::INTERMEDIATE;
 use super::feeds::{INSTANCE_FEED, PRIMARY_FEED};
 use super::introduction::{self, INTRODUCTION, Introduction};
 use super::joining::{JOIN, JoinRequest};
-use super::lookup::{DNS, QUERY};
+use super::lookup::{DNS, MACHINE_DNS, MACHINE_QUERY, QUERY};
 use super::promotion::HANDOVER;
 use super::rollout::{CUT, ROLLOUT};
 use super::root_rollout::{ROOT_PEERS, ROOT_ROLLOUT};
@@ -137,6 +137,13 @@ impl Datacenters {
                 let names = names.with_access(self.0.parts.acl.for_dns(token));
                 DNS.answer(&body, |question| self.answer_dns(names, question)).await
             }
+            _ if path == MACHINE_QUERY.name => {
+                MACHINE_QUERY.answer(&body, async |query| Ok(self.answer_machine_query(&query, caller))).await
+            }
+            _ if path == MACHINE_DNS.name => {
+                let names = names.with_access(self.machine_access(caller));
+                MACHINE_DNS.answer(&body, |question| self.answer_dns(names, question)).await
+            }
             _ => Err(format!("datacenter {} {UNSUPPORTED} {path}: upgrade its servers", self.registry().name())),
         };
         answer.map(Body::from)
@@ -193,5 +200,7 @@ mod tests {
         HANDOVER.assert_wire_format();
         QUERY.assert_wire_format();
         DNS.assert_wire_format();
+        MACHINE_DNS.assert_wire_format();
+        MACHINE_QUERY.assert_wire_format();
     }
 }

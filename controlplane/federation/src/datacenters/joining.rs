@@ -50,7 +50,7 @@ impl Datacenters {
         }
         let servers = by_host.into_iter().map(|(host, all)| (format!("retry_join_wan {host}"), all, None));
         let gateways = Some(config.primary_gateways.iter().cloned().collect::<BTreeSet<_>>());
-        let gateways = gateways.filter(|all| !all.is_empty() && config.token.is_none());
+        let gateways = gateways.filter(|all| !all.is_empty() && config.token.is_none() && config.primary.is_some());
         let gateways = gateways.map(|all| ("primary_gateways".to_owned(), all, registry.configured_primary()));
         let meeting =
             servers.chain(gateways).map(|(subject, addresses, name)| self.keep_meeting(subject, addresses, name));

@@ -63,7 +63,9 @@ impl Link {
         let name = other.name.clone();
         let greeting = Arc::new(IntroductionGreeting { registry: registry.clone(), expected: Some(name.clone()) });
         // Configured gateways are tried after the learned addresses, also if all of those are gone.
-        let is_primary = registry.config.primary.as_ref() == Some(&name);
+        let of_state = || registry.store.current().place().map(|place| place.primary.clone());
+        let primary = registry.config.primary.clone().or_else(of_state);
+        let is_primary = primary.as_ref() == Some(&name);
         let seeds = registry.config.primary_gateways.iter().filter(|_| is_primary).cloned().collect();
         let tls = registry.tls.of_datacenter(Some(&name))?;
         let sought = Some(format!("any server of datacenter {name}"));

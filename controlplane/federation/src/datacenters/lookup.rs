@@ -1,6 +1,7 @@
 //! Lookups in other datacenters: DNS names with a datacenter, and the failover of prepared queries.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -10,12 +11,12 @@ use weft_api::access::AccessControl as _;
 use weft_api::host::{Datacenters as _, nearest_first};
 use weft_calls::Call;
 use weft_dns::{Handler, Settings, Transport};
-use weft_model::Datacenter;
-use weft_model::acl::{AccessLevel, NamedResource, Permission};
+use weft_model::acl::{AccessLevel, Authorizer, Fallback, NamedResource, Permission, Template};
 use weft_model::prepared_query::ServiceQuery;
 use weft_model::replication::{ImportedInstance, Origin};
 use weft_model::secret::Secret;
-use weft_state::{FailoverResult, Instance, StateView};
+use weft_model::{Datacenter, NodeName};
+use weft_state::{FailoverResult, Instance, State, StateView, secret_hash};
 
 use super::Datacenters;
 
@@ -24,6 +25,10 @@ pub(super) const DNS: Call<DnsQuestion, Vec<u8>> = Call::new("/weft/datacenter/d
 
 /// Asks a datacenter to run a prepared query without its failover.
 pub(super) const QUERY: Call<ServiceQuery, Vec<ImportedInstance>> = Call::new("/weft/datacenter/query");
+
+/// The same two lookups for the DNS server of a machine, whose token is not known in other datacenters.
+pub(super) const MACHINE_DNS: Call<DnsQuestion, Vec<u8>> = Call::new("/weft/datacenter/machine-dns");
+pub(super) const MACHINE_QUERY: Call<ServiceQuery, Vec<ImportedInstance>> = Call::new("/weft/datacenter/machine-query");
 
 /// The time that each datacenter gets for a lookup.
 const LOOKUP_MAX: Duration = Duration::from_secs(2);
@@ -48,10 +53,10 @@ impl weft_dns::OtherDatacenters for Datacenters {
     ) -> BoxFuture<'_, Option<Vec<u8>>> {
         settings.has_wan_addresses = self.registry().config.translates_addresses;
         let name = Datacenter::from(&settings.datacenter);
-        let (link, token) = (self.link(&name), self.token_for(&name, &token));
+        let (link, (call, token)) = (self.link(&name), self.lookup(&name, &token, (DNS, MACHINE_DNS)));
         let question = DnsQuestion { request, is_tcp: transport == Transport::Tcp, from, settings };
         async move {
-            let answer = link?.ask(DNS, &question, &token, LOOKUP_MAX).await;
+            let answer = link?.ask(call, &question, &token, LOOKUP_MAX).await;
             answer.inspect_err(|why| tracing::debug!(why, "cannot forward a DNS query")).ok()
         }
         .boxed()
@@ -63,9 +68,32 @@ impl weft_dns::OtherDatacenters for Datacenters {
 }
 
 impl Datacenters {
-    /// The token for a lookup in another datacenter. An independent one would refuse this one's, and must not learn it.
-    fn token_for(&self, name: &Datacenter, token: &Secret) -> Secret {
-        if self.registry().is_member(name) { token.clone() } else { Secret::default() }
+    /// The call and the token for a lookup in another datacenter. An independent one would refuse this one's token, and
+    /// must not learn it.
+    fn lookup<C>(&self, name: &Datacenter, token: &Secret, (usual, of_machine): (C, C)) -> (C, Secret) {
+        if !self.registry().is_member(name) {
+            return (usual, Secret::default());
+        }
+        let state = self.registry().store.current();
+        let view = StateView::new(&state);
+        let is_of_machine = view.token_by_secret(&secret_hash(token)).is_some_and(|token| {
+            let nodes = token.value.identities.nodes.iter().map(|identity| NodeName::from(identity.node.as_str()));
+            nodes
+                .filter_map(|node| view.machines().get(&node))
+                .any(|machine| machine.agent_token == token.value.accessor)
+        });
+        if is_of_machine { (of_machine, Secret::default()) } else { (usual, token.clone()) }
+    }
+
+    /// The permissions for a lookup of a machine in `caller`. A datacenter grants them to the members of its federation once
+    /// it has machines itself; until then, such a lookup counts as one without a token.
+    pub(super) fn machine_access(&self, caller: &Datacenter) -> Arc<dyn weft_dns::AccessControl> {
+        let has_machines = !StateView::new(&self.registry().store.current()).machines().is_empty();
+        if has_machines && self.registry().is_member(caller) {
+            Arc::new(MachineAccess)
+        } else {
+            self.0.parts.acl.for_dns(Secret::default())
+        }
     }
 
     /// Runs a prepared query in its failover datacenters, one after the other, until one has instances.
@@ -85,9 +113,9 @@ impl Datacenters {
             };
             let Some(link) = self.link(&name) else { continue };
             result.attempts += 1;
-            let token = self.token_for(&name, &token);
+            let (call, token) = self.lookup(&name, &token, (QUERY, MACHINE_QUERY));
             let found: Vec<ImportedInstance> = link
-                .ask(QUERY, &ServiceQuery { peer: String::new(), ..query.clone() }, &token, LOOKUP_MAX)
+                .ask(call, &ServiceQuery { peer: String::new(), ..query.clone() }, &token, LOOKUP_MAX)
                 .await
                 .unwrap_or_else(|why| {
                     tracing::debug!(datacenter = %name, why, "cannot run a prepared query");
@@ -117,16 +145,27 @@ impl Datacenters {
     pub(super) fn answer_query(&self, query: &ServiceQuery, token: &Secret) -> Result<Vec<ImportedInstance>, String> {
         let (state, acl) = (self.registry().store.current(), &self.0.parts.acl);
         let bearer = acl.enabled().then(|| acl.bearer(token, &state)).transpose().map_err(|_| "ACL not found")?;
+        Ok(self.readable_instances(query, bearer.map(|bearer| bearer.authorizer).as_deref()))
+    }
+
+    /// Runs a prepared query for the DNS server of a machine in `caller`.
+    pub(super) fn answer_machine_query(&self, query: &ServiceQuery, caller: &Datacenter) -> Vec<ImportedInstance> {
+        let authorizer = self.machine_access(caller).authorizer(&self.registry().store.current());
+        self.readable_instances(query, authorizer.as_deref())
+    }
+
+    fn readable_instances(&self, query: &ServiceQuery, authorizer: Option<&Authorizer>) -> Vec<ImportedInstance> {
+        let state = self.registry().store.current();
         let may_read = |resource, name: &str| {
             let permission = Permission::Named(resource, name.to_owned(), AccessLevel::Read);
-            bearer.as_ref().is_none_or(|bearer| bearer.authorizer.allows(&permission))
+            authorizer.is_none_or(|authorizer| authorizer.allows(&permission))
         };
         let mut instances = StateView::new(&state).query_instances(query, false);
         instances.retain(|Instance { node, service, .. }| {
             may_read(NamedResource::Node, node.value.name.as_str())
                 && may_read(NamedResource::Service, service.value.name.as_str())
         });
-        Ok(instances.iter().map(Instance::exported).collect())
+        instances.iter().map(Instance::exported).collect()
     }
 
     /// Answers a DNS request of another datacenter with a handler that has the permissions of its token.
@@ -139,5 +178,18 @@ impl Datacenters {
         let transport = if is_tcp { Transport::Tcp } else { Transport::Udp };
         let response = names.with_settings(settings).respond(&request, transport, from).await;
         response.ok_or_else(|| "the message has no DNS request".to_owned())
+    }
+}
+
+/// The permissions that the DNS server of every machine has in its own datacenter.
+struct MachineAccess;
+
+impl weft_dns::AccessControl for MachineAccess {
+    fn authorizer(&self, _: &State) -> Option<Arc<Authorizer>> {
+        Some(Arc::new(Authorizer::new(Template::Dns.rules(""), Fallback::Deny)))
+    }
+
+    fn token(&self) -> Secret {
+        Secret::default()
     }
 }

@@ -137,20 +137,24 @@ fn server_name(datacenter: &Datacenter) -> anyhow::Result<ServerName<'static>> {
 }
 
 /// A CA as text: its subject, its public key and its name constraints, each in base64, separated by dots.
-fn encode(root: &TrustAnchor<'_>) -> String {
+pub(super) fn encode(root: &TrustAnchor<'_>) -> String {
     let parts = [&root.subject, &root.subject_public_key_info].into_iter().chain(&root.name_constraints);
     parts.map(|part| STANDARD.encode(part)).collect::<Vec<_>>().join(".")
 }
 
-fn verifier_of(roots: &BTreeSet<String>) -> anyhow::Result<Arc<WebPkiServerVerifier>> {
+pub(super) fn decode(roots: &BTreeSet<String>) -> anyhow::Result<RootCertStore> {
     let decode = |text: &String| {
         let mut parts = text.split('.').map(|part| STANDARD.decode(part).ok().map(Der::from));
         let (subject, subject_public_key_info) = (parts.next()??, parts.next()??);
         Some(TrustAnchor { subject, subject_public_key_info, name_constraints: parts.next().flatten() })
     };
     let roots = roots.iter().map(decode).collect::<Option<_>>().context("a CA cannot be decoded")?;
+    Ok(RootCertStore { roots })
+}
+
+pub(super) fn verifier_of(roots: &BTreeSet<String>) -> anyhow::Result<Arc<WebPkiServerVerifier>> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    Ok(WebPkiServerVerifier::builder_with_provider(Arc::new(RootCertStore { roots }), provider).build()?)
+    Ok(WebPkiServerVerifier::builder_with_provider(Arc::new(decode(roots)?), provider).build()?)
 }
 
 impl ServerCertVerifier for DatacenterVerifier {

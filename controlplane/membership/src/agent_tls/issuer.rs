@@ -38,6 +38,8 @@ pub(super) struct Issuer {
     role: Role,
     /// The file with the CAs of servers whose certificates do not come from the join secret.
     servers_of: Option<PathBuf>,
+    /// The CAs of the servers of a machine, whose own CA makes no servers.
+    pinned: Mutex<Option<RootCertStore>>,
     issued: Mutex<SystemTime>,
     /// The modification times of the loaded CA files.
     read: Mutex<Changed>,
@@ -49,12 +51,25 @@ impl Issuer {
         let authorities = secrets.iter().map(authority).collect::<anyhow::Result<Vec<_>>>()?;
         let roots = authorities.iter().map(|(_, root)| root.clone()).collect();
         let (ca, _) = authorities.into_iter().next().context("there is no join secret")?;
-        Ok(Self { ca, roots, role, servers_of: None, issued: Mutex::new(UNIX_EPOCH), read: Mutex::default() })
+        Ok(Self {
+            ca,
+            roots,
+            role,
+            servers_of: None,
+            pinned: Mutex::default(),
+            issued: Mutex::new(UNIX_EPOCH),
+            read: Mutex::default(),
+        })
     }
 
     /// For a client agent: trusts only servers with certificates of these CAs.
     pub(super) fn with_server_cas(self, servers_of: Option<PathBuf>) -> Self {
         Self { servers_of, ..self }
+    }
+
+    /// For a machine: later credentials trust only servers with certificates of these CAs.
+    pub(super) fn pin(&self, roots: RootCertStore) {
+        *self.pinned.lock() = Some(roots);
     }
 
     /// Issues a new leaf for this agent, and returns it with the trusted CAs.
@@ -70,7 +85,7 @@ impl Issuer {
         }
         *self.issued.lock() = now;
         *self.read.lock() = changed;
-        Credentials::new(leaf, roots)
+        Credentials::new(leaf, self.pinned.lock().clone().unwrap_or(roots))
     }
 
     /// The root certificates of all join secrets.

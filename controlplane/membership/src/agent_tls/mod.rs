@@ -14,6 +14,7 @@ mod credentials;
 mod datacenters;
 mod files;
 mod issuer;
+mod machines;
 mod role;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -21,7 +22,7 @@ mod tests;
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
@@ -42,9 +43,11 @@ use credentials::{CallerVerifier, CredentialStore, Credentials};
 use datacenters::DatacenterVerifier;
 use files::Files;
 use issuer::Issuer;
+use machines::AgentVerifier;
 use role::Role;
 
 pub use datacenters::DatacenterTls;
+pub use machines::{MachineIdentity, MachineTls};
 
 /// The ALPN protocol between servers: gRPC after a greeting.
 const ALPN: &[u8] = b"weft-peer";
@@ -54,8 +57,8 @@ const REFRESH: Duration = Duration::from_secs(30);
 
 /// The source of this agent's certificates.
 enum Source {
-    Issued(Box<Issuer>),
-    Given(Files),
+    Issued(Arc<Issuer>),
+    Given(Box<Files>),
 }
 
 /// This agent's TLS configuration for the server port, with renewal.
@@ -63,6 +66,7 @@ pub struct PeerTls {
     tls: Tls,
     credentials: Arc<CredentialStore>,
     datacenters: Arc<DatacenterVerifier>,
+    agents: Arc<AgentVerifier>,
     source: Source,
     /// Whether the CA is the same after a restart.
     is_lasting: bool,
@@ -119,7 +123,7 @@ fn source(config: &Config, alone: bool, given: &Role, issued: &Role) -> anyhow::
             Some(_) => tracing::info!("encrypt has no effect on the server port, because certificates are configured"),
             None => {}
         }
-        return Ok(Source::Given(Files::new(files.clone(), given.clone()).with_agents_of(agents_of)));
+        return Ok(Source::Given(Box::new(Files::new(files.clone(), given.clone()).with_agents_of(agents_of))));
     }
     let secrets = match &config.security.encrypt {
         Some(text) => JoinSecret::read_all(text.reveal()).map_err(anyhow::Error::msg).context("encrypt")?,
@@ -140,7 +144,7 @@ fn source(config: &Config, alone: bool, given: &Role, issued: &Role) -> anyhow::
         ),
     };
     let servers_of = config.security.auto_encrypt.servers_of.clone().filter(|_| given.is_client());
-    Ok(Source::Issued(Box::new(Issuer::new(&secrets, issued.clone())?.with_server_cas(servers_of))))
+    Ok(Source::Issued(Arc::new(Issuer::new(&secrets, issued.clone())?.with_server_cas(servers_of))))
 }
 
 /// Whether a server has a random join secret, because nothing says that another agent will connect to it.
@@ -227,17 +231,18 @@ impl PeerTls {
         let own = &config.node.datacenter;
         let with_role = |role| Arc::new(CallerVerifier { credentials: Arc::clone(&credentials), role });
         let (role, agents) = (with_role(role), with_role(Role::client(own.as_str())));
+        let agents = Arc::new(AgentVerifier { others: agents, store: OnceLock::new() });
         let datacenters = Arc::new(DatacenterVerifier::new(Arc::clone(&credentials), own.clone()));
         let tls = Tls {
             client: Arc::new(client),
             server: Arc::new(server_config(role, &credentials, ALPN)?),
-            agents: Arc::new(server_config(agents, &credentials, peer::ALPN_CLIENT)?),
+            agents: Arc::new(server_config(agents.clone(), &credentials, peer::ALPN_CLIENT)?),
             datacenters: Arc::new(server_config(datacenters.clone(), &credentials, peer::ALPN_DATACENTER)?),
             tokens: Arc::new(server_config(WebPkiClientVerifier::no_client_auth(), &credentials, peer::ALPN_TOKEN)?),
             name,
             owner: role::owner,
         };
-        Ok(Self { tls, credentials, datacenters, source, is_lasting: true })
+        Ok(Self { tls, credentials, datacenters, agents, source, is_lasting: true })
     }
 
     /// The TLS configuration for connections to other agents and for the server port.
@@ -246,9 +251,10 @@ impl PeerTls {
     }
 
     /// The TLS configurations for connections to other clusters. From now on, the CAs in the registry of `store` are
-    /// trusted for their datacenters.
+    /// trusted for their datacenters, and those of its machines for their nodes.
     pub fn to_datacenters(&self, store: &Arc<Store>) -> DatacenterTls {
         self.datacenters.read_from(store);
+        drop(self.agents.store.set(Arc::downgrade(store)));
         DatacenterTls { tls: self.tls(), verifier: Arc::clone(&self.datacenters), is_lasting: self.is_lasting }
     }
 

@@ -1,8 +1,8 @@
 //! The names that the certificates of servers and client agents must contain, and those that are not allowed.
 
 use rustls::pki_types::CertificateDer;
-use weft_model::Datacenter;
-use weft_names::{parse_server_uri, server_name, server_uri};
+use weft_model::{Datacenter, NodeName};
+use weft_names::{machine_uri, parse_machine_uri, parse_server_uri, server_name, server_uri};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer;
@@ -15,6 +15,8 @@ pub(super) struct Role {
     /// The DNS name, as Consul's `verify_server_hostname` requires it.
     name: String,
     number: Number,
+    /// The node of a client agent that has joined with a token.
+    machine: Option<NodeName>,
 }
 
 /// Whether a certificate contains the Raft ID of its server.
@@ -30,7 +32,7 @@ impl Role {
     /// The role that the certificates of servers must have.
     pub(super) fn server(datacenter: &str) -> Self {
         let name = server_name::servers(datacenter);
-        Self { datacenter: datacenter.to_owned(), is_client: false, name, number: Number::Optional }
+        Self { datacenter: datacenter.to_owned(), is_client: false, name, number: Number::Optional, machine: None }
     }
 
     /// The role that the certificates of client agents must have.
@@ -48,6 +50,11 @@ impl Role {
         Self { number: Number::Required, ..self }
     }
 
+    /// The role of the certificates that a machine issues to itself.
+    pub(super) fn of_machine(self, node: NodeName) -> Self {
+        Self { machine: Some(node), ..self }
+    }
+
     pub(super) fn is_client(&self) -> bool {
         self.is_client
     }
@@ -56,8 +63,11 @@ impl Role {
         &self.name
     }
 
-    /// The URI with the server's Raft ID in its certificate.
+    /// The URI with the server's Raft ID or the machine's node in its certificate.
     pub(super) fn uri(&self) -> Option<String> {
+        if let Some(node) = &self.machine {
+            return Some(machine_uri(&self.datacenter, node.as_str()));
+        }
         let Number::Is(id) = self.number else { return None };
         Some(server_uri(&self.datacenter, id))
     }
@@ -98,6 +108,13 @@ impl Role {
 pub(super) fn owner(certificate: &CertificateDer<'_>) -> Option<u64> {
     let names = Names::read(certificate)?;
     names.uris.iter().find_map(|uri| parse_server_uri(uri)).map(|(_, id)| id)
+}
+
+/// The datacenter and the node that the certificate of a machine names.
+pub(super) fn machine(certificate: &CertificateDer<'_>) -> Option<(String, NodeName)> {
+    let names = Names::read(certificate)?;
+    let (datacenter, node) = names.uris.iter().find_map(|uri| parse_machine_uri(uri))?;
+    Some((datacenter.to_owned(), node.into()))
 }
 
 /// The one datacenter, other than `own`, for which a certificate can stand: the first that it names.

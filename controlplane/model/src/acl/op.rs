@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::auth_method::{AuthMethod, BindingRule};
+use super::machine::MachineOp;
 use super::policy::Policy;
 use super::role::Role;
 use super::token::{Token, TokenForm};
@@ -56,6 +57,7 @@ pub enum AclOp {
     },
     /// Replaces the sealed secrets of tokens, each given by its accessor ID and its expected modify index.
     TokensReseal(Vec<(Uuid, u64, String)>),
+    Machine(Box<MachineOp>),
 }
 
 impl AclOp {

@@ -68,6 +68,10 @@ fn distrust(cause: &Error, remedy: &str) -> Option<String> {
             "the other end did not accept this certificate as that of a server of its datacenter: check \
              --datacenter, --retry-join and cert_file"
         }
+        AlertDescription::CertificateRevoked => {
+            "the server does not know this machine: if it was removed or replaced, restart this agent with a new token \
+             from `weft machine token`; if the servers were rebuilt, restore their snapshot"
+        }
         AlertDescription::CertificateRequired => "the other end requires a certificate from this server",
         AlertDescription::UnsupportedCertificate => {
             "the other end refused this server's certificate: its extended key usage must allow client and server \
@@ -89,6 +93,7 @@ fn certificate(fault: &CertificateError, remedy: &str) -> String {
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             "the other end's certificate is not valid yet: set the clocks".to_owned()
         }
+        CertificateError::Revoked => "the other end is a machine that `weft machine list` does not have".to_owned(),
         CertificateError::Other(reason) => format!("the other end's certificate is refused: {}", reason.0),
         other => format!("the other end's certificate is refused: {other}"),
     }

@@ -11,6 +11,7 @@ use weft_access::{Acl, Known};
 use weft_agent_link::message::{Aliased, Apply, Ask, AskAliased, Heartbeat, Hello, PROTOCOL, Rows, Welcome, Written};
 use weft_api::access::{AccessControl as _, Bearer, UnknownToken};
 use weft_checks::CheckResult;
+use weft_membership::agent_tls::DatacenterTls;
 use weft_membership::coordinates::Coordinates;
 use weft_membership::heartbeats::LastSeen;
 use weft_membership::node::{GONE, RESTARTING, serf_health_update};
@@ -19,7 +20,7 @@ use weft_model::catalog::Node;
 use weft_model::command::Target;
 use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_model::secret::Secret;
-use weft_model::{ApplyError, CheckId, Command, NodeName, ServiceName, Topic};
+use weft_model::{ApplyError, CheckId, Command, Datacenter, NodeName, ServiceName, Topic};
 use weft_raft::Raft;
 use weft_state::{ProposeError, State, StateView, Store};
 
@@ -36,6 +37,8 @@ pub(crate) struct AgentHandler {
     pub(crate) raft: Arc<Raft>,
     pub(crate) acl: Acl,
     pub(crate) last_seen: LastSeen,
+    pub(crate) datacenter: Datacenter,
+    pub(crate) tls: DatacenterTls,
 }
 
 /// An error response to an agent.
@@ -185,7 +188,11 @@ impl AgentHandler {
         }
         let bearer = self.acl.bearer(token, state).map_err(|UnknownToken| "ACL not found".to_owned())?;
         let view = StateView::new(state);
-        let permissions = view.catalog_permissions(command).ok_or("client agents may not send this command")?;
+        let mut permissions = view.catalog_permissions(command).ok_or("client agents may not send this command")?;
+        if let Command::UpdateCheck { node, status: CheckStatus::Critical, .. } = command {
+            // The same permission allows to deregister the check's service.
+            permissions.sufficient = Some(view.node_permission(node));
+        }
         let missing = permissions.missing(|permission| bearer.authorizer.allows(permission));
         missing.map_or(Ok(()), |missing| Err(bearer.lacks(missing)))
     }
@@ -313,7 +320,7 @@ fn rows(state: &State, node: &NodeName) -> Rows {
     }
 }
 
-fn unavailable(why: String) -> AgentError {
+pub(super) fn unavailable(why: String) -> AgentError {
     AgentError(StatusCode::SERVICE_UNAVAILABLE, why)
 }
 

@@ -26,13 +26,14 @@ use tonic::service::Routes;
 use tower::ServiceExt as _;
 use weft_agent_link::message::{
     ALIAS_HEALTH, APPLY, COORDINATES, DNS, DNS_CLIENT, DNS_SETTINGS, DNS_TRANSPORT, EXPOSED_CHECK, HEADERS_MAX,
-    HEARTBEAT, HELLO, LEAVE, MESH_GATEWAY, NODE, NODE_ENTRIES, RESOLVE_TOKEN, TOKEN,
+    HEARTBEAT, HELLO, JOIN, LEAVE, MESH_GATEWAY, NODE, NODE_ENTRIES, RENEW, RESOLVE_TOKEN, TOKEN,
 };
 use weft_api::OnBehalf;
 use weft_calls::Message;
 use weft_dns::{Handler, Transport};
 use weft_federation::datacenters::{Datacenters, Inside};
 use weft_federation::peering::{self, Peerings};
+use weft_membership::agent_tls::MachineIdentity;
 use weft_model::NodeName;
 use weft_model::secret::Secret;
 use weft_raft::peer::OtherAgents;
@@ -47,6 +48,9 @@ const AGENT_MESSAGES: &str = "/weft/client/";
 
 /// The size limit of an agent's message, in bytes. It allows for a node with thousands of services.
 const MESSAGE_MAX: usize = 16 << 20;
+
+/// The same for the message with a join token, which anybody can send.
+const JOIN_MAX: usize = 256 << 10;
 
 /// The interval and the timeout of HTTP/2 keep-alive pings to client agents.
 const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(3));
@@ -99,9 +103,19 @@ impl OtherAgents for AgentListener {
     ) -> BoxFuture<'static, ()> {
         // Close the connection while this server is still starting: the agent tries another one.
         let Some(inside) = self.0.get().cloned() else { return std::future::ready(()).boxed() };
-        let ip = remote.ip();
-        let stop = inside.stop.clone();
-        converse(stream, (ip, STREAMS_MAX), (stop, cut), move |request| inside.clone().answer(request, ip)).boxed()
+        let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        let machine = leaf.map(|leaf| MachineIdentity::verify(leaf, &inside.handler.store.current()));
+        let Some(Ok(machine)) = machine else { return std::future::ready(()).boxed() };
+        let (ip, stop, machine) = (remote.ip(), inside.stop.clone(), machine.map(Arc::new));
+        let (handler, caller) = (inside.handler.clone(), machine.clone());
+        let answer = move |request| inside.clone().answer(request, ip, caller.clone());
+        async move {
+            tokio::select! {
+                () = converse(stream, (ip, STREAMS_MAX), (stop, cut), answer) => {}
+                () = handler.revoked(machine.as_deref()) => {}
+            }
+        }
+        .boxed()
     }
 
     fn serve_datacenter(
@@ -137,6 +151,9 @@ impl OtherAgents for AgentListener {
         let answer = move |request: Request<Incoming>| {
             let (inside, admitted) = (inside.clone(), Arc::clone(&admitted));
             async move {
+                if request.uri().path() == JOIN.name {
+                    return inside.join(request.into_body(), remote.ip()).await.unwrap_or_else(refusal);
+                }
                 let response = match request.uri().path().starts_with(peering::MESSAGES) {
                     true => inside.peerings.answer(request.map(Body::new), remote.ip()).await,
                     false => inside.datacenters.answer_token(request.map(Body::new)).await,
@@ -189,15 +206,25 @@ async fn converse<A>(
 }
 
 impl Services {
-    async fn answer(self, request: Request<Incoming>, remote: IpAddr) -> Response<Body> {
+    async fn join(&self, body: Incoming, remote: IpAddr) -> Result<Response<Body>, AgentError> {
+        let body = Limited::new(body, JOIN_MAX).collect().await.map_err(|error| error.to_string())?.to_bytes();
+        Ok(Response::new(Body::from(JOIN.answer(&body, |join| self.handler.join(join, remote)).await?)))
+    }
+
+    async fn answer(
+        self,
+        request: Request<Incoming>,
+        remote: IpAddr,
+        machine: Option<Arc<MachineIdentity>>,
+    ) -> Response<Body> {
         let path = request.uri().path();
         if path.starts_with(AGENT_MESSAGES) {
-            let refusal = |AgentError(status, why)| (status, Body::from(why)).into_response();
-            return self.message(request).await.unwrap_or_else(refusal);
+            return self.message(request, machine.as_deref()).await.unwrap_or_else(refusal);
         }
         let mut request = request.map(Body::new);
-        if let Some(node) = header(request.headers(), NODE) {
-            OnBehalf { node: NodeName::from(node) }.mark(remote, &mut request);
+        let stated = || header(request.headers(), NODE).map(NodeName::from);
+        if let Some(node) = machine.map(|machine| machine.node.clone()).or_else(stated) {
+            OnBehalf { node }.mark(remote, &mut request);
         }
         let is_grpc = GRPC.iter().any(|prefix| request.uri().path().starts_with(*prefix));
         let router = if is_grpc { self.grpc.into_axum_router() } else { self.rest };
@@ -224,19 +251,37 @@ impl Services {
             .ok_or_else(|| AgentError(StatusCode::BAD_REQUEST, "the body is not a DNS request".to_owned()))
     }
 
-    async fn message(&self, request: Request<Incoming>) -> Result<Response<Body>, AgentError> {
+    async fn message(
+        &self,
+        request: Request<Incoming>,
+        machine: Option<&MachineIdentity>,
+    ) -> Result<Response<Body>, AgentError> {
         let (head, body) = request.into_parts();
         let token = Secret::from(header(&head.headers, TOKEN).unwrap_or_default());
         let body = Limited::new(body, MESSAGE_MAX).collect().await.map_err(|error| error.to_string())?.to_bytes();
         let (path, handler) = (head.uri.path(), &self.handler);
+        let own = |node: &NodeName| match machine.filter(|machine| machine.node != *node) {
+            Some(machine) => Err(AgentError(
+                StatusCode::FORBIDDEN,
+                format!("this agent has joined as {}, not as {node}", machine.node),
+            )),
+            None => Ok(handler),
+        };
         let answer = match path {
-            _ if path == HELLO.name => HELLO.answer(&body, async |hello| handler.hello(&hello)).await,
-            _ if path == HEARTBEAT.name => HEARTBEAT.answer(&body, async |beat| Ok(handler.heartbeat(&beat))).await,
-            _ if path == NODE_ENTRIES.name => {
-                NODE_ENTRIES.answer(&body, async |ask| handler.node(&ask, &token).await).await
+            _ if path == RENEW.name => RENEW.answer(&body, async |held| handler.renew(machine, &held).await).await,
+            _ if path == HELLO.name => HELLO.answer(&body, async |hello| own(&hello.node.name)?.hello(&hello)).await,
+            _ if path == HEARTBEAT.name => {
+                HEARTBEAT.answer(&body, async |beat| Ok(own(&beat.node)?.heartbeat(&beat))).await
             }
-            _ if path == APPLY.name => APPLY.answer(&body, |apply| handler.apply(apply, &token)).await,
-            _ if path == LEAVE.name => LEAVE.answer(&body, async |beat| handler.leave(&beat, &token).await).await,
+            _ if path == NODE_ENTRIES.name => {
+                NODE_ENTRIES.answer(&body, async |ask| own(&ask.node)?.node(&ask, &token).await).await
+            }
+            _ if path == APPLY.name => {
+                APPLY.answer(&body, async |apply| own(&apply.node)?.apply(apply, &token).await).await
+            }
+            _ if path == LEAVE.name => {
+                LEAVE.answer(&body, async |beat| own(&beat.node)?.leave(&beat, &token).await).await
+            }
             _ if path == COORDINATES.name => {
                 COORDINATES.answer(&body, async |beat| handler.coordinates(&beat, &token)).await
             }
@@ -260,6 +305,10 @@ impl Services {
         };
         Ok(Response::new(Body::from(answer?)))
     }
+}
+
+fn refusal(AgentError(status, why): AgentError) -> Response<Body> {
+    (status, Body::from(why)).into_response()
 }
 
 fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {

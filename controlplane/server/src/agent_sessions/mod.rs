@@ -7,6 +7,7 @@
 
 mod handler;
 mod listener;
+mod machines;
 
 pub(crate) use handler::AgentHandler;
 pub(crate) use listener::{AgentListener, Services};

@@ -8,7 +8,7 @@ use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use weft_calls::Handlers;
-use weft_membership::agent_tls::{self, DatacenterTls};
+use weft_membership::agent_tls;
 use weft_membership::autopilot::Health;
 use weft_membership::formation::{self, Bootstrap, Rejoin};
 use weft_membership::heartbeats::LastSeen;
@@ -44,8 +44,6 @@ pub(super) struct ClusterMember {
     pub(super) agents: Arc<AgentListener>,
     /// The task that accepts connections of other agents, if the server has a port for them.
     pub(super) peers: Option<AbortOnDropHandle<()>>,
-    /// The TLS configuration for connections to other datacenters.
-    pub(super) to_datacenters: DatacenterTls,
     pub(super) health: Health,
     pub(super) timers: Arc<Timers>,
     pub(super) last_seen: LastSeen,
@@ -79,7 +77,7 @@ impl ClusterMember {
             AbortOnDropHandle::new(tokio::spawn(serving))
         });
         let (store, proposals) = Store::new(State::default());
-        let to_datacenters = link.to_datacenters(&store);
+        let tls = link.to_datacenters(&store);
         tasks.spawn("agent certificate", link.keep_fresh());
         let outbound = bootstrap.outbound(Arc::clone(&transport));
         let raft_config = raft_config(config, raft_id, addresses, is_alone);
@@ -106,8 +104,8 @@ impl ClusterMember {
         let (expect, departure) = (config.cluster.expect, Departure::default());
         // The keys that encrypt snapshots are derived from the join secrets, so a join secret also decrypts a snapshot.
         let seal_keys = snapshot_keys(config.security.encrypt.as_ref().map_or("", |secrets| secrets.reveal()));
-        let cluster = LocalCluster { raft, raft_id, store, node, formation, expect, departure, seal_keys };
-        Ok(Self { cluster, agents, peers, to_datacenters, health, timers, last_seen })
+        let cluster = LocalCluster { raft, raft_id, store, node, formation, expect, departure, seal_keys, tls };
+        Ok(Self { cluster, agents, peers, health, timers, last_seen })
     }
 }
 

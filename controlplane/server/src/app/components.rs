@@ -12,7 +12,6 @@ use weft_api::host::{Change, Enforcement, OpenCluster, ServerParts};
 use weft_calls::{AllServers, Handlers};
 use weft_federation::datacenters::{self, Datacenters, LocalRollouts, Registry, WeakDatacenters};
 use weft_federation::peering::Peerings;
-use weft_membership::agent_tls::DatacenterTls;
 use weft_mesh::Mesh;
 use weft_proxies::authority::{LocalAuthority, Secondaries};
 use weft_proxies::rate_limits;
@@ -65,7 +64,7 @@ impl Components {
         let mesh = common::mesh(config, &node);
         let all = AllServers::new(&raft);
         let rollouts = Rollouts::new(all.clone(), Arc::clone(&store), Arc::clone(&mesh));
-        let datacenters = datacenters(config, cluster, member.to_datacenters.clone(), &acl, &mesh, rollouts.clone());
+        let datacenters = datacenters(config, cluster, &acl, &mesh, rollouts.clone());
         let peerings = Peerings::new(config, &datacenters, Arc::clone(&mesh));
         let names = dns::handler(config.dns.clone(), Arc::clone(&store), Arc::clone(&raft), acl.clone())
             .with_datacenters(Arc::new(datacenters.clone()));
@@ -123,12 +122,19 @@ impl Components {
 
     /// What the server port serves to client agents and to other clusters.
     pub(super) fn for_agents(&self, member: &ClusterMember) -> Services {
-        let LocalCluster { raft, store, .. } = member.cluster.clone();
+        let LocalCluster { raft, store, node, tls, .. } = member.cluster.clone();
         Services {
             rest: self.rest.clone(),
             grpc: self.grpc.clone(),
             names: self.common.names.clone(),
-            handler: AgentHandler { store, raft, acl: self.common.acl.clone(), last_seen: member.last_seen.clone() },
+            handler: AgentHandler {
+                store,
+                raft,
+                acl: self.common.acl.clone(),
+                last_seen: member.last_seen.clone(),
+                datacenter: node.datacenter.clone(),
+                tls,
+            },
             datacenters: self.datacenters.clone(),
             peerings: self.peerings.clone(),
             stop: self.common.stop.clone(),
@@ -139,12 +145,11 @@ impl Components {
 fn datacenters(
     config: &Config,
     cluster: &LocalCluster,
-    tls: DatacenterTls,
     acl: &Acl,
     mesh: &Arc<Mesh>,
     rollouts: Rollouts,
 ) -> Datacenters {
-    let LocalCluster { raft, store, node, formation, .. } = cluster.clone();
+    let LocalCluster { raft, store, node, formation, tls, .. } = cluster.clone();
     let federation = Arc::new(config.federation.clone());
     Datacenters::new(datacenters::Parts {
         registry: Registry { store, raft, formation, node, tls, config: federation, has_acls: config.acl.enabled },

@@ -7,7 +7,7 @@ use weft_agent_link::message::Rows;
 use weft_membership::node;
 use weft_model::catalog::{Node, Service};
 use weft_model::command::Target;
-use weft_model::health::{Check, SERF_HEALTH};
+use weft_model::health::{Check, CheckStatus, SERF_HEALTH};
 use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::{CheckId, Command, ServiceId};
 
@@ -138,6 +138,23 @@ impl Plan {
             }
         }
     }
+}
+
+/// The parts of a refused write that only keep calls away from a service. The node's token may write them.
+pub(super) fn withdrawals(command: &Command) -> Vec<Command> {
+    if let Command::Register(registration) = command {
+        let failed = registration.checks.iter().filter(|check| check.status == CheckStatus::Critical);
+        let update = |check: &Check| Command::UpdateCheck {
+            node: registration.node.name.clone(),
+            check: check.id.clone(),
+            status: check.status,
+            output: check.output.clone(),
+        };
+        return failed.map(update).collect();
+    }
+    let withdraws =
+        matches!(command, Command::Deregister { .. } | Command::UpdateCheck { status: CheckStatus::Critical, .. });
+    withdraws.then(|| command.clone()).into_iter().collect()
 }
 
 fn register(node: &Node, services: Vec<ServiceRegistration>, checks: Vec<Check>) -> Command {

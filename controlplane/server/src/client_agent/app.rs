@@ -13,7 +13,7 @@ use weft_access::Acl;
 use weft_agent_link::connection::{ConnectionState, Servers};
 use weft_agent_link::forward::{Destination, Forwarder};
 use weft_agent_link::message::{Hello, PROTOCOL};
-use weft_api::{Host, Limits, PlainText};
+use weft_api::{Limits, PlainText};
 use weft_membership::{agent_tls, coordinates, node};
 use weft_model::catalog::Node;
 use weft_settings::Config;
@@ -21,6 +21,7 @@ use weft_settings::Config;
 use super::checks::{ClientChecks, RemoteNodeHealth};
 use super::cluster::ClientCluster;
 use super::local_state::{LocalStateWriter, Tokens};
+use super::machine::Machine;
 use super::registration_files::RegistrationFiles;
 use super::state_syncer::StateSyncer;
 use super::{data_dir, heartbeat, xds};
@@ -57,33 +58,23 @@ impl ClientAgent {
             let lock = dir.map(|dir| data_dir::acquire(dir, own.datacenter.as_str())).transpose()?;
             let node = node::describe(&for_disk, node::id(own, dir)?, crate::full_version());
             let (store, writer) = LocalStateWriter::open(&node, RegistrationFiles::open(dir)?, saved_tokens)?;
-            anyhow::Ok((lock, Arc::new(node), store, writer, agent_tls::client_tls(&for_disk)?))
+            anyhow::Ok((lock, Arc::new(node), store, writer))
         });
-        let (lock, node, store, writer, link) = loaded.await??;
+        let (lock, node, store, writer) = loaded.await??;
         let mut tasks = Tasks::default();
         tasks.spawn("local state", writer.run());
 
-        let hello =
-            Arc::new(Hello { protocol: PROTOCOL, node: Node::clone(&node), version: crate::VERSION.to_owned() });
-        let seeds = config.cluster.retry_join.iter().cloned().collect();
-        let servers = Servers::new(link.tls(), hello, Arc::clone(&node), seeds, Some("any server".to_owned()));
-        tasks.spawn("agent certificate", link.keep_fresh());
         let acl = Acl::new(config)?;
+        let servers = servers(config, &node, &acl, &tokens, &mut tasks).await?;
         acl.resolve_with(Arc::new(servers.clone()));
         let departure = Departure::default();
         let cluster = ClientCluster { servers: servers.clone(), acl: acl.clone(), departure: departure.clone() };
         let names = weft_dns::Handler::relaying(Arc::new(cluster.clone()), config.dns.clone());
         let (common, runner) = Common::new(config, &node, &store, &acl, names, &listeners, log);
+        let local_checks = Arc::new(ClientChecks { checks: common.checks.clone(), tokens: tokens.clone() });
+        let common = Common { local_checks, ..common };
         let (reloads, reloader) = Reloader::new(common.clone());
-        let host = Host {
-            checks: Arc::new(ClientChecks { checks: common.checks.clone(), tokens: tokens.clone() }),
-            ..common.host(&addresses, common::mesh(config, &node), Arc::new(cluster.clone()), reloads)
-        };
-
-        for definition in &config.definitions.services {
-            let registration = definition.clone().into_registration(&node, config.listen.sidecar_ports, true)?;
-            tokens.record(&registration, &definition.token);
-        }
+        let host = common.host(&addresses, common::mesh(config, &node), Arc::new(cluster.clone()), reloads);
         definitions::register(&common, None).await.context("definitions")?;
 
         let others = RemoteNodeHealth { servers: servers.clone(), tokens: tokens.clone(), acl: acl.clone() };
@@ -153,6 +144,31 @@ impl ClientAgent {
         self.cluster.announce_restart().await;
         serving.shutdown(ready(()), GRACE * 2).await;
     }
+}
+
+/// The agent's connection to the servers. Starts the task that renews its credentials.
+async fn servers(
+    config: &Config,
+    node: &Arc<Node>,
+    acl: &Acl,
+    tokens: &Tokens,
+    tasks: &mut Tasks,
+) -> anyhow::Result<Servers> {
+    let hello = Arc::new(Hello { protocol: PROTOCOL, node: Node::clone(node), version: crate::VERSION.to_owned() });
+    let seeds = config.cluster.retry_join.iter().cloned().collect();
+    let with = |tls| Servers::new(tls, hello, Arc::clone(node), seeds, Some("any server".to_owned()));
+    if let Some(machine) = &config.machine {
+        let mut machine = Machine::open(config, machine, acl, tokens.clone()).await?;
+        let servers = with(machine.tls.tls());
+        machine.connect(&servers).await;
+        tasks.spawn("machine credentials", machine.keep_fresh(servers.clone()));
+        return Ok(servers);
+    }
+    let config = config.clone();
+    let link = tokio::task::spawn_blocking(move || agent_tls::client_tls(&config)).await??;
+    let servers = with(link.tls());
+    tasks.spawn("agent certificate", link.keep_fresh());
+    Ok(servers)
 }
 
 /// Runs a task until the agent begins to leave the cluster.

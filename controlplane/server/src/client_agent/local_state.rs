@@ -10,13 +10,14 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until};
 use weft_access::Acl;
+use weft_model::acl::SecretHash;
 use weft_model::catalog::Node;
 use weft_model::command::Target;
 use weft_model::feature::LEVEL;
 use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::secret::Secret;
 use weft_model::{Command, Envelope, NodeName, RequestId};
-use weft_state::{Committed, Proposal, ProposeError, State, StateView, Store, apply};
+use weft_state::{Committed, Proposal, ProposeError, State, StateView, Store, apply, secret_hash};
 
 use super::registration_files::{Key, RegistrationFiles, SavedRegistration};
 use weft_clock::now;
@@ -32,24 +33,36 @@ const BATCH_MAX: usize = 256;
 
 /// The tokens that services and checks were registered with. Clones share their state.
 #[derive(Clone, Default)]
-pub(super) struct Tokens(Arc<Mutex<BTreeMap<Key, Secret>>>);
+pub(super) struct Tokens {
+    registered: Arc<Mutex<BTreeMap<Key, Secret>>>,
+    /// The registrations whose token was replaced and is not saved yet.
+    replaced: Arc<Mutex<BTreeSet<Key>>>,
+    /// The tokens that the servers have issued for the services of this machine.
+    issued: Arc<Mutex<BTreeSet<SecretHash>>>,
+}
 
 impl Tokens {
+    pub(super) fn issued(&self, tokens: impl Iterator<Item = Secret>) {
+        self.issued.lock().extend(tokens.map(|token| secret_hash(&token)));
+    }
+
     pub(super) fn record(&self, registration: &Registration, token: &Secret) {
+        // An issued token may be replaced, and the machine's own token has its permissions too.
+        let token = if self.issued.lock().contains(&secret_hash(token)) { &Secret::default() } else { token };
         let services = registration.services.iter().map(|service| Key::Service(service.service.id.clone()));
         let checks = registration.checks.iter().map(Key::of);
-        let mut tokens = self.0.lock();
+        let mut tokens = self.registered.lock();
         for key in services.chain(checks) {
             // A check that is added without a token leaves the service's token unchanged.
             let is_added = registration.services.is_empty() && tokens.contains_key(&key) && token.is_empty();
-            if !is_added {
-                tokens.insert(key, token.clone());
+            if !is_added && tokens.insert(key.clone(), token.clone()).is_some_and(|former| former != *token) {
+                self.replaced.lock().insert(key);
             }
         }
     }
 
     pub(super) fn of(&self, key: &Key) -> Secret {
-        self.0.lock().get(key).cloned().unwrap_or_default()
+        self.registered.lock().get(key).cloned().unwrap_or_default()
     }
 
     /// The token for writes about the service or check `key`: the one it was registered with, else the agent's token
@@ -65,7 +78,7 @@ impl Tokens {
     }
 
     fn forget(&self, key: &Key) {
-        self.0.lock().remove(key);
+        self.registered.lock().remove(key);
     }
 }
 
@@ -143,6 +156,7 @@ impl LocalStateWriter {
             }
             let outcome = apply(&self.state, self.sequence, &envelope(self.sequence, command));
             self.state = Arc::new(outcome.state);
+            changed.extend(keys.iter().filter(|key| self.tokens.replaced.lock().remove(key)).cloned());
             if outcome.reply.is_ok() && !outcome.changed.0.is_empty() {
                 if is_result { self.results.extend(keys) } else { changed.extend(keys) }
             }

@@ -18,6 +18,7 @@ mod data_dir;
 mod dns;
 mod heartbeat;
 mod local_state;
+mod machine;
 mod registration_files;
 mod state_syncer;
 mod xds;

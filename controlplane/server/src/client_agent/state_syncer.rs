@@ -12,12 +12,13 @@ use weft_access::Acl;
 use weft_agent_link::connection::{RequestError, Servers};
 use weft_agent_link::message::{APPLY, Apply, Ask, NODE_ENTRIES, Rows, Written};
 use weft_model::catalog::{Node, Service};
+use weft_model::health::CheckStatus;
 use weft_model::registration::{Registration, ServiceRegistration};
 use weft_model::secret::Secret;
 use weft_model::{CheckId, Command, Topic};
 use weft_state::{StateView, Store};
 
-use super::anti_entropy::{Local, Plan, Write, plan};
+use super::anti_entropy::{Local, Plan, Write, plan, withdrawals};
 use super::local_state::Tokens;
 use super::registration_files::Key;
 
@@ -41,6 +42,9 @@ const PAUSE_FACTOR: u32 = 10;
 
 /// The most catalog writes in one message to a server.
 const BATCH_MAX: usize = 256;
+
+/// The most refused writes that one warning names.
+const REASONS_MAX: usize = 5;
 
 /// The task that syncs a client agent's local state to the catalog (anti-entropy).
 pub(super) struct StateSyncer {
@@ -94,7 +98,8 @@ impl StateSyncer {
                     let index = if state.failures > 0 { 0 } else { state.remote.as_ref().map_or(0, |rows| rows.index) };
                     catalog_read = Some(self.read_catalog(index).boxed());
                 }
-                _ = changes.changed(), if sync_at.is_none() => sync_at = Some(rested),
+                // The pause after a refused write must not delay the results of other checks.
+                _ = changes.changed(), if sync_at.is_none_or(|at| at > rested) => sync_at = Some(rested),
                 () = sleep_until(due.unwrap_or(full_at)), if due.is_some() && sync_at.is_none() => {
                     sync_at = Some(rested);
                 }
@@ -172,21 +177,44 @@ impl StateSyncer {
         if writes.is_empty() {
             return Ok(false);
         }
-        let mut refused = None;
+        let serving = remote.checks.iter().filter(|check| check.status != CheckStatus::Critical);
+        let serving = serving.map(|check| check.id.clone()).collect();
+        let mut refused = BTreeSet::new();
         for (token, owners, commands) in self.batches(writes) {
             tracing::debug!(writes = commands.len(), "updating the catalog");
-            let written = self.write(&token, &owners, commands).await?;
-            let mut outcomes = owners.iter().zip(written.outcomes);
-            refused = refused.or(outcomes.find_map(|(owner, why)| Some(with_hint(&why?, owner.as_ref()))));
+            let mut written = self.write(&token, &owners, commands.clone()).await?;
+            self.withdraw(&serving, &commands, &mut written).await?;
+            let outcomes = owners.iter().zip(written.outcomes);
+            refused.extend(outcomes.filter_map(|(owner, why)| Some(with_hint(&why?, owner.as_ref()))));
             state.remote = Some(match written.rows {
                 Some(rows) => rows,
                 None => self.read_catalog(0).await?,
             });
         }
-        match refused {
-            None => Ok(true),
-            Some(why) => Err(RequestError::Refused(http::StatusCode::FORBIDDEN, why)),
+        if refused.is_empty() {
+            return Ok(true);
         }
+        let reasons: Vec<_> = refused.into_iter().take(REASONS_MAX).collect();
+        Err(RequestError::Refused(http::StatusCode::FORBIDDEN, reasons.join("; ")))
+    }
+
+    /// Repeats failures of checks and deregistrations with the agent token if their own token was refused, so that a dead
+    /// service does not stay healthy in the catalog. `serving` has the checks that are not critical there.
+    async fn withdraw(
+        &self,
+        serving: &BTreeSet<CheckId>,
+        commands: &[Command],
+        written: &mut Written,
+    ) -> Result<(), RequestError> {
+        let denied =
+            commands.iter().zip(&written.outcomes).filter(|(_, why)| why.as_deref().is_some_and(is_about_token));
+        let is_news =
+            |command: &Command| !matches!(command, Command::UpdateCheck { check, .. } if !serving.contains(check));
+        let again: Vec<_> = denied.flat_map(|(command, _)| withdrawals(command)).filter(is_news).collect();
+        if !again.is_empty() {
+            written.rows = self.apply(&self.acl.agent_token(), again).await?.rows;
+        }
+        Ok(())
     }
 
     /// Sends writes that use the same token. If a service or check has no token of its own and the agent token is
@@ -264,19 +292,30 @@ impl StateSyncer {
 /// The beginning of error messages for a missing permission.
 const DENIED: &str = "Permission denied";
 
-/// Appends to the refusal of a catalog write the setting that resolves it. Writes about the node itself have no owner.
+fn is_about_token(why: &str) -> bool {
+    [DENIED, "ACL not found"].iter().any(|text| why.starts_with(text))
+}
+
+/// Adds to the refusal of a catalog write its service or check, and the setting that resolves it. Writes about the node
+/// itself have no owner.
 fn with_hint(why: &str, owner: Option<&Key>) -> String {
-    if ![DENIED, "ACL not found"].iter().any(|text| why.starts_with(text)) || why.contains("acl.tokens.") {
-        return why.to_owned();
+    let subject = match owner {
+        Some(Key::Service(id)) => format!("service {:?}: ", id.as_str()),
+        Some(Key::Check(id)) => format!("check {:?}: ", id.as_str()),
+        None => String::new(),
+    };
+    if !is_about_token(why) || why.contains("acl.tokens.") {
+        return format!("{subject}{why}");
     }
     let hint = match owner {
         None => "Set acl.tokens.agent to a token with a node identity, or run `weft acl set-agent-token agent`",
         Some(Key::Service(_) | Key::Check(_)) => {
-            "Register it with a token that has this permission: set \"token\" in its definition, or for all definition \
-             files acl.tokens.config_file_service_registration"
+            "Register it again with a token that may write it: set \"token\" in its definition, or for all definition \
+             files acl.tokens.config_file_service_registration. A machine that has joined with a token needs one that \
+             names the service"
         }
     };
-    format!("{}. {hint}", why.trim_end_matches('.'))
+    format!("{subject}{}. {hint}", why.trim_end_matches('.'))
 }
 
 #[cfg(test)]

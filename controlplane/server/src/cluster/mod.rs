@@ -21,15 +21,18 @@ use weft_api::host::{
     RaftStats, ReadFrom, ServerCluster,
 };
 use weft_calls::Empty;
+use weft_membership::agent_tls::DatacenterTls;
 use weft_membership::formation::Formation;
 use weft_membership::node;
 use weft_model::catalog::Node;
 use weft_model::command::Target;
 use weft_model::feature::LEVEL;
 use weft_model::health::SERF_HEALTH;
+use weft_model::secret::Secret;
 use weft_model::{ApplyError, Command, NodeName, ServiceName, SessionId};
 use weft_raft::{ClusterState, Raft};
-use weft_settings::join;
+use weft_settings::machine::Membership;
+use weft_settings::{MachineToken, join};
 use weft_state::{ProposeError, StateView, Store};
 
 use crate::departure::Departure;
@@ -52,6 +55,8 @@ pub(crate) struct LocalCluster {
     pub(crate) expect: u32,
     pub(crate) departure: Departure,
     pub(crate) seal_keys: Vec<SealKey>,
+    /// The TLS configuration for connections to other datacenters, with the CAs of this one.
+    pub(crate) tls: DatacenterTls,
 }
 
 impl Cluster for LocalCluster {
@@ -186,6 +191,17 @@ impl ServerCluster for LocalCluster {
 
     fn below(&self, level: u32) -> Vec<String> {
         self.formation.servers_below_level(level, &self.raft)
+    }
+
+    fn machine_token(&self, node: NodeName, secret: Secret) -> Result<String, String> {
+        if !self.tls.is_lasting {
+            return Err("this server has no join secret, so machines could not verify it after a restart: run `weft \
+                        keygen` and start it with --encrypt-file"
+                .to_owned());
+        }
+        let (datacenter, servers) = (self.node.datacenter.clone(), self.peers().into_iter().collect());
+        let membership = Membership { datacenter, node, servers, roots: self.tls.roots() };
+        Ok(MachineToken { membership, secret }.encode())
     }
 
     fn seal_keys(&self) -> Vec<SealKey> {

@@ -86,6 +86,8 @@ impl Txn {
         restored.requests.add(&former.requests);
         restored.retired = former.retired.clone();
         restored.staged = None;
+        // A join token that is unused in the snapshot may have been used since.
+        restored.acl.machine_grants = former.acl.machine_grants.clone();
         // A trial is about the policy from which it was made, and its counts are in no snapshot.
         restored.trial = None;
         // Other indexes of cuts and revocations would close connections.

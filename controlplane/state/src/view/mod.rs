@@ -11,6 +11,7 @@ mod event;
 mod gateway;
 mod intention;
 mod kv;
+mod machine;
 mod peering;
 mod permissions;
 mod ports;

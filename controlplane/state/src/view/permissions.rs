@@ -152,12 +152,13 @@ impl StateView<'_> {
         CatalogPermissions { required: vec![own.unwrap_or_else(|| of_node.clone())], sufficient: Some(of_node) }
     }
 
-    /// Whether a mesh gateway with this name is registered, or was until its agent left.
+    /// Whether a mesh gateway with this name is registered, was until its agent left, or belongs to a machine.
     #[must_use]
     pub fn is_mesh_gateway(&self, name: &ServiceName) -> bool {
         self.note(Topic::Service(name.clone()));
         self.state.departed_gateways.contains(name)
             || self.instances(name).iter().any(|found| found.service.value.kind == ServiceKind::MeshGateway)
+            || self.machines().values().any(|one| one.services.get(name.as_str()) == Some(&ServiceKind::MeshGateway))
     }
 
     /// The ACL permission to write a node. The catalog ignores the case of node names and ACL rules do not, so the

@@ -71,6 +71,10 @@ pub(super) struct ConfigFlags {
     /// File with a token from `weft datacenter token`, with which this datacenter joins its primary
     #[arg(long, value_name = "FILE")]
     primary_token: Option<PathBuf>,
+    /// File with a token from `weft machine token`, with which this client agent joins [default: join.token in
+    /// --config-dir]
+    #[arg(long, value_name = "FILE")]
+    join_token: Option<PathBuf>,
     /// Network that may write over the HTTP API; may be given several times [default: all]
     #[arg(long, value_name = "IP/BITS")]
     allow_write_http_from: Vec<String>,
@@ -184,6 +188,7 @@ impl ConfigFlags {
             ("--non-voting-server", "non_voting_server", switch(self.non_voting_server)),
             ("--read-replica", "read_replica", switch(self.read_replica)),
             ("--advertise-wan", "advertise_addr_wan", json!(self.advertise_wan)),
+            ("--join-token", "join_token_file", json!(self.join_token)),
             ("--primary-token", "primary_token_file", json!(self.primary_token)),
             ("--allow-write-http-from", "http_config.allow_write_http_from", list(&self.allow_write_http_from)),
             ("--default-query-time", "default_query_time", json!(self.default_query_time)),

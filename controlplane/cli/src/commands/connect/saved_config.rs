@@ -26,6 +26,8 @@ pub(super) struct SavedConfig {
     pub(super) node: String,
     pub(super) datacenter: String,
     pub(super) control_plane: Vec<String>,
+    /// The directory with the proxy's token, if the agent keeps that token.
+    pub(super) token_dir: Option<PathBuf>,
 }
 
 impl SavedConfig {
@@ -37,6 +39,7 @@ impl SavedConfig {
             node: proxy.node.clone(),
             datacenter: proxy.datacenter.clone(),
             control_plane: resolved.control_plane.iter().map(Address::to_string).collect(),
+            token_dir: resolved.client.token_dir().map(PathBuf::from),
         }
     }
 
@@ -96,6 +99,7 @@ mod tests {
             node: text("n1"),
             datacenter: text("dc1"),
             control_plane: vec![text("127.0.0.1:8502")],
+            token_dir: None,
         };
         assert_eq!(SavedConfig::read(&dir, "web").unwrap(), None);
         saved.write(&dir, "web").unwrap();

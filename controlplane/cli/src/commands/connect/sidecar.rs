@@ -99,6 +99,7 @@ impl SidecarFlags {
     /// Whether the agent is unavailable: it does not answer, or fails to list its services.
     pub(super) async fn agent_is_unavailable(&self, env: &Env) -> bool {
         let Ok(client) = self.http.client(env) else { return false };
+        let Ok(client) = client.with_service_tokens().await else { return false };
         match client.get("/v1/agent/services").fetch().await {
             Err(ClientError::Unreachable { .. } | ClientError::NoResponse { .. }) => true,
             Err(ClientError::Status { status, .. }) => status.is_server_error(),
@@ -108,10 +109,10 @@ impl SidecarFlags {
 
     /// Completes the saved registration of a proxy with the current flags, which take precedence.
     pub(super) fn resolve_saved(&self, env: &Env, saved: SavedConfig) -> Result<ResolvedProxy, Failure> {
-        let SavedConfig { id, service, node, datacenter, control_plane } = saved;
+        let SavedConfig { id, service, node, datacenter, control_plane, token_dir } = saved;
         let addresses = non_empty(&self.grpc_addr).or_else(|| env.get("GRPC_ADDR")).map(str::to_owned);
         let addresses = addresses.unwrap_or_else(|| control_plane.join(","));
-        let client = self.http.client(env)?;
+        let client = self.http.client(env)?.with_token_dir(token_dir)?.for_service(&service)?;
         let control_plane = control_plane::addresses(Some(&addresses), client.address(), &XdsAnswer::default(), false)?;
         let proxy = Proxy { id, service, node, datacenter, config: Map::new() };
         let (kind, tls_settings) = (ServiceKind::ConnectProxy, self.tls_settings(env)?);
@@ -124,7 +125,7 @@ impl SidecarFlags {
 
     /// Queries the agent for the proxy's registration; with `central`, also for the config entry proxy-defaults.
     pub(super) async fn resolve(&self, env: &Env, central: bool) -> Result<ResolvedProxy, Failure> {
-        let client = self.http.client(env)?;
+        let client = self.http.client(env)?.with_service_tokens().await?;
         let id = match self.selector(env)? {
             ProxySelector::Proxy(id) => id.to_owned(),
             ProxySelector::SidecarOf(_) if self.node_name(env).is_some() => {
@@ -146,6 +147,7 @@ impl SidecarFlags {
         let agent = lookup::agent(&client).await?;
         let (is_hidden, agent) = (agent.is_none(), agent.unwrap_or_default());
         let (kind, proxy) = lookup::proxy(&client, (self.node_name(env), id), &agent, central).await?;
+        let client = client.for_service(&proxy.service)?;
         let addresses = non_empty(&self.grpc_addr).or_else(|| env.get("GRPC_ADDR"));
         if is_hidden && addresses.is_none() {
             eprintln!(

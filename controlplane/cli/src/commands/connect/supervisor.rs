@@ -93,14 +93,15 @@ pub(super) async fn run(wanted: Sidecars, env: &Env) -> CommandResult {
 
 impl Supervisor {
     /// Starts missing proxy processes, and ends those whose sidecar is no longer registered.
-    async fn reconcile(&mut self) -> Result<(), ClientError> {
+    async fn reconcile(&mut self) -> Result<(), Failure> {
         self.remove_ended();
         self.reap_former();
         let wanted = match &self.wanted {
             Sidecars::One(id) => BTreeSet::from([id.clone()]),
             Sidecars::All(client) => {
                 let known = self.running.keys().chain(self.former.keys()).cloned().collect();
-                registered_sidecars(client, known).await?
+                let client = client.clone().with_service_tokens().await?;
+                registered_sidecars(&client, known).await.map_err(|error| Failure::new(error.to_string()))?
             }
         };
         for (id, child) in self.running.extract_if(.., |id, _| !wanted.contains(id)) {

@@ -1,7 +1,9 @@
 //! `weft services deregister`.
 
+use weft_state::wire::service::AgentService;
+
 use super::definitions;
-use crate::client::{HttpFlags, encode_segment};
+use crate::client::{Client, HttpFlags, encode_segment};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
 use crate::output;
@@ -35,12 +37,22 @@ impl Deregister {
                 found.iter().map(|found| found.service.service_id().to_string()).collect()
             }
         };
-        let client = self.http.client(env)?;
+        let client = self.http.client(env)?.with_service_tokens().await?;
         for id in ids {
+            let client = for_instance(&client, &id).await?;
             let sent = client.put(format!("/v1/agent/service/deregister/{}", encode_segment(&id))).send().await;
             sent.context(format!("Error deregistering service {id:?}"))?;
             output::print(&format!("Deregistered service: {id}"))?;
         }
         Ok(DONE)
     }
+}
+
+/// The client with the token of an instance's service, if the agent keeps the tokens.
+async fn for_instance(client: &Client, id: &str) -> Result<Client, Failure> {
+    if client.token_dir().is_none() {
+        return Ok(client.clone());
+    }
+    let found = client.get(format!("/v1/agent/service/{}", encode_segment(id))).read::<AgentService<'static>>().await;
+    client.for_service(found.context(format!("Error deregistering service {id:?}"))?.service.as_str())
 }

@@ -73,8 +73,9 @@ impl Register {
                 .map(|definition| (definition.service.name.to_string(), definition.written))
                 .collect(),
         };
-        let client = self.http.client(env)?;
-        for (name, body) in services {
+        let client = self.http.client(env)?.with_service_tokens().await?;
+        let clients = services.iter().map(|(name, _)| client.for_service(name)).collect::<Result<Vec<_>, _>>()?;
+        for (client, (name, body)) in clients.into_iter().zip(services) {
             register(&client, &name, body).await?;
         }
         Ok(DONE)

@@ -1,6 +1,7 @@
 //! Applies changes to the ACL tables. Error messages are Consul's.
 
 mod copy;
+mod machine;
 mod method;
 mod policy;
 mod role;
@@ -33,6 +34,7 @@ impl Txn {
             AclOp::MethodDelete(name) => self.method_delete(name),
             AclOp::RuleSet { rule, create } => self.rule_set(rule, *create).map_err(refused)?,
             AclOp::RuleDelete(id) => self.rule_delete(*id),
+            AclOp::Machine(op) => self.machine(op).map_err(refused)?,
             AclOp::TokensReseal(secrets) => self.tokens_reseal(secrets),
             AclOp::MethodReseal { method, expected_modify_index } => {
                 return self.method_reseal(method, *expected_modify_index);

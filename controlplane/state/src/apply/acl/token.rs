@@ -48,7 +48,7 @@ impl Txn {
         Ok(())
     }
 
-    fn check_unused(&self, token: &Token) -> Changed {
+    pub(super) fn check_unused(&self, token: &Token) -> Changed {
         if self.state.acl.tokens.contains_key(&token.accessor) {
             return Err("Invalid Token: AccessorID is already in use".to_owned());
         }
@@ -128,7 +128,7 @@ impl Txn {
         }
     }
 
-    fn put_token(&mut self, token: Token) {
+    pub(super) fn put_token(&mut self, token: Token) {
         if let Some(former) = self.state.acl.tokens.get(&token.accessor).cloned() {
             self.state.derived.remove_token(&former.value);
         }
@@ -142,6 +142,7 @@ impl Txn {
         if accessor == Token::ANONYMOUS {
             return Err("Delete operation not permitted on the anonymous token".to_owned());
         }
+        self.remove_machine_of(accessor);
         self.remove_token(accessor);
         Ok(())
     }

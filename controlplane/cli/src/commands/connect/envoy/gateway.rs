@@ -1,12 +1,12 @@
 //! The flags with which `weft connect envoy` runs a gateway, and the registration that they describe.
 
-use std::net::{IpAddr, UdpSocket};
+use std::net::IpAddr;
 
 use serde_json::{Map, Value, json};
 use weft_model::catalog::ServiceKind;
 use weft_settings::expand_addresses;
 
-use crate::client::{Client, non_empty};
+use crate::client::{Client, is_local, non_empty};
 use crate::commands::connect::lookup;
 use crate::failure::{Context, Failure};
 
@@ -97,6 +97,7 @@ impl GatewayFlags {
         let name = non_empty(&self.service).unwrap_or(kind.as_str());
         let id = id.unwrap_or(name);
         let registration = self.registration(kind, name, id, is_local)?;
+        let client = client.for_service(name)?;
         let request = client.put("/v1/agent/service/register").json(registration);
         request.send().await.context(format!("Error registering service {name:?}"))?;
         // Standard output is for the bootstrap configuration alone.
@@ -198,11 +199,6 @@ impl HostPort {
     fn json(&self, default_port: u16) -> Value {
         json!({"Address": self.host, "Port": self.port.unwrap_or(default_port)})
     }
-}
-
-/// Whether a process on this machine can listen on the address.
-fn is_local(host: &str) -> bool {
-    host.parse::<IpAddr>().is_ok_and(|ip| UdpSocket::bind((ip, 0)).is_ok())
 }
 
 #[cfg(test)]

@@ -93,7 +93,7 @@ impl Envoy {
     async fn resolve(&self, env: &Env) -> Result<ResolvedProxy, Failure> {
         let central = !self.no_central_config;
         let Some(kind) = self.gateway.kind()? else { return self.sidecar.resolve(env, central).await };
-        let client = self.sidecar.client(env)?;
+        let client = self.sidecar.client(env)?.with_service_tokens().await?;
         let id = self.gateway.select(&client, kind, self.sidecar.gateway_id(env)?).await?;
         let resolved = self.sidecar.resolve_id(env, client, &id, central).await?;
         if resolved.kind != kind {

@@ -1,0 +1,323 @@
+//! Datacenters from `weft init`, and machines that join them with a token.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::{Value, json};
+use weft_settings::MachineToken;
+use weft_testkit::{
+    Backend, Cluster, Process, SECOND, Server, Setup, binary, envoy_binary, free_port, run, tcp, until, until_ok,
+};
+
+/// A server with the files of `weft init`.
+struct Datacenter {
+    cluster: Cluster,
+    config: PathBuf,
+    management: String,
+}
+
+impl Datacenter {
+    async fn start() -> Self {
+        let mut cluster = Cluster::start(0);
+        let (config, mut setup) = (cluster.path().join("weft.d"), cluster.alone(1));
+        weft(&format!("init --config-dir {} --data-dir {}", config.display(), setup.data_dir.display())).await.unwrap();
+        setup.more = vec!["--config-dir".to_owned(), config.display().to_string()];
+        cluster.add(setup);
+        cluster.servers[0].leader().await;
+        let management = read(config.join("management.token"));
+        Self { cluster, config, management }
+    }
+
+    fn server(&mut self) -> &mut Server {
+        &mut self.cluster.servers[0]
+    }
+
+    /// Runs a command as the operator.
+    async fn weft(&self, line: &str) -> Result<String, String> {
+        on(&self.cluster.servers[0], &format!("{line} --token {}", self.management)).await
+    }
+
+    async fn token(&self, flags: &str) -> String {
+        self.weft(&format!("machine token --for {flags}")).await.unwrap()
+    }
+
+    /// The setup of an agent that has only a join token, saved as Windows does, and these services.
+    fn machine(&self, number: u8, name: &str, token: &str, services: Value) -> Setup {
+        let dir = self.cluster.path().join(format!("config{number}"));
+        fs::create_dir_all(&dir).unwrap();
+        fs::write(dir.join("join.token"), format!("\u{feff}{}\r\n", token.trim())).unwrap();
+        fs::write(dir.join("services.json"), json!({ "services": services }).to_string()).unwrap();
+        let more = vec!["--config-dir".to_owned(), dir.display().to_string()];
+        Setup { name: name.to_owned(), is_server: false, expect: 0, more, ..self.cluster.alone(number) }
+    }
+
+    async fn join(&self, setup: Setup) -> Server {
+        let agent = Server::start(setup, self.cluster.path());
+        agent.leader().await;
+        agent
+    }
+
+    async fn until(&self, path: &str, fits: impl Fn(&Value) -> bool) -> Value {
+        self.cluster.servers[0].until(&format!("{path}?token={}", self.management), fits).await
+    }
+
+    async fn delete_token(&self, secret: &str) {
+        let token = self.cluster.servers[0].get(&format!("/v1/acl/token/self?token={secret}")).await;
+        self.weft(&format!("acl token delete --id {}", token["AccessorID"].as_str().unwrap())).await.unwrap();
+    }
+
+    async fn knows(&self, secret: &str) -> bool {
+        self.cluster.servers[0].ask(&format!("/v1/acl/token/self?token={secret}")).await.is_ok()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_token_changes_nothing_and_no_token_is_stored_or_logged() {
+    let dc = Datacenter::start().await;
+    let (token, outdated) = (dc.token("m1 --service web").await, dc.token("m2 --ttl 1ms").await);
+    let refused = async |setup: Setup, words: &str| {
+        let listed = async || (dc.weft("machine list").await.unwrap(), dc.weft("acl token list").await.unwrap());
+        let (before, data_dir) = (listed().await, setup.data_dir.clone());
+        let refusal = dc.cluster.refusal(setup).await;
+        assert!(refusal.contains(words), "{refusal}");
+        assert_eq!(listed().await, before);
+        assert!(!data_dir.join("machine.json").exists() && !data_dir.join("machine.pending.json").exists());
+    };
+    let decoded = MachineToken::decode(&token).unwrap();
+    let mut renamed = decoded.clone();
+    renamed.membership.node = "m2".into();
+    refused(dc.machine(2, "m2", &outdated, json!([])), "the join token has expired").await;
+    refused(dc.machine(2, "m2", &renamed.encode(), json!([])), "the join token is unknown").await;
+    refused(dc.machine(2, "m2", &token, json!([])), "the join token is for \"m1\"").await;
+    refused(dc.machine(3, "m1", &token, json!([{"name": "db"}])), "does not name the service \"db\"").await;
+    let as_flag = vec!["--join-token".to_owned(), token.trim().to_owned()];
+    refused(Setup { more: as_flag, ..dc.machine(3, "m1", "", json!([])) }, "found a join token").await;
+
+    // An agent that expects another CA does not send the secret, so the token stays unused.
+    let mut pinned = decoded.clone();
+    pinned.membership.roots =
+        MachineToken::decode(&Datacenter::start().await.token("m1").await).unwrap().membership.roots;
+    let distrustful = Server::start(dc.machine(4, "m1", &pinned.encode(), json!([])), dc.cluster.path());
+    logged(&distrustful, "issued by another CA").await;
+    drop(distrustful);
+
+    let _agent = dc.join(dc.machine(3, "m1", &token, json!([{"name": "web"}]))).await;
+    refused(dc.machine(5, "m1", &token, json!([])), "the join token was used already").await;
+    for (flags, words) in [
+        ("m1", "409"),
+        ("n1 --replace", "is a server"),
+        ("m3 --service consul", "400"),
+        ("m3 --service *", "Services: expected"),
+        ("m3 --ttl 25h", "TTL: expected"),
+    ] {
+        let refusal = dc.weft(&format!("machine token --for {flags}")).await.unwrap_err();
+        assert!(refusal.contains(words), "{refusal}");
+    }
+    // Snapshots have the state that the log in the server's data directory produces.
+    let is_found = |text: &str, dir: &Path| {
+        Command::new("grep").args(["-rqF", "--exclude=join.token", "-e", text]).arg(dir).status().unwrap().success()
+    };
+    assert!(is_found("m1", &dc.cluster.path().join("n1/raft")));
+    assert!(!is_found(decoded.secret.reveal(), dc.cluster.path()) && !is_found(token.trim(), dc.cluster.path()));
+    assert!(!is_found(&read(dc.config.join("join-secret")), &dc.cluster.path().join("n3")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_machine_acts_only_as_its_node_and_its_services_until_it_is_removed() {
+    let dc = Datacenter::start().await;
+    let mut agent =
+        dc.join(dc.machine(2, "m1", &dc.token("m1 --service web,db --gateway mesh").await, json!([]))).await;
+    let _other = dc.join(dc.machine(3, "m2", &dc.token("m2").await, json!([]))).await;
+    on(&agent, "services register --name web").await.unwrap();
+    on(&agent, "connect envoy --gateway mesh --register --bootstrap").await.unwrap();
+    dc.until("/v1/catalog/services", |all| all["web"].is_array() && all["mesh-gateway"].is_array()).await;
+    assert!(on(&agent, "services register --name pay").await.unwrap_err().contains("did not name the service"));
+    let (web, db) = (service_token(&agent, "web"), service_token(&agent, "db"));
+    let saved: Value = serde_json::from_str(&read(agent.setup.data_dir.join("machine.json"))).unwrap();
+    let own = saved["agent_token"].as_str().unwrap();
+    for (token, method, path, body) in [
+        ("", "GET", "agent/connect/ca/leaf/web", ""),
+        (&web, "GET", "agent/connect/ca/leaf/db", ""),
+        (&web, "PUT", "agent/service/register", r#"{"Name": "web", "Kind": "mesh-gateway", "Port": 1}"#),
+        (own, "GET", "agent/connect/ca/leaf/pay", ""),
+        (own, "PUT", "catalog/deregister", r#"{"Node": "m2"}"#),
+        (own, "PUT", "config", r#"{"Kind": "mesh"}"#),
+        (own, "POST", "weft/machines", r#"{"Node": "m3"}"#),
+    ] {
+        let reply = agent.try_send(method, &format!("/v1/{path}?token={token}"), body).await.unwrap();
+        assert_eq!(reply.status, 403, "{path}: {}", reply.text());
+    }
+
+    // The machine's key makes neither another node nor a server.
+    let (copy, mut renamed) = (dc.machine(4, "m2", "", json!([])), saved.clone());
+    renamed["membership"]["node"] = json!("m2");
+    fs::create_dir(&copy.data_dir).unwrap();
+    fs::write(copy.data_dir.join("machine.json"), renamed.to_string()).unwrap();
+    logged(&Server::start(copy, dc.cluster.path()), "does not know this machine").await;
+    let more = vec![format!("--encrypt={}", saved["key"].as_str().unwrap())];
+    let server = Setup { more, retry_join: vec![dc.cluster.address(1)], ..dc.cluster.setup(5) };
+    logged(&Server::start(server, dc.cluster.path()), "join secret").await;
+
+    // A second join keeps the tokens of the services that stay, and a deleted token is replaced.
+    let gateway = service_token(&agent, "mesh-gateway");
+    dc.delete_token(&web).await;
+    agent.terminate().await;
+    let again = dc.token("m1 --service web --gateway mesh --replace").await;
+    let agent = dc.join(dc.machine(2, "m1", &again, json!([]))).await;
+    let renewed = service_token(&agent, "web");
+    for (token, is_valid) in [(own, false), (&db, false), (&web, false), (&gateway, true), (&renewed, true)] {
+        assert_eq!(dc.knows(token).await, is_valid);
+    }
+    on(&agent, "services deregister --id web").await.unwrap();
+    dc.until("/v1/catalog/services", |all| all["web"].is_null()).await;
+
+    dc.weft("machine remove m1").await.unwrap();
+    logged(&agent, "does not know this machine").await;
+    assert!(!dc.knows(&renewed).await);
+    dc.until("/v1/catalog/node/m1", Value::is_null).await;
+    let other: Value = serde_json::from_str(&read(dc.cluster.path().join("n3/machine.json"))).unwrap();
+    dc.delete_token(other["agent_token"].as_str().unwrap()).await;
+    dc.until("/v1/weft/machines", |all| *all == json!([])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_machine_returns_after_a_restart_a_rebuild_and_a_new_join_secret() {
+    let mut dc = Datacenter::start().await;
+    let (backend, upstream) = (Backend::tcp("db").await, free_port());
+    let sidecar = |proxy| json!({"sidecar_service": {"port": free_port(), "proxy": proxy}});
+    let upstreams = json!({"upstreams": [{"destination_name": "db", "local_bind_port": upstream}]});
+    let services = json!([
+        {"name": "web", "port": 1, "connect": sidecar(upstreams)},
+        {"name": "db", "port": backend.port, "connect": sidecar(json!({}))},
+    ]);
+    let mut agent = dc.join(dc.machine(2, "m1", &dc.token("m1 --service web,db").await, services)).await;
+    let proxy = |name: &str, words: String| {
+        let words = format!("connect {words} --sidecar-for {name} --admin-bind 127.0.0.1:0");
+        let mut command = Command::new(binary());
+        Process::start(
+            name,
+            command.args(words.split(' ')).env("WEFT_HTTP_ADDR", agent.setup.http_address()),
+            dc.cluster.path(),
+        )
+    };
+    let _db = proxy("db", format!("envoy --envoy-binary {}", envoy_binary().display()));
+    let mut web = proxy("web", format!("proxy --state-dir {}/web", dc.cluster.path().display()));
+    dc.weft("intention create web db").await.unwrap();
+    let called = async || until_ok("web calls db", 20 * SECOND, async || tcp(upstream).await).await;
+    called().await;
+    let (snapshot, unused) = (dc.cluster.path().join("backup.snap"), dc.token("m2").await);
+    dc.weft(&format!("snapshot save {}", snapshot.display())).await.unwrap();
+
+    dc.server().kill();
+    agent.kill();
+    fs::remove_file(dc.cluster.path().join("config2/join.token")).unwrap();
+    agent.restart();
+    agent.get("/v1/agent/version").await;
+    let refusal = on(&agent, "services register --name web").await.unwrap_err();
+    assert!(refusal.contains("cannot check the ACL token") && !refusal.contains("not found"), "{refusal}");
+    web.restart();
+    until("the proxy starts without servers", 20 * SECOND, async || web.log().contains("saved registration")).await;
+
+    fs::remove_dir_all(&dc.server().setup.data_dir).unwrap();
+    dc.server().restart();
+    dc.server().leader().await;
+    dc.weft(&format!("snapshot restore {}", snapshot.display())).await.unwrap();
+    agent.leader().await;
+    called().await;
+    assert!(dc.cluster.refusal(dc.machine(3, "m2", &unused, json!([]))).await.contains("is unknown"));
+
+    let (old, new) = (read(dc.config.join("join-secret")), weft("keygen").await.unwrap());
+    for (secrets, count) in [(format!("{old}\n{new}"), 2), (new, 1)] {
+        fs::write(dc.config.join("join-secret"), secrets).unwrap();
+        dc.server().terminate().await;
+        dc.server().restart();
+        until("the machine has the servers' CAs", 20 * SECOND, async || {
+            let saved: Value = serde_json::from_str(&read(agent.setup.data_dir.join("machine.json"))).unwrap();
+            saved["membership"]["roots"].as_array().unwrap().len() == count
+        })
+        .await;
+    }
+    called().await;
+    dc.weft("intention delete web db").await.unwrap();
+    until("the sidecar follows the new server", 30 * SECOND, async || tcp(upstream).await.is_err()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_whose_token_was_deleted_does_not_stay_healthy() {
+    let dc = Datacenter::start().await;
+    let agent = dc.join(dc.machine(2, "m1", &dc.token("m1").await, json!([]))).await;
+    let token = dc.weft("acl token create --service-identity web --format json").await.unwrap();
+    let token = serde_json::from_str::<Value>(&token).unwrap()["SecretID"].as_str().unwrap().to_owned();
+    let web = json!({"Name": "web", "Check": {"TTL": "1h", "Status": "passing"}}).to_string();
+    agent.put(&format!("/v1/agent/service/register?token={token}"), &web).await;
+    dc.until("/v1/health/checks/web", |checks| checks[0]["Status"] == "passing").await;
+    dc.delete_token(&token).await;
+    agent.put(&format!("/v1/agent/check/fail/service:web?token={}", dc.management), "").await;
+    dc.until("/v1/health/checks/web", |checks| checks[0]["Status"] == "critical").await;
+    logged(&agent, "service \"web\": ACL not found").await;
+    agent.put(&format!("/v1/agent/service/register?token={}", dc.management), &web).await;
+    agent.put(&format!("/v1/agent/check/pass/service:web?token={}", dc.management), "").await;
+    dc.until("/v1/health/checks/web", |checks| checks[0]["Status"] == "passing").await;
+
+    // A reload applies the token of a definition.
+    dc.machine(2, "m1", "", json!([{"name": "db", "token": dc.management}]));
+    agent.signal("HUP");
+    dc.until("/v1/catalog/services", |all| all["db"].is_array()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn init_writes_all_files_or_none_and_a_secondary_restarts_without_its_token() {
+    let dc = Datacenter::start().await;
+    let (dir, token) = (dc.cluster.path().join("dc2"), dc.cluster.path().join("dc2.token"));
+    let mut setup = Setup { more: vec![format!("--config-dir={}", dir.display())], ..dc.cluster.alone(2) };
+    let init = format!("init {} --data-dir {} --join {}", setup.more[0], setup.data_dir.display(), token.display());
+    fs::write(&token, dc.token("m1").await).unwrap();
+    assert!(weft(&init).await.unwrap_err().contains("weft agent --join-token"));
+    fs::write(&token, dc.weft("datacenter token --for dc2").await.unwrap()).unwrap();
+    fs::create_dir(&dir).unwrap();
+    fs::write(dir.join("z.hcl"), "acl { default_policy = \"allow\" }").unwrap();
+    assert!(weft(&init).await.unwrap_err().contains("sets acl differently"));
+    fs::remove_file(dir.join("z.hcl")).unwrap();
+    fs::remove_dir(&dir).unwrap();
+    weft(&init).await.unwrap();
+    assert!(weft(&init).await.unwrap_err().contains("exists already"));
+    for file in fs::read_dir(&dir).unwrap() {
+        assert_eq!(file.unwrap().metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    }
+
+    setup.more.push(format!("--primary-gateway={}:8300", dc.cluster.address(1)));
+    let mut secondary = Server::start(setup, dc.cluster.path());
+    let of_primary = format!("/v1/acl/tokens?dc=dc1&token={}", dc.management);
+    secondary.get(&of_primary).await;
+    fs::remove_file(dir.join("primary.token")).unwrap();
+    let settings = read(dir.join("server.hcl"));
+    for settings in [&settings, &settings.replace("\nprimary_", "\n# primary_")] {
+        fs::write(dir.join("server.hcl"), settings).unwrap();
+        secondary.terminate().await;
+        secondary.restart();
+        secondary.get(&of_primary).await;
+    }
+}
+
+async fn weft(line: &str) -> Result<String, String> {
+    let output = run(&line.split(' ').collect::<Vec<_>>()).await;
+    if output.code == 0 { Ok(output.stdout) } else { Err(output.stderr) }
+}
+
+async fn on(agent: &Server, line: &str) -> Result<String, String> {
+    weft(&format!("{line} --http-addr {}", agent.setup.http_address())).await
+}
+
+async fn logged(agent: &Server, words: &str) {
+    until(words, 20 * SECOND, async || agent.log().contains(words)).await;
+}
+
+fn service_token(agent: &Server, service: &str) -> String {
+    read(agent.setup.data_dir.join(format!("service-tokens/{service}.service-token")))
+}
+
+fn read(file: PathBuf) -> String {
+    fs::read_to_string(file).unwrap().trim().to_owned()
+}

@@ -1,0 +1,96 @@
+//! Answers the messages of machines: uses up their join tokens, and issues the tokens of their services.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use http::StatusCode;
+use uuid::Uuid;
+use weft_agent_link::message::{HeldTokens, JoinRequest, Renewal};
+use weft_membership::agent_tls::MachineIdentity;
+use weft_model::acl::{AclTable, MachineOp};
+use weft_model::secret::Secret;
+use weft_model::{ApplyError, Topic};
+use weft_state::{ProposeError, StateView, secret_hash};
+
+use super::handler::{AgentError, AgentHandler, unavailable};
+
+/// The size limit of a machine's CA as text, in bytes.
+const ROOT_MAX: usize = 1024;
+
+impl AgentHandler {
+    /// Uses up a join token. A request without a valid one writes nothing.
+    pub(super) async fn join(
+        &self,
+        JoinRequest { secret, request }: JoinRequest,
+        remote: IpAddr,
+    ) -> Result<(), AgentError> {
+        if request.root.len() > ROOT_MAX {
+            return Err(format!("root: expected at most {ROOT_MAX} bytes").into());
+        }
+        self.raft.read_index().await.map_err(|error| unavailable(error.to_string()))?;
+        let secret = secret_hash(&secret);
+        let grant = StateView::new(&self.store.current()).check_machine_join(&secret, &request, weft_clock::now());
+        if grant.map_err(forbidden)?.is_some() {
+            let (node, datacenter) = (request.node.clone(), self.datacenter.clone());
+            self.propose(MachineOp::Join { secret, request, accessor: Uuid::new_v4(), datacenter }).await?;
+            tracing::info!(target: "weft::audit", %node, %remote, "a machine has joined with a token");
+        }
+        Ok(())
+    }
+
+    /// Tells a machine the CAs of the servers, and issues the tokens of services that it lacks or that were deleted.
+    pub(super) async fn renew(
+        &self,
+        caller: Option<&MachineIdentity>,
+        held: &HeldTokens,
+    ) -> Result<Renewal, AgentError> {
+        let caller = caller.ok_or_else(|| forbidden("this agent has not joined with a token".to_owned()))?;
+        let mut valid = self.valid_tokens(caller, held)?;
+        if valid.values().any(|is_valid| !is_valid) {
+            // A token that this server has not applied yet must not be replaced.
+            self.raft.read_index().await.map_err(|error| unavailable(error.to_string()))?;
+            valid = self.valid_tokens(caller, held)?;
+        }
+        let random = || Secret::from(Uuid::new_v4().to_string().as_str());
+        let services: BTreeMap<_, _> =
+            valid.into_iter().map(|(name, is_valid)| (name, (!is_valid).then(random))).collect();
+        let issued = services.iter().filter_map(|(name, secret)| Some((name.clone(), secret_hash(secret.as_ref()?))));
+        let tokens: BTreeMap<_, _> = issued.map(|(name, secret)| (name, (Uuid::new_v4(), secret))).collect();
+        if !tokens.is_empty() {
+            let MachineIdentity { node, root } = caller.clone();
+            self.propose(MachineOp::IssueTokens { node, root, tokens }).await?;
+        }
+        Ok(Renewal { roots: self.tls.roots(), services })
+    }
+
+    /// For each service of a machine, whether the machine holds its valid token.
+    fn valid_tokens(&self, caller: &MachineIdentity, held: &HeldTokens) -> Result<BTreeMap<String, bool>, AgentError> {
+        let state = self.store.current();
+        let (view, node) = (StateView::new(&state), &caller.node);
+        let machine = view.machines().get(node).filter(|_| caller.is_current(&state));
+        let machine = machine.ok_or_else(|| forbidden(format!("the machine {node} was removed")))?;
+        let is_valid = |name: &str| held.get(name).and_then(|secret| view.service_token(node, name, secret)).is_some();
+        Ok(machine.services.keys().map(|name| (name.clone(), is_valid(name))).collect())
+    }
+
+    /// Waits until a machine is removed or replaced; forever for other agents.
+    pub(super) async fn revoked(&self, machine: Option<&MachineIdentity>) {
+        let Some(machine) = machine else { return std::future::pending().await };
+        let mut changes = self.store.subscribe(BTreeSet::from([Topic::Acl(AclTable::Tokens)]));
+        while machine.is_current(&self.store.current()) {
+            changes.changed().await;
+        }
+    }
+
+    async fn propose(&self, op: MachineOp) -> Result<(), AgentError> {
+        match self.store.propose(op.into()).await {
+            Ok(_) => Ok(()),
+            Err(ProposeError::Refused(ApplyError::Refused(why))) => Err(forbidden(why)),
+            Err(error) => Err(unavailable(error.to_string())),
+        }
+    }
+}
+
+fn forbidden(why: String) -> AgentError {
+    AgentError(StatusCode::FORBIDDEN, why)
+}

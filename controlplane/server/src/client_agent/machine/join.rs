@@ -1,0 +1,105 @@
+//! Presents a join token to the servers that it names.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use http::StatusCode;
+use tokio::time::sleep;
+use uuid::Uuid;
+use weft_agent_link::connection::{Connection, Greeting, RequestError, Servers};
+use weft_agent_link::message::{JOIN, JoinRequest};
+use weft_api::access::AgentToken;
+use weft_backoff::Backoff;
+use weft_membership::agent_tls::MachineTls;
+use weft_model::acl::MachineRequest;
+use weft_model::secret::Secret;
+use weft_settings::machine::{CREDENTIALS_FILE, Credentials, MachineConfig};
+use weft_settings::{Config, MachineToken, join_secret};
+use weft_state::secret_hash;
+
+use super::{ANSWER_MAX, files, held_tokens};
+
+/// The credentials of a join whose outcome is not known yet. With them, the agent can ask again after a crash.
+const PENDING_FILE: &str = "machine.pending.json";
+
+/// The first and the longest pause between two attempts to join.
+const RETRY: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
+
+/// The machine's credentials: new ones if it has an unused join token, and else the saved ones.
+pub(super) async fn credentials(config: &Config, machine: &MachineConfig) -> anyhow::Result<Credentials> {
+    let saved = machine.saved.clone();
+    let is_new =
+        |token: &&MachineToken| saved.as_ref().is_none_or(|saved| saved.join_token != secret_hash(&token.secret));
+    let Some(token) = machine.token.as_ref().filter(is_new) else { return saved.context("there is no join token") };
+    match (join(config, machine, token).await, saved) {
+        (Err(error), Some(saved)) => {
+            tracing::error!("cannot join with the new token, keeping the former credentials: {error:#}");
+            Ok(saved)
+        }
+        (joined, _) => joined.context("cannot join"),
+    }
+}
+
+async fn join(config: &Config, machine: &MachineConfig, token: &MachineToken) -> anyhow::Result<Credentials> {
+    let (pending, join_token) = (machine.data_dir.join(PENDING_FILE), secret_hash(&token.secret));
+    let begun = Credentials::read(&pending).with_context(|| pending.display().to_string())?;
+    let (key, agent_token) = match begun.filter(|begun| begun.join_token == join_token) {
+        Some(begun) => (begun.key, begun.agent_token),
+        None => (join_secret::generate().as_str().into(), Uuid::new_v4().to_string().as_str().into()),
+    };
+    let service_tokens = machine.saved.as_ref().map(|saved| saved.service_tokens.clone()).unwrap_or_default();
+    let credentials =
+        Credentials { membership: token.membership.clone(), join_token, key, agent_token, service_tokens };
+    let servers = servers(config, token, &credentials)?;
+    files::save(&pending, &credentials)?;
+    let mut backoff = Backoff::new(RETRY.0, RETRY.1);
+    while let Err(error) = servers.connection().await {
+        let is_refused = matches!(error, RequestError::Refused(StatusCode::FORBIDDEN, _));
+        if is_refused {
+            weft_secret_file::remove(&pending)?;
+        }
+        // An agent that has joined before must start without servers too.
+        if is_refused || machine.saved.is_some() {
+            return Err(error.into());
+        }
+        sleep(backoff.pause()).await;
+    }
+    files::save(&machine.data_dir.join(CREDENTIALS_FILE), &credentials)?;
+    weft_secret_file::remove(&pending)?;
+    tracing::info!("joined with the token, which is no longer needed");
+    Ok(credentials)
+}
+
+/// The servers of a token. Connecting to one presents the token, after TLS has verified that server.
+fn servers(config: &Config, token: &MachineToken, credentials: &Credentials) -> anyhow::Result<Servers> {
+    let tls = MachineTls::new(config, credentials)?;
+    let has_other_token = config.acl.tokens.contains_key(&AgentToken::Registration);
+    let defined = config.definitions.services.iter().filter(|service| service.token.is_empty() && !has_other_token);
+    let request = MachineRequest {
+        node: config.node.name.clone(),
+        root: tls.root()?,
+        agent_token: secret_hash(&credentials.agent_token),
+        services: defined.map(|service| service.name.to_string()).collect(),
+        service_tokens: held_tokens(credentials),
+    };
+    let greeting = Arc::new(TokenGreeting(JoinRequest { secret: token.secret.clone(), request }));
+    let seeds = config.cluster.retry_join.iter().chain(&token.membership.servers).cloned().collect();
+    Ok(Servers::new(tls.with_token()?, greeting, Arc::default(), seeds, Some("a server of the join token".to_owned())))
+}
+
+struct TokenGreeting(JoinRequest);
+
+impl Greeting for TokenGreeting {
+    fn pause(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn greet<'a>(&'a self, connection: &'a Connection) -> BoxFuture<'a, Result<BTreeSet<String>, RequestError>> {
+        async move { connection.ask(JOIN, &self.0, &Secret::default(), ANSWER_MAX).await.map(|()| BTreeSet::new()) }
+            .boxed()
+    }
+}

@@ -1,0 +1,126 @@
+//! A client agent that joins with a token, and keeps its credentials current.
+//!
+//! ```text
+//! join token ─join─> own CA, agent token ─renew─> CAs of the servers, tokens of services ─> files
+//! ```
+
+mod files;
+mod join;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+use weft_access::Acl;
+use weft_agent_link::connection::Servers;
+use weft_agent_link::message::{HeldTokens, RENEW, Renewal};
+use weft_api::access::AgentToken;
+use weft_membership::agent_tls::MachineTls;
+use weft_model::acl::is_identity_name;
+use weft_model::secret::Secret;
+use weft_settings::Config;
+use weft_settings::machine::{CREDENTIALS_FILE, Credentials, MachineConfig};
+use weft_state::secret_hash;
+
+use super::local_state::Tokens;
+
+/// The interval between two renewals. A new connection causes one at once.
+const EVERY: Duration = Duration::from_secs(10);
+
+const ANSWER_MAX: Duration = Duration::from_secs(10);
+
+/// The pause between two requests for the first tokens.
+const RETRY: Duration = Duration::from_millis(250);
+
+pub(super) struct Machine {
+    pub(super) tls: MachineTls,
+    credentials: Credentials,
+    /// Whether the agent has joined at this start.
+    is_new: bool,
+    file: PathBuf,
+    token_dir: PathBuf,
+    tokens: Tokens,
+}
+
+impl Machine {
+    /// Joins with the token, or takes the saved credentials, and sets the agent's own tokens.
+    pub(super) async fn open(
+        config: &Config,
+        machine: &MachineConfig,
+        acl: &Acl,
+        tokens: Tokens,
+    ) -> anyhow::Result<Self> {
+        let (file, token_dir) = (machine.data_dir.join(CREDENTIALS_FILE), machine.service_token_dir.clone());
+        let saved = machine.saved.as_ref().map(|saved| saved.service_tokens.clone()).unwrap_or_default();
+        files::publish(&token_dir, &saved)?;
+        tokens.issued(saved.into_values());
+        let credentials = join::credentials(config, machine).await?;
+        let unset = [AgentToken::Registration, AgentToken::Dns]
+            .into_iter()
+            .filter(|kind| !config.acl.tokens.contains_key(kind));
+        acl.set_machine_tokens(
+            unset.chain([AgentToken::Agent]).map(|kind| (kind, credentials.agent_token.clone())).collect(),
+        );
+        let is_new = machine.saved.as_ref() != Some(&credentials);
+        Ok(Self { tls: MachineTls::new(config, &credentials)?, credentials, is_new, file, token_dir, tokens })
+    }
+
+    /// After a join, waits briefly for the tokens of the services, so that sidecars can start as soon as the agent answers.
+    pub(super) async fn connect(&mut self, servers: &Servers) {
+        servers.update_known(&self.credentials.membership.servers);
+        let renewed = async {
+            while self.is_new && self.renew(servers).await.is_err() {
+                sleep(RETRY).await;
+            }
+        };
+        drop(timeout(ANSWER_MAX, renewed).await);
+    }
+
+    /// Runs forever.
+    pub(super) async fn keep_fresh(mut self, servers: Servers) {
+        let mut connection = servers.connection_state();
+        loop {
+            if let Err(error) = self.tls.renew() {
+                tracing::error!("cannot renew this agent's certificate: {error:#}");
+            }
+            if servers.is_connected()
+                && let Err(error) = self.renew(&servers).await
+            {
+                tracing::warn!("cannot renew this machine's credentials: {error:#}");
+            }
+            drop(timeout(EVERY, connection.changed()).await);
+        }
+    }
+
+    async fn renew(&mut self, servers: &Servers) -> anyhow::Result<()> {
+        let Renewal { roots, services } =
+            servers.ask(RENEW, &held_tokens(&self.credentials), &Secret::default(), ANSWER_MAX).await?;
+        let mut new = self.credentials.clone();
+        if roots != new.membership.roots {
+            self.tls.trust(&roots)?;
+            new.membership.roots = roots;
+        }
+        new.membership.servers =
+            Some(servers.known()).filter(|known| !known.is_empty()).unwrap_or(new.membership.servers);
+        new.service_tokens.retain(|service, _| services.contains_key(service));
+        // The names become those of files.
+        for (service, issued) in services.into_iter().filter(|(service, _)| is_identity_name(service)) {
+            if issued.and_then(|token| new.service_tokens.insert(service.clone(), token)).is_some() {
+                tracing::warn!(service, "the service's token was deleted, and it has a new one: restart its proxy");
+            }
+        }
+        self.tokens.issued(new.service_tokens.values().cloned());
+        if new != self.credentials {
+            let (file, saved) = (self.file.clone(), new.clone());
+            spawn_blocking(move || files::save(&file, &saved)).await??;
+            self.credentials = new.clone();
+        }
+        let dir = self.token_dir.clone();
+        spawn_blocking(move || files::publish(&dir, &new.service_tokens)).await?
+    }
+}
+
+fn held_tokens(credentials: &Credentials) -> HeldTokens {
+    credentials.service_tokens.iter().map(|(service, token)| (service.clone(), secret_hash(token))).collect()
+}

@@ -1,0 +1,136 @@
+//! The settings of a client agent that joins with a token, and the credentials that it keeps in its data directory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use weft_model::acl::SecretHash;
+use weft_model::intention::DefaultPolicy;
+use weft_model::secret::Secret;
+use weft_model::{Datacenter, Faults, NodeName, decode};
+
+use crate::draft::Draft;
+use crate::{Flags, MachineToken};
+
+/// The file with the [`Credentials`], in the data directory.
+pub const CREDENTIALS_FILE: &str = "machine.json";
+
+/// The default of `join_token_file`, in a configuration directory.
+const TOKEN_FILE: &str = "join.token";
+
+/// The extension of the files with the tokens of services.
+pub const SERVICE_TOKEN_EXTENSION: &str = "service-token";
+
+/// The Debian package's data directory, and its directory that the user of the sidecars can read.
+const PACKAGE_DIRS: (&str, &str) = ("/var/lib/weft", "/var/lib/weft-tokens");
+
+/// A client agent that has a join token, has used one, or both.
+#[derive(Clone, Debug)]
+pub struct MachineConfig {
+    pub token: Option<MachineToken>,
+    pub saved: Option<Credentials>,
+    pub data_dir: PathBuf,
+    pub service_token_dir: PathBuf,
+}
+
+/// A machine's name, and how it finds and verifies its servers.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Membership {
+    pub datacenter: Datacenter,
+    pub node: NodeName,
+    /// The addresses of the servers, `HOST:PORT`.
+    pub servers: BTreeSet<String>,
+    /// The CAs of the servers.
+    pub roots: BTreeSet<String>,
+}
+
+/// What a machine has after it has joined.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Credentials {
+    pub membership: Membership,
+    pub join_token: SecretHash,
+    /// The secret from which the agent derives its own CA, in the form of a join secret. It never leaves the machine.
+    pub key: Secret,
+    pub agent_token: Secret,
+    pub service_tokens: BTreeMap<String, Secret>,
+}
+
+impl Credentials {
+    /// Reads the credentials; `None` if the file does not exist.
+    ///
+    /// # Errors
+    /// The file cannot be read, or is damaged.
+    pub fn read(file: &Path) -> std::io::Result<Option<Self>> {
+        let damaged = |_| std::io::Error::other("is damaged: delete it, and join with a new token");
+        match std::fs::read(file) {
+            Ok(bytes) => serde_json::from_slice(&bytes).map(Some).map_err(damaged),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// Reads the join token and the saved credentials, and fills in the settings that follow from them.
+pub(super) fn settings(draft: &mut Draft, source: &Flags, faults: &mut Faults) -> Option<MachineConfig> {
+    if draft.server == Some(true) || draft.dev == Some(true) {
+        if draft.join_token_file.is_some() {
+            faults.say("join_token_file: only client agents join with a token: configure a server with `weft init`");
+        }
+        return None;
+    }
+    let file = draft.data_dir.as_ref().map(|dir| dir.join(CREDENTIALS_FILE)).filter(|file| file.exists());
+    let saved = file.and_then(|file| {
+        Credentials::read(&file).map_err(|fault| faults.say(format!("{}: {fault}", file.display()))).ok()?
+    });
+    let token = token(draft, source, saved.is_some(), faults);
+    let of_token = token.as_ref().map(|token| &token.membership);
+    let membership = saved.as_ref().map(|saved| &saved.membership).or(of_token)?;
+    let Membership { datacenter, node, servers, .. } = membership;
+    if let Some(other) = of_token.filter(|other| (&other.node, &other.datacenter) != (node, datacenter)) {
+        faults.say(format!(
+            "join_token_file: the token is for {} in {}, but the data directory belongs to {node} in {datacenter}: \
+             remove the token, or use an empty --data-dir",
+            other.node, other.datacenter
+        ));
+    }
+    for (key, setting, wanted) in
+        [("node_name", &mut draft.node_name, node.as_str()), ("datacenter", &mut draft.datacenter, datacenter.as_str())]
+    {
+        if let Some(other) = setting.replace(wanted.to_owned()).filter(|set| !set.eq_ignore_ascii_case(wanted)) {
+            faults.say(format!("{key}: {other:?}: the join token is for {wanted:?}: remove this setting"));
+        }
+    }
+    if draft.acl_enabled.replace(true) == Some(false) {
+        faults.say("acl.enabled: an agent that joins with a token needs ACLs: remove this setting");
+    }
+    draft.acl_default_policy.get_or_insert(DefaultPolicy::Deny);
+    draft.retry_join.extend(servers.iter().cloned());
+    let data_dir = draft.data_dir.clone()?;
+    let dir = draft.service_token_dir.clone().unwrap_or_else(|| default_token_dir(&data_dir));
+    Some(MachineConfig { token, saved, data_dir, service_token_dir: std::path::absolute(&dir).unwrap_or(dir) })
+}
+
+/// The join token. An agent that has joined starts without one too.
+fn token(draft: &mut Draft, source: &Flags, has_joined: bool, faults: &mut Faults) -> Option<MachineToken> {
+    // An agent with other credentials may have an unrelated file of this name.
+    let has_other_way = draft.encrypt.is_some() || draft.tls.cert.is_some() || draft.internal_tls.cert.is_some();
+    let beside = source.config.iter().map(|dir| dir.join(TOKEN_FILE)).rfind(|file| file.is_file());
+    let beside = beside.filter(|file| !has_other_way || read_token(file).is_ok());
+    let file = draft.join_token_file.clone().or(beside).filter(|file| !has_joined || file.exists())?;
+    let report = |fault| {
+        let fault = format!("join_token_file: {}: {fault}", file.display());
+        if has_joined { draft.notes.push(fault) } else { faults.say(fault) }
+    };
+    read_token(&file).map_err(report).ok()
+}
+
+fn read_token(file: &Path) -> Result<MachineToken, String> {
+    let bytes = std::fs::read(file).map_err(|error| error.to_string())?;
+    MachineToken::decode(&decode::text(&bytes).map_err(|error| error.to_string())?)
+}
+
+fn default_token_dir(data_dir: &Path) -> PathBuf {
+    let (of_package, shared) = (Path::new(PACKAGE_DIRS.0), Path::new(PACKAGE_DIRS.1));
+    if data_dir == of_package && shared.is_dir() { shared.to_owned() } else { data_dir.join("service-tokens") }
+}

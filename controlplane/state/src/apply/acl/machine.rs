@@ -1,0 +1,106 @@
+//! Stores and uses up the join tokens of machines, and keeps the ACL tokens of the machines that have joined.
+
+use std::collections::BTreeMap;
+
+use uuid::Uuid;
+use weft_model::acl::{AclTable, Identities, Machine, MachineOp, MachineRequest, SecretHash, Token};
+use weft_model::{Datacenter, NodeName};
+
+use super::Changed;
+use crate::StateView;
+use crate::apply::Txn;
+
+impl Txn {
+    pub(super) fn machine(&mut self, op: &MachineOp) -> Changed {
+        match op {
+            MachineOp::Invite { node, grant } => {
+                let valid = self.state.acl.machine_grants.iter().filter(|(_, grant)| grant.expires > self.at);
+                self.state.acl.machine_grants = valid.map(|(node, grant)| (node.clone(), grant.clone())).collect();
+                self.state.acl.machine_grants.insert(node.clone(), grant.clone());
+            }
+            MachineOp::Join { secret, request, accessor, datacenter } => {
+                self.machine_join(*secret, request, *accessor, datacenter)?;
+            }
+            MachineOp::IssueTokens { node, root, tokens } => self.machine_issue(node, root, tokens)?,
+            MachineOp::Remove(node) => {
+                self.state.acl.machine_grants.remove(node);
+                self.remove_machine(node);
+            }
+        }
+        self.touch_acl(AclTable::Tokens);
+        Ok(())
+    }
+
+    fn machine_join(
+        &mut self,
+        secret: SecretHash,
+        request: &MachineRequest,
+        accessor: Uuid,
+        datacenter: &Datacenter,
+    ) -> Changed {
+        let (node, view) = (&request.node, StateView::new(&self.state));
+        let Some(grant) = view.check_machine_join(&secret, request, self.at)? else { return Ok(()) };
+        let kept = request.service_tokens.iter().filter(|(name, _)| grant.services.contains_key(*name));
+        let kept = kept.filter_map(|(name, hash)| Some((name.clone(), (view.service_token(node, name, hash)?, *hash))));
+        let kept = kept.collect();
+        let machine = Machine {
+            root: request.root.clone(),
+            join_token: secret,
+            joined: self.at,
+            services: grant.services,
+            agent_token: accessor,
+            service_tokens: BTreeMap::new(),
+        };
+        self.state.acl.machine_grants.remove(node);
+        self.remove_machine(node);
+        let identities = machine.agent_identities(node, datacenter);
+        self.machine_token((accessor, request.agent_token), format!("Agent of the machine {node}"), identities)?;
+        self.state.acl.machines.insert(node.clone(), machine);
+        self.machine_issue(node, &request.root, &kept)
+    }
+
+    fn machine_issue(&mut self, node: &NodeName, root: &str, tokens: &BTreeMap<String, (Uuid, SecretHash)>) -> Changed {
+        let machine = self.state.acl.machines.get(node).filter(|machine| machine.root == root);
+        let mut machine = machine.cloned().ok_or_else(|| format!("the machine {node} was removed"))?;
+        for (service, token) in tokens {
+            if !machine.services.contains_key(service) {
+                return Err(format!("the join token of the machine {node} did not name the service {service}"));
+            }
+            if let Some(former) = machine.service_tokens.insert(service.clone(), token.0) {
+                self.remove_token(former);
+            }
+            let description = format!("Service {service} on the machine {node}");
+            self.machine_token(*token, description, machine.service_identities(service))?;
+        }
+        self.state.acl.machines.insert(node.clone(), machine);
+        Ok(())
+    }
+
+    fn machine_token(
+        &mut self,
+        (accessor, secret): (Uuid, SecretHash),
+        description: String,
+        identities: Identities,
+    ) -> Changed {
+        let token =
+            Token { accessor, secret, description, identities, local: true, created: self.at, ..Token::default() };
+        self.check_unused(&token)?;
+        self.put_token(token);
+        Ok(())
+    }
+
+    /// Removes the machine whose agent has this token. Otherwise the agent would get new tokens for its services.
+    pub(super) fn remove_machine_of(&mut self, accessor: Uuid) {
+        let found = self.state.acl.machines.iter().find(|(_, machine)| machine.agent_token == accessor);
+        if let Some(node) = found.map(|(node, _)| node.clone()) {
+            self.remove_machine(&node);
+        }
+    }
+
+    fn remove_machine(&mut self, node: &NodeName) {
+        let Some(machine) = self.state.acl.machines.remove(node) else { return };
+        for accessor in machine.service_tokens.into_values().chain([machine.agent_token]) {
+            self.remove_token(accessor);
+        }
+    }
+}
