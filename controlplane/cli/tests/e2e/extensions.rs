@@ -134,6 +134,33 @@ async fn envoy_runs_a_module_for_tcp_unless_it_is_for_other_versions() {
 }
 
 #[tokio::test]
+async fn no_request_passes_without_a_required_module_for_tcp() {
+    for own in [OwnProxy::Neither, OwnProxy::Both] {
+        let mesh = Plan::of(Protocol::Http).with_own(own).start().await;
+        let path = mesh.scratch.path().join("tcp.wasm");
+        // This module replaces the method.
+        let module = TCP_MODULE.replace("\"wasm\"", "\"PUT \"").replace("0) (i32.const 16)", "4) (i32.const 16)");
+        std::fs::write(&path, wat::parse_str(module).unwrap()).unwrap();
+        let plugin = json!({ "VmConfig": { "Code": { "Local": { "Filename": path } } } });
+        for (service, direction) in [("api", "inbound"), ("web", "outbound")] {
+            for is_required in [true, false] {
+                let arguments = json!({ "Protocol": "tcp", "ListenerType": direction, "PluginConfig": plugin });
+                let item = json!({ "Name": "builtin/wasm", "Required": is_required, "Arguments": arguments });
+                let entry = json!({ "Kind": "service-defaults", "Name": service, "Protocol": "http", "EnvoyExtensions": [item] });
+                mesh.agent.write_config(&entry).await;
+                let wanted = if is_required { matches!(own, OwnProxy::Neither).then_some("PUT") } else { Some("GET") };
+                until_ok(&format!("{item} leads to {wanted:?}"), 5 * SECOND, async || {
+                    let reply = Http1::to(mesh.upstream).get("/").await.ok().filter(|reply| reply.status == 200);
+                    let text = reply.map(|reply| reply.text()).unwrap_or_default();
+                    if text.split(' ').nth(1) == wanted { Ok(()) } else { Err(text) }
+                })
+                .await;
+            }
+        }
+    }
+}
+
+#[tokio::test]
 async fn wefts_proxy_skips_extensions_unless_they_are_required() {
     let mesh = Plan::of(Protocol::Http).with_own(OwnProxy::Both).start().await;
     let mut client = Http1::to(mesh.upstream);

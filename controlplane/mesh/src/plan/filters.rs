@@ -65,9 +65,13 @@ impl Filters {
         fault.clone().map_or(Ok(()), Err)
     }
 
-    /// The filters for the connections of a listener with this protocol. HTTP listeners judge each request instead.
+    /// The filters for the connections of a listener with this protocol. HTTP listeners limit and authorize each request instead.
     pub(super) fn of_connections(&self, protocol: Protocol) -> Vec<ConnectionFilter> {
-        let applies = |filter: &&ConnectionFilter| !protocol.is_http() || matches!(filter, ConnectionFilter::Limit(_));
+        let applies = |filter: &&ConnectionFilter| match filter {
+            ConnectionFilter::Limit(_) => true,
+            ConnectionFilter::Wasm(module) => module.is_required || !protocol.is_http(),
+            ConnectionFilter::Rate { .. } | ConnectionFilter::Authorizer(_) => !protocol.is_http(),
+        };
         self.connections.iter().filter(applies).cloned().collect()
     }
 
@@ -304,7 +308,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Adds a WebAssembly module to TCP listeners. As in Consul, it is not meant for HTTP listeners.
+    /// Adds a WebAssembly module to TCP listeners. A required one also gets the connections of HTTP listeners.
     fn add_tcp(&mut self, is_outbound: bool, name: &str, settings: ExtensionSettings, is_required: bool) {
         const OWN: &str = "weft's own proxy does not support builtin/wasm: use Envoy";
         if self.form != ListenerForm::OwnProxy {
@@ -313,7 +317,7 @@ impl Planner<'_> {
             self.filters(is_outbound).connections.push(filter);
             self.plan.parts.insert(Part::Extension(Arc::new(Extension { name, settings })));
         } else if is_required {
-            self.filters(is_outbound).refuse_tcp(OWN.to_owned());
+            self.filters(is_outbound).refuse(OWN.to_owned());
         } else {
             self.plan.of_entries.push(Notice::new(format!("EnvoyExtensions of {}", self.service), OWN));
         }
