@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use serde_json::json;
-use weft_testkit::{Datacenter, Federation, Protocol, ProxyKind, SECOND, Upstream, in_own_network, until_ok};
+use weft_testkit::{
+    BackgroundCalls, Datacenter, Federation, Protocol, ProxyKind, SECOND, Upstream, in_own_network, until_ok,
+};
 
 /// The number of calls in a row, ten in a second, that the failover target has to answer.
 const BRIEFLY: usize = 15;
@@ -194,5 +196,35 @@ mod alone {
     #[ignore = "takes minutes: make nightly"]
     async fn calls_stay_away_from_a_datacenter_while_it_is_cut_off() {
         survive_cut(FOR_A_MINUTE).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn switching_failover_on_and_off_fails_no_call() {
+    let federation = Federation::new().await;
+    let [mut dc1, mut dc2] = federation.start().await;
+    // The first target of `db` is in another datacenter, so that it gets and loses a health check.
+    let services = [("api", Protocol::Http, "dc1"), ("db", Protocol::Tcp, "dc2")];
+    for (service, protocol, _) in services {
+        dc1.define(service, protocol).await;
+        dc1.start_service_with(service, protocol, ProxyKind::Own, "dc1").await;
+        dc2.start_service_with(service, protocol, ProxyKind::Own, "dc2").await;
+    }
+    let [api, db] =
+        services.map(|(service, protocol, first)| Upstream::new(service, protocol, first, "none").patient());
+    dc1.start_caller("web", ProxyKind::Envoy, &[api.clone(), db.clone()]).await;
+    join_all([&dc1, &dc2].map(Datacenter::wait_live)).await;
+    api.until_answered_by("dc1").await;
+    db.until_answered_by("dc2").await;
+    let calls = [BackgroundCalls::http(api.port), BackgroundCalls::tcp(db.port)];
+    for is_on in [true, false].repeat(8) {
+        let failover = if is_on { json!({"*": {"Datacenters": ["dc1", "dc2"]}}) } else { json!({}) };
+        for (service, ..) in services {
+            let resolver = json!({"Kind": "service-resolver", "Name": service, "Failover": failover});
+            dc1.put("/v1/config?enforced", &resolver).await;
+        }
+    }
+    for calls in calls {
+        calls.end().await.assert_none_failed();
     }
 }

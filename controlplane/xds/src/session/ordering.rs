@@ -4,6 +4,7 @@
 //! client has acknowledged the latest version of the types that can refer to it.
 
 use std::cell::OnceCell;
+use std::sync::Arc;
 
 use super::type_state::TypeState;
 use crate::set::{Kind, PerType, Ref, Resource, ResourceSet, ResourceType};
@@ -54,11 +55,22 @@ impl<'a> PushOrder<'a> {
     pub(super) fn removal(&self) -> Readiness {
         *self.removal.get_or_init(|| {
             let mut referrers = self.kind.referrers.iter();
-            match referrers.all(|of| self.types[*of].is_settled()) {
+            match referrers.all(|of| self.types[*of].is_settled()) && !self.replaces_aggregate() {
                 true => Readiness::Ready,
                 false => Readiness::Later,
             }
         })
+    }
+
+    /// Whether the client may have an outdated version of an aggregate cluster. That version needs its members until the
+    /// new one is warm, which is when Envoy acknowledges it.
+    fn replaces_aggregate(&self) -> bool {
+        let (of, state) = (self.kind.of, &self.types[self.kind.of]);
+        let has_members = |held: &Arc<Resource>| held.refs().iter().any(|pointer| pointer.of == of);
+        let mut due = state.dirty().chain(state.isolated()).filter_map(|name| self.set.get(of, name));
+        of == ResourceType::Cluster
+            && due
+                .any(|new| !state.has(new) && state.holds(new.name()) && state.last(new.name()).is_none_or(has_members))
     }
 
     /// A cluster that is not in the set, or that the client has not subscribed to, does not delay the resource that

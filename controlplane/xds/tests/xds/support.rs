@@ -7,6 +7,7 @@ use std::sync::Arc;
 use weft_proto::envoy::cluster::{Cluster, cluster};
 use weft_proto::envoy::core::{DataSource, ExtensionConfigSource, Locality, TypedExtensionConfig, data_source};
 use weft_proto::envoy::endpoint::{ClusterLoadAssignment, LocalityLbEndpoints};
+use weft_proto::envoy::extension::aggregate_cluster::ClusterConfig;
 use weft_proto::envoy::extension::tls::{GenericSecret, Secret, secret};
 use weft_proto::envoy::filter::network::http_connection_manager::{
     HttpConnectionManager, HttpFilter, Rds, http_connection_manager::RouteSpecifier, http_filter,
@@ -101,7 +102,13 @@ fn secret_of(name: &str, content: &str) -> Secret {
 fn cluster_of(name: &str, content: &str, refs: &[(&str, &str)]) -> Cluster {
     let mut cluster = Cluster { name: name.to_owned(), alt_stat_name: content.to_owned(), ..Cluster::default() };
     for (of, service) in refs {
-        assert_eq!(*of, "eds", "clusters can only refer to endpoints");
+        if *of == "cds" {
+            let typed_config = Some(any(&ClusterConfig { clusters: vec![(*service).to_owned()] }));
+            let aggregate = cluster::CustomClusterType { name: "envoy.clusters.aggregate".to_owned(), typed_config };
+            cluster.cluster_discovery_type = Some(cluster::ClusterDiscoveryType::ClusterType(aggregate));
+            continue;
+        }
+        assert_eq!(*of, "eds", "clusters can only refer to endpoints and clusters");
         let eds = cluster::DiscoveryType::Eds.into();
         cluster.cluster_discovery_type = Some(cluster::ClusterDiscoveryType::Type(eds));
         cluster.eds_cluster_config = Some(cluster::EdsClusterConfig {

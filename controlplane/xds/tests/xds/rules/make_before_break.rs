@@ -179,3 +179,18 @@ fn secrets_do_not_wait_for_other_types() {
         < n3 sds leaf=2",
     );
 }
+
+#[test]
+fn the_members_of_an_aggregate_stay_until_its_replacement_is_acknowledged() {
+    script(
+        "delta
+        offer 1 | cds/a=1>cds/m cds/m=1
+        > cds
+        < n1 cds a=1 m=1
+        > cds ack=n1
+        offer 2 | cds/a=2
+        < n2 cds a=2
+        > cds ack=n2
+        < n3 cds -m",
+    );
+}

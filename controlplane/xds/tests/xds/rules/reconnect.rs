@@ -8,8 +8,11 @@ fn delta_only_changes_and_removals_are_sent() {
         "delta
         offer 1 | cds/a=1 cds/b=2 cds/c=1
         > cds held:a=1 held:b=1 held:old=1
-        < n1 cds b=2 c=1 -old
+        < n1 cds b=2 c=1
+        # The former version of b may have been an aggregate of the old cluster.
         > cds ack=n1
+        < n2 cds -old
+        > cds ack=n2
         settled cds",
     );
     script(
