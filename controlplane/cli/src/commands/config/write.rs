@@ -55,7 +55,10 @@ impl Write {
                 "Failed to decode config entry input: Payload does not contain a kind/Kind key at the top level",
             )
         })?;
-        let title = format!("{kind}/{}", document::text(&entry.value, "Name").unwrap_or_default());
+        // Kinds with only one entry need no name.
+        let decoded = ConfigEntry::decode(entry.value.clone()).ok();
+        let name = document::text(&entry.value, "Name").filter(|name| !name.is_empty());
+        let title = format!("{kind}/{}", name.or(decoded.as_ref().map(ConfigEntry::name)).unwrap_or_default());
         let client = self.write.client(env)?;
         let request = client.put("/v1/config").param_if("cas", self.cas.index().as_deref()).json(entry.value.clone());
         let answer = request.send().await.map_err(|error| entry.explain(&error, validate));
