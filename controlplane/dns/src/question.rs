@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use hickory_proto::rr::Name;
+use weft_model::replication::Origin;
 
 use crate::settings::Settings;
 
@@ -23,6 +24,9 @@ pub(crate) enum ParsedName {
     Connect(String),
     /// `NAME.virtual`: the virtual IP of a service.
     Virtual(String),
+    /// `NAME.virtual.PLACE`: the virtual IP that a service of another cluster has here, with the clusters that `PLACE` can
+    /// stand for.
+    ImportedVirtual(String, Vec<Origin>),
     /// `NAME.ingress`: the ingress gateways that expose a service.
     Ingress(String),
     /// `NAME.node`.
@@ -95,7 +99,10 @@ fn of_cluster(labels: &[&str], datacenter: &str) -> ParsedName {
         return address(hex).map_or(ParsedName::Unknown, ParsedName::Address);
     }
     if !is_here(suffix, datacenter) {
-        return ParsedName::Unknown;
+        return before
+            .last()
+            .filter(|_| is(kind, "virtual"))
+            .map_or(ParsedName::Unknown, |name| ParsedName::ImportedVirtual((*name).to_owned(), origins(suffix)));
     }
     match (kind.to_ascii_lowercase().as_str(), before) {
         (_, []) => ParsedName::EmptyNonTerminal,
@@ -113,6 +120,14 @@ fn of_cluster(labels: &[&str], datacenter: &str) -> ParsedName {
         ("query", _) => ParsedName::Query(before.join(".")),
         _ => ParsedName::Unknown,
     }
+}
+
+/// The clusters to which the labels after `virtual` can refer. As in Consul, a label alone is first of all a peer.
+fn origins(suffix: &[&str]) -> Vec<Origin> {
+    let Some(name) = suffix.iter().find(|label| is_here(suffix, label)) else { return Vec::new() };
+    let name = name.to_ascii_lowercase();
+    let peer = (suffix.len() % 2 == 1).then(|| Origin::Peer(name.clone()));
+    peer.into_iter().chain([Origin::Datacenter(name.into())]).collect()
 }
 
 fn is(label: &str, word: &str) -> bool {

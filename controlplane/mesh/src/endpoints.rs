@@ -270,7 +270,8 @@ fn select(view: &StateView<'_>, target: &Target, mut found: Vec<Instance>) -> Ve
         }
     }
     let mut only_passing = false;
-    if !target.subset.is_empty() {
+    // The gateways of a peer choose the instances of its subsets.
+    if !target.subset.is_empty() && target.peer.is_empty() {
         let entry = view.config_entry(Kind::ServiceResolver, target.service.as_str());
         let resolver = entry.as_ref().and_then(|entry| entry.value.document::<ServiceResolver>());
         let subset = resolver.and_then(|resolver| resolver.subsets.get(&target.subset));

@@ -17,6 +17,7 @@ use crate::endpoints::{self, Endpoints};
 use crate::exposed_checks::{self, ExposedCheck};
 use crate::memo::{Derived, Memo};
 use crate::mesh_gateways::{self, GatewayMode};
+use crate::peers::ImportedRoutes;
 use crate::plan::ListenerForm;
 use crate::settings::{self, Settings};
 use crate::trust::{self, Trust};
@@ -53,6 +54,7 @@ pub struct Mesh {
     scope: Scope,
     chains: Memo<(ServiceName, Datacenter), Chain>,
     endpoints: Memo<(Target, GatewayMode), Endpoints>,
+    imported_routes: Memo<(String, ServiceName), Option<Result<ImportedRoutes, String>>>,
     gateways: Memo<Option<Origin>, Endpoints>,
     authorizations: Memo<(ServiceName, Protocol), Option<Authorization>>,
     exposed_checks: Memo<NodeName, Vec<ExposedCheck>>,
@@ -68,6 +70,7 @@ impl Mesh {
             scope,
             chains: Memo::with_room(ROOM),
             endpoints: Memo::with_room(ROOM),
+            imported_routes: Memo::with_room(ROOM),
             gateways: Memo::with_room(ROOM),
             authorizations: Memo::with_room(ROOM),
             exposed_checks: Memo::with_room(ROOM),
@@ -116,6 +119,17 @@ impl Mesh {
         datacenter: &Datacenter,
     ) -> Arc<Derived<Chain>> {
         self.chains.read(view, &(service.clone(), datacenter.clone()), |view| chain::chain(view, service, datacenter))
+    }
+
+    /// The routes that a peer has sent for one of its services.
+    pub(crate) fn imported_routes(
+        &self,
+        view: &StateView<'_>,
+        peer: &str,
+        service: &ServiceName,
+    ) -> Arc<Derived<Option<Result<ImportedRoutes, String>>>> {
+        let read = |view: &StateView<'_>| ImportedRoutes::read(view, peer, service);
+        self.imported_routes.read(view, &(peer.to_owned(), service.clone()), read)
     }
 
     /// The healthy endpoints of a discovery chain target.

@@ -2,19 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weft_model::catalog::{DestinationType, Upstream};
+use weft_model::catalog::{DestinationType, ServiceKind, Upstream};
 use weft_model::config_entry::Kind;
+use weft_model::names::WILDCARD;
 use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
-use crate::{Mesh, queries};
+use crate::{Mesh, effective, plan, queries};
 
 /// The services in other datacenters that are targets of a discovery chain or of an upstream's prepared query, by
 /// datacenter. The result does not depend on the health of any instance.
 ///
 /// A chain leads to another datacenter only through an upstream's `Datacenter`, or through a config entry with the name of
 /// the chain. All chains of the second kind count, because transparent proxies and gateways call services without a
-/// registered upstream.
+/// registered upstream. Transparent proxies also call what intentions allow in any datacenter; `*` stands for all services.
 #[must_use]
 pub fn subscriptions(mesh: &Mesh, view: &StateView<'_>) -> BTreeMap<Datacenter, BTreeSet<ServiceName>> {
     let local = &mesh.scope().datacenter;
@@ -32,6 +33,13 @@ pub fn subscriptions(mesh: &Mesh, view: &StateView<'_>) -> BTreeMap<Datacenter, 
     chains.extend(upstreams.into_iter().map(|upstream| (upstream.destination_name.clone(), &upstream.datacenter)));
 
     let mut found: BTreeMap<Datacenter, BTreeSet<ServiceName>> = BTreeMap::new();
+    let others = view.datacenters();
+    for name in (!others.is_empty()).then(|| of_transparent_proxies(mesh, view)).into_iter().flatten() {
+        for datacenter in others.keys() {
+            found.entry(datacenter.clone()).or_default().insert(name.clone());
+            chains.extend((name != WILDCARD).then(|| (name.clone(), datacenter)));
+        }
+    }
     for (service, datacenter) in chains {
         let chain = &mesh.chain_in(view, &service, datacenter).value;
         let targets = chain.requests.iter().chain(&chain.connections).flat_map(|routing| routing.all_targets());
@@ -44,4 +52,23 @@ pub fn subscriptions(mesh: &Mesh, view: &StateView<'_>) -> BTreeMap<Datacenter, 
         found.entry(target.datacenter).or_default().insert(target.service);
     }
     found
+}
+
+/// The services that the intentions allow some transparent proxy to call, or only `*`.
+fn of_transparent_proxies(mesh: &Mesh, view: &StateView<'_>) -> Vec<ServiceName> {
+    let mut callers = BTreeSet::new();
+    for sidecar in view.registered_services().filter(|service| service.kind == ServiceKind::ConnectProxy) {
+        let caller = sidecar.mesh_destination().filter(|name| !callers.contains(name));
+        callers.extend(caller.filter(|_| effective::proxy(view, sidecar).is_transparent()));
+    }
+    if callers.is_empty() {
+        return Vec::new();
+    }
+    let default = mesh.default_policy(view);
+    let is_called = |to: &ServiceName| callers.iter().any(|from| plan::may_call(view, default, from, to));
+    if is_called(&WILDCARD.into()) {
+        return vec![WILDCARD.into()];
+    }
+    let entries = view.config_entries(Kind::ServiceIntentions);
+    entries.iter().map(|entry| entry.value.name().into()).filter(is_called).collect()
 }

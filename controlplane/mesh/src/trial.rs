@@ -81,7 +81,7 @@ pub fn unjudged(
         if !was.is_subset(&is) {
             reasons.push(format!("a trial cannot judge the calls without TLS, which {shown} would no longer accept"));
         }
-        let [was, is] = views.each_ref().map(|view| view.consumers_of(name));
+        let [was, is] = views.each_ref().map(|view| crate::peers::consumers(view, name));
         if was.iter().any(|peer| !is.contains(peer)) {
             reasons.push(format!("a trial cannot judge the calls of peers to which {shown} is no longer exported"));
         }
@@ -130,7 +130,7 @@ pub fn coverage(view: &StateView<'_>, trial: &Trial, default: DefaultPolicy) -> 
         let (ports, was) = (Ports::of(view, name, Basis::Registrations), enforced(view, name));
         let (has_tcp, all) = (ports.has_tcp(), || was.iter().chain(&tried.intentions));
         let sources: BTreeSet<ServiceName> = all().map(|one| one.source.clone()).chain([WILDCARD.into()]).collect();
-        let peers = view.consumers_of(name);
+        let peers = crate::peers::consumers(view, name);
         let of_peers =
             peers.iter().map(|peer| [&was, &tried.intentions].map(|all| authz::intentions_of_peer(all, peer)));
         let of_peers: Vec<_> = of_peers.collect();

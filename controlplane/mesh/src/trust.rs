@@ -44,6 +44,6 @@ impl Trust {
 /// vouches for the `own` trust domain, which changes when this datacenter joins a federation.
 #[must_use]
 pub fn importers(view: &StateView<'_>, service: &ServiceName, own: &str) -> BTreeMap<String, Trust> {
-    let peers = view.importers_of(service).into_iter().filter(|(_, peer)| peer.trust_domain != own);
-    peers.map(|(name, peer)| (name, Trust::of_peer(&peer))).collect()
+    let peers = crate::peers::consumers(view, service).into_iter().filter_map(|name| Some((view.peer(&name)?, name)));
+    peers.filter(|(peer, _)| peer.trust_domain != own).map(|(peer, name)| (name, Trust::of_peer(&peer))).collect()
 }

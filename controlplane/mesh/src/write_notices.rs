@@ -10,9 +10,10 @@ use weft_model::{NodeName, ServiceId, ServiceName};
 use weft_state::StateView;
 
 use crate::authz::{self, Terms};
+use crate::delivery::CHAIN_KINDS;
 use crate::endpoints::Place;
 use crate::plan::{self, ListenerForm, ProxyId, plan};
-use crate::{Mesh, Notice, endpoints, gateway, no_effect, restrictions, settings};
+use crate::{Mesh, Notice, endpoints, gateway, no_effect, peers, restrictions, settings};
 
 /// The object that a write in the REST API has created or changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +37,9 @@ pub fn review(
 ) -> Vec<Notice> {
     let mut notices = match written {
         Written::Instance { node, id } => instance(mesh, view, node, id, may_see),
-        Written::Entry { kind, name } => entry(mesh, view, *kind, name),
+        Written::Entry { kind, name } => {
+            [entry(mesh, view, *kind, name), for_peers(mesh, view, (*kind, name), may_see)].concat()
+        }
         Written::Intention { source, destination } => {
             let about = authz::about(source, destination);
             let mut notices = intentions(mesh, view, destination);
@@ -141,6 +144,23 @@ pub(crate) fn neighbours(
         }
     }
     notices
+}
+
+/// Notices about the routes that do not apply to the calls of peers.
+fn for_peers(
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    (kind, name): (Kind, &str),
+    may_see: &dyn Fn(&ServiceName) -> bool,
+) -> Vec<Notice> {
+    let local = &mesh.scope().datacenter;
+    if kind == Kind::ExportedServices {
+        peers::notices(view, local, may_see)
+    } else if CHAIN_KINDS.contains(&kind) {
+        peers::notices(view, local, &|service| *service == name)
+    } else {
+        Vec::new()
+    }
 }
 
 fn entry(mesh: &Mesh, view: &StateView<'_>, kind: Kind, name: &str) -> Vec<Notice> {

@@ -11,6 +11,7 @@ use crate::catalog::{Proxy, Service};
 use crate::config_entry::{ConfigEntry, InlineCertificate, Kind};
 use crate::datacenter::FederationOp;
 use crate::intention::Permission;
+use crate::peering::PeeringOp;
 use crate::replication::{Change, Row, RowKey};
 use crate::txn::{ConfigOp, TxnOp};
 
@@ -77,6 +78,12 @@ pub const RECOVERY: u32 = 10;
 
 /// The feature level from which client agents may join with a token.
 pub const MACHINES: u32 = 10;
+
+/// The feature level from which routed, linked and imported services have virtual IPs.
+pub const MORE_VIRTUAL_IPS: u32 = 10;
+
+/// The feature level from which peerings contain the routes of exported services.
+pub const PEER_ROUTES: u32 = 10;
 
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
@@ -169,6 +176,20 @@ pub const FEATURES: &[Feature] = &[
         level: MACHINES,
         name: "join tokens of machines",
         is_written_by: |command| matches!(command, Command::Acl(op) if matches!(**op, AclOp::Machine(_))),
+    },
+    // Apply assigns these addresses by itself, once the cluster has the level.
+    Feature {
+        level: MORE_VIRTUAL_IPS,
+        name: "virtual IPs of routed, linked and imported services",
+        is_written_by: |_| false,
+    },
+    Feature {
+        level: PEER_ROUTES,
+        name: "the routes of exported services",
+        is_written_by: |command| {
+            let publishes = |op: &FederationOp| matches!(op, FederationOp::Peering(PeeringOp::Publish { .. }));
+            matches!(command, Command::Federation(op) if publishes(op))
+        },
     },
 ];
 

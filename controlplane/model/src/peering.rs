@@ -13,6 +13,7 @@ use uuid::Uuid;
 use crate::acl::SecretHash;
 use crate::catalog::Meta;
 use crate::datacenter::FederationOp;
+use crate::discovery_chain::Target;
 use crate::secret::Secret;
 use crate::{Command, Datacenter, ServiceName, Timestamp};
 
@@ -34,6 +35,26 @@ pub struct Peering {
     pub phase: Phase,
     /// How the peer describes itself; `None` before it has presented a token, and after it has terminated the peering.
     pub cluster: Option<Arc<PeerCluster>>,
+    /// The routes of the exported services that have any.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub routes: BTreeMap<ServiceName, PublishedRoutes>,
+}
+
+/// The routes of an exported service that a peer gets.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PublishedRoutes {
+    /// The value in [`PeerCluster::routes`]; empty: there is none.
+    pub routes: String,
+    /// Their targets, and those of former routes that the peer's proxies may still have.
+    pub targets: BTreeSet<RoutedTarget>,
+}
+
+/// Instances of the exporter to which the routes of an exported service lead.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct RoutedTarget {
+    pub service: ServiceName,
+    /// Empty: the default subset.
+    pub subset: String,
 }
 
 /// Which of the two clusters opens the connection.
@@ -85,6 +106,9 @@ pub struct PeerCluster {
     pub name_for_us: String,
     /// The services that it exports to that cluster.
     pub services: BTreeMap<ServiceName, ServiceProtocols>,
+    /// The routes of those services, as JSON. Servers store the text, so that it stays the same in all versions of weft.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub routes: BTreeMap<ServiceName, String>,
     /// Of an acceptor: the addresses of its servers, or of the mesh gateways in front of them, `HOST:PORT`.
     pub addresses: BTreeSet<String>,
     /// Of an acceptor: the CAs of its servers.
@@ -120,6 +144,8 @@ pub enum PeeringOp {
     Terminate { id: Uuid, expected: Side },
     /// Replaces a stream secret by the same one under another sealing key.
     Reseal { id: Uuid, expected: Secret, sealed: Secret },
+    /// Replaces the routes of an exported service. Without targets, it removes them.
+    Publish { id: Uuid, service: ServiceName, routes: PublishedRoutes },
 }
 
 impl From<PeeringOp> for Command {
@@ -138,6 +164,13 @@ impl Peering {
     #[must_use]
     pub const fn dialer(&self) -> Option<&Dialer> {
         if let Side::Dialer(dialer) = &self.side { Some(dialer) } else { None }
+    }
+}
+
+impl RoutedTarget {
+    #[must_use]
+    pub fn of(target: &Target) -> Self {
+        Self { service: target.service.clone(), subset: target.subset.clone() }
     }
 }
 

@@ -15,10 +15,10 @@ use crate::state::State;
 use crate::view::StateView;
 
 /// A service of the mesh, as applications call it through a transparent proxy.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MeshDestination {
     pub name: ServiceName,
-    /// The automatic virtual IP, which a service has while it has instances.
+    /// The automatic virtual IP.
     pub virtual_ip: Option<IpAddr>,
     /// The manually assigned virtual IPs.
     pub chosen_ips: Vec<IpAddr>,
@@ -103,6 +103,7 @@ impl State {
     /// Whether the list of mesh destinations differs from that of the state from which this one was cloned.
     pub(crate) fn has_other_destinations(&self, older: &Self) -> bool {
         differs(&older.virtual_ips.by_name, &self.virtual_ips.by_name, |_| true)
+            || differs(&older.imported_ips, &self.imported_ips, |_| true)
             || differs(&older.chosen_ips, &self.chosen_ips, |_| true)
             || differs(&older.derived.properties.0, &self.derived.properties.0, |item| {
                 !matches!(item, DiffItem::Update { .. })

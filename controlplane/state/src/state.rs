@@ -15,6 +15,7 @@ use weft_model::health::Check;
 use weft_model::intention::DefaultPolicy;
 use weft_model::is_default;
 use weft_model::prepared_query::PreparedQuery;
+use weft_model::replication::Origin;
 use weft_model::trial::Trial;
 use weft_model::{CheckId, Key, NodeName, ServiceId, ServiceName, Session, SessionId, Topic};
 
@@ -63,6 +64,10 @@ pub struct State {
     pub(crate) virtual_ips: VirtualIps,
     /// Manually assigned virtual IPs (Consul's `ManualVIPs`), in addition to the automatic ones in `virtual_ips`.
     pub(crate) chosen_ips: OrdMap<ServiceName, Vec<IpAddr>>,
+    /// The virtual IPs of the services of other clusters. An empty table is not encoded, because older servers must get
+    /// the same bytes and hashes.
+    #[serde(skip_serializing_if = "OrdMap::is_empty")]
+    pub(crate) imported_ips: OrdMap<(Origin, ServiceName), u32>,
     /// The snapshot restore in progress.
     pub(crate) staged: Option<PendingRestore>,
     /// The feature level of the cluster. Level 0 is not encoded, because servers of versions without levels must get

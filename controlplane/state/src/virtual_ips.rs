@@ -4,12 +4,17 @@
 //! agree even if they started to assign addresses at different log entries. The table is stored because the order of
 //! assignment matters when the same address is derived from two names.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use weft_model::catalog::Service;
+use weft_model::config_entry::Kind;
+use weft_model::feature::MORE_VIRTUAL_IPS;
+use weft_model::names::WILDCARD;
+use weft_model::replication::{Listing, Origin};
 use weft_model::{ServiceName, Topic};
 
 use crate::state::State;
@@ -20,11 +25,15 @@ const NET: u32 = 0xf000_0000;
 /// The number of assignable virtual IPs: the range without its first and last address.
 const COUNT: u32 = 0x0fff_fffe;
 
+/// Config entries of these kinds make the service with their name a mesh destination, with or without instances.
+const ROUTING_KINDS: [Kind; 3] = [Kind::ServiceResolver, Kind::ServiceRouter, Kind::ServiceSplitter];
+
 /// The assigned virtual IPs, as offsets into the range 240.0.0.0/4.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct VirtualIps {
     pub(crate) by_name: OrdMap<ServiceName, u32>,
+    /// The offsets of these names and of imported services.
     #[serde(skip)]
     taken: OrdSet<u32>,
 }
@@ -35,22 +44,28 @@ impl VirtualIps {
         if self.by_name.contains_key(name) || name.is_empty() {
             return;
         }
-        let preferred = preferred_offset(name);
-        let mut offsets = (preferred..COUNT).chain(0..preferred);
-        if let Some(free) = offsets.find(|offset| !self.taken.contains(offset)) {
-            self.by_name.insert(name.clone(), free);
-            self.taken.insert(free);
+        if let Some(offset) = self.take(preferred_offset(name)) {
+            self.by_name.insert(name.clone(), offset);
         }
     }
 
+    /// Takes the first free offset from `preferred` on.
+    fn take(&mut self, preferred: u32) -> Option<u32> {
+        let free = (preferred..COUNT).chain(0..preferred).find(|offset| !self.taken.contains(offset))?;
+        self.taken.insert(free);
+        Some(free)
+    }
+
     pub(crate) fn free(&mut self, name: &ServiceName) {
-        if let Some(offset) = self.by_name.remove(name) {
+        // `remove` copies shared nodes even if the key is absent.
+        if let Some(offset) = self.by_name.get(name).copied() {
+            self.by_name.remove(name);
             self.taken.remove(&offset);
         }
     }
 
     pub(crate) fn of(&self, name: &ServiceName) -> Option<Ipv4Addr> {
-        self.by_name.get(name).map(|offset| Ipv4Addr::from(NET + 1 + offset))
+        self.by_name.get(name).copied().map(address)
     }
 }
 
@@ -62,29 +77,91 @@ fn preferred_offset(name: &ServiceName) -> u32 {
     (head % u64::from(COUNT)) as u32
 }
 
+fn address(offset: u32) -> Ipv4Addr {
+    Ipv4Addr::from(NET + 1 + offset)
+}
+
 impl State {
-    /// Assigns or frees the virtual IP of a mesh destination after an instance was added or removed: a destination has
-    /// one while it has instances in the mesh.
-    pub(crate) fn update_virtual_ip(&mut self, destination: &ServiceName) {
-        if self.derived.is_served(destination) {
-            self.virtual_ips.assign(destination);
+    /// Assigns or frees the virtual IP of a name. It has one while it has instances in the mesh, a config entry that routes
+    /// its calls, or a terminating gateway.
+    pub(crate) fn update_virtual_ip(&mut self, name: &ServiceName) {
+        let is_linked = || {
+            let view = StateView::new(self);
+            // Applications call a `Destination` by its own addresses.
+            self.entries_of(Kind::TerminatingGateway).next().is_some()
+                && view.is_linked(name)
+                && view.service_defaults(name.as_str()).is_none_or(|defaults| defaults.destination.is_none())
+        };
+        let may_be_callable = self.level >= MORE_VIRTUAL_IPS && *name != WILDCARD;
+        if self.derived.is_served(name) || (may_be_callable && (self.is_routed(name) || is_linked())) {
+            self.virtual_ips.assign(name);
         } else {
-            self.virtual_ips.free(destination);
+            self.virtual_ips.free(name);
         }
     }
 
-    /// Completes the virtual IPs of a decoded state. States that former versions of weft encoded contain none.
+    /// Whether a router, splitter or resolver has this name.
+    pub(crate) fn is_routed(&self, name: &ServiceName) -> bool {
+        ROUTING_KINDS.into_iter().any(|kind| self.config.contains_key(&(kind, name.to_string())))
+    }
+
+    /// Assigns or frees the virtual IP of a service of another cluster. It has one while its mesh endpoints are copied.
+    pub(crate) fn update_imported_ip(&mut self, key: &(Origin, ServiceName)) {
+        let (origin, name) = key;
+        let listing = Listing::Connect(name.clone());
+        let is_copied = self.federation.imported_from(origin, &listing).next().is_some_and(|(row, _)| row.1 == listing);
+        match (self.imported_ips.get(key).copied(), is_copied && self.level >= MORE_VIRTUAL_IPS) {
+            (None, true) => {
+                let qualified = match origin {
+                    Origin::Datacenter(datacenter) => format!("{name}?dc={datacenter}"),
+                    Origin::Peer(peer) => format!("{name}?peer={peer}"),
+                };
+                let offset = self.virtual_ips.take(preferred_offset(&qualified.into()));
+                self.imported_ips.extend(offset.map(|offset| (key.clone(), offset)));
+            }
+            (Some(offset), false) => {
+                self.imported_ips.remove(key);
+                self.virtual_ips.taken.remove(&offset);
+            }
+            (None, false) | (Some(_), true) => {}
+        }
+    }
+
+    /// Assigns and frees all virtual IPs. States that former versions of weft encoded lack some or all.
     pub(crate) fn derive_virtual_ips(&mut self) {
-        self.virtual_ips.taken = self.virtual_ips.by_name.values().copied().collect();
-        let names = self.virtual_ips.by_name.keys().chain(self.derived.by_destination.iter().map(|(name, ..)| name));
-        for name in names.cloned().collect::<Vec<_>>() {
+        self.virtual_ips.taken = self.virtual_ips.by_name.values().chain(self.imported_ips.values()).copied().collect();
+        let served = self.derived.by_destination.iter().map(|(name, ..)| name);
+        let mut names: BTreeSet<ServiceName> = self.virtual_ips.by_name.keys().chain(served).cloned().collect();
+        names.extend(ROUTING_KINDS.into_iter().flat_map(|kind| self.entries_of(kind)).map(|(name, _)| name.into()));
+        let gateways = self.entries_of(Kind::TerminatingGateway).filter_map(|(_, entry)| entry.value.document());
+        names.extend(gateways.flat_map(|gateway| StateView::new(self).linked_services(gateway).into_keys()));
+        for name in names {
             self.update_virtual_ip(&name);
+        }
+        let copied = self.federation.imported.keys().filter_map(|(origin, listing, ..)| {
+            if let Listing::Connect(name) = listing { Some((origin.clone(), name.clone())) } else { None }
+        });
+        for key in copied.chain(self.imported_ips.keys().cloned()).collect::<BTreeSet<_>>() {
+            self.update_imported_ip(&key);
         }
     }
 }
 
 impl StateView<'_> {
-    /// The virtual IP of a mesh destination that has instances.
+    /// The services of another datacenter or a peer with their virtual IPs in this datacenter, sorted by name.
+    pub fn imported_ips<'s>(&'s self, origin: &'s Origin) -> impl Iterator<Item = (&'s ServiceName, Ipv4Addr)> {
+        self.note(Topic::MeshDestinations);
+        let from_first = self.state.imported_ips.range((origin.clone(), ServiceName::default())..);
+        from_first.take_while(move |((of, _), _)| of == origin).map(|((_, name), offset)| (name, address(*offset)))
+    }
+
+    /// The names with a virtual IP that equal `name` in any case, also those without instances.
+    pub fn virtual_spellings<'s>(&'s self, name: &'s str) -> impl Iterator<Item = ServiceName> {
+        self.note(Topic::MeshDestinations);
+        self.state.virtual_ips.by_name.keys().filter(move |own| own.as_str().eq_ignore_ascii_case(name)).cloned()
+    }
+
+    /// The automatic virtual IP of a mesh destination.
     #[must_use]
     pub fn virtual_ip(&self, destination: &ServiceName) -> Option<Ipv4Addr> {
         self.note(Topic::Connect(destination.clone()));

@@ -82,6 +82,7 @@ impl<'a> Question<'a> {
             ParsedName::Protocol { name, tag } => self.protocol_service(name, tag),
             ParsedName::Connect(name) => self.connect(name),
             ParsedName::Virtual(name) => self.virtual_address(name),
+            ParsedName::ImportedVirtual(name, origins) => self.imported_virtual_address(name, origins),
             ParsedName::Ingress(name) => self.ingress(name),
             ParsedName::Node(name) => self.node(name),
             ParsedName::Query(name) => self.query(name),

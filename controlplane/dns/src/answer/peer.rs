@@ -30,9 +30,10 @@ impl Question<'_> {
                 let found = nodes.filter(|node| node.name == name.as_str()).max_by_key(|node| !node.id.is_empty());
                 found.map_or_else(Reply::missing, |node| question.node_records(&node))
             }
+            ParsedName::Virtual(name) => self.imported_virtual_address(name, &[Origin::Peer(peer.to_owned())]),
             ParsedName::Apex
             | ParsedName::Connect(_)
-            | ParsedName::Virtual(_)
+            | ParsedName::ImportedVirtual(..)
             | ParsedName::Ingress(_)
             | ParsedName::Query(_)
             | ParsedName::Address(_)

@@ -1,8 +1,9 @@
-//! `NAME.virtual`: the virtual IP of a service in the mesh.
+//! `NAME.virtual`: the virtual IP of a service of this datacenter, of another one or of a peer.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use weft_model::ServiceName;
+use weft_model::replication::Origin;
 
 use super::{Question, Reply};
 use crate::record;
@@ -10,9 +11,29 @@ use crate::record;
 impl Question<'_> {
     pub(super) fn virtual_address(&self, name: &str) -> Reply {
         let as_asked = std::iter::once(ServiceName::from(name));
-        let mut spellings = as_asked.chain(self.view.service_spellings(name));
-        let found =
-            spellings.find_map(|name| self.view.virtual_ip(&name).filter(|_| self.readable.service(name.as_str())));
+        let mut spellings = as_asked.chain(self.view.service_spellings(name)).chain(self.view.virtual_spellings(name));
+        self.with_virtual_ip(
+            spellings.find_map(|name| self.view.virtual_ip(&name).filter(|_| self.readable.service(name.as_str()))),
+        )
+    }
+
+    /// The answer for a service in the first of the `origins` that this cluster knows.
+    pub(super) fn imported_virtual_address(&self, name: &str, origins: &[Origin]) -> Reply {
+        let is_known = |origin: &&Origin| match origin {
+            Origin::Peer(peer) => self.view.peer(peer).is_some(),
+            Origin::Datacenter(datacenter) => self.view.datacenters().contains_key(datacenter),
+        };
+        let Some(origin) = origins.iter().find(is_known) else { return Reply::missing() };
+        let is_readable = |service: &ServiceName| match origin {
+            Origin::Peer(_) => self.readable.imported(),
+            Origin::Datacenter(_) => self.readable.service(service.as_str()),
+        };
+        let spellings = self.view.imported_ips(origin).filter(|(own, _)| own.as_str().eq_ignore_ascii_case(name));
+        let found = spellings.filter(|(own, _)| is_readable(own)).max_by_key(|(own, _)| **own == name);
+        self.with_virtual_ip(found.map(|(_, address)| address))
+    }
+
+    fn with_virtual_ip(&self, found: Option<Ipv4Addr>) -> Reply {
         let Some(address) = found else { return Reply::missing() };
         let answers =
             record::address(self.name, self.settings.node_ttl, IpAddr::V4(address), self.kind).into_iter().collect();

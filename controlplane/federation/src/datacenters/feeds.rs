@@ -12,6 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 use weft_backoff::Backoff;
 use weft_model::catalog::ServiceKind;
 use weft_model::datacenter::OtherDatacenter;
+use weft_model::names::WILDCARD;
 use weft_model::replication::{Feed, ImportedInstance, Listing, Origin};
 use weft_model::{Datacenter, ServiceName};
 use weft_state::{Instance, State, StateView, primary_topics};
@@ -23,7 +24,7 @@ use crate::replication::{self, Export, InstanceExport, Selection, Update};
 /// The HTTP path of the stream of the rows that the primary owns. For a first copy, the body is [`Knowledge`].
 pub(super) const PRIMARY_FEED: &str = "/weft/datacenter/primary";
 
-/// The HTTP path of the stream of mesh gateways and mesh endpoints. The body names the services.
+/// The HTTP path of the stream of mesh gateways and mesh endpoints. The body names the services, or `*`.
 pub(super) const INSTANCE_FEED: &str = "/weft/datacenter/instances";
 
 /// The largest number of services whose instances one datacenter copies from another one.
@@ -207,7 +208,12 @@ impl Selection for MeshEndpoints {
         if !is_member || view.federation().is_none() {
             return Err(format!("datacenter {} does not belong to a federation with this one", self.to));
         }
-        Ok(self.services.iter().cloned().map(Listing::Connect).chain([Listing::MeshGateways]).collect())
+        let mut services = self.services.clone();
+        if services.remove(&ServiceName::from(WILDCARD)) {
+            let room = SERVICES_MAX.saturating_sub(services.len());
+            services.extend(view.mesh_destinations().into_iter().map(|destination| destination.name).take(room));
+        }
+        Ok(services.into_iter().map(Listing::Connect).chain([Listing::MeshGateways]).collect())
     }
 
     fn instances(&self, view: &StateView<'_>, listing: &Listing) -> Vec<ImportedInstance> {

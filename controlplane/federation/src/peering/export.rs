@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use weft_mesh::Mesh;
 use weft_mesh::memo::Memo;
+use weft_mesh::peers::{exported_target, local_target};
 use weft_model::catalog::{Locality, Meta, Node, Proxy, Service, ServiceKind, ServicePort};
 use weft_model::health::{Check, CheckStatus, Definition, aggregate};
 use weft_model::peering::PeerCluster;
@@ -49,12 +50,15 @@ impl Export for PeerExport {
     fn update(&mut self, state: &Arc<State>) -> Result<Update, String> {
         let (view, name) = (StateView::new(state), &self.session.name);
         self.session.check(&view)?;
-        let cluster = match self.session.is_acceptor() {
+        let mut cluster = match self.session.is_acceptor() {
             true => self.peerings.describe_acceptor(&view, name)?,
             false => self.peerings.describe(&view, name)?,
         };
-        let cluster =
-            Arc::new(PeerCluster { trusted_roots: Some(self.trusted.ids.borrow_and_update().clone()), ..cluster });
+        let published = view.peering(name).map(|peering| peering.value.routes.clone()).unwrap_or_default();
+        cluster.routes = published.into_iter().map(|(service, published)| (service, published.routes)).collect();
+        cluster.routes.retain(|service, routes| !routes.is_empty() && cluster.services.contains_key(service));
+        cluster.trusted_roots = Some(self.trusted.ids.borrow_and_update().clone());
+        let cluster = Arc::new(cluster);
         let Update { mut changes, mut topics, .. } = self.instances.update(state)?;
         if self.sent.as_ref() != Some(&cluster) {
             changes.insert(0, Change::Set(Row::Peer(Arc::clone(&cluster))));
@@ -110,13 +114,15 @@ impl Selection for Exported {
 impl Exported {
     /// One endpoint for each mesh gateway. It is critical while the gateway has no instance to which it could forward.
     fn mesh_endpoints(&self, view: &StateView<'_>, name: &ServiceName, gateways: &[Instance]) -> Vec<ImportedInstance> {
-        let mut sidecars = view.connect_instances(name);
-        sidecars.retain(|found| found.service.value.mesh_destination() == Some(name));
+        let (local, peering) = (&self.mesh.scope().datacenter, view.peering(&self.peer));
+        let routed = peering.iter().filter_map(|peering| peering.value.routes.get(name)).flat_map(|it| &it.targets);
+        let mut targets: BTreeSet<_> = routed.map(|to| local_target(view, local, to, "")).collect();
+        targets.insert(exported_target(view, local, name, ""));
+        let sidecars: Vec<_> = targets.iter().flat_map(|target| view.connect_instances(&target.service)).collect();
         if sidecars.is_empty() {
             return Vec::new();
         }
-        let target = weft_mesh::peers::exported_target(view, &self.mesh.scope().datacenter, name, "");
-        let is_served = !self.mesh.endpoints(view, &target).value.is_empty();
+        let is_served = targets.iter().any(|target| !self.mesh.endpoints(view, target).value.is_empty());
         let ports = sidecars.iter().flat_map(|found| &found.service.value.ports);
         let ports: BTreeMap<_, _> = ports.map(|port| (port.name.to_ascii_lowercase(), port)).collect();
         let endpoint = |found: &Instance| {

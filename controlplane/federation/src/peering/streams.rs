@@ -15,6 +15,7 @@ use weft_api::v1::peering::PEERING_STREAMS;
 use weft_calls::Handlers;
 use weft_clock::now;
 use weft_model::Topic;
+use weft_model::feature::PEER_ROUTES;
 use weft_model::peering::{Peering, Side};
 use weft_model::replication::{Change, Feed, Origin, Row};
 use weft_state::{State, StateView};
@@ -173,9 +174,12 @@ impl Peerings {
         let (store, feed) = (&self.registry.store, Feed::Instances(Origin::Peer(session.name.clone())));
         let working = Working { streams: &self.streams, session, has_begun: AtomicBool::new(false) };
         let body = self.streams.timed(session.id, body, |status| status.last_receive = Some(now()));
+        // The next stream brings the routes that the cluster could not store at a lower feature level.
+        let stores_routes = || store.current().level() >= PEER_ROUTES;
+        let stored_routes = stores_routes();
         let ended = async {
             let mut changes = store.subscribe(BTreeSet::from([Topic::Peerings]));
-            while session.check(&StateView::new(&store.current())).is_ok() {
+            while session.check(&StateView::new(&store.current())).is_ok() && stores_routes() == stored_routes {
                 changes.changed().await;
             }
         };

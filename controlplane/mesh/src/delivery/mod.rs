@@ -17,8 +17,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use weft_model::catalog::{DestinationType, Service, ServiceKind};
-use weft_model::config_entry::{Kind, ServiceDefaults};
-use weft_model::discovery_chain::Target;
+use weft_model::config_entry::{Kind, Protocol, ServiceDefaults};
+use weft_model::discovery_chain::{Target, protocol};
 use weft_model::intention::DefaultPolicy;
 use weft_model::names::{SERVERS, WILDCARD};
 use weft_model::{Datacenter, ServiceName};
@@ -29,7 +29,7 @@ use crate::gateway::hosts;
 use crate::plan::TokenRequirement;
 use crate::request::Request;
 use crate::routing::{self, Action, Criteria, Forward, Leg, MILLION, Route, Routing, SHARES};
-use crate::{Mesh, Scope, effective};
+use crate::{Mesh, Scope, effective, peers};
 
 /// The kinds that send the calls of a name elsewhere, in the order in which they apply.
 pub const CHAIN_KINDS: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
@@ -99,6 +99,8 @@ pub(crate) enum End<'a> {
 /// A service or gateway with a name that it calls.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Declared {
+    /// The cluster peer of the caller; empty: this mesh.
+    pub(crate) peer: String,
     pub(crate) from: ServiceName,
     pub(crate) to: ServiceName,
     pub(crate) port: String,
@@ -151,6 +153,31 @@ impl<'a> Router<'a> {
         Ok(Rc::new(Table { is_http, routing: self.routing(to, is_http)?, listener: None }))
     }
 
+    /// Like [`Router::tables`], for a caller that may be at a peer.
+    pub(crate) fn tables_of(&self, call: &Declared) -> Result<Vec<Rc<Table>>, String> {
+        match call.peer.as_str() {
+            "" => self.tables(&call.from, &call.to, &call.port),
+            peer => Ok(self.of_peer(peer, &call.to)),
+        }
+    }
+
+    /// The tables of the proxies at a peer; none if `to` is not exported to it. The peer chooses the protocol of its
+    /// upstreams, so a redirect that only connections follow has a table too.
+    pub(crate) fn of_peer(&self, peer: &str, to: &ServiceName) -> Vec<Rc<Table>> {
+        let table = |is_http| {
+            let routing = peers::exported_routing(self.view, &self.mesh.scope().datacenter, peer, to, is_http)?;
+            Some(Rc::new(Table { is_http, routing: Arc::new(routing), listener: None }))
+        };
+        let Some(usual) = table(Protocol::parse(&protocol(self.view, to.as_str())).is_http()) else {
+            return Vec::new();
+        };
+        let is_detour = |other: &Rc<Table>| {
+            other.routing != usual.routing && other.routing.targets.keys().any(|target| target.service != *to)
+        };
+        let detour = table(!usual.is_http).filter(is_detour);
+        once(usual).chain(detour).collect()
+    }
+
     fn routing(&self, service: &ServiceName, is_http: bool) -> Result<Arc<Routing>, String> {
         let chain = self.mesh.chain(self.view, service);
         if is_http { chain.value.requests.clone() } else { chain.value.connections.clone() }
@@ -194,7 +221,7 @@ impl<'a> Router<'a> {
         let mut calls = BTreeSet::new();
         for from in self.names_of(&GATEWAY_KINDS) {
             for to in self.of_gateway(&from).iter().flat_map(|table| table.services()) {
-                calls.insert(Declared { from: from.clone(), to: to.clone(), port: String::new() });
+                calls.insert(Declared { peer: String::new(), from: from.clone(), to: to.clone(), port: String::new() });
             }
         }
         calls
@@ -236,6 +263,7 @@ impl<'a> Router<'a> {
                     && upstream.destination_name != WILDCARD
             });
             calls.extend(own.map(|upstream| Declared {
+                peer: String::new(),
                 from: proxy.destination_service_name.clone(),
                 to: upstream.destination_name.clone(),
                 port: upstream.destination_port.to_ascii_lowercase(),

@@ -39,6 +39,11 @@ pub(crate) fn unregistered_upstream(
 ) -> Upstream {
     let upstream =
         Upstream { destination_name: name.clone(), destination_port: port.to_owned(), ..Upstream::default() };
+    completed(view, service, upstream)
+}
+
+/// Like [`unregistered_upstream`], for an upstream that may name a datacenter or a peer.
+pub(crate) fn completed(view: &StateView<'_>, service: &Service, upstream: Upstream) -> Upstream {
     let registered = service.proxy.as_deref().cloned().unwrap_or_default();
     let only = Proxy { upstreams: vec![upstream.clone()], ..registered };
     let (merged, _) = merged(view, &Service { proxy: Some(only.into()), ..service.clone() });

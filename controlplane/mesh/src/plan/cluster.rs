@@ -162,7 +162,11 @@ impl ClusterId {
     #[must_use]
     pub fn name(&self, trust_domain: &str) -> String {
         let mut name = self.target.cluster_name(trust_domain);
-        let customization = Some(self.customization.clone()).filter(|digest| !digest.is_empty());
+        // The names of peers' services have no label for a subset.
+        let customization = match self.target.peer.is_empty() || self.target.subset.is_empty() {
+            true => Some(self.customization.clone()).filter(|digest| !digest.is_empty()),
+            false => Some(digest(&format!("{} {}", self.customization, self.target.subset))),
+        };
         let port = Some(std::mem::take(&mut name.labels.port)).filter(|port| !port.is_empty());
         name.prefixes.extend(self.is_member.then_some(Prefix::FailoverTarget));
         name.prefixes.extend(customization.map(Prefix::Customized).into_iter().chain(port.map(Prefix::Port)));

@@ -72,6 +72,8 @@ pub struct Inbound {
 pub struct Linked {
     /// The server name with which proxies call the service.
     pub server_name: String,
+    /// Whether that is the server name for a cluster peer.
+    pub is_for_peer: bool,
     /// The name of the service's cluster, and of its route table.
     pub cluster: String,
     /// Whether an instance with a host name receives that name as the host of requests.

@@ -63,6 +63,7 @@ pub use remote_targets::Pings;
 pub use server_names::ServerNameListener;
 pub(crate) use telemetry::check_tracing;
 pub use telemetry::{Collector, CollectorProtocol, OtlpLog, Tracer, Tracing};
+pub(crate) use transparent::may_call;
 pub use transparent::{CalledAddress, Passthrough, TransparentChain, TransparentListener};
 pub use upstreams::PlannedUpstream;
 

@@ -187,6 +187,9 @@ pub(super) fn prepare_chain(
         notices.push(Notice::new(about, "envoy_cluster_json has no effect: the upstream has several clusters"));
         policy.cluster_json = None;
     }
+    // A peer cannot replace the user's own cluster by several ones.
+    let has_routes = policy.protocol.is_http() && policy.cluster_json.is_none();
+    let routing = routing.map(|routing| peers::routed(mesh, view, (routing, has_routes), about, &mut notices));
     plan.notices.append(&mut notices);
     let (mut routing, filters) = (routing?, &listeners.extensions.outbound);
     limits::UPSTREAM.check(&upstream.config, policy.protocol)?;
@@ -303,7 +306,7 @@ fn own_call(
     policy.is_customized = matches!(kind, ServiceKind::TerminatingGateway | ServiceKind::MeshGateway);
     let routing = chain.connections.clone().and_then(|routing| known(routing, mesh, view, about, &mut notices));
     plan.notices.append(&mut notices);
-    let routing = routing?;
+    let routing = peers::routed(mesh, view, (routing?, false), about, &mut Vec::new());
     policy.remote = remote_targets::targets(mesh, view, &plan.proxy, upstream, &routing);
     let (customization, parts) = policy.clusters(about, &routing, plan, view);
     plan.parts.extend(parts);

@@ -1,13 +1,15 @@
 //! What a proxy needs for calls to and from cluster peers: whom it expects, and with which roots it verifies them.
 
+use std::sync::Arc;
+
 use weft_model::ServiceName;
 use weft_model::discovery_chain::Target;
-use weft_names::{ServerName, spiffe};
+use weft_names::spiffe;
 use weft_state::StateView;
 
 use super::{Part, Plan};
 use crate::routing::Routing;
-use crate::{Mesh, Notice, trust};
+use crate::{Mesh, Notice, peers, trust};
 
 /// Root certificates that a proxy gets in addition to those of its mesh. The roots of two trust domains are never in one
 /// list, because each CA could then sign the identities of the other one.
@@ -15,6 +17,8 @@ use crate::{Mesh, Notice, trust};
 pub enum TrustBundle {
     /// For the callers of an exported service: the roots of this mesh and of the importers, each for its trust domain.
     Callers(ServiceName),
+    /// The same for one of the services of a terminating gateway.
+    LinkedCallers(ServiceName),
     /// For the services of the peer with this name: only its roots.
     Peer(String),
 }
@@ -31,23 +35,37 @@ impl PeerService {
     /// `None` if the target is not at a known peer.
     pub(super) fn of(view: &StateView<'_>, target: &Target) -> Option<Self> {
         let peer = Some(&target.peer).filter(|name| !name.is_empty()).and_then(|name| view.peer(name))?;
-        let service = target.service.as_str();
+        let to = peers::routed_target(target);
         Some(Self {
-            server_name: ServerName::exported(service, &target.port, &peer.name_for_us, &peer.trust_domain).to_string(),
-            spiffe_id: spiffe::service_id(service, peer.datacenter.as_str(), &peer.trust_domain),
+            server_name: peers::server_name(&to, &target.port, &peer.name_for_us, &peer.trust_domain),
+            spiffe_id: spiffe::service_id(to.service.as_str(), peer.datacenter.as_str(), &peer.trust_domain),
         })
     }
 }
 
 /// Adds the trust bundles of the callers of a sidecar's service, if it is exported to a peer.
 pub(super) fn add_callers(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>) {
-    if view.importers_of(&plan.service).is_empty() {
+    if !view.has_exports() {
         return;
     }
     let own = mesh.trust(view);
     if own.value.as_ref().is_some_and(|own| !trust::importers(view, &plan.service, &own.domain).is_empty()) {
         plan.parts.insert(Part::TrustBundle(TrustBundle::Callers(plan.service.clone())));
     }
+}
+
+/// The routing with the routes of peers, and notices about those that do not apply.
+pub(super) fn routed(
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    (routing, is_http): (Arc<Routing>, bool),
+    about: &str,
+    notices: &mut Vec<Notice>,
+) -> Arc<Routing> {
+    let mut reasons = Vec::new();
+    let routing = peers::with_imported_routes(mesh, view, routing, is_http, &mut reasons);
+    notices.extend(reasons.into_iter().map(|reason| Notice::new(about, reason)));
+    routing
 }
 
 /// Notices about the targets that their peers do not export to this cluster.

@@ -12,13 +12,18 @@ use weft_model::catalog::{DestinationType, Proxy, Service, Upstream};
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::{Target, protocol};
 use weft_model::intention::{Action, DefaultPolicy, Rule};
+use weft_model::replication::Origin;
 use weft_model::{ServiceName, Topic};
 use weft_state::{MeshDestination, StateView};
 
 use super::{CalledHosts, ListenerForm, Listeners, Outbound, Part, Plan, destinations, outbound};
 use crate::address::Bind;
 use crate::delivery::CHAIN_KINDS;
-use crate::{Mesh, authz, effective};
+use crate::gateway::hosts;
+use crate::{Mesh, authz, effective, names};
+
+/// The largest number of services of one peer for which a transparent proxy gets filter chains.
+const PEER_SERVICES_MAX: usize = 1000;
 
 /// The name of the filter chain that closes connections.
 const REFUSED: &str = "refused";
@@ -104,8 +109,9 @@ pub(super) fn add(
     let unnoted = StateView::new(view.state());
     view.note(Topic::AllIntentions);
     CHAIN_KINDS.into_iter().for_each(|kind| view.note(Topic::ConfigKind(kind)));
+    let caller = plan.service.clone();
+    let is_allowed = |service: &ServiceName| may_call(&unnoted, default, &caller, service);
     for destination in view.mesh_destinations() {
-        let is_allowed = |service: &ServiceName| may_call(&unnoted, default, &plan.service, service);
         // A plan depends on each chain that it reads, and most services have no such entry.
         let has_chain =
             || CHAIN_KINDS.into_iter().any(|kind| unnoted.config_entry(kind, destination.name.as_str()).is_some());
@@ -113,7 +119,9 @@ pub(super) fn add(
             let ports = std::iter::once((None, ""))
                 .chain(destination.ports.iter().map(|(port, name)| (Some(*port), name.as_str())));
             for (number, port) in ports {
-                let upstream = upstream(view, sidecar, proxy, &destination.name, port);
+                let (destination_name, destination_port) = (destination.name.clone(), port.to_owned());
+                let called = Upstream { destination_name, destination_port, ..Upstream::default() };
+                let upstream = upstream(view, sidecar, proxy, called);
                 listener.add_upstream(plan, mesh, view, listeners, &upstream, (&destination, number));
             }
             // Direct calls would bypass the filters of the upstream.
@@ -122,6 +130,18 @@ pub(super) fn add(
         } else {
             listener.refuse(&destination);
         }
+    }
+    for (called, address) in imported(plan, view, is_allowed) {
+        let name = names::upstream(&called).into();
+        let destination = MeshDestination { name, virtual_ip: Some(address), ..MeshDestination::default() };
+        listener.add_upstream(
+            plan,
+            mesh,
+            view,
+            listeners,
+            &upstream(view, sidecar, proxy, called),
+            (&destination, None),
+        );
     }
     destinations::add(&mut listener, plan, mesh, view, (sidecar, listeners));
     plan.parts.insert(Part::Passthrough(listener.others.clone()));
@@ -134,32 +154,61 @@ pub(super) fn add(
 }
 
 /// Whether the intentions allow at least some calls.
-fn may_call(view: &StateView<'_>, default: DefaultPolicy, from: &ServiceName, to: &ServiceName) -> bool {
+pub(crate) fn may_call(view: &StateView<'_>, default: DefaultPolicy, from: &ServiceName, to: &ServiceName) -> bool {
     match authz::deciding(&view.enforced_intentions_to(to), from).map(|intention| &intention.rule) {
         Some(rule) => *rule != Rule::Action(Action::Deny),
         None => default == DefaultPolicy::Allow,
     }
 }
 
-/// Whether the routes, splits or redirects of a service send calls to another service for which `is_allowed` holds. The
-/// intentions of that service decide about these calls.
+/// Whether the routes, splits or redirects of a service send calls to a peer, or to another service for which `is_allowed`
+/// holds. The intentions there decide about these calls.
 fn leads_to(mesh: &Mesh, view: &StateView<'_>, name: &ServiceName, is_allowed: impl Fn(&ServiceName) -> bool) -> bool {
     let chain = mesh.chain(view, name);
     let mut targets = chain.value.requests.iter().flat_map(|routing| routing.targets.keys());
-    targets.any(|target| target.service != *name && is_allowed(&target.service))
+    targets.any(|target| !target.peer.is_empty() || (target.service != *name && is_allowed(&target.service)))
 }
 
 /// The effective configuration of an upstream: that of the registration, if it has this one.
-fn upstream(view: &StateView<'_>, sidecar: &Service, proxy: &Proxy, name: &ServiceName, port: &str) -> Upstream {
+fn upstream(view: &StateView<'_>, sidecar: &Service, proxy: &Proxy, called: Upstream) -> Upstream {
     let is_it = |upstream: &&Upstream| {
         upstream.destination_type == DestinationType::Service
-            && upstream.destination_name == *name
-            && upstream.destination_port.eq_ignore_ascii_case(port)
-            && upstream.destination_peer.is_empty()
-            && upstream.datacenter.is_empty()
+            && upstream.destination_name == called.destination_name
+            && upstream.destination_port.eq_ignore_ascii_case(&called.destination_port)
+            && upstream.destination_peer == called.destination_peer
+            && upstream.datacenter == called.datacenter
     };
     let registered = proxy.upstreams.iter().find(is_it).cloned();
-    registered.unwrap_or_else(|| effective::unregistered_upstream(view, sidecar, name, port))
+    registered.unwrap_or_else(|| effective::completed(view, sidecar, called))
+}
+
+/// The services of other datacenters for which `is_allowed` holds, and those of peers, whose intentions are not known.
+fn imported(
+    plan: &mut Plan,
+    view: &StateView<'_>,
+    is_allowed: impl Fn(&ServiceName) -> bool,
+) -> Vec<(Upstream, IpAddr)> {
+    let mut found = Vec::new();
+    let named = |name: &ServiceName| Upstream { destination_name: name.clone(), ..Upstream::default() };
+    for datacenter in view.datacenters().keys() {
+        let origin = Origin::Datacenter(datacenter.clone());
+        let services = view.imported_ips(&origin).filter(|(name, _)| is_allowed(name));
+        found
+            .extend(services.map(|(name, ip)| (Upstream { datacenter: datacenter.clone(), ..named(name) }, ip.into())));
+    }
+    for peer in view.peers().into_keys() {
+        let origin = Origin::Peer(peer.clone());
+        // A name that a proxy rejects would cost it the whole listener.
+        let mut services = view.imported_ips(&origin).filter(|(name, _)| hosts::is_name(name.as_str()));
+        let first = services.by_ref().take(PEER_SERVICES_MAX);
+        found.extend(first.map(|(name, ip)| (Upstream { destination_peer: peer.clone(), ..named(name) }, ip.into())));
+        if let Some((name, _)) = services.next() {
+            let reason =
+                format!("it exports more than {PEER_SERVICES_MAX} services: those from {name} on need a redirect");
+            plan.notice(format!("virtual addresses of peer {peer}"), reason);
+        }
+    }
+    found
 }
 
 impl TransparentListener {

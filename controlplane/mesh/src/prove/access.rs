@@ -113,7 +113,7 @@ impl Routed<'_> {
         if !target.peer.is_empty() {
             return vec![part(way, String::new(), Access::AtPeer(target.peer.clone()))];
         }
-        let (caller, destination) = (Caller::own(&call.from), self.destination(&target.service));
+        let (caller, destination) = (Caller::of(call), self.destination(&target.service));
         let of_protocol = |protocol| match Access::of(destination.policy(&caller, protocol), budget) {
             Access::Some(text, rule) => {
                 let edits = (&forward.rewrite, &forward.host, &forward.request_headers, &leg.request_headers);

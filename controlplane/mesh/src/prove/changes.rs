@@ -117,9 +117,11 @@ impl<'a> Comparison<'a> {
     /// The tables of a call in both states. A gateway has none in the state without its config entry.
     pub(super) fn tables(&self, call: &Declared) -> [Vec<Rc<Table>>; 2] {
         let is_gateway = self.states.iter().any(|state| state.router.is_gateway(&call.from));
-        self.states.each_ref().map(|state| match state.router.is_gateway(&call.from) == is_gateway {
-            true => state.router.tables(&call.from, &call.to, &call.port).unwrap_or_default(),
-            false => Vec::new(),
+        self.states.each_ref().map(|state| {
+            match !call.peer.is_empty() || state.router.is_gateway(&call.from) == is_gateway {
+                true => state.router.tables_of(call).unwrap_or_default(),
+                false => Vec::new(),
+            }
         })
     }
 
@@ -130,7 +132,7 @@ impl<'a> Comparison<'a> {
         if is_routed {
             let [was, is] = self.states.each_ref().map(|state| state.inputs(&WILDCARD.into(), to));
             if was != is {
-                callers.extend(was.callers().union(&is.callers()).map(Caller::own));
+                callers.extend(&was.all_callers() | &is.all_callers());
             }
         }
         callers
@@ -141,8 +143,8 @@ impl<'a> Comparison<'a> {
         let mut by_port = Vec::new();
         for port in self.ports(to) {
             let mut changes = self.direct(caller, to, &port);
-            if is_routed && caller.peer.is_empty() {
-                let call = Declared { from: caller.service.clone(), to: to.clone(), port: port.clone() };
+            if is_routed {
+                let call = caller.calling(to, port.clone());
                 changes.extend(self.routed(&call, &changes));
             }
             by_port.push((port, changes));
@@ -191,7 +193,7 @@ impl<'a> Comparison<'a> {
         let examples = if is_same { Ok([None, None]) } else { self.examples(call, &tables) };
         let way =
             Way::Routed(access::targets(call, &tables[1]).into_iter().filter(|name| (self.shows)(name)).collect());
-        Some(AccessChange { from: Caller::own(&call.from), to: call.to.clone(), port: None, way, was, is, examples })
+        Some(AccessChange { from: Caller::of(call), to: call.to.clone(), port: None, way, was, is, examples })
     }
 
     /// Tries the examples of the deliveries of both states in both states. Unlike the search between two intentions, this

@@ -25,7 +25,7 @@ pub(super) struct Destination {
     pub(super) ports: Ports,
     pub(super) openings: BTreeSet<Opening>,
     /// The enforced intentions, sorted by precedence: those for this mesh under the empty name, and those for each
-    /// peer to which the service is exported, even if the peering does not exist yet.
+    /// peer that can reach the service, even if the peering does not exist yet.
     intentions: BTreeMap<String, Vec<Intention>>,
 }
 
@@ -33,7 +33,8 @@ impl Destination {
     /// The rules of a service; with `*`, those of any service without config entries of its own.
     pub(super) fn of(view: &StateView<'_>, default: DefaultPolicy, name: &ServiceName, basis: Basis) -> Self {
         let all: Vec<_> = view.intentions_to(name).into_iter().filter(Intention::is_enforced).collect();
-        let of_peers = view.consumers_of(name).into_iter().map(|peer| (authz::intentions_of_peer(&all, &peer), peer));
+        let of_peers =
+            crate::peers::consumers(view, name).into_iter().map(|peer| (authz::intentions_of_peer(&all, &peer), peer));
         let mut intentions: BTreeMap<_, _> = of_peers.map(|(intentions, peer)| (peer, intentions)).collect();
         intentions.insert(String::new(), all.into_iter().filter(|one| one.source_peer.is_empty()).collect());
         Self {

@@ -38,11 +38,10 @@ pub(crate) fn refused_routes(
     for to in state.router.routed_names().into_iter().filter(|name| shows(name)) {
         let (own, mut budget) = (state.destination(&to), Budget::default());
         let mut calls: BTreeSet<_> = declared.iter().filter(|call| call.to == to).cloned().collect();
-        for from in state.inputs(&WILDCARD.into(), &to).callers() {
-            let caller = Caller::own(&from);
+        for caller in state.inputs(&WILDCARD.into(), &to).all_callers() {
             let allows = |protocol| Access::of(own.policy(&caller, protocol), &mut budget) != Access::Nothing;
             if own.ports.protocols("").into_iter().any(allows) {
-                calls.insert(Declared { from, to: to.clone(), port: String::new() });
+                calls.insert(caller.calling(&to, String::new()));
             }
         }
         for call in calls.iter().filter(|call| call.from == WILDCARD || shows(&call.from)) {
@@ -59,13 +58,13 @@ fn refusals(
     shows: &dyn Fn(&ServiceName) -> bool,
     budget: &mut Budget,
 ) -> Vec<String> {
-    let (caller, mut texts) = (Caller::own(&call.from), Vec::new());
+    let (caller, mut texts) = (Caller::of(call), Vec::new());
     let mut access = |service: &ServiceName| -> Vec<Access> {
         let destination = state.destination(service);
         let protocols = destination.ports.protocols(&call.port).into_iter();
         protocols.map(|protocol| Access::of(destination.policy(&caller, protocol), budget)).collect()
     };
-    let (own, tables) = (access(&call.to), state.router.tables(&call.from, &call.to, &call.port).unwrap_or_default());
+    let (own, tables) = (access(&call.to), state.router.tables_of(call).unwrap_or_default());
     let mut suspects = Vec::new();
     for delivery in tables.iter().flat_map(|table| table.deliveries(&call.from, &call.to)) {
         let Some(target) = delivery.service().filter(|target| shows(target)) else { continue };
@@ -112,9 +111,9 @@ pub(crate) fn rerouted_to_refusals(
         if was.has_routes_of(&is) {
             continue;
         }
-        for from in was.callers().union(&is.callers()) {
+        for caller in was.all_callers().union(&is.all_callers()) {
             for port in comparison.ports(&to) {
-                let call = Declared { from: from.clone(), to: to.clone(), port };
+                let call = caller.calling(&to, port);
                 texts.extend(comparison.rerouted(&call));
             }
         }
@@ -140,7 +139,7 @@ impl Comparison<'_> {
             true => is.may_refuse() || is.lacks_route_of(&was),
             false => is.may_refuse() && was.may_allow(),
         };
-        let (from, to) = (Caller::own(&call.from), &call.to);
+        let (from, to) = (Caller::of(call), &call.to);
         (is_worse && is != tried).then(|| match (self.shows)(to) {
             true => format!("a trial cannot judge the new routes of {from} for {to}, which allow {is}"),
             false => "a trial cannot judge the new routes for a service that the token may not read".to_owned(),

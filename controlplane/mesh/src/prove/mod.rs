@@ -134,6 +134,14 @@ struct Prover<'a> {
 }
 
 impl Caller {
+    fn of(call: &Declared) -> Self {
+        Self { peer: call.peer.clone(), service: call.from.clone() }
+    }
+
+    fn calling(&self, to: &ServiceName, port: String) -> Declared {
+        Declared { peer: self.peer.clone(), from: self.service.clone(), to: to.clone(), port }
+    }
+
     fn own(service: &ServiceName) -> Self {
         Self { peer: String::new(), service: service.clone() }
     }
@@ -183,8 +191,7 @@ impl<'a> Prover<'a> {
             false => mode != AssertionMode::Always,
         };
         let of_sidecars: Vec<_> = self.destination.callers().collect();
-        let of_routes: BTreeSet<_> = self.inputs.callers().iter().map(Caller::own).collect();
-        let of_routes = &of_routes - &of_sidecars.iter().cloned().collect();
+        let of_routes = &self.inputs.all_callers() - &of_sidecars.iter().cloned().collect();
         of_sidecars.into_iter().chain(of_routes).filter(counts).collect()
     }
 
@@ -213,7 +220,7 @@ impl<'a> Prover<'a> {
             return self.routed(caller, Action::Deny);
         }
         match self.at_sidecars(caller)? {
-            None if caller.peer.is_empty() => self.routed(caller, Action::Allow),
+            None => self.routed(caller, Action::Allow),
             found => Ok(found),
         }
     }
@@ -232,9 +239,8 @@ impl<'a> Prover<'a> {
     fn routed(&mut self, caller: &Caller, action: Action) -> Result<Option<Counterexample>, Unknown> {
         let (calls, mut doubts, mut has_call) = (self.assertion.calls, Vec::new(), false);
         for port in self.ports(action) {
-            let call = Declared { from: caller.service.clone(), to: calls.to.clone(), port };
-            let tables =
-                self.state.router.tables(&call.from, &call.to, &call.port).map_err(|why| Unknown::new(&why))?;
+            let call = caller.calling(&calls.to, port);
+            let tables = self.state.router.tables_of(&call).map_err(|why| Unknown::new(&why))?;
             for delivery in tables.iter().flat_map(|table| table.deliveries(&call.from, &call.to)) {
                 let is_direct = delivery.service() == Some(&call.to) && Edited::by(&delivery) == Edited::default();
                 if action == Action::Allow && is_direct {

@@ -36,6 +36,8 @@ type Tables = Result<Vec<Rc<Table>>, String>;
 pub(super) struct Inputs {
     /// The tables by caller and port.
     tables: BTreeMap<(ServiceName, String), Tables>,
+    /// The tables of the peers to which the name is exported.
+    of_peers: BTreeMap<String, Vec<Rc<Table>>>,
     /// The service of the name, and all targets in this mesh.
     pub(super) destinations: BTreeMap<ServiceName, Rc<Destination>>,
 }
@@ -78,8 +80,12 @@ impl<'a> Routed<'a> {
             let deliveries = callers.collect::<BTreeSet<_>>().into_iter().flat_map(|from| table.deliveries(from, to));
             services.extend(deliveries.filter_map(|delivery| delivery.service()));
         }
+        let peers = self.view.consumers_of(to).into_iter().filter(|_| *from == WILDCARD);
+        let of_peers: BTreeMap<_, _> = peers.map(|peer| (peer.clone(), self.router.of_peer(&peer, to))).collect();
+        let deliveries = of_peers.values().flatten().flat_map(|table| table.deliveries(from, to));
+        services.extend(deliveries.filter_map(|delivery| delivery.service()));
         let destinations = services.into_iter().map(|name| (name.clone(), self.destination(name))).collect();
-        Inputs { tables, destinations }
+        Inputs { tables, of_peers, destinations }
     }
 
     /// Finds a call among `calls` that takes a delivery, and for which the target decides on `action`. An error of the
@@ -91,6 +97,7 @@ impl<'a> Routed<'a> {
         calls: &Calls,
         budget: &mut Budget,
     ) -> Result<Found, Unknown> {
+        let caller = &Caller::of(call);
         let guard_paths = self.destination(&call.to).guards_paths();
         let within = Expr::All(vec![space::matching(calls, action, guard_paths), conditions::sent(delivery)]);
         let mut sent = None;
@@ -100,8 +107,8 @@ impl<'a> Routed<'a> {
         }
         let doubt = |what: String| {
             let example = sent.clone().map(|request| conditions::completed(delivery, request));
-            let (from, example) = (Caller::own(&call.from), text::call(example.as_ref()));
-            Ok(Found::Doubt(format!("calls of {from} for {}, such as {example}, {what}", call.to)))
+            let example = text::call(example.as_ref());
+            Ok(Found::Doubt(format!("calls of {caller} for {}, such as {example}, {what}", call.to)))
         };
         let target = match delivery.end {
             End::Answer(status) if action == Action::Deny && delivery::is_error(status) => {
@@ -121,12 +128,12 @@ impl<'a> Routed<'a> {
             }
             End::Target { target, .. } => target,
         };
-        let (caller, destination) = (Caller::own(&call.from), self.destination(&target.service));
+        let destination = self.destination(&target.service);
         let edited = Edited::by(delivery);
-        let matters = edited.matters_to(destination.intention(&caller));
+        let matters = edited.matters_to(destination.intention(caller));
         let within = if matters { edited.received(delivery, &within, calls) } else { within };
         for protocol in destination.ports.protocols(&call.port) {
-            let Some(mut example) = destination.find_within(&caller, protocol, action, &within, budget)? else {
+            let Some(mut example) = destination.find_within(caller, protocol, action, &within, budget)? else {
                 continue;
             };
             if let Some(sent) = &sent {
@@ -134,7 +141,7 @@ impl<'a> Routed<'a> {
                 let is_judged = received.is_some();
                 let request = received.map(|request| if matters { edited.undone(request, sent) } else { request });
                 let request = conditions::completed(delivery, request.unwrap_or_else(|| sent.clone()));
-                let policy = destination.policy(&caller, if is_judged { Protocol::Http } else { protocol });
+                let policy = destination.policy(caller, if is_judged { Protocol::Http } else { protocol });
                 match confirmed(policy, delivery, &request).filter(|rule| rule.verdict.action == action) {
                     Some(rule) => (example.request, example.rule) = (Some(request), rule),
                     None => {
@@ -155,7 +162,7 @@ impl<'a> Routed<'a> {
 
     /// The actions that a call can get from the targets of its tables; `None` is a TCP connection.
     pub(super) fn actions(&self, call: &Declared, tables: &[Rc<Table>], request: Option<&Request>) -> Vec<Action> {
-        let (caller, mut actions) = (Caller::own(&call.from), Vec::new());
+        let (caller, mut actions) = (Caller::of(call), Vec::new());
         let deliveries = tables.iter().flat_map(|table| table.deliveries(&call.from, &call.to));
         for delivery in deliveries.filter(|one| request.is_none_or(|request| !one.table.is_http || one.takes(request)))
         {
@@ -193,7 +200,14 @@ impl Inputs {
             .collect()
     }
 
+    /// Like [`Self::callers`], with those at the peers to which the name is exported.
+    pub(super) fn all_callers(&self) -> BTreeSet<Caller> {
+        let of_rules = self.destinations.values().flat_map(|destination| destination.callers());
+        let at_peers = of_rules.filter(|caller| self.of_peers.contains_key(&caller.peer));
+        self.callers().iter().map(Caller::own).chain(at_peers).collect()
+    }
+
     pub(super) fn has_routes_of(&self, other: &Self) -> bool {
-        self.tables == other.tables
+        self.tables == other.tables && self.of_peers == other.of_peers
     }
 }

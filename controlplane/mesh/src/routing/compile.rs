@@ -231,7 +231,7 @@ fn shortest_timeout<'a>(resolvers: impl Iterator<Item = &'a CompiledResolver>) -
 
 /// Converts weights into shares that add up to [`SHARES`], by the method of the largest remainder.
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
-pub(super) fn shares(weights: &[f64]) -> Vec<u32> {
+pub(crate) fn shares(weights: &[f64]) -> Vec<u32> {
     let total: f64 = weights.iter().sum();
     if total <= 0.0 {
         return vec![0; weights.len()];

@@ -8,6 +8,7 @@
 
 mod balance;
 mod compile;
+mod compose;
 mod condition;
 mod criteria;
 mod decide;
@@ -22,7 +23,8 @@ use weft_model::ServiceName;
 use weft_model::discovery_chain::Target;
 
 pub use balance::{Balance, HashPolicy, Hashed, SlowStart};
-pub(crate) use compile::compile;
+pub(crate) use compile::{compile, shares};
+pub(crate) use compose::compose;
 pub use condition::Condition;
 pub(crate) use criteria::host as host_criterion;
 pub use criteria::{Criteria, HeaderCriterion, Matcher, PathCriterion, ValueCriterion};
@@ -98,7 +100,11 @@ impl Routing {
     /// The routing of the calls to the port with this name: of the same targets, whose other ports are not called.
     #[must_use]
     pub(crate) fn at_port(&self, port: &str) -> Self {
-        let at = |target: &Target| Target { port: port.to_owned(), ..target.clone() };
+        self.with_targets(|target| Target { port: port.to_owned(), ..target.clone() })
+    }
+
+    /// The routing with another target in the place of each one.
+    pub(crate) fn with_targets(&self, at: impl Fn(&Target) -> Target) -> Self {
         let mut routing = self.clone();
         for route in &mut routing.routes {
             let Action::Forward(forward) = &mut route.action else { continue };

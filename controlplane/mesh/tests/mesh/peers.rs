@@ -4,13 +4,17 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use weft_mesh::authz::{Terms, authz, evaluate};
+use weft_mesh::peers::{consumers, wanted_routes};
+use weft_mesh::plan::{ListenerForm, ProxyId, plan};
+use weft_mesh::{Mesh, Part, Scope, routing};
 use weft_model::acl::SecretHash;
 use weft_model::ca::{CaRoot, CaState};
-use weft_model::catalog::Meta;
+use weft_model::catalog::{Meta, Node};
 use weft_model::config_entry::{ConfigEntry, Protocol};
 use weft_model::datacenter::FederationOp;
 use weft_model::intention::{Action, DefaultPolicy};
-use weft_model::peering::{PeerCluster, PeeringOp};
+use weft_model::peering::{PeerCluster, PeeringOp, ServiceProtocols};
+use weft_model::registration::ServiceDefinition;
 use weft_model::replication::{Change, Feed, Origin, Replication, Row};
 use weft_model::{ApplyError, Command, Envelope, RequestId, Timestamp, feature};
 use weft_names::spiffe::service_id;
@@ -114,5 +118,128 @@ fn each_peer_has_intentions_of_its_own() {
         assert_eq!(allowed.join(" "), expected, "{sources:?} with {default:?}");
         assert_eq!(compiled.peer_domains, ["east.consul", "west.consul"]);
         assert_eq!(authz(&view, &"db".into(), terms, "own.consul").peer_domains, [""; 0]);
+    }
+}
+
+fn with_http(entries: impl IntoIterator<Item = Value>) -> State {
+    let mut state = peered();
+    let http = json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}});
+    for entry in [http].into_iter().chain(entries) {
+        run(&mut state, upsert(entry)).unwrap();
+    }
+    state
+}
+
+fn exports(names: &[&str]) -> Value {
+    let services: Vec<_> = names.iter().map(|name| json!({"Name": name, "Consumers": [{"Peer": "east"}]})).collect();
+    json!({"Kind": "exported-services", "Name": "default", "Services": services})
+}
+
+fn router(name: &str, prefix: &str, to: &Value) -> Value {
+    json!({"Kind": "service-router", "Name": name, "Routes": [{"Match": {"HTTP": {"PathPrefix": prefix}}, "Destination": to}]})
+}
+
+fn routes_for_east(state: &State) -> weft_model::peering::PublishedRoutes {
+    wanted_routes(&StateView::new(state), &"dc1".into(), "east").into_values().next().unwrap()
+}
+
+#[test]
+fn a_route_alone_gives_a_peer_no_service_and_no_secret() {
+    let route = router("api", "/v2", &json!({"Service": "next", "RequestHeaders": {"Set": {"x-key": "secret"}}}));
+    let intention = |to: &str, peer: &str, action: &str| json!({"Kind": "service-intentions", "Name": to, "Sources": [{"Name": "web", "Peer": peer, "Action": action}]});
+    let mut with_headers = exports(&["api", "next"]);
+    with_headers["Meta"] = json!({"weft-export-request-headers": "true"});
+    for (entry, is_open, has_secret) in [
+        (intention("*", "east", "allow"), false, false),
+        (intention("next", "east", "deny"), false, false),
+        (intention("next", "west", "allow"), false, false),
+        (intention("next", "east", "allow"), true, false),
+        (with_headers, true, true),
+    ] {
+        let state = with_http([exports(&["api"]), route.clone(), entry.clone()]);
+        let (sent, peers) = (routes_for_east(&state).routes, consumers(&StateView::new(&state), &"next".into()));
+        assert_eq!(
+            [!peers.is_empty(), sent.contains("next"), sent.contains("secret")],
+            [is_open, is_open, has_secret],
+            "{entry}"
+        );
+    }
+
+    // A published target outlasts its route, but neither the export nor the intention.
+    let mut state = with_http([exports(&["api"]), route, intention("next", "east", "allow")]);
+    let (id, routes) = (format!("{:032}", 1).parse().unwrap(), routes_for_east(&state));
+    run(&mut state, PeeringOp::Publish { id, service: "api".into(), routes }).unwrap();
+    run(&mut state, upsert(router("api", "/", &json!({})))).unwrap();
+    assert_eq!(consumers(&StateView::new(&state), &"next".into()), ["east"]);
+    for entry in [exports(&[]), intention("next", "east", "deny")] {
+        let mut state = state.clone();
+        run(&mut state, upsert(entry)).unwrap();
+        assert_eq!(consumers(&StateView::new(&state), &"next".into()), [""; 0]);
+    }
+}
+
+/// The routes and the notices of a sidecar with the upstream `shop`. `alias` leads to `api` at a peer that has sent `routes`.
+fn imported(routes: &str, of_shop: &Value, level: u32) -> (String, String) {
+    let alias = json!({"Kind": "service-resolver", "Name": "alias", "Redirect": {"Service": "api", "Peer": "west"}});
+    let mut state = with_http([alias, of_shop.clone()]);
+    run(&mut state, Command::Level(level)).unwrap();
+    let mut cluster = PeerCluster::clone(&described("west.consul"));
+    cluster.services.insert("api".into(), ServiceProtocols::default());
+    cluster.routes.insert("api".into(), routes.to_owned());
+    let feed = Feed::Instances(Origin::Peer("west".to_owned()));
+    let (after, changes) = (state.cursor(&feed).written_at, vec![Change::Set(Row::Peer(cluster.into()))]);
+    run(&mut state, FederationOp::Replicate(Replication { feed, after, source_index: Some(1), changes })).unwrap();
+    let proxy = json!({"DestinationServiceName": "web", "LocalServicePort": 80, "Upstreams": [{"DestinationName": "shop", "LocalBindPort": 81}]});
+    let sidecar = json!({"Kind": "connect-proxy", "Name": "proxy", "Port": 82, "Proxy": proxy});
+    let definition: ServiceDefinition = serde_json::from_value(sidecar).unwrap();
+    let node = Node { name: "n1".into(), address: "10.0.0.1".into(), ..Node::default() };
+    run(&mut state, Command::Register(definition.into_registration(&node, (21000, 21255), true).unwrap().into()))
+        .unwrap();
+    let scope = Scope {
+        datacenter: "dc1".into(),
+        default_policy: DefaultPolicy::Deny,
+        unsealer: None,
+        dns_domains: Vec::new(),
+    };
+    let id = ProxyId { node: "n1".into(), id: "proxy".into() };
+    let plan = plan(&Mesh::new(scope), &StateView::new(&state), &id, ListenerForm::default()).unwrap();
+    let mut lines = Vec::new();
+    for part in &plan.parts {
+        let Part::Routes(table) = part else { continue };
+        for route in &table.routing.routes {
+            let routing::Action::Forward(forward) = &route.action else { continue };
+            let routing::PathCriterion::Prefix(path) = &route.criteria.path else { continue };
+            let leg = |leg: &routing::Leg| format!("{}:{}{}", leg.share / 100, leg.target.service, leg.target.subset);
+            lines.push(format!("{path} {}", forward.legs.iter().map(leg).collect::<Vec<_>>().join(" ")));
+        }
+    }
+    (lines.join(", "), plan.notices.iter().map(|notice| notice.reason.as_str()).collect())
+}
+
+#[test]
+fn the_routes_of_a_peer_continue_those_of_the_importer_if_they_are_valid() {
+    let split = |name: &str, to: &str| json!({"Kind": "service-splitter", "Name": name, "Splits": [{"Weight": 80}, {"Weight": 20, "Service": to}]});
+    let entries = [exports(&["*"]), router("api", "/a/b", &json!({"Service": "next"})), split("api", "next")];
+    let sent = routes_for_east(&with_http(entries)).routes;
+    let via = |prefix: &str| router("shop", prefix, &json!({"Service": "alias"}));
+    for (of_shop, expected, is_partial) in [
+        (via("/a"), "/a/b 100:api/next, /a 80:api 20:api/next, / 100:shop", false),
+        (via("/c"), "/c 80:api 20:api/next, / 100:shop", false),
+        (split("shop", "alias"), "/ 80:shop 16:api 4:api/next", true),
+    ] {
+        let (routes, notices) = imported(&sent, &of_shop, feature::PEER_ROUTES);
+        assert_eq!((routes.as_str(), notices.contains("only its default route")), (expected, is_partial));
+    }
+    let plain = "/a 100:api, / 100:shop";
+    assert_eq!(imported(&sent, &via("/a"), feature::PEER_ROUTES - 1).0, plain);
+    for (old, new, reason) in [
+        ("PathPrefix", "PathSuffix", "does not know"),
+        ("80", "81", "sum of all split weights"),
+        ("next", "a b", "server name"),
+        ("80", r#"80,"RequestHeaders":{"Set":{"x":"%HOSTNAME%"}}"#, "command"),
+        ("/a/b", &"/a".repeat(40_000), "64 KiB"),
+    ] {
+        let (routes, notices) = imported(&sent.replace(old, new), &via("/a"), feature::PEER_ROUTES);
+        assert!(routes == plain && notices.contains(reason), "{reason}: {routes} {notices}");
     }
 }

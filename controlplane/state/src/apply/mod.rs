@@ -29,7 +29,7 @@ mod virtual_ips;
 
 use std::collections::BTreeSet;
 
-use weft_model::feature::REVOCATIONS;
+use weft_model::feature::{PEER_ROUTES, REVOCATIONS};
 use weft_model::names::WILDCARD;
 use weft_model::{ApplyError, Command, Envelope, Reply, Timestamp, Topic};
 
@@ -60,6 +60,7 @@ pub fn apply(state: &State, index: u64, envelope: &Envelope) -> Applied {
     if reply.is_ok() && state.lacks_proof(envelope, &txn.state, &txn.touched) {
         reply = Err(ApplyError::Unproven);
     }
+    txn.update_virtual_ips(state.level);
     if txn.touched.contains(&Topic::Everything) || txn.state.has_other_destinations(state) {
         txn.state.destinations_changed_at.0 = index;
         txn.touch(Topic::MeshDestinations);
@@ -144,6 +145,10 @@ impl Txn {
             Command::Level(level) => {
                 if self.state.level < REVOCATIONS && *level >= REVOCATIONS {
                     self.touch(Topic::Cut(WILDCARD.into()));
+                }
+                if self.state.level < PEER_ROUTES && *level >= PEER_ROUTES && !self.state.federation.peerings.is_empty()
+                {
+                    self.touch(Topic::Peerings);
                 }
                 self.state.level = self.state.level.max(*level);
                 self.drop_keys_set_aside();

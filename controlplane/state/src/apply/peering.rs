@@ -1,10 +1,12 @@
 //! Creates, establishes and ends cluster peerings.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use uuid::Uuid;
 use weft_model::acl::SecretHash;
 use weft_model::catalog::{Indexed, Meta};
+use weft_model::feature::PEER_ROUTES;
 use weft_model::peering::{Dialer, PEERINGS_MAX, PeerCluster, Peering, PeeringOp, Phase, Side};
 use weft_model::replication::{Cursor, Feed, Origin};
 use weft_model::{ApplyError, Topic};
@@ -39,6 +41,12 @@ impl Txn {
                 let side = Side::Dialer(Dialer { secret: sealed.clone(), ..dialer.clone() });
                 self.put_peering(Peering { side, ..peering.clone() });
             }
+            PeeringOp::Publish { id, service, routes } => {
+                let mut peering = self.state.peering_by_id(*id).ok_or(ApplyError::Stale)?.clone();
+                peering.routes.insert(service.clone(), routes.clone());
+                peering.routes.retain(|_, routes| !routes.targets.is_empty());
+                self.put_peering(peering);
+            }
         }
         Ok(())
     }
@@ -65,9 +73,15 @@ impl Txn {
     fn kept_or_new(&self, id: Uuid, name: &str, meta: &Meta, side: Side) -> Peering {
         match self.state.kept_peering(name) {
             Some(former) => Peering { meta: meta.clone(), side, ..former.clone() },
-            None => {
-                Peering { id, name: name.to_owned(), meta: meta.clone(), side, phase: Phase::Pending, cluster: None }
-            }
+            None => Peering {
+                id,
+                name: name.to_owned(),
+                meta: meta.clone(),
+                side,
+                phase: Phase::Pending,
+                cluster: None,
+                routes: BTreeMap::new(),
+            },
         }
     }
 
@@ -76,14 +90,18 @@ impl Txn {
         let is_same = |former: &Arc<PeerCluster>| {
             former.trust_domain == cluster.trust_domain && former.datacenter == cluster.datacenter
         };
-        if !peering.peer().is_some_and(is_same) {
+        let mut cluster = Arc::clone(cluster);
+        // Only the stream carries routes, so the former ones stay until it has begun.
+        let former = peering.peer().filter(|former| is_same(former));
+        Arc::make_mut(&mut cluster).routes = former.map(|former| former.routes.clone()).unwrap_or_default();
+        if former.is_none() {
             self.remove_imported(&Origin::Peer(peering.name.clone()));
         }
         // The commands of a former stream name an older cursor, and are refused.
         let feed = Feed::Instances(Origin::Peer(peering.name.clone()));
         let cursor = Cursor { written_at: self.index, ..self.state.cursor(&feed) };
         self.state.federation.cursors.insert(feed, cursor);
-        self.put_peering(Peering { phase: Phase::Established(self.at), cluster: Some(Arc::clone(cluster)), ..peering });
+        self.put_peering(Peering { phase: Phase::Established(self.at), cluster: Some(cluster), ..peering });
         Ok(())
     }
 
@@ -116,10 +134,20 @@ impl Txn {
                 "the peer {name:?} has changed its trust domain: establish the peering again with a new token"
             )));
         }
-        if peering.cluster.as_ref() != Some(cluster) {
-            self.put_peering(Peering { cluster: Some(Arc::clone(cluster)), ..peering.clone() });
+        let cluster = Some(self.storable(cluster));
+        if peering.cluster != cluster {
+            self.put_peering(Peering { cluster, ..peering.clone() });
         }
         Ok(())
+    }
+
+    /// A description without the routes that older servers drop.
+    fn storable(&self, cluster: &Arc<PeerCluster>) -> Arc<PeerCluster> {
+        let mut cluster = Arc::clone(cluster);
+        if self.state.level < PEER_ROUTES {
+            Arc::make_mut(&mut cluster).routes.clear();
+        }
+        cluster
     }
 
     fn put_peering(&mut self, peering: Peering) {

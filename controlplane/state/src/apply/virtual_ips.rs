@@ -1,15 +1,45 @@
-//! Manually assigned virtual IPs (Consul's `ManualVIPs`). Such an address belongs to one service at a time, and is
-//! freed when that service leaves the mesh.
+//! Keeps the automatic virtual IPs in step with other tables, and assigns manual ones (Consul's `ManualVIPs`). A manual
+//! address belongs to one service at a time, and is freed when that service leaves the mesh.
 
 use std::net::IpAddr;
 
+use imbl::ordmap::DiffItem;
 use weft_model::config_entry::Kind;
-use weft_model::feature::SEVERAL_PORTS;
+use weft_model::feature::{MORE_VIRTUAL_IPS, SEVERAL_PORTS};
+use weft_model::replication::Listing;
 use weft_model::{Reply, ServiceName, Topic};
 
 use super::Txn;
 
 impl Txn {
+    /// Assigns and frees the automatic virtual IPs that depend on what the command has changed.
+    pub(super) fn update_virtual_ips(&mut self, former_level: u32) {
+        let (has_level, former) = (self.state.level >= MORE_VIRTUAL_IPS, self.state.virtual_ips.by_name.clone());
+        let has_other_links = self.touched.contains(&Topic::ConfigKind(Kind::TerminatingGateway));
+        if self.touched.contains(&Topic::Everything)
+            || (has_level && (has_other_links || former_level < MORE_VIRTUAL_IPS))
+        {
+            self.state.derive_virtual_ips();
+        } else if has_level {
+            for topic in &self.touched {
+                if let Topic::Service(name) = topic {
+                    self.state.update_virtual_ip(name);
+                } else if let Topic::ConfigEntry(_, name) = topic {
+                    self.state.update_virtual_ip(&name.into());
+                } else if let Topic::Imported(origin, Listing::Connect(name)) = topic {
+                    self.state.update_imported_ip(&(origin.clone(), name.clone()));
+                }
+            }
+        }
+        let current = &self.state.virtual_ips.by_name;
+        if has_level && !former.ptr_eq(current) {
+            let changed = former.diff(current).map(|item| match item {
+                DiffItem::Add(name, _) | DiffItem::Remove(name, _) | DiffItem::Update { new: (name, _), .. } => name,
+            });
+            self.touched.extend(changed.cloned().map(Topic::Connect));
+        }
+    }
+
     pub(super) fn virtual_ips_assign(&mut self, service: &ServiceName, addresses: &[IpAddr]) -> Reply {
         if !self.state.can_have_virtual_ips(service) {
             return Reply::Assigned(None);
@@ -54,14 +84,10 @@ impl Txn {
     }
 }
 
-/// Config entries of these kinds make the service with their name a mesh destination, with or without instances.
-const DESTINATIONS: [Kind; 3] = [Kind::ServiceResolver, Kind::ServiceRouter, Kind::ServiceSplitter];
-
 impl crate::state::State {
     /// Whether a service can have manually assigned virtual IPs: it has instances in the mesh, or a config entry that
     /// routes its requests.
     fn can_have_virtual_ips(&self, service: &ServiceName) -> bool {
-        let has_entry = |kind| self.config.contains_key(&(kind, service.to_string()));
-        self.derived.is_served(service) || DESTINATIONS.into_iter().any(has_entry)
+        self.derived.is_served(service) || self.is_routed(service)
     }
 }

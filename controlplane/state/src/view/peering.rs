@@ -50,21 +50,23 @@ impl StateView<'_> {
         self.mesh().and_then(|mesh| mesh.peering).is_some_and(|peering| peering.peer_through_mesh_gateways)
     }
 
-    /// The services that `exported-services` gives to a peer. `*` stands for all that are neither proxies nor gateways.
+    /// The services that `exported-services` gives to a peer. `*` stands for all that are neither proxies nor gateways,
+    /// and for the names with routes.
     #[must_use]
     pub fn exported_to(&self, peer: &str) -> BTreeSet<ServiceName> {
         let exports = self.exports(|_, consumer| consumer == peer);
         let mut names: BTreeSet<ServiceName> = exports.into_iter().map(|(service, _)| service.into()).collect();
         if names.remove(&ServiceName::from(WILDCARD)) {
             names.extend(self.ordinary_services());
+            names.extend(self.peering(peer).iter().flat_map(|peering| peering.value.routes.keys().cloned()));
         }
         names
     }
 
-    /// The peers of the established peerings to which a service is exported, by name.
+    /// Whether there is an `exported-services` entry.
     #[must_use]
-    pub fn importers_of(&self, service: &ServiceName) -> BTreeMap<String, Arc<PeerCluster>> {
-        self.consumers_of(service).into_iter().filter_map(|name| self.peer(&name).map(|peer| (name, peer))).collect()
+    pub fn has_exports(&self) -> bool {
+        self.config_entry(Kind::ExportedServices, ENTRY).is_some()
     }
 
     /// The names of the peers to which `exported-services` exports a service, whether or not these peers exist.

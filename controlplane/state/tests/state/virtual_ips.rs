@@ -1,10 +1,12 @@
-//! Virtual IPs exist while the service has instances in the mesh, and are the same on all servers.
+//! Virtual IPs exist while the mesh can call the service, and are the same on all servers.
 
 use std::net::{IpAddr, Ipv4Addr};
 
+use serde_json::json;
 use weft_model::catalog::{Proxy, ServiceKind, ServicePort, TransparentProxy};
 use weft_model::command::Target;
-use weft_model::config_entry::{Kind, ServiceResolver};
+use weft_model::config_entry::{ConfigEntry, Kind, ServiceResolver};
+use weft_model::feature::MORE_VIRTUAL_IPS;
 use weft_model::{Command, Reply, ServiceName, Topic};
 use weft_state::{State, StateView};
 
@@ -60,6 +62,31 @@ fn snapshots_of_former_versions_get_virtual_ips() {
     let mut former = bytes;
     former[at] = b'_';
     assert_eq!(State::decode(&former).unwrap(), state);
+}
+
+#[test]
+fn routed_and_linked_services_get_virtual_ips_with_the_feature_level() {
+    let upsert = |entry| Command::ConfigUpsert { entry: ConfigEntry::decode(entry).unwrap().into(), cas: None };
+    let resolver = |name: &str| upsert(json!({"Kind": "service-resolver", "Name": name}));
+    let linked = json!({"Kind": "terminating-gateway", "Name": "exit", "Services": [{"Name": "bank"}, {"Name": "*"}]});
+    let mut commands = vec![proxy("n1", "p1", "web"), resolver("far"), upsert(linked)];
+    let of_web = ip(&after(commands.clone()), "web");
+    for (command, expected) in [
+        (register("n1", "db", "db"), "web"),
+        (Command::Level(MORE_VIRTUAL_IPS), "bank db far web"),
+        (register("n1", "new", "new"), "bank db far new web"),
+        (gone("db"), "bank far new web"),
+        (resolver("web"), "bank far new web"),
+        (gone("p1"), "bank far new web"),
+        (Command::ConfigDelete { kind: Kind::ServiceResolver, name: "far".into(), cas: None }, "bank new web"),
+        (Command::ConfigDelete { kind: Kind::TerminatingGateway, name: "exit".into(), cas: None }, "web"),
+    ] {
+        commands.push(command);
+        let state = after(commands.clone());
+        let names: Vec<_> = StateView::new(&state).mesh_destinations().iter().map(|it| it.name.to_string()).collect();
+        assert_eq!((names.join(" ").as_str(), ip(&state, "web")), (expected, of_web));
+        assert_eq!(State::decode(&state.encode()).unwrap(), state);
+    }
 }
 
 fn choose(service: &str, last: &[u8]) -> Command {

@@ -3,6 +3,7 @@
 
 use weft_mesh::plan::TrustBundle;
 use weft_mesh::trust::{self, Trust};
+use weft_model::ServiceName;
 use weft_model::ca::Leaf;
 use weft_proto::any;
 use weft_proto::envoy::core::{DataSource, TypedExtensionConfig, data_source};
@@ -20,6 +21,11 @@ pub const LEAF: &str = "leaf";
 pub const ROOTS: &str = "roots";
 /// The name of the SDS secret with the root certificates of all trust domains that may call an exported service.
 pub(super) const CALLERS: &str = "roots-of-callers";
+
+/// The same for one of the services of a terminating gateway.
+pub(super) fn of_linked_callers(service: &ServiceName) -> String {
+    format!("{CALLERS}:{service}")
+}
 
 /// The name of the SDS secret with the root certificates of a cluster peer.
 pub(super) fn of_peer(peer: &str) -> String {
@@ -50,12 +56,12 @@ pub(super) fn roots_for(name: String, pem: &str, names: Vec<SubjectAltNameMatche
 
 /// The SDS secret with the root certificates of cluster peers. `own` are those of this mesh.
 pub(super) fn trust_bundle(view: &StateView<'_>, bundle: &TrustBundle, own: &Trust) -> Option<Resource> {
+    let callers =
+        |service| by_trust_domain(std::iter::once(own).chain(trust::importers(view, service, &own.domain).values()));
     Some(match bundle {
         TrustBundle::Peer(name) => validation(of_peer(name), trusting(&Trust::of_peer(&*view.peer(name)?).roots_pem)),
-        TrustBundle::Callers(service) => {
-            let importers = trust::importers(view, service, &own.domain);
-            validation(CALLERS.to_owned(), by_trust_domain(std::iter::once(own).chain(importers.values())))
-        }
+        TrustBundle::Callers(service) => validation(CALLERS.to_owned(), callers(service)),
+        TrustBundle::LinkedCallers(service) => validation(of_linked_callers(service), callers(service)),
     })
 }
 

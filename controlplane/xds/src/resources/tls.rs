@@ -22,14 +22,17 @@ use weft_proto::envoy::extension::tls::{
 use weft_proto::envoy::matcher::StringMatcher;
 
 use super::common::{ads, boolean, exact, grpc_service, matching, millis};
-use super::secret::{CALLERS, LEAF, ROOTS, of_peer};
+use super::secret::{CALLERS, LEAF, ROOTS, of_linked_callers, of_peer};
 
 /// The TLS transport socket of a public listener. Clients need a certificate with a SPIFFE ID that the
 /// authorization admits.
 pub(super) fn downstream(rules: &TlsRules, inbound: &Inbound, authorization: &Authorization) -> TransportSocket {
-    // Terminating gateways have only the roots of this mesh, so that they refuse the services of peers.
-    let roots = if authorization.peer_domains.is_empty() || inbound.linked.is_some() { ROOTS } else { CALLERS };
-    downstream_with(rules, inbound, callers(inbound, authorization), roots)
+    let roots = match &inbound.linked {
+        Some(linked) if linked.is_for_peer => of_linked_callers(&inbound.service),
+        None if !authorization.peer_domains.is_empty() => CALLERS.to_owned(),
+        Some(_) | None => ROOTS.to_owned(),
+    };
+    downstream_with(rules, inbound, callers(inbound, authorization), &roots)
 }
 
 /// The SPIFFE IDs that may connect. The list is never empty, because Envoy would then accept all.

@@ -9,7 +9,7 @@ use weft_testkit::{Backend, Server, Sidecar, call_once, free_port, until_ok};
 use super::{WAIT, export, get, peer, put, two_clusters, until, weft};
 
 /// Registers a service with a sidecar, and returns the sidecar's public port.
-async fn register(server: &Server, name: &str, port: u16, upstreams: Value) -> u16 {
+pub(super) async fn register(server: &Server, name: &str, port: u16, upstreams: Value) -> u16 {
     let public = free_port();
     let sidecar = json!({"Port": public, "Proxy": {"Upstreams": upstreams}});
     let service = json!({"Name": name, "Port": port, "Address": "127.0.0.1", "Connect": {"SidecarService": sidecar}});
@@ -17,17 +17,17 @@ async fn register(server: &Server, name: &str, port: u16, upstreams: Value) -> u
     public
 }
 
-async fn gateway(dir: &Path, server: &Server, id: &str) -> Sidecar {
+pub(super) async fn gateway(dir: &Path, server: &Server, id: &str) -> Sidecar {
     let service = json!({"Kind": "mesh-gateway", "Name": id, "Address": "127.0.0.1", "Port": free_port()});
     put(server, "/v1/agent/service/register", service).await;
     Sidecar::start_gateway(dir, id, &server.setup.address).await
 }
 
-async fn envoy(dir: &Path, server: &Server, id: &str) -> Sidecar {
+pub(super) async fn envoy(dir: &Path, server: &Server, id: &str) -> Sidecar {
     Sidecar::start(dir, id, std::slice::from_ref(&server.setup.address)).await
 }
 
-async fn configure(server: &Server, kind: &str, name: &str, mut entry: Value) {
+pub(super) async fn configure(server: &Server, kind: &str, name: &str, mut entry: Value) {
     (entry["Kind"], entry["Name"]) = (kind.into(), name.into());
     put(server, "/v1/config", entry).await;
 }

@@ -25,7 +25,7 @@ async fn until_imported(server: &Server, peer: &str, expected: &[&str]) {
     until(server, &format!("/v1/catalog/services?peer={peer}"), has_them).await;
 }
 
-async fn dig(server: &Server, name: &str, kind: &str) -> String {
+pub(super) async fn dig(server: &Server, name: &str, kind: &str) -> String {
     let mut command = tokio::process::Command::new("dig");
     command.args([&format!("@{}", server.setup.address), "-p", "8600", "+short", name, kind]);
     String::from_utf8(command.output().await.unwrap().stdout).unwrap().trim().to_owned()

@@ -2,6 +2,8 @@
 
 mod calls;
 mod catalog;
+mod routes;
+mod transparent;
 
 use std::time::Duration;
 

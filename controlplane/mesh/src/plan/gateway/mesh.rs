@@ -4,7 +4,7 @@
 //! ```text
 //! <service>.default.<this datacenter>.internal.<trust domain> ─> the sidecars of the service
 //! *.<other datacenter>.internal.<trust domain>                ─> the mesh gateways of that datacenter
-//! <service>.default.default.<peer>.external.<trust domain>    ─> the sidecars of a service that is exported to the peer
+//! <service>.default.default.<peer>.external.<trust domain>    ─> the sidecars of a service that the peer may reach
 //! *.external.<trust domain of a peer>                         ─> the mesh gateways of that peer
 //! server.<this datacenter>.peering.<trust domain>             ─> the servers
 //! [<node>.]server.<datacenter>.consul                         ─> the servers, or the gateways in front of them
@@ -22,7 +22,7 @@ use weft_model::discovery_chain::Target;
 use weft_model::names::SERVERS;
 use weft_model::replication::Origin;
 use weft_model::{Datacenter, NodeName, ServiceName};
-use weft_names::{Place, ServerName, server_name};
+use weft_names::{Place, server_name};
 use weft_state::{Instance, StateView};
 
 use super::Gateway;
@@ -30,7 +30,7 @@ use crate::Mesh;
 use crate::address::Bind;
 use crate::endpoints::{Endpoints, Network};
 use crate::mesh_gateways;
-use crate::peers::exported_target;
+use crate::peers;
 use crate::plan::{ConnectionFilter, Part, Plan};
 
 /// A listener of a mesh gateway.
@@ -201,10 +201,10 @@ impl Forwarding {
         self.add_chain(&format!("*.{}", server_name::exports(trust_domain)), SniChain::ByServerName);
         let ports = mesh_ports(view);
         for (name, peer) in peers {
-            for service in view.exported_to(&name) {
-                for port in ports.get(&service).into_iter().flatten() {
-                    let to = NextHop::Target(exported_target(view, local, &service, port));
-                    self.add_hop(&ServerName::exported(service.as_str(), port, &name, trust_domain).to_string(), to);
+            for target in peers::served_targets(view, local, &name) {
+                for port in ports.get(&target.service).into_iter().flatten() {
+                    let to = NextHop::Target(peers::local_target(view, local, &target, port));
+                    self.add_hop(&peers::server_name(&target, port, &name, trust_domain), to);
                 }
             }
             let gateways = server_name::exports(&peer.trust_domain);

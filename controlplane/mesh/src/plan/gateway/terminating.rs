@@ -1,12 +1,13 @@
 //! The plan of a terminating gateway: the inbound side of a sidecar once for each linked service, with that service's
 //! leaf and intentions. The server name of a connection selects the service.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use weft_model::ServiceName;
 use weft_model::config_entry::{Kind, LinkedService, ServiceResolver, TerminatingGateway};
 use weft_model::discovery_chain::Target;
+use weft_model::peering::RoutedTarget;
 use weft_state::StateView;
 
 use super::{
@@ -18,9 +19,9 @@ use crate::defaults::Defaults;
 use crate::gateway::hosts;
 use crate::opaque::Opaque;
 use crate::plan::inbound::{self, CONNECT_TIMEOUT_MS, Linked};
-use crate::plan::{ClusterId, Inbound, Part, Plan, Tokens, Tracing, filters, telemetry};
+use crate::plan::{ClusterId, Inbound, Part, Plan, Tokens, Tracing, TrustBundle, filters, telemetry};
 use crate::routing::{Action, Balance, HashPolicy, Hashed};
-use crate::{Mesh, Notice, destinations};
+use crate::{Mesh, Notice, destinations, peers};
 
 /// The plan of a terminating gateway while it is built.
 struct Planner<'a> {
@@ -32,6 +33,7 @@ struct Planner<'a> {
     chains: Vec<Arc<Inbound>>,
     /// The server names of `chains`.
     server_names: BTreeSet<String>,
+    names_for_peers: BTreeMap<RoutedTarget, Vec<String>>,
     tokens: Tokens,
     tracing: Option<Tracing>,
     dns: DnsDiscovery,
@@ -65,6 +67,7 @@ pub(super) fn add(
         trust_domain: &trust.domain,
         chains: Vec::new(),
         server_names: BTreeSet::new(),
+        names_for_peers: names_for_peers(mesh, view, &trust.domain),
         tokens: Tokens::default(),
         tracing,
     };
@@ -91,6 +94,18 @@ pub(super) fn add(
             form: gateway.form,
         }));
     }
+}
+
+/// The server names by which peers call the targets of this datacenter.
+fn names_for_peers(mesh: &Mesh, view: &StateView<'_>, trust_domain: &str) -> BTreeMap<RoutedTarget, Vec<String>> {
+    let (local, mut names) = (&mesh.scope().datacenter, BTreeMap::<_, Vec<_>>::new());
+    for (peer, _) in view.peers().iter().filter(|(_, peer)| peer.trust_domain != trust_domain) {
+        for called in peers::served_targets(view, local, peer) {
+            let target = RoutedTarget::of(&peers::local_target(view, local, &called, ""));
+            names.entry(target).or_default().push(peers::server_name(&called, "", peer, trust_domain));
+        }
+    }
+    names
 }
 
 impl Planner<'_> {
@@ -133,8 +148,15 @@ impl Planner<'_> {
                 continue;
             }
             let (id, rewrites_host) = (ClusterId::plain(target), !linked.disable_auto_host_rewrite);
-            let linked = Linked { cluster: id.name(self.trust_domain), server_name, rewrites_host, hash: hash.clone() };
+            let linked = Linked {
+                cluster: id.name(self.trust_domain),
+                server_name,
+                is_for_peer: false,
+                rewrites_host,
+                hash: hash.clone(),
+            };
             let chain = Arc::new(Inbound { linked: Some(linked), ..inbound.clone() });
+            self.add_peers(&id.target, &chain);
             if chain.protocol.is_http() {
                 self.plan.add_gateway_part(GatewayPart::LinkedRoutes(Arc::clone(&chain)));
             }
@@ -151,6 +173,18 @@ impl Planner<'_> {
             self.chains.push(chain);
         }
         Ok(())
+    }
+
+    /// Repeats the filter chain of a target for each server name by which a peer calls it.
+    fn add_peers(&mut self, target: &Target, chain: &Inbound) {
+        let key = RoutedTarget::of(target);
+        for server_name in self.names_for_peers.remove(&key).unwrap_or_default() {
+            if self.server_names.insert(weft_names::server_name::for_tls(&server_name.to_ascii_lowercase())) {
+                let linked = chain.linked.clone().map(|linked| Linked { server_name, is_for_peer: true, ..linked });
+                self.chains.push(Arc::new(Inbound { linked, ..chain.clone() }));
+                self.plan.parts.insert(Part::TrustBundle(TrustBundle::LinkedCallers(key.service.clone())));
+            }
+        }
     }
 
     /// Checks the names that TLS handshakes for the service carry.

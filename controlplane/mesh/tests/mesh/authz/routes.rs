@@ -93,6 +93,28 @@ fn never_covers_the_calls_that_routes_lead_elsewhere() {
 }
 
 #[test]
+fn never_covers_the_calls_that_routes_lead_a_peer_to() {
+    let services = json!([{"Name": "api", "Consumers": [{"Peer": "east"}]}]);
+    let export = json!({"Kind": "exported-services", "Name": "default", "Services": services});
+    let sources = json!([{"Name": "guest", "Peer": "east", "Action": "allow"}]);
+    let intention = json!({"Kind": "service-intentions", "Name": "v2", "Sources": sources});
+    let steps = [export, intention, redirect()];
+    for to in ["api", "v2"] {
+        let never = json!({"Never": [{"From": "*", "Except": ["web"], "To": to}]});
+        for last in &steps {
+            let others = steps.iter().filter(|step| *step != last);
+            let before =
+                others.fold(with(&shop(), [invariant(never.clone())]), |state, step| with(&state, [step.clone()]));
+            let after = with(&before, [last.clone()]);
+            assert_eq!(proven(&before, never.clone()), "holds", "{last}");
+            assert!(proven(&after, never.clone()).contains("guest"), "{last}");
+            assert_eq!(breaches(&before, &after, Deny).len(), 1, "{last}");
+            assert!(lines(&before, &after).iter().any(|line| line.contains("guest")), "{last}");
+        }
+    }
+}
+
+#[test]
 fn the_routes_of_a_gateway_count() {
     let listeners = json!([{"Name": "http", "Port": 80, "Protocol": "http"}]);
     let route = |services: Value| {

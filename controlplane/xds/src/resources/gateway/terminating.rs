@@ -34,6 +34,9 @@ pub(super) fn listener(mesh: &Mesh, view: &StateView<'_>, spec: &TerminatingList
             filter_chain_match: Some(FilterChainMatch { server_names, ..FilterChainMatch::default() }),
             ..inbound_chain(&linked.cluster, inbound, authorization, &settings)
         };
+        if linked.is_for_peer {
+            chain.name = format!("{}@{}", linked.server_name, inbound.cut);
+        }
         let key = format!("{}:{}", spec.name, linked.cluster);
         resources.extend(callers::separate(mesh, view, (&mut chain, &key), (inbound, authorization), &settings));
         chains.push(chain);

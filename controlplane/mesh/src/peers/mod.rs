@@ -1,26 +1,30 @@
 //! Calls between this cluster and its cluster peers. TLS runs from sidecar to sidecar, through the exporter's mesh gateway.
+//!
+//! ```text
+//! exporter: discovery chain ─flatten─> Routes ─stream─> importer: routing of its proxies
+//! ```
+
+mod exported;
+mod flatten;
+mod imported;
+mod routes;
 
 use std::sync::Arc;
 
 use serde_json::json;
+use weft_model::Datacenter;
 use weft_model::catalog::Upstream;
-use weft_model::config_entry::{ConfigEntry, Kind, ServiceResolver};
-use weft_model::discovery_chain::{Entries, Overrides, Request, Target, compile};
-use weft_model::{Datacenter, ServiceName};
+use weft_model::config_entry::{ConfigEntry, Kind};
+use weft_model::discovery_chain::{Entries, Overrides, Request, compile};
 use weft_state::StateView;
 
 use crate::chain::Chain;
 use crate::defaults::Defaults;
 use crate::routing;
 
-/// The instances in the datacenter `local` that answer the calls of peers to a port of an exported service.
-#[must_use]
-pub fn exported_target(view: &StateView<'_>, local: &Datacenter, service: &ServiceName, port: &str) -> Target {
-    let entry = view.config_entry(Kind::ServiceResolver, service.as_str());
-    let resolver = entry.as_ref().and_then(|entry| entry.value.document::<ServiceResolver>());
-    let subset = resolver.map(|resolver| resolver.default_subset.clone()).unwrap_or_default();
-    Target { service: service.clone(), subset, datacenter: local.clone(), port: port.to_owned(), ..Target::default() }
-}
+pub use exported::{consumers, exported_target, local_target, wanted_routes};
+pub(crate) use exported::{exported_routing, notices, served_targets, server_name};
+pub(crate) use imported::{ImportedRoutes, routed_target, with_imported_routes};
 
 /// The protocol that its peer has sent for the service of an upstream.
 pub(crate) fn protocol(view: &StateView<'_>, upstream: &Upstream) -> Option<String> {

@@ -1,0 +1,93 @@
+//! Transparent proxies call another datacenter, a peer and a linked service by the addresses that DNS gives.
+
+use serde_json::json;
+use tokio::process::Command;
+use weft_testkit::{Backend, Cluster, Federation, Protocol, ProxyKind, Sidecar, free_port, in_own_network, until_ok};
+
+use super::calls::{configure, envoy, gateway, register};
+use super::catalog::dig;
+use super::routes::terminating;
+use super::{WAIT, export, independent, peer, put, until_ready, weft};
+
+async fn output(line: &str) -> Result<String, String> {
+    let mut words = line.split(' ');
+    let ended = Command::new(words.next().unwrap()).args(words).output().await.unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    if ended.status.success() { Ok(text(ended.stdout)) } else { Err(text(ended.stderr)) }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn virtual_addresses_lead_across_borders() {
+    if !in_own_network() {
+        return;
+    }
+    let network =
+        ["link add v0 type veth peer name v1", "addr add 10.77.0.1/24 dev v0", "link set v0 up", "link set v1 up"];
+    for line in network.into_iter().chain(["route add default via 10.77.0.2"]) {
+        output(&format!("ip {line}")).await.unwrap();
+    }
+    let (federation, mut cluster) = (Federation::new().await, Cluster::start(0));
+    cluster.add(independent(cluster.alone(1), "default_intention_policy = \"allow\"").await);
+    let [mut dc1, mut dc2] = federation.start().await;
+    for datacenter in [&mut dc1, &mut dc2] {
+        let answer = datacenter.address.clone();
+        datacenter.start_service_with("api", Protocol::Http, ProxyKind::Own, &answer).await;
+    }
+    let (here, east, dir) = (&dc1.server, &cluster.servers[0], cluster.path());
+    until_ready(east).await;
+    let (of_peer, linked) = (Backend::http("peer").await, Backend::http("linked").await);
+    register(east, "api", of_peer.port, json!([])).await;
+    export(east, "customer", &["api"]).await;
+    peer(east, here).await;
+    for name in ["api", "billing"] {
+        dc1.define(name, Protocol::Tcp).await;
+    }
+    for name in ["web", "cron"] {
+        let proxy = json!({"Mode": "transparent", "TransparentProxy": {"OutboundListenerPort": free_port()}});
+        let sidecar = json!({"SidecarService": {"Port": free_port(), "Proxy": proxy}});
+        put(here, "/v1/agent/service/register", json!({"Name": name, "Port": 9, "Connect": sidecar})).await;
+    }
+    let linked = [("billing", "billing", &linked)];
+    let _proxies = tokio::join!(
+        gateway(dir, east, "gateway"),
+        terminating(dir, here, &linked),
+        Sidecar::start_own(dir, "api", &east.setup.address),
+        envoy(dir, here, "web"),
+        Sidecar::start_own(dir, "cron", &here.setup.address),
+    );
+    let expect = async |name: &str, wanted: &str| {
+        until_ok(&format!("{name} leads to {wanted}"), WAIT, async || {
+            let address = dig(here, &format!("{name}.consul"), "A").await;
+            let curl = "setpriv --clear-groups --reuid 65534 curl -sS --noproxy * --max-time 2";
+            let answer = output(&format!("{curl} http://{address}/")).await?;
+            if answer == format!("{wanted} GET /") { Ok(()) } else { Err(answer) }
+        })
+        .await;
+    };
+    for caller in ["web", "cron"] {
+        weft(here, &format!("connect redirect-traffic --proxy-id {caller}-sidecar-proxy --proxy-uid 0")).await.unwrap();
+        // No resolver names the other datacenter yet.
+        expect("api.virtual.dc2", &dc2.address).await;
+        for (name, field, place) in [("Far", "Datacenter", "dc2"), ("partner", "Peer", "supplier")] {
+            configure(here, "service-resolver", name, json!({"Redirect": {"Service": "api", field: place}})).await;
+        }
+        for (name, wanted) in [
+            ("api.virtual", dc1.address.as_str()),
+            ("api.virtual.default.ns.dc2.dc", &dc2.address),
+            ("far.virtual", &dc2.address),
+            ("API.virtual.supplier", "peer"),
+            ("api.virtual.supplier.peer", "peer"),
+            ("partner.virtual", "peer"),
+            ("billing.virtual", "linked"),
+        ] {
+            expect(name, wanted).await;
+        }
+    }
+    for name in ["billing.virtual.supplier", "api.virtual.supplier.dc", "api.virtual.dc2.peer", "api.virtual.dc3"] {
+        assert_eq!(dig(here, &format!("{name}.consul"), "A").await, "", "{name}");
+    }
+    // With an intention for all services, the datacenter copies those that no entry names.
+    dc2.start_service_with("new", Protocol::Http, ProxyKind::Own, "new").await;
+    configure(here, "service-intentions", "*", json!({"Sources": [{"Name": "cron", "Action": "allow"}]})).await;
+    expect("new.virtual.dc2", "new").await;
+}

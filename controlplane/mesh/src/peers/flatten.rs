@@ -1,0 +1,152 @@
+//! Turns the discovery chain of an exported service into the routes for one peer, without what that peer may not reach or
+//! read.
+
+use std::collections::BTreeSet;
+
+use weft_model::config_entry::{HeaderModifiers, Kind, Route, RouteMirror, Split};
+use weft_model::discovery_chain::{CompiledChain, CompiledRoute, NodeKind, Overrides};
+use weft_model::peering::RoutedTarget;
+use weft_model::{Datacenter, ServiceName};
+use weft_state::StateView;
+
+use super::exported::{exported_target, is_open};
+use super::routes::{FlatRoute, Routes, has_command};
+use crate::defaults::Defaults;
+use crate::{chain, routing};
+
+/// The key in the `Meta` of `exported-services`. With the value `true`, peers get the values of request headers.
+const EXPORT_HEADERS: &str = "weft-export-request-headers";
+
+/// The routes of a service for a peer, and the reasons why parts of its chain do not apply. `None`: all calls go to the
+/// service itself. An empty `local` stands for any datacenter.
+pub(super) fn flatten(
+    view: &StateView<'_>,
+    local: &Datacenter,
+    peer: &str,
+    service: &ServiceName,
+) -> (Option<Routes>, BTreeSet<String>) {
+    let mut flattener = Flattener { view, local, peer, service, omitted: BTreeSet::new() };
+    let routes = flattener.routes().unwrap_or_else(|why| {
+        flattener.omitted.insert(format!("the routes do not apply: {why}"));
+        None
+    });
+    (routes, flattener.omitted)
+}
+
+struct Flattener<'a> {
+    view: &'a StateView<'a>,
+    local: &'a Datacenter,
+    peer: &'a str,
+    service: &'a ServiceName,
+    omitted: BTreeSet<String>,
+}
+
+impl Flattener<'_> {
+    fn routes(&mut self) -> Result<Option<Routes>, String> {
+        let tcp = Overrides { protocol: "tcp".into(), ..Overrides::default() };
+        let chain = chain::compiled(self.view, self.service, self.local, tcp)?;
+        // The gateway chooses the default subset, so that a new one replaces no listener of the peer.
+        let default = exported_target(self.view, self.local, self.service, "");
+        let is_other = |to: &RoutedTarget| to.service != default.service || to.subset != default.subset;
+        let connections = self.target(&chain, &chain.start_node).filter(is_other).unwrap_or_else(|| self.itself());
+        let chain = chain::compiled(self.view, self.service, self.local, Overrides::default())?;
+        let Some(start) = chain.nodes.get(&chain.start_node) else { return Ok(None) };
+        let requests = match start.kind {
+            NodeKind::Resolver if connections == self.itself() => return Ok(None),
+            NodeKind::Resolver | NodeKind::Splitter => vec![self.forward(&chain, &chain.start_node, Route::default())],
+            NodeKind::Router => start.routes.iter().filter_map(|route| self.route(&chain, route)).collect(),
+        };
+        let routes = Routes { connections, requests, has_consul_defaults: Defaults::of(self.view).are_consuls() };
+        // The peer makes the same checks.
+        Routes::decode(&routes.encode())?.compile(self.service, "http")?;
+        Ok(Some(routes))
+    }
+
+    fn itself(&self) -> RoutedTarget {
+        RoutedTarget { service: self.service.clone(), subset: String::new() }
+    }
+
+    /// `None` for a route with `Callers`, which are services of this mesh.
+    fn route(&mut self, chain: &CompiledChain, compiled: &CompiledRoute) -> Option<FlatRoute> {
+        let mut route = Route { name: String::new(), ..compiled.definition.clone() };
+        if route.criteria.iter().flat_map(|criteria| &criteria.http).any(|http| !http.callers.is_empty()) {
+            return None;
+        }
+        if route.redirect.is_some() || route.respond.is_some() {
+            return Some(FlatRoute { route, ..FlatRoute::default() });
+        }
+        if let Some(to) = &mut route.destination {
+            (to.service, to.service_subset) = (String::new(), String::new());
+            to.request_headers = to.request_headers.take().map(|edits| self.request_headers(edits));
+            let mirrors = to.mirror.iter().zip(&compiled.mirror_nodes).filter_map(|(mirror, node)| {
+                let RoutedTarget { service, subset } = self.target(chain, node)?;
+                Some(RouteMirror { service: service.to_string(), service_subset: subset, percent: mirror.percent })
+            });
+            to.mirror = mirrors.collect();
+        }
+        Some(self.forward(chain, &compiled.next_node, route))
+    }
+
+    /// A route to the splitter or resolver `next`. The service itself gets the share of a target that is closed to the peer.
+    fn forward(&mut self, chain: &CompiledChain, next: &str, mut route: Route) -> FlatRoute {
+        let splitter = chain.nodes.get(next).filter(|node| node.kind == NodeKind::Splitter);
+        let parts: Vec<_> = match splitter {
+            Some(node) => node.splits.iter().map(|it| (&*it.next_node, it.weight, it.definition.clone())).collect(),
+            None => vec![(next, 100.0, Split::default())],
+        };
+        let shares = routing::shares(&parts.iter().map(|(_, weight, _)| *weight).collect::<Vec<_>>());
+        let (mut splits, mut has_target) = (Vec::new(), false);
+        for ((node, _, definition), share) in parts.into_iter().zip(shares) {
+            let target = self.target(chain, node);
+            has_target |= target.is_some();
+            let (to, definition) = target.map_or_else(|| (self.itself(), Split::default()), |to| (to, definition));
+            splits.push(Split {
+                weight: f64::from(share) / 100.0,
+                service: to.service.to_string(),
+                service_subset: to.subset,
+                request_headers: definition.request_headers.map(|edits| self.request_headers(edits)),
+                ..definition
+            });
+        }
+        // The rewrites are meant for the target.
+        route.destination.take_if(|_| !has_target);
+        FlatRoute { route, splits, sticky: splitter.and_then(|node| node.sticky.clone()) }
+    }
+
+    /// The target of a resolver, if the peer may reach it.
+    fn target(&mut self, chain: &CompiledChain, node: &str) -> Option<RoutedTarget> {
+        let resolver = chain.nodes.get(node).and_then(|node| node.resolver.as_ref())?;
+        let (target, peer) = (chain.targets.get(&resolver.target)?, self.peer);
+        let name = &target.service;
+        let why = if !target.peer.is_empty() || !(self.local.is_empty() || target.datacenter == *self.local) {
+            "peers reach only the services of this datacenter".to_owned()
+        } else if !is_open(self.view, peer, name) {
+            format!("export {name} too, or give it an intention that allows a source with Peer = {peer:?}")
+        } else {
+            return Some(RoutedTarget { service: name.clone(), subset: target.service_subset.clone() });
+        };
+        self.omitted.insert(format!("they stay with {} and do not go to {name}: {why}", self.service));
+        None
+    }
+
+    /// The changes without the values that the peer does not get. These are often credentials.
+    fn request_headers(&mut self, mut edits: HeaderModifiers) -> HeaderModifiers {
+        let entries = self.view.config_entries(Kind::ExportedServices);
+        let is_exported = entries.iter().any(|it| it.value.meta().get(EXPORT_HEADERS).is_some_and(|set| set == "true"));
+        let mut is_withheld = |name: &String, value: &mut String| {
+            let why = match (has_command(value), is_exported) {
+                (true, _) => "its value has a command".to_owned(),
+                (false, false) => format!(
+                    "the peer would learn its value. To allow that, set {EXPORT_HEADERS} = \"true\" in the Meta of \
+                     exported-services"
+                ),
+                (false, true) => return false,
+            };
+            self.omitted.insert(format!("they do not get the request header {name}: {why}"));
+            true
+        };
+        edits.add.retain(|name, value| !is_withheld(name, value));
+        edits.remove.extend(edits.set.extract_if(.., is_withheld).map(|(name, _)| name));
+        edits
+    }
+}
