@@ -32,6 +32,7 @@ mod http_config;
 mod invariants;
 mod json;
 mod limits;
+mod members;
 mod metrics;
 mod namespace;
 mod notice;

@@ -118,11 +118,7 @@ impl Notices {
     /// Adds the notices about the written objects, without those about services that the caller may not read.
     pub(crate) fn review(&self, call: &Call, written: &[Written]) {
         let state = call.host.store.current();
-        let Ok(bearer) = call.host.access.enabled().then(|| call.bearer(&state)).transpose() else { return };
-        let may_see = |service: &ServiceName| {
-            let need = access::service(service.as_str(), AccessLevel::Read);
-            bearer.as_ref().is_none_or(|bearer| bearer.authorizer.allows(&need))
-        };
+        let Some(may_see) = readable(call, &state) else { return };
         let view = StateView::new(&state);
         let review = if call.host.server.is_some() { review } else { review_on_client };
         self.0.lock().extend(written.iter().flat_map(|written| review(&call.host.mesh, &view, written, &may_see)));
@@ -139,12 +135,9 @@ impl Notices {
     pub(crate) async fn add_closed_connections(&self, call: &Call, before: Arc<State>) {
         let (Some(server), state) = (&call.host.server, call.host.store.current()) else { return };
         let (mut services, mut has_more) = server.proxies.closing(before, Arc::clone(&state)).await;
-        let Ok(bearer) = call.host.access.enabled().then(|| call.bearer(&state)).transpose() else { return };
+        let Some(may_see) = readable(call, &state) else { return };
         let count = services.len();
-        services.retain(|row| {
-            let need = access::service(row.service.as_str(), AccessLevel::Read);
-            bearer.as_ref().is_none_or(|bearer| bearer.authorizer.allows(&need))
-        });
+        services.retain(|row| may_see(&row.service));
         has_more |= services.len() < count;
         for row in services {
             let reason = format!("Envoy closes the open connections of {}", Vec::from_iter(row.listeners).join(", "));
@@ -168,6 +161,14 @@ impl Notices {
     pub(crate) fn add_headers(&self, answer: Answer) -> Answer {
         lines(&self.0.lock()).iter().fold(answer, |answer, line| answer.notice(line))
     }
+}
+
+/// Tells the services that the request's token may read; `None` if the token no longer exists.
+fn readable(call: &Call, state: &State) -> Option<impl Fn(&ServiceName) -> bool + use<>> {
+    let bearer = call.host.access.enabled().then(|| call.bearer(state)).transpose().ok()?;
+    Some(move |service: &ServiceName| {
+        bearer.as_ref().is_none_or(|bearer| bearer.authorizer.allows(&access::service(service, AccessLevel::Read)))
+    })
 }
 
 fn lines(notices: &[Notice]) -> Vec<String> {

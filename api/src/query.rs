@@ -41,6 +41,12 @@ impl Query {
         pairs.join("&")
     }
 
+    /// The query with one more parameter.
+    pub(crate) fn with(mut self, name: &str, value: impl AsRef<str>) -> Self {
+        self.0.push((name.to_owned(), value.as_ref().to_owned()));
+        self
+    }
+
     /// The query without these parameters.
     pub(crate) fn without(&self, names: &[&str]) -> Self {
         Self(self.0.iter().filter(|(name, _)| !names.contains(&name.as_str())).cloned().collect())

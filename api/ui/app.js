@@ -10,6 +10,7 @@ import { html, render } from './lit.js';
 import { access } from './pages/access.js';
 import { config } from './pages/config.js';
 import { configEntry } from './pages/config-entry.js';
+import { datacenters } from './pages/datacenters.js';
 import { history, revision } from './pages/history.js';
 import { intention } from './pages/intention.js';
 import { intentions } from './pages/intentions.js';
@@ -44,6 +45,7 @@ const ROUTES = new Map(
     config: (kind, name) => (name ? configEntry(kind, name) : config(kind)),
     history: (index) => (index ? revision(index) : history()),
     proxies: (node, id) => (id ? proxy(node, id) : proxies()),
+    datacenters,
     acls: access,
   }),
 );

@@ -15,6 +15,7 @@ const MESH = ['services', 'intentions', 'config'];
 export const datacenters = () => get([], '/v1/catalog/datacenters', { dc: null });
 export const agent = () => get([], '/v1/agent/self', { dc: null });
 export const servers = () => get([], '/v1/operator/autopilot/state');
+export const links = () => get([], '/v1/weft/links');
 export const roots = () => get([], '/v1/connect/ca/roots');
 
 export const topology = () => get(MESH, '/v1/weft/topology');
@@ -29,7 +30,7 @@ export const history = (/** @type {Query} */ query) => get(['edges'], '/v1/weft/
 export const refusals = (/** @type {Query} */ query) => get(['edges'], '/v1/weft/refusals', query);
 
 export const intentions = () => get(['intentions'], '/v1/connect/intentions');
-export const explain = (/** @type {Query} */ query) => get(MESH, '/v1/weft/explain', query);
+export const explain = (/** @type {Query} */ query) => get([...MESH, 'edges'], '/v1/weft/explain', query);
 export const entries = (kind, /** @type {Query} */ query = {}) => get(POLICY, path`/v1/config/${kind}`, query);
 export const chain = (service) => get(['config'], path`/v1/discovery-chain/${service}`);
 

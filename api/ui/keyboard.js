@@ -15,6 +15,7 @@ const PAGES = {
   c: 'config',
   h: 'history',
   p: 'proxies',
+  d: 'datacenters',
   a: 'acls',
 };
 const ARROWS = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };

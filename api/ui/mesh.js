@@ -60,19 +60,34 @@ export function join(dc, topology, edges, refusals) {
     if (!calls.has(from.id + to.id)) calls.set(from.id + to.id, { from, to, refused: 0 });
     return /** @type {Call} */ (calls.get(from.id + to.id));
   };
-  const callOf = (row) => call(service(row.From), service(row.To, row.Datacenter, row.Peer));
-  for (const row of topology?.Calls ?? []) Object.assign(callOf(row), { decision: row.Decision, rule: row.Rule });
-  for (const edge of edges?.Edges ?? []) {
+  const callOf = (row) => call(service(row.From, row.FromDatacenter), service(row.To, row.Datacenter, row.Peer));
+  const [declared, observed] = [topology?.Calls ?? [], [...(edges?.Edges ?? []), ...(edges?.Incoming ?? [])]];
+  // An intention holds in all datacenters, so it does not mean that a service of another one is missing here.
+  const remote = new Set(
+    [...declared, ...observed].map((row) => (row.FromDatacenter ? row.From : row.Datacenter && row.To)),
+  );
+  const isRemote = (name) => remote.has(name) && !services.get(JSON.stringify([name]))?.row;
+  for (const row of declared.filter(({ Upstream, From, To }) => Upstream || ![From, To].some(isRemote)))
+    Object.assign(callOf(row), { decision: row.Decision, rule: row.Rule });
+  for (const edge of observed) {
     const seen = Object.assign(callOf(edge), { edge });
     if (edge.Allowed != null) seen.decision ??= edge.Allowed ? 'allow' : 'deny';
     seen.rule ??= edge.AllowedBy;
   }
-  for (const pair of refusals?.Pairs ?? []) {
-    const refused = call(service(pair.From ?? OUTSIDE, pair.Datacenter, pair.Peer), service(pair.To));
+  for (const pair of refusedPairs(refusals)) {
+    // A refusal does not name the datacenter of its caller.
+    const edge = isRemote(pair.From) && edges?.Incoming?.find(({ From, To }) => From === pair.From && To === pair.To);
+    const from = service(pair.From ?? OUTSIDE, edge?.FromDatacenter, pair.Peer);
+    const refused = call(from, service(pair.To, pair.Datacenter));
     refused.refused += pair.Count;
     refused.rule ??= ruleName(pair.Rule);
   }
   return { services: [...services.values()].sort((a, b) => byText(a.name, b.name)), calls: [...calls.values()] };
+}
+
+/** The calls that were refused here, and those from here that another datacenter has refused. */
+export function refusedPairs(refusals) {
+  return [...(refusals?.Pairs ?? []), ...(refusals?.Outgoing ?? [])];
 }
 
 /** @returns {{health: Health, reason?: string}} the worse of what the checks and the callers say */

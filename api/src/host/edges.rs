@@ -1,10 +1,11 @@
 //! The calls between services that proxies have reported in the last hour.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use weft_model::{Datacenter, ServiceName, Timestamp};
 
 use super::ServersAsked;
@@ -16,6 +17,9 @@ pub trait Edges: Send + Sync {
 
     /// The sum of the selected edges for each step of a window.
     fn history(&self, query: EdgeQuery) -> BoxFuture<'_, EdgeHistory>;
+
+    /// The counts of the edges to another datacenter, for its [`Incoming`].
+    fn outgoing(&self, query: EdgeQuery, to: Datacenter) -> BoxFuture<'_, Value>;
 }
 
 /// Selects edges and a window that ends now.
@@ -28,6 +32,18 @@ pub struct EdgeQuery {
     pub to: Option<ServiceName>,
     /// The services that the token may read; `None`: all. An edge needs one of them at either end.
     pub readable: Option<BTreeSet<ServiceName>>,
+    /// Only the server that adds up the answers needs it.
+    #[serde(skip)]
+    pub incoming: Incoming,
+}
+
+/// The calls that enter this datacenter.
+#[derive(Clone, Debug, Default)]
+pub struct Incoming {
+    /// The [`Edges::outgoing`] of other datacenters, or why they are missing.
+    pub reports: BTreeMap<Datacenter, Result<Value, String>>,
+    /// The mesh gateways, which report the connections of the same calls.
+    pub mesh_gateways: BTreeSet<ServiceName>,
 }
 
 impl EdgeQuery {
@@ -71,6 +87,20 @@ pub struct EdgeSummary {
     pub edges: Vec<ObservedEdge>,
     pub services: Vec<ObservedService>,
     pub total: Figures,
+    /// The edges from callers in other datacenters, each with that datacenter.
+    pub incoming: Vec<(Datacenter, ObservedEdge)>,
+    pub remote_services: Vec<RemoteService>,
+    /// The datacenters whose calls to this one are missing, at least in part, with the reason.
+    pub not_known: BTreeMap<Datacenter, String>,
+}
+
+/// The calls of this datacenter to a service of another one or of a peer.
+#[derive(Debug)]
+pub struct RemoteService {
+    pub name: ServiceName,
+    pub datacenter: Datacenter,
+    pub peer: String,
+    pub figures: Figures,
 }
 
 /// The calls from one service to another.
@@ -106,6 +136,8 @@ pub struct EdgeHistory {
     pub step: Duration,
     pub servers: ServersAsked,
     pub points: Vec<EdgePoint>,
+    /// As in [`EdgeSummary`].
+    pub not_known: BTreeMap<Datacenter, String>,
 }
 
 /// The figures of the step that begins at `time`; `None`: no caller has reported it.

@@ -46,7 +46,10 @@ pub use access_logs::{
     TapStatus, TappedRequest, Taps, TooManyTaps,
 };
 pub use datacenters::{DatacenterLink, Datacenters, OpenCluster, nearest_first};
-pub use edges::{EdgeHistory, EdgePoint, EdgeQuery, EdgeSummary, Edges, Figures, ObservedEdge, ObservedService};
+pub use edges::{
+    EdgeHistory, EdgePoint, EdgeQuery, EdgeSummary, Edges, Figures, Incoming, ObservedEdge, ObservedService,
+    RemoteService,
+};
 pub use peerings::{PeeringRequest, Peerings, StreamStatus};
 pub use proxies::{
     Change, Enforcement, PlanRefused, ProxyLedger, ProxyRefusal, ProxyStream, ServiceImpact, StreamsQuery, SyncState,

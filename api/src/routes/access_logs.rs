@@ -1,6 +1,6 @@
 //! Routes: single calls between services.
 
-use super::{FROM, SERVICE, TO, param, task};
+use super::{FROM, LOCAL, SERVICE, TO, param, task};
 use crate::route::Access::{ServiceRead, ServiceWrite};
 use crate::route::Verb::Get;
 use crate::route::{Form, Route};
@@ -13,6 +13,7 @@ pub(super) const ROUTES: &[Route] = &[
             SERVICE,
             FROM,
             TO,
+            LOCAL,
         ])
         .answers("Refusals")
         .about("Show which callers the proxies have refused, and by which rule"),

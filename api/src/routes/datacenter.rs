@@ -2,9 +2,9 @@
 
 use super::{param, task};
 use crate::route::Access::{Management, OperatorRead, OperatorWrite, ServiceRead};
-use crate::route::Verb::{Delete, Post};
+use crate::route::Verb::{Delete, Get, Post};
 use crate::route::{Form, Route};
-use crate::v1::{datacenters, federation};
+use crate::v1::{datacenters, federation, links};
 
 pub(super) const ROUTES: &[Route] = &[
     Route::read("/v1/internal/federation-states", OperatorRead, federation::states)
@@ -20,6 +20,9 @@ pub(super) const ROUTES: &[Route] = &[
     Route::look("/v1/weft/datacenters", OperatorRead, datacenters::list)
         .answers("Anything")
         .about("List the datacenters with their roles and servers, the age of the copy, and what fails"),
+    Route::act(Get, "/v1/weft/links", OperatorRead, task!(links::links))
+        .answers("Anything")
+        .about("Show the link, lag, mesh gateways and trust of each datacenter, and with peering:read of each peer"),
     Route::act(Delete, "/v1/weft/datacenters/{datacenter}", OperatorWrite, task!(datacenters::forget))
         .answers("Bool")
         .statuses(&[404])

@@ -1,6 +1,6 @@
 //! Routes: the calls between services.
 
-use super::{FROM, SERVICE, TO, param, task};
+use super::{FROM, LOCAL, SERVICE, TO, param, task};
 use crate::route::Access::ServiceRead;
 use crate::route::Verb::Get;
 use crate::route::{Form, Route};
@@ -13,6 +13,7 @@ pub(super) const ROUTES: &[Route] = &[
             SERVICE,
             FROM,
             TO,
+            LOCAL,
         ])
         .answers("Edges")
         .about("Show requests, errors and latency of the calls between each pair of services"),
@@ -22,7 +23,18 @@ pub(super) const ROUTES: &[Route] = &[
             SERVICE,
             FROM,
             TO,
+            LOCAL,
         ])
         .answers("EdgeHistory")
         .about("Show requests, errors and latency of the calls between services over time"),
+    Route::act(Get, "/v1/weft/edges/outgoing", ServiceRead, task!(edges::outgoing))
+        .params(&[
+            param("to-dc", Form::Required, "The datacenter of the called services."),
+            param("window", Form::Duration, "The time until now, from 10s to 1h; by default 5m."),
+            SERVICE,
+            FROM,
+            TO,
+        ])
+        .answers("Anything")
+        .about("Return the raw counts of the calls to another datacenter, which adds them to its own"),
 ];

@@ -55,6 +55,9 @@ pub(super) const ROUTES: &[Route] = &[
     Route::act(Get, "/v1/weft/lint", ServiceRead, task!(lint::lint))
         .answers("Anything")
         .about("List likely mistakes in config entries and registrations"),
+    Route::look("/v1/weft/lint/services", ServiceRead, lint::services)
+        .answers("Anything")
+        .about("List the names of the services, for the lint of another datacenter"),
     Route::act(Post, "/v1/weft/lint", ConfigRead, task!(lint::lint_entries))
         .body("Anything")
         .body_max(BodyLimit::Bytes(1 << 20))

@@ -69,6 +69,7 @@ const DRY_RUN: Param = param("dry-run", Form::Bool, "Write nothing, and answer w
 const PEM: Param = param("pem", Form::Bool, "Return only the certificates, PEM-encoded.");
 const SERVICE: Param = param("service", Form::Text, "Only calls from or to this service.");
 const FROM: Param = param("from", Form::Text, "Only calls from this service.");
+const LOCAL: Param = param("local", Form::Flag, "Do not ask the other datacenters of the federation.");
 const TO: Param = param("to", Form::Text, "Only calls to this service.");
 
 /// The rows of the route table, by area of the API.

@@ -3,25 +3,46 @@
 use super::{AS_OF, param, task};
 use crate::route::Access::{IntentionRead, Open, OperatorRead, OperatorWrite};
 use crate::route::Verb::{Get, Post, Put};
-use crate::route::{Form, Route};
+use crate::route::{Form, Param, Route};
 use crate::v1::connect::rotation;
-use crate::v1::{explain, weft};
+use crate::v1::{arrival, explain, weft};
+
+const METHOD: Param = param("method", Form::Text, "The method of an HTTP request; by default GET.");
+const PATH: Param = param("path", Form::Text, "The path of an HTTP request, which can have a query; by default `/`.");
+const HEADER: Param =
+    param("header", Form::Texts, "A header of an HTTP request, as `name:value`; repeat for several headers.");
+const CLAIM: Param =
+    param("claim", Form::Texts, "A valid JWT of the request, as `provider` or `provider:claim=value`.");
 
 pub(super) const ROUTES: &[Route] = &[
     Route::look("/v1/weft/explain", IntentionRead, explain::explain)
         .params(&[
             param("from", Form::Required, "The calling service or gateway; `peer/service` for a service of a peer."),
-            param("to", Form::Required, "The called service."),
+            param("to", Form::Required, "The called service; `peer/service` for a service of a peer."),
+            param("to-dc", Form::Text, "The called datacenter; by default that of the caller's upstream."),
             param("port", Form::Text, "The name of the called port; by default that of the caller's upstream."),
-            param("method", Form::Text, "The method of an HTTP request; by default GET."),
-            param("path", Form::Text, "The path of an HTTP request, which can have a query; by default `/`."),
-            param("header", Form::Texts, "A header of an HTTP request, as `name:value`; repeat for several headers."),
-            param("claim", Form::Texts, "A valid JWT of the request, as `provider` or `provider:claim=value`."),
+            METHOD,
+            PATH,
+            HEADER,
+            CLAIM,
             param("in-force", Form::Bool, "Also ask all servers how many proxies enforce the intentions."),
             AS_OF,
         ])
         .answers("Explanation")
         .about("Explain which rule allows or refuses a request between two services, and which route it takes"),
+    Route::act(Get, "/v1/weft/explain/arrival", IntentionRead, task!(arrival::arrival))
+        .params(&[
+            param("from", Form::Required, "The calling service or gateway, in any datacenter."),
+            param("to", Form::Required, "The service that gets the call."),
+            param("subset", Form::Text, "The subset that gets the call."),
+            param("port", Form::Text, "The name of the called port."),
+            METHOD,
+            PATH,
+            HEADER,
+            CLAIM,
+        ])
+        .answers("Anything")
+        .about("Explain the end of a call in this datacenter, after the caller's routes; also needs service:read"),
     Route::look("/v1/weft/operator/default-policy", OperatorRead, weft::default_policy)
         .answers("DefaultPolicy")
         .about("Show the default intention policy, which decides if no intention matches"),

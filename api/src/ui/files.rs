@@ -21,6 +21,7 @@ pub(super) const FILES: &[(&str, &[u8])] = files! {
     "pages/access.js",
     "pages/config-entry.js",
     "pages/config.js",
+    "pages/datacenters.js",
     "pages/history.js",
     "pages/intention.js",
     "pages/intentions.js",

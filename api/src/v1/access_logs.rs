@@ -1,12 +1,13 @@
 //! `/v1/weft/refusals` and `/v1/weft/tap`: single calls between services.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
 use futures::StreamExt as _;
-use futures::future::ready;
+use futures::future::{join_all, ready};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use weft_model::ServiceName;
@@ -18,6 +19,7 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::host::{Refusal, RefusalCount, RefusalQuery, Refusals, RefusedPair, TapEvent, TapQuery, TappedRequest};
+use crate::members;
 use crate::wire::access_logs::{RefusalCountRow, RefusalsAnswer, TapLine, TappedRow};
 use crate::wire::rfc3339;
 
@@ -35,7 +37,7 @@ const RATE_MAX: u16 = 1000;
 pub(crate) async fn refusals(call: Call) -> Outcome {
     let query = edges::query(&call, WINDOW_USUAL)?;
     let (refusals, servers) = call.host.server()?.all.ask(REFUSALS, &query, ANSWER_MAX).await.split();
-    let refusals = Refusals::merge(refusals);
+    let (refusals, elsewhere) = (Refusals::merge(refusals), elsewhere(&call, &query).await?);
     let filter = call.acl_filter(&call.host.store.current())?;
     let is_shown = |pair: &RefusedPair| {
         may(&filter, pair, AccessLevel::Read) || filter.shows(&access::service(&pair.to, AccessLevel::Read))
@@ -43,7 +45,31 @@ pub(crate) async fn refusals(call: Call) -> Outcome {
     let pairs: Vec<_> = refusals.pairs.iter().filter(|row| is_shown(&row.pair)).map(count_row).collect();
     let recent = refusals.recent.iter().filter(|row| is_shown(&row.pair));
     let recent: Vec<_> = recent.map(|row| refusal_row(row, may(&filter, &row.pair, AccessLevel::Write))).collect();
-    Ok(Answer::json(RefusalsAnswer { servers, omitted: refusals.omitted, pairs, recent }))
+    Ok(Answer::json(RefusalsAnswer { servers, omitted: refusals.omitted, pairs, recent, ..elsewhere }))
+}
+
+/// The refusals that other datacenters have for the edges from this one.
+async fn elsewhere(call: &Call, query: &RefusalQuery) -> Result<RefusalsAnswer, ApiError> {
+    let (mut all, mut called) = (RefusalsAnswer::default(), call.host.store.current().other_members());
+    if called.is_empty() || call.query.has("local") {
+        return Ok(all);
+    }
+    let known = call.host.server()?.edges.summary(query.clone()).await.edges;
+    let known: BTreeSet<_> = known.iter().map(|edge| (&edge.datacenter, Some(&edge.from), &edge.to)).collect();
+    called.retain(|name| known.iter().any(|(datacenter, ..)| *datacenter == name));
+    let path = format!("/v1/weft/refusals?local&{}", edges::parameters(query).encode());
+    let answers = join_all(called.iter().map(|name| members::ask::<RefusalsAnswer>(call, name, &path))).await;
+    for (name, answer) in called.iter().zip(answers) {
+        let reason = answer.as_ref().map_or_else(
+            |why| Some(why.clone()),
+            |theirs| theirs.servers.unreported.first().map(|server| format!("its server {server} has not answered")),
+        );
+        all.not_known.extend(reason.map(|reason| (name.clone(), reason)));
+        let mut pairs = answer.unwrap_or_default().pairs;
+        pairs.retain(|pair| pair.peer.is_none() && known.contains(&(name, pair.from.as_ref(), &pair.to)));
+        all.outgoing.extend(pairs.into_iter().map(|pair| RefusalCountRow { datacenter: Some(name.clone()), ..pair }));
+    }
+    Ok(all)
 }
 
 /// Whether the token has this access to either service. The name of a peer's service means nothing to ACL rules.
@@ -54,7 +80,7 @@ fn may(filter: &AclFilter<'_>, pair: &RefusedPair, level: AccessLevel) -> bool {
 
 fn count_row(row: &RefusalCount) -> RefusalCountRow {
     let RefusalCount { pair: RefusedPair { to, from, peer, rule }, count, last, revision } = row.clone();
-    RefusalCountRow { from, peer, to, rule, revision, count, last: rfc3339(last) }
+    RefusalCountRow { from, peer, to, rule, revision, count, last: rfc3339(last), datacenter: None }
 }
 
 fn refusal_row(Refusal { time, pair, revision, address, proxy, request }: &Refusal, with_path: bool) -> Value {

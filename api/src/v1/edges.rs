@@ -6,19 +6,23 @@ use std::time::Duration;
 use serde::Serialize;
 use serde_json::json;
 use weft_mesh::calls::Rulings;
+use weft_mesh::peers;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::catalog::ServiceKind;
 use weft_model::intention::Action;
-use weft_model::{GoDuration, ServiceName};
+use weft_model::replication::{Listing, Origin};
+use weft_model::{Datacenter, GoDuration, ServiceName};
 use weft_state::StateView;
 
 use crate::access::{self, AclFilter};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::host::{EdgePoint, EdgeQuery, EdgeSummary, Figures, ObservedEdge, ObservedService};
+use crate::host::{EdgePoint, EdgeQuery, EdgeSummary, Figures, Incoming, ObservedEdge, ObservedService, RemoteService};
+use crate::members;
+use crate::query::Query;
 use crate::verdicts::unused;
-use crate::wire::edges::{CalledRow, EdgeRow, EdgesAnswer};
+use crate::wire::edges::{CalledRow, EdgeRow, EdgesAnswer, RemoteRow};
 use crate::wire::rfc3339;
 
 const WINDOW_MIN: Duration = Duration::from_secs(10);
@@ -38,42 +42,85 @@ struct PointRow {
 
 /// Returns the sums of each edge and of each service in a window.
 pub(crate) async fn summary(call: Call) -> Outcome {
-    let query = query(&call, WINDOW_USUAL)?;
+    let query = with_incoming(&call, query(&call, WINDOW_USUAL)?).await;
     let summary = call.host.server()?.edges.summary(query.clone()).await;
     let state = call.host.store.current();
     let view = StateView::new(&state);
-    let mesh_gateways = view.instances_of(ServiceKind::MeshGateway);
     let mut judge = Judge {
         rulings: Rulings::new(&call.host.mesh, &view),
-        mesh_gateways: mesh_gateways.iter().map(|gateway| &gateway.service.value.name).collect(),
+        mesh_gateways: &query.incoming.mesh_gateways,
         filter: call.acl_filter(&state)?,
     };
     let unused = unused::intentions(&view, (&query, &summary), weft_clock::now(), &|need| judge.filter.allows(need));
-    let EdgeSummary { since, servers, omitted, edges, services, total } = summary;
+    let EdgeSummary { since, servers, omitted, edges, services, total, incoming, remote_services, not_known } = summary;
     Ok(Answer::json(EdgesAnswer {
         window: query.window.as_millis(),
         since: rfc3339(since),
         servers,
         omitted,
         edges: edges.into_iter().map(|edge| judge.row(edge)).collect(),
-        services: services.into_iter().map(called).collect(),
+        services: services.into_iter().map(|service| called(&view, service)).collect(),
+        incoming: incoming
+            .into_iter()
+            .map(|(name, edge)| EdgeRow { from_datacenter: Some(name), ..judge.row(edge) })
+            .collect(),
+        remote_services: remote_services.into_iter().map(remote).collect(),
+        not_known,
         total: total.into(),
         unused_not_known: unused.as_ref().err().map(|reason| (*reason).to_owned()),
         unused: Some(unused.unwrap_or_default()),
     }))
 }
 
-fn called(ObservedService { name, figures, trend, reporting, reporting_since }: ObservedService) -> CalledRow {
-    CalledRow { name, calls: figures.into(), trend, reporting, reporting_since: reporting_since.map(rfc3339) }
+fn called(view: &StateView<'_>, service: ObservedService) -> CalledRow {
+    let ObservedService { name, figures, trend, reporting, reporting_since } = service;
+    let exported = peers::consumers(view, &name).iter().any(|peer| view.peer(peer).is_some());
+    CalledRow { name, calls: figures.into(), trend, reporting, reporting_since: reporting_since.map(rfc3339), exported }
+}
+
+fn remote(RemoteService { name, datacenter, peer, figures }: RemoteService) -> RemoteRow {
+    RemoteRow { name, datacenter, peer, calls: figures.into() }
 }
 
 /// Returns the sum of the selected edges for each step of a window.
 pub(crate) async fn history(call: Call) -> Outcome {
-    let query = query(&call, WINDOW_MAX)?;
+    let query = with_incoming(&call, query(&call, WINDOW_MAX)?).await;
     let history = call.host.server()?.edges.history(query).await;
     let row = |EdgePoint { time, figures }| PointRow { time: rfc3339(time), gap: figures.is_none(), figures };
     let points: Vec<_> = history.points.into_iter().map(row).collect();
-    Ok(Answer::json(json!({ "Step": history.step.as_secs() * 1000, "Servers": history.servers, "Points": points })))
+    let mut answer = json!({ "Step": history.step.as_secs() * 1000, "Servers": history.servers, "Points": points });
+    if !history.not_known.is_empty() {
+        answer["NotKnown"] = json!(history.not_known);
+    }
+    Ok(Answer::json(answer))
+}
+
+/// Returns the counts of the edges to another datacenter.
+pub(crate) async fn outgoing(call: Call) -> Outcome {
+    let query = query(&call, WINDOW_USUAL)?;
+    let to = Datacenter::parse(call.query.text("to-dc"));
+    let to = to.map_err(|fault| ApiError::bad_request(format!("to-dc is invalid: {fault}")))?;
+    Ok(Answer::json(call.host.server()?.edges.outgoing(query, to).await))
+}
+
+/// Adds the calls that the other datacenters have made to this one.
+async fn with_incoming(call: &Call, mut query: EdgeQuery) -> EdgeQuery {
+    let gateways = StateView::new(&call.host.store.current()).instances_of(ServiceKind::MeshGateway);
+    query.incoming.mesh_gateways = gateways.iter().map(|gateway| gateway.service.value.name.clone()).collect();
+    if !call.query.has("local") {
+        let parameters = parameters(&query).with("to-dc", call.host.agent.node.datacenter.as_str()).encode();
+        query.incoming.reports = members::ask_all(call, &format!("/v1/weft/edges/outgoing?{parameters}")).await;
+    }
+    query
+}
+
+/// The parameters that select the same calls in another datacenter.
+pub(super) fn parameters(query: &EdgeQuery) -> Query {
+    let names = [("service", &query.service), ("from", &query.from), ("to", &query.to)];
+    let window = Query::default().with("window", GoDuration(query.window).to_string());
+    names
+        .into_iter()
+        .fold(window, |all, (parameter, name)| all.with(parameter, name.as_ref().map_or("", ServiceName::as_str)))
 }
 
 pub(super) fn query(call: &Call, usual: Duration) -> Result<EdgeQuery, ApiError> {
@@ -86,10 +133,22 @@ pub(super) fn query(call: &Call, usual: Duration) -> Result<EdgeQuery, ApiError>
     let readable = (!filter.allows(&all)).then(|| {
         let view = StateView::new(&state);
         let registered = view.registered_services().map(|service| service.proxy_identity().unwrap_or(&service.name));
-        let names: BTreeSet<_> = registered.chain([&service, &from, &to].into_iter().flatten()).collect();
+        let copied =
+            state.other_members().into_iter().flat_map(|name| view.imported_listings(&Origin::Datacenter(name)));
+        let copied: Vec<_> =
+            copied.filter_map(|list| if let Listing::Connect(name) = list { Some(name) } else { None }).collect();
+        let names: BTreeSet<_> =
+            registered.chain(&copied).chain([&service, &from, &to].into_iter().flatten()).collect();
         names.into_iter().filter(|name| filter.shows(&access::service(name, AccessLevel::Read))).cloned().collect()
     });
-    Ok(EdgeQuery { window: window(call.query.text("window"), usual)?, service, from, to, readable })
+    Ok(EdgeQuery {
+        window: window(call.query.text("window"), usual)?,
+        service,
+        from,
+        to,
+        readable,
+        incoming: Incoming::default(),
+    })
 }
 
 fn window(text: &str, usual: Duration) -> Result<Duration, ApiError> {
@@ -105,7 +164,7 @@ fn window(text: &str, usual: Duration) -> Result<Duration, ApiError> {
 /// Finds the rule that decides about an edge now.
 struct Judge<'a> {
     rulings: Rulings<'a>,
-    mesh_gateways: BTreeSet<&'a ServiceName>,
+    mesh_gateways: &'a BTreeSet<ServiceName>,
     filter: AclFilter<'a>,
 }
 
@@ -115,7 +174,20 @@ impl Judge<'_> {
         let ObservedEdge { from, to, datacenter, peer, figures, last_call, last_heard } = edge;
         let (last_call, last_heard) = (last_call.map(rfc3339), rfc3339(last_heard));
         let allowed_by = rule.filter(|_| allowed == Some(true));
-        EdgeRow { from, to, datacenter, peer, calls: figures.into(), last_call, last_heard, allowed, allowed_by }
+        let forwarded = self.mesh_gateways.contains(&from);
+        EdgeRow {
+            from,
+            to,
+            datacenter,
+            peer,
+            calls: figures.into(),
+            last_call,
+            last_heard,
+            allowed,
+            allowed_by,
+            from_datacenter: None,
+            forwarded,
+        }
     }
 
     /// Whether at least some requests are allowed, and by which rule. `None` if the token may not read the intentions,

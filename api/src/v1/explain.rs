@@ -2,18 +2,22 @@
 
 use std::collections::BTreeMap;
 
+use futures::future::{OptionFuture, join_all};
 use http::Method;
 use http::header::{HeaderName, HeaderValue};
 use serde_json::{Value, json};
-use weft_mesh::Mesh;
-use weft_mesh::explain::{Action, Decision, Explanation, Leg, Obstacle, Question, Route, answer};
+use weft_mesh::endpoints::InstanceCount;
+use weft_mesh::explain::{Action, Decision, Explanation, Leg, Obstacle, Question, Reach, Route, RoutedCall, answer};
 use weft_mesh::request::Request;
-use weft_model::ServiceName;
+use weft_mesh::{Mesh, peers};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::config_entry::Kind;
+use weft_model::discovery_chain::Target;
 use weft_model::names::WILDCARD;
-use weft_state::StateView;
+use weft_model::replication::Origin;
+use weft_model::{Datacenter, ServiceName};
 use weft_state::history::Revision;
+use weft_state::{State, StateView};
 
 use crate::access::{self, AclFilter};
 use crate::answer::{Answer, Outcome};
@@ -21,22 +25,107 @@ use crate::call::Call;
 use crate::error::ApiError;
 use crate::query::hex;
 use crate::v1::connect::{required, service};
-use crate::v1::{provenance, revisions};
+use crate::v1::{arrival, provenance, revisions};
+use crate::wire::arrival::ArrivalRow;
 use crate::wire::explain::{ExplanationRow, LegRow, RouteRow, Routed, RuleRow, TargetRow, UpstreamRow};
 
 /// The maximum number of names in the path of a claim.
 const CLAIM_LEVELS_MAX: usize = 16;
 
+/// The largest number of calls about which the datacenters of their targets are asked.
+const ARRIVALS_MAX: usize = 32;
+
+/// What the datacenters of targets have told about calls.
+type Told = [(RoutedCall, Result<ArrivalRow, String>)];
+
+/// The parameters of a request.
+struct Asked {
+    from: ServiceName,
+    peer: String,
+    to: ServiceName,
+    place: Option<Origin>,
+    request: Option<Request>,
+}
+
 /// Explains one HTTP request, or without one all calls from one service to another.
 pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> Outcome {
-    let ((peer, from), to) = (caller(call, view)?, named(call, "to")?);
-    call.require(view.state(), &intentions(&to))?;
-    let request = request(call)?;
-    let question = Question { from: &from, peer, to: &to, port: call.query.get("port"), request: request.as_ref() };
-    let explanation = answer(&call.host.mesh, view, question);
-    let (reader, decision) = (Reader(call.acl_filter(view.state())?), explanation.decision.clone());
-    let mut row = reader.explanation(explanation, question);
-    if hides_routes(&reader, view, &from) {
+    let asked = Asked::read(call, view)?;
+    call.require(view.state(), &intentions(&asked.to))?;
+    let explanation = answer(&call.host.mesh, view, asked.question(call));
+    let reader = Reader::new(call, view.state())?;
+    let mut row = described(call, view, &reader, (asked.question(call), explanation.clone()), &[]);
+    // Proxies and other datacenters have the current intentions, not former ones.
+    if !call.query.text("as-of").is_empty() {
+        return Ok(Answer::json(row));
+    }
+    let deciding = explanation.decision.as_ref().map(|decision| &decision.service);
+    let deciding =
+        deciding.or_else(|| explanation.legs().find(|leg| leg.outage.is_some()).map(|leg| &leg.call.target.service));
+    let service = deciding.filter(|service| reader.0.allows(&intentions(service))).unwrap_or(&asked.to);
+    let server = call.flag("in-force")?.then(|| call.host.server()).transpose()?;
+    let in_force = OptionFuture::from(server.map(|server| provenance::in_force(server, view, service)));
+    let (open, call, state) = (open_calls(&explanation), call.clone(), view.state().clone());
+    Ok(Answer::later(async move {
+        let (told, in_force) = futures::join!(ask_targets(&call, &asked.from, open), in_force);
+        if let (false, Ok(reader)) = (told.is_empty(), Reader::new(&call, &state)) {
+            let arrivals = told.iter().cloned().map(|(routed, row)| {
+                let arrival = row.map(|row| row.at(&routed.target.service));
+                (routed, arrival)
+            });
+            let (arrivals, view) = (Vec::from_iter(arrivals), StateView::new(&state));
+            // The state may be a former one by now, which the shared cache must not get.
+            let (mesh, question) = (Mesh::new(call.host.mesh.scope().clone()), asked.question(&call));
+            let whole = answer(&mesh, &view, Question { arrivals: &arrivals, ..question });
+            let is_same = whole.decision == explanation.decision;
+            row = described(&call, &view, &reader, (question, whole), &told);
+            // The history of this datacenter says nothing about a rule that only another one has.
+            if !is_same {
+                (row.revision, row.before) = (None, None);
+            }
+        }
+        Answer::json(ExplanationRow { in_force, ..row })
+    }))
+}
+
+/// The calls whose end the state does not show: those to other datacenters, and through terminating gateways.
+fn open_calls(explanation: &Explanation) -> Vec<RoutedCall> {
+    let mut open = Vec::new();
+    for Leg { call, remote, terminated, .. } in explanation.legs() {
+        let is_open = call.target.peer.is_empty() && (remote.contains_key(&call.target) || terminated.is_some());
+        if is_open && !open.contains(call) {
+            open.push(call.clone());
+        }
+    }
+    open
+}
+
+async fn ask_targets(call: &Call, from: &ServiceName, open: Vec<RoutedCall>) -> Box<Told> {
+    let answers = join_all(open.iter().take(ARRIVALS_MAX).map(|routed| arrival::ask(call, from, routed))).await;
+    let too_many = Err(format!("the routes have more than {ARRIVALS_MAX} targets: explain one request"));
+    open.into_iter().zip(answers.into_iter().chain(std::iter::repeat(too_many))).collect()
+}
+
+/// The JSON of an explanation, with the revisions behind its decision.
+fn described(
+    call: &Call,
+    view: &StateView<'_>,
+    reader: &Reader<'_>,
+    (question, explanation): (Question<'_>, Explanation),
+    told: &Told,
+) -> ExplanationRow {
+    let (Question { from, peer, to, .. }, decision) = (question, explanation.decision.clone());
+    let mut row = reader.explanation(explanation, question, told);
+    if let Some(upstream) = row.upstream.as_mut().filter(|_| !view.state().other_members().is_empty()) {
+        upstream.datacenter = Some(call.host.mesh.scope().datacenter.clone());
+    }
+    let of_legs = row.routes.iter_mut().flatten().flat_map(|route| &mut route.legs).flat_map(|leg| &mut leg.decision);
+    for rule in of_legs.chain(&mut row.decision).chain(&mut row.rules).filter(|_| !peer.is_empty()) {
+        // The source `*` without a peer can refuse peers too.
+        let intentions = rule.destination.as_ref().map(|name| view.intentions_to(name)).unwrap_or_default();
+        let mut of_peer = intentions.iter().filter(|one| one.source_peer == peer);
+        rule.source_peer = of_peer.any(|one| Some(&one.source) == rule.source.as_ref()).then(|| peer.to_owned());
+    }
+    if peer.is_empty() && hides_routes(reader, view, from) {
         row.routes = None;
         for text in row.fails.iter_mut().chain(&mut row.unknown) {
             "the reason is a route of a gateway that the token may not read".clone_into(text);
@@ -55,7 +144,7 @@ pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> Outcome {
         let of_rule = provenance::last_change(view.state(), decision).and_then(readable);
         let is_detour =
             |revision: &Revision| decided_before(revision).is_none_or(|one| one.service != decision.service);
-        let of_route = provenance::route_changes(view.state(), &to, decision).find(|(_, revision)| is_detour(revision));
+        let of_route = provenance::route_changes(view.state(), to, decision).find(|(_, revision)| is_detour(revision));
         let of_route = of_route.and_then(readable);
         let row_of = |revision| revisions::row(&reader.0, revision);
         row.revision = of_rule.map(row_of);
@@ -63,13 +152,7 @@ pub(crate) fn explain(call: &Call, view: &StateView<'_>) -> Outcome {
         let former = of_rule.into_iter().chain(of_route).max_by_key(|revision| revision.index).and_then(decided_before);
         row.before = former.filter(|former| former != decision).map(|former| reader.decision(former));
     }
-    // Proxies enforce the current intentions, not former ones.
-    if !call.flag("in-force")? || !call.query.text("as-of").is_empty() {
-        return Ok(Answer::json(row));
-    }
-    let service = decision.map_or(to, |decision| decision.service);
-    let in_force = provenance::in_force(call.host.server()?, view, &service);
-    Ok(Answer::later(async move { Answer::json(ExplanationRow { in_force: Some(in_force.await), ..row }) }))
+    row
 }
 
 /// Whether the caller is a gateway whose config entries the token may not read.
@@ -81,7 +164,7 @@ fn hides_routes(reader: &Reader<'_>, view: &StateView<'_>, from: &ServiceName) -
         || (is_of(Kind::ApiGateway) && !(may_read(Kind::ApiGateway) && may_read(Kind::HttpRoute)))
 }
 
-fn intentions(service: &ServiceName) -> Permission {
+pub(super) fn intentions(service: &ServiceName) -> Permission {
     Permission::Intention(service.to_string(), AccessLevel::Read)
 }
 
@@ -89,18 +172,43 @@ fn invalid(parameter: &str, text: &str, reason: &str) -> ApiError {
     ApiError::bad_request(format!("{parameter} {text:?} is invalid: {reason}"))
 }
 
-/// The peer and the name of the caller. A service of a peer is `PEER/SERVICE`, as in the header `x-weft-rule`.
-fn caller<'a>(call: &'a Call, view: &StateView<'_>) -> Result<(&'a str, ServiceName), ApiError> {
-    match call.query.text("from").split_once('/') {
-        Some((peer, name)) if view.peering(peer).is_some() && !name.is_empty() && !name.contains(['/', '*']) => {
-            Ok((peer, name.into()))
-        }
-        Some(_) | None => Ok(("", named(call, "from")?)),
+impl Asked {
+    fn read(call: &Call, view: &StateView<'_>) -> Result<Self, ApiError> {
+        let ((peer, from), (to_peer, to)) = (with_peer(call, view, "from")?, with_peer(call, view, "to")?);
+        let place = match (to_peer, call.query.text("to-dc")) {
+            ("", "") => None,
+            _ if !peer.is_empty() => {
+                let reason = "a peer calls only the services of the datacenter that has the peering";
+                return Err(invalid("from", call.query.text("from"), reason));
+            }
+            ("", name) => {
+                let parsed = Datacenter::parse(name).map_err(|fault| invalid("to-dc", name, &fault.to_string()))?;
+                Some(Origin::Datacenter(parsed))
+            }
+            (name, "") => Some(Origin::Peer(name.to_owned())),
+            (_, name) => return Err(invalid("to-dc", name, "expected none for a service of a peer")),
+        };
+        Ok(Self { from, peer: peer.to_owned(), to, place, request: request(call)? })
+    }
+
+    fn question<'a>(&'a self, call: &'a Call) -> Question<'a> {
+        let (port, request, place) = (call.query.get("port"), self.request.as_ref(), self.place.as_ref());
+        Question { peer: &self.peer, port, request, place, ..Question::new(&self.from, &self.to) }
+    }
+}
+
+/// The peer and the name of a service. That of a peer is `PEER/SERVICE`, as in the header `x-weft-rule`.
+fn with_peer<'a>(call: &'a Call, view: &StateView<'_>, parameter: &str) -> Result<(&'a str, ServiceName), ApiError> {
+    let text = call.query.text(parameter);
+    match text.split_once('/').filter(|(_, name)| !name.is_empty() && !name.contains(['/', '*'])) {
+        Some((peer, name)) if view.peering(peer).is_some() => Ok((peer, name.into())),
+        Some(("default", _)) | None => Ok(("", named(call, parameter)?)),
+        Some((peer, _)) => Err(invalid(parameter, text, &format!("this datacenter has no peering {peer:?}"))),
     }
 }
 
 /// The service in a required query parameter.
-fn named(call: &Call, parameter: &str) -> Result<ServiceName, ApiError> {
+pub(super) fn named(call: &Call, parameter: &str) -> Result<ServiceName, ApiError> {
     let name = required(call, parameter).and_then(|text| service(parameter, text));
     let name = name.map_err(|error| ApiError::bad_request(error.text))?;
     if name == WILDCARD {
@@ -110,7 +218,7 @@ fn named(call: &Call, parameter: &str) -> Result<ServiceName, ApiError> {
 }
 
 /// The request that `method`, `path`, `header` and `claim` describe; `None` without these parameters.
-fn request(call: &Call) -> Result<Option<Request>, ApiError> {
+pub(super) fn request(call: &Call) -> Result<Option<Request>, ApiError> {
     let (method, path) = (call.query.text("method"), call.query.text("path"));
     let headers = call.query.all("header").map(header).collect::<Result<Vec<_>, _>>()?;
     let tokens = tokens(call)?;
@@ -185,26 +293,43 @@ fn is_normalized(path: &str) -> bool {
         && !escaped.any(is_decoded)
 }
 
-/// Converts an explanation to JSON, without the names of services that the token may not read.
-struct Reader<'a>(AclFilter<'a>);
+/// Converts an explanation to JSON, without the names of services that the token may not read. The second filter is for
+/// the services of peers.
+struct Reader<'a>(AclFilter<'a>, AclFilter<'a>);
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
+    fn new(call: &'a Call, state: &State) -> Result<Self, ApiError> {
+        Ok(Self(call.acl_filter(state)?, call.acl_filter(state)?.for_imported(true)))
+    }
+
+    fn may_read_imported(&self) -> bool {
+        self.1.shows(&Permission::Any(NamedResource::Service, AccessLevel::Read))
+    }
+
+    fn may_read_target(&self, target: &Target) -> bool {
+        if target.peer.is_empty() { self.may_read(&target.service) } else { self.may_read_imported() }
+    }
+
     fn may_read(&self, service: &ServiceName) -> bool {
         self.0.shows(&access::service(service.as_str(), AccessLevel::Read))
     }
 
-    fn explanation(&self, explanation: Explanation, question: Question<'_>) -> ExplanationRow {
+    fn explanation(&self, explanation: Explanation, question: Question<'_>, told: &Told) -> ExplanationRow {
+        // Routes that lead to a peer include those that the peer has exported.
+        let hides_imports = explanation.legs().any(|leg| !leg.call.target.peer.is_empty()) && !self.may_read_imported();
         let Explanation { decision, obstacle, rules, upstream, routes } = explanation;
         let Question { from, peer, to, .. } = question;
-        let obstacle = obstacle.map(|Obstacle { service, text, is_certain }| match self.may_read(&service) {
-            true => (is_certain, text),
-            false => (is_certain, "the reason is a setting of a service that the token may not read".to_owned()),
+        let obstacle = obstacle.map(|Obstacle { service, text, is_certain }| {
+            match service.map_or_else(|| self.may_read_imported(), |service| self.may_read(&service)) {
+                true => (is_certain, text),
+                false => (is_certain, "the reason is a setting of a service that the token may not read".to_owned()),
+            }
         });
         let text_if = |wanted| obstacle.clone().filter(|(is_certain, _)| *is_certain == wanted).map(|(_, text)| text);
-        let upstream = UpstreamRow { sidecars: upstream.sidecars, configured: upstream.configured };
+        let upstream = UpstreamRow { sidecars: upstream.sidecars, configured: upstream.configured, datacenter: None };
         let (routes, fault) = match routes {
-            _ if !self.may_read(to) || !peer.is_empty() => (None, String::new()),
-            Ok(routes) => (Some(routes.into_iter().map(|route| self.route(route)).collect()), String::new()),
+            _ if !self.may_read(to) || hides_imports => (None, String::new()),
+            Ok(routes) => (Some(routes.into_iter().map(|route| self.route(route, told)).collect()), String::new()),
             Err(fault) => (None, self.fault(fault)),
         };
         ExplanationRow {
@@ -233,13 +358,13 @@ impl Reader<'_> {
         }
     }
 
-    fn route(&self, route: Route) -> RouteRow {
+    fn route(&self, route: Route, told: &Told) -> RouteRow {
         let Route { position, name, conditions, share, action } = route;
         let percent = f64::from(share) / 10_000.0;
         let mut row = RouteRow { position, name, conditions, percent, ..RouteRow::default() };
         match action {
             Ok(Action::Forward { legs, timeouts, retries }) => {
-                row.legs = legs.into_iter().map(|leg| self.leg(leg)).collect();
+                row.legs = legs.into_iter().map(|leg| self.leg(leg, told)).collect();
                 row.timeouts = timeouts.into();
                 row.retries = retries.map(Into::into);
             }
@@ -249,27 +374,43 @@ impl Reader<'_> {
         row
     }
 
-    fn leg(&self, leg: Leg) -> LegRow {
-        let targets = leg.targets.into_iter().map(|(target, count)| {
-            if !self.may_read(&target.service) {
-                return TargetRow::default();
-            }
-            let reach = leg.remote.get(&target);
-            TargetRow {
-                datacenter: Some(target.datacenter).filter(|name| reach.is_some() && !name.is_empty()),
-                mesh_gateway_mode: reach.map(|reach| reach.mode.as_str().into()),
-                no_mesh_gateway_in: reach.and_then(|reach| reach.lacks_gateway.clone()),
-                service: Some(target.service),
-                service_subset: target.subset,
-                healthy: Some(count.healthy),
-                instances: Some(count.all),
-            }
-        });
+    fn leg(&self, leg: Leg, told: &Told) -> LegRow {
+        let receiver = &leg.call.target;
+        let is_shown = self.may_read_target(receiver);
+        let told = told
+            .iter()
+            .find(|(known, _)| *known == leg.call && is_shown && self.0.allows(&intentions(&receiver.service)));
         LegRow {
             percent: f64::from(leg.share) / 100.0,
-            targets: targets.collect(),
-            path: leg.path,
+            targets: leg
+                .targets
+                .iter()
+                .map(|(target, count)| self.target(target, *count, leg.remote.get(target)))
+                .collect(),
+            taken: leg.targets.iter().position(|(target, _)| target == receiver).filter(|_| leg.targets.len() > 1),
+            terminated: leg.terminated.filter(|_| is_shown),
+            outage: leg.outage.filter(|_| is_shown),
+            in_force: told.and_then(|(_, row)| Some(row.as_ref().ok()?.in_force.clone())),
+            path: leg.call.request.map(|request| request.path),
             decision: leg.decision.map(|decision| self.decision(decision)),
+        }
+    }
+
+    fn target(&self, target: &Target, count: InstanceCount, reach: Option<&Reach>) -> TargetRow {
+        if !self.may_read_target(target) {
+            return TargetRow::default();
+        }
+        let at_peer = (!target.peer.is_empty()).then(|| peers::routed_target(target));
+        TargetRow {
+            service: Some(target.service.clone()),
+            service_subset: at_peer.as_ref().map_or(&target.subset, |routed| &routed.subset).clone(),
+            healthy: Some(count.healthy),
+            instances: Some(count.all),
+            datacenter: (reach.is_some() && at_peer.is_none()).then(|| target.datacenter.clone()),
+            peer: at_peer.is_some().then(|| target.peer.clone()),
+            routed_to: at_peer.map(|routed| routed.service).filter(|service| *service != target.service),
+            mesh_gateway_mode: reach.map(|reach| reach.mode.as_str().into()),
+            no_mesh_gateway_in: reach.and_then(|reach| reach.lacks_gateway.clone()),
         }
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use weft_calls::{AllServers, ServersAsked};
 use weft_mesh::ProxyId;
 use weft_mesh::plan::{self, ListenerForm, PlannedUpstream};
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
@@ -74,7 +75,7 @@ fn registered(call: &Call, view: &StateView<'_>) -> Result<Vec<ProxyRow>, ApiErr
             node: node.clone(),
             id: proxy.id.clone(),
             service: service.clone(),
-            kind: proxy.kind.as_str(),
+            kind: proxy.kind.as_str().into(),
             health: worst(&view.instance(node, &proxy.id)?.checks).into(),
             state: SyncState::Away.into(),
             shows_refusal: reads_all || acl_filter.allows(&access::service(service, AccessLevel::Write)),
@@ -127,14 +128,19 @@ pub(crate) async fn resources(call: Call) -> Outcome {
     let (proxy, full) = (ProxyId { node: node.into(), id: id.into() }, call.query.has("full"));
     let upstreams = upstreams(&call, &proxy, full)?;
     let query = ResourcesQuery { node: node.to_owned(), id: id.to_owned(), bodies: full };
-    let (streams, servers) = call.host.server()?.all.ask(PROXY_RESOURCES, &query, RESOURCES_WAIT).await.split();
-    let newest = streams.into_iter().flatten().max_by_key(|(opened_ms, _)| *opened_ms);
-    let (connected, (_, resources)) = (newest.is_some(), newest.unwrap_or_default());
-    Ok(Answer::json(ProxyResources { servers, connected, upstreams, resources }))
+    let (resources, servers) = sent(&call.host.server()?.all, query).await;
+    let (connected, resources) = (resources.is_some(), resources.unwrap_or_default());
+    Ok(Answer::json(ProxyResources { servers, connected, resources, ..upstreams }))
+}
+
+/// The resources of a proxy's newest stream; `None` if no server has one.
+pub(super) async fn sent(all: &AllServers, query: ResourcesQuery) -> (Option<Vec<Value>>, ServersAsked) {
+    let (streams, servers) = all.ask(PROXY_RESOURCES, &query, RESOURCES_WAIT).await.split();
+    (streams.into_iter().flatten().max_by_key(|(opened_ms, _)| *opened_ms).map(|(_, resources)| resources), servers)
 }
 
 /// Checks the token's permissions for the resources of a proxy, and returns the proxy's upstreams.
-fn upstreams(call: &Call, proxy: &ProxyId, full: bool) -> Result<Vec<UpstreamRow>, ApiError> {
+fn upstreams(call: &Call, proxy: &ProxyId, full: bool) -> Result<ProxyResources<Value>, ApiError> {
     let state = call.host.store.current();
     let (view, acl_filter) = (StateView::new(&state), call.acl_filter(&state)?);
     let missing =
@@ -149,13 +155,16 @@ fn upstreams(call: &Call, proxy: &ProxyId, full: bool) -> Result<Vec<UpstreamRow
     }
     let plan = plan::plan(&call.host.mesh, &view, proxy, ListenerForm::default()).ok_or_else(missing)?;
     let trust = call.host.mesh.trust(&view);
-    let upstreams = plan.upstreams(trust.value.as_ref().map_or("", |trust| &trust.domain)).into_iter();
-    let row = |PlannedUpstream { name, listener, routes, cluster, ips }| UpstreamRow {
+    let domain = trust.value.as_ref().map_or("", |trust| &trust.domain);
+    let upstreams = plan.upstreams(domain).into_iter().chain(plan.gateway_upstreams(&call.host.mesh, &view, domain));
+    let row = |PlannedUpstream { name, listener, routes, cluster, clusters, ips }| UpstreamRow {
         id: name,
         listener,
         routes,
         cluster,
+        clusters,
         ips,
     };
-    Ok(upstreams.map(row).collect())
+    let omitted_upstreams = plan.omitted.into_iter().map(|(id, notice)| (id, notice.reason)).collect();
+    Ok(ProxyResources { upstreams: upstreams.map(row).collect(), omitted_upstreams, ..ProxyResources::default() })
 }

@@ -1,8 +1,10 @@
 //! The JSON of `/v1/weft/refusals` and `/v1/weft/tap`.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use weft_model::{NodeName, ServiceName};
+use weft_model::{Datacenter, NodeName, ServiceName};
 
 use crate::host::{ServersAsked, TapStatus};
 
@@ -15,6 +17,12 @@ pub struct RefusalsAnswer {
     pub pairs: Vec<RefusalCountRow>,
     #[serde(skip_deserializing)]
     pub(crate) recent: Vec<Value>,
+    /// What the proxies of other datacenters have refused to the services that call them from this one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub outgoing: Vec<RefusalCountRow>,
+    /// The called datacenters that have not told their refusals, with the reason.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub not_known: BTreeMap<Datacenter, String>,
 }
 
 /// How often a caller was refused by a rule.
@@ -28,6 +36,9 @@ pub struct RefusalCountRow {
     pub revision: Option<u64>,
     pub count: u64,
     pub last: String,
+    /// The datacenter of `to`, if it is another one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub datacenter: Option<Datacenter>,
 }
 
 /// A line of a tap.

@@ -28,6 +28,9 @@ pub struct Overview {
     pub successor: Option<Datacenter>,
     /// For a secondary: the latest time at which its copy is known to have had all rows of the primary.
     pub in_step_at: Option<String>,
+    /// The time since then, by the clock of the same server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) lag_ms: Option<u64>,
     /// What an independent datacenter would lose as a secondary.
     pub own_data: Option<OwnData>,
     pub set_aside: usize,
@@ -103,12 +106,14 @@ impl Overview {
                 if other.primary.is_empty() || place.primary.is_empty() { &other.primary } else { &place.primary };
             Other::new(other, primary, links.get(&other.name).cloned().unwrap_or_default())
         };
+        let in_step_at = links.get(&place.primary).and_then(|link| link.in_step_at);
         Self {
             role: role(&datacenter, &place.primary),
             datacenter,
             configured_primary: host.agent.primary_datacenter.clone(),
             epoch: place.epoch,
-            in_step_at: links.get(&place.primary).and_then(|link| link.in_step_at).map(rfc3339),
+            in_step_at: in_step_at.map(rfc3339),
+            lag_ms: in_step_at.and_then(|at| weft_clock::now().since(at).as_millis().try_into().ok()),
             own_data,
             set_aside: view.set_aside().len(),
             problems: datacenters.problems(),

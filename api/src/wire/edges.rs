@@ -1,5 +1,7 @@
 //! The JSON of `/v1/weft/edges`.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use weft_model::{Datacenter, ServiceName};
 
@@ -22,6 +24,25 @@ pub struct EdgesAnswer {
     pub unused: Option<Vec<UnusedRow>>,
     /// Why `unused` is empty although intentions may be unused.
     pub unused_not_known: Option<String>,
+    /// The edges from callers in other datacenters.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub incoming: Vec<EdgeRow>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub remote_services: Vec<RemoteRow>,
+    /// The datacenters whose calls to this one are missing, at least in part, with the reason.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub not_known: BTreeMap<Datacenter, String>,
+}
+
+/// The calls of this datacenter to a service of another one or of a peer.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RemoteRow {
+    pub name: ServiceName,
+    pub datacenter: Datacenter,
+    pub peer: String,
+    #[serde(flatten)]
+    pub calls: FiguresRow,
 }
 
 /// Figures with the verdicts on them.
@@ -62,6 +83,12 @@ pub struct EdgeRow {
     pub last_heard: String,
     pub allowed: Option<bool>,
     pub allowed_by: Option<String>,
+    /// The datacenter of the caller, if it is another one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from_datacenter: Option<Datacenter>,
+    /// Whether the caller is a mesh gateway, which forwards the connections of others.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub forwarded: bool,
 }
 
 /// The calls of all callers to a service.
@@ -74,6 +101,9 @@ pub struct CalledRow {
     pub trend: Vec<Option<f64>>,
     pub reporting: usize,
     pub reporting_since: Option<String>,
+    /// Whether peers can call the service. They do not report their requests.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub exported: bool,
 }
 
 /// An intention that allows calls, and has had none in the window.

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weft_mesh::authz::{ListedRule, RuleId};
+use weft_mesh::endpoints::InstanceCount;
+use weft_mesh::explain::Outage;
 use weft_mesh::routing::{Retries, Timeouts};
 use weft_model::intention::Action;
 use weft_model::{Datacenter, GoDuration, ServiceName};
@@ -53,7 +55,7 @@ pub struct Routed {
 }
 
 /// How many proxies of a service enforce its current intentions.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct InForce {
     pub service: ServiceName,
@@ -63,13 +65,15 @@ pub struct InForce {
 }
 
 /// A rule that allows or denies calls.
-#[derive(PartialEq, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RuleRow {
     pub action: OpenEnum<Action>,
     pub by: By,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source: Option<ServiceName>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source_peer: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub destination: Option<ServiceName>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -105,6 +109,7 @@ impl From<ListedRule> for RuleRow {
                 action: action.into(),
                 by: By::Intention,
                 source: Some(source),
+                source_peer: None,
                 destination: Some(destination),
                 permission,
                 text,
@@ -120,6 +125,9 @@ impl From<ListedRule> for RuleRow {
 pub struct UpstreamRow {
     pub sidecars: usize,
     pub configured: usize,
+    /// In a federation: the datacenter in which they are counted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub datacenter: Option<Datacenter>,
 }
 
 /// A route of the called service. The settings have the names of those in the `service-router`.
@@ -207,6 +215,27 @@ pub struct LegRow {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
     pub decision: Option<RuleRow>,
+    /// The position of the target that gets the requests, if there are several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub taken: Option<usize>,
+    /// The instances behind that target, if its endpoints are terminating gateways.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub terminated: Option<InstanceCount>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outage: Option<Outage>,
+    /// The proxies of that target, if they are in another datacenter or terminating gateways.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub in_force: Option<InForce>,
+}
+
+impl LegRow {
+    /// The target that gets the requests, and its position. A server of 0.1.0 does not name it.
+    #[must_use]
+    pub fn receiver(&self) -> Option<(usize, &TargetRow)> {
+        let is_called = |target: &TargetRow| target.healthy != Some(0) && target.no_mesh_gateway_in.is_none();
+        let taken = self.taken.or_else(|| self.targets.iter().position(is_called)).unwrap_or(0);
+        Some((taken, self.targets.get(taken)?))
+    }
 }
 
 /// The instances of a service or of one of its subsets. Without fields if the token may not read the service.
@@ -221,6 +250,12 @@ pub struct TargetRow {
     pub healthy: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub instances: Option<usize>,
+    /// The peer of the target. `healthy` and `instances` then count its mesh gateways.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub peer: Option<String>,
+    /// The other service to which the routes of the peer lead.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub routed_to: Option<ServiceName>,
     /// The datacenter of the target, if it is another one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub datacenter: Option<Datacenter>,

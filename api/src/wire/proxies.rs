@@ -1,6 +1,7 @@
 //! The JSON of `/v1/weft/proxies`: the state of each proxy, and the xDS resources of one.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
@@ -32,8 +33,7 @@ pub struct ProxyRow {
     #[serde(rename = "ID")]
     pub id: ServiceId,
     pub service: ServiceName,
-    #[serde(skip_deserializing)]
-    pub(crate) kind: &'static str,
+    pub kind: Cow<'static, str>,
     #[serde(skip_deserializing)]
     pub(crate) health: OpenEnum<CheckStatus>,
     pub server: Option<String>,
@@ -68,6 +68,9 @@ pub struct ProxyResources<R = ResourceRow> {
     /// Whether a server has a stream of the proxy. Without one, the resources are not known.
     pub connected: bool,
     pub upstreams: Vec<UpstreamRow>,
+    /// The registered upstreams that have no listener, by ID, with the reason.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub omitted_upstreams: BTreeMap<String, String>,
     pub resources: Vec<R>,
 }
 
@@ -79,6 +82,9 @@ pub struct UpstreamRow {
     pub listener: String,
     pub routes: Option<String>,
     pub cluster: Option<String>,
+    /// The clusters of the upstream, if it shares its routes with other upstreams of a gateway.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub clusters: Vec<String>,
     #[serde(rename = "IPs")]
     pub ips: Vec<IpAddr>,
 }

@@ -5,6 +5,7 @@ import { startAgent, stopAll } from './support/processes.js';
 import { startShop } from './support/shop.js';
 import { access } from './access.js';
 import { editors } from './editors.js';
+import { federation } from './federation.js';
 import { functions } from './functions.js';
 import { history } from './history.js';
 import { large } from './large.js';
@@ -24,6 +25,7 @@ describe('the web UI', () => {
   // The live tests mostly wait, so the others run meanwhile.
   describe('real agents', { concurrency: true }, () => {
     describe('live', { concurrency: 1 }, live);
+    describe('federation', federation);
     describe('at rest', { concurrency: 1 }, () => {
       describe('states', () => states(plain));
       describe('editors', () => editors(plain));

@@ -2,14 +2,16 @@
 import { execFileSync } from 'node:child_process';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
+import { startMesh } from './federation.js';
 import { WIDE, browser, press, shows, visit, withTab } from './support/browser.js';
 import { stopAll } from './support/processes.js';
 import { PAGES, startShop } from './support/shop.js';
 
 const { agent } = await startShop({ pace: 1 });
+const { dc1 } = await startMesh(agent.token);
 await sleep(320_000);
 
-await withTab(agent, async (tab) => {
+async function shootAll(tab) {
   const shoot = async (name) => {
     const path = fileURLToPath(new URL(`../../../docs/book/pictures/${name}.png`, import.meta.url));
     const bottom = await tab.evaluate(() =>
@@ -24,7 +26,7 @@ await withTab(agent, async (tab) => {
     });
     execFileSync('pngquant', ['--force', '--strip', '--nofs', '--output', path, '128', path]);
   };
-  for (const [name, address, text] of PAGES) {
+  for (const [name, address, text] of PAGES.filter(([name]) => name !== 'datacenters')) {
     await visit(tab, address);
     await shows(tab, text, /Live\s+as of/);
     await tab.emulateMedia({ colorScheme: name === 'topology' ? 'dark' : 'light' });
@@ -35,6 +37,10 @@ await withTab(agent, async (tab) => {
   await press(tab, 'Review the change');
   await shows(tab, 'Afterwards');
   await shoot('change');
-});
+  await tab.goto(`${dc1.origin}/ui/dc1/datacenters`);
+  await shows(tab, 'mutual');
+  await shoot('federation');
+}
+await withTab(agent, shootAll, { agents: [agent, dc1] });
 stopAll();
 await browser.close();

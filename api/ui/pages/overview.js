@@ -3,7 +3,7 @@
 import * as endpoints from '../endpoints.js';
 import { count, number } from '../format.js';
 import { html, nothing } from '../lit.js';
-import { HEALTHS, callState, isTroubled, isUsed } from '../mesh.js';
+import { HEALTHS, callState, isTroubled, isUsed, refusedPairs } from '../mesh.js';
 import { signals } from '../parts/charts.js';
 import { section } from '../parts/controls.js';
 import { weft } from '../parts/equivalents.js';
@@ -34,9 +34,10 @@ const GRAPH_SERVICES_MAX = 20;
 /** @returns {import('../parts/frame.js').Page} */
 export function overview() {
   const { topology, edges, refusals, mesh } = readMesh();
-  const refused = ({ Pairs }) =>
-    Pairs.length
-      ? refusalTable(Pairs.toSorted((a, b) => b.Count - a.Count).slice(0, ROWS_MAX))
+  const pairs = refusedPairs(refusals.value);
+  const refused = () =>
+    pairs.length
+      ? refusalTable(pairs.toSorted((a, b) => b.Count - a.Count).slice(0, ROWS_MAX))
       : html`<p class="muted">No call ${refusals.filtered ? 'of a service that the token may read ' : ''}was refused.</p>`;
   if (topology.filtered && !topology.value?.Services.length) return { title: 'Overview', body: noServices(topology) };
   return {
@@ -62,7 +63,7 @@ export function overview() {
           : nothing
       }
       ${calls(mesh)}
-      ${section('Refused calls', shown(refusals, refused), firstOf(refusals.value?.Pairs ?? [], windowText()))}
+      ${section('Refused calls', shown(refusals, refused), firstOf(pairs, windowText()))}
       ${topology.value ? findings() : nothing}`,
   };
 }

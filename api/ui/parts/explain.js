@@ -63,8 +63,9 @@ function answer(from, to, { Decision, Fails, Unknown, Rules, Upstream, Routes, F
     : Fails
       ? mark('deny', `Fails: ${Fails}`)
       : mark('depends', Unknown ? `Not known: ${Unknown}` : 'Depends on the request, its route or a cluster peer');
-  const enforcing = (proxies) =>
-    html`<p>${proxies.Total ? inForce(proxies, ` of ${to}`) : `${to} has no proxy that could enforce the rule.`}</p>`;
+  const legs = Routes?.flatMap((route) => route.Legs ?? []) ?? [];
+  const outages = new Map(legs.filter((leg) => leg.Outage).map(({ Outage }) => [Outage.Reason, Outage.Advice]));
+  const outage = ([reason, advice]) => note('failing', html`<p>${reason === Fails ? '' : `${reason}. `}${advice}</p>`);
   const rules = () =>
     table(
       'Rules',
@@ -77,8 +78,9 @@ function answer(from, to, { Decision, Fails, Unknown, Rules, Upstream, Routes, F
     );
   return html`
     <p class="verdict" role="status">${verdict}</p>
+    ${[...outages].map(outage)}
     ${Revision ? written(Revision) : nothing}
-    ${param('as-of') ? asOfNotice() : shownProxies(endpoints.proxies({ service: to }), enforcing)}
+    ${param('as-of') ? asOfNotice() : enforcement(to, legs)}
     ${
       Upstream && (!Upstream.Sidecars || Upstream.Configured < Upstream.Sidecars)
         ? note(
@@ -92,26 +94,54 @@ function answer(from, to, { Decision, Fails, Unknown, Rules, Upstream, Routes, F
     ${Routes ? section('Routes', routeTable(Routes, to)) : nothing}`;
 }
 
+/** How many proxies enforce the rule, for each place that gets calls. */
+function enforcement(to, legs) {
+  const ends = new Map(
+    legs.map(({ Targets, Taken = 0, InForce, Terminated }) => {
+      const { Service = to, Datacenter, Peer } = Targets[Taken];
+      const place = Peer ? ` at peer ${Peer}` : Datacenter ? ` in ${Datacenter}` : '';
+      return [Service + place, { InForce, isHere: !place && !Terminated }];
+    }),
+  );
+  return [...(ends.size ? ends : [[to, { isHere: true }]])].map(([name, { InForce, isHere }]) => {
+    const none = `${name} has no proxy that could enforce the rule.`;
+    const enforcing = (proxies) => html`<p>${proxies.Total ? inForce(proxies, ` of ${name}`) : none}</p>`;
+    if (isHere) return shownProxies(endpoints.proxies({ service: name }), enforcing);
+    if (!InForce) return html`<p>The proxies of ${name} are not known.</p>`;
+    return html`<p>${InForce.Total ? `In force on ${InForce.Enforcing} of ${InForce.Total} proxies of ${name}.` : none}</p>`;
+  });
+}
+
 function written(revision) {
   const { Index, Time, Note } = revision;
   return html`<p>Written in revision ${revisionLink(Index)} by ${authorOf(revision)} at ${clock(Time)}${Note ? `: ${Note}` : '.'}</p>`;
 }
 
-function ruleLink({ By, Source, Destination, Permission }) {
+function ruleLink({ By, Source, SourcePeer, Destination, Permission }) {
   if (By !== 'intention')
     return By === 'default-policy' ? 'the default policy' : 'an intention that the token may not read';
-  return html`<a href=${intentionHref(Source, Destination)}>${Source} → ${Destination}</a>${Permission == null ? '' : `, permission ${Permission}`}`;
+  const name = SourcePeer
+    ? `${SourcePeer}/${Source} → ${Destination}`
+    : html`<a href=${intentionHref(Source, Destination)}>${Source} → ${Destination}</a>`;
+  return html`${name}${Permission == null ? '' : `, permission ${Permission}`}`;
 }
 
 function routeTable(routes, to) {
-  const target = ({ Service, ServiceSubset, Datacenter, Healthy, Instances, NoMeshGatewayIn }, at) =>
-    html`${at ? ', failover to ' : ''}${
-      Service
-        ? html`${serviceLink({ name: Service, place: Datacenter, dc: Datacenter })} ${ServiceSubset ? `subset ${ServiceSubset}` : ''}
-        (${Healthy} of ${Instances} healthy${NoMeshGatewayIn ? `, no healthy mesh gateway in ${NoMeshGatewayIn}` : ''})`
-        : 'a service that the token may not read'
-    }`;
-  const leg = ({ Percent, Targets }) => html`<div>${percent(Percent / 100)} to ${Targets.map(target)}</div>`;
+  const target = ({ Service, ServiceSubset, Datacenter, Peer, Healthy, Instances, NoMeshGatewayIn }, behind) => {
+    if (!Service) return 'a service that the token may not read';
+    const counted = behind
+      ? `${behind.Healthy} of ${behind.All} healthy behind ${Healthy} of ${Instances} terminating gateways`
+      : Peer
+        ? `served by ${Healthy} of ${Instances} of its gateways`
+        : `${Healthy} of ${Instances} healthy`;
+    return html`${serviceLink({ name: Service, place: Peer ? `peer ${Peer}` : Datacenter, dc: Datacenter })}
+      ${ServiceSubset ? `subset ${ServiceSubset}` : ''}
+      (${counted}${NoMeshGatewayIn ? `, no healthy mesh gateway in ${NoMeshGatewayIn}` : ''})`;
+  };
+  const leg = ({ Percent, Targets, Taken = 0, Terminated }) =>
+    html`<div>${percent(Percent / 100)} to ${Targets.map(
+      (one, at) => html`${at ? ', failover to ' : ''}${target(one, at === Taken && Terminated)}`,
+    )}</div>`;
   const result = ({ Unmet, Status, Legs }) =>
     Unmet
       ? html`<span class="muted">skipped: needs ${Unmet}</span>`

@@ -32,6 +32,7 @@ const SECTIONS = [
   ['config', 'Config entries'],
   ['history', 'History'],
   ['proxies', 'Proxies'],
+  ['datacenters', 'Datacenters'],
   ['acls', 'Access'],
 ];
 const THEMES = { system: 'System colours', light: 'Light', dark: 'Dark' };

@@ -101,6 +101,9 @@ export function partlyAnswered(value) {
   const servers = `${Answered} of ${Answered + Unreported.length} servers answered; the proxies of ${Unreported.join(', ')} are not counted.`;
   return html`
     ${Unreported.length ? note('degraded', html`<p>${servers}</p>`) : nothing}
+    ${Object.entries(value?.NotKnown ?? {}).map(([name, reason]) =>
+      note('degraded', html`<p>Calls from ${name} are not known: ${reason}</p>`),
+    )}
     ${
       value?.Omitted
         ? note(

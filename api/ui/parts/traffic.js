@@ -101,6 +101,8 @@ export function callTable(label, calls, ends = ['from', 'to'], options = {}) {
 /** @param {import('../mesh.js').Call} call */
 function callRule(call) {
   const { from, to, decision, rule } = call;
+  if (call.edge?.Forwarded) return 'forwards the calls of others';
+  if (to.place && !to.dc) return mark('unknown', 'not known: the peer decides');
   const verdict =
     callState(call) === 'refused'
       ? mark('refused', decision === 'depends' ? 'partly refused' : 'refused')
@@ -125,14 +127,14 @@ export function remark({ from, edge, refused }) {
 /** @param {any[]} pairs of `/v1/weft/refusals` */
 export function refusalTable(pairs) {
   const why = ({ From, Peer, To, Rule }) =>
-    From && !Peer
-      ? html`<a href=${href(['intentions'], { view: 'explain', from: From, to: To })}>${ruleName(Rule)}</a>`
+    From
+      ? html`<a href=${href(['intentions'], { view: 'explain', from: Peer ? `${Peer}/${From}` : From, to: To })}>${ruleName(Rule)}</a>`
       : ruleName(Rule);
   return table(
     'Refused calls',
     [
       { name: 'Caller', cell: callerLink },
-      { name: 'Callee', cell: (pair) => serviceLink(pair.To) },
+      { name: 'Callee', cell: ({ To, Datacenter }) => serviceLink({ name: To, place: Datacenter, dc: Datacenter }) },
       { name: 'Refused by', cell: why },
       numberColumn('Tries', (pair) => pair.Count, number),
       numberColumn('Last', (pair) => pair.Last, clock),

@@ -67,8 +67,8 @@ pub(crate) fn latency(millis: Option<f64>) -> String {
 }
 
 /// Says what an answer lacks, one line for each cause.
-pub(crate) fn incomplete(EdgesAnswer { servers, omitted, .. }: &EdgesAnswer) -> String {
-    let mut lines = labels::unreported(servers);
+pub(crate) fn incomplete(EdgesAnswer { servers, omitted, not_known, .. }: &EdgesAnswer) -> String {
+    let mut lines = labels::unreported(servers) + &labels::not_known("Calls from", not_known);
     if *omitted > 0 {
         lines += &format!("Pairs of services that are left out, because a server has no room for them: {omitted}\n");
     }

@@ -1,5 +1,7 @@
 //! The texts for callers, servers and datacenters that several commands print.
 
+use std::collections::BTreeMap;
+
 use weft_api::host::ServersAsked;
 use weft_model::{Datacenter, ServiceName};
 
@@ -12,6 +14,20 @@ pub(crate) fn caller(from: Option<&ServiceName>, peer: Option<&str>) -> String {
         (Some(from), None) => from.to_string(),
         (Some(from), Some(peer)) => format!("{from} at peer {peer}"),
     }
+}
+
+/// `api`, `api in dc2`, `api at peer east`. An empty datacenter or peer is none.
+pub(crate) fn placed(name: &str, datacenter: Option<&Datacenter>, peer: Option<&str>) -> String {
+    match (datacenter.map_or("", Datacenter::as_str), peer.unwrap_or_default()) {
+        ("", "") => name.to_owned(),
+        (datacenter, "") => format!("{name} in {datacenter}"),
+        (_, peer) => format!("{name} at peer {peer}"),
+    }
+}
+
+/// A line for each datacenter that has not told its part of an answer. `what` is for example `Calls from`.
+pub(crate) fn not_known(what: &str, reasons: &BTreeMap<Datacenter, String>) -> String {
+    reasons.iter().map(|(name, reason)| printable(&format!("{what} {name} are not known: {reason}")) + "\n").collect()
 }
 
 /// The rule that has refused a call, as in the header `x-weft-rule`.

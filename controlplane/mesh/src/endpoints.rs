@@ -14,7 +14,7 @@ use weft_model::replication::{Listing, Origin};
 use weft_state::wire::health::health_value;
 use weft_state::{Instance, StateView};
 
-use crate::mesh_gateways::{GatewayMode, origin};
+use crate::mesh_gateways::{GatewayMode, described, origin};
 use crate::{Mesh, Notice, destinations, queries};
 
 /// The key in the metadata of a sidecar whose application only calls others. With the value `true`, it gets no calls.
@@ -66,7 +66,8 @@ pub(crate) enum Network {
 }
 
 /// The number of instances of a discovery chain target.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
 pub struct InstanceCount {
     /// The instances that proxies call.
     pub healthy: usize,
@@ -146,6 +147,14 @@ pub fn outside_mesh(view: &StateView<'_>, target: &Target) -> Endpoints {
     Endpoints::of(if without.is_empty() { with_sidecar } else { without }, &target.port, Network::Lan)
 }
 
+/// Counts the instances that a terminating gateway has for `target`.
+pub(crate) fn count_outside_mesh(view: &StateView<'_>, target: &Target) -> InstanceCount {
+    let destination = view.service_defaults(target.service.as_str()).and_then(|defaults| defaults.destination);
+    let Endpoints { list, names, .. } = outside_mesh(view, target);
+    let healthy = destination.map_or(list.len() + names.len(), |destination| destination.addresses.len());
+    InstanceCount { healthy, all: select(view, target, view.instances(&target.service)).len().max(healthy) }
+}
+
 type Weighted = Vec<(Instance, Option<u32>)>;
 
 /// The healthy instances of a target's service: those with a sidecar, and those without one.
@@ -181,7 +190,7 @@ pub(crate) fn endpoints(mesh: &Mesh, view: &StateView<'_>, target: &Target, mode
         return direct;
     }
     if let Some(datacenter) = lacks_gateway(mesh, view, target, mode) {
-        let about = format!("calls to {} in {}", target.service, target.datacenter);
+        let about = format!("calls to {}", described(target));
         let reason = format!(
             "the mesh gateway mode is {}, but datacenter {datacenter} has no healthy mesh gateway",
             mode.as_str()

@@ -6,9 +6,11 @@
 //! ```
 //!
 //! The sidecar of the target decides about the request that it receives. A route can change the path and the headers
-//! before, or lead to another service, which has its own intentions.
+//! before, or lead to another service, which has its own intentions. Another datacenter tells its part as an [`Arrival`].
 
+mod arrival;
 mod obstacles;
+mod outage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -19,6 +21,7 @@ use weft_model::catalog::{DestinationType, Service, ServiceKind, Upstream};
 use weft_model::config_entry::{EnvoyExtension, ExtensionSettings, Protocol};
 use weft_model::discovery_chain::Target;
 use weft_model::intention::{self, Intention};
+use weft_model::replication::Origin;
 use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
@@ -32,7 +35,9 @@ use crate::ports::{Basis, Ports};
 use crate::request::Request;
 use crate::routing::{self, Forward, MILLION, Retries, Timeouts};
 use crate::{Mesh, effective, peers};
+pub use arrival::{Arrival, RoutedCall, arrival};
 use obstacles::Filters;
+pub use outage::Outage;
 
 /// The time limit of HTTP requests, in milliseconds, if neither route nor resolver sets one.
 const REQUEST_TIMEOUT_MS: u64 = 15_000;
@@ -48,13 +53,25 @@ pub struct Question<'a> {
     pub port: Option<&'a str>,
     /// `None`: all calls.
     pub request: Option<&'a Request>,
+    /// The datacenter or the peer that the caller names; `None`: that of its upstream.
+    pub place: Option<&'a Origin>,
+    /// What the datacenters of the targets have said, or why they have not. For other calls, this state decides.
+    pub arrivals: &'a [(RoutedCall, Result<Arrival, String>)],
+}
+
+impl<'a> Question<'a> {
+    /// All calls from a service of this datacenter.
+    #[must_use]
+    pub const fn new(from: &'a ServiceName, to: &'a ServiceName) -> Self {
+        Self { from, peer: "", to, port: None, request: None, place: None, arrivals: &[] }
+    }
 }
 
 /// The reason why a call fails or may fail, although no intention of this mesh is known to refuse it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Obstacle {
-    /// The service whose settings the text tells about.
-    pub service: ServiceName,
+    /// The service whose settings the text tells about; `None`: one of a peer.
+    pub service: Option<ServiceName>,
     pub text: String,
     /// `false`: the result is not known.
     pub is_certain: bool,
@@ -82,7 +99,7 @@ pub struct Decision {
     pub rule: ListedRule,
 }
 
-/// The sidecars of the caller.
+/// The sidecars of the caller, or its instances if it is a gateway.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct UpstreamCount {
     pub sidecars: usize,
@@ -126,8 +143,11 @@ pub struct Leg {
     pub targets: Vec<(Target, InstanceCount)>,
     /// How the caller reaches those of the targets that are in other datacenters or at peers.
     pub remote: BTreeMap<Target, Reach>,
-    /// The path that the target receives; `None` without a request.
-    pub path: Option<String>,
+    /// The call at the target that gets it.
+    pub call: RoutedCall,
+    /// The instances behind that target, if its endpoints are terminating gateways.
+    pub terminated: Option<InstanceCount>,
+    pub outage: Option<Outage>,
     /// The decision of the service that gets the requests. `None` if it depends on the request, or on the intentions of
     /// a cluster peer.
     pub decision: Option<Decision>,
@@ -140,6 +160,7 @@ pub struct Reach {
     pub mode: GatewayMode,
     /// The datacenter on the way that has no healthy mesh gateway, so that the target gets no requests.
     pub lacks_gateway: Option<Datacenter>,
+    outage: Option<Outage>,
 }
 
 /// The settings with which the sidecars of the caller call the service.
@@ -158,13 +179,14 @@ struct Call {
 /// Explains calls from one service to another: one HTTP request, or all calls without a request.
 #[must_use]
 pub fn answer(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> Explanation {
-    if !question.peer.is_empty() {
-        return of_peer(mesh, view, question);
-    }
-    let Question { from, to, request, .. } = question;
-    let (upstream, call) = upstream(mesh, view, question);
-    let guard = Guard::at_port(mesh, view, to, &call.port);
-    let tables = tables(view, question, &call);
+    let Question { from, peer, to, request, .. } = question;
+    let (upstream, call) = match peer {
+        "" => upstream(mesh, view, question),
+        _ => (UpstreamCount::default(), call_of_peer(mesh, view, question)),
+    };
+    let guard = Guard::at_port(mesh, view, to, &call.port).for_peer(view, peer);
+    let tables =
+        if peer.is_empty() { tables(mesh, view, question, &call) } else { tables_of_peer(view, question, &call) };
     let explainers = tables.iter().flatten().map(|table| Explainer::new(mesh, view, question, table, &call));
     let (routes, obstacles): (Vec<_>, Vec<_>) = explainers.map(|explainer| explainer.routes()).unzip();
     let no_route =
@@ -185,45 +207,58 @@ pub fn answer(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> Expl
         other.is_none_or(|other| is_refused(&other)).then(|| Obstacle::possible(to, text))
     };
     let obstacle = match &decision {
+        _ if !peer.is_empty() && !view.consumers_of(to).iter().any(|consumer| consumer == peer) => {
+            Some(Obstacle::certain(to, format!("{to} is not exported to the peer {peer}")))
+        }
         Some(decision) if is_refused(decision) => None,
         Some(_) if request.is_none() => obstacle.or_else(|| call.other_ports.iter().find_map(on_other_port)),
         Some(_) | None => obstacle,
     };
+    // The intentions of a name that only stands for services elsewhere decide nothing.
+    let stands_for_other = |Leg { call: RoutedCall { target, .. }, remote, .. }: &Leg| {
+        !target.peer.is_empty() || (target.service != *to && remote.contains_key(target))
+    };
+    let ends: BTreeSet<_> = routes.iter().flat_map(|all| legs(all)).map(stands_for_other).collect();
+    let has_rules = call.at_peer.is_none() && ends != BTreeSet::from([true]);
     Explanation {
         decision: decision.filter(|_| obstacle.is_none()),
         obstacle,
-        rules: if request.is_none() && call.at_peer.is_none() { guard.rules(from) } else { Vec::new() },
+        rules: if request.is_none() && has_rules { guard.rules(from) } else { Vec::new() },
         upstream,
         routes,
     }
 }
 
-/// A caller at a peer has the routes of its own cluster, so only the decision of the exported service is known.
-fn of_peer(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> Explanation {
-    let Question { from, peer, to, request, .. } = question;
+/// A caller at a peer uses the protocol that this cluster has exported.
+fn call_of_peer(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> Call {
     let port = question.port.unwrap_or_default();
-    let mut guard = Guard::at_port(mesh, view, to, port);
-    let all: Vec<_> = view.intentions_to(to).into_iter().filter(Intention::is_enforced).collect();
-    guard.intentions = authz::intentions_of_peer(&all, peer);
-    let filters = Filters::of(mesh, view, to, port, guard.terms);
-    let received = request.map(|request| filters.normalized(request.clone()));
-    let decision = guard.decision(from, received.as_ref());
-    let is_refused = decision.as_ref().is_some_and(|one| one.rule.verdict.action == intention::Action::Deny);
-    let obstacle = match view.consumers_of(to).iter().any(|consumer| consumer == peer) {
-        true => filters.obstacle(received.as_ref()).filter(|_| !is_refused),
-        false => Some(Obstacle::certain(to, format!("{to} is not exported to the peer {peer}"))),
-    };
-    Explanation {
-        decision: decision.filter(|_| obstacle.is_none()),
-        obstacle,
-        rules: if request.is_none() { guard.rules(from) } else { Vec::new() },
-        upstream: UpstreamCount::default(),
-        routes: Err(format!("the peer {peer} routes the calls of {from}")),
+    let exported = effective::unregistered_upstream(view, &Service::default(), question.to, port);
+    Call {
+        protocol: protocol_in(&exported.config),
+        datacenter: mesh.scope().datacenter.clone(),
+        gateway: None,
+        port: port.to_owned(),
+        other_ports: BTreeSet::new(),
+        at_peer: None,
     }
 }
 
+/// The routes that this cluster exports to the peer. The peer's own routes, which apply before, are not known.
+fn tables_of_peer(view: &StateView<'_>, question: Question<'_>, call: &Call) -> Result<Vec<Rc<Table>>, String> {
+    let (Question { peer, to, .. }, local, is_http) = (question, &call.datacenter, call.protocol.is_http());
+    let routing = match peers::exported_routing(view, local, peer, to, is_http) {
+        Some(routing) => routing,
+        None => {
+            let upstream =
+                Upstream { destination_name: to.clone(), destination_peer: peer.to_owned(), ..Upstream::default() };
+            peers::chain(view, local, &upstream).requests?.with_targets(|_| peers::exported_target(view, local, to, ""))
+        }
+    };
+    Ok(vec![Rc::new(Table { is_http, routing: Arc::new(routing.at_port(&call.port)), listener: None })])
+}
+
 /// The route tables that can take the call. The host of a request chooses one on each port of a gateway.
-fn tables(view: &StateView<'_>, question: Question<'_>, call: &Call) -> Result<Vec<Rc<Table>>, String> {
+fn tables(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>, call: &Call) -> Result<Vec<Rc<Table>>, String> {
     let Question { from, to, request, .. } = question;
     // Clients choose the name, so [`Mesh::chain`] would cache chains of services that do not exist.
     let router = Router::in_datacenter(view, call.datacenter.clone());
@@ -239,29 +274,53 @@ fn tables(view: &StateView<'_>, question: Question<'_>, call: &Call) -> Result<V
         None => Arc::clone(&router.of_upstream(to, is_http)?.routing),
     };
     let routing = if call.port.is_empty() { routing } else { Arc::new(routing.at_port(&call.port)) };
+    let routing = peers::with_imported_routes(mesh, view, routing, is_http, &mut Vec::new());
     Ok(vec![Rc::new(Table { is_http, routing, listener: None })])
 }
 
 /// Counts the sidecars of the caller. Also returns the settings with which they call the service `to`. A sidecar's
 /// upstream in another datacenter or at a peer counts if the sidecar does not call the service in its own.
 fn upstream(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> (UpstreamCount, Call) {
-    let Question { from, to, port, request, .. } = question;
+    let Question { from, to, port, request, place, .. } = question;
     let local = &mesh.scope().datacenter;
+    let place_of = |upstream: &Upstream| match (upstream.destination_peer.as_str(), upstream.datacenter.is_empty()) {
+        ("", true) => Origin::Datacenter(local.clone()),
+        ("", false) => Origin::Datacenter(upstream.datacenter.clone()),
+        (peer, _) => Origin::Peer(peer.to_owned()),
+    };
     let is_wanted = |upstream: &&Upstream| {
         upstream.destination_type == DestinationType::Service
             && upstream.destination_name == *to
+            && place.is_none_or(|place| *place == place_of(upstream))
             && port.is_none_or(|port| upstream.destination_port.eq_ignore_ascii_case(port))
     };
-    let is_local = |upstream: &Upstream| {
-        upstream.destination_peer.is_empty() && (upstream.datacenter.is_empty() || upstream.datacenter == *local)
-    };
+    let is_local = |upstream: &Upstream| place_of(upstream) == Origin::Datacenter(local.clone());
     let rank = |upstream: &&Upstream| {
         let lacks_requests = request.is_some() && !protocol_in(&upstream.config).is_http();
         let is_at_peer = !upstream.destination_peer.is_empty();
         (is_at_peer, !is_local(upstream), lacks_requests, !upstream.destination_port.is_empty())
     };
-    let unregistered = |caller: &Service| effective::unregistered_upstream(view, caller, to, port.unwrap_or_default());
+    let unregistered = |caller: &Service| {
+        let mut upstream = effective::unregistered_upstream(view, caller, to, port.unwrap_or_default());
+        match place {
+            Some(Origin::Datacenter(name)) => upstream.datacenter = name.clone(),
+            Some(Origin::Peer(name)) => {
+                upstream.destination_peer = name.clone();
+                let protocol = peers::protocol(view, &upstream).unwrap_or_default();
+                upstream.config.insert("protocol".to_owned(), protocol.into());
+            }
+            None => {}
+        }
+        upstream
+    };
     let (mut count, mut chosen, mut ports) = (UpstreamCount::default(), None, BTreeSet::new());
+    for gateway in view.instances(from).into_iter().map(|instance| instance.service.value) {
+        if matches!(gateway.kind, ServiceKind::ApiGateway | ServiceKind::IngressGateway) {
+            (count.sidecars, count.configured) = (count.sidecars + 1, count.configured + 1);
+            let upstream = unregistered(&gateway);
+            chosen.get_or_insert((effective::chosen_gateway_mode(view, &gateway, &upstream), upstream));
+        }
+    }
     for instance in view.connect_instances(from) {
         let service = &instance.service.value;
         if service.kind != ServiceKind::ConnectProxy || service.proxy.is_none() {
@@ -270,7 +329,10 @@ fn upstream(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> (Upstr
         count.sidecars += 1;
         let effective = effective::proxy(view, service);
         let wanted = effective.upstreams.iter().filter(is_wanted);
-        let upstream = wanted.clone().filter(|one| is_local(one) || !effective.is_transparent()).min_by_key(rank);
+        let upstream = wanted
+            .clone()
+            .filter(|one| place.is_some() || is_local(one) || !effective.is_transparent())
+            .min_by_key(rank);
         if upstream.is_none() && !effective.is_transparent() {
             continue;
         }
@@ -305,11 +367,11 @@ pub(crate) fn protocol_in(config: &Map<String, Value>) -> Protocol {
 
 impl Obstacle {
     fn certain(service: &ServiceName, text: String) -> Self {
-        Self { service: service.clone(), text, is_certain: true }
+        Self { service: Some(service.clone()), text, is_certain: true }
     }
 
     fn possible(service: &ServiceName, text: String) -> Self {
-        Self { service: service.clone(), text, is_certain: false }
+        Self { service: Some(service.clone()), text, is_certain: false }
     }
 }
 
@@ -333,6 +395,15 @@ impl Guard {
         let guard_paths = mesh.settings(view).value.http.guard_paths;
         let terms = Terms { default: mesh.default_policy(view), protocol, guard_paths };
         Self { service: service.clone(), intentions: view.enforced_intentions_to(service), terms }
+    }
+
+    /// The guard for the callers at a peer; unchanged for the empty name.
+    fn for_peer(self, view: &StateView<'_>, peer: &str) -> Self {
+        if peer.is_empty() {
+            return self;
+        }
+        let all: Vec<_> = view.intentions_to(&self.service).into_iter().filter(Intention::is_enforced).collect();
+        Self { intentions: authz::intentions_of_peer(&all, peer), ..self }
     }
 
     pub(crate) fn rules(&self, from: &ServiceName) -> Vec<ListedRule> {
@@ -363,14 +434,19 @@ struct Explainer<'a> {
     remote: BTreeMap<Target, Reach>,
     /// The intentions and the other filters of the targets' services.
     guards: BTreeMap<ServiceName, (Guard, Filters)>,
-    unknown_datacenters: BTreeSet<Datacenter>,
+    /// The instances behind those targets of this datacenter whose endpoints are terminating gateways.
+    terminated: BTreeMap<Target, InstanceCount>,
+    is_from_peer: bool,
+    /// What keeps all calls of the caller's cluster from this one.
+    entry_outage: Option<Outage>,
+    arrivals: &'a [(RoutedCall, Result<Arrival, String>)],
     /// Whether the caller's own proxy has a filter that may refuse its calls.
     has_outbound_filter: bool,
 }
 
 impl<'a> Explainer<'a> {
     fn new(mesh: &Mesh, view: &StateView<'_>, question: Question<'a>, table: &'a Table, call: &Call) -> Self {
-        let Question { from, to, request, .. } = question;
+        let Question { from, peer, to, request, arrivals, .. } = question;
         let local = &mesh.scope().datacenter;
         let targets: BTreeSet<&Target> = table.routing.all_targets().collect();
         let services: BTreeSet<&ServiceName> = targets.iter().map(|target| &target.service).collect();
@@ -380,21 +456,27 @@ impl<'a> Explainer<'a> {
             deliveries.as_ref().is_none_or(|all| all.iter().any(|delivery| delivery.service() == Some(*service)))
         };
         let guarded = |service: &ServiceName| {
-            let guard = Guard::at_port(mesh, view, service, &call.port);
+            let guard = Guard::at_port(mesh, view, service, &call.port).for_peer(view, peer);
             let filters = Filters::of(mesh, view, service, &call.port, guard.terms);
             (service.clone(), (guard, filters))
         };
         let guards = services.into_iter().filter(is_called).map(guarded).collect();
         let reach = |target: &Target| {
             let mode = GatewayMode::of(view, local, target, call.gateway);
-            (target.clone(), Reach { mode, lacks_gateway: endpoints::lacks_gateway(mesh, view, target, mode) })
+            // The datacenter of a peer's target means nothing here.
+            let is_named = |_: &Datacenter| {
+                target.peer.is_empty() || (mode == GatewayMode::Local && mesh.gateways(view, None).value.is_empty())
+            };
+            let lacks_gateway = endpoints::lacks_gateway(mesh, view, target, mode).filter(is_named);
+            (target.clone(), Reach { mode, lacks_gateway, outage: Outage::on_way(mesh, view, target, mode) })
         };
         let remote = targets.iter().copied().filter(|target| origin(target, local).is_some()).map(reach).collect();
-        let datacenters = targets.iter().map(|target| &target.datacenter);
-        let unknown_datacenters = datacenters.filter(|name| delivery::is_unknown(view, name)).cloned().collect();
+        let here = targets.iter().copied().filter(|target| origin(target, local).is_none());
+        let terminated = here.filter_map(|target| Some((target.clone(), outage::terminated(view, target)?))).collect();
         let sidecars = view.connect_instances(from).into_iter().map(|instance| Service::clone(&instance.service.value));
         let callers = sidecars.chain([Service { name: from.clone(), ..Service::default() }]);
         let has_outbound_filter = table.listener.is_none()
+            && peer.is_empty()
             && callers.flat_map(|caller| effective::proxy(view, &caller).envoy_extensions).any(|item| {
                 let decides = |it: EnvoyExtension| {
                     !it.is_for_api_gateways && !matches!(it.settings, Some(ExtensionSettings::AccessLog(_)))
@@ -414,7 +496,10 @@ impl<'a> Explainer<'a> {
             counts,
             remote,
             guards,
-            unknown_datacenters,
+            terminated,
+            is_from_peer: !peer.is_empty(),
+            entry_outage: (!peer.is_empty()).then(|| Outage::for_peer(mesh, view, peer)).flatten(),
+            arrivals,
             has_outbound_filter,
         }
     }
@@ -468,15 +553,7 @@ impl<'a> Explainer<'a> {
             let is_certain = self.request.is_some() && share == MILLION && route.criteria.share == MILLION;
             let some = if is_certain { "" } else { " to some requests" };
             let text = format!("the proxy of {from} answers {status}{some}, by the route {name}");
-            return Some(Obstacle { service: self.to.clone(), text, is_certain });
-        }
-        if let routing::Action::Forward(forward) = &route.action {
-            let mut datacenters = forward.legs.iter().map(|leg| &leg.target.datacenter);
-            if let Some(unknown) = datacenters.find(|name| self.unknown_datacenters.contains(*name)) {
-                let text = format!("calls are sent to the unknown datacenter {unknown}");
-                let is_certain = self.table.routing.targets.len() == 1;
-                return Some(Obstacle { service: self.to.clone(), text, is_certain });
-            }
+            return Some(Obstacle { service: Some(self.to.clone()), text, is_certain });
         }
         if self.has_outbound_filter {
             return Some(Obstacle::possible(from, format!("an outbound extension of {from} decides about its calls")));
@@ -515,26 +592,54 @@ impl<'a> Explainer<'a> {
         let destination = self.table.routing.targets.get(&leg.target);
         let failover = destination.into_iter().flat_map(|destination| &destination.failover).map(|(target, _)| target);
         let counted = |target: &Target| (target.clone(), self.counts.get(target).copied().unwrap_or_default());
-        let targets: Vec<_> = std::iter::once(&leg.target).chain(failover).map(counted).collect();
+        let mut targets: Vec<_> = std::iter::once(&leg.target).chain(failover).map(counted).collect();
         let remote: BTreeMap<Target, Reach> =
             targets.iter().filter_map(|(target, _)| Some((target.clone(), self.remote.get(target)?.clone()))).collect();
-        let is_reached = |target| remote.get(target).is_none_or(|reach: &Reach| reach.lacks_gateway.is_none());
-        let healthy = targets.iter().find(|(target, count)| count.healthy > 0 && is_reached(target));
-        let receiver = healthy.map_or(&leg.target, |(target, _)| target);
-        let guard = self.guards.get(&receiver.service).filter(|_| receiver.peer.is_empty());
-        let path = received.as_ref().map(|request| request.path.clone());
-        let (decision, obstacle) = match guard {
-            Some((guard, filters)) => {
-                let received = received.map(|request| filters.normalized(request));
-                (guard.decision(self.from, received.as_ref()), filters.obstacle(received.as_ref()))
+        let is_reached = |target| remote.get(target).is_none_or(|reach: &Reach| reach.outage.is_none());
+        let taken = targets.iter().position(|(target, count)| count.healthy > 0 && is_reached(target)).unwrap_or(0);
+        let (target, count) = &mut targets[taken];
+        let call = RoutedCall { target: target.clone(), request: received };
+        let Arrival { count: at_target, terminated, outage, decision, obstacle } = self.arrival(&call, *count);
+        // Servers copy only the instances that some proxy calls.
+        if count.all == 0 {
+            *count = at_target;
+        }
+        let on_way = remote.get(target).and_then(|reach| reach.outage.clone());
+        let outage = self.entry_outage.clone().or(on_way).or(outage);
+        let service = target.peer.is_empty().then(|| target.service.clone());
+        let failure = outage.as_ref().map(|outage| Obstacle { service, text: outage.reason.clone(), is_certain: true });
+        Leg { share: leg.share, targets, remote, call, terminated, outage, decision, obstacle: failure.or(obstacle) }
+    }
+
+    /// The end of a call: as its datacenter has told it, else as far as this state shows it.
+    fn arrival(&self, call: &RoutedCall, count: InstanceCount) -> Arrival {
+        let target @ Target { service, datacenter, peer, .. } = &call.target;
+        let (terminated, is_remote) = (self.terminated.get(target).copied(), self.remote.contains_key(target));
+        let mut own =
+            Arrival { count, terminated, outage: Outage::at_end(target, count, terminated), ..Arrival::default() };
+        if !peer.is_empty() {
+            let text = format!("{service} is a service of the peer {peer}, whose intentions are not known here");
+            return Arrival { obstacle: Some(Obstacle { service: None, text, is_certain: false }), ..own };
+        }
+        // Between the sidecars of one datacenter, the rules are explained also before the service runs.
+        let is_judged = if is_remote { count.all > 0 } else { self.is_from_peer || terminated.is_some() };
+        own.outage = own.outage.filter(|_| is_judged);
+        if let Some((guard, filters)) = self.guards.get(service) {
+            let received = call.request.clone().map(|request| filters.normalized(request));
+            (own.decision, own.obstacle) =
+                (guard.decision(self.from, received.as_ref()), filters.obstacle(received.as_ref()));
+        }
+        match self.arrivals.iter().find(|(known, _)| known == call).map(|(_, answer)| answer) {
+            None => own,
+            Some(Ok(told)) if is_remote => told.clone(),
+            Some(Ok(told)) => Arrival { outage: told.outage.clone(), ..own },
+            Some(Err(why)) => {
+                let action = own.decision.as_ref().map(|decision| decision.rule.verdict.action.as_str());
+                let here = action.map(|action| format!("; the intentions here {action} the call")).unwrap_or_default();
+                let text = format!("{datacenter} has not told how {service} decides ({why}){here}");
+                Arrival { decision: None, obstacle: Some(Obstacle::possible(service, text)), ..own }
             }
-            None => {
-                let Target { service, peer, .. } = receiver;
-                let text = format!("{service} is a service of the peer {peer}, whose intentions are not known here");
-                (None, (!peer.is_empty()).then(|| Obstacle::possible(service, text)))
-            }
-        };
-        Leg { share: leg.share, targets, remote, path, decision, obstacle }
+        }
     }
 }
 
@@ -547,6 +652,13 @@ fn in_force(forward: &Forward, protocol: Protocol) -> Timeouts {
     };
     let Timeouts { request_ms, try_ms, idle_ms } = forward.timeouts;
     Timeouts { request_ms: request_ms.or(Some(default_ms)), try_ms, idle_ms }
+}
+
+impl Explanation {
+    /// The legs of all routes that the calls can take.
+    pub fn legs(&self) -> impl Iterator<Item = &Leg> {
+        self.routes.iter().flat_map(|routes| legs(routes))
+    }
 }
 
 fn legs(routes: &[Route]) -> impl Iterator<Item = &Leg> {

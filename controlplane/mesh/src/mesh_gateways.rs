@@ -68,6 +68,11 @@ pub fn origin(target: &Target, local: &Datacenter) -> Option<Origin> {
     (target.datacenter != *local).then(|| Origin::Datacenter(target.datacenter.clone()))
 }
 
+/// `api in dc2`, `pay at peer east`.
+pub(crate) fn described(Target { service, datacenter, peer, .. }: &Target) -> String {
+    if peer.is_empty() { format!("{service} in {datacenter}") } else { format!("{service} at peer {peer}") }
+}
+
 /// The mesh gateways of another datacenter or a peer; with `None`, those of this datacenter.
 pub(crate) fn instances(view: &StateView<'_>, origin: Option<&Origin>) -> Vec<Instance> {
     match origin {

@@ -1,4 +1,4 @@
-//! Notices about settings that proxies ignore or apply differently. They are shown to users; no code depends on them.
+//! Notices about settings that proxies ignore or apply differently. They are shown to users; no code reads their texts.
 
 use std::fmt;
 

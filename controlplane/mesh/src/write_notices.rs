@@ -63,15 +63,16 @@ pub fn review_on_client(
 ) -> Vec<Notice> {
     let mut notices = review(mesh, view, written, may_see);
     let Written::Instance { node, id } = written else { return notices };
-    let service = view.own_service(node, id);
+    let (service, proxy) = (view.own_service(node, id), ProxyId { node: node.clone(), id: id.clone() });
+    let omitted = plan(mesh, view, &proxy, ListenerForm::default()).map(|plan| plan.omitted).unwrap_or_default();
     for upstream in service.iter().flat_map(|service| &service.value.proxy).flat_map(|proxy| &proxy.upstreams) {
         let is_far = !upstream.datacenter.is_empty() && upstream.datacenter != mesh.scope().datacenter;
         if is_far
             || !upstream.destination_peer.is_empty()
             || upstream.destination_type == DestinationType::PreparedQuery
         {
-            let about = plan::about_upstream(id, upstream);
-            notices.retain(|notice| notice.about != about || !notice.reason.ends_with(plan::NO_LISTENER));
+            let omitted = omitted.get(&crate::names::upstream(upstream));
+            notices.retain(|notice| Some(notice) != omitted);
         }
     }
     notices

@@ -35,7 +35,7 @@ pub fn findings(file: impl Read, join_secrets: &str) -> anyhow::Result<BTreeSet<
         unsealer: None,
         dns_domains: Vec::new(),
     });
-    Ok(lint::lint(&mesh, &view, &|_| true))
+    Ok(lint::lint(&mesh, &view, &lint::OtherCatalogs::new(), &|_| true))
 }
 
 /// The keys of snapshots that these join secrets give, one per line.

@@ -141,7 +141,7 @@ impl Sidecar {
 
 impl Sidecar {
     /// Starts `weft connect envoy` with these flags.
-    pub(crate) fn envoy(weft: &Path, dir: &Path, name: &str, flags: &[&str]) -> Self {
+    pub fn envoy(weft: &Path, dir: &Path, name: &str, flags: &[&str]) -> Self {
         let (admin, mut command) = (free_port(), Command::new(weft));
         command.args(["connect", "envoy", "--admin-bind", &format!("127.0.0.1:{admin}")]).args(flags);
         command.arg("--envoy-binary").arg(envoy_binary()).arg("--").args(SMALL_ENVOY);
@@ -149,7 +149,7 @@ impl Sidecar {
     }
 
     /// Starts `weft connect proxy` with these flags.
-    pub(crate) fn own(dir: &Path, name: &str, admin: u16, flags: &[&str]) -> Self {
+    pub fn own(dir: &Path, name: &str, admin: u16, flags: &[&str]) -> Self {
         Self::own_by(&binary(), dir, name, admin, flags)
     }
 

@@ -1,12 +1,8 @@
 //! The calls that a dry run judges: those of the last hour, declared upstreams, and what intentions allow to peers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use axum::body::Body;
 use futures::future::join_all;
-use http::Request;
-use serde::de::DeserializeOwned;
 use weft_mesh::Mesh;
 use weft_mesh::calls::{self, Rulings};
 use weft_model::catalog::ServiceKind;
@@ -16,13 +12,10 @@ use weft_state::StateView;
 
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::members::ask;
 use crate::v1::edges;
 use crate::wire::impact::{CallEnd, Impact, KnownCall, KnownCalls, StoppedCall};
 use crate::wire::rfc3339;
-
-/// The limits of time and size for the answer of another datacenter.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
-const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 impl KnownCalls {
     /// The calls that begin in this datacenter or at its peers.
@@ -106,21 +99,4 @@ fn ends(
 ) -> (CallEnd, CallEnd) {
     let datacenter = if datacenter.is_empty() || !peer.is_empty() { own.clone() } else { datacenter };
     (CallEnd { service: here, datacenter: own.clone(), peer: String::new() }, CallEnd { service, datacenter, peer })
-}
-
-/// Reads a path in another datacenter with the caller's token.
-pub(super) async fn ask<T: DeserializeOwned>(call: &Call, datacenter: &Datacenter, path: &str) -> Result<T, String> {
-    let request = Request::get(path).header("x-consul-token", call.token.reveal()).body(Body::empty());
-    let datacenters = &call.host.server().map_err(|error| error.text)?.datacenters;
-    let asking = async {
-        let response = datacenters.pass_on(datacenter.as_str(), request.map_err(|error| error.to_string())?).await;
-        let is_success = response.status().is_success();
-        let body =
-            axum::body::to_bytes(response.into_body(), ANSWER_BYTES_MAX).await.map_err(|error| error.to_string())?;
-        match is_success {
-            true => serde_json::from_slice(&body).map_err(|error| error.to_string()),
-            false => Err(String::from_utf8_lossy(&body).trim().to_owned()),
-        }
-    };
-    tokio::time::timeout(ANSWER_MAX, asking).await.map_err(|_| format!("no answer within {ANSWER_MAX:?}"))?
 }

@@ -113,7 +113,7 @@ async fn allows(
     let ask = async |path: &str, pairs: [(&str, &str); 2]| {
         let query =
             pairs.map(|(key, value)| format!("{key}={}", utf8_percent_encode(value, NON_ALPHANUMERIC))).join("&");
-        known::ask::<Value>(call, primary, &format!("/v1/connect/intentions/{path}?{query}")).await
+        crate::members::ask_chosen::<Value>(call, primary, &format!("/v1/connect/intentions/{path}?{query}")).await
     };
     if is_imported {
         let matching = ask("match", [("by", "destination"), ("name", to)]).await?;

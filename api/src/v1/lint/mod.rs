@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use tokio::sync::Semaphore;
-use weft_mesh::lint::{self, Code, Finding};
+use weft_mesh::lint::{self, Catalog, Code, Finding, OtherCatalogs};
 use weft_mesh::{Mesh, restrictions};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::config_entry::{ConfigEntry, Kind};
@@ -15,12 +15,13 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::host::EdgeQuery;
-use crate::invariants;
 use crate::v1::edges::WINDOW_MAX;
 use crate::verdicts::unused;
+use crate::{invariants, members};
 
 /// Without this permission nothing would be checked, which must not look like a result without findings.
 const ANY_SERVICE: Permission = Permission::Any(NamedResource::Service, AccessLevel::Read);
+const SERVICES: &str = "/v1/weft/lint/services";
 const ENTRIES_MAX: usize = 1000;
 /// How often a refused entry is tried again, because it may depend on a later one in the list.
 const ROUNDS_MAX: usize = 8;
@@ -30,9 +31,10 @@ pub(crate) async fn lint(call: Call) -> Outcome {
     call.require_now(&ANY_SERVICE)?;
     let query = EdgeQuery { window: WINDOW_MAX, ..EdgeQuery::default() };
     let edges = call.host.server()?.edges.summary(query.clone()).await;
+    let others = members::ask_all(&call, SERVICES).await;
     on_own_thread(move || {
         let state = call.host.store.current();
-        let (mut found, acl_filter) = (findings(&call, &call.host.mesh, &state)?, call.acl_filter(&state)?);
+        let (mut found, acl_filter) = (findings(&call, &call.host.mesh, &state, &others)?, call.acl_filter(&state)?);
         let view = StateView::new(&state);
         let unused = unused::intentions(&view, (&query, &edges), weft_clock::now(), &|need| acl_filter.allows(need));
         found.extend(unused.unwrap_or_default().into_iter().filter_map(|one| {
@@ -50,6 +52,7 @@ pub(crate) async fn lint_entries(call: Call) -> Outcome {
     // Only in the primary datacenter can config entries be applied.
     call.require_primary()?;
     call.require_now(&ANY_SERVICE)?;
+    let others = members::ask_all(&call, SERVICES).await;
     on_own_thread(move || {
         let (entries, before) = (decode(&call)?, call.host.store.current());
         for need in entries.iter().filter_map(|entry| entry.kind().permission(entry.name(), AccessLevel::Read)) {
@@ -58,7 +61,8 @@ pub(crate) async fn lint_entries(call: Call) -> Outcome {
         let (after, refused) = with_entries(&before, &entries);
         // The shared cache must not get values of a state that never existed.
         let mesh = Mesh::new(call.host.mesh.scope().clone());
-        let (known, mut found) = (findings(&call, &call.host.mesh, &before)?, findings(&call, &mesh, &after)?);
+        let (known, mut found) =
+            (findings(&call, &call.host.mesh, &before, &others)?, findings(&call, &mesh, &after, &others)?);
         let given: BTreeSet<_> = entries.iter().map(|entry| (entry.kind().as_str(), entry.name())).collect();
         found.retain(|finding| given.contains(&(finding.kind, finding.name.as_str())) || !known.contains(finding));
         // The reason can name any service. A writer of the entry would get it too.
@@ -89,6 +93,12 @@ pub(crate) async fn lint_entries(call: Call) -> Outcome {
     .await
 }
 
+/// Lists the services, so that another datacenter can check the names in the shared config entries.
+pub(crate) fn services(call: &Call, view: &StateView<'_>) -> Outcome {
+    let acl_filter = call.acl_filter(view.state())?;
+    Ok(Answer::json(Catalog::of(view, &|need| acl_filter.shows(need))))
+}
+
 /// Linting plans the configuration of every proxy, which takes too long for a thread of the runtime. Only one
 /// request lints at a time, also after its client has left.
 async fn on_own_thread(find: impl FnOnce() -> Result<BTreeSet<Finding>, ApiError> + Send + 'static) -> Outcome {
@@ -98,9 +108,9 @@ async fn on_own_thread(find: impl FnOnce() -> Result<BTreeSet<Finding>, ApiError
     tokio::task::spawn_blocking(find).await.map_err(|_| ApiError::failed("internal error"))?.map(Answer::json)
 }
 
-fn findings(call: &Call, mesh: &Mesh, state: &State) -> Result<BTreeSet<Finding>, ApiError> {
+fn findings(call: &Call, mesh: &Mesh, state: &State, others: &OtherCatalogs) -> Result<BTreeSet<Finding>, ApiError> {
     let acl_filter = call.acl_filter(state)?;
-    Ok(lint::lint(mesh, &StateView::new(state), &|need| acl_filter.shows(need)))
+    Ok(lint::lint(mesh, &StateView::new(state), others, &|need| acl_filter.shows(need)))
 }
 
 fn decode(call: &Call) -> Result<Vec<ConfigEntry>, ApiError> {

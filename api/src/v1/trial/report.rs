@@ -150,9 +150,14 @@ impl Observed {
         let Some(service) = trial.services.get(name) else { return };
         let decisions = |from| (authz::check(view, from, name, default), trial::would_connect(from, service, default));
         let mut seen = BTreeSet::new();
-        for edge in
-            summary.edges.iter().filter(|edge| edge.to == *name && edge.datacenter.is_empty() && edge.peer.is_empty())
-        {
+        let gateways = view.instances_of(weft_model::catalog::ServiceKind::MeshGateway);
+        let (forwarded, direct): (Vec<_>, Vec<_>) = (summary.edges.iter())
+            .filter(|edge| edge.to == *name && edge.datacenter.is_empty() && edge.peer.is_empty())
+            .partition(|edge| gateways.iter().any(|gateway| gateway.service.value.name == edge.from));
+        if coverage.narrows_connections && !forwarded.is_empty() && !view.datacenters().is_empty() {
+            self.gaps.push(format!("a mesh gateway does not report whose connections it forwards to {name}"));
+        }
+        for edge in direct {
             let (from, (was_allowed, would_allow)) = (&edge.from, decisions(&edge.from));
             let uses_http = service.is_http && (edge.figures.requests > 0 || coverage.http_callers.contains(from));
             if uses_http && !coverage.tcp_callers.contains(from) && !trial::is_transparent(view, from) {

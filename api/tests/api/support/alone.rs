@@ -86,6 +86,10 @@ impl Peerings for Alone {
 }
 
 impl Edges for Alone {
+    fn outgoing(&self, _: EdgeQuery, _: Datacenter) -> BoxFuture<'_, serde_json::Value> {
+        nothing()
+    }
+
     fn summary(&self, _: EdgeQuery) -> BoxFuture<'_, EdgeSummary> {
         nothing()
     }

@@ -74,6 +74,16 @@ export async function startCluster({ token }) {
   return Promise.all(all.map((ports, at) => startServer(at + 1, ports, token, flags)));
 }
 
+/** The primary `dc1`, its secondary `dc2` and an independent cluster, with one server each. */
+export async function startFederation({ token }) {
+  const all = [await agentPorts(), await agentPorts(), await agentPorts()];
+  const secret = () => `encrypt = "${randomBytes(32).toString('base64')}"`;
+  const primary = `${secret()} primary_datacenter = "dc1"`;
+  const settings = [primary, `${primary} datacenter = "dc2" retry_join_wan = ["127.0.0.1:${all[0].server}"]`, secret()];
+  const flags = (at) => ['--bootstrap-expect', 1, '--hcl', settings[at]];
+  return Promise.all(all.map((ports, at) => startServer(at + 1, ports, token, flags(at))));
+}
+
 async function agentPorts() {
   return { http: await freePort(), grpc: await freePort(), dns: await freePort(), server: await freePort() };
 }

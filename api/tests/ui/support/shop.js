@@ -90,5 +90,6 @@ export const PAGES = [
   ['history', 'history', 'service-intentions/payments'],
   ['proxies', 'proxies', 'in step'],
   ['proxy', 'proxies/server-1/cart-sidecar-proxy', 'public_listener'],
+  ['datacenters', 'datacenters', 'this datacenter'],
   ['access', 'acls/tokens', 'Dashboard'],
 ];

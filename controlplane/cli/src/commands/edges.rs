@@ -58,15 +58,18 @@ impl Edges {
     async fn used(&self, client: &Client) -> Result<View, Failure> {
         let Json::<EdgesAnswer> { typed: answer, raw: json } =
             self.calls.request(client, PATH).read_json().await.context("Error reading the calls")?;
-        let has_fault = answer.edges.iter().any(|edge| edge.calls.state() == Health::Failing);
-        Ok(View { json, text: listing(&answer.edges) + &figures::incomplete(&answer), has_fault })
+        let edges: Vec<_> = answer.edges.iter().chain(&answer.incoming).collect();
+        let has_fault = edges.iter().any(|edge| edge.calls.state() == Health::Failing);
+        Ok(View { json, text: listing(&edges) + &figures::incomplete(&answer), has_fault })
     }
 
     async fn refused(&self, client: &Client) -> Result<View, Failure> {
         let Json::<RefusalsAnswer> { typed: answer, raw: json } =
             self.calls.request(client, "/v1/weft/refusals").read_json().await.context("Error reading the refusals")?;
-        let text = refused_listing(&answer) + &labels::unreported(&answer.servers);
-        Ok(View { json, text, has_fault: !answer.pairs.is_empty() })
+        let text = refused_listing(&answer)
+            + &labels::unreported(&answer.servers)
+            + &labels::not_known("Refusals in", &answer.not_known);
+        Ok(View { json, text, has_fault: !answer.pairs.is_empty() || !answer.outgoing.is_empty() })
     }
 
     async fn unused(&self, client: &Client) -> Result<View, Failure> {
@@ -89,43 +92,45 @@ impl Edges {
             None => unused_listing(&unused),
         };
         if let Some(fields) = json.as_object_mut() {
-            fields.retain(|name, _| !matches!(name.as_str(), "Edges" | "Services" | "Total"));
+            fields.retain(|name, _| {
+                !matches!(name.as_str(), "Edges" | "Services" | "Total" | "Incoming" | "RemoteServices")
+            });
         }
         let has_fault = !unused.is_empty() || answer.unused_not_known.is_some();
         Ok(View { json, text: text + &figures::incomplete(&answer), has_fault })
     }
 }
 
-fn listing(edges: &[EdgeRow]) -> String {
+fn listing(edges: &[&EdgeRow]) -> String {
     if edges.is_empty() {
         return "No calls in the last hour. Sidecars report their calls every five seconds.\n".to_owned();
     }
     let rows = edges.iter().map(|edge| {
-        let (to, calls) = (&edge.to, &edge.calls.figures);
-        let to = match (edge.datacenter.as_str(), edge.peer.as_str()) {
-            ("", "") => to.to_string(),
-            (datacenter, "") => format!("{to} in {datacenter}"),
-            (_, peer) => format!("{to} at peer {peer}"),
-        };
+        let from = labels::placed(edge.from.as_str(), edge.from_datacenter.as_ref(), None);
+        let (to, calls) =
+            (labels::placed(edge.to.as_str(), Some(&edge.datacenter), Some(&edge.peer)), &edge.calls.figures);
         let rule = match edge.allowed {
             Some(true) => edge.allowed_by.clone().unwrap_or_default(),
             Some(false) => "(denied)".to_owned(),
+            None if edge.forwarded => "(forwarded)".to_owned(),
+            None if !edge.peer.is_empty() => "(not known)".to_owned(),
             None => "-".to_owned(),
         };
         let (p95, open) = (figures::latency(calls.p95), figures::connections(calls));
-        [edge.from.to_string(), to, figures::rate(calls), figures::errors(calls), p95, open, rule]
+        [from, to, figures::rate(calls), figures::errors(calls), p95, open, rule]
     });
     output::table_with_heading(["From", "To", "Requests/s", "Errors", "p95", "Conns", "Allowed by"], rows)
 }
 
-fn refused_listing(RefusalsAnswer { pairs, omitted, .. }: &RefusalsAnswer) -> String {
-    if pairs.is_empty() {
+fn refused_listing(RefusalsAnswer { pairs, outgoing, omitted, .. }: &RefusalsAnswer) -> String {
+    if pairs.is_empty() && outgoing.is_empty() {
         return "No proxy has reported a refused call.\n".to_owned();
     }
-    let rows = pairs.iter().map(|pair| {
+    let rows = pairs.iter().chain(outgoing).map(|pair| {
         let from = labels::caller(pair.from.as_ref(), pair.peer.as_deref());
         let last = pair.last.split_once('.').map_or(pair.last.clone(), |(seconds, _)| format!("{seconds}Z"));
-        [from, pair.to.to_string(), pair.count.to_string(), last, labels::rule(&pair.rule, pair.revision)]
+        let to = labels::placed(pair.to.as_str(), pair.datacenter.as_ref(), None);
+        [from, to, pair.count.to_string(), last, labels::rule(&pair.rule, pair.revision)]
     });
     let table = output::table_with_heading(["From", "To", "Tries", "Last", "Rule"], rows);
     match omitted {

@@ -1,5 +1,7 @@
 //! `weft explain`: why calls from one service to another are allowed or refused, and where they go.
 
+use std::collections::BTreeSet;
+
 use weft_api::wire::explain::{By, ExplanationRow, InForce, LegRow, RouteRow, RuleRow, TargetRow, UpstreamRow};
 use weft_model::GoDuration;
 use weft_model::intention::Action;
@@ -8,6 +10,7 @@ use crate::changes::{self, AsOfFlag};
 use crate::client::HttpFlags;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE};
+use crate::labels;
 use crate::output::{FormatFlag, or_empty, printable};
 
 /// The exit code if the call is refused.
@@ -32,9 +35,12 @@ pub(crate) struct Explain {
     /// Name of the calling service or gateway; PEER/SERVICE for a service of a peer
     #[arg(value_name = "FROM")]
     from: String,
-    /// Name of the called service
+    /// Name of the called service; PEER/SERVICE for a service of a peer
     #[arg(value_name = "TO")]
     to: String,
+    /// Datacenter of the called service; by default that of the caller's upstream
+    #[arg(long, value_name = "NAME")]
+    to_datacenter: Option<String>,
     /// Name of the called port; by default that of the caller's upstream
     #[arg(long, value_name = "NAME")]
     port: Option<String>,
@@ -66,7 +72,7 @@ impl Explain {
         let client = self.http.client(env)?;
         let mut request = client.get("/v1/weft/explain").param("from", &self.from).param("to", &self.to);
         request = request.param_if("method", self.method.as_deref()).param_if("path", self.path.as_deref());
-        request = request.param_if("port", self.port.as_deref());
+        request = request.param_if("port", self.port.as_deref()).param_if("to-dc", self.to_datacenter.as_deref());
         for header in &self.header {
             request = request.param("header", header);
         }
@@ -97,6 +103,11 @@ impl Explain {
 
     fn listing(&self, result: Line, explanation: &ExplanationRow) -> String {
         let mut lines = vec![result];
+        let outages = legs(explanation).filter_map(|leg| leg.outage.as_ref());
+        for (reason, advice) in outages.map(|one| (&one.reason, &one.advice)).collect::<BTreeSet<_>>() {
+            lines.extend((explanation.fails.as_ref() != Some(reason)).then(|| ("outage", printable(reason))));
+            lines.push(("advice", printable(advice)));
+        }
         lines.extend(provenance(explanation));
         lines.extend(explanation.rules.iter().map(|rule| ("rule", format!("{}   {}", name(rule), rule.text))));
         lines.extend(explanation.upstream.as_ref().and_then(|upstream| self.upstream(upstream)));
@@ -107,10 +118,13 @@ impl Explain {
     }
 
     /// A line if some or all sidecars of the caller lack the upstream.
-    fn upstream(&self, &UpstreamRow { sidecars, configured }: &UpstreamRow) -> Option<Line> {
-        let text = match (sidecars, configured) {
-            (0, _) => format!("{} has no sidecar", self.from),
-            (sidecars, configured) if sidecars == configured => return None,
+    fn upstream(&self, UpstreamRow { sidecars, configured, datacenter }: &UpstreamRow) -> Option<Line> {
+        let text = match (sidecars, datacenter) {
+            (0, None) => format!("{} has no sidecar", self.from),
+            (0, Some(name)) => {
+                format!("{} has no proxy in {name}: --datacenter names where the call begins", self.from)
+            }
+            _ if sidecars == configured => return None,
             _ => format!("{} is an upstream of {configured} of {sidecars} sidecars of {}", self.to, self.from),
         };
         Some(("upstream", text))
@@ -137,17 +151,11 @@ impl Explain {
 
     /// `subset v2, 100 %, 4 of 4 instances healthy`.
     fn leg(&self, leg: &LegRow, is_decided: bool) -> String {
-        let targets = &leg.targets;
-        // The first target with a healthy instance gets the requests. The token may not read targets without a number.
-        let is_called = |target: &TargetRow| target.healthy != Some(0) && target.no_mesh_gateway_in.is_none();
-        let taken = targets.iter().position(is_called).unwrap_or(0);
-        let mut text = if taken > 0 { "failover to ".to_owned() } else { String::new() };
-        text += &targets.get(taken).map(|target| self.target(target)).unwrap_or_default();
-        text += &format!(", {} %", leg.percent);
-        if let Some(target) = targets.get(taken).filter(|target| target.service.is_some()) {
-            text += &format!(", {} of {} instances healthy", or_empty(target.healthy), or_empty(target.instances));
-            text += &gateways(target);
-        }
+        let Some((taken, target)) = leg.receiver() else { return String::new() };
+        let failover = if taken > 0 { "failover to " } else { "" };
+        let mut text = format!("{failover}{}, {} %", self.target(target), leg.percent);
+        text += &instances(leg, target);
+        text += &gateways(target);
         let sent = self.path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/");
         if let Some(path) = leg.path.as_deref().filter(|path| *path != sent) {
             text += &format!(", path {path}");
@@ -165,10 +173,10 @@ impl Explain {
             (Some(service), subset) if service.as_str() == self.to => format!("subset {subset}"),
             (Some(service), subset) => format!("subset {subset} of {service}"),
         };
-        match &target.datacenter {
-            Some(datacenter) => format!("{name} in {datacenter}"),
-            None => name,
-        }
+        let routed = target.routed_to.as_ref().map(|service| format!(", which routes it to {service}"));
+        printable(
+            &(labels::placed(&name, target.datacenter.as_ref(), target.peer.as_deref()) + &routed.unwrap_or_default()),
+        )
     }
 
     fn has_request(&self) -> bool {
@@ -185,24 +193,51 @@ fn provenance(explanation: &ExplanationRow) -> impl Iterator<Item = Line> {
         .as_ref()
         .map(|routed| ("routed", format!("to {} in {}", routed.service, changes::revision(&routed.revision))));
     let before = explanation.before.as_ref().map(decided).map(|(word, by)| ("before", format!("{word} {by}")));
-    let enforced = explanation.in_force.as_ref().map(|InForce { service, enforcing, total, servers }| {
-        let silent = &servers.unreported;
-        let silent = if silent.is_empty() { String::new() } else { format!("; no answer from {}", silent.join(", ")) };
-        let text = match *total {
-            0 if is_elsewhere(explanation) => {
-                format!("not known here: {service} runs in another datacenter or at a peer")
-            }
-            0 => format!("nowhere: {service} has no proxy"),
-            total => format!("on {enforcing} of {total} proxies of {service}{silent}"),
-        };
-        ("in force", text)
-    });
-    [written, routed, before, enforced].into_iter().flatten()
+    let enforced = in_force(explanation).into_iter().map(|text| ("in force", printable(&text)));
+    [written, routed, before].into_iter().flatten().chain(enforced)
 }
 
-/// Whether a route leads to a target outside this datacenter.
-fn is_elsewhere(explanation: &ExplanationRow) -> bool {
-    legs(explanation).flat_map(|leg| &leg.targets).any(|target| target.mesh_gateway_mode.is_some())
+/// How many proxies enforce the intentions, for each place that gets calls.
+fn in_force(explanation: &ExplanationRow) -> BTreeSet<String> {
+    let Some(here) = &explanation.in_force else { return BTreeSet::new() };
+    let counted = |InForce { service, enforcing, total, servers }: &InForce, datacenter| {
+        let silent = &servers.unreported;
+        let silent = if silent.is_empty() { String::new() } else { format!("; no answer from {}", silent.join(", ")) };
+        let service = labels::placed(service.as_str(), datacenter, None);
+        match *total {
+            0 => format!("nowhere: {service} has no proxy"),
+            total => format!("on {enforcing} of {total} proxies of {service}{silent}"),
+        }
+    };
+    let places = legs(explanation).filter_map(|leg| Some((leg, leg.receiver()?.1)));
+    let texts = places.map(|(leg, target)| match (&leg.in_force, &target.mesh_gateway_mode) {
+        (Some(there), _) => counted(there, target.datacenter.as_ref()),
+        (None, Some(_)) => format!("not known for {}", placed(target)),
+        (None, None) => counted(here, None),
+    });
+    let mut texts: BTreeSet<_> = texts.collect();
+    if texts.is_empty() && explanation.unknown.is_none() {
+        texts.insert(counted(here, None));
+    }
+    texts
+}
+
+/// `api in dc2`.
+pub(super) fn placed(target: &TargetRow) -> String {
+    labels::placed(&or_empty(target.service.as_ref()), target.datacenter.as_ref(), target.peer.as_deref())
+}
+
+/// `, 4 of 4 instances healthy`; empty if the token may not read the target.
+fn instances(leg: &LegRow, target: &TargetRow) -> String {
+    let Some((healthy, all)) = target.healthy.zip(target.instances) else { return String::new() };
+    match (leg.terminated, &target.peer) {
+        (Some(behind), _) => format!(
+            ", {} of {} instances healthy behind {healthy} of {all} terminating gateways",
+            behind.healthy, behind.all
+        ),
+        (None, Some(_)) => format!(", served by {healthy} of {all} of its gateways"),
+        (None, None) => format!(", {healthy} of {all} instances healthy"),
+    }
 }
 
 /// `, through remote mesh gateways`; empty for a target that is called directly.
@@ -227,7 +262,8 @@ pub(crate) fn name(rule: &RuleRow) -> String {
         By::Intention => {
             let permission = rule.permission.map(|position| format!(", permission {position}"));
             let [source, destination] = [&rule.source, &rule.destination].map(|name| or_empty(name.as_ref()));
-            format!("intention {source} => {destination}{}", permission.unwrap_or_default())
+            let peer = rule.source_peer.as_ref().map(|peer| format!("{peer}/")).unwrap_or_default();
+            format!("intention {peer}{source} => {destination}{}", permission.unwrap_or_default())
         }
         By::DefaultPolicy => "the default policy".to_owned(),
         By::Hidden => "an intention that the token may not read".to_owned(),

@@ -5,11 +5,13 @@ use weft_api::host::Figures;
 use weft_api::verdicts::Health;
 use weft_api::wire::edges::EdgesAnswer;
 use weft_api::wire::topology::{ServiceRow, Topology};
+use weft_model::config_entry::Protocol;
 
 use crate::client::{Client, HttpFlags, Json};
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
 use crate::figures::{self, CallFlags};
+use crate::labels;
 use crate::output::{self, or_empty};
 use crate::view::{View, ViewFlags};
 
@@ -43,8 +45,8 @@ const TCP_HINT: &str =
 struct Row {
     name: String,
     state: Health,
-    instances: usize,
-    passing: usize,
+    /// `2/3`: the passing and all instances.
+    instances: String,
     figures: Figures,
     /// The service's row in the answer about the calls, with the fields above.
     json: Value,
@@ -61,17 +63,38 @@ impl Stat {
             self.calls.request(client, "/v1/weft/edges").read_json().await.context("Error reading the calls")?;
         let topology = client.get("/v1/weft/topology").read().await.context("Error listing services")?;
         let services = self.services(&edges, &topology)?;
-        let has_fault = services.iter().any(|service| service.state == Health::Failing);
-        let hint = if services.iter().any(|service| figures::is_tcp(&service.figures)) { TCP_HINT } else { "" };
-        let text = listing(&services) + hint + &figures::incomplete(&edges.typed);
-        let json = json!({
+        let remote = self.remote_services(&edges);
+        let all: Vec<_> = services.iter().chain(&remote).collect();
+        let has_fault = all.iter().any(|service| service.state == Health::Failing);
+        let text = listing(&all) + &hints(&services, &edges.typed, &topology) + &figures::incomplete(&edges.typed);
+        let mut json = json!({
             "Window": edges.raw["Window"],
             "Since": edges.raw["Since"],
             "Servers": edges.raw["Servers"],
             "Omitted": edges.raw["Omitted"],
             "Services": services.into_iter().map(|service| service.json).collect::<Value>(),
         });
+        if !remote.is_empty() {
+            json["RemoteServices"] = remote.into_iter().map(|service| service.json).collect();
+        }
+        if !edges.typed.not_known.is_empty() {
+            json["NotKnown"] = json!(edges.typed.not_known);
+        }
         Ok(View { json, text, has_fault })
+    }
+
+    /// The selected services of other datacenters and of peers, with the calls from this datacenter.
+    fn remote_services(&self, edges: &Json<EdgesAnswer>) -> Vec<Row> {
+        let all = edges.typed.remote_services.iter().enumerate();
+        all.filter(|(_, one)| self.services.is_empty() || self.services.contains(&one.name.to_string()))
+            .map(|(at, one)| Row {
+                name: labels::placed(one.name.as_str(), Some(&one.datacenter), Some(&one.peer)),
+                state: one.calls.state(),
+                instances: "-".to_owned(),
+                figures: one.calls.figures.clone(),
+                json: edges.raw["RemoteServices"][at].clone(),
+            })
+            .collect()
     }
 
     /// The figures of the selected services, each with its state and instances.
@@ -89,7 +112,12 @@ impl Stat {
             let at = observed.iter().position(|service| service.name.as_str() == name);
             let service = registered.iter().find(|service| service.name.as_str() == name);
             if at.is_none() && service.is_none() {
-                return Err(Failure::new(format!("Unknown service {name:?}: \"weft catalog services\" lists all")));
+                return match edges.typed.remote_services.iter().any(|service| service.name.as_str() == name) {
+                    true => Ok(None),
+                    false => {
+                        Err(Failure::new(format!("Unknown service {name:?}: \"weft catalog services\" lists all")))
+                    }
+                };
             }
             let calls = at.and_then(|at| observed.get(at)).map(|service| &service.calls);
             let checks = service.map_or(Health::Unknown, ServiceRow::state);
@@ -101,22 +129,40 @@ impl Stat {
                 json[key] = value;
             }
             let figures = calls.map(|calls| calls.figures.clone()).unwrap_or_default();
-            Ok(Row { name, state, instances, passing, figures, json })
+            Ok(Some(Row { name, state, instances: format!("{passing}/{instances}"), figures, json }))
         };
-        names.into_iter().map(row).collect()
+        names.into_iter().map(row).filter_map(Result::transpose).collect()
     }
 }
 
-fn listing(services: &[Row]) -> String {
+/// Says why services lack requests.
+fn hints(services: &[Row], edges: &EdgesAnswer, topology: &Topology) -> String {
+    let is_http = |name: &str| {
+        topology.services.iter().any(|one| one.name.as_str() == name && Protocol::parse(&one.protocol).is_http())
+    };
+    let has_tcp = services.iter().any(|service| figures::is_tcp(&service.figures) && !is_http(&service.name));
+    let mut text = if has_tcp { TCP_HINT.to_owned() } else { String::new() };
+    let exported = edges.services.iter().filter(|one| one.exported).map(|one| one.name.as_str());
+    let exported: Vec<_> = exported.filter(|name| services.iter().any(|listed| listed.name == *name)).collect();
+    if !exported.is_empty() {
+        text += &format!(
+            "Requests of peers to {} are not known: only the peers count them.\n",
+            output::printable(&exported.join(", "))
+        );
+    }
+    text
+}
+
+fn listing(services: &[&Row]) -> String {
     if services.is_empty() {
         return "No service of the mesh matches. Sidecars report their calls every five seconds.\n".to_owned();
     }
     let heading = ["Service", "State", "Instances", "Requests/s", "Errors", "p50", "p95", "p99", "Conns"];
-    let rows = services.iter().map(|Row { name, state, instances, passing, figures: calls, .. }| {
+    let rows = services.iter().map(|Row { name, state, instances, figures: calls, .. }| {
         let [p50, p95, p99] = [calls.p50, calls.p95, calls.p99].map(figures::latency);
         let (rate, errors, open) = (figures::rate(calls), figures::errors(calls), figures::connections(calls));
         let state = or_empty(json!(state).as_str());
-        [name.clone(), state, format!("{passing}/{instances}"), rate, errors, p50, p95, p99, open]
+        [name.clone(), state, instances.clone(), rate, errors, p50, p95, p99, open]
     });
     output::table_with_heading(heading, rows)
 }

@@ -4,6 +4,7 @@
 //! `WEFT_ENVOY` is the path of the Envoy binary (`make test` sets it); the default is `envoy` on PATH.
 #![allow(clippy::unwrap_used)]
 
+mod answers;
 mod calls;
 mod demo;
 mod enforced;

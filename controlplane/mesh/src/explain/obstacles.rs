@@ -82,7 +82,7 @@ fn general(mesh: &Mesh, view: &StateView<'_>, service: &ServiceName, port: &str)
     if closed > 0 {
         let port = if port.is_empty() { "its default port".to_owned() } else { format!("the port {port}") };
         let text = format!("a sidecar of {service} has no listener for {port}: \"weft lint\" shows invalid settings");
-        return Some(Obstacle { service: service.clone(), text, is_certain: closed == sidecars.len() });
+        return Some(Obstacle { service: Some(service.clone()), text, is_certain: closed == sidecars.len() });
     }
     let unregistered = Service { name: service.clone(), ..Service::default() };
     let registered = sidecars.iter().map(|sidecar| &*sidecar.service.value);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::catalog::{DestinationType, Node, Service, ServiceKind, Upstream};
 
-use super::{Code, Context, Finding, unknown_services, upgrade};
+use super::{Code, Context, Finding, remote, unknown_services, upgrade};
 use crate::explain::protocol_in;
 use crate::write_notices::neighbours;
 use crate::{Written, effective};
@@ -44,6 +44,7 @@ fn of_proxy(context: &Context<'_>, node: &Node, proxy: &Service) -> Vec<(Code, S
         false => (Code::IgnoredSetting, notice.to_string()),
     });
     let mut found: Vec<_> = coded.collect();
+    found.extend(remote::of_proxy(context, node, proxy));
     let extensions = proxy.proxy.iter().flat_map(|proxy| upgrade::of_extensions(&proxy.envoy_extensions));
     found.extend(extensions.map(|message| (Code::ChangedByUpgrade, message)));
     let local = &context.mesh.scope().datacenter;

@@ -8,6 +8,7 @@
 
 mod access;
 mod instances;
+mod remote;
 mod restrictions;
 mod shadows;
 mod unknown_services;
@@ -16,13 +17,14 @@ mod upgrade;
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::catalog::Meta;
 use weft_model::config_entry::{ConfigEntry, KINDS, Kind};
+use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
 use crate::{Mesh, Notice, Written, review};
+pub use remote::{Catalog, OtherCatalogs};
 
 /// The key in the `Meta` of a config entry or an instance whose value lists the codes to omit, separated by commas.
 pub const IGNORE_META: &str = "weft-lint-ignore";
@@ -51,6 +53,12 @@ pub enum Code {
     OpenService,
     /// A registration exposes a path, as those of pods do for their probes.
     ExposedPath,
+    /// Calls to or from another datacenter or a peer have no way.
+    Unreachable,
+    NotExported,
+    UnknownPeer,
+    /// Another datacenter has not listed its services.
+    NotChecked,
 }
 
 /// How sure it is that a finding needs a change.
@@ -68,7 +76,7 @@ pub enum Severity {
 #[serde(rename_all = "PascalCase", default)]
 pub struct Finding<Text = &'static str, Level = Severity> {
     pub severity: Level,
-    /// The kind of the config entry, or `service` for a registration.
+    /// The kind of the config entry, `service` for a registration, or `datacenter`.
     pub kind: Text,
     pub name: String,
     pub code: Text,
@@ -103,6 +111,18 @@ impl Code {
             ),
             Self::OpenService => ("open-service", Warning, "Remove the setting, unless anybody may make these calls"),
             Self::ExposedPath => ("exposed-path", Info, "Remove the path, unless anybody may call it"),
+            Self::Unreachable => {
+                ("unreachable", Warning, "\"weft explain\" with the caller and the service says what to do")
+            }
+            Self::NotExported => {
+                ("not-exported", Warning, "Add the service and the peer to the exported-services entry")
+            }
+            Self::UnknownPeer => ("unknown-peer", Warning, "Correct the name, or establish the peering"),
+            Self::NotChecked => (
+                "not-checked",
+                Info,
+                "Names are checked once it answers, for a global token that may read all services",
+            ),
             Self::PortClash => ("port-clash", Warning, "Change one of the ports"),
             Self::IgnoredSetting => ("ignored-setting", Warning, "Correct or remove the setting"),
             Self::UnusedIntention => {
@@ -145,6 +165,9 @@ struct Context<'a> {
     registered: BTreeSet<&'a ServiceName>,
     /// The reasons of the notices about `proxy-defaults`, which every proxy would repeat.
     inherited: BTreeSet<String>,
+    /// The other datacenters of the federation.
+    members: Vec<Datacenter>,
+    others: &'a OtherCatalogs,
 }
 
 impl Context<'_> {
@@ -160,11 +183,15 @@ impl Context<'_> {
 /// The findings in a state, the most severe first. `allows` tells the permissions of the reader: objects that it may
 /// not read are not checked, and no finding says anything about them.
 #[must_use]
-pub fn lint(mesh: &Mesh, view: &StateView<'_>, allows: &dyn Fn(&Permission) -> bool) -> BTreeSet<Finding> {
-    let names =
-        view.registered_services().flat_map(|service| service.proxy_identity().into_iter().chain([&service.name]));
-    let mut context = Context { mesh, view, allows, registered: names.collect(), inherited: BTreeSet::new() };
-    let mut findings = BTreeSet::new();
+pub fn lint(
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    others: &OtherCatalogs,
+    allows: &dyn Fn(&Permission) -> bool,
+) -> BTreeSet<Finding> {
+    let (registered, members) = (registered(view), view.state().other_members());
+    let mut context = Context { mesh, view, allows, registered, inherited: BTreeSet::new(), members, others };
+    let mut findings = BTreeSet::from_iter(remote::not_checked(&context));
     for entry in KINDS.iter().flat_map(|row| view.config_entries(row.kind)).map(|entry| entry.value) {
         if entry.kind().permission(entry.name(), AccessLevel::Read).is_some_and(|need| !allows(&need)) {
             continue;
@@ -177,6 +204,7 @@ pub fn lint(mesh: &Mesh, view: &StateView<'_>, allows: &dyn Fn(&Permission) -> b
         let message = |notice: Notice| if notice.about == subject { notice.reason } else { notice.to_string() };
         let mut found: Vec<_> = notices.into_iter().map(|notice| (Code::IgnoredSetting, message(notice))).collect();
         found.extend(unknown_services::of_entry(&context, &entry));
+        found.extend(remote::of_entry(&context, &entry));
         found.extend(shadows::of_entry(&context, &entry));
         found.extend(upgrade::of_entry(&context, &entry));
         findings.extend(found.into_iter().filter_map(|(code, message)| code.in_entry(&entry, message)));
@@ -189,4 +217,8 @@ pub fn lint(mesh: &Mesh, view: &StateView<'_>, allows: &dyn Fn(&Permission) -> b
     }
     findings.extend(upgrade::of_cluster(&context));
     findings
+}
+
+fn registered<'a>(view: &'a StateView<'_>) -> BTreeSet<&'a ServiceName> {
+    view.registered_services().flat_map(|service| service.proxy_identity().into_iter().chain([&service.name])).collect()
 }

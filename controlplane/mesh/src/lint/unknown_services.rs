@@ -11,12 +11,9 @@ use super::{Code, Context};
 use crate::delivery::CHAIN_KINDS;
 use crate::{chain, endpoints, gateway};
 
-/// The findings about the services that a config entry names. There are none in a federation: all datacenters share
-/// the config entries, and the service may run in another one.
+/// The findings about the services that a config entry names. All datacenters of a federation share the config entries, so
+/// a service may run in any of them.
 pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code, String)> {
-    if !context.view.datacenters().is_empty() {
-        return Vec::new();
-    }
     let name = ServiceName::from(entry.name());
     if CHAIN_KINDS.contains(&entry.kind()) {
         let first = CHAIN_KINDS.into_iter().find(|kind| context.view.config_entry(*kind, name.as_str()).is_some());
@@ -61,30 +58,43 @@ pub(super) fn of_upstream(context: &Context<'_>, service: &ServiceName) -> Optio
 fn of_chain(context: &Context<'_>, service: &ServiceName) -> Vec<(Code, String)> {
     let local = &context.mesh.scope().datacenter;
     let Ok(routing) = chain::chain(context.view, service, local).requests else { return Vec::new() };
-    let here = routing.all_targets().filter(|target| target.peer.is_empty() && target.datacenter == *local);
-    here.filter_map(|target| of_target(context, "target", target)).collect()
+    let is_checked = |target: &&Target| target.datacenter != *local || !context.may_run_elsewhere(&target.service);
+    let own = routing.all_targets().filter(|target| target.peer.is_empty()).filter(is_checked);
+    own.filter_map(|target| of_target(context, "target", target)).collect()
 }
 
 /// Why a target has no instance at all, healthy or not.
-fn of_target(context: &Context<'_>, role: &str, target: &Target) -> Option<(Code, String)> {
+pub(super) fn of_target(context: &Context<'_>, role: &str, target: &Target) -> Option<(Code, String)> {
     let Target { service, subset, datacenter, .. } = target;
     if !context.may_see(service) || is_external(context, service) {
         return None;
     }
-    if !context.registered.contains(service) {
-        return Some((Code::UnknownService, format!("the {role} {service} is not registered")));
+    let is_here = *datacenter == context.mesh.scope().datacenter;
+    let (is_registered, is_in_mesh) = match is_here {
+        true => (context.registered.contains(service), !context.view.connect_instances(service).is_empty()),
+        false => {
+            context.catalog(datacenter).map(|it| (it.registered.contains(service), it.in_mesh.contains(service)))?
+        }
+    };
+    let place = if context.members.is_empty() { String::new() } else { format!(" in {datacenter}") };
+    if !is_registered {
+        return Some((Code::UnknownService, format!("the {role} {service} is not registered{place}")));
     }
-    if context.view.connect_instances(service).is_empty() {
-        return Some((Code::NotInMesh, format!("the {role} {service} has no sidecar, so calls to it fail")));
+    if !is_in_mesh {
+        let proxy = if context.view.is_linked(service) { "terminating gateway" } else { "sidecar" };
+        return Some((Code::NotInMesh, format!("the {role} {service} has no {proxy}{place}, so calls to it fail")));
     }
-    let is_empty = !subset.is_empty() && endpoints::count(context.view, datacenter, target).all == 0;
-    is_empty.then(|| (Code::EmptySubset, format!("no instance of {service} is in the subset {subset}")))
+    // The instances of another datacenter are copied only once a stored entry or an upstream leads to them.
+    let count = |target: &Target| endpoints::count(context.view, &context.mesh.scope().datacenter, target).all;
+    let is_copied = is_here || count(&Target { subset: String::new(), ..target.clone() }) > 0;
+    let is_empty = !subset.is_empty() && is_copied && count(target) == 0;
+    is_empty.then(|| (Code::EmptySubset, format!("no instance of {service}{place} is in the subset {subset}")))
 }
 
 fn is_unknown(context: &Context<'_>, service: &ServiceName) -> bool {
     let is_known =
         context.registered.contains(service) || is_virtual(context, service) || is_external(context, service);
-    *service != WILDCARD && !is_known && context.may_see(service)
+    *service != WILDCARD && !is_known && !context.may_run_elsewhere(service) && context.may_see(service)
 }
 
 /// Whether config entries route the calls to this name, so that it needs no instances of its own.

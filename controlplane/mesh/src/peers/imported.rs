@@ -41,7 +41,8 @@ fn imported_target(called: &Target, to: &RoutedTarget) -> Target {
 }
 
 /// The service and subset at which the calls to a target at a peer end.
-pub(crate) fn routed_target(target: &Target) -> RoutedTarget {
+#[must_use]
+pub fn routed_target(target: &Target) -> RoutedTarget {
     let (subset, service) = target.subset.split_once('/').unwrap_or(("", target.service.as_str()));
     RoutedTarget { service: service.into(), subset: subset.to_owned() }
 }

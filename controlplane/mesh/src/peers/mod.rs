@@ -24,7 +24,8 @@ use crate::routing;
 
 pub use exported::{consumers, exported_target, local_target, wanted_routes};
 pub(crate) use exported::{exported_routing, notices, served_targets, server_name};
-pub(crate) use imported::{ImportedRoutes, routed_target, with_imported_routes};
+pub use imported::routed_target;
+pub(crate) use imported::{ImportedRoutes, with_imported_routes};
 
 /// The protocol that its peer has sent for the service of an upstream.
 pub(crate) fn protocol(view: &StateView<'_>, upstream: &Upstream) -> Option<String> {

@@ -27,7 +27,7 @@ mod telemetry;
 mod transparent;
 mod upstreams;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -93,6 +93,8 @@ pub struct Plan {
     pub notices: Vec<Notice>,
     /// Settings that are ignored or replaced in the config entries of the proxy's service and its upstreams.
     pub of_entries: Vec<Notice>,
+    /// The upstreams that have no listener, by name, each with its element of `notices`.
+    pub omitted: BTreeMap<String, Notice>,
 }
 
 /// A part of a proxy's planned configuration, from which xDS resources are built. It has all settings that are specific
@@ -184,6 +186,7 @@ pub fn plan_without(
         leaves: BTreeSet::new(),
         notices: Vec::new(),
         of_entries: Vec::new(),
+        omitted: BTreeMap::new(),
     };
     if service.kind.is_gateway() {
         gateway::add(&mut plan, mesh, view, &service, form, withheld);
@@ -218,7 +221,11 @@ fn sidecar(mut plan: Plan, mesh: &Mesh, view: &StateView<'_>, service: &Service,
         let add = if upstream.server_names().is_empty() { outbound::add } else { server_names::add };
         match add(&mut plan, mesh, view, &about, &listeners, upstream) {
             Ok(parts) => plan.parts.extend(parts),
-            Err(reason) => plan.notice(about, format!("{reason}; {NO_LISTENER}")),
+            Err(reason) => {
+                let notice = Notice::new(about, format!("{reason}; the upstream has no listener"));
+                plan.omitted.insert(names::upstream(registered), notice.clone());
+                plan.notices.push(notice);
+            }
         }
     }
     if effective.is_transparent() {
@@ -233,11 +240,8 @@ fn sidecar(mut plan: Plan, mesh: &Mesh, view: &StateView<'_>, service: &Service,
     Some(plan)
 }
 
-/// The end of the notice about an upstream that cannot be called.
-pub(crate) const NO_LISTENER: &str = "the upstream has no listener";
-
 /// The subject of the notices about an upstream.
-pub(crate) fn about_upstream(proxy: &ServiceId, upstream: &Upstream) -> String {
+fn about_upstream(proxy: &ServiceId, upstream: &Upstream) -> String {
     format!("upstream {} of {proxy}", names::upstream(upstream))
 }
 

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use super::{Outbound, Part, Plan, TransparentChain, TransparentListener};
 use crate::names;
 
-/// An upstream of a sidecar, with the xDS resources that its connections pass first.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// An upstream of a proxy, with the xDS resources that its connections pass first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PlannedUpstream {
     /// `api`, `api?dc=dc2`.
     pub name: String,
@@ -15,6 +15,8 @@ pub struct PlannedUpstream {
     pub routes: Option<String>,
     /// The cluster of a TCP upstream.
     pub cluster: Option<String>,
+    /// The clusters of the upstream, if it shares its route table with others.
+    pub clusters: Vec<String>,
     /// The addresses by which the application of a transparent proxy calls the upstream.
     pub ips: Vec<IpAddr>,
 }
@@ -28,6 +30,7 @@ impl Plan {
             listener,
             routes: outbound.cluster.is_none().then(|| outbound.name.clone()),
             cluster: outbound.cluster.as_ref().map(|cluster| cluster.name(trust_domain)),
+            clusters: Vec::new(),
             ips,
         };
         let mut found = Vec::new();

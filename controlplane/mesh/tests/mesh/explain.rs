@@ -114,11 +114,7 @@ fn explained(state: &State, from: &str, to: &str, request: Option<&Request>) -> 
         unsealer: None,
         dns_domains: Vec::new(),
     });
-    answer(
-        &mesh,
-        &StateView::new(state),
-        Question { from: &from.into(), peer: "", to: &to.into(), port: None, request },
-    )
+    answer(&mesh, &StateView::new(state), Question { request, ..Question::new(&from.into(), &to.into()) })
 }
 
 /// The text of the rule that decides.
@@ -131,7 +127,7 @@ fn text(explanation: &Explanation) -> Option<&str> {
 fn legs(explanation: &Explanation) -> Vec<String> {
     let shown = |leg: &Leg| {
         let (target, count) = &leg.targets[0];
-        let path = leg.path.clone().unwrap_or_default();
+        let path = leg.call.request.clone().unwrap_or_default().path;
         format!("{} {} {}/{} {path}", target.service, target.subset, count.healthy, count.all)
     };
     let mut found = Vec::new();

@@ -5,20 +5,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use weft_api::host::{EdgeHistory, EdgePoint, EdgeSummary, Figures, ObservedEdge, ObservedService, ServersAsked};
-use weft_model::{ServiceName, Timestamp};
+use serde::{Deserialize, Serialize};
+use weft_api::host::{
+    EdgeHistory, EdgePoint, EdgeSummary, Figures, ObservedEdge, ObservedService, RemoteService, ServersAsked,
+};
+use weft_model::{Datacenter, ServiceName, Timestamp};
 
-use super::counts::{Counts, ratio};
+use super::counts::{Count, Counts, ratio};
+use super::outgoing::{Outgoing, OutgoingEdge};
 use super::report::Callee;
 use super::series::{COARSE, Coverage};
-use super::table::{History, Question, Summary};
+use super::table::{History, Question, Summary, Trends};
 
 /// A step is shown so many seconds after its beginning. Before, only some proxies have reported it.
 const SETTLED: i64 = 15;
 
 /// The sum of one or several edges.
-#[derive(Clone, Default)]
-struct Sum {
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Sum {
     counts: Counts,
     /// The seconds for which one of the callers has reported.
     coverage: Coverage,
@@ -27,8 +31,8 @@ struct Sum {
 }
 
 /// The proxies of one service.
-#[derive(Clone, Copy, Default)]
-struct Heard {
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(super) struct Heard {
     first: Option<Timestamp>,
     last: Timestamp,
     reporting: usize,
@@ -50,22 +54,27 @@ impl Sum {
 pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: ServersAsked) -> EdgeSummary {
     let (edges, heard) = edges(question, &answers);
     let heard = &heard;
+    let others = Outgoing::of_others(question);
+    let incoming = || others.iter().flat_map(|(name, other)| other.edges.iter().map(move |edge| (*name, edge)));
+    let called = by_callee(question, &edges, incoming().map(|(_, edge)| edge));
+    let trends = answers.iter().map(|answer| &answer.trends).chain(others.values().flat_map(|other| &other.trends));
+    let trends: Vec<_> = trends.collect();
     let mut total = Sum::default();
-    edges.values().for_each(|edge| total.add(edge));
+    called.values().for_each(|sum| total.add(sum));
     let service = |(name, sum): (&ServiceName, Sum)| {
         let Heard { first, reporting, .. } = heard.get(name).copied().unwrap_or_default();
         ObservedService {
             name: name.clone(),
             figures: sum.figures(question, Some(sum.open)),
-            trend: trend(question, &answers, &sum.coverage, name),
+            trend: trend(question, &trends, &sum.coverage, name),
             reporting,
             reporting_since: first.filter(|_| reporting > 0),
         }
     };
-    let edge = |((from, to), sum): (&(&ServiceName, &Callee), &Sum)| {
-        let Heard { last, reporting, .. } = heard.get(from).copied().unwrap_or_default();
+    let edge = |from: &ServiceName, to: &Callee, sum: &Sum, heard: Option<&Heard>| {
+        let Heard { last, reporting, .. } = heard.copied().unwrap_or_default();
         ObservedEdge {
-            from: (*from).clone(),
+            from: from.clone(),
             to: to.service.clone(),
             datacenter: to.datacenter.clone(),
             peer: to.peer.clone(),
@@ -74,21 +83,62 @@ pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: Serve
             last_heard: last,
         }
     };
+    let remote = |(to, sum): (&Callee, &Sum)| {
+        let Callee { service: name, datacenter, peer } = to.clone();
+        RemoteService { name, datacenter, peer, figures: sum.figures(question, Some(sum.open)) }
+    };
+    let from_other = |one: &OutgoingEdge| edge(&one.from, &Callee::local(&one.to), &one.sum, Some(&one.heard));
     let oldest = question.now.minus(Duration::from_secs(COARSE.kept.unsigned_abs()));
     EdgeSummary {
         since: answers.iter().map(|answer| answer.started).fold(oldest, Timestamp::max),
         servers,
         omitted: answers.iter().map(|answer| answer.omitted).max().unwrap_or(0),
-        services: services(question, &answers, &edges, heard).into_iter().map(service).collect(),
-        edges: edges.iter().map(edge).collect(),
+        services: services(question, &answers, &called, heard).into_iter().map(service).collect(),
+        edges: edges.iter().map(|((from, to), sum)| edge(from, to, sum, heard.get(from))).collect(),
+        incoming: incoming().map(|(name, one)| (name.clone(), from_other(one))).collect(),
+        remote_services: called.iter().filter(|(to, _)| !to.is_local()).map(remote).collect(),
+        not_known: gaps(&others),
         total: total.figures(question, Some(total.open)),
     }
+}
+
+fn gaps(others: &BTreeMap<&Datacenter, Outgoing>) -> BTreeMap<Datacenter, String> {
+    others.iter().filter_map(|(name, other)| Some(((*name).clone(), other.gap.clone()?))).collect()
+}
+
+/// The sum of the edges to each service. The connections of a mesh gateway count only where they are neither reported by
+/// their callers too, nor would pass for successful requests.
+fn by_callee<'a>(
+    question: &Question,
+    edges: &EdgeSums<'_>,
+    incoming: impl Iterator<Item = &'a OutgoingEdge>,
+) -> BTreeMap<Callee, Sum> {
+    let (mut called, mut reported) = (BTreeMap::<Callee, Sum>::new(), BTreeSet::new());
+    for edge in incoming {
+        called.entry(Callee::local(&edge.to)).or_default().add(&edge.sum);
+        reported.extend((!edge.sum.counts.is_empty() || edge.sum.open > 0).then_some(&edge.to));
+    }
+    let (forwarded, direct): (Vec<_>, Vec<_>) =
+        edges.iter().partition(|((from, _), _)| question.query.incoming.mesh_gateways.contains(*from));
+    for ((_, to), sum) in direct {
+        called.entry((*to).clone()).or_default().add(sum);
+    }
+    for ((_, to), sum) in forwarded {
+        let known = called.entry((*to).clone()).or_default();
+        if !reported.contains(&to.service) && known.counts[Count::Requests] == 0 {
+            known.add(sum);
+        }
+    }
+    called
 }
 
 type EdgeSums<'a> = BTreeMap<(&'a ServiceName, &'a Callee), Sum>;
 
 /// The sum of each edge, and the proxies of each service. Of a proxy's reports to all servers, the newest one counts.
-fn edges<'a>(question: &Question, answers: &'a [Summary]) -> (EdgeSums<'a>, BTreeMap<&'a ServiceName, Heard>) {
+pub(super) fn edges<'a>(
+    question: &Question,
+    answers: &'a [Summary],
+) -> (EdgeSums<'a>, BTreeMap<&'a ServiceName, Heard>) {
     let (mut edges, mut heard) = (EdgeSums::new(), BTreeMap::<_, Heard>::new());
     let mut reports = Vec::new();
     for answer in answers {
@@ -132,15 +182,13 @@ fn coverage(answers: &[Summary], service: &ServiceName) -> Coverage {
 fn services<'a>(
     question: &Question,
     answers: &[Summary],
-    edges: &EdgeSums<'a>,
+    called: &'a BTreeMap<Callee, Sum>,
     heard: &BTreeMap<&'a ServiceName, Heard>,
 ) -> BTreeMap<&'a ServiceName, Sum> {
     let query = &question.query;
     let reporting = heard.iter().filter(|(_, heard)| heard.reporting > 0 && query.from.is_none());
-    let mut services = BTreeMap::<_, Sum>::new();
-    for ((_, to), sum) in edges.iter().filter(|((_, to), _)| to.is_local()) {
-        services.entry(&to.service).or_default().add(sum);
-    }
+    let local = called.iter().filter(|(to, _)| to.is_local());
+    let mut services: BTreeMap<_, _> = local.map(|(to, sum)| (&to.service, sum.clone())).collect();
     for (name, _) in reporting {
         services.entry(*name).or_insert_with(|| Sum { coverage: coverage(answers, name), ..Sum::default() });
     }
@@ -150,10 +198,11 @@ fn services<'a>(
 }
 
 /// The requests per second to a service in each step.
-fn trend(question: &Question, answers: &[Summary], coverage: &Coverage, service: &ServiceName) -> Vec<Option<f64>> {
-    let trends: Vec<_> = answers.iter().filter_map(|answer| answer.trends.get(service)).collect();
+fn trend(question: &Question, trends: &[&Trends], coverage: &Coverage, service: &ServiceName) -> Vec<Option<f64>> {
+    let trends: Vec<_> = trends.iter().filter_map(|all| all.get(service)).collect();
     let rate = |step: Range<i64>| {
-        let requests = trends.iter().filter_map(|trend| trend.get(&step.start)).copied().fold(0, u64::saturating_add);
+        let requests = trends.iter().flat_map(|trend| trend.range(step.clone())).map(|(_, requests)| *requests);
+        let requests = requests.fold(0, u64::saturating_add);
         ratio(requests, coverage.within(step)).map(|rate| (rate * 1000.0).round() / 1000.0)
     };
     steps(question).map(rate).collect()
@@ -168,15 +217,18 @@ pub(super) fn callers(question: &Question, answers: &[Summary]) -> BTreeSet<Serv
 pub(super) fn history(question: &Question, answers: Vec<History>, servers: ServersAsked) -> EdgeHistory {
     let mut coverage = Coverage::default();
     answers.iter().for_each(|answer| coverage.include(&answer.coverage));
+    let others = Outgoing::of_others(question);
+    others.values().flat_map(|other| &other.edges).for_each(|edge| coverage.include(&edge.sum.coverage));
+    let points = answers.iter().map(|answer| &answer.points).chain(others.values().flat_map(|other| &other.points));
     let point = |step: Range<i64>| {
         let mut counts = Counts::default();
-        answers.iter().filter_map(|answer| answer.points.get(&step.start)).for_each(|more| counts += more);
+        points.clone().filter_map(|points| points.get(&step.start)).for_each(|more| counts += more);
         let time = Timestamp::default().plus(Duration::from_secs(step.start.unsigned_abs()));
         let seconds = coverage.within(step);
         EdgePoint { time, figures: (seconds > 0).then(|| counts.figures(seconds, None)) }
     };
     let step = Duration::from_secs(question.step.unsigned_abs());
-    EdgeHistory { step, servers, points: steps(question).map(point).collect() }
+    EdgeHistory { step, servers, points: steps(question).map(point).collect(), not_known: gaps(&others) }
 }
 
 /// The steps that an answer shows.

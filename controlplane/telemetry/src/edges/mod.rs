@@ -3,6 +3,7 @@
 //! ```text
 //! proxy ─OTLP─> service ─> report ─> failover ─> Table of this server
 //! REST ─> ClusterEdges ─Question─> Table of each server ─answers─> merge ─> rows
+//!                         other datacenters ─Outgoing──────────────────┘
 //! ```
 //!
 //! The tables are in memory and not in Raft. An Envoy that knows several servers sends each report to another one, so
@@ -11,6 +12,7 @@
 mod counts;
 mod failover;
 mod merge;
+mod outgoing;
 mod report;
 mod series;
 mod service;
@@ -24,8 +26,10 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use serde_json::{Value, json};
 use weft_api::host::{EdgeHistory, EdgeQuery, EdgeSummary, Edges};
 use weft_calls::{AllServers, Call, Handlers};
+use weft_model::Datacenter;
 
 pub(crate) use report::Callee;
 pub use service::{ProxyMetrics, service};
@@ -79,6 +83,18 @@ impl Edges for ClusterEdges {
             }
             let (answers, servers) = self.0.ask(EDGE_HISTORY, &question, ANSWER_MAX).await.split();
             merge::history(&question, answers, servers)
+        }
+        .boxed()
+    }
+
+    fn outgoing(&self, query: EdgeQuery, to: Datacenter) -> BoxFuture<'_, Value> {
+        async move {
+            let question = Question { datacenter: Some(to), ..Question::new(query, weft_clock::now()) };
+            let (sums, points) = futures::join!(
+                self.0.ask(EDGES, &question, ANSWER_MAX),
+                self.0.ask(EDGE_HISTORY, &question, ANSWER_MAX)
+            );
+            json!(outgoing::Outgoing::new(&question, sums.split(), points.split().0))
         }
         .boxed()
     }

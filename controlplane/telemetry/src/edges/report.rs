@@ -12,7 +12,7 @@ use weft_model::config_entry::Kind;
 use weft_model::discovery_chain::is_ambiguous;
 use weft_model::{Datacenter, ServiceName};
 use weft_names::cluster_name::split_statistic;
-use weft_names::{ClusterName, Place};
+use weft_names::{ClusterName, Place, ServerName};
 use weft_proto::otlp::metrics::v1::metric::Data;
 use weft_proto::otlp::metrics::v1::number_data_point::Value;
 use weft_proto::otlp::metrics::v1::{AggregationTemporality, HistogramDataPoint, Metric, NumberDataPoint};
@@ -182,6 +182,15 @@ impl Callee {
         })
     }
 
+    /// Like [`Self::in_state`], for a mesh gateway. Its clusters for the calls of peers have their server names.
+    pub(super) fn of_mesh_gateway(cluster: &str, mesh: &Mesh, view: &StateView<'_>) -> Option<Self> {
+        let Ok(ServerName { labels, place: Place::Peer(_), trust_domain }) = cluster.parse() else {
+            return Self::in_state(cluster, mesh, view);
+        };
+        let place = Place::Datacenter(mesh.scope().datacenter.to_string());
+        Self::in_state(&ServerName { labels, place, trust_domain }.to_string(), mesh, view)
+    }
+
     /// The service behind a cluster of a proxy in the datacenter `local`.
     /// `is_service` tells whether a name with a dot is that of a service.
     pub(super) fn of(cluster: &str, local: &Datacenter, is_service: impl Fn(&ServiceName) -> bool) -> Option<Self> {
@@ -193,6 +202,10 @@ impl Callee {
             Place::Peer(name) => (Default::default(), name),
         };
         Some(Self { service, datacenter, peer })
+    }
+
+    pub(super) fn local(service: &ServiceName) -> Self {
+        Self { service: service.clone(), datacenter: Datacenter::default(), peer: String::new() }
     }
 
     pub(super) fn is_local(&self) -> bool {

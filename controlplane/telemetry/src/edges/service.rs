@@ -79,15 +79,16 @@ impl Receiver {
     fn calls(&self, proxy: &ProxyId, caller: ServiceName, mut report: Report) -> Calls {
         let state = self.store.current();
         let view = StateView::new(&state);
-        let registered = view.own_service(&proxy.node, &proxy.id);
+        let kind = view.own_service(&proxy.node, &proxy.id).map(|service| service.value.kind);
         // The callers of a terminating gateway report the same calls.
-        if registered.is_some_and(|service| service.value.kind == ServiceKind::TerminatingGateway) {
+        if kind == Some(ServiceKind::TerminatingGateway) {
             report.clusters.clear();
         }
         failover::assign(&mut report.clusters, || failover::aggregates(&self.mesh, &view, proxy));
         let mut callees = BTreeMap::<Callee, (Counts, u64)>::new();
+        let callee_of = if kind == Some(ServiceKind::MeshGateway) { Callee::of_mesh_gateway } else { Callee::in_state };
         for (name, cluster) in &report.clusters {
-            let Some(callee) = Callee::in_state(name, &self.mesh, &view) else { continue };
+            let Some(callee) = callee_of(name, &self.mesh, &view) else { continue };
             let (counts, open) = callees.entry(callee).or_default();
             *counts += &cluster.counts;
             *open = open.saturating_add(cluster.open);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weft_api::host::EdgeQuery;
-use weft_model::{ServiceName, Timestamp};
+use weft_model::{Datacenter, ServiceName, Timestamp};
 
 use super::counts::{Count, Counts};
 use super::report::Callee;
@@ -88,7 +88,13 @@ pub(super) struct Question {
     pub(super) step: i64,
     /// The services whose reports decide about gaps in a history; empty: all.
     pub(super) callers: BTreeSet<ServiceName>,
+    /// Selects only the edges to this other datacenter, whose services then have trends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) datacenter: Option<Datacenter>,
 }
+
+/// The requests to each local service, by the beginning of the step.
+pub(super) type Trends = BTreeMap<ServiceName, BTreeMap<i64, u64>>;
 
 /// The sums of a server's edges in a window.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -98,8 +104,7 @@ pub(super) struct Summary {
     /// The seconds of the window for which each service has reported.
     pub(super) coverage: BTreeMap<ServiceName, Coverage>,
     pub(super) edges: Vec<EdgeSum>,
-    /// The requests to each local service, by the beginning of the step.
-    pub(super) trends: BTreeMap<ServiceName, BTreeMap<i64, u64>>,
+    pub(super) trends: Trends,
     /// The proxies of each service, which name edges by their position in `edges`.
     pub(super) proxies: BTreeMap<ServiceName, BTreeMap<u64, Reporter<usize>>>,
 }
@@ -124,7 +129,7 @@ impl Question {
     pub(super) fn new(query: EdgeQuery, now: Timestamp) -> Self {
         let step = if is_fine(&query) { FINE.step } else { COARSE.step };
         let start = floor(now.minus(query.window).seconds(), step);
-        Self { query, now, start, step, callers: BTreeSet::new() }
+        Self { query, now, start, step, callers: BTreeSet::new(), datacenter: None }
     }
 
     /// A question with steps so long that a trend has about [`TREND_POINTS`].
@@ -147,6 +152,7 @@ impl Question {
             && (is(&query.service, from) || is(&query.service, &to.service))
             && is(&query.from, from)
             && is(&query.to, &to.service)
+            && self.datacenter.as_ref().is_none_or(|wanted| *wanted == to.datacenter)
     }
 
     fn points<'a>(&self, edge: &'a Edge) -> impl Iterator<Item = (i64, Counts)> + use<'a> {
@@ -217,7 +223,8 @@ impl Table {
             summary.coverage.insert(from.clone(), caller.coverage.since(question.start));
             let mut positions = BTreeMap::new();
             for (to, edge) in caller.edges.iter().filter(|(to, _)| question.selects(from, to)) {
-                let mut trend = to.is_local().then(|| summary.trends.entry(to.service.clone()).or_default());
+                let has_trend = to.is_local() || question.datacenter.is_some();
+                let mut trend = has_trend.then(|| summary.trends.entry(to.service.clone()).or_default());
                 let mut counts = Counts::default();
                 for (time, point) in question.points(edge) {
                     counts += &point;

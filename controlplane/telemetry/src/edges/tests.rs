@@ -179,3 +179,26 @@ fn calls_keep_their_wire_format() {
     super::EDGES.assert_wire_format();
     super::EDGE_HISTORY.assert_wire_format();
 }
+
+#[test]
+fn calls_of_another_datacenter_replace_the_connections_of_the_mesh_gateway() {
+    let (mut there, mut here) = (Table::new(at(0)), Table::new(at(0)));
+    let mut report = to_api(7, 1.0);
+    report.callees.extend(to_api(50, 100.0).callees.into_values().map(|it| (callee("api.default.dc2.internal"), it)));
+    there.record(report, at(5));
+    here.record(calls("gateway", ["api".to_owned(), "db".to_owned()], 0, 0.0), at(5));
+    let question = Question { datacenter: Some("dc2".into()), ..Question::new(last(600), at(10)) };
+    let answers = (vec![there.summary(&question)], ServersAsked::default());
+    let outgoing = super::outgoing::Outgoing::new(&question, answers, vec![there.history(&question)]);
+
+    let mut query = last(600);
+    query.incoming.reports =
+        [("dc1".into(), Ok(serde_json::json!(outgoing))), ("dc3".into(), Err("away".into()))].into();
+    query.incoming.mesh_gateways.insert("gateway".into());
+    assert!(rates(&here, &Question::new(query.clone(), at(15))).contains(&Some(10.0)));
+    let found = summary(&mut [here], query, 15);
+    let [api, db, _] = &found.services[..] else { panic!("{found:?}") };
+    assert_eq!((api.figures.requests, api.figures.connections, db.figures.connections), (50, Some(2), Some(2)));
+    assert!(api.figures.p50 > Some(50.0) && api.trend.contains(&Some(10.0)), "{api:?}");
+    assert_eq!((found.incoming.len(), found.not_known), (1, [("dc3".into(), "away".to_owned())].into()));
+}

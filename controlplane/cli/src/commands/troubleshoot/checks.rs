@@ -7,18 +7,19 @@ use serde_json::Value;
 use weft_api::host::SyncState;
 use weft_api::verdicts::Health;
 use weft_api::wire::access_logs::{RefusalCountRow, RefusalsAnswer};
-use weft_api::wire::edges::EdgesAnswer;
-use weft_api::wire::explain::{ExplanationRow, TargetRow};
+use weft_api::wire::edges::EdgeRow;
+use weft_api::wire::explain::{ExplanationRow, LegRow, TargetRow};
 use weft_api::wire::proxies::{ProxyRow, ResourceRow, UpstreamRow};
+use weft_mesh::explain::Outage;
 use weft_model::ServiceName;
 use weft_model::intention::Action;
 use weft_state::wire::OpenEnum;
 
 use crate::commands::explain;
-use crate::figures;
 use crate::output::{or_empty, printable};
+use crate::{figures, labels};
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, PartialEq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Check {
     pub(super) outcome: Outcome,
@@ -115,10 +116,26 @@ pub(super) fn certificates(resources: &[ResourceRow], served: &Value, now: &str)
     }
 }
 
-pub(super) fn no_upstream(wanted: &str) -> Check {
-    let advice = "Add the upstream to the sidecar's registration; a transparent proxy needs an intention that allows \
-                  the call. \"weft troubleshoot upstreams\" lists the upstreams, and \"weft lint\" invalid ones.";
-    Check::failed(format!("No listener for upstream {wanted:?}"), advice)
+pub(super) fn no_upstream(proxy: &ProxyRow, wanted: &str) -> Check {
+    let advice = match proxy.kind.as_ref() {
+        "mesh-gateway" => {
+            "A mesh gateway forwards to the mesh services of its datacenter, and to the gateways of others."
+        }
+        "api-gateway" | "ingress-gateway" | "terminating-gateway" => {
+            "Add the service to the config entry or the routes of the gateway."
+        }
+        _ => {
+            "Add the upstream to the sidecar's registration; a transparent proxy needs an intention that allows the call."
+        }
+    };
+    let lists = "\"weft troubleshoot upstreams\" lists the upstreams, and \"weft lint\" invalid ones.";
+    Check::failed(format!("No listener for upstream {wanted:?}"), format!("{advice} {lists}"))
+}
+
+/// An upstream that is registered, but cannot be called.
+pub(super) fn omitted(id: &str, reason: &str) -> Check {
+    let advice = "Correct the upstream. \"weft datacenter list\" and \"weft peering list\" show the known datacenters and peers.";
+    Check::failed(format!("Upstream {id:?} cannot be called: {reason}"), advice)
 }
 
 /// Follows the held resources of an upstream from its listener to its endpoints.
@@ -129,7 +146,8 @@ pub(super) fn resources(upstream: &UpstreamRow, resources: &[ResourceRow]) -> Ve
     let lacking = |what: String| {
         Check::failed(format!("Proxy lacks the {what}"), "\"weft proxies\" shows rejections and notices.")
     };
-    let (mut checks, mut clusters) = (Vec::new(), BTreeSet::from_iter(upstream.cluster.as_deref()));
+    let (mut checks, mut clusters) =
+        (Vec::new(), BTreeSet::from_iter(upstream.cluster.iter().chain(&upstream.clusters).map(String::as_str)));
     for (what, of, name) in [("Listener", "lds", Some(&upstream.listener)), ("Route", "rds", upstream.routes.as_ref())]
     {
         let Some(name) = name else { continue };
@@ -138,7 +156,7 @@ pub(super) fn resources(upstream: &UpstreamRow, resources: &[ResourceRow]) -> Ve
             return checks;
         };
         checks.push(Check::passed(format!("{what} for upstream {id:?} found")));
-        clusters.extend(references(resource, "cds/").filter(|_| of == "rds"));
+        clusters.extend(references(resource, "cds/").filter(|_| of == "rds" && upstream.clusters.is_empty()));
     }
     for name in clusters {
         let Some(cluster) = held("cds", name) else {
@@ -152,7 +170,7 @@ pub(super) fn resources(upstream: &UpstreamRow, resources: &[ResourceRow]) -> Ve
         checks.push(match assignments.filter_map(|one| one.endpoints).sum::<usize>() {
             0 => Check::failed(
                 format!("No healthy endpoints for cluster {name}"),
-                "The called service needs an instance whose checks pass, with a running sidecar.",
+                "The called service needs an instance whose checks pass, with a running sidecar, and healthy gateways on the way.",
             ),
             count => Check::passed(format!("Healthy endpoints for cluster {name}: {count}")),
         });
@@ -169,7 +187,7 @@ fn references<'a>(resource: &'a ResourceRow, of: &'a str) -> impl Iterator<Item 
 pub(super) fn call(from: &str, to: &str, explanation: &ExplanationRow) -> Vec<Check> {
     let legs = || explain::legs(explanation);
     let mut checks: Vec<Check> = Vec::new();
-    for check in legs().filter_map(|leg| instances(&leg.targets)) {
+    for check in legs().flat_map(receiver) {
         if checks.iter().all(|known| known.message != check.message) {
             checks.push(check);
         }
@@ -182,7 +200,7 @@ pub(super) fn call(from: &str, to: &str, explanation: &ExplanationRow) -> Vec<Ch
     let mut refusals: Vec<_> = legs()
         .filter_map(|leg| {
             let rule = leg.decision.as_ref().filter(|rule| rule.action.is(Action::Deny))?;
-            Some((receiver(&leg.targets).and_then(|target| target.service.as_ref()).map(ServiceName::as_str), rule))
+            Some((leg.receiver().and_then(|(_, target)| target.service.as_ref()).map(ServiceName::as_str), rule))
         })
         .collect();
     refusals.dedup();
@@ -205,10 +223,14 @@ pub(super) fn call(from: &str, to: &str, explanation: &ExplanationRow) -> Vec<Ch
         let service = service.unwrap_or("a service that the token may not read");
         checks.push(Check::failed(format!("{from} may not call {service}{route}, by {}", explain::name(rule)), advice));
     }
+    let is_new = |reason: &str| legs().filter_map(|leg| leg.outage.as_ref()).all(|outage| outage.reason != reason);
     if let Some(reason) = explanation.fails.as_ref().filter(|_| fault.is_empty()) {
-        checks.push(Check::failed(format!("Calls to {to} fail: {reason}"), format!("{command} shows their route.")));
+        let check = Check::failed(format!("Calls to {to} fail: {reason}"), format!("{command} shows their route."));
+        checks.extend(is_new(reason).then_some(check));
     } else if let Some(reason) = &explanation.unknown {
-        checks.push(Check::note(format!("Whether {from} may call {to} is not known: {reason}")));
+        checks.extend(
+            is_new(reason).then(|| Check::note(format!("Whether {from} may call {to} is not known: {reason}"))),
+        );
     } else if let Some(decision) = decision.filter(|rule| rule.action.is(Action::Allow)) {
         checks.push(Check::passed(format!("{from} may call {to}, by {}", explain::name(decision))));
     } else if refusals.is_empty() {
@@ -217,19 +239,45 @@ pub(super) fn call(from: &str, to: &str, explanation: &ExplanationRow) -> Vec<Ch
     checks
 }
 
-/// The first of a route's targets that has a passing instance, or else its first one.
-fn receiver(targets: &[TargetRow]) -> Option<&TargetRow> {
-    targets.iter().find(|target| target.healthy > Some(0)).or(targets.first())
+/// Checks the way to the target that gets the calls of a route, and its instances.
+fn receiver(leg: &LegRow) -> Vec<Check> {
+    let Some((_, target)) = leg.receiver() else { return Vec::new() };
+    let name = explain::placed(target);
+    if let Some(Outage { reason, advice }) = &leg.outage {
+        return vec![Check::failed(format!("Calls to {name} fail: {reason}"), advice)];
+    }
+    // Of a datacenter that has not answered, only the last copy is known.
+    if target.datacenter.is_some() && leg.in_force.is_none() {
+        let (healthy, all) = (or_empty(target.healthy), or_empty(target.instances));
+        return vec![Check::note(format!(
+            "{healthy} of {all} endpoints of {name} are passing in the copy of this datacenter"
+        ))];
+    }
+    let gateways = target.mesh_gateway_mode.as_ref().filter(|mode| *mode != "none");
+    let gateways =
+        gateways.map(|mode| Check::passed(format!("Mesh gateways to {name} are healthy, in the mode {mode}")));
+    let lagging = leg.in_force.as_ref().filter(|proxies| proxies.enforcing < proxies.total).map(|proxies| {
+        Check::note(format!(
+            "Only {} of {} proxies of {name} are connected and have its intentions",
+            proxies.enforcing, proxies.total
+        ))
+    });
+    [gateways, instances(leg, target), lagging].into_iter().flatten().collect()
 }
 
-/// Checks the instances of the target that gets the calls of a route.
-fn instances(targets: &[TargetRow]) -> Option<Check> {
-    let target = receiver(targets)?;
+fn instances(leg: &LegRow, target: &TargetRow) -> Option<Check> {
     let (service, healthy, all) = (target.service.as_ref()?, target.healthy?, target.instances?);
+    if let Some(peer) = &target.peer {
+        return Some(Check::passed(format!("Peer {peer} exports {service}, and has reported a healthy instance")));
+    }
     let name = match target.service_subset.as_str() {
-        "" => service.to_string(),
-        subset => format!("subset {subset} of {service}"),
+        "" => explain::placed(target),
+        subset => format!("subset {subset} of {}", explain::placed(target)),
     };
+    if let Some(behind) = leg.terminated {
+        let counted = format!("{} of {} instances of {name} are passing", behind.healthy, behind.all);
+        return Some(Check::passed(format!("{counted}, behind {healthy} of {all} terminating gateways")));
+    }
     let counted = format!("{healthy} of {all} instances of {name} are passing");
     Some(match (healthy, all) {
         (_, 0) => Check::failed(
@@ -243,17 +291,49 @@ fn instances(targets: &[TargetRow]) -> Option<Check> {
     })
 }
 
-/// Judges the answer of `/v1/weft/edges` for the last minute. `None` if there was no call.
-pub(super) fn last_calls(to: &str, edges: &EdgesAnswer) -> Option<Check> {
-    let total = Some(&edges.total).filter(|total| total.state() != Health::Unknown)?;
-    let message = format!("{} of the calls in the last minute have failed", figures::errors(&total.figures));
-    let advice = format!("Check that {to} listens on its registered port. \"weft tap {to}\" shows its HTTP responses.");
-    Some(if total.state() == Health::Failing { Check::failed(message, advice) } else { Check::passed(message) })
+/// Whether calls can end at a service in this datacenter or peer; both are empty for the caller's own.
+pub(super) fn leads_to(explanation: &ExplanationRow, service: &ServiceName, datacenter: &str, peer: &str) -> bool {
+    explain::legs(explanation).flat_map(|leg| &leg.targets).any(|target| {
+        target.service.as_ref() == Some(service)
+            && or_empty(target.datacenter.as_ref()) == datacenter
+            && or_empty(target.peer.as_ref()) == peer
+    })
 }
 
-/// The newest refusal in the answer of `/v1/weft/refusals`.
-pub(super) fn last_refusal(refusals: &RefusalsAnswer) -> Option<Check> {
-    let RefusalCountRow { last, rule, .. } = refusals.pairs.iter().max_by_key(|pair| &pair.last)?;
+/// Judges an edge of the last minute. `None` if it has had no call.
+pub(super) fn last_calls(EdgeRow { from, to, datacenter, peer, calls, .. }: &EdgeRow) -> Option<Check> {
+    let name = labels::placed(to.as_str(), Some(datacenter), Some(peer));
+    let message = format!("{} of the calls to {name} in the last minute have failed", figures::errors(&calls.figures));
+    let at_peer =
+        format!("\"weft explain PEER/{from} {to}\" at the peer, with its name for this cluster, shows the rest.");
+    let advice = match (datacenter.as_str(), peer.as_str()) {
+        ("", "") => {
+            format!("Check that {to} listens on its registered port. \"weft tap {to}\" shows its HTTP responses.")
+        }
+        (_, "") => format!(
+            "Check that the WAN addresses of {datacenter} can be reached, and that {to} listens on its registered port. \
+             \"weft tap {to} --datacenter {datacenter}\" shows the requests that arrive."
+        ),
+        _ => format!("Check that the mesh gateways of the peer can be reached. {at_peer}"),
+    };
+    let (refused, all) = (calls.figures.client_errors, calls.figures.requests);
+    Some(match calls.state() {
+        Health::Unknown => return None,
+        Health::Failing => Check::failed(message, advice),
+        Health::Healthy | Health::Degraded if refused > 0 && !peer.is_empty() => Check {
+            advice: Some(format!("Its intentions refuse with 403. {at_peer}")),
+            ..Check::note(format!(
+                "{name} has answered {refused} of {all} requests in the last minute with a status of 4xx"
+            ))
+        },
+        Health::Healthy | Health::Degraded => Check::passed(message),
+    })
+}
+
+/// The newest of the refusals in the answer of `/v1/weft/refusals` that `is_wanted` selects.
+pub(super) fn last_refusal(refusals: &RefusalsAnswer, is_wanted: impl Fn(&RefusalCountRow) -> bool) -> Option<Check> {
+    let pairs = refusals.pairs.iter().chain(&refusals.outgoing).filter(|pair| pair.peer.is_none() && is_wanted(pair));
+    let RefusalCountRow { last, rule, .. } = pairs.max_by_key(|pair| &pair.last)?;
     Some(Check::note(format!("The last refused call was at {last}, by the rule {rule}")))
 }
 
@@ -266,9 +346,7 @@ mod tests {
 
     #[test]
     fn calls_that_fail_are_a_fault_although_all_resources_are_there() {
-        let outcome = |rate: Value| {
-            Some(last_calls("api", &parse_value(&json!({"Total": {"ErrorRate": rate}})).unwrap())?.outcome)
-        };
+        let outcome = |rate: Value| Some(last_calls(&parse_value(&json!({"ErrorRate": rate})).unwrap())?.outcome);
         assert_eq!(
             [json!(0.5), json!(0.0), Value::Null].map(outcome),
             [Some(Outcome::Failed), Some(Outcome::Passed), None]

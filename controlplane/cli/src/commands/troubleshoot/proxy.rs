@@ -1,11 +1,14 @@
 //! `weft troubleshoot proxy`: collects the answers that the checks judge.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
-use weft_api::wire::proxies::{ProxyResources, ProxyRow, UpstreamRow};
-use weft_model::Timestamp;
+use weft_api::wire::edges::EdgesAnswer;
+use weft_api::wire::explain::ExplanationRow;
+use weft_api::wire::proxies::{ProxyResources, ProxyRow};
+use weft_model::{ServiceName, Timestamp};
 
 use super::checks::{self, Check, Outcome};
 use super::{Sidecar, SidecarFlags};
@@ -14,9 +17,10 @@ use crate::commands::proxy::resources;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, Failure};
 use crate::labels;
+use crate::output::or_empty;
 use crate::view::{View, ViewFlags};
 
-/// Check a sidecar, and each step of its calls to one upstream
+/// Check a sidecar or gateway, and each step of its calls to one upstream
 ///
 /// The checks cover the sidecar's connection, rejected configuration and certificates; and the upstream's listener,
 /// routes, clusters, endpoints, instances, intentions and last refusal. Each failed check says what to do. Exit code 0
@@ -95,46 +99,62 @@ async fn of_proxy(sidecar: &Sidecar, answer: &ProxyResources) -> Vec<Check> {
 }
 
 async fn of_upstream(client: &Client, proxy: &ProxyRow, answer: &ProxyResources, wanted: &Wanted) -> Vec<Check> {
-    let mut upstreams = answer.upstreams.iter();
-    let (upstream, id) = match wanted {
+    let known = || answer.upstreams.iter().map(|upstream| &upstream.id).chain(answer.omitted_upstreams.keys());
+    let ids = match wanted {
+        Wanted::Id(id) if known().any(|other| other == id) => BTreeSet::from([id]),
+        // The name alone stands for all upstreams with it, such as `api?dc=dc2`.
         Wanted::Id(id) => {
-            // The name alone stands for the only upstream with it, such as `api?dc=dc2`.
-            let named: Vec<_> = upstreams.clone().filter(|one| one.id.split('?').next() == Some(id)).collect();
-            let only = named.first().copied().filter(|_| named.len() == 1);
-            let upstream = upstreams.find(|upstream| upstream.id == *id).or(only);
-            (upstream, upstream.map_or_else(|| id.clone(), |upstream| upstream.id.clone()))
+            let named: BTreeSet<_> = known().filter(|other| other.split('?').next() == Some(id)).collect();
+            if named.is_empty() { BTreeSet::from([id]) } else { named }
         }
-        Wanted::Ip(ip) => match upstreams.find(|upstream| upstream.ips.contains(ip)) {
-            Some(upstream) => (Some(upstream), upstream.id.clone()),
-            None => return vec![checks::no_upstream(&ip.to_string())],
+        Wanted::Ip(ip) => match answer.upstreams.iter().find(|upstream| upstream.ips.contains(ip)) {
+            Some(upstream) => BTreeSet::from([&upstream.id]),
+            None => return vec![checks::no_upstream(proxy, &ip.to_string())],
         },
     };
-    let mut checks = match upstream {
-        Some(upstream) if answer.connected => checks::resources(upstream, &answer.resources),
-        Some(_) => Vec::new(),
-        None => vec![checks::no_upstream(&id)],
-    };
-    // A peer has its own catalog and intentions, and a prepared query can lead to any service.
-    if id.contains("peer=") || id.starts_with("prepared_query:") {
-        return checks;
+    let mut checks = Vec::new();
+    for id in ids {
+        if let Some(reason) = answer.omitted_upstreams.get(id) {
+            checks.push(checks::omitted(id, reason));
+            continue;
+        }
+        checks.extend(known().all(|other| other != id).then(|| checks::no_upstream(proxy, id)));
+        let held = answer.upstreams.iter().filter(|upstream| upstream.id == *id && answer.connected);
+        for check in held.flat_map(|upstream| checks::resources(upstream, &answer.resources)) {
+            if !checks.contains(&check) {
+                checks.push(check);
+            }
+        }
+        // These gateways forward the calls of others, and a prepared query can lead to any service.
+        if !matches!(proxy.kind.as_ref(), "mesh-gateway" | "terminating-gateway") && !id.starts_with("prepared_query:")
+        {
+            checks.extend(of_call(client, proxy.service.as_str(), id).await);
+        }
     }
-    let (from, to) = (proxy.service.to_string(), id.split('?').next().unwrap_or_default());
-    let port_of = |id: &str| id.split(['?', '&']).find_map(|part| part.strip_prefix("port=")).map(str::to_owned);
-    let port = port_of(&id);
-    let has_same_name = |other: &UpstreamRow| other.id.split('?').next() == Some(to) && port_of(&other.id) == port;
-    if id != to && answer.upstreams.iter().filter(|other| has_same_name(other)).count() > 1 {
-        checks.push(Check::note(format!("Instances and intentions are not checked: several upstreams call {to}")));
-        return checks;
-    }
+    checks
+}
 
-    let explain = client.get("/v1/weft/explain").param("from", &from).param("to", to);
-    match explain.param_if("port", port.as_deref()).read().await {
-        Ok(explanation) => checks.extend(checks::call(&from, to, &explanation)),
-        Err(error) => checks.push(Check::note(format!("Instances and intentions are not checked: {error}"))),
-    }
-    let edges = client.get("/v1/weft/edges").param("from", &from).param("to", to).param("window", "1m").read().await;
-    checks.extend(edges.ok().and_then(|edges| checks::last_calls(to, &edges)));
-    let refusals = client.get("/v1/weft/refusals").param("from", &from).param("to", to).read().await;
-    checks.extend(refusals.ok().and_then(|refusals| checks::last_refusal(&refusals)));
+/// Follows the calls of an upstream to their end.
+async fn of_call(client: &Client, from: &str, id: &str) -> Vec<Check> {
+    let (name, parts) = id.split_once('?').unwrap_or((id, ""));
+    let part = |key: &str| parts.split('&').find_map(|part| part.strip_prefix(key));
+    let to = part("peer=").map_or_else(|| name.to_owned(), |peer| format!("{peer}/{name}"));
+    let request = client.get("/v1/weft/explain").param("from", from).param("to", &to);
+    let explained = request.param_if("port", part("port=")).param_if("to-dc", part("dc=")).read().await;
+    let mut checks = match &explained {
+        Ok(explanation) => checks::call(from, &to, explanation),
+        Err(error) => vec![Check::note(format!("Instances and intentions are not checked: {error}"))],
+    };
+    let explanation: ExplanationRow = explained.unwrap_or_default();
+    let is_called = |service: &ServiceName, datacenter: &str, peer: &str| match explanation.routes {
+        Some(_) => checks::leads_to(&explanation, service, datacenter, peer),
+        None => *service == name && [datacenter, peer] == ["dc=", "peer="].map(|key| part(key).unwrap_or_default()),
+    };
+    let request = client.get("/v1/weft/edges").param("from", from).param("window", "1m").param("local", "");
+    let mut edges = request.read::<EdgesAnswer>().await.unwrap_or_default().edges;
+    edges.retain(|edge| is_called(&edge.to, edge.datacenter.as_str(), &edge.peer));
+    checks.extend(edges.iter().filter_map(checks::last_calls));
+    let refusals = client.get("/v1/weft/refusals").param("from", from).read().await.unwrap_or_default();
+    checks.extend(checks::last_refusal(&refusals, |pair| is_called(&pair.to, &or_empty(pair.datacenter.as_ref()), "")));
     checks
 }

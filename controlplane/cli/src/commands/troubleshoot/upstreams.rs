@@ -11,7 +11,7 @@ use crate::output;
 use crate::output::joined;
 use crate::view::{View, ViewFlags};
 
-/// List the upstreams of a sidecar, with the IDs and addresses for "weft troubleshoot proxy"
+/// List the upstreams of a sidecar or gateway, with the IDs and addresses for "weft troubleshoot proxy"
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

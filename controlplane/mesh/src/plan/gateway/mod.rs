@@ -13,6 +13,7 @@ mod mesh;
 mod parts;
 mod terminating;
 mod token_requirement;
+mod upstreams;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

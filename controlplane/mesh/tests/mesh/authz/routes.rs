@@ -287,7 +287,7 @@ fn an_explanation_says_allowed_only_for_a_call_that_passes() {
         "not known: opa decides too, by ExtAuthz of api"
     );
     let at_peer = json!({"Upstreams": [{"DestinationName": "api", "DestinationPeer": "east", "LocalBindPort": 5001}]});
-    let expected = "not known: api is a service of the peer east, whose intentions are not known here";
+    let expected = "fails: no peering with east is established";
     assert_eq!(explained(&register(&shop(), service("cron", 83, at_peer)), "cron", None, &[]), expected);
 }
 
@@ -324,7 +324,7 @@ fn lines(before: &State, after: &State) -> Vec<String> {
 /// The findings about access.
 fn findings(state: &State) -> Vec<String> {
     let codes = ["refused-route", "permissions-on-tcp", "open-service", "exposed-path"];
-    let found = lint::lint(&mesh(), &StateView::new(state), &|_| true).into_iter();
+    let found = lint::lint(&mesh(), &StateView::new(state), &lint::OtherCatalogs::new(), &|_| true).into_iter();
     found.filter(|one| codes.contains(&one.code)).map(|one| format!("{}: {}", one.code, one.message)).collect()
 }
 
@@ -332,7 +332,8 @@ fn findings(state: &State) -> Vec<String> {
 fn explained(state: &State, from: &str, port: Option<&str>, headers: &[&str]) -> String {
     let headers = headers.iter().map(|name| ((*name).to_owned(), b"1".to_vec())).collect();
     let request = Request { method: "GET".into(), path: "/x".into(), headers, ..Request::default() };
-    let question = Question { from: &from.into(), peer: "", to: &"api".into(), port, request: Some(&request) };
+    let (from, to) = (from.into(), "api".into());
+    let question = Question { port, request: Some(&request), ..Question::new(&from, &to) };
     let found = answer(&mesh(), &StateView::new(state), question);
     match (found.decision, found.obstacle) {
         (Some(decision), _) => decision.rule.verdict.action.as_str().to_owned(),

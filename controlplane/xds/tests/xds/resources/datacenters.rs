@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use weft_mesh::explain::{Action, Question, answer};
+use weft_mesh::explain::{Action, Arrival, Question, answer};
 use weft_mesh::plan::{Cluster, ListenerForm, plan};
 use weft_mesh::{Part, Written, review, review_on_client, subscriptions};
 use weft_state::{State, StateView};
@@ -180,14 +180,29 @@ fn every_far_target_of_a_chain_is_subscribed() {
 fn an_explanation_follows_the_upstream_to_its_datacenter() {
     let failed = ("/nodes/0/services/1/Check", json!({"TTL": "1h", "Status": "critical"}));
     let (case, state) = world(&[(UPSTREAM_MODE, mode("local")), failed]);
-    let question = Question { from: &"web".into(), peer: "", to: &"api".into(), port: None, request: None };
-    let found = answer(case.shared().mesh(), &StateView::new(&state), question);
+    let found = answer(case.shared().mesh(), &StateView::new(&state), Question::new(&"web".into(), &"api".into()));
     assert_eq!(found.upstream.configured, 1);
     let Ok(Action::Forward { legs, .. }) = &found.routes.as_ref().unwrap()[0].action else { panic!("{found:?}") };
     let (target, count) = &legs[0].targets[0];
     assert_eq!((target.datacenter.as_str(), count.healthy), ("dc2", 1));
     let reach = &legs[0].remote[target];
     assert_eq!((reach.mode.as_str(), &reach.lacks_gateway), ("local", &Some("dc1".into())));
+}
+
+#[test]
+fn the_answer_of_the_called_datacenter_replaces_the_local_decision() {
+    let (case, state) = world(&[]);
+    let (shared, view, from, to) = (case.shared(), StateView::new(&state), "web".into(), "api".into());
+    let local = answer(shared.mesh(), &view, Question::new(&from, &to));
+    let with = |told| {
+        let arrivals = &[(local.legs().next().unwrap().call.clone(), told)];
+        answer(shared.mesh(), &view, Question { arrivals, ..Question::new(&from, &to) })
+    };
+    let mut older = local.decision.clone().unwrap();
+    older.rule.text = "of an older copy".to_owned();
+    assert_eq!(with(Ok(Arrival { decision: Some(older.clone()), ..Arrival::default() })).decision, Some(older));
+    let silent = with(Err("away".to_owned()));
+    assert_eq!((silent.decision, silent.obstacle.unwrap().is_certain), (None, false));
 }
 
 #[test]

@@ -1,0 +1,74 @@
+//! Reads in the other datacenters of the federation on behalf of a request. Each of them checks the request's token itself.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use futures::future::join_all;
+use http::{HeaderValue, Request, StatusCode};
+use serde::de::DeserializeOwned;
+use weft_model::Datacenter;
+use weft_state::StateView;
+
+use crate::access::BearerName;
+use crate::call::Call;
+
+/// The limits for the answer of a datacenter: its time, its size, and the characters of its error.
+const ANSWER_MAX: Duration = Duration::from_secs(5);
+const ANSWER_BYTES_MAX: usize = 64 << 20;
+const ERROR_MAX: usize = 300;
+
+/// Reads a path with its query in all other datacenters at once.
+pub(crate) async fn ask_all<T: DeserializeOwned>(call: &Call, path: &str) -> BTreeMap<Datacenter, Result<T, String>> {
+    let members = call.host.store.current().other_members();
+    let answers = join_all(members.iter().map(|name| ask(call, name, path))).await;
+    members.into_iter().zip(answers).collect()
+}
+
+/// Reads a path with its query in one datacenter. The error is a text for users.
+pub(crate) async fn ask<T: DeserializeOwned>(call: &Call, datacenter: &Datacenter, path: &str) -> Result<T, String> {
+    check_token(call, datacenter)?;
+    ask_chosen(call, datacenter, path).await
+}
+
+/// Like [`ask`], in a datacenter that the client has chosen. It gets the token also if it is outside the federation.
+pub(crate) async fn ask_chosen<T: DeserializeOwned>(
+    call: &Call,
+    datacenter: &Datacenter,
+    path: &str,
+) -> Result<T, String> {
+    let mut token = HeaderValue::from_str(call.token.reveal()).map_err(|_| "the token has invalid characters")?;
+    token.set_sensitive(true);
+    let request = Request::get(path).header("x-consul-token", token).body(Body::empty());
+    let request = request.map_err(|error| error.to_string())?;
+    let response = call.host.server().map_err(|error| error.text)?.datacenters.pass_on(datacenter.as_str(), request);
+    let reading = async {
+        let (head, body) = response.await.into_parts();
+        to_bytes(body, ANSWER_BYTES_MAX).await.map(|body| (head.status, body)).map_err(|error| error.to_string())
+    };
+    let read = tokio::time::timeout(ANSWER_MAX, reading).await;
+    let (status, body) = read.map_err(|_| format!("no answer within {ANSWER_MAX:?}"))??;
+    let text = || String::from_utf8_lossy(&body).trim().chars().take(ERROR_MAX).collect::<String>();
+    match status {
+        StatusCode::OK => serde_json::from_slice(&body).map_err(|error| error.to_string()),
+        StatusCode::NOT_FOUND => Err("its servers run an older version".to_owned()),
+        StatusCode::FORBIDDEN => Err(format!("it refuses the token: {}", text())),
+        _ => Err(text()),
+    }
+}
+
+/// The client has not named the datacenter, so that must not learn a token that it cannot check.
+fn check_token(call: &Call, datacenter: &Datacenter) -> Result<(), String> {
+    let state = call.host.store.current();
+    if !state.other_members().contains(datacenter) {
+        return Err("it is not in the federation of this datacenter".to_owned());
+    }
+    let is_local = call.host.access.enabled()
+        && match call.bearer(&state).map_err(|error| error.text)?.name {
+            BearerName::Recovery => true,
+            BearerName::Token(accessor) => {
+                StateView::new(&state).token(accessor).is_some_and(|token| token.value.local)
+            }
+        };
+    if is_local { Err(format!("the token is valid only in {}", call.host.agent.node.datacenter)) } else { Ok(()) }
+}

@@ -1,0 +1,85 @@
+//! `/v1/weft/explain/arrival`: the end of a call in this datacenter. `/v1/weft/explain` of the caller's datacenter asks for it.
+
+use futures::future::join_all;
+use weft_mesh::explain::{self, Outage, RoutedCall};
+use weft_model::ServiceName;
+use weft_model::acl::AccessLevel;
+use weft_model::discovery_chain::Target;
+use weft_state::{Instance, StateView};
+
+use super::explain::{intentions, named, request};
+use super::{provenance, proxies};
+use crate::answer::{Answer, Outcome};
+use crate::call::Call;
+use crate::error::ApiError;
+use crate::query::Query;
+use crate::wire::arrival::ArrivalRow;
+use crate::{access, members};
+
+/// The largest number of terminating gateways whose resources are read.
+const GATEWAYS_MAX: usize = 8;
+
+/// Explains a call that has passed the routes of its caller.
+pub(crate) async fn arrival(call: Call) -> Outcome {
+    let (from, service) = (named(&call, "from")?, named(&call, "to")?);
+    call.require_now(&intentions(&service))?;
+    call.require_now(&access::service(&service, AccessLevel::Read))?;
+    let [subset, port] = ["subset", "port"].map(|name| call.query.text(name).to_owned());
+    let datacenter = call.host.mesh.scope().datacenter.clone();
+    let target = Target { service, subset, port, datacenter, ..Target::default() };
+    here(&call, &from, &RoutedCall { target, request: request(&call)? }).await.map(Answer::json)
+}
+
+/// Asks the datacenter of a call's target, which may be this one.
+pub(super) async fn ask(call: &Call, from: &ServiceName, routed: &RoutedCall) -> Result<ArrivalRow, String> {
+    let Target { service, subset, port, datacenter, .. } = &routed.target;
+    if *datacenter == call.host.mesh.scope().datacenter {
+        return here(call, from, routed).await.map_err(|error| error.text);
+    }
+    let mut query = Query::default().with("from", from).with("to", service).with("subset", subset).with("port", port);
+    if let Some(request) = &routed.request {
+        query = query.with("method", &request.method).with("path", &request.path);
+        query = query.with("header", format!("host:{}", request.authority));
+        for (name, value) in &request.headers {
+            query = query.with("header", format!("{name}:{}", String::from_utf8_lossy(value)));
+        }
+        query = call.query.all("claim").fold(query, |query, claim| query.with("claim", claim));
+    }
+    members::ask(call, datacenter, &format!("/v1/weft/explain/arrival?{}", query.encode())).await
+}
+
+async fn here(call: &Call, from: &ServiceName, routed: &RoutedCall) -> Result<ArrivalRow, ApiError> {
+    let (mesh, target) = (&call.host.mesh, &routed.target);
+    let (mut arrival, in_force, gateways, cluster) = {
+        let state = call.host.store.current();
+        let view = StateView::new(&state);
+        let domain = mesh.trust(&view).value.as_ref().map(|trust| trust.domain.clone()).unwrap_or_default();
+        (
+            explain::arrival(mesh, &view, from, routed),
+            provenance::in_force(call.host.server()?, &view, &target.service),
+            view.connect_instances(&target.service),
+            target.clone().named_in(&view).cluster_name(&domain).to_string(),
+        )
+    };
+    if arrival.terminated.is_some() && arrival.outage.is_none() && all_lack(call, &gateways, &cluster).await {
+        let Target { service, datacenter, .. } = target;
+        arrival.outage = Some(Outage {
+            reason: format!("the terminating gateways in {datacenter} refuse calls to {service}"),
+            advice: format!(
+                "Their token needs service:write for {service}. \"weft proxies --datacenter {datacenter}\" shows their notices."
+            ),
+        });
+    }
+    Ok(ArrivalRow::new(arrival, in_force.await))
+}
+
+/// Whether gateways are connected, and none of them has a cluster. The state does not tell, because it depends on their tokens.
+async fn all_lack(call: &Call, gateways: &[Instance], cluster: &str) -> bool {
+    let (Ok(server), ..=GATEWAYS_MAX) = (call.host.server(), gateways.len()) else { return false };
+    let asked = gateways.iter().map(|Instance { node, service, .. }| {
+        let (node, id) = (node.value.name.to_string(), service.value.id.to_string());
+        proxies::sent(&server.all, proxies::ResourcesQuery { node, id, bodies: false })
+    });
+    let connected: Vec<_> = join_all(asked).await.into_iter().filter_map(|(resources, _)| resources).collect();
+    !connected.is_empty() && connected.iter().flatten().all(|resource| resource["Name"] != cluster)
+}

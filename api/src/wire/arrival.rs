@@ -1,0 +1,42 @@
+//! The JSON of `/v1/weft/explain/arrival`, which datacenters send each other.
+
+use serde::{Deserialize, Serialize};
+use weft_mesh::authz::{ListedRule, RuleId, Verdict};
+use weft_mesh::endpoints::InstanceCount;
+use weft_mesh::explain::{Arrival, Decision, Obstacle, Outage};
+use weft_model::ServiceName;
+
+use super::OpenEnum;
+use super::explain::{InForce, RuleRow};
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(crate) struct ArrivalRow {
+    endpoints: InstanceCount,
+    terminated: Option<InstanceCount>,
+    outage: Option<Outage>,
+    decision: Option<RuleRow>,
+    fails: Option<String>,
+    unknown: Option<String>,
+    pub(crate) in_force: InForce,
+}
+
+impl ArrivalRow {
+    pub(crate) fn new(Arrival { count, terminated, outage, decision, obstacle }: Arrival, in_force: InForce) -> Self {
+        let text_if = |wanted| obstacle.as_ref().filter(|one| one.is_certain == wanted).map(|one| one.text.clone());
+        let decision = decision.map(|decision| decision.rule.into());
+        Self { endpoints: count, terminated, outage, decision, fails: text_if(true), unknown: text_if(false), in_force }
+    }
+
+    pub(crate) fn at(self, service: &ServiceName) -> Arrival {
+        let decision = self.decision.and_then(|RuleRow { action, source, destination, permission, text, .. }| {
+            let OpenEnum::Known(action) = action else { return None };
+            let by = source.zip(destination).map(|(source, destination)| RuleId { source, destination, permission });
+            Some(Decision { service: service.clone(), rule: ListedRule { verdict: Verdict { action, by }, text } })
+        });
+        let is_certain = self.fails.is_some();
+        let obstacle =
+            self.fails.or(self.unknown).map(|text| Obstacle { service: Some(service.clone()), text, is_certain });
+        Arrival { count: self.endpoints, terminated: self.terminated, outage: self.outage, decision, obstacle }
+    }
+}

@@ -1,0 +1,50 @@
+//! The end of a call, which only the datacenter of its target knows: the registrations there can differ in protocol and
+//! filters, and its copy of the intentions can be older.
+
+use weft_model::ServiceName;
+use weft_model::discovery_chain::Target;
+use weft_state::StateView;
+
+use super::obstacles::Filters;
+use super::outage::{Outage, terminated};
+use super::{Decision, Guard, Obstacle};
+use crate::Mesh;
+use crate::endpoints::{self, InstanceCount};
+use crate::request::Request;
+
+/// A call after the routes of its caller.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RoutedCall {
+    pub target: Target,
+    /// The request as the target receives it; `None`: all calls.
+    pub request: Option<Request>,
+}
+
+/// What happens to a call in the datacenter of its target.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Arrival {
+    pub count: InstanceCount,
+    /// The instances behind the terminating gateways, if `count` counts such gateways.
+    pub terminated: Option<InstanceCount>,
+    pub outage: Option<Outage>,
+    /// `None` if the decision depends on the request.
+    pub decision: Option<Decision>,
+    pub obstacle: Option<Obstacle>,
+}
+
+/// Explains a call whose target is in this datacenter. No route applies to it again.
+#[must_use]
+pub fn arrival(mesh: &Mesh, view: &StateView<'_>, from: &ServiceName, call: &RoutedCall) -> Arrival {
+    let target = &call.target;
+    let guard = Guard::at_port(mesh, view, &target.service, &target.port);
+    let filters = Filters::of(mesh, view, &target.service, &target.port, guard.terms);
+    let request = call.request.clone().map(|request| filters.normalized(request));
+    let (count, terminated) = (endpoints::count(view, &mesh.scope().datacenter, target), terminated(view, target));
+    Arrival {
+        count,
+        terminated,
+        outage: Outage::at_end(target, count, terminated),
+        decision: guard.decision(from, request.as_ref()),
+        obstacle: filters.obstacle(request.as_ref()),
+    }
+}
