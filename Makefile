@@ -107,7 +107,7 @@ upgrades: setup ## test rolling upgrades from each released commit, downgrades, 
 selftest: setup ## verify that the jepsen tests detect deliberate bugs, and judge etcd and Consul right; MUTANTS=M1,M4
 	@$(ENV); WEFT_RELEASED=$$(scripts/released.sh); WEFT_JEPSEN_CONSUL=$$(scripts/consul.sh); \
 	    WEFT_JEPSEN_ETCD=$$(scripts/kubernetes.sh)/etcd; export WEFT_RELEASED WEFT_JEPSEN_CONSUL WEFT_JEPSEN_ETCD; \
-	    $(BUILD) --bin weft --bin weft-jepsen; \
+	    WEFT_ENVOY=$$(scripts/envoy.sh); export WEFT_ENVOY; $(BUILD) --bin weft --bin weft-jepsen; \
 	    debug=$$CARGO_TARGET_DIR/debug; WEFT_BIN=$$debug/weft $$debug/weft-jepsen selftest --out $$WEFT_CACHE/jepsen \
 	    --controls $(if $(MUTANTS),--mutants $(MUTANTS))
 

@@ -10,7 +10,7 @@ export WEFT_NO_SKIP=1
 unset MAKEFLAGS
 
 stages=(clients release ui-endurance slow-tests measuring-tests kubernetes without-k8s upgrades jepsen wan-outage enforced
-    sim selftest fuzz fuzz-api)
+    recovery sim selftest fuzz fuzz-api)
 
 run() {
     case $1 in
@@ -20,7 +20,7 @@ run() {
         measuring-tests) ignored_tests 'test(/(^|::)alone::/)' --no-capture ;;
         kubernetes) make kubernetes FULL=1 ;;
         without-k8s) cargo clippy -p weft --no-default-features --locked --target-dir "$CARGO_TARGET_DIR/check" -- -D warnings ;;
-        wan-outage | enforced) make jepsen ONLY="$1" ;;
+        wan-outage | enforced | recovery) make jepsen ONLY="$1" ;;
     esac
 }
 

@@ -14,6 +14,8 @@ pub struct Mutant {
     pub bug: &'static str,
     /// The scenario whose faults expose the bug.
     pub scenario: &'static str,
+    /// The faults of the scenario that expose the bug; empty: all of them.
+    pub faults: &'static [&'static str],
     /// The beginning of the checker's name, e.g. `C1`. This checker must return false.
     pub checker: &'static str,
     /// Whether the mutant is tested with every change, or only every night.
@@ -27,7 +29,7 @@ const fn mutant(
     scenario: &'static str,
     checker: &'static str,
 ) -> Mutant {
-    Mutant { number, name, bug, scenario, checker, every_change: false }
+    Mutant { number, name, bug, scenario, faults: &[], checker, every_change: false }
 }
 
 const fn quick(mutant: Mutant) -> Mutant {
@@ -39,14 +41,14 @@ const fn quick(mutant: Mutant) -> Mutant {
 /// flap; `rot` runs W2 and damages the disk of one of two servers that hold writes which the third has missed;
 /// `operator` runs W10 alone, because a restore replaces all keys; `upgrade` starts with servers of the released
 /// version; `federation` runs W11 in two datacenters; `enforced` runs W6 with faults of the sidecars too; `tokens`
-/// runs W9.
+/// runs W9; `recovery` runs W12.
 ///
 /// M6 (`LateLogTruncation`) is missing: it needs a crash between a truncation of the log and the first entries
 /// after it, which simulated clusters hit and real ones hardly ever do. M16 (`RootWithoutCrossSigning`) is missing
 /// too: it needs a proxy that misses a new root while another one gets a leaf of it, and no fault cuts off a single
 /// proxy. M26 (`UnconfirmedStream`) needs a proxy that moves to a server at the moment at which that server lags; the
 /// `cluster` tests arrange this.
-pub const MUTANTS: [Mutant; 25] = [
+pub const MUTANTS: [Mutant; 29] = [
     quick(mutant("M1", "AckAppendBeforeSync", "a log append is acknowledged before it is synced", "S2", "C2")),
     mutant("M2", "AckVoteBeforeSync", "a vote is answered before it is synced", "S2", "C8"),
     mutant("M3", "AckWriteBeforeCommit", "a write is acknowledged before it is committed", "S1", "C1"),
@@ -72,9 +74,45 @@ pub const MUTANTS: [Mutant; 25] = [
     mutant("M25", "AckOfEarlierSet", "the ACK of an earlier resource set counts for the newest", "enforced", "C6"),
     mutant("M27", "AbsentProxyEnforces", "a proxy without a stream counts as enforcing", "enforced", "C6"),
     mutant("M28", "TokenFromStaleState", "the token of a write is checked in a stale state", "tokens", "C13"),
+    mutant(
+        "M29",
+        "RootIgnoresAbsentClusters",
+        "a new root signs without waiting for clusters that are away",
+        "recovery",
+        "C14",
+    )
+    .under(&["force-promote"]),
+    mutant(
+        "M30",
+        "UnknownPeeringIsDeleted",
+        "an empty cluster answers that it has deleted a peering",
+        "recovery",
+        "C14",
+    )
+    .under(&["rebuild-primary", "rebuild-peer"]),
+    mutant(
+        "M31",
+        "RebuildDropsRelations",
+        "a rebuild drops the datacenters and peerings of the snapshot",
+        "recovery",
+        "C14",
+    )
+    .under(&["rebuild-primary"]),
+    mutant(
+        "M32",
+        "RebuildConfiguresEarly",
+        "a cluster that is being rebuilt configures running proxies",
+        "recovery",
+        "C14",
+    )
+    .under(&["rebuild-primary-old", "rebuild-secondary-old"]),
 ];
 
 impl Mutant {
+    const fn under(self, faults: &'static [&'static str]) -> Self {
+        Self { faults, ..self }
+    }
+
     /// Whether this mutant's checker returned false. The results of other checkers do not count.
     #[must_use]
     pub fn caught(&self, checked: &[CheckerResult]) -> bool {

@@ -3,7 +3,7 @@
 //! With the feature `mutants`, `WEFT_MUTANT=M3` activates mutant M3 in this process, and its test must fail. Release
 //! builds refuse the feature; without it, [`active`] is a constant and the binary contains no mutants.
 
-/// The mutants, in the order of their numbers M1 to M28.
+/// The mutants, in the order of their numbers M1 to M32.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
     /// Bug: a log append is acknowledged before it is synced to disk.
@@ -62,6 +62,14 @@ pub enum Mutant {
     AbsentProxyEnforces,
     /// Bug: the token of a write is checked against a state that the leader has not confirmed.
     TokenFromStaleState,
+    /// Bug: a new root signs without waiting for clusters that are away.
+    RootIgnoresAbsentClusters,
+    /// Bug: an empty cluster answers that it has deleted a peering.
+    UnknownPeeringIsDeleted,
+    /// Bug: a rebuild drops the datacenters and peerings of the snapshot.
+    RebuildDropsRelations,
+    /// Bug: a cluster that is being rebuilt configures running proxies.
+    RebuildConfiguresEarly,
 }
 
 /// Whether the mutant is active in this process: never without the feature `mutants`.

@@ -17,6 +17,7 @@ use weft_model::catalog::Indexed;
 use weft_model::config_entry::{ConfigEntry, Kind, ServiceIntentions};
 use weft_model::feature::{DATACENTERS, RECOVERY};
 use weft_model::intention::Action;
+use weft_model::mutant::{self, Mutant};
 use weft_model::replication::Feed;
 
 use crate::diff::differences;
@@ -98,7 +99,9 @@ impl State {
     /// Whether this cluster has deleted a peering that it does not have. An empty cluster has deleted none.
     #[must_use]
     pub fn has_deleted_peering(&self, id: Uuid) -> bool {
-        (DATACENTERS..RECOVERY).contains(&self.level) || self.recovery.deleted_peerings.contains(&id)
+        (DATACENTERS..RECOVERY).contains(&self.level)
+            || self.recovery.deleted_peerings.contains(&id)
+            || mutant::active(Mutant::UnknownPeeringIsDeleted)
     }
 
     pub(crate) fn record_deleted_peering(&mut self, id: Uuid) {

@@ -19,7 +19,8 @@ impl Checker for StateHash {
     }
 
     fn concerns(&self, run: &RunData) -> bool {
-        run.config.system.is_empty() || run.config.system == "weft"
+        let has_single_servers = run.config.datacenters.first().is_some_and(|servers| servers.len() == 1);
+        (run.config.system.is_empty() || run.config.system == "weft") && !has_single_servers
     }
 
     fn per_datacenter(&self) -> bool {

@@ -10,6 +10,7 @@ pub mod hash;
 pub mod journal;
 pub mod linear;
 pub mod locks;
+pub mod mesh;
 pub mod modes;
 pub mod process;
 pub mod raft_invariants;
@@ -43,6 +44,7 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         Box::new(recovery::Recovery),
         Box::new(federation::Federation),
         Box::new(tokens::Tokens),
+        Box::new(mesh::Mesh),
         Box::new(coverage::Coverage),
     ]
 }

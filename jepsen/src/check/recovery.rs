@@ -63,7 +63,7 @@ fn limit(run: &RunData, slow: Slowness) -> u64 {
 
 /// Whether an operation with this name, e.g. `get`, only reads.
 fn reads(call: &str) -> bool {
-    matches!(call, "read" | "get" | "wait" | "list" | "inspect" | "dump" | "call")
+    matches!(call, "read" | "get" | "wait" | "list" | "inspect" | "dump" | "call" | "converge")
 }
 
 fn write_again(run: &RunData, slow: Slowness) -> Option<Finding> {

@@ -74,10 +74,11 @@ fn verdict_of(checker: &dyn Checker, run: &RunData) -> Verdict {
     if !checker.per_datacenter() || run.config.datacenters.len() < 2 {
         return checker.check(run);
     }
-    let findings = run.config.datacenters.iter().flat_map(|servers| match checker.check(&run.restricted_to(servers)) {
+    let parts = run.config.datacenters.iter().flat_map(|servers| run.raft_clusters(servers));
+    let findings = parts.flat_map(|part| match checker.check(&part) {
         Verdict::True => Vec::new(),
         Verdict::False(findings) => findings,
-        Verdict::Unknown(why) => vec![Finding::new(INCONCLUSIVE, &servers.join(" "), why, [])],
+        Verdict::Unknown(why) => vec![Finding::new(INCONCLUSIVE, &part.config.servers.join(" "), why, [])],
     });
     Verdict::of(findings.collect())
 }

@@ -300,6 +300,23 @@ impl Cluster {
         Ok(())
     }
 
+    /// Kills all servers of a datacenter, and starts them without their data, so that they form a new raft cluster.
+    /// They get the arguments `extra` for this start.
+    ///
+    /// # Errors
+    /// When a directory cannot be removed, or a server cannot be started.
+    pub async fn restart_empty(&self, names: &[String], extra: &[&str]) -> Result<()> {
+        join_all(names.iter().map(|name| self.kill(name, Exit::CLUSTER_LOST))).await;
+        for name in names {
+            std::fs::remove_dir_all(self.info(name)?.data)?;
+            if let Some(server) = self.servers.lock().get_mut(name) {
+                server.extra = extra.iter().map(|word| (*word).to_owned()).collect();
+            }
+            self.start(name)?;
+        }
+        Ok(())
+    }
+
     /// The names of all members of the cluster, including stopped ones.
     #[must_use]
     pub fn members(&self) -> Vec<String> {

@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures::future::BoxFuture;
 use http::Method;
 use serde_json::Value;
@@ -16,10 +17,20 @@ pub struct Weft {
     pub mutant: Option<String>,
     /// The path of the config file that all servers use.
     pub config: PathBuf,
+    /// The file with the join token of `dc2`. With a token, each cluster has its own join secret, and a third cluster
+    /// stays outside the federation.
+    pub join_token: Option<PathBuf>,
 }
 
-/// The join secret (`--encrypt`) of all test clusters.
-pub(super) const SECRET: &str = "amVwc2VuLWpvaW4tc2VjcmV0LW9mLXRoZS10ZXN0cyE=";
+/// The join secret (`--encrypt`) of the cluster with this number.
+pub(super) fn join_secret(datacenter: u8) -> String {
+    BASE64_STANDARD.encode(format!("jepsen-join-secret-of-cluster-{datacenter:02}"))
+}
+
+/// The datacenter of the cluster with this number. The third cluster is a peer, which may have the name of the first.
+pub(super) fn datacenter_name(datacenter: u8) -> &'static str {
+    if datacenter == 2 { "dc2" } else { "dc1" }
+}
 
 impl Weft {
     /// The content of the servers' config file: the number of log entries after which a raft snapshot is taken, and
@@ -55,7 +66,8 @@ impl System for Weft {
         flag("--advertise", me.advertise.to_string());
         flag("--client", if me.netns.is_some() { Ipv4Addr::UNSPECIFIED } else { me.client }.to_string());
         flag("--dns-port", "-1".to_owned());
-        flag("--encrypt", SECRET.to_owned());
+        flag("--encrypt", join_secret(if self.join_token.is_some() { me.datacenter } else { 1 }));
+        flag("--datacenter", datacenter_name(me.datacenter).to_owned());
         flag("--config-file", self.config.display().to_string());
         if me.founder {
             flag("--bootstrap-expect", peers.founders.len().to_string());
@@ -63,8 +75,13 @@ impl System for Weft {
         for other in peers.members.iter().filter(|other| other.name != me.name) {
             flag("--retry-join", format!("{}:{}", other.advertise, self.peer_port()));
         }
+        if let Some(token) = &self.join_token {
+            if me.datacenter == 2 {
+                flag("--primary-token", token.display().to_string());
+            }
+            return args;
+        }
         if !peers.remote.is_empty() {
-            flag("--datacenter", format!("dc{}", me.datacenter));
             flag("--hcl", "primary_datacenter = \"dc1\"".to_owned());
         }
         // A secondary is told one server of the primary, and learns the others from it.

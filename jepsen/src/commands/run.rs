@@ -20,7 +20,7 @@ pub(super) struct RunOptions {
     /// Path of the weft binary of the released version, which upgrade tests start from
     #[arg(long, env = "WEFT_RELEASED")]
     pub(super) released: Option<PathBuf>,
-    /// Path of the Envoy binary, which then replaces weft's own proxy as one of the three sidecars of S6
+    /// Path of the Envoy binary, which `recovery` needs, and which S6 then uses as one of its three sidecars
     #[arg(long, env = "WEFT_ENVOY")]
     pub(super) envoy: Option<PathBuf>,
     /// Path of the etcd binary, for the control tests of `selftest`
@@ -216,7 +216,7 @@ impl Run {
             backend: self.options.backend(),
             program: self.options.program(self.system)?,
             released,
-            envoy: if scenario.has_sidecars() { self.options.envoy()? } else { None },
+            envoy: if scenario.has_sidecars() || scenario.has_mesh() { self.options.envoy()? } else { None },
             mutant: self.mutant.clone(),
             dir: dir.canonicalize()?,
             scenario,

@@ -119,7 +119,9 @@ impl Selftest {
     fn mutant(&self, mutant: &Mutant, program: &Path) -> Result<Option<u64>> {
         for run in 1..=self.runs {
             let dir = self.dir(&format!("{}-{run}", mutant.number))?;
-            let extra = ["--mutant", mutant.number, "--seconds", &self.seconds.to_string()].map(str::to_owned);
+            let mut extra =
+                ["--mutant", mutant.number, "--seconds", &self.seconds.to_string()].map(str::to_owned).to_vec();
+            extra.extend(mutant.faults.iter().map(|fault| format!("--faults={fault}")));
             let options = RunOptions { weft: program.to_owned(), ..self.options.clone() };
             self.run(mutant.scenario, self.seed + run, &dir, &extra, &options)?;
             if is_false(&dir, mutant.checker)? {

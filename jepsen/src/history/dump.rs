@@ -110,6 +110,11 @@ pub struct Exit {
     pub why: String,
 }
 
+impl Exit {
+    /// The reason of the exits after which all servers of a datacenter start without their data.
+    pub const CLUSTER_LOST: &str = "the cluster loses its data";
+}
+
 /// An event that is not the outcome of an operation, a line of `markers.jsonl`. A run with markers never passes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Marker {

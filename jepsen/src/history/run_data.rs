@@ -69,8 +69,7 @@ impl RunData {
     }
 
     /// The part of the record that concerns these servers: their operations, raft states and samples.
-    #[must_use]
-    pub fn restricted_to(&self, servers: &[String]) -> Self {
+    fn restricted_to(&self, servers: &[String]) -> Self {
         let mut part = self.clone();
         part.config.servers.retain(|server| servers.contains(server));
         part.config.servers_at_end.retain(|server| servers.contains(server));
@@ -78,6 +77,22 @@ impl RunData {
         part.dumps.retain(|server, _| servers.contains(server));
         part.samples.retain(|sample| servers.contains(&sample.server));
         part
+    }
+
+    /// The record of each raft cluster that the servers of a datacenter have formed: one, and another one after each
+    /// loss of all their data.
+    pub fn raft_clusters<'a>(&'a self, servers: &'a [String]) -> impl Iterator<Item = Self> + 'a {
+        let losses_before = |server: &str, boot: u64| {
+            let losses = self.exits.iter().filter(|exit| exit.why == Exit::CLUSTER_LOST);
+            losses.filter(|exit| exit.server == server && exit.boot < boot).count()
+        };
+        (0..=servers.first().map_or(0, |server| losses_before(server, u64::MAX))).map(move |losses| {
+            let mut part = self.restricted_to(servers);
+            for (server, dumps) in &mut part.dumps {
+                dumps.retain(|dump| losses_before(server, dump.boot) == losses);
+            }
+            part
+        })
     }
 
     /// The latest time in the record of the test run.

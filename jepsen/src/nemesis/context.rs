@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use super::fault_run::Aim;
 use super::table::Row;
 use crate::cluster::Cluster;
+use crate::cluster::mesh::Mesh;
 use crate::cluster::sidecars::Sidecars;
 use crate::history::{FaultRecord, FaultState, JsonLines, LeaderCase, Recorder};
 use crate::net::{Feature, Pair};
@@ -32,6 +33,8 @@ pub enum Need {
     Datacenters,
     /// The sidecars of the workload W6.
     Sidecars,
+    /// The two datacenters and the peer of the workload W12.
+    Mesh,
 }
 
 impl Need {
@@ -47,6 +50,7 @@ pub struct NemesisContext {
     pub cluster: Arc<Cluster>,
     pub recorder: Recorder,
     pub sidecars: Option<Arc<Sidecars>>,
+    pub mesh: Option<Arc<Mesh>>,
     records: JsonLines,
     injected: Mutex<Vec<FaultRecord>>,
     claims: Arc<Mutex<BTreeSet<String>>>,
@@ -73,13 +77,27 @@ impl NemesisContext {
     pub fn new(cluster: Arc<Cluster>, dir: &Path) -> Result<Self> {
         let recorder = cluster.setup.recorder.clone();
         let records = JsonLines::create(&dir.join("nemesis.jsonl"))?;
-        Ok(Self { cluster, recorder, sidecars: None, records, injected: Mutex::default(), claims: Arc::default() })
+        Ok(Self {
+            cluster,
+            recorder,
+            sidecars: None,
+            mesh: None,
+            records,
+            injected: Mutex::default(),
+            claims: Arc::default(),
+        })
     }
 
     /// Lets faults hit these sidecars and their client agent.
     #[must_use]
     pub fn with_sidecars(self, sidecars: Option<Arc<Sidecars>>) -> Self {
         Self { sidecars, ..self }
+    }
+
+    /// Lets faults run operator actions in this mesh.
+    #[must_use]
+    pub fn with_mesh(self, mesh: Option<Arc<Mesh>>) -> Self {
+        Self { mesh, ..self }
     }
 
     /// Records an injected fault that has ended.
@@ -118,6 +136,7 @@ impl NemesisContext {
             Need::Released => setup.released.is_some(),
             Need::Datacenters => self.cluster.datacenters().len() > 1,
             Need::Sidecars => self.sidecars.is_some(),
+            Need::Mesh => self.mesh.is_some(),
         };
         (!met).then(|| {
             format!("{} on the backend {} does not provide {need:?}", setup.system.name(), setup.network.name())

@@ -18,6 +18,7 @@ mod noise;
 mod partition;
 mod pause;
 mod power;
+mod procedure;
 mod rolling;
 mod rot;
 mod sidecar;

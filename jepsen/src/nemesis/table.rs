@@ -14,11 +14,14 @@ use super::noise::Noise;
 use super::partition::Partition;
 use super::pause::Pause;
 use super::power::Power;
+use super::procedure::Procedure::{Fixed, Random};
 use super::rolling::Rolling;
 use super::rot::Rot;
 use super::sidecar::SidecarFault;
 use super::stall::Stall;
 use super::upgrade::Upgrade;
+use crate::cluster::mesh::Action::{self, ForcePromote, Promote, Rebuild, Restore, Rotate};
+use crate::cluster::mesh::Role::{Peer, Primary, Secondary};
 use crate::net::Feature;
 
 /// How long the nemesis waits for a server to start.
@@ -27,7 +30,7 @@ pub(super) const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// A fault that the nemesis can inject, with its name, its number and its requirements.
 pub struct Row {
     pub name: &'static str,
-    /// `F1` to `F21`.
+    /// `F1` to `F27`. A letter follows if a run must cover each variant of the fault.
     pub number: &'static str,
     pub fault: &'static dyn Fault,
     pub needs: &'static [Need],
@@ -37,7 +40,13 @@ const fn row(name: &'static str, number: &'static str, fault: &'static dyn Fault
     Row { name, number, fault, needs }
 }
 
+/// An action after more rotations than cross-signing covers.
+const fn after_rotations(action: Action) -> [Action; 5] {
+    [Rotate(Primary), Rotate(Primary), Rotate(Primary), Rotate(Primary), action]
+}
+
 const WEFT: &[Need] = &[Need::Weft];
+const MESH: &[Need] = &[Need::Mesh];
 const SHIM: &[Need] = &[Need::Shim];
 
 /// All faults.
@@ -79,6 +88,24 @@ pub static FAULTS: &[Row] = &[
     row("upgrade", "F19", &Upgrade, &[Need::Weft, Need::Released]),
     row("pause-agent", "F20", &SidecarFault::PauseAgent, &[Need::Sidecars]),
     row("restart-sidecar", "F21", &SidecarFault::Restart, &[Need::Sidecars]),
+    row("rotate", "F22a", &Fixed(&[Rotate(Primary), Rotate(Peer)], None), MESH),
+    row("rotate-secondary-away", "F22b", &Fixed(&[Rotate(Primary)], Some(Secondary)), MESH),
+    row("rotate-peer-away", "F22c", &Fixed(&[Rotate(Primary)], Some(Peer)), MESH),
+    row("promote", "F23a", &Fixed(&[Promote], None), MESH),
+    row("promote-peer-away", "F23b", &Fixed(&[Promote], Some(Peer)), MESH),
+    row("force-promote", "F24", &Fixed(&[ForcePromote], Some(Primary)), MESH),
+    row("rebuild-primary", "F25a", &Fixed(&[Rebuild(Primary)], None), MESH),
+    row("rebuild-secondary", "F25b", &Fixed(&[Rebuild(Secondary)], None), MESH),
+    row("rebuild-peer", "F25c", &Fixed(&[Rebuild(Peer)], None), MESH),
+    row("rebuild-primary-old", "F25d", &Fixed(&after_rotations(Rebuild(Primary)), None), MESH),
+    row("rebuild-secondary-old", "F25e", &Fixed(&after_rotations(Rebuild(Secondary)), None), MESH),
+    row("restore-primary", "F26a", &Fixed(&[Restore(Primary)], None), MESH),
+    row("restore-secondary", "F26b", &Fixed(&[Restore(Secondary)], None), MESH),
+    row("restore-peer", "F26c", &Fixed(&[Restore(Peer)], None), MESH),
+    row("actions", "F27a", &Random(None), MESH),
+    row("actions-primary-away", "F27b", &Random(Some(Primary)), MESH),
+    row("actions-secondary-away", "F27c", &Random(Some(Secondary)), MESH),
+    row("actions-peer-away", "F27d", &Random(Some(Peer)), MESH),
 ];
 
 /// The fault with this name.

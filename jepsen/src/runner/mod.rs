@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use self::plan::WriteConfig as _;
 use crate::client::Connect;
 use crate::cluster::Cluster;
+use crate::cluster::mesh::Mesh;
 use crate::cluster::sidecars::Sidecars;
 use crate::history::{MarkerKind, Recorder, RunConfig};
 use crate::nemesis::{self, Nemesis, NemesisContext};
@@ -28,8 +29,6 @@ use crate::workload::{self, Load, Workload};
 const WARM_UP: Duration = Duration::from_secs(4);
 /// Duration of the load after the end of the faults.
 const LOAD_AFTER_FAULTS: Duration = Duration::from_secs(5);
-/// Additional time to inject requested faults that were not in force yet.
-const CATCH_UP_SECONDS: u64 = 30;
 /// Time limit for the final reads of one workload.
 const FINAL_READS: Duration = Duration::from_secs(120);
 /// Time limit within which a new cluster must elect a leader and all of its servers must respond.
@@ -55,9 +54,15 @@ pub async fn run(plan: &Plan) -> Result<u8> {
 
     let cluster = Arc::new(plan.cluster(&recorder)?);
     config.datacenters = cluster.datacenters();
-    cluster.start_all()?;
+    let mesh = if plan.scenario.has_mesh() {
+        let envoy = plan.envoy.as_deref().context("the mesh gateways need Envoy: set --envoy to its path")?;
+        Some(Arc::new(Mesh::start(&cluster, envoy, plan.seed).await.context("start the mesh")?))
+    } else {
+        cluster.start_all()?;
+        None
+    };
     let monitor = monitor::start(&cluster, &plan.dir)?;
-    if let Err(error) = run_test(plan, &cluster, &recorder, &mut config).await {
+    if let Err(error) = run_test(plan, &cluster, mesh, &mut config).await {
         recorder.mark(MarkerKind::Harness, format!("{error:#}"));
     }
     // Whether a server has released its resources shows only some time after the load has ended, so the monitor
@@ -72,7 +77,8 @@ pub async fn run(plan: &Plan) -> Result<u8> {
     check_dir(&plan.dir)
 }
 
-async fn run_test(plan: &Plan, cluster: &Arc<Cluster>, recorder: &Recorder, config: &mut RunConfig) -> Result<()> {
+async fn run_test(plan: &Plan, cluster: &Arc<Cluster>, mesh: Option<Arc<Mesh>>, config: &mut RunConfig) -> Result<()> {
+    let recorder = &cluster.setup.recorder;
     cluster.await_leader(FORMATION).await.context("the cluster did not elect a first leader")?;
     healing::all_answer(cluster, FORMATION).await?;
     let workloads = plan.workloads()?;
@@ -99,11 +105,16 @@ async fn run_test(plan: &Plan, cluster: &Arc<Cluster>, recorder: &Recorder, conf
     tokio::time::sleep(WARM_UP).await;
 
     config.faults_ns = recorder.now_ns();
-    let context = Arc::new(NemesisContext::new(cluster.clone(), &plan.dir)?.with_sidecars(sidecars));
+    let context = Arc::new(NemesisContext::new(cluster.clone(), &plan.dir)?.with_sidecars(sidecars).with_mesh(mesh));
     inject_faults(plan, &context, recorder).await;
 
     healing::heal(cluster)?;
     config.heal_ns = recorder.now_ns();
+    if let Some(mesh) = context.mesh.as_ref().filter(|_| !recorder.failed())
+        && let Err(error) = mesh.operator.lock().await.rotate_all().await
+    {
+        recorder.mark(MarkerKind::Harness, format!("the last rotation: {error:#}"));
+    }
     tokio::time::sleep(LOAD_AFTER_FAULTS).await;
     healing::await_writes(cluster, Duration::from_secs(30)).await;
     let _ = stop.send(true);
@@ -167,7 +178,9 @@ async fn inject_faults(plan: &Plan, context: &Arc<NemesisContext>, recorder: &Re
     let deadline = Instant::now() + Duration::from_secs(plan.scenario.seconds);
     let inject = async {
         nemesis.run(deadline).await;
-        nemesis.catch_up(Instant::now() + Duration::from_secs(plan.scenario.seconds.min(CATCH_UP_SECONDS))).await;
+        nemesis
+            .catch_up(Instant::now() + Duration::from_secs(plan.scenario.seconds.min(plan.scenario.catch_up_seconds)))
+            .await;
     };
     tokio::select! {
         () = inject => {}

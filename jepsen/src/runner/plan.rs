@@ -7,7 +7,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use serde_json::json;
 
-use crate::cluster::{Cluster, Consul, Etcd, Setup, System, Weft};
+use crate::cluster::{Cluster, Consul, Etcd, Setup, System, Weft, mesh};
 use crate::history::{Recorder, RunConfig};
 use crate::native::Native;
 use crate::nemesis::Need;
@@ -126,8 +126,12 @@ impl Plan {
             SystemKind::Weft => {
                 let config = self.dir.join("weft.json");
                 let mut settings = Weft::settings(self.scenario.snapshot_threshold, self.scenario.servers);
-                if self.scenario.has_sidecars() {
+                if self.scenario.has_sidecars() || self.scenario.has_mesh() {
                     settings["default_intention_policy"] = json!("deny");
+                }
+                if self.scenario.has_mesh() {
+                    // The mesh gateways have a loopback address, which a peer may not name by default.
+                    settings["peering"] = json!({"allowed_networks": ["127.0.30.0/24", "10.78.0.0/24"]});
                 }
                 if self.scenario.has_acls() {
                     // The harness sends its own requests without a token.
@@ -135,7 +139,8 @@ impl Plan {
                     settings["acl"] = json!({"enabled": true, "default_policy": "allow", "tokens": tokens});
                 }
                 std::fs::write(&config, settings.to_string())?;
-                Arc::new(Weft { program, mutant: self.mutant.clone(), config })
+                let join_token = self.scenario.has_mesh().then(|| self.dir.join(mesh::JOIN_TOKEN));
+                Arc::new(Weft { program, mutant: self.mutant.clone(), config, join_token })
             }
             SystemKind::Etcd => Arc::new(Etcd { program, syncs: true }),
             SystemKind::EtcdNoSync => Arc::new(Etcd { program, syncs: false }),

@@ -1,5 +1,5 @@
-//! The matrix of workloads and faults, and how often each combination is tested. The workloads W6, W9 and W11 need
-//! sidecars, ACLs or a second datacenter, and run only in their own scenarios.
+//! The matrix of workloads and faults, and how often each combination is tested. The workloads W6, W9, W11 and W12
+//! need sidecars, ACLs or a second datacenter, and run only in their own scenarios.
 
 use super::Scenario;
 

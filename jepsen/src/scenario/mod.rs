@@ -21,6 +21,8 @@ pub struct Scenario {
     pub faults: Vec<String>,
     /// Seconds during which faults are injected.
     pub seconds: u64,
+    /// Additional time to inject requested faults that were not in force yet.
+    pub catch_up_seconds: u64,
     /// Minimum and maximum time in milliseconds that one fault stays in force.
     pub hold_ms: (u64, u64),
     /// Pause between two faults, in milliseconds.
@@ -46,6 +48,7 @@ impl Scenario {
             workloads: owned(workloads),
             faults: owned(faults),
             seconds,
+            catch_up_seconds: 30,
             hold_ms: (1500, 4000),
             rest_ms: 1200,
             tracks: 1,
@@ -70,10 +73,22 @@ impl Scenario {
         self
     }
 
-    /// The number of datacenters that the workloads need.
+    /// The number of datacenters that the workloads need, including that of a cluster peer.
     #[must_use]
     pub fn datacenters(&self) -> u8 {
-        if self.workloads.iter().any(|name| name == "federation") { 2 } else { 1 }
+        if self.has_mesh() {
+            3
+        } else if self.workloads.iter().any(|name| name == "federation") {
+            2
+        } else {
+            1
+        }
+    }
+
+    /// Whether a workload needs two datacenters and a peer, with sidecars and mesh gateways.
+    #[must_use]
+    pub fn has_mesh(&self) -> bool {
+        self.workloads.iter().any(|name| name == "mesh")
     }
 
     /// Whether a workload needs services with sidecars.

@@ -2,6 +2,7 @@
 //! or for the self-test.
 
 use super::Scenario;
+use crate::nemesis::{FAULTS, Need};
 
 /// Builds a scenario.
 pub(super) type Build = fn() -> Scenario;
@@ -21,6 +22,7 @@ pub static SCENARIOS: &[(&str, bool, Build)] = &[
     ("tokens", true, tokens),
     ("wan-outage", false, wan_outage),
     ("enforced", false, enforced),
+    ("recovery", false, recovery),
     ("clock", false, clock),
     ("wake", false, wake),
     ("reconnect", false, reconnect),
@@ -120,6 +122,16 @@ fn enforced() -> Scenario {
     // The pause lets a restarted sidecar's callers recover. A longer suspension would mark the client agent as failed.
     scenario.rest_ms = 2500;
     scenario.hold(1000, 2500).both(&["F1", "F3"])
+}
+
+fn recovery() -> Scenario {
+    let what = "calls between two datacenters and a peer while an operator rotates, promotes, rebuilds and restores";
+    let faults = Vec::from_iter(FAULTS.iter().filter(|row| row.needs.contains(&Need::Mesh)).map(|row| row.name));
+    let mut scenario = Scenario::new("recovery", what, &["mesh"], &faults, 360);
+    scenario.catch_up_seconds = 360;
+    // Proxies get their new certificates in the pauses.
+    (scenario.servers, scenario.rest_ms) = (1, 3000);
+    scenario.hold(8000, 12_000)
 }
 
 fn clock() -> Scenario {

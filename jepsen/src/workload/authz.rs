@@ -5,7 +5,7 @@
 //! the current one was acknowledged and calls have shown it. A sidecar that gets no updates therefore stops the flips,
 //! instead of being right by chance half of the time. Each write waits for the sidecars with `?enforced`.
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -13,13 +13,12 @@ use futures::future::BoxFuture;
 use http::Method;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use super::completion::consul;
 use super::session::Session;
 use super::spec::{Concurrency, Step, Workload};
+use crate::cluster::call;
 use crate::cluster::sidecars::Service::{self, Api, Db, Web};
 use crate::history::{Meta, Outcome};
 
@@ -56,7 +55,7 @@ const ROUTES: [Route; 6] = [
 const CALLS_PER_RULE: u32 = 8;
 const CALLS_PER_ENFORCED_RULE: u32 = 2;
 const PAUSE: Duration = Duration::from_millis(100);
-/// The timeout of calls and writes. A write that is given up early could take effect after the next version.
+/// The timeout of writes. A write that is given up early could take effect after the next version.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// The time limit for the sidecars to start, and to enforce the last rules after the load.
 const SETTLE: Duration = Duration::from_secs(30);
@@ -226,23 +225,6 @@ impl Route {
 
     /// Whether the destination's application answers; `false`: a sidecar closed the connection.
     async fn dial(&self) -> io::Result<bool> {
-        let exchange = async {
-            let mut stream = TcpStream::connect(self.source.upstream(self.destination)).await?;
-            let mut answer = vec![0; self.destination.name().len()];
-            let exchanged = async {
-                stream.write_u8(b'?').await?;
-                stream.read_exact(&mut answer).await
-            };
-            match exchanged.await {
-                Ok(_) if answer == self.destination.name().as_bytes() => Ok(true),
-                Ok(_) => Err(io::Error::other(format!("another service answered: {}", answer.escape_ascii()))),
-                Err(_) => Ok(false),
-            }
-        };
-        match tokio::time::timeout(TIMEOUT, exchange).await? {
-            // The sidecar can close the connection before `connect` has returned.
-            Err(error) if error.kind() == ErrorKind::ConnectionReset => Ok(false),
-            passed => passed,
-        }
+        call(self.source.upstream(self.destination), self.destination.name()).await
     }
 }

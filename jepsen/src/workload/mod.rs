@@ -14,6 +14,7 @@ pub mod federation;
 pub mod journal;
 pub mod keys;
 pub mod locks;
+pub mod mesh;
 pub mod modes;
 pub mod operator;
 pub mod register;
@@ -52,6 +53,7 @@ pub fn named(name: &str, system: &str) -> Option<Arc<dyn Workload>> {
         "catalog" if weft => Some(Arc::new(catalog::CatalogWorkload::default())),
         "federation" if weft => Some(Arc::new(federation::FederationWorkload::new(store))),
         "lock" if weft => Some(Arc::new(locks::LocksWorkload::default())),
+        "mesh" if weft => Some(Arc::new(mesh::MeshWorkload)),
         "modes" if weft => Some(Arc::new(modes::ModesWorkload::default())),
         "operator" if weft => Some(Arc::new(operator::OperatorWorkload::default())),
         "tokens" if weft => Some(Arc::new(tokens::TokensWorkload::default())),

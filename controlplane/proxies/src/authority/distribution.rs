@@ -15,6 +15,7 @@ use weft_ca::{CaError, config, rotation, succession};
 use weft_clock::now;
 use weft_model::ca::CaState;
 use weft_model::catalog::Indexed;
+use weft_model::mutant::{self, Mutant};
 use weft_model::{NodeName, ServiceId, Timestamp, Topic};
 use weft_raft::Raft;
 
@@ -122,7 +123,10 @@ impl LocalAuthority {
                 None => Vec::new(),
             }
         };
-        let (proxies, clusters) = tokio::join!(self.rollouts.of_change(change, max_wait), elsewhere);
+        let (proxies, mut clusters) = tokio::join!(self.rollouts.of_change(change, max_wait), elsewhere);
+        if mutant::active(Mutant::RootIgnoresAbsentClusters) {
+            clusters.retain(|cluster| cluster.connected);
+        }
         let mut seen = self.first_seen.0.lock();
         let lacking = proxies.open.iter().filter(|open| is_connected(open.standing));
         let lacking = lacking.map(|open| (open.node.clone(), open.proxy.clone())).collect();

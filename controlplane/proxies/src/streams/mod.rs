@@ -198,6 +198,9 @@ impl Admission for Shared {
 impl Shared {
     /// Whether the cluster is being rebuilt, so that running proxies may have later roots and endpoints than the state.
     fn lags_behind_proxies(&self) -> bool {
+        if mutant::active(Mutant::RebuildConfiguresEarly) {
+            return false;
+        }
         let state = self.store.current();
         StateView::new(&state).ca().is_none() || state.is_catching_up(weft_clock::now())
     }

@@ -66,7 +66,8 @@ impl Txn {
         let (index, former) = (self.index, &self.state);
         let recovers = former.level >= RECOVERY;
         let is_own = recovers && former.is_source_of(&restored);
-        let takes_place = recovers && !is_own && former.takes_place_of(&restored);
+        let takes_place =
+            recovers && !is_own && former.takes_place_of(&restored) && !mutant::active(Mutant::RebuildDropsRelations);
         // A cluster with entries of its own keeps its history, in which the restore can be rolled back.
         let has_own_entries = former.config.keys().any(|key| !restored.config.contains_key(key));
         if !recovers || is_own || has_own_entries || former.has_relations() {

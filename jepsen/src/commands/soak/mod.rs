@@ -129,8 +129,9 @@ fn draw(rng: &mut StdRng, backend: Backend) -> Drawn {
         .collect();
     // An upgrade cannot be undone, so it can be injected only once in a cluster. A soak has one datacenter,
     // and no sidecars.
-    let is_met =
-        |need: &Need| backend.meets(*need) && !matches!(need, Need::Released | Need::Datacenters | Need::Sidecars);
+    let is_met = |need: &Need| {
+        backend.meets(*need) && !matches!(need, Need::Released | Need::Datacenters | Need::Sidecars | Need::Mesh)
+    };
     let possible = |row: &&Row| row.needs.iter().all(is_met);
     let possible: Vec<&'static str> = FAULTS.iter().filter(possible).map(|row| row.name).collect();
     // A restore replaces the keys of all workloads, so `operator` runs alone.

@@ -1,0 +1,99 @@
+//! The mesh of the workload W12: two federated datacenters and a cluster peer. Each cluster has a client agent, a mesh
+//! gateway, and two services with sidecars.
+//!
+//! ```text
+//! dc2 <-- federation, joined by token --> dc1 <-- peering --> peer
+//! ```
+
+mod commands;
+mod operator;
+mod topology;
+
+pub use operator::{Action, Operator, Role};
+pub use topology::{Instance, PATHS, Route, SITES, Site};
+
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::Result;
+use tokio::task::JoinSet;
+
+use self::commands::{retry, servers, weft};
+use super::programs::{Program, Proxy, application, register};
+use super::servers::Cluster;
+
+/// The file in the run's folder from which the servers of `dc2` read their join token.
+pub const JOIN_TOKEN: &str = "dc2.token";
+
+/// The running client agents, proxies and applications. Dropping the value ends them.
+pub struct Mesh {
+    pub operator: tokio::sync::Mutex<Operator>,
+    programs: Vec<Program>,
+    applications: JoinSet<()>,
+}
+
+impl Mesh {
+    /// Starts and connects the three clusters, and starts their services. With an odd seed, `dc1` accepts the peering;
+    /// with an even one, it dials.
+    ///
+    /// # Errors
+    /// When a process cannot be started, or a command does not succeed in time.
+    pub async fn start(cluster: &Arc<Cluster>, envoy: &Path, seed: u64) -> Result<Self> {
+        let run = async |site, args: &[&str]| retry(|| weft(cluster, site, args)).await;
+        servers(cluster, Site::Dc1).iter().try_for_each(|name| cluster.start(name))?;
+        let token = run(Site::Dc1, &["datacenter", "token", "--for", Site::Dc2.name()]).await?;
+        let token_file = cluster.setup.dir.join(JOIN_TOKEN);
+        std::fs::write(&token_file, token)?;
+        std::fs::set_permissions(&token_file, Permissions::from_mode(0o600))?;
+        cluster.start_all()?;
+
+        let (acceptor, dialer) = if seed.is_multiple_of(2) { (Site::Peer, Site::Dc1) } else { (Site::Dc1, Site::Peer) };
+        // A failed attempt may use the token up.
+        retry(|| async {
+            let token = weft(cluster, acceptor, &["peering", "generate-token", "--name", dialer.name()]).await?;
+            let establish = ["peering", "establish", "--name", acceptor.name(), "--peering-token", token.trim()];
+            weft(cluster, dialer, &establish).await
+        })
+        .await?;
+        let file = cluster.setup.dir.join("entry.json").display().to_string();
+        for (site, peer) in [(acceptor, dialer), (dialer, acceptor)] {
+            for entry in topology::config_entries(peer) {
+                std::fs::write(&file, entry.to_string())?;
+                run(site, &["config", "write", &file]).await?;
+            }
+        }
+        let mut operator = Operator::new(Arc::clone(cluster));
+        operator.converge().await?;
+
+        let mut mesh = Self { operator: operator.into(), programs: Vec::new(), applications: JoinSet::new() };
+        for site in SITES {
+            mesh.start_services(cluster, site, envoy).await?;
+        }
+        Ok(mesh)
+    }
+
+    async fn start_services(&mut self, cluster: &Cluster, site: Site, envoy: &Path) -> Result<()> {
+        let (program, agent) = Program::client_agent(cluster, &format!("{}-apps", site.name()), site as u8)?;
+        self.programs.push(program);
+        let servers = servers(cluster, site).iter().map(|name| cluster.address(name)).collect::<Result<Vec<_>>>()?;
+
+        register(agent, &site.gateway_registration()).await?;
+        let (id, admin) = (&site.gateway_id(), site.gateway_admin());
+        let gateway = Proxy { id, admin, agent, control_plane: &[agent], envoy: Some(envoy) };
+        self.programs.push(Program::proxy(cluster, &gateway)?);
+
+        for instance in site.instances() {
+            for registration in instance.registrations() {
+                register(agent, &registration).await?;
+            }
+            self.applications.spawn(application(instance.application(), instance.id()).await?);
+            let control_plane = if instance.uses_client_agent() { &[agent][..] } else { &servers };
+            let envoy = instance.has_envoy().then_some(envoy);
+            let sidecar = Proxy { id: &instance.id(), admin: instance.admin(), agent, control_plane, envoy };
+            self.programs.push(Program::proxy(cluster, &sidecar)?);
+        }
+        Ok(())
+    }
+}
