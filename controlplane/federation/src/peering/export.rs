@@ -13,7 +13,7 @@ use weft_mesh::peers::{exported_target, local_target};
 use weft_model::catalog::{Locality, Meta, Node, Proxy, Service, ServiceKind, ServicePort};
 use weft_model::health::{Check, CheckStatus, Definition, aggregate};
 use weft_model::peering::PeerCluster;
-use weft_model::replication::{Change, ImportedInstance, Listing, Row};
+use weft_model::replication::{Change, Feed, ImportedInstance, Listing, Row};
 use weft_model::{CheckId, ServiceName};
 use weft_state::{Instance, State, StateView};
 
@@ -50,6 +50,10 @@ impl Export for PeerExport {
     fn update(&mut self, state: &Arc<State>) -> Result<Update, String> {
         let (view, name) = (StateView::new(state), &self.session.name);
         self.session.check(&view)?;
+        // The snapshot may lack the root of the leaves in use. The peer keeps that root until it gets a new description.
+        if state.is_catching_up(weft_clock::now()) && state.awaited().any(|feed| matches!(feed, Feed::Primary(_))) {
+            return Err("the datacenter was rebuilt, and waits for the CA roots of its federation".to_owned());
+        }
         let mut cluster = match self.session.is_acceptor() {
             true => self.peerings.describe_acceptor(&view, name)?,
             false => self.peerings.describe(&view, name)?,
