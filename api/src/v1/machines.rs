@@ -7,6 +7,7 @@ use uuid::Uuid;
 use weft_model::acl::{MachineGrant, MachineOp, MachineServices, is_identity_name};
 use weft_model::catalog::ServiceKind;
 use weft_model::command::Target;
+use weft_model::names::SERVERS;
 use weft_model::secret::Secret;
 use weft_model::{Command, GoDuration, NodeName};
 use weft_state::{StateView, secret_hash};
@@ -25,9 +26,6 @@ const SERVICES_MAX: usize = 256;
 
 /// The longest name, in bytes. The name of a service becomes part of a file name.
 const NAME_MAX: usize = 200;
-
-/// The service as which servers register themselves.
-const SERVERS: &str = "consul";
 
 const GATEWAYS: [ServiceKind; 4] =
     [ServiceKind::MeshGateway, ServiceKind::ApiGateway, ServiceKind::IngressGateway, ServiceKind::TerminatingGateway];

@@ -45,6 +45,7 @@ fn row(view: &StateView<'_>, object: &Object) -> RevivedRow {
             RevivedRow {
                 source: source.clone(),
                 source_peer: peer.clone(),
+                changed_back: view.state().has_changed_back(object),
                 ..row("intention", destination, Some(action.into()))
             }
         }

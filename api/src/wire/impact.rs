@@ -77,11 +77,14 @@ pub struct RevivedRow {
     pub source_peer: String,
     /// The description of a token, the name of a role or a policy, or the action of an intention.
     pub detail: String,
+    /// Whether the intention was not deleted, but had got another action.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub changed_back: bool,
 }
 
 impl fmt::Display for RevivedRow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { kind, name, source, source_peer, detail } = self;
+        let Self { kind, name, source, source_peer, detail, changed_back: _ } = self;
         match (source_peer.as_str(), source.as_str()) {
             (_, "") => write!(f, "{kind} {name}")?,
             ("", _) => write!(f, "{kind} {source} => {name}")?,

@@ -87,6 +87,12 @@ impl OtherDatacenter {
         self.succeeds(former) || (self.index >= former.index && *former != Self { index: former.index, ..self.clone() })
     }
 
+    /// The description without what a cluster of this feature level cannot store.
+    #[must_use]
+    pub fn at_level(&self, level: u32) -> Self {
+        Self { rebuilt: self.rebuilt.filter(|_| level >= crate::feature::RECOVERY), ..self.clone() }
+    }
+
     /// Whether this is another cluster than the `former` one, and was rebuilt later.
     #[must_use]
     pub fn succeeds(&self, former: &Self) -> bool {

@@ -20,12 +20,13 @@ use weft_model::intention::Action;
 use weft_model::mutant::{self, Mutant};
 use weft_model::replication::Feed;
 
+use crate::StateView;
 use crate::diff::differences;
 use crate::state::State;
 
-/// The largest numbers of deleted objects and of deleted peerings that a cluster remembers.
+/// The largest numbers of deleted objects and of deleted peerings or datacenters that a cluster remembers.
 const TOMBSTONES_MAX: usize = 10_000;
-const DELETED_PEERINGS_MAX: usize = 1024;
+const RELATIONS_MAX: usize = 1024;
 
 /// For how long a rebuilt cluster waits for other clusters before it configures running proxies.
 const CATCH_UP_MAX: Duration = Duration::from_secs(60);
@@ -39,8 +40,13 @@ pub(crate) struct Recovery {
     pub(crate) awaited: OrdSet<Feed>,
     /// The objects that a datacenter of a federation has deleted, with their create indexes; oldest first.
     pub(crate) tombstones: Vector<(Object, u64)>,
-    pub(crate) revived: OrdSet<Object>,
+    /// With each object, whether it has replaced a later form of itself.
+    pub(crate) revived: OrdMap<Object, bool>,
     pub(crate) deleted_peerings: Vector<Uuid>,
+    /// Whether the cluster has had peerings at a feature level that did not record their deletion.
+    pub(crate) has_older_peerings: bool,
+    /// The cluster IDs of forgotten datacenters.
+    pub(crate) forgotten: Vector<String>,
 }
 
 /// A rule or a credential that can be deleted. The variants are in an order in which they can be.
@@ -93,7 +99,25 @@ impl State {
 
     /// The objects that were deleted, and that a restore or a new primary has brought back.
     pub fn revived(&self) -> impl ExactSizeIterator<Item = &Object> {
-        self.recovery.revived.iter()
+        self.recovery.revived.keys()
+    }
+
+    /// Whether a revived intention has replaced one with another action. Deleting it would not bring that one back.
+    #[must_use]
+    pub fn has_changed_back(&self, object: &Object) -> bool {
+        self.recovery.revived.get(object) == Some(&true)
+    }
+
+    /// Whether an operator has removed the datacenter with this cluster ID.
+    #[must_use]
+    pub fn has_forgotten(&self, cluster: &str) -> bool {
+        self.recovery.forgotten.iter().any(|forgotten| forgotten == cluster)
+    }
+
+    pub(crate) fn record_forgotten(&mut self, cluster: String) {
+        if self.level >= RECOVERY {
+            push_bounded(&mut self.recovery.forgotten, cluster, RELATIONS_MAX);
+        }
     }
 
     /// Whether this cluster has deleted a peering that it does not have. An empty cluster has deleted none.
@@ -102,11 +126,12 @@ impl State {
         (DATACENTERS..RECOVERY).contains(&self.level)
             || self.recovery.deleted_peerings.contains(&id)
             || mutant::active(Mutant::UnknownPeeringIsDeleted)
+            || self.recovery.has_older_peerings
     }
 
     pub(crate) fn record_deleted_peering(&mut self, id: Uuid) {
         if self.level >= RECOVERY {
-            push_bounded(&mut self.recovery.deleted_peerings, id, DELETED_PEERINGS_MAX);
+            push_bounded(&mut self.recovery.deleted_peerings, id, RELATIONS_MAX);
         }
     }
 
@@ -142,7 +167,9 @@ impl State {
             let deleted = tombstones.get(&object).filter(|at| revives == Revives::DeletedNames || **at == created);
             let has_expired = token(self, &object).is_some_and(|(_, has_expired)| has_expired);
             if (revives == Revives::All || deleted.is_some()) && !has_expired {
-                self.recovery.revived.insert(object);
+                let is_changed = matches!(&object, Object::Intention { destination, peer, source, .. }
+                    if StateView::new(before).intention_of_peer(peer, &source.into(), &destination.into()).is_some());
+                self.recovery.revived.insert(object, is_changed);
             }
         }
     }

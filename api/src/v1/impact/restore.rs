@@ -1,5 +1,7 @@
 //! The calls that the restore of a snapshot would stop, and its other effects.
 
+use std::collections::BTreeSet;
+
 use weft_mesh::Mesh;
 use weft_mesh::calls::Rulings;
 use weft_model::catalog::ServiceKind;
@@ -36,6 +38,9 @@ pub(crate) fn judge(known: KnownCalls, mesh: &Mesh, before: &State, after: &Stat
             () if is_here(to) && loses(&|view| !view.connect_instances(&to.service).is_empty()) => {
                 "the snapshot has no instance of the service, which has to be registered again"
             }
+            () if is_here(to) && !addresses(&new, to).is_subset(&addresses(&old, to)) => {
+                "the snapshot has an instance that is gone, which gets calls until it is found critical"
+            }
             () if is_gone => "the snapshot lacks the caller's upstream, or routes it elsewhere",
             () if loses_gateways && is_here(from) != is_here(to) => {
                 "the snapshot has no mesh gateway, which has to be registered again"
@@ -49,6 +54,14 @@ pub(crate) fn judge(known: KnownCalls, mesh: &Mesh, before: &State, after: &Stat
     })
 }
 
+/// The node's address, the own address and the port of each instance in the mesh.
+fn addresses(view: &StateView<'_>, of: &CallEnd) -> BTreeSet<(String, String, u16)> {
+    let instances = view.connect_instances(&of.service).into_iter();
+    instances
+        .map(|one| (one.node.value.address.clone(), one.service.value.address.clone(), one.service.value.port))
+        .collect()
+}
+
 /// The effects of a restore that an operator has to know.
 pub(crate) fn notes(before: &State, after: &State) -> Vec<String> {
     let mut notes = Vec::new();
@@ -60,6 +73,13 @@ pub(crate) fn notes(before: &State, after: &State) -> Vec<String> {
             "this cluster takes the place of the snapshot's cluster for {}. What was deleted since the snapshot comes back, \
              and `weft operator revived` lists what other datacenters know of it",
             if others.is_empty() { "its peerings".to_owned() } else { others.join(", ") }
+        ));
+    }
+    let machines = StateView::new(after).machines();
+    if !machines.is_empty() && machines != StateView::new(before).machines() {
+        notes.push(format!(
+            "the keys of the snapshot's {} machines are valid, also those that were revoked since: see `weft machine list`",
+            machines.len()
         ));
     }
     notes.extend(revived::summary(after).map(|names| {

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use weft_api::access::AccessControl as _;
 use weft_api::host::{Datacenters as _, nearest_first};
-use weft_calls::Call;
+use weft_calls::{Call, Message};
 use weft_dns::{Handler, Settings, Transport};
 use weft_model::acl::{AccessLevel, Authorizer, Fallback, NamedResource, Permission, Template};
 use weft_model::prepared_query::ServiceQuery;
@@ -19,6 +19,7 @@ use weft_model::{Datacenter, NodeName};
 use weft_state::{FailoverResult, Instance, State, StateView, secret_hash};
 
 use super::Datacenters;
+use super::answer::UNSUPPORTED;
 
 /// Asks a datacenter for the response to a DNS request.
 pub(super) const DNS: Call<DnsQuestion, Vec<u8>> = Call::new("/weft/datacenter/dns");
@@ -53,10 +54,9 @@ impl weft_dns::OtherDatacenters for Datacenters {
     ) -> BoxFuture<'_, Option<Vec<u8>>> {
         settings.has_wan_addresses = self.registry().config.translates_addresses;
         let name = Datacenter::from(&settings.datacenter);
-        let (link, (call, token)) = (self.link(&name), self.lookup(&name, &token, (DNS, MACHINE_DNS)));
         let question = DnsQuestion { request, is_tcp: transport == Transport::Tcp, from, settings };
         async move {
-            let answer = link?.ask(call, &question, &token, LOOKUP_MAX).await;
+            let answer = self.look_up(&name, &token, (DNS, MACHINE_DNS), &question).await;
             answer.inspect_err(|why| tracing::debug!(why, "cannot forward a DNS query")).ok()
         }
         .boxed()
@@ -68,21 +68,39 @@ impl weft_dns::OtherDatacenters for Datacenters {
 }
 
 impl Datacenters {
-    /// The call and the token for a lookup in another datacenter. An independent one would refuse this one's token, and
-    /// must not learn it.
-    fn lookup<C>(&self, name: &Datacenter, token: &Secret, (usual, of_machine): (C, C)) -> (C, Secret) {
-        if !self.registry().is_member(name) {
-            return (usual, Secret::default());
+    /// Sends a lookup to another datacenter. An independent one would refuse this one's token, and must not learn it.
+    async fn look_up<Q: Message, A: Message>(
+        &self,
+        name: &Datacenter,
+        token: &Secret,
+        (usual, of_machine): (Call<Q, A>, Call<Q, A>),
+        question: &Q,
+    ) -> Result<A, String> {
+        let (link, no_token) = (self.link(name).ok_or("the datacenter is not known")?, Secret::default());
+        if self.registry().is_member(name) {
+            if !self.is_of_machine(token) {
+                return link.ask(usual, question, token, LOOKUP_MAX).await;
+            }
+            match link.ask(of_machine, question, &no_token, LOOKUP_MAX).await {
+                Err(why) if why.contains(UNSUPPORTED) => {}
+                answer => return answer,
+            }
         }
+        link.ask(usual, question, &no_token, LOOKUP_MAX).await
+    }
+
+    /// Whether a token is that of a machine's agent, and may still read all names here.
+    fn is_of_machine(&self, secret: &Secret) -> bool {
         let state = self.registry().store.current();
         let view = StateView::new(&state);
-        let is_of_machine = view.token_by_secret(&secret_hash(token)).is_some_and(|token| {
-            let nodes = token.value.identities.nodes.iter().map(|identity| NodeName::from(identity.node.as_str()));
-            nodes
-                .filter_map(|node| view.machines().get(&node))
-                .any(|machine| machine.agent_token == token.value.accessor)
-        });
-        if is_of_machine { (of_machine, Secret::default()) } else { (usual, token.clone()) }
+        let Some(token) = view.token_by_secret(&secret_hash(secret)) else { return false };
+        let nodes = token.value.identities.nodes.iter().map(|identity| NodeName::from(identity.node.as_str()));
+        let reads_all = |resource| {
+            let all = Permission::Prefix(resource, String::new(), AccessLevel::Read);
+            self.0.parts.acl.bearer(secret, &state).is_ok_and(|bearer| bearer.authorizer.allows(&all))
+        };
+        nodes.filter_map(|node| view.machines().get(&node)).any(|machine| machine.agent_token == token.value.accessor)
+            && [NamedResource::Node, NamedResource::Service].into_iter().all(reads_all)
     }
 
     /// The permissions for a lookup of a machine in `caller`. A datacenter grants them to the members of its federation once
@@ -111,11 +129,12 @@ impl Datacenters {
                     return FailoverResult { peer: Some(peer), instances, ..result };
                 }
             };
-            let Some(link) = self.link(&name) else { continue };
+            if self.link(&name).is_none() {
+                continue;
+            }
             result.attempts += 1;
-            let (call, token) = self.lookup(&name, &token, (QUERY, MACHINE_QUERY));
-            let found: Vec<ImportedInstance> = link
-                .ask(call, &ServiceQuery { peer: String::new(), ..query.clone() }, &token, LOOKUP_MAX)
+            let found = self
+                .look_up(&name, &token, (QUERY, MACHINE_QUERY), &ServiceQuery { peer: String::new(), ..query.clone() })
                 .await
                 .unwrap_or_else(|why| {
                     tracing::debug!(datacenter = %name, why, "cannot run a prepared query");

@@ -118,7 +118,8 @@ impl Registry {
     /// # Errors
     /// The two datacenters do not fit together, or no leader has answered. The text says what to do.
     pub(super) async fn record(&self, other: &Introduction, adds: bool) -> Result<(), String> {
-        let (state, described) = (self.store.current(), &other.datacenter);
+        let state = self.store.current();
+        let described = &other.datacenter.at_level(state.level());
         let others = StateView::new(&state).datacenters();
         let former = others.get(&described.name);
         let is_open = !self.has_acls && (self.config.primary.is_none() || state.place().is_some());

@@ -70,8 +70,11 @@ impl Datacenters {
         if !is_awaited {
             return Ok(());
         }
-        let is_new =
-            |other: &OtherDatacenter| other.name != *registry.name() && !registry.others().contains_key(&other.name);
+        let is_new = |other: &OtherDatacenter| {
+            other.name != *registry.name()
+                && !state.has_forgotten(&other.cluster)
+                && !registry.others().contains_key(&other.name)
+        };
         for member in theirs.members.into_iter().filter(|other| is_new(other) && check_description(other).is_ok()) {
             tracing::warn!(%secondary, datacenter = %member.name, "a secondary knows a datacenter that the snapshot lacks");
             registry.propose(FederationOp::Add(member)).await.map_err(anyhow::Error::msg)?;

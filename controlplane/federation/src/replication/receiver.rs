@@ -7,7 +7,7 @@ use axum::body::Body;
 use futures::FutureExt as _;
 use tokio::time::timeout;
 use weft_model::datacenter::FederationOp;
-use weft_model::replication::{Change, Feed, Replication};
+use weft_model::replication::{Change, Feed, Replication, Row};
 use weft_state::{Store, reconcile};
 
 use super::frame::{BEAT, Frame, FrameReader, batches};
@@ -58,6 +58,9 @@ async fn copy(
         if let Some((mut changes, index)) = next_update(&mut frames, written_at.is_some()).await? {
             for change in &mut changes {
                 admission.admit(change).await?;
+                if let Change::Set(Row::Datacenter(other)) = change {
+                    *other = other.at_level(store.current().level()).into();
+                }
             }
             let state = store.current();
             let cursor = state.cursor(feed);

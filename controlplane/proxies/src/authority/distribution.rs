@@ -130,7 +130,8 @@ impl LocalAuthority {
         let mut seen = self.first_seen.0.lock();
         let lacking = proxies.open.iter().filter(|open| is_connected(open.standing));
         let lacking = lacking.map(|open| (open.node.clone(), open.proxy.clone())).collect();
-        if !seen.lacking.is_disjoint(&lacking) {
+        // The proxies of a cluster that is away still get leaves of the old root.
+        if !seen.lacking.is_disjoint(&lacking) || clusters.iter().any(|cluster| !cluster.connected) {
             seen.lacking_at = now();
         }
         seen.lacking = lacking;

@@ -29,7 +29,7 @@ impl Txn {
             FederationOp::Replicate(replication) => self.replicate(replication)?,
             FederationOp::Peering(op) => self.peering(op)?,
             FederationOp::CaughtUp(feed) => self.stop_awaiting(feed),
-            FederationOp::CancelRebuild => self.state.recovery.rebuilt = None,
+            FederationOp::CancelRebuild => self.cancel_rebuild()?,
             FederationOp::KeepRevived => self.state.recovery.revived.clear(),
         }
         Ok(Reply::Done)
@@ -93,13 +93,24 @@ impl Txn {
 
     pub(super) fn datacenter_forget(&mut self, name: &Datacenter) {
         if self.state.federation.datacenters.contains_key(name) {
-            Arc::make_mut(&mut self.state.federation.datacenters).remove(name);
+            let removed = Arc::make_mut(&mut self.state.federation.datacenters).remove(name);
+            self.state.record_forgotten(removed.unwrap_or_default().cluster);
             self.state.federation.cursors.remove(&Feed::Primary(name.clone()));
             self.stop_awaiting(&Feed::Primary(name.clone()));
             self.retain_grants(|grant| grant.used_by.is_none() || grant.datacenter != *name);
             self.remove_imported(&Origin::Datacenter(name.clone()));
             self.touch(Topic::Datacenters);
         }
+    }
+
+    /// Without its time of the rebuild, a copy would look like the original to peers. So its peerings end, here only.
+    fn cancel_rebuild(&mut self) -> Result<(), ApplyError> {
+        for (name, _) in std::mem::take(&mut self.state.federation.peerings) {
+            self.remove_imported(&Origin::Peer(name));
+        }
+        self.state.recovery.awaited.clear();
+        self.touch(Topic::Peerings);
+        self.state.recovery.rebuilt.take().map(drop).ok_or(ApplyError::Stale)
     }
 
     /// A secondary that has the rows of its primary does not wait for those of other datacenters.

@@ -29,7 +29,7 @@ mod virtual_ips;
 
 use std::collections::BTreeSet;
 
-use weft_model::feature::{PEER_ROUTES, REVOCATIONS};
+use weft_model::feature::{PEER_ROUTES, RECOVERY, REVOCATIONS};
 use weft_model::names::WILDCARD;
 use weft_model::{ApplyError, Command, Envelope, Reply, Timestamp, Topic};
 
@@ -149,6 +149,9 @@ impl Txn {
                 if self.state.level < PEER_ROUTES && *level >= PEER_ROUTES && !self.state.federation.peerings.is_empty()
                 {
                     self.touch(Topic::Peerings);
+                }
+                if self.state.level < RECOVERY && *level >= RECOVERY {
+                    self.state.recovery.has_older_peerings = self.state.touched_at(&Topic::Peerings) > 0;
                 }
                 self.state.level = self.state.level.max(*level);
                 self.drop_keys_set_aside();

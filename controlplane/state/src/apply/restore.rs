@@ -121,6 +121,9 @@ impl Txn {
         }
         let former = std::mem::replace(&mut self.state, restored);
         self.touch(Topic::Everything);
+        if is_own {
+            self.keep_machines(&former);
+        }
         if takes_place { Ok(()) } else { self.keep_copies(&former) }
     }
 

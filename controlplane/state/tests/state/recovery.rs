@@ -1,7 +1,7 @@
 //! Tests of a cluster that is rebuilt from a snapshot, and of the objects that a recovery brings back.
 
 use uuid::Uuid;
-use weft_model::acl::{AclOp, SecretHash};
+use weft_model::acl::{AclOp, MachineGrant, MachineOp, MachineRequest, SecretHash};
 use weft_model::ca::{CaRoot, CaState};
 use weft_model::config_entry::{ServiceIntentions, Source};
 use weft_model::datacenter::{Federation, FederationOp, OtherDatacenter};
@@ -57,6 +57,10 @@ fn allow(world: &mut World, callers: &[&str]) {
     world.run(Command::ConfigUpsert { entry: Box::new(entry.into()), cas: None }).unwrap();
 }
 
+fn invite(id: Uuid) -> Command {
+    PeeringOp::Invite { id, name: "west".into(), meta: [].into(), secret: SecretHash([1; 32]) }.into()
+}
+
 fn allowed(source: &str) -> Object {
     Object::Intention { destination: "db".into(), peer: String::new(), source: source.into(), allows: Some(true) }
 }
@@ -79,6 +83,9 @@ fn an_empty_cluster_takes_the_place_of_the_snapshots_cluster() {
             new.run(FederationOp::CaughtUp(feed).into()).unwrap();
         }
         assert!(!new.state.is_catching_up(Timestamp(100)));
+        new.run(invite(Uuid::nil())).unwrap();
+        new.run(FederationOp::CancelRebuild.into()).unwrap();
+        assert!(new.view().peerings().is_empty() && !new.state.has_deleted_peering(Uuid::nil()));
     }
     let (mut copy, mut renamed, mut alone) =
         (cluster("other.consul", "new"), cluster("other.consul", "new"), primary());
@@ -87,6 +94,7 @@ fn an_empty_cluster_takes_the_place_of_the_snapshots_cluster() {
     restore(&mut renamed, &lost.state);
     alone.run(FederationOp::Forget("dc2".into()).into()).unwrap();
     restore(&mut alone, &lost.state);
+    assert!(alone.state.has_forgotten("a"));
     for world in [copy, renamed, alone] {
         assert_eq!((world.state.other_members(), world.state.rebuilt_at()), (Vec::new(), None));
     }
@@ -169,9 +177,31 @@ fn deleted_objects_that_come_back_are_listed_until_they_are_deleted_or_kept() {
 fn a_cluster_tells_a_peering_that_it_has_deleted_from_one_that_it_never_had() {
     let (mut world, id) = (cluster("t.consul", "first"), Uuid::from_u128(7));
     assert!(!State::default().has_deleted_peering(id) && !world.state.has_deleted_peering(id));
-    world
-        .run(PeeringOp::Invite { id, name: "west".into(), meta: [].into(), secret: SecretHash([1; 32]) }.into())
-        .unwrap();
+    world.run(invite(id)).unwrap();
     world.run(PeeringOp::Delete("west".into()).into()).unwrap();
     assert!(world.state.has_deleted_peering(id));
+}
+
+#[test]
+fn a_restore_keeps_the_machines_and_marks_an_intention_that_had_only_changed() {
+    let join = |world: &mut World, number: u8| {
+        let (secret, agent_token) = (SecretHash([number; 32]), SecretHash([100 + number; 32]));
+        let grant = MachineGrant { secret, expires: Timestamp(i64::MAX), ..MachineGrant::default() };
+        world.run(MachineOp::Invite { node: "n1".into(), grant }.into()).unwrap();
+        let request = MachineRequest { node: "n1".into(), root: number.to_string(), agent_token, ..Default::default() };
+        let accessor = Uuid::from_u128(0x2000 + u128::from(number));
+        world.run(MachineOp::Join { secret, request, accessor, datacenter: "dc1".into() }.into()).unwrap();
+        agent_token
+    };
+    let mut world = primary();
+    let revoked = join(&mut world, 1);
+    allow(&mut world, &["web"]);
+    let snapshot = world.state.clone();
+    let current = join(&mut world, 2);
+    let sources = vec![Source { name: "web".into(), action: Some(Action::Deny), ..Source::default() }];
+    let entry = ServiceIntentions { name: "db".into(), sources, ..Default::default() };
+    world.run(Command::ConfigUpsert { entry: Box::new(entry.into()), cas: None }).unwrap();
+    restore(&mut world, &snapshot);
+    assert_eq!([revoked, current].map(|secret| world.view().token_by_secret(&secret).is_some()), [false, true]);
+    assert_eq!((revived(&world), world.state.has_changed_back(&allowed("web"))), (vec![allowed("web")], true));
 }

@@ -54,6 +54,12 @@ impl Revived {
             }
             // Each datacenter has auth methods of its own, whose names may be equal.
             rows.retain(|row| seen.insert(row.clone()) || row.kind == "acl-auth-method");
+            for row in rows.extract_if(.., |row| row.changed_back && !self.keep) {
+                is_complete = false;
+                output::print(&printable(&format!(
+                    "Changed back: {row}. Write its later form again: see `weft history`"
+                )))?;
+            }
             if self.delete {
                 delete_all(&client, rows).await?;
                 continue;

@@ -57,13 +57,15 @@ async fn join(config: &Config, machine: &MachineConfig, token: &MachineToken) ->
     let servers = servers(config, token, &credentials)?;
     files::save(&pending, &credentials)?;
     let mut backoff = Backoff::new(RETRY.0, RETRY.1);
+    let mut may_have_joined = false;
     while let Err(error) = servers.connection().await {
         let is_refused = matches!(error, RequestError::Refused(StatusCode::FORBIDDEN, _));
         if is_refused {
             weft_secret_file::remove(&pending)?;
         }
-        // An agent that has joined before must start without servers too.
-        if is_refused || machine.saved.is_some() {
+        // An agent that has joined before must start without servers too, unless the join may have revoked its credentials.
+        may_have_joined |= !matches!(error, RequestError::Unreachable(_));
+        if is_refused || (machine.saved.is_some() && !may_have_joined) {
             return Err(error.into());
         }
         sleep(backoff.pause()).await;

@@ -7,8 +7,8 @@ use weft_model::acl::{AclTable, Identities, Machine, MachineOp, MachineRequest, 
 use weft_model::{Datacenter, NodeName};
 
 use super::Changed;
-use crate::StateView;
 use crate::apply::Txn;
+use crate::{State, StateView};
 
 impl Txn {
     pub(super) fn machine(&mut self, op: &MachineOp) -> Changed {
@@ -94,6 +94,19 @@ impl Txn {
         let found = self.state.acl.machines.iter().find(|(_, machine)| machine.agent_token == accessor);
         if let Some(node) = found.map(|(node, _)| node.clone()) {
             self.remove_machine(&node);
+        }
+    }
+
+    /// Gives a restored state the machines that the cluster had before: the snapshot may have revoked keys, and lack new ones.
+    pub(in crate::apply) fn keep_machines(&mut self, former: &State) {
+        for (node, _) in self.state.acl.machines.clone() {
+            self.remove_machine(&node);
+        }
+        self.state.acl.machines = former.acl.machines.clone();
+        let accessors =
+            former.acl.machines.values().flat_map(|one| one.service_tokens.values().chain([&one.agent_token]));
+        for token in accessors.filter_map(|accessor| former.acl.tokens.get(accessor)) {
+            self.put_token(Token::clone(&token.value));
         }
     }
 
