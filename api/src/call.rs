@@ -108,7 +108,7 @@ impl Call {
     pub(crate) fn filter(&self, schema: &'static Schema) -> Result<Option<Filter>, ApiError> {
         match self.query.text("filter") {
             "" => Ok(None),
-            text => match Filter::parse(text, schema) {
+            text => match Filter::parse_limited(text, schema) {
                 Ok(filter) => Ok(Some(filter)),
                 Err(reason) => {
                     Err(ApiError::failed(format!("Failed to create boolean expression evaluator: {reason}")))

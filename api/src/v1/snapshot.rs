@@ -48,6 +48,7 @@ const CHUNK_BYTES: usize = 1024 * 1024;
 const UPLOAD_PATIENCE: Duration = Duration::from_secs(30);
 /// The number of buffered parts of a snapshot that a client downloads.
 const QUEUE: usize = 8;
+const GZIP_FIRST_BYTE: u8 = 0x1f;
 const PIECE_BYTES: usize = 64 * 1024;
 
 /// Streams a snapshot archive. With `stale`, it contains the state of this server, which works without a leader.
@@ -281,7 +282,7 @@ async fn spool(upload: Body) -> Result<File, ApiError> {
         tokio::task::spawn_blocking(tempfile::tempfile).await.map_err(|error| spool_error(io::Error::other(error)))?;
     let mut file = tokio::fs::File::from_std(file.map_err(spool_error)?);
     let mut pieces = upload.into_data_stream();
-    let mut size = 0;
+    let (mut size, mut first) = (0, None);
     loop {
         let piece = match tokio::time::timeout(UPLOAD_PATIENCE, pieces.next()).await {
             Err(_) => {
@@ -299,6 +300,11 @@ async fn spool(upload: Body) -> Result<File, ApiError> {
             return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text));
         }
         file.write_all(&piece).await.map_err(spool_error)?;
+        first = first.or(piece.first().copied());
+        if first != Some(GZIP_FIRST_BYTE) && size > CHUNK_BYTES as u64 {
+            // The check of the archive refuses this beginning, whatever follows.
+            break;
+        }
     }
     file.flush().await.map_err(spool_error)?;
     Ok(file.into_std().await)

@@ -11,6 +11,7 @@
 
 pub mod address;
 pub mod authz;
+pub mod caller_rules;
 pub mod calls;
 pub mod chain;
 mod defaults;

@@ -69,6 +69,11 @@ impl<K: Clone + Ord, V> Memo<K, V> {
         derived
     }
 
+    /// The cache's own copy of a key, so that the readers of one value can share the key too.
+    pub fn shared_key(&self, key: &K) -> Option<K> {
+        lock(&self.slots).by_key.get_key_value(key).map(|(known, _)| known.clone())
+    }
+
     /// How often this cache has computed a value so far.
     #[must_use]
     pub fn computed(&self) -> u64 {

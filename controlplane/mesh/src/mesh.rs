@@ -9,9 +9,10 @@ use weft_model::intention::DefaultPolicy;
 use weft_model::replication::Origin;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, NodeName, ServiceName};
-use weft_state::StateView;
+use weft_state::{State, StateView};
 
 use crate::authz::{self, Authorization, Terms};
+use crate::caller_rules::{BySource, CallerRules};
 use crate::chain::{self, Chain};
 use crate::endpoints::{self, Endpoints};
 use crate::exposed_checks::{self, ExposedCheck};
@@ -52,6 +53,7 @@ const ROOM: usize = 16_384;
 #[derive(Debug)]
 pub struct Mesh {
     scope: Scope,
+    by_source: Memo<(), BySource>,
     chains: Memo<(ServiceName, Datacenter), Chain>,
     endpoints: Memo<(Target, GatewayMode), Endpoints>,
     imported_routes: Memo<(String, ServiceName), Option<Result<ImportedRoutes, String>>>,
@@ -68,6 +70,7 @@ impl Mesh {
     pub fn new(scope: Scope) -> Self {
         Self {
             scope,
+            by_source: Memo::with_room(ROOM),
             chains: Memo::with_room(ROOM),
             endpoints: Memo::with_room(ROOM),
             imported_routes: Memo::with_room(ROOM),
@@ -77,6 +80,11 @@ impl Mesh {
             settings: Memo::with_room(ROOM),
             trust: Memo::with_room(ROOM),
         }
+    }
+
+    /// What the intentions say about the calls of a service.
+    pub fn caller_rules(&self, state: &State, service: &ServiceName) -> CallerRules {
+        self.by_source.get(state, &(), BySource::of).value.caller(service)
     }
 
     /// The settings of this server's configuration that affect the configuration of proxies.

@@ -4,6 +4,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+/// The largest number of faults in the text of an error.
+const DISPLAYED_MAX: usize = 100;
+
 /// An error in a document.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
@@ -111,8 +114,11 @@ impl fmt::Display for Faults {
             many => {
                 let noun = if many.len() == 1 { "error" } else { "errors" };
                 write!(f, "{} {noun} occurred:", many.len())?;
-                for fault in many {
+                for fault in many.iter().take(DISPLAYED_MAX) {
                     write!(f, "\n\t* {fault}")?;
+                }
+                if many.len() > DISPLAYED_MAX {
+                    write!(f, "\n\t* and {} more", many.len() - DISPLAYED_MAX)?;
                 }
                 f.write_str("\n\n")
             }

@@ -64,6 +64,8 @@ pub enum Topic {
     Events,
     /// An ACL table.
     Acl(AclTable),
+    /// The ACL token, policy or role with this ID.
+    AclObject(uuid::Uuid),
     /// The default intention policy of the cluster.
     DefaultPolicy,
     /// The keys that were fetched for `jwt-provider` entries.

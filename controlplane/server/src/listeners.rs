@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::{Context, anyhow};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use tokio::net::{TcpListener, UnixListener};
+use tokio::net::{TcpListener, TcpSocket, UnixListener};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use weft_api::{Handshake, Limits, PlainText};
@@ -177,12 +177,21 @@ pub(crate) async fn bind(name: &str, endpoint: &Endpoint) -> anyhow::Result<Vec<
     let mut listeners = Vec::new();
     for address in &endpoint.addresses {
         let address = SocketAddr::new(*address, port);
-        let listener = TcpListener::bind(address).await.map_err(|error| refused(name, address, error))?;
+        let listener = listen(address).map_err(|error| refused(name, address, error))?;
         // With port 0, all addresses use the port that was assigned to the first one.
         port = listener.local_addr()?.port();
         listeners.push(listener);
     }
     Ok(listeners)
+}
+
+/// Listens with the longest queue that the kernel allows, because all proxies connect at once after a restart.
+fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
+    const BACKLOG: u32 = 65_535;
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
 }
 
 /// Binds a UDP and a TCP socket on each address; none if DNS is off.

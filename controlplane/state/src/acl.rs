@@ -1,11 +1,15 @@
 //! ACL tables, and the rules that a token grants.
 
+use std::collections::BTreeSet;
+
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
+use weft_model::Topic;
 use weft_model::acl::{
-    AuthMethod, BindingRule, Link, Machine, MachineGrant, Policy, Role, Rules, SecretHash, Token, management, read_only,
+    AclTable, AuthMethod, BindingRule, Link, Machine, MachineGrant, Policy, Role, Rules, SecretHash, Token, management,
+    read_only,
 };
 use weft_model::catalog::Indexed;
 use weft_model::secret::Secret;
@@ -67,6 +71,25 @@ impl State {
         let accessor = self.derived.tokens.get(secret)?;
         let token = &self.acl.tokens.get(accessor)?.value;
         Some(Grant { accessor: *accessor, expires: token.expires, rules: self.rules_of(token, datacenter) })
+    }
+
+    /// The topics on which the permissions of a token depend; for a secret that no token has, those of all tokens.
+    #[must_use]
+    pub fn grant_topics(&self, secret: &SecretHash) -> BTreeSet<Topic> {
+        let Some(token) = self.derived.tokens.get(secret).and_then(|accessor| self.acl.tokens.get(accessor)) else {
+            return [AclTable::Tokens, AclTable::Policies, AclTable::Roles].map(Topic::Acl).into();
+        };
+        let Token { accessor, policies, roles, .. } = &*token.value;
+        let of_roles =
+            roles.iter().filter_map(|link| self.acl.roles.get(&link.id)).flat_map(|role| &role.value.policies);
+        policies
+            .iter()
+            .chain(roles)
+            .chain(of_roles)
+            .map(|link| link.id)
+            .chain([*accessor])
+            .map(Topic::AclObject)
+            .collect()
     }
 
     /// Whether the first management token is still to be created in this datacenter.

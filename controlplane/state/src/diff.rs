@@ -32,8 +32,21 @@ impl State {
         let jwt_keys = (self.jwt_keys != older.jwt_keys).then_some(Topic::JwtKeys);
         let destinations =
             (self.destinations_changed_at.0 != older.destinations_changed_at.0).then_some(Topic::MeshDestinations);
-        let without_rows = [policy, jwt_keys, destinations].into_iter().flatten();
+        let without_rows =
+            [policy, jwt_keys, destinations].into_iter().flatten().chain(self.changed_acl_objects(older));
         Changes(topics.chain(keys).chain(instances).chain(sessions).chain(without_rows).collect())
+    }
+
+    /// The topics of the ACL tokens, policies and roles that differ from the state `older`.
+    pub(crate) fn changed_acl_objects(&self, older: &Self) -> Vec<Topic> {
+        let (old, new) = (&older.acl, &self.acl);
+        if old.changed_at == new.changed_at {
+            return Vec::new();
+        }
+        let tokens = differences(&old.tokens, &new.tokens).map(|(id, ..)| *id);
+        let policies = differences(&old.policies, &new.policies).map(|(id, ..)| *id);
+        let roles = differences(&old.roles, &new.roles).map(|(id, ..)| *id);
+        tokens.chain(policies).chain(roles).map(Topic::AclObject).collect()
     }
 
     /// The sessions that were added or changed (`Some`) or removed (`None`) since the state `older`.

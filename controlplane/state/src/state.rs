@@ -139,6 +139,9 @@ impl State {
             // `touched` does not contain the topic of the default intention policy, because older servers cannot decode
             // it: they would report a snapshot as damaged instead of naming its feature level.
             self.default_policy.as_ref().map_or(0, |policy| policy.modify_index)
+        } else if let Topic::AclObject(_) = topic {
+            // The rows of a secondary have the indexes of the primary, and a removed row has none.
+            self.acl.changed_at
         } else if *topic == Topic::JwtKeys {
             self.jwt_keys.values().map(|keys| keys.modify_index).max().unwrap_or(0)
         } else if *topic == Topic::MeshDestinations {
@@ -167,6 +170,7 @@ impl State {
                     | Topic::KvPrefix(_)
                     | Topic::Session(_)
                     | Topic::DefaultPolicy
+                    | Topic::AclObject(_)
                     | Topic::JwtKeys
                     | Topic::MeshDestinations
                     | Topic::Everything

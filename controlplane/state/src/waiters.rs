@@ -60,7 +60,7 @@ pub struct Subscription {
     number: u64,
     waiter: Arc<Waiter>,
     waiters: Arc<Waiters>,
-    topics: BTreeSet<Topic>,
+    topics: Arc<BTreeSet<Topic>>,
 }
 
 impl Waiters {
@@ -71,7 +71,7 @@ impl Waiters {
             index.newest
         };
         let (waiter, waiters) = (Arc::default(), Arc::clone(self));
-        let mut subscription = Subscription { number, waiter, waiters, topics: BTreeSet::new() };
+        let mut subscription = Subscription { number, waiter, waiters, topics: Arc::default() };
         subscription.watch(topics);
         subscription
     }
@@ -166,7 +166,8 @@ fn fire(topic: &Topic, waiters: &TopicWaiters) {
 impl Subscription {
     /// Replaces the topics of a subscription. Earlier commits do not wake the subscriber, so read the store's current
     /// state afterwards.
-    pub fn watch(&mut self, topics: BTreeSet<Topic>) {
+    pub fn watch(&mut self, topics: impl Into<Arc<BTreeSet<Topic>>>) {
+        let topics = topics.into();
         let mut index = self.waiters.0.lock();
         for topic in self.topics.difference(&topics) {
             index.remove(topic, self.number);
@@ -199,7 +200,7 @@ impl Subscription {
 impl Drop for Subscription {
     fn drop(&mut self) {
         let mut index = self.waiters.0.lock();
-        for topic in &self.topics {
+        for topic in &*self.topics {
             index.remove(topic, self.number);
         }
     }

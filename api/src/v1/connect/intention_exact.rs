@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use weft_model::catalog::Meta;
 use weft_model::command::{IntentionForm, IntentionKey, IntentionWrite};
-use weft_model::config_entry::{ConfigEntry, ServiceIntentions, Source};
+use weft_model::config_entry::{ConfigEntry, Kind, ServiceIntentions, Source};
 use weft_model::intention::{Action, Permission};
 use weft_model::{Command, Faults, ServiceName};
 use weft_state::StateView;
@@ -81,6 +81,7 @@ pub(crate) async fn put(call: Call) -> Outcome {
         description: request.description,
         form: IntentionForm::Exact,
     };
+    check_size(&call, &write)?;
     let mut faults = faults(&write, &request.source_type);
     if !request.meta.is_empty() {
         faults.add("Meta", "must not be specified: it belongs to the service-intentions config entry");
@@ -89,6 +90,19 @@ pub(crate) async fn put(call: Call) -> Outcome {
     check_audit(&call, &write, request.audit)?;
     call.propose(Command::IntentionUpsert(Box::new(write))).await?;
     Ok(Answer::json(true))
+}
+
+/// Checks the size of the config entry that an intention with permissions would leave. A plain action is always possible.
+fn check_size(call: &Call, write: &IntentionWrite) -> Result<(), ApiError> {
+    if write.permissions.is_empty() {
+        return Ok(());
+    }
+    let stored =
+        StateView::new(&call.host.store.current()).config_entry(Kind::ServiceIntentions, write.destination.as_str());
+    let mut entry = stored.and_then(|stored| stored.value.document::<ServiceIntentions>().cloned()).unwrap_or_default();
+    entry.sources.retain(|source| source.name != write.source || !source.peer.is_empty());
+    entry.sources.push(Source { permissions: write.permissions.clone(), ..Source::default() });
+    weft_mesh::restrictions::check_size(&entry.into()).map_err(|faults| ApiError::failed(faults.to_string()))
 }
 
 /// Refuses a write that would begin or end the audit mode of an intention: only writes of the config entry do so. A

@@ -125,6 +125,7 @@ fn decode(call: &Call) -> Result<Vec<ConfigEntry>, ApiError> {
         let entry = ConfigEntry::decode(document).map_err(|error| invalid(error.to_string()))?;
         entry
             .validate()
+            .and_then(|()| restrictions::check_size(&entry))
             .and_then(|()| restrictions::check_entry(&entry))
             .map_err(|faults| invalid(faults.to_string()))?;
         Ok(entry)

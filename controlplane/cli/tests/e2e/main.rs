@@ -42,6 +42,7 @@ mod rotation;
 mod secure_xds;
 mod server_names;
 mod several_ports;
+mod sizes;
 mod timeouts;
 mod timeouts_agree;
 mod tokens;

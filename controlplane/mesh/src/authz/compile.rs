@@ -13,6 +13,9 @@ use super::expr::Expr;
 use super::{Authorization, Layer7, Principal, Terms, condition, denial};
 use crate::Notice;
 
+/// The limit of the product of the numbers of permissions with each action, up to which each rule has exclusions of its own.
+const FLAT_EXCLUSIONS_MAX: usize = 256;
+
 /// Compiles the intentions of one destination into authorization rules. `intentions` must be sorted by precedence.
 #[must_use]
 pub fn compile(intentions: &[Intention], terms: Terms, trust_domain: &str) -> Authorization {
@@ -163,6 +166,17 @@ impl Authorization {
 /// The conditions of those permissions of an intention whose action is `listed`. Each condition excludes the requests
 /// that an earlier permission with the other action matches.
 pub(super) fn rules(permissions: &[Permission], listed: Action, guard_paths: bool) -> Vec<Expr> {
+    let is_other = |permission: &&Permission| !permission.audit && condition::action(permission) != listed;
+    let others = permissions.iter().filter(is_other).count();
+    if others * (permissions.len() - others) > FLAT_EXCLUSIONS_MAX {
+        // The rules of the second half share one exclusion, so the size is n log n, and the depth log n.
+        let (first, second) = permissions.split_at(permissions.len() / 2);
+        let decided = first.iter().filter(is_other).map(|permission| condition::permission(permission, guard_paths));
+        let later = Expr::all(vec![Expr::any(decided.collect()).not(), Expr::any(rules(second, listed, guard_paths))]);
+        let mut all = rules(first, listed, guard_paths);
+        all.extend(Some(later).filter(|later| *later != Expr::Always(false)));
+        return all;
+    }
     let mut rules = Vec::new();
     let mut decided: Vec<Expr> = Vec::new();
     for permission in permissions.iter().filter(|permission| !permission.audit) {

@@ -65,13 +65,14 @@ fn of_proxy(context: &Context<'_>, node: &Node, proxy: &Service) -> Vec<(Code, S
 /// Compares the protocol of an upstream with those of the called service's sidecars. Named ports have their own.
 fn protocols(context: &Context<'_>, upstream: &Upstream) -> Vec<(Code, String)> {
     let (callee, own) = (&upstream.destination_name, protocol_in(&upstream.config));
-    let mut sidecars = context.view.connect_instances(callee);
-    sidecars.retain(|sidecar| {
-        sidecar.service.value.kind == ServiceKind::ConnectProxy && upstream.destination_port.is_empty()
+    let mut known = context.protocols.borrow_mut();
+    let theirs = known.entry(callee.clone()).or_insert_with(|| {
+        let instances = context.view.connect_instances(callee).into_iter().map(|instance| instance.service.value);
+        let sidecars = instances.filter(|service| service.kind == ServiceKind::ConnectProxy);
+        sidecars.map(|sidecar| protocol_in(&effective::proxy(context.view, &sidecar).config)).collect()
     });
-    let theirs =
-        sidecars.iter().map(|sidecar| protocol_in(&effective::proxy(context.view, &sidecar.service.value).config));
-    let others: BTreeSet<_> = theirs.filter(|theirs| *theirs != own).collect();
+    let others: BTreeSet<_> =
+        theirs.iter().filter(|theirs| **theirs != own && upstream.destination_port.is_empty()).collect();
     let message =
         |theirs: &str| format!("the upstream {callee} uses {}, but a sidecar of {callee} uses {theirs}", own.as_str());
     others.into_iter().map(|theirs| (Code::ProtocolMismatch, message(theirs.as_str()))).collect()

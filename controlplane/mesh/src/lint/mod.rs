@@ -14,12 +14,13 @@ mod shadows;
 mod unknown_services;
 mod upgrade;
 
-use std::collections::BTreeSet;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::catalog::Meta;
-use weft_model::config_entry::{ConfigEntry, KINDS, Kind};
+use weft_model::config_entry::{ConfigEntry, KINDS, Kind, Protocol};
 use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
@@ -165,6 +166,8 @@ struct Context<'a> {
     registered: BTreeSet<&'a ServiceName>,
     /// The reasons of the notices about `proxy-defaults`, which every proxy would repeat.
     inherited: BTreeSet<String>,
+    /// The protocols of the sidecars of each service that some upstream has named.
+    protocols: RefCell<BTreeMap<ServiceName, BTreeSet<Protocol>>>,
     /// The other datacenters of the federation.
     members: Vec<Datacenter>,
     others: &'a OtherCatalogs,
@@ -190,7 +193,16 @@ pub fn lint(
     allows: &dyn Fn(&Permission) -> bool,
 ) -> BTreeSet<Finding> {
     let (registered, members) = (registered(view), view.state().other_members());
-    let mut context = Context { mesh, view, allows, registered, inherited: BTreeSet::new(), members, others };
+    let mut context = Context {
+        mesh,
+        view,
+        allows,
+        registered,
+        inherited: BTreeSet::new(),
+        protocols: RefCell::default(),
+        members,
+        others,
+    };
     let mut findings = BTreeSet::from_iter(remote::not_checked(&context));
     for entry in KINDS.iter().flat_map(|row| view.config_entries(row.kind)).map(|entry| entry.value) {
         if entry.kind().permission(entry.name(), AccessLevel::Read).is_some_and(|need| !allows(&need)) {

@@ -196,8 +196,14 @@ impl UpstreamPolicy {
         let parts = self.parts(routing, locality.as_ref(), "");
         let clashes = |part: &Part| {
             let Some(cluster) = part.cluster() else { return false };
-            let has_name = |known: &Arc<Cluster>| known.id.without_place() == cluster.id.without_place();
-            plan.parts.iter().any(|known| known != part && known.cluster().is_some_and(has_name))
+            let has_name = |known: &Arc<Cluster>| {
+                known.id.target == cluster.id.target && known.id.without_place() == cluster.id.without_place()
+            };
+            // Clusters are sorted by their names first, and patched parts come last.
+            let (before, after) =
+                (plan.parts.range(..part.inner()).rev().take(1), plan.parts.range(part.inner()..).take(2));
+            let patched = plan.parts.iter().rev().take_while(|known| matches!(known, Part::Patched(_)));
+            before.chain(after).chain(patched).any(|known| known != part && known.cluster().is_some_and(has_name))
         };
         if !self.is_customized && !parts.iter().any(clashes) {
             return (String::new(), parts);

@@ -87,6 +87,8 @@ pub struct Plan {
     /// The service that the proxy represents. Its certificate has the identity of this service.
     pub service: ServiceName,
     pub parts: BTreeSet<Part>,
+    /// For a transparent proxy: the plan is valid while these are equal, although it has noted no topic for them.
+    pub caller_rules: Option<crate::caller_rules::CallerRules>,
     /// The certificates that a gateway needs besides that of its service, also those that are withheld.
     pub leaves: BTreeSet<LeafRequest>,
     /// Settings of the proxy's registration that are ignored or replaced.
@@ -183,6 +185,7 @@ pub fn plan_without(
         proxy: proxy.clone(),
         service: service.proxy_identity()?.clone(),
         parts: BTreeSet::from([Part::Roots]),
+        caller_rules: None,
         leaves: BTreeSet::new(),
         notices: Vec::new(),
         of_entries: Vec::new(),
@@ -300,7 +303,8 @@ impl Part {
 impl Plan {
     /// Checks that no other listener has this address, because Envoy would reject the whole update.
     fn check_bind(&self, bind: &Bind) -> Result<(), String> {
-        let mut listeners = self.parts.iter().filter_map(Part::listener);
+        let is_elsewhere = |part: &&Part| matches!(part.inner(), Part::Outbound(other) if other.bind != *bind);
+        let mut listeners = self.parts.iter().filter(|part| !is_elsewhere(part)).filter_map(Part::listener);
         match listeners.find(|(known, _)| *known == bind) {
             Some((_, listener)) => Err(format!("{listener} already listens on {bind}")),
             None => Ok(()),

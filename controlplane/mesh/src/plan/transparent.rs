@@ -107,7 +107,7 @@ pub(super) fn add(
     let default = mesh.default_policy(view);
     // The plan depends on one topic for each kind of entry. Otherwise each proxy would subscribe to four for each service.
     let unnoted = StateView::new(view.state());
-    view.note(Topic::AllIntentions);
+    plan.caller_rules = Some(mesh.caller_rules(view.state(), &plan.service));
     CHAIN_KINDS.into_iter().for_each(|kind| view.note(Topic::ConfigKind(kind)));
     let caller = plan.service.clone();
     let is_allowed = |service: &ServiceName| may_call(&unnoted, default, &caller, service);

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use weft_model::ServiceName;
 use weft_model::config_entry::{Calls, Kind};
+use weft_model::intention::{Action, Rule};
 use weft_model::names::WILDCARD;
 
 use super::destination::Destination;
@@ -50,7 +51,11 @@ impl Prover<'_> {
     /// Whether a destination allows any call of a service.
     fn may_call(&mut self, service: &ServiceName, destination: &Destination) -> Result<bool, Unknown> {
         let caller = Caller::own(service);
-        let is_allowed = destination.find_allowed(&caller, &Calls::default(), &mut self.budget)?.is_some();
+        // A plain `allow` needs no search, so a large mesh of plain intentions does not use up the budget.
+        let is_allowed = match destination.intention(&caller).map(|intention| (&intention.rule, &intention.jwt)) {
+            Some((Rule::Action(Action::Allow), None)) => true,
+            _ => destination.find_allowed(&caller, &Calls::default(), &mut self.budget)?.is_some(),
+        };
         if !is_allowed {
             self.rests_on.extend(destination.deciders(&caller));
         }

@@ -13,10 +13,10 @@ pub fn setting<'a>(config: &'a Map<String, Value>, key: &str) -> Option<&'a Valu
 /// Whether two keys of `Config` maps are equal without regard to case and underscores.
 #[must_use]
 pub fn is_same_setting(one: &str, two: &str) -> bool {
-    let letters = |text: &str| -> Vec<u8> {
-        text.bytes().filter(|byte| *byte != b'_').map(|byte| byte.to_ascii_lowercase()).collect()
-    };
-    one == two || letters(one) == letters(two)
+    fn letters(text: &str) -> impl Iterator<Item = u8> {
+        text.bytes().filter(|byte| *byte != b'_').map(|byte| byte.to_ascii_lowercase())
+    }
+    letters(one).eq(letters(two))
 }
 
 /// Parses a whole number of 0 or more, given as a number or a string.

@@ -13,11 +13,13 @@ mod expression;
 mod parser;
 pub(crate) mod schema;
 
+use std::cell::Cell;
+
 use serde_json::Value;
 
 use check::Condition;
 use evaluate::MissingKey;
-use expression::Expression;
+use expression::{Expression, Operator, Written};
 
 pub use schema::{
     CATALOG_ROW, CHECK, CLAIMS, HEALTH_ROW, INTENTION, MEMBER, NODE, NODE_DUMP, SERVICE, SERVICE_ACCOUNT, Schema, entry,
@@ -36,6 +38,26 @@ impl Filter {
         let checked =
             parser::parse(text).and_then(|expression| expression.try_map(&|found| Condition::check(found, schema)));
         checked.map(Self)
+    }
+
+    /// Like [`Filter::parse`], for the filter of a request, which anybody can send.
+    ///
+    /// # Errors
+    /// Also if the filter has too many regular expressions, each of which can take a megabyte.
+    pub fn parse_limited(text: &str, schema: &'static Schema) -> Result<Self, String> {
+        const PATTERNS_MAX: usize = 32;
+        let count = Cell::new(0);
+        let expression = parser::parse(text)?.try_map(&|found: Written| {
+            count.set(count.get() + usize::from(matches!(found.operator, Operator::Matches | Operator::NotMatches)));
+            Ok::<_, String>(found)
+        })?;
+        if count.get() > PATTERNS_MAX {
+            return Err(format!(
+                "the filter has {} regular expressions, but at most {PATTERNS_MAX} are allowed",
+                count.get()
+            ));
+        }
+        expression.try_map(&|found| Condition::check(found, schema)).map(Self)
     }
 
     /// Whether the filter matches the element.

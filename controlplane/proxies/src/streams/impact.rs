@@ -9,6 +9,7 @@ use tokio::sync::Semaphore;
 use weft_api::host::{PlanRefused, ServiceImpact};
 use weft_mesh::plan::ListenerForm;
 use weft_mesh::{Mesh, ProxyId};
+use weft_model::catalog::ProxyMode;
 use weft_model::config_entry::Kind;
 use weft_model::health::CheckStatus;
 use weft_model::names::WILDCARD;
@@ -127,6 +128,28 @@ fn sample(state: &State, topics: &BTreeSet<Topic>, ledger: &Ledger) -> Vec<(Serv
     chosen.collect()
 }
 
+/// The proxies that may read one of the topics. The intentions of a service concern no sidecar of another service, unless that
+/// is transparent.
+fn candidates(state: &State, topics: &BTreeSet<Topic>) -> Vec<Registered> {
+    let is_intention = |topic: &Topic| {
+        matches!(topic, Topic::Intentions(name) if *name != WILDCARD)
+            || matches!(topic, Topic::AllIntentions | Topic::ConfigKind(Kind::ServiceIntentions))
+            || matches!(topic, Topic::ConfigEntry(Kind::ServiceIntentions, _))
+    };
+    let mut all = if topics.is_empty() { Vec::new() } else { registered(state) };
+    let is_transparent = |mode: Option<ProxyMode>| mode == Some(ProxyMode::Transparent);
+    if topics.iter().all(is_intention) && !is_transparent(StateView::new(state).proxy_defaults().map(|all| all.mode)) {
+        all.retain(|Registered { id, service, .. }| {
+            let view = StateView::new(state);
+            let own = view.own_service(&id.node, &id.id).map(|own| own.value);
+            topics.contains(&Topic::Intentions(service.clone()))
+                || own.is_none_or(|own| own.kind.is_gateway() || is_transparent(own.proxy.as_ref().map(|it| it.mode)))
+                || is_transparent(view.service_defaults(service.as_str()).map(|defaults| defaults.mode))
+        });
+    }
+    all
+}
+
 /// `None` if the deadline has passed.
 fn compare(
     live: &Arc<SharedResources>,
@@ -137,7 +160,7 @@ fn compare(
     let candidate = SharedResources::new(Arc::new(Mesh::new(live.mesh().scope().clone())));
     let topics = after.changes_since(before).0;
     let mut services = BTreeMap::<ServiceName, ServiceImpact>::new();
-    for Registered { id: proxy, service, .. } in registered(before).into_iter().filter(|_| !topics.is_empty()) {
+    for Registered { id: proxy, service, .. } in candidates(before, &topics) {
         if Instant::now() > deadline {
             return None;
         }

@@ -21,6 +21,7 @@ mod gateway_leaves;
 mod impact;
 mod ledger;
 mod notices;
+mod pool;
 mod resources;
 mod stream;
 mod sync_state;
@@ -88,6 +89,7 @@ struct Shared {
     probe_sidecars: Box<dyn Fn() + Send + Sync>,
     acl: Arc<dyn AccessControl>,
     resources: Arc<SharedResources>,
+    pool: pool::CompilePool,
     logged_notices: LoggedNotices,
     deregistered: Deregistered,
     /// This agent's node.
@@ -109,8 +111,9 @@ impl Proxies {
         let resources = SharedResources::new(mesh);
         let (logged_notices, node) = (LoggedNotices::default(), node.name.clone());
         let (deregistered, raft) = (Deregistered::default(), Arc::downgrade(raft));
+        let pool = pool::CompilePool::default();
         let shared =
-            Shared { store, authority, probe_sidecars, acl, resources, logged_notices, deregistered, node, raft };
+            Shared { store, authority, probe_sidecars, acl, resources, pool, logged_notices, deregistered, node, raft };
         Self { shared: Arc::new(shared), taps: None }
     }
 

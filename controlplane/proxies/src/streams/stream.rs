@@ -1,16 +1,17 @@
 //! The resources of one xDS stream, compiled again when their inputs change.
 
 use std::collections::BTreeSet;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
 use weft_mesh::ProxyId;
 use weft_mesh::plan::ListenerForm;
-use weft_model::acl::AclTable;
 use weft_model::secret::Secret;
 use weft_model::{ServiceName, Topic};
-use weft_state::{State, Subscription};
+use weft_state::{State, Subscription, secret_hash};
 use weft_xds::resources::{ProxyCompiler, Readiness};
 use weft_xds::session::Offer;
 use weft_xds::source::{self, StreamRefused};
@@ -19,7 +20,7 @@ use super::freshness::Freshness;
 use super::gateway_leaves::GatewayLeaves;
 use super::notices::Notices;
 use super::tap::Tap;
-use super::{Shared, require_sidecar};
+use super::{Shared, pool, require_sidecar};
 use crate::authority::LeafWatch;
 
 /// During a burst of changes, the pause between two compilations of an xDS stream's resources is at least
@@ -27,6 +28,8 @@ use crate::authority::LeafWatch;
 /// handled at once.
 const COMPILE_PAUSE_MIN: Duration = Duration::from_millis(4);
 const COMPILE_PAUSE_FACTOR: u32 = 3;
+
+type Acquiring = Pin<Box<dyn Future<Output = Result<OwnedSemaphorePermit, AcquireError>> + Send + Sync>>;
 
 /// The holder of a proxy's private key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +46,8 @@ pub struct ProxyStream {
     token: Secret,
     compiler: ProxyCompiler,
     changes: Subscription,
+    /// The changes of the token, and of its roles and policies.
+    permissions: Subscription,
     /// The state topics that changed since the last compilation of the xDS resources.
     changed_topics: BTreeSet<Topic>,
     /// `None`: the proxy has its own key, and gets its leaf from `certificates`.
@@ -55,6 +60,8 @@ pub struct ProxyStream {
     due: Option<Instant>,
     /// The earliest time at which the xDS resources may be compiled again.
     rested: Instant,
+    /// The stream's queue and its place there, which it keeps while the session handles a request.
+    place: Option<(Arc<Semaphore>, Acquiring)>,
     freshness: Freshness,
     notices: Notices,
     /// The Raft index of the xDS resource set that was last returned. `freshness` advances to it once the session asks
@@ -78,6 +85,7 @@ impl ProxyStream {
         Ok(Self {
             compiler,
             changes: shared.store.subscribe(BTreeSet::new()),
+            permissions: shared.store.subscribe(BTreeSet::new()),
             changed_topics: BTreeSet::new(),
             leaf,
             current_leaf: (service, 0),
@@ -85,6 +93,7 @@ impl ProxyStream {
             tap,
             due: Some(Instant::now()),
             rested: Instant::now(),
+            place: None,
             freshness: Freshness::default(),
             notices: Notices::default(),
             last_offered: None,
@@ -102,7 +111,10 @@ impl ProxyStream {
         let (state, mut changed_topics) = self.shared.store.current_with_changes(&mut self.changes);
         changed_topics.append(&mut self.changed_topics);
         let former_topics = Arc::clone(self.compiler.topics());
-        let update = self.compiler.update(&state, &changed_topics);
+        let update = match self.compiler.is_plan_stale(&changed_topics) {
+            true => pool::run_long(|| self.compiler.update(&state, &changed_topics)),
+            false => self.compiler.update(&state, &changed_topics),
+        };
         if self.compiler.readiness() == Readiness::Unregistered {
             self.shared.deregistered.ended(&self.proxy, &self.current_leaf.0, former_topics);
             self.shared.log_notices(&state, &self.proxy, Vec::new());
@@ -122,6 +134,7 @@ impl ProxyStream {
         if update.topics || of_gateway.topics {
             self.watch_topics(state.index());
         }
+        self.watch_permissions(&state);
         self.update_notices(&state);
         match self.compiler.resources().filter(|_| is_new) {
             Some(set) => {
@@ -132,6 +145,36 @@ impl ProxyStream {
                 self.freshness.record(self.compiler.topics(), state.index());
                 Ok(None)
             }
+        }
+    }
+
+    /// Waits in the queue of the changes so far, and moves to another queue if a later change belongs there.
+    async fn turn(&mut self) -> Option<OwnedSemaphorePermit> {
+        loop {
+            let queue = self.shared.pool.queue(&self.changed_topics);
+            self.place.take_if(|(former, _)| !Arc::ptr_eq(former, &queue));
+            let (_, permit) = self.place.get_or_insert_with(|| (Arc::clone(&queue), Box::pin(queue.acquire_owned())));
+            tokio::select! {
+                permit = permit => {
+                    self.place = None;
+                    return permit.ok();
+                }
+                changed_topics = self.changes.changed() => self.changed_topics.extend(changed_topics),
+                changed_topics = self.permissions.changed() => self.changed_topics.extend(changed_topics),
+            }
+        }
+    }
+
+    /// Subscribes to the ACL objects that have authorized the stream in `state`.
+    fn watch_permissions(&mut self, state: &State) {
+        if !self.shared.acl.enabled() {
+            return;
+        }
+        let topics = Arc::new(state.grant_topics(&secret_hash(&self.token)));
+        self.permissions.watch(Arc::clone(&topics));
+        let newest = self.shared.store.current();
+        if newest.acl_changed_at() != state.acl_changed_at() && !newest.changes_since(state).0.is_disjoint(&topics) {
+            self.due = Some(self.rested);
         }
     }
 
@@ -170,11 +213,8 @@ impl ProxyStream {
     /// Subscribes to the state topics on which the xDS resources depend. Changes between the compilation and the
     /// subscription are not notified, so they are looked up here.
     fn watch_topics(&mut self, compiled_at: u64) {
-        let mut topics = BTreeSet::clone(self.compiler.topics());
-        if self.shared.acl.enabled() {
-            topics.extend([AclTable::Tokens, AclTable::Policies, AclTable::Roles].map(Topic::Acl));
-        }
-        self.changes.watch(topics.clone());
+        let topics = Arc::clone(self.compiler.topics());
+        self.changes.watch(Arc::clone(&topics));
         let newest = self.shared.store.current();
         let missed = topics.iter().filter(|topic| newest.touched_at(topic) > compiled_at);
         self.changed_topics.extend(missed.cloned());
@@ -193,6 +233,7 @@ impl source::Subscription for ProxyStream {
         loop {
             if let Some(due) = self.due {
                 sleep_until(due).await;
+                let _turn = self.turn().await;
                 if let Some(offer) = self.compile()? {
                     return Ok(offer);
                 }
@@ -200,6 +241,7 @@ impl source::Subscription for ProxyStream {
             }
             tokio::select! {
                 changed_topics = self.changes.changed() => self.changed_topics.extend(changed_topics),
+                changed_topics = self.permissions.changed() => self.changed_topics.extend(changed_topics),
                 () = leaf_changed(&mut self.leaf) => {}
                 () = self.gateway_leaves.changed() => {}
                 () = self.tap.changed(&self.current_leaf.0) => {}

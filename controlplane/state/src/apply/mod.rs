@@ -65,6 +65,7 @@ pub fn apply(state: &State, index: u64, envelope: &Envelope) -> Applied {
         txn.state.destinations_changed_at.0 = index;
         txn.touch(Topic::MeshDestinations);
     }
+    txn.touched.extend(txn.state.changed_acl_objects(state));
     let (mut after, changed) = match &reply {
         Ok(_) => (txn.state, Changes(txn.touched)),
         Err(_) => (state.clone(), Changes::default()),

@@ -114,6 +114,7 @@ fn table(topic: &Topic) -> Option<Topic> {
         | Topic::Timekeeper
         | Topic::Autopilot
         | Topic::Acl(_)
+        | Topic::AclObject(_)
         | Topic::Queries
         | Topic::Coordinates
         | Topic::Events

@@ -131,3 +131,14 @@ async fn the_first_commit_of_a_new_leader_wakes_readers() {
     touch(&store, [Topic::Nodes]);
     assert_eq!(woken(&mut reader).await, Some(topics([Topic::Nodes])));
 }
+
+#[test]
+fn a_token_concerns_only_the_readers_of_its_permissions() {
+    let mut world = crate::support::sessions::World { state: State::default() };
+    world.run(crate::datacenters::token(1, false)).unwrap();
+    let (before, own) = (world.state.clone(), world.state.grant_topics(&weft_model::acl::SecretHash([1; 32])));
+    assert!(world.apply(crate::datacenters::token(2, false)).changed.0.is_disjoint(&own));
+    let deletion = weft_model::acl::AclOp::TokenDelete(uuid::Uuid::from_u128(0x1001));
+    assert!(!world.apply(weft_model::Command::Acl(Box::new(deletion))).changed.0.is_disjoint(&own));
+    assert!(!world.state.changes_since(&before).0.is_disjoint(&own));
+}

@@ -29,11 +29,10 @@ pub struct ProxyCompiler {
     shared: Arc<SharedResources>,
     proxy: ProxyId,
     listeners: ListenerForm,
+    /// The plan without its parts, which the proxy shares with others in `parts`.
     plan: Option<Derived<Option<Plan>>>,
     trusted: bool,
-    parts: BTreeMap<Part, Compiled>,
-    /// The parts of the proxy's planned configuration that depend on each topic of the state.
-    readers: BTreeMap<Topic, BTreeSet<Part>>,
+    parts: BTreeMap<Arc<Part>, Compiled>,
     /// The topics of the state on which the resource set depends. The `Arc` is replaced only if the topics change.
     topics: Arc<BTreeSet<Topic>>,
     /// Whether the resource set may depend on other topics of the state since the last update.
@@ -81,7 +80,6 @@ impl ProxyCompiler {
             plan: None,
             trusted: false,
             parts: BTreeMap::new(),
-            readers: BTreeMap::new(),
             topics: Arc::default(),
             topics_changed: true,
             leaf: None,
@@ -108,19 +106,26 @@ impl ProxyCompiler {
     /// Compiles those parts of the proxy's configuration from `state` that depend on `fired`, the topics that have
     /// changed since the last update.
     pub fn update(&mut self, state: &State, fired: &BTreeSet<Topic>) -> Update {
-        let depends = |reads: &BTreeSet<Topic>| !reads.is_disjoint(fired);
-        let mut stale: BTreeSet<Part> =
-            fired.iter().filter_map(|topic| self.readers.get(topic)).flatten().cloned().collect();
-        if self.plan.as_ref().is_none_or(|plan| depends(&plan.reads.topics)) {
-            let plan = self.shared.plan(state, &self.proxy, self.listeners, &self.withheld);
-            stale.extend(self.apply_plan(&plan));
-            self.topics_changed = true;
+        let mut stale = BTreeSet::new();
+        if self.is_plan_stale(fired) && (self.reads_any(fired) || self.has_other_caller_rules(state)) {
+            let mut plan = self.shared.plan(state, &self.proxy, self.listeners, &self.withheld);
+            // Without a plan, the proxy was deregistered and its parts remain.
+            if let Some(plan) = &mut plan.value {
+                stale = self.replace_parts(std::mem::take(&mut plan.parts));
+            }
+            let rules = |plan: &Derived<Option<Plan>>| plan.value.as_ref().map(|plan| plan.caller_rules.is_some());
+            self.topics_changed |= self
+                .plan
+                .as_ref()
+                .is_none_or(|old| old.reads.topics != plan.reads.topics || rules(old) != rules(&plan));
             self.plan = Some(plan);
         }
+        let readers = self.parts.iter().filter(|(_, compiled)| !compiled.reads.topics.is_disjoint(fired));
+        stale.extend(readers.map(|(part, _)| Arc::clone(part)));
         let mut changed_clusters = Vec::new();
-        for part in stale.into_iter().filter(|part| self.is_planned(part)).collect::<Vec<_>>() {
+        for part in stale {
             let compiled = self.compile(state, &part);
-            if let Part::Endpoints(cluster) = &part
+            if let Part::Endpoints(cluster) = &*part
                 && self.has_names(cluster) != compiled.value.has_names
             {
                 changed_clusters.push(cluster.clone());
@@ -128,7 +133,7 @@ impl ProxyCompiler {
             self.put(part, compiled);
         }
         for cluster in changed_clusters {
-            let is_changed = |part: &&Part| part.cluster().is_some_and(|spec| spec.id == cluster);
+            let is_changed = |part: &&Arc<Part>| part.cluster().is_some_and(|spec| spec.id == cluster);
             for part in self.parts.keys().filter(is_changed).cloned().collect::<Vec<_>>() {
                 let compiled = self.compile(state, &part);
                 self.put(part, compiled);
@@ -136,6 +141,12 @@ impl ProxyCompiler {
         }
         self.trusted = self.shared.mesh().trust(&StateView::new(state)).value.is_some();
         self.offer()
+    }
+
+    /// Whether an update for these topics may plan the proxy again, which costs more than building a part.
+    #[must_use]
+    pub fn is_plan_stale(&self, fired: &BTreeSet<Topic>) -> bool {
+        self.reads_any(fired) || (self.has_caller_rules() && fired.contains(&Topic::AllIntentions))
     }
 
     /// Sets or renews the proxy's certificate.
@@ -243,11 +254,11 @@ impl ProxyCompiler {
 
     /// Builds the resources for a part of the proxy's configuration. If an endpoint of a cluster has a host name, the
     /// cluster contains its endpoints and depends on them.
-    fn compile(&self, state: &State, part: &Part) -> Compiled {
-        match part {
+    fn compile(&self, state: &State, part: &Arc<Part>) -> Compiled {
+        match &**part {
             Part::Cluster(spec) if self.has_names(&spec.id) => self.shared.cluster_by_name(state, spec),
             Part::Patched(patched) if patched.part.cluster().is_some_and(|spec| self.has_names(&spec.id)) => {
-                let whole = self.compile(state, &patched.part);
+                let whole = self.compile(state, &Arc::new(patched.part.clone()));
                 let value = property_override::apply(&whole.value, patched);
                 Arc::new(Derived { value, reads: whole.reads.clone() })
             }
@@ -283,37 +294,27 @@ impl ProxyCompiler {
         self.parts.get(&Part::Endpoints(cluster.clone())).is_some_and(|endpoints| endpoints.value.has_names)
     }
 
-    fn is_planned(&self, part: &Part) -> bool {
-        self.parts.contains_key(part) || self.current().is_some_and(|plan| plan.parts.contains(part))
+    fn reads_any(&self, fired: &BTreeSet<Topic>) -> bool {
+        self.plan.as_ref().is_none_or(|plan| !plan.reads.topics.is_disjoint(fired))
     }
 
-    /// Removes the parts of the proxy's configuration that are not in the new plan, and returns the new ones. Without a
-    /// plan, the proxy was deregistered and its parts remain.
-    fn apply_plan(&mut self, plan: &Derived<Option<Plan>>) -> Vec<Part> {
-        let Some(plan) = plan.value.as_ref() else { return Vec::new() };
-        let gone: Vec<Part> = self.parts.keys().filter(|part| !plan.parts.contains(part)).cloned().collect();
-        for part in gone {
-            self.remove(&part);
-        }
-        plan.parts.iter().filter(|part| !self.parts.contains_key(part)).cloned().collect()
+    fn has_caller_rules(&self) -> bool {
+        self.current().is_some_and(|plan| plan.caller_rules.is_some())
     }
 
-    fn remove(&mut self, part: &Part) {
-        if let Some(old) = self.parts.remove(part) {
-            self.remove_dependencies(part, &old);
-        }
+    fn has_other_caller_rules(&self, state: &State) -> bool {
+        self.current()
+            .is_some_and(|plan| plan.caller_rules != Some(self.shared.mesh().caller_rules(state, &plan.service)))
     }
 
-    fn remove_dependencies(&mut self, part: &Part, old: &Compiled) {
-        for topic in &old.reads.topics {
-            if let Some(parts) = self.readers.get_mut(topic) {
-                parts.remove(part);
-                if parts.is_empty() {
-                    self.readers.remove(topic);
-                }
-            }
+    /// Removes the parts that are not planned any more, and returns the new ones.
+    fn replace_parts(&mut self, mut planned: BTreeSet<Part>) -> BTreeSet<Arc<Part>> {
+        let gone: Vec<_> = self.parts.extract_if(.., |part, _| !planned.remove(&**part)).collect();
+        for (_, old) in gone {
+            self.drop_resources(&old);
+            self.topics_changed = true;
         }
-        self.drop_resources(old);
+        planned.into_iter().map(|part| self.shared.intern(part)).collect()
     }
 
     fn drop_resources(&mut self, old: &Compiled) {
@@ -322,26 +323,18 @@ impl ProxyCompiler {
         }
     }
 
-    fn put(&mut self, part: Part, compiled: Compiled) {
+    fn put(&mut self, part: Arc<Part>, compiled: Compiled) {
         if self.parts.get(&part).is_some_and(|known| Arc::ptr_eq(known, &compiled)) {
             return;
         }
-        match self.parts.remove(&part) {
-            Some(old) if old.reads.topics == compiled.reads.topics => self.drop_resources(&old),
-            old => {
-                if let Some(old) = old {
-                    self.remove_dependencies(&part, &old);
-                }
-                self.topics_changed = true;
-                for topic in &compiled.reads.topics {
-                    self.readers.entry(topic.clone()).or_default().insert(part.clone());
-                }
-            }
+        let old = self.parts.insert(part, Arc::clone(&compiled));
+        self.topics_changed |= old.as_ref().is_none_or(|old| old.reads.topics != compiled.reads.topics);
+        if let Some(old) = old {
+            self.drop_resources(&old);
         }
         for resource in &compiled.value.resources {
             self.set.insert(Arc::clone(resource));
         }
-        self.parts.insert(part, compiled);
     }
 
     fn offer(&mut self) -> Update {
@@ -362,11 +355,12 @@ impl ProxyCompiler {
 
     /// Updates the topics of the state on which the resource set depends, and returns whether they have changed.
     fn update_topics(&mut self) -> bool {
-        let topics = self.readers.keys().chain(self.plan.iter().flat_map(|plan| &plan.reads.topics));
-        let topics: BTreeSet<Topic> = topics.cloned().chain([Topic::Ca]).collect();
-        let changed = topics != *self.topics;
+        let reads = self.parts.values().map(|part| &part.reads).chain(self.plan.iter().map(|plan| &plan.reads));
+        let more = [Some(Topic::Ca), self.has_caller_rules().then_some(Topic::AllIntentions)];
+        let topics: BTreeSet<&Topic> = reads.flat_map(|reads| &reads.topics).chain(more.iter().flatten()).collect();
+        let changed = !topics.iter().copied().eq(self.topics.iter());
         if changed {
-            self.topics = Arc::new(topics);
+            self.topics = Arc::new(topics.into_iter().cloned().collect());
         }
         changed
     }

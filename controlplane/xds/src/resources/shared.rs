@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use weft_mesh::memo::{Derived, Memo};
 use weft_mesh::plan::{Cluster, ListenerForm, Plan, ProxyId, plan_without};
@@ -19,7 +20,8 @@ pub type Compiled = Arc<Derived<Built>>;
 #[derive(Debug)]
 pub struct SharedResources {
     mesh: Arc<Mesh>,
-    parts: Memo<Part, Built>,
+    parts: Memo<Arc<Part>, Built>,
+    plans: AtomicU64,
     clusters_by_name: Memo<Arc<Cluster>, Built>,
 }
 
@@ -31,7 +33,7 @@ impl SharedResources {
     #[must_use]
     pub fn new(mesh: Arc<Mesh>) -> Arc<Self> {
         let (parts, clusters_by_name) = (Memo::with_room(ROOM), Memo::with_room(ROOM));
-        Arc::new(Self { mesh, parts, clusters_by_name })
+        Arc::new(Self { mesh, parts, plans: AtomicU64::new(0), clusters_by_name })
     }
 
     /// The cache of mesh values from which the xDS resources are built.
@@ -46,6 +48,18 @@ impl SharedResources {
         self.parts.computed()
     }
 
+    /// How many plans all streams together have made.
+    #[must_use]
+    pub fn plans(&self) -> u64 {
+        self.plans.load(Ordering::Relaxed)
+    }
+
+    /// A part in the copy that other proxies have too.
+    pub(super) fn intern(&self, part: Part) -> Arc<Part> {
+        let part = Arc::new(part);
+        self.parts.shared_key(&part).unwrap_or(part)
+    }
+
     pub(super) fn plan(
         &self,
         state: &State,
@@ -53,12 +67,13 @@ impl SharedResources {
         form: ListenerForm,
         withheld: &BTreeSet<ServiceName>,
     ) -> Derived<Option<Plan>> {
+        self.plans.fetch_add(1, Ordering::Relaxed);
         let view = StateView::new(state);
         let value = plan_without(&self.mesh, &view, proxy, form, withheld);
         Derived { value, reads: view.reads() }
     }
 
-    pub(super) fn part(&self, state: &State, part: &Part) -> Compiled {
+    pub(super) fn part(&self, state: &State, part: &Arc<Part>) -> Compiled {
         self.parts.get(state, part, |view| part::build(&self.mesh, view, part))
     }
 

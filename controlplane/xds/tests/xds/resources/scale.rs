@@ -91,3 +91,37 @@ fn a_changed_entry_is_compiled_once_in_a_mesh_of_1000_services() {
     assert_eq!((changed, shared.builds() - before), (3, 1));
     assert!(before < 20 * SERVICES as u64, "{before} parts were built for {SERVICES} services");
 }
+
+#[test]
+fn an_intention_plans_only_its_ends_again_among_transparent_proxies() {
+    for services in [4, 40] {
+        let defaults = json!({ "Kind": "proxy-defaults", "Name": "global", "Mode": "transparent" });
+        let ca = Command::CaUpdate { expected_modify_index: 0, ca: Box::new(authority::fixed()) };
+        let mut state = State::default();
+        for command in [ca, write(defaults)].into_iter().chain((0..services).map(register)) {
+            state = step(&state, state.index() + 1, command).0;
+        }
+        let compiled = |shared: &std::sync::Arc<_>, state: &State, number| {
+            let id = ProxyId { node: "n1".into(), id: format!("{}-sidecar-proxy", name(number)).as_str().into() };
+            let mut compiler = ProxyCompiler::new(shared.clone(), id).without_leaf();
+            let _ = compiler.update(state, &BTreeSet::new());
+            compiler
+        };
+        let (live, fresh) = (shared(DefaultPolicy::Deny), shared(DefaultPolicy::Deny));
+        let mut compilers: Vec<_> = (0..services).map(|number| compiled(&live, &state, number)).collect();
+        for (source, action, plans_max) in [("s0", "allow", 2), ("s0", "deny", 2), ("*", "allow", services as u64)] {
+            let entry = json!({ "Kind": "service-intentions", "Name": "s3", "Sources": [{ "Name": source, "Action": action }] });
+            let (before, changes);
+            (before, (state, changes)) = (live.plans(), step(&state, state.index() + 1, write(entry)));
+            for (number, compiler) in compilers.iter_mut().enumerate() {
+                let fired = compiler.topics().intersection(&changes.0).cloned().collect();
+                let _ = compiler.update(&state, &fired);
+                assert!(
+                    compiler.resources() == compiled(&fresh, &state, number).resources(),
+                    "{source} {action} {number}"
+                );
+            }
+            assert!((1..=plans_max).contains(&(live.plans() - before)), "{source} {action}");
+        }
+    }
+}
