@@ -315,9 +315,9 @@ impl<'a> Reader<'a> {
     }
 
     fn explanation(&self, explanation: Explanation, question: Question<'_>, told: &Told) -> ExplanationRow {
-        // Routes that lead to a peer include those that the peer has exported.
-        let hides_imports = explanation.legs().any(|leg| !leg.call.target.peer.is_empty()) && !self.may_read_imported();
-        let Explanation { decision, obstacle, rules, upstream, routes } = explanation;
+        let hides_imports = (explanation.has_imports || explanation.legs().any(|leg| !leg.call.target.peer.is_empty()))
+            && !self.may_read_imported();
+        let Explanation { decision, obstacle, rules, upstream, routes, has_imports: _ } = explanation;
         let Question { from, peer, to, .. } = question;
         let obstacle = obstacle.map(|Obstacle { service, text, is_certain }| {
             match service.map_or_else(|| self.may_read_imported(), |service| self.may_read(&service)) {

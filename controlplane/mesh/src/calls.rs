@@ -83,7 +83,8 @@ pub fn declared(mesh: &Mesh, view: &StateView<'_>) -> Vec<DeclaredCall> {
 pub fn of_peers(mesh: &Mesh, view: &StateView<'_>) -> Vec<(String, ServiceName, ServiceName)> {
     let mut all = Vec::new();
     for peer in view.peers().into_keys() {
-        for to in view.exported_to(&peer) {
+        let served = crate::peers::served_targets(view, &mesh.scope().datacenter, &peer);
+        for to in served.into_iter().map(|target| target.service).collect::<BTreeSet<_>>() {
             let enforced: Vec<_> = view.intentions_to(&to).into_iter().filter(Intention::is_enforced).collect();
             let intentions = authz::intentions_of_peer(&enforced, &peer).into_iter();
             let rules = intentions.map(|one| (one.source, one.rule != Rule::Action(Action::Deny)));

@@ -90,6 +90,8 @@ pub struct Explanation {
     /// The routes in the order in which the caller's proxy tries them, up to the one that takes the request. Or the
     /// reason why the discovery chain of the called service does not compile.
     pub routes: Result<Vec<Route>, String>,
+    /// Whether the routes may include those that a peer has exported.
+    pub has_imports: bool,
 }
 
 /// The rule with which a service decides about a call.
@@ -191,6 +193,7 @@ pub fn answer(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> Expl
     let (routes, obstacles): (Vec<_>, Vec<_>) = explainers.map(|explainer| explainer.routes()).unzip();
     let no_route =
         routes.is_empty().then(|| Obstacle::certain(from, format!("no route of {from} takes the call to {to}")));
+    let has_imports = tables.iter().flatten().any(|table| table.routing.targets.keys().any(|to| !to.peer.is_empty()));
     let routes = tables.map(|_| routes.concat());
     let (decision, obstacle) = match &routes {
         Ok(routes) => (common(routes), no_route.or_else(|| first_obstacle(routes, obstacles))),
@@ -226,6 +229,7 @@ pub fn answer(mesh: &Mesh, view: &StateView<'_>, question: Question<'_>) -> Expl
         rules: if request.is_none() && has_rules { guard.rules(from) } else { Vec::new() },
         upstream,
         routes,
+        has_imports,
     }
 }
 
@@ -631,7 +635,8 @@ impl<'a> Explainer<'a> {
         }
         match self.arrivals.iter().find(|(known, _)| known == call).map(|(_, answer)| answer) {
             None => own,
-            Some(Ok(told)) if is_remote => told.clone(),
+            // The caller's proxy has the copies of this datacenter, which can lag behind.
+            Some(Ok(told)) if is_remote => Arrival { outage: told.outage.clone().or(own.outage), ..told.clone() },
             Some(Ok(told)) => Arrival { outage: told.outage.clone(), ..own },
             Some(Err(why)) => {
                 let action = own.decision.as_ref().map(|decision| decision.rule.verdict.action.as_str());

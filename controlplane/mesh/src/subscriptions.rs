@@ -54,7 +54,7 @@ pub fn subscriptions(mesh: &Mesh, view: &StateView<'_>) -> BTreeMap<Datacenter, 
     found
 }
 
-/// The services that the intentions allow some transparent proxy to call, or only `*`.
+/// The services that the intentions allow some transparent proxy to call. An older datacenter does not understand `*`.
 fn of_transparent_proxies(mesh: &Mesh, view: &StateView<'_>) -> Vec<ServiceName> {
     let mut callers = BTreeSet::new();
     for sidecar in view.registered_services().filter(|service| service.kind == ServiceKind::ConnectProxy) {
@@ -66,9 +66,6 @@ fn of_transparent_proxies(mesh: &Mesh, view: &StateView<'_>) -> Vec<ServiceName>
     }
     let default = mesh.default_policy(view);
     let is_called = |to: &ServiceName| callers.iter().any(|from| plan::may_call(view, default, from, to));
-    if is_called(&WILDCARD.into()) {
-        return vec![WILDCARD.into()];
-    }
     let entries = view.config_entries(Kind::ServiceIntentions);
-    entries.iter().map(|entry| entry.value.name().into()).filter(is_called).collect()
+    entries.iter().map(|entry| entry.value.name().into()).chain([WILDCARD.into()]).filter(is_called).collect()
 }

@@ -14,6 +14,7 @@ use weft_model::catalog::Service;
 use weft_model::config_entry::Kind;
 use weft_model::feature::MORE_VIRTUAL_IPS;
 use weft_model::names::WILDCARD;
+use weft_model::peering::Phase;
 use weft_model::replication::{Listing, Origin};
 use weft_model::{ServiceName, Topic};
 
@@ -114,7 +115,11 @@ impl State {
             (None, true) => {
                 let qualified = match origin {
                     Origin::Datacenter(datacenter) => format!("{name}?dc={datacenter}"),
-                    Origin::Peer(peer) => format!("{name}?peer={peer}"),
+                    // A peer chooses its names. It must not be able to find one with the address of a service here.
+                    Origin::Peer(peer) => match self.federation.peerings.get(peer).map(|row| row.value.phase) {
+                        Some(Phase::Established(since)) => format!("{name}?peer={peer}&since={}", since.0),
+                        _ => format!("{name}?peer={peer}"),
+                    },
                 };
                 let offset = self.virtual_ips.take(preferred_offset(&qualified.into()));
                 self.imported_ips.extend(offset.map(|offset| (key.clone(), offset)));

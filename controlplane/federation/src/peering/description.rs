@@ -26,6 +26,9 @@ const ROOT_SIZE_MAX: usize = 16 << 10;
 /// holds 64 KiB.
 const SUBJECTS_MAX: usize = 4 << 10;
 
+/// The size limit of the routes of all services, which travel in one frame with the roots.
+pub(super) const ROUTES_BYTES_MAX: usize = 2 << 20;
+
 impl Peerings {
     /// The description of this cluster for the peer `name`, without what only a dialer needs.
     ///
@@ -79,6 +82,9 @@ pub(super) fn check(cluster: &PeerCluster) -> Result<(), String> {
     }
     if cluster.trusted_roots.iter().any(|ids| ids.len() > ROOTS_MAX || ids.iter().any(|id| id.len() > ROOT_ID_MAX)) {
         return Err(fault("list of trusted roots", format!("expected at most {ROOTS_MAX} IDs")));
+    }
+    if cluster.routes.values().map(String::len).sum::<usize>() > ROUTES_BYTES_MAX {
+        return Err(fault("list of routes", format!("it has more than {ROUTES_BYTES_MAX} bytes")));
     }
     let mut subjects = 0;
     for root in &cluster.roots {

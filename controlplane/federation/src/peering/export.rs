@@ -61,6 +61,11 @@ impl Export for PeerExport {
         let published = view.peering(name).map(|peering| peering.value.routes.clone()).unwrap_or_default();
         cluster.routes = published.into_iter().map(|(service, published)| (service, published.routes)).collect();
         cluster.routes.retain(|service, routes| !routes.is_empty() && cluster.services.contains_key(service));
+        let mut size = 0;
+        cluster.routes.retain(|_, routes| {
+            size += routes.len();
+            size <= super::description::ROUTES_BYTES_MAX
+        });
         cluster.trusted_roots = Some(self.trusted.ids.borrow_and_update().clone());
         let cluster = Arc::new(cluster);
         let Update { mut changes, mut topics, .. } = self.instances.update(state)?;
@@ -126,7 +131,13 @@ impl Exported {
         if sidecars.is_empty() {
             return Vec::new();
         }
-        let is_served = targets.iter().any(|target| !self.mesh.endpoints(view, target).value.is_empty());
+        // A healthy mirror must not keep the importer from failing over. A name with only a router has no default target.
+        let published = peering.iter().filter_map(|peering| peering.value.routes.get(name));
+        let main = published.flat_map(weft_mesh::peers::default_targets).map(|to| local_target(view, local, &to, ""));
+        let main: BTreeSet<_> = main.filter(|target| !view.connect_instances(&target.service).is_empty()).collect();
+        let is_served = if main.is_empty() { &targets } else { &main }
+            .iter()
+            .any(|target| !self.mesh.endpoints(view, target).value.is_empty());
         let ports = sidecars.iter().flat_map(|found| &found.service.value.ports);
         let ports: BTreeMap<_, _> = ports.map(|port| (port.name.to_ascii_lowercase(), port)).collect();
         let endpoint = |found: &Instance| {

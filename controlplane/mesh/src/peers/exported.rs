@@ -90,11 +90,13 @@ pub fn wanted_routes(view: &StateView<'_>, local: &Datacenter, peer: &str) -> BT
 }
 
 /// The targets of the routes that a peer will get, has, or may still have.
-fn routed_targets(view: &StateView<'_>, local: &Datacenter, peer: &str) -> impl Iterator<Item = RoutedTarget> + use<> {
+fn routed_targets(view: &StateView<'_>, local: &Datacenter, peer: &str) -> impl Iterator<Item = RoutedTarget> {
     let mut published = view.peering(peer).map(|peering| peering.value.routes.clone()).unwrap_or_default();
     published.retain(|service, _| is_exported(view, peer, service));
     published.values_mut().for_each(|routes| routes.targets.retain(|to| is_open(view, peer, &to.service)));
-    wanted_routes(view, local, peer).into_values().chain(published.into_values()).flat_map(|routes| routes.targets)
+    // A search for a published target ends before any chain is compiled.
+    let wanted = std::iter::once_with(move || wanted_routes(view, local, peer)).flat_map(BTreeMap::into_values);
+    published.into_values().chain(wanted).flat_map(|routes| routes.targets)
 }
 
 /// All targets for which gateways accept the connections of a peer.
@@ -120,6 +122,14 @@ pub(crate) fn exported_routing(
     };
     let routing = routes.compile(service, "http").ok()?;
     Some(routing.with_targets(|to| local_target(view, local, &RoutedTarget::of(to), "")))
+}
+
+/// The targets of the calls that no route of a router takes, by the routes that a peer has.
+#[must_use]
+pub fn default_targets(published: &PublishedRoutes) -> Vec<RoutedTarget> {
+    let last = Routes::decode(&published.routes).ok().and_then(|mut routes| routes.requests.pop());
+    let splits = last.into_iter().flat_map(|last| last.splits).filter(|split| split.weight > 0.0);
+    splits.map(|split| RoutedTarget { service: split.service.into(), subset: split.service_subset }).collect()
 }
 
 /// The parts of the discovery chains that do not apply to the calls of peers, for the exported services that `shows` selects.

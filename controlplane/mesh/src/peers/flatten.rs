@@ -10,7 +10,7 @@ use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
 use super::exported::{exported_target, is_open};
-use super::routes::{FlatRoute, Routes, has_command};
+use super::routes::{FlatRoute, RETRIES_MAX, Routes, has_command};
 use crate::defaults::Defaults;
 use crate::{chain, routing};
 
@@ -78,6 +78,8 @@ impl Flattener<'_> {
         if let Some(to) = &mut route.destination {
             (to.service, to.service_subset) = (String::new(), String::new());
             to.request_headers = to.request_headers.take().map(|edits| self.request_headers(edits));
+            to.response_headers = to.response_headers.take().map(|edits| self.response_headers(edits));
+            to.num_retries = to.num_retries.min(RETRIES_MAX);
             let mirrors = to.mirror.iter().zip(&compiled.mirror_nodes).filter_map(|(mirror, node)| {
                 let RoutedTarget { service, subset } = self.target(chain, node)?;
                 Some(RouteMirror { service: service.to_string(), service_subset: subset, percent: mirror.percent })
@@ -105,6 +107,7 @@ impl Flattener<'_> {
                 service: to.service.to_string(),
                 service_subset: to.subset,
                 request_headers: definition.request_headers.map(|edits| self.request_headers(edits)),
+                response_headers: definition.response_headers.map(|edits| self.response_headers(edits)),
                 ..definition
             });
         }
@@ -127,6 +130,17 @@ impl Flattener<'_> {
         };
         self.omitted.insert(format!("they stay with {} and do not go to {name}: {why}", self.service));
         None
+    }
+
+    /// The changes without commands, which would read data of the peer's proxy.
+    fn response_headers(&mut self, mut edits: HeaderModifiers) -> HeaderModifiers {
+        for headers in [&mut edits.add, &mut edits.set] {
+            let names = headers.extract_if(.., |_, value| has_command(value)).map(|(name, _)| name);
+            self.omitted.extend(
+                names.map(|name| format!("they do not get the response header {name}: its value has a command")),
+            );
+        }
+        edits
     }
 
     /// The changes without the values that the peer does not get. These are often credentials.

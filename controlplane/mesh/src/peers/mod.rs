@@ -22,7 +22,7 @@ use crate::chain::Chain;
 use crate::defaults::Defaults;
 use crate::routing;
 
-pub use exported::{consumers, exported_target, local_target, wanted_routes};
+pub use exported::{consumers, default_targets, exported_target, local_target, wanted_routes};
 pub(crate) use exported::{exported_routing, notices, served_targets, server_name};
 pub use imported::routed_target;
 pub(crate) use imported::{ImportedRoutes, with_imported_routes};

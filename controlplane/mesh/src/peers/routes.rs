@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use weft_model::config_entry::{
-    ConfigEntry, HeaderModifiers, Kind, Route, ServiceDefaults, ServiceRouter, ServiceSplitter, Split, Sticky,
+    ConfigEntry, Kind, Route, ServiceDefaults, ServiceRouter, ServiceSplitter, Split, Sticky,
 };
 use weft_model::discovery_chain::{Entries, Overrides, Request, Target, compile};
 use weft_model::peering::RoutedTarget;
@@ -21,6 +21,12 @@ const SIZE_MAX: usize = 64 << 10;
 
 /// The largest number of targets of one service. Each one is a cluster in the proxies of the importer.
 const TARGETS_MAX: usize = 64;
+
+/// The limits of one route.
+const MIRRORS_MAX: usize = 4;
+pub(super) const RETRIES_MAX: u32 = 10;
+const HEADERS_MAX: usize = 64;
+const HEADER_BYTES_MAX: usize = 8192;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Routes {
@@ -66,10 +72,7 @@ impl Routes {
         if !targets.iter().all(is_valid) {
             return Err("the name of a target is not valid in a TLS server name".to_owned());
         }
-        let edits = routes.requests.iter().flat_map(FlatRoute::request_headers);
-        if edits.flat_map(|edits| edits.add.values().chain(edits.set.values())).any(|value| has_command(value)) {
-            return Err("a request header has a command".to_owned());
-        }
+        routes.requests.iter().try_for_each(FlatRoute::check)?;
         Ok(routes)
     }
 
@@ -127,9 +130,28 @@ impl Routes {
 }
 
 impl FlatRoute {
-    fn request_headers(&self) -> impl Iterator<Item = &HeaderModifiers> {
-        let own = self.route.destination.iter().flat_map(|to| &to.request_headers);
-        own.chain(self.splits.iter().flat_map(|split| &split.request_headers))
+    /// Refuses what would read the caller's data, multiply its requests, or make Envoy reject a shared route table.
+    fn check(&self) -> Result<(), String> {
+        let to = self.route.destination.as_ref();
+        if to.is_some_and(|to| to.mirror.len() > MIRRORS_MAX || to.num_retries > RETRIES_MAX) {
+            return Err(format!("a route has more than {MIRRORS_MAX} mirrors or {RETRIES_MAX} retries"));
+        }
+        let own = to.into_iter().flat_map(|to| [&to.request_headers, &to.response_headers]);
+        let edits = own.chain(self.splits.iter().flat_map(|to| [&to.request_headers, &to.response_headers])).flatten();
+        let of_reply = self.route.respond.iter().map(|reply| &reply.headers);
+        for headers in edits.flat_map(|edits| [&edits.add, &edits.set]).chain(of_reply) {
+            if headers.len() > HEADERS_MAX
+                || headers.iter().any(|(name, value)| name.len() + value.len() > HEADER_BYTES_MAX)
+            {
+                return Err(format!(
+                    "a route sets more than {HEADERS_MAX} headers, or one above {HEADER_BYTES_MAX} bytes"
+                ));
+            }
+            if headers.values().any(|value| has_command(value)) {
+                return Err("a header has a command".to_owned());
+            }
+        }
+        Ok(())
     }
 }
 

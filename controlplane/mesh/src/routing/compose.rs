@@ -8,6 +8,9 @@ use super::{
     Action, Criteria, Forward, HeaderEdits, Leg, MILLION, PathCriterion, Route, Routing, SHARES, Timeouts, shares,
 };
 
+/// The number of routes from which further outer routes get only the last inner route.
+const ROUTES_MAX: usize = 1000;
+
 /// One route cannot do what two routes do in a row.
 struct Inexpressible;
 
@@ -24,7 +27,9 @@ pub(crate) fn compose(outer: &Routing, inner: &BTreeMap<Target, Routing>) -> (Ro
             all.routes.push(route.clone());
             continue;
         };
-        if let Ok(routes) = with_all_routes(route, forward, inner) {
+        if all.routes.len() < ROUTES_MAX
+            && let Ok(routes) = with_all_routes(route, forward, inner)
+        {
             all.routes.extend(routes);
             continue;
         }
@@ -44,6 +49,7 @@ fn with_all_routes(
     let inner = inner.get(&leg.target).filter(|_| forward.rewrite.is_none()).ok_or(Inexpressible)?;
     let edits_headers =
         !(forward.host.is_empty() && forward.request_headers.is_empty() && leg.request_headers.is_empty());
+    let edits_responses = !(forward.response_headers.is_empty() && leg.response_headers.is_empty());
     let mut routes = Vec::new();
     for route in &inner.routes {
         let Some(criteria) = both(&outer.criteria, &route.criteria)? else { continue };
@@ -51,6 +57,8 @@ fn with_all_routes(
             Action::Forward(next) => {
                 (Action::Forward(Box::new(followed_by(forward, leg, next))), next.rewrite.is_some())
             }
+            // A reply of the proxy would lack the response headers of the outer route.
+            Action::Redirect(_) | Action::Respond(_) if edits_responses => return Err(Inexpressible),
             Action::Redirect(redirect) => (route.action.clone(), redirect.path.is_some()),
             Action::Respond(_) => (route.action.clone(), false),
         };
@@ -58,8 +66,13 @@ fn with_all_routes(
         if (replaces_match && criteria.path != route.criteria.path) || (edits_headers && reads_headers) {
             return Err(Inexpressible);
         }
-        let name = if outer.name.is_empty() { &route.name } else { &outer.name };
-        routes.push(Route { name: name.clone(), criteria, callers: outer.callers.clone(), action });
+        // API gateways find the default routes by the name of the last route.
+        let name = match outer.name.as_str() {
+            "" => route.name.clone(),
+            own if inner.routes.last().is_some_and(|last| last.name == route.name) => own.to_owned(),
+            own => format!("{own}/{}", route.name),
+        };
+        routes.push(Route { name, criteria, callers: outer.callers.clone(), action });
     }
     Ok(routes)
 }

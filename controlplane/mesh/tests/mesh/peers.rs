@@ -206,6 +206,8 @@ fn imported(routes: &str, of_shop: &Value, level: u32) -> (String, String) {
     let mut lines = Vec::new();
     for part in &plan.parts {
         let Part::Routes(table) = part else { continue };
+        let names: std::collections::BTreeSet<_> = table.routing.routes.iter().map(|route| &route.name).collect();
+        assert_eq!(names.len(), table.routing.routes.len(), "API gateways tell routes apart by their names");
         for route in &table.routing.routes {
             let routing::Action::Forward(forward) = &route.action else { continue };
             let routing::PathCriterion::Prefix(path) = &route.criteria.path else { continue };
@@ -237,6 +239,8 @@ fn the_routes_of_a_peer_continue_those_of_the_importer_if_they_are_valid() {
         ("80", "81", "sum of all split weights"),
         ("next", "a b", "server name"),
         ("80", r#"80,"RequestHeaders":{"Set":{"x":"%HOSTNAME%"}}"#, "command"),
+        ("80", r#"80,"ResponseHeaders":{"Set":{"x":"%HOSTNAME%"}}"#, "command"),
+        ("80", &format!(r#"80,"ResponseHeaders":{{"Set":{{"x":"{}"}}}}"#, "a".repeat(9000)), "8192 bytes"),
         ("/a/b", &"/a".repeat(40_000), "64 KiB"),
     ] {
         let (routes, notices) = imported(&sent.replace(old, new), &via("/a"), feature::PEER_ROUTES);
