@@ -146,13 +146,16 @@ fn static_resources(settings: &EnvoySettings, options: &Options) -> Value {
 fn dynamic_resources(token: &str) -> Value {
     // Envoy waits without a timeout for its first listeners and clusters, because it serves nothing without them.
     let over_ads = json!({ "ads": {}, "resource_api_version": "V3", "initial_fetch_timeout": "0s" });
+    // By default, Envoy waits up to 30 seconds between attempts, and keeps its old intentions that long after an outage.
+    let mut agent = agent_service(token);
+    agent["envoy_grpc"]["retry_policy"] = json!({"retry_back_off": {"base_interval": "0.5s", "max_interval": "5s"}});
     json!({
         "lds_config": over_ads,
         "cds_config": over_ads,
         "ads_config": {
             "api_type": "DELTA_GRPC",
             "transport_api_version": "V3",
-            "grpc_services": [agent_service(token)],
+            "grpc_services": [agent],
         },
     })
 }
