@@ -7,11 +7,11 @@ use crate::failure::{CommandResult, Context, DONE};
 use crate::output::{self, printable};
 use crate::view::FOUND_FAULT;
 
-/// Prints the answer of a request below `/v1/weft/impact`. The exit code is 2 if a call would stop.
+/// Prints the answer of a request below `/v1/weft/impact`. The exit code is 2 if a call would stop, or may.
 pub(crate) async fn dry_run(request: Request<'_>) -> CommandResult {
     let impact: Impact = request.read().await.context("Error in the dry run")?;
     output::print(&format!("{}\nDry run: nothing was written.", text(&impact)))?;
-    Ok(if impact.stopped.is_empty() { DONE } else { FOUND_FAULT })
+    Ok(if impact.stopped.is_empty() && impact.not_known.is_empty() { DONE } else { FOUND_FAULT })
 }
 
 pub(crate) fn text(Impact { known, stopped, not_known, notes }: &Impact) -> String {

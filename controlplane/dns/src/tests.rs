@@ -14,6 +14,7 @@ use hickory_proto::rr::{Name, RData, RecordType};
 use weft_model::catalog::{Node, Service, ServicePort, Weights};
 use weft_model::health::{Check, CheckStatus};
 use weft_model::registration::{Registration, ServiceRegistration};
+use weft_model::replication::Origin;
 use weft_model::{Command, Envelope, RequestId, Timestamp};
 use weft_state::{State, Store, apply};
 
@@ -173,7 +174,13 @@ fn names_are_parsed_as_in_consul() {
         ("_web._v2.service.dc9.consul.", ParsedName::Unknown),
         ("web.connect.consul.", ParsedName::Connect("web".into())),
         ("web.virtual.consul.", ParsedName::Virtual("web".into())),
-        ("web.virtual.dc2.consul.", ParsedName::Unknown),
+        (
+            "web.virtual.dc2.consul.",
+            ParsedName::ImportedVirtual(
+                "web".into(),
+                vec![Origin::Peer("dc2".into()), Origin::Datacenter("dc2".into())],
+            ),
+        ),
         ("web.ingress.dc1.consul.", ParsedName::Ingress("web".into())),
         ("n1.node.consul.", ParsedName::Node("n1".into())),
         ("a.b.node.dc1.consul.", ParsedName::Node("a.b".into())),

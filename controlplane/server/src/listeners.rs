@@ -67,11 +67,11 @@ impl Listeners {
     /// An address is in use or not of this machine, or a certificate cannot be used.
     pub(crate) async fn bind(config: &Config) -> anyhow::Result<Self> {
         Ok(Self {
-            http: bind("HTTP", &config.listen.http).await?,
+            http: bind("HTTP", &config.listen.http)?,
             socket: config.http.socket.as_ref().map(unix_socket::bind).transpose()?,
-            https: bind("HTTPS", &config.listen.https).await?,
-            grpc: bind("gRPC", &config.listen.grpc).await?,
-            grpc_tls: bind("gRPC TLS", &config.listen.grpc_tls).await?,
+            https: bind("HTTPS", &config.listen.https)?,
+            grpc: bind("gRPC", &config.listen.grpc)?,
+            grpc_tls: bind("gRPC TLS", &config.listen.grpc_tls)?,
             dns: bind_dns(&config.listen.dns).await?,
             tls: TlsListeners::open(config.client_tls.clone()).await?,
         })
@@ -169,7 +169,7 @@ async fn at_socket(
 }
 
 /// Binds a TCP listener to each address of an endpoint; none if the endpoint is disabled.
-pub(crate) async fn bind(name: &str, endpoint: &Endpoint) -> anyhow::Result<Vec<TcpListener>> {
+pub(crate) fn bind(name: &str, endpoint: &Endpoint) -> anyhow::Result<Vec<TcpListener>> {
     let mut port = match endpoint.port {
         Port::Off => return Ok(Vec::new()),
         Port::At(port) => port,

@@ -120,18 +120,17 @@ fn leads(raft: &Arc<Raft>) -> LeaderTerm {
 }
 
 /// Binds the listener for other agents, if the server has one.
-pub(super) async fn servers_port(config: &Config) -> anyhow::Result<(Option<TcpListener>, u16)> {
+pub(super) fn servers_port(config: &Config) -> anyhow::Result<(Option<TcpListener>, u16)> {
     let port = config.listen.server_port;
     if !config.has_server_port() {
         return Ok((None, listeners::server_port(config.bind, port)?));
     }
-    let bind =
-        async |port| listeners::bind("server", &Endpoint { addresses: vec![config.bind], port: Port::At(port) }).await;
-    let mut listeners = match bind(port).await {
+    let bind = |port| listeners::bind("server", &Endpoint { addresses: vec![config.bind], port: Port::At(port) });
+    let mut listeners = match bind(port) {
         // Several `--dev` servers may run on one machine with the same setting.
         Err(error) if config.dev => {
             tracing::warn!("{error:#}; the server takes a free port");
-            bind(0).await?
+            bind(0)?
         }
         bound => bound?,
     };

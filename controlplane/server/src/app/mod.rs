@@ -141,7 +141,7 @@ impl Agent {
 
 impl Server {
     async fn start(config: &Config, listeners: Listeners, log: Logging) -> anyhow::Result<(Serving, Self)> {
-        let (server_listener, server_port) = servers_port(config).await?;
+        let (server_listener, server_port) = servers_port(config)?;
         let addresses = listeners.addresses(SocketAddr::new(config.node.address, server_port).to_string())?;
         let (stop_peers, mut tasks) = (CancellationToken::new(), Tasks::default());
         let member = ClusterMember::start(config, &addresses, server_listener, &stop_peers, &mut tasks).await?;

@@ -27,7 +27,7 @@ pub(crate) struct Rotate {
     /// Activate the staged root now, although proxies may not trust it
     #[arg(long)]
     force: bool,
-    /// List the calls that would stop, and change nothing; exit code 2 means that some would
+    /// List the calls that would stop, and change nothing; exit code 2 means that some would, or may
     #[arg(long, requires = "force")]
     dry_run: bool,
     #[command(flatten)]

@@ -18,7 +18,7 @@ pub(crate) struct Forget {
     /// Remove the primary although it answers. This datacenter may need a new join token afterwards
     #[arg(long)]
     force: bool,
-    /// List the calls that would stop, and change nothing; exit code 2 means that some would
+    /// List the calls that would stop, and change nothing; exit code 2 means that some would, or may
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]

@@ -26,7 +26,7 @@ pub(crate) struct Promote {
     /// Do not ask the primary. Its changes that were not copied yet are missing afterwards
     #[arg(long)]
     force: bool,
-    /// List the calls that would stop, and change nothing; exit code 2 means that some would
+    /// List the calls that would stop, and change nothing; exit code 2 means that some would, or may
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -48,6 +48,7 @@ impl Promote {
             output::print(&copy_age(&before))?;
             output::print(&format!(
                 "What {0} has deleted since then is back: when {0} returns, `weft operator revived` lists it.\n\
+                 What it has written, such as a new deny, is missing: `weft datacenter set-aside` there shows that.\n\
                  Calls go on. The new CA root waits for {0}: see `weft connect ca rotation`.",
                 before.primary
             ))?;

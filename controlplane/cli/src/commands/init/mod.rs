@@ -77,10 +77,14 @@ impl Init {
             return Err(Failure::new(format!("--datacenter: the join token is for {other}: leave out this flag")));
         }
         let servers = self.servers.iter().map(|server| join::address(server.trim())).collect::<Result<_, _>>();
+        let servers: std::collections::BTreeSet<_> = servers.context("--servers")?;
+        if servers.len() < self.servers.len() {
+            return Err(Failure::new("--servers: an address is given twice: name each server once"));
+        }
         Ok(Installation {
             datacenter,
             token,
-            servers: servers.context("--servers")?,
+            servers,
             bind: self.bind,
             config_dir: std::path::absolute(&self.config_dir).context("--config-dir")?,
             data_dir: std::path::absolute(&self.data_dir).context("--data-dir")?,

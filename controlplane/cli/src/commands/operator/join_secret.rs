@@ -36,8 +36,11 @@ impl JoinSecret {
             answer => answer.context("Error listing peerings")?,
         };
         let agents = members.iter().filter(|one| one.status == FAILED).map(|one| format!("the agent {}", one.name));
-        let others =
-            overview.others.iter().filter(|one| !one.reachable).map(|one| format!("the datacenter {}", one.name));
+        let others = overview
+            .others
+            .iter()
+            .filter(|one| !one.reachable)
+            .map(|one| format!("the datacenter {}: {}", one.name, one.error));
         // Only a peer that dials this cluster verifies its servers.
         let peers = peerings.iter().filter(|one| one.peer_id.is_none()).filter_map(|one| match &*one.state {
             "PENDING" => Some(format!("the peer {}, which has not used its token", one.name)),

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::json;
+use weft_api::wire::config_entry::{EntryRow, Intentions};
 use weft_api::wire::datacenters::{DatacenterRole, Overview};
 use weft_api::wire::impact::RevivedRow;
 
-use crate::client::{Client, HttpFlags, encode_segment};
+use crate::client::{Client, HttpFlags, Json, encode_segment};
 use crate::commands::datacenter::OVERVIEW;
 use crate::env::Env;
 use crate::failure::{CommandResult, Context, DONE, Failure};
@@ -57,7 +57,8 @@ impl Revived {
             for row in rows.extract_if(.., |row| row.changed_back && !self.keep) {
                 is_complete = false;
                 output::print(&printable(&format!(
-                    "Changed back: {row}. Write its later form again: see `weft history`"
+                    "Changed back: {row}. Write its later form again: `weft datacenter set-aside --datacenter {name}` \
+                     or, after a restore, `weft history` has it"
                 )))?;
             }
             if self.delete {
@@ -69,7 +70,7 @@ impl Revived {
         }
         let is_open = !seen.is_empty() && !self.delete && !self.keep;
         if is_open {
-            output::print("Delete these again with --delete, or accept them with --keep.")?;
+            output::print("Delete the revived objects again with --delete, or accept all with --keep.")?;
         } else if seen.is_empty() {
             output::print("No deleted object is known to have come back.")?;
         }
@@ -113,13 +114,13 @@ async fn delete(client: &Client, row: &RevivedRow) -> Result<(), Failure> {
 /// Only a write of the config entry removes an intention with a peer.
 async fn delete_of_peer(client: &Client, row: &RevivedRow, failed: &str) -> Result<(), Failure> {
     let path = format!("/v1/config/service-intentions/{}", encode_segment(&row.name));
-    let Some(mut entry) = client.get(&path).fetch_optional().await.context(failed)? else { return Ok(()) };
-    if let Some(sources) = entry["Sources"].as_array_mut() {
-        sources.retain(|source| source["Name"] != row.source || source["Peer"] != row.source_peer);
-    }
-    let index = entry["ModifyIndex"].to_string();
-    let request =
-        if entry["Sources"] == json!([]) { client.delete(path) } else { client.put("/v1/config").json(entry) };
+    let answer = client.get(&path).read_json::<EntryRow<'_, Intentions<'_>>>().await;
+    let Json { typed, raw: mut entry } = answer.context(failed)?;
+    let (sources, index) = (typed.document.sources, typed.modify_index.to_string());
+    let found = sources.iter().position(|source| source.name.as_str() == row.source && source.peer == row.source_peer);
+    let Some((position, written)) = found.zip(entry["Sources"].as_array_mut()) else { return Ok(()) };
+    written.remove(position);
+    let request = if sources.len() == 1 { client.delete(path) } else { client.put("/v1/config").json(entry) };
     let is_written = request.param("cas", &index).send().await.context(failed)?.is_true();
     if is_written { Ok(()) } else { Err("its config entry has changed meanwhile").context(failed) }
 }

@@ -63,7 +63,7 @@ pub(crate) enum Peering {
     /// Delete a peering with all that was imported from the peer
     #[command(after_help = "Examples:\n  weft peering delete --name west --dry-run\n  weft peering delete --name west")]
     Delete {
-        /// List the calls that would stop, and change nothing; exit code 2 means that some would
+        /// List the calls that would stop, and change nothing; exit code 2 means that some would, or may
         #[arg(long)]
         dry_run: bool,
         /// This cluster's name for the peer

@@ -101,7 +101,7 @@ fn an_intention_plans_only_its_ends_again_among_transparent_proxies() {
         for command in [ca, write(defaults)].into_iter().chain((0..services).map(register)) {
             state = step(&state, state.index() + 1, command).0;
         }
-        let compiled = |shared: &std::sync::Arc<_>, state: &State, number| {
+        let compiled = |shared: &std::sync::Arc<weft_xds::resources::SharedResources>, state: &State, number| {
             let id = ProxyId { node: "n1".into(), id: format!("{}-sidecar-proxy", name(number)).as_str().into() };
             let mut compiler = ProxyCompiler::new(shared.clone(), id).without_leaf();
             let _ = compiler.update(state, &BTreeSet::new());
