@@ -28,6 +28,14 @@ impl Client {
         })
     }
 
+    /// Sends this ACL token to weft and Consul.
+    pub(crate) fn with_token(self, token: Option<&'static str>) -> Self {
+        match self {
+            Self::Rest(connection) => Self::Rest(connection.with_token(token)),
+            Self::Etcd(_) => self,
+        }
+    }
+
     pub(crate) async fn put(&mut self, key: &str, value: &[u8]) -> anyhow::Result<()> {
         match self {
             Self::Rest(connection) => connection.send("PUT", &format!("/v1/kv/{key}"), value.to_vec()).await.map(drop),

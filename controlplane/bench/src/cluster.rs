@@ -7,6 +7,7 @@ use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use weft_testkit::Subnet;
 
@@ -48,15 +49,15 @@ impl Product {
         let ip = |number: u8| subnet.address(number);
         let (me, data) = (ip(number), home.join(format!("n{number}")));
         let (data, others) = (data.display(), 1..=servers);
-        let limits = home.join(LIMITS);
-        let limits = limits.display();
+        let settings = home.join(SETTINGS);
+        let settings = settings.display();
         let (program, text) = match self {
             Self::Weft(program) => {
                 let join: Vec<_> = others.map(|other| format!("--retry-join {}:8300", ip(other))).collect();
                 (
                     program,
                     format!(
-                        "agent --server --node n{number} --bind {me} --client {me} --data-dir {data} --bootstrap-expect {servers} --log-level warn --config-file {limits} {}",
+                        "agent --server --node n{number} --bind {me} --client {me} --data-dir {data} --bootstrap-expect {servers} --log-level warn --config-file {settings} {}",
                         join.join(" ")
                     ),
                 )
@@ -66,7 +67,7 @@ impl Product {
                 (
                     program,
                     format!(
-                        "agent -server -node n{number} -bind {me} -client {me} -advertise {me} -data-dir {data} -bootstrap-expect {servers} -retry-interval 1s -dns-port -1 -serf-wan-port -1 -log-level err -config-file {limits} {}",
+                        "agent -server -node n{number} -bind {me} -client {me} -advertise {me} -data-dir {data} -bootstrap-expect {servers} -retry-interval 1s -dns-port -1 -serf-wan-port -1 -log-level err -config-file {settings} {}",
                         join.join(" ")
                     ),
                 )
@@ -89,8 +90,8 @@ impl Product {
     }
 }
 
-/// The configuration file with the connection limits, which all servers share.
-const LIMITS: &str = "limits.json";
+/// The configuration file that all servers share.
+const SETTINGS: &str = "settings.json";
 
 fn log(home: &Path, number: u8) -> PathBuf {
     home.join(format!("n{number}.log"))
@@ -102,17 +103,29 @@ pub(crate) struct Cluster {
     size: u8,
     servers: Vec<Child>,
     home: TempDir,
-    subnet: Subnet,
+    pub(crate) subnet: Subnet,
+    token: Option<&'static str>,
 }
 
 impl Cluster {
     /// Starts this many servers and waits until each accepts writes.
     pub(crate) async fn start(product: &Product, servers: u8) -> anyhow::Result<Self> {
+        Self::start_with(product, servers, Subnet::new(), json!({}), None).await
+    }
+
+    /// The same with further settings, and the ACL token that writes need with them.
+    pub(crate) async fn start_with(
+        product: &Product,
+        servers: u8,
+        subnet: Subnet,
+        mut settings: Value,
+        token: Option<&'static str>,
+    ) -> anyhow::Result<Self> {
         let home = TempDir::new()?;
         // All clients of a benchmark have the same address, so the limit of connections per address must be high.
-        std::fs::write(home.path().join(LIMITS), r#"{"limits": {"http_max_conns_per_client": 15000}}"#)?;
-        let mut cluster =
-            Self { product: product.clone(), size: servers, servers: Vec::new(), home, subnet: Subnet::new() };
+        settings["limits"] = json!({"http_max_conns_per_client": 15000});
+        std::fs::write(home.path().join(SETTINGS), settings.to_string())?;
+        let mut cluster = Self { product: product.clone(), size: servers, servers: Vec::new(), home, subnet, token };
         for number in 1..=servers {
             cluster.servers.push(cluster.spawn(number)?);
         }
@@ -130,8 +143,8 @@ impl Cluster {
     async fn wait_ready(&self, number: u8, limit: Duration) -> anyhow::Result<()> {
         let start = Instant::now();
         while start.elapsed() < limit {
-            if let Ok(mut client) = Client::open(&self.product, self.product.address(&self.subnet, number)).await
-                && client.put("ready", b"1").await.is_ok()
+            if let Ok(client) = Client::open(&self.product, self.product.address(&self.subnet, number)).await
+                && client.with_token(self.token).put("ready", b"1").await.is_ok()
             {
                 return Ok(());
             }
@@ -158,6 +171,15 @@ impl Cluster {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         bail!("{} has no leader after 10 s", self.product.name())
+    }
+
+    pub(crate) fn pids(&self) -> Vec<u32> {
+        self.servers.iter().map(Child::id).collect()
+    }
+
+    /// The folder with the data and the logs of the servers.
+    pub(crate) fn home(&self) -> &Path {
+        self.home.path()
     }
 
     /// CPU time that all servers have used.

@@ -20,9 +20,10 @@ pub(crate) struct Connection {
     wire: Pin<Box<http1::Connection<TokioIo<TcpStream>, Full<Bytes>>>>,
     has_ended: bool,
     host: String,
+    token: Option<&'static str>,
 }
 
-/// A response with status 200.
+/// A successful response.
 pub(crate) struct Answer {
     /// The header `X-Consul-Index`, or 0 without it.
     pub(crate) index: u64,
@@ -35,16 +36,35 @@ impl Connection {
         let stream = TcpStream::connect(address).await.with_context(|| format!("connecting to {address}"))?;
         stream.set_nodelay(true)?;
         let (sender, wire) = http1::handshake(TokioIo::new(stream)).await?;
-        Ok(Self { sender, wire: Box::pin(wire), has_ended: false, host: address.to_string() })
+        Ok(Self { sender, wire: Box::pin(wire), has_ended: false, host: address.to_string(), token: None })
+    }
+
+    /// Sends this ACL token with each request.
+    pub(crate) fn with_token(self, token: Option<&'static str>) -> Self {
+        Self { token, ..self }
     }
 
     /// Sends a request and reads the whole response. A status other than 200 is an error with the response body.
     pub(crate) async fn send(&mut self, method: &str, path: &str, body: impl Into<Bytes>) -> anyhow::Result<Answer> {
-        let request = http::Request::builder()
+        self.send_expecting(&[200], method, path, body).await
+    }
+
+    /// The same, with the statuses that are no error.
+    pub(crate) async fn send_expecting(
+        &mut self,
+        statuses: &[u16],
+        method: &str,
+        path: &str,
+        body: impl Into<Bytes>,
+    ) -> anyhow::Result<Answer> {
+        let mut request = http::Request::builder()
             .method(method)
             .uri(path)
             .header("host", &self.host)
             .body(Full::new(body.into()))?;
+        if let Some(token) = self.token {
+            request.headers_mut().insert("x-consul-token", http::HeaderValue::from_static(token));
+        }
         let sender = &mut self.sender;
         let mut exchange = std::pin::pin!(async {
             sender.ready().await?;
@@ -66,7 +86,7 @@ impl Connection {
                 exchange.await?
             }
         };
-        if status != 200 {
+        if !statuses.contains(&status.as_u16()) {
             bail!("{method} {path}: {status} {}", String::from_utf8_lossy(&body));
         }
         Ok(Answer { index: index.unwrap_or(0), body })

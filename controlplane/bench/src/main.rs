@@ -15,6 +15,8 @@ mod failover;
 mod footprint;
 mod http;
 mod load;
+mod mesh;
+mod process;
 mod proxy;
 mod push;
 mod round_barrier;
@@ -43,7 +45,7 @@ struct Arguments {
     /// Path of an etcd binary to measure too
     #[arg(long, global = true)]
     etcd: Option<PathBuf>,
-    /// Path of an Envoy binary to measure in `proxy`
+    /// Path of an Envoy binary to run in `proxy` and `mesh`
     #[arg(long, global = true, env = "WEFT_ENVOY")]
     envoy: Option<PathBuf>,
     /// Skip weft in `store`, `failover` and `footprint`
@@ -55,9 +57,9 @@ struct Arguments {
     /// Run only the cases of `store` and `proxy` whose names start with this prefix
     #[arg(long, global = true, default_value = "")]
     case: String,
-    /// Number of servers in `store`
-    #[arg(long, global = true, default_value_t = cluster::SERVERS, value_parser = clap::value_parser!(u8).range(1..=7))]
-    servers: u8,
+    /// Number of servers [default: 3 in `store`, 1 in `mesh`]
+    #[arg(long, global = true, value_parser = clap::value_parser!(u8).range(1..=7))]
+    servers: Option<u8>,
     /// Numbers of concurrent clients in `store`, comma-separated
     #[arg(long, global = true, value_delimiter = ',', default_values_t = [1, 16, 64, 256])]
     clients: Vec<u64>,
@@ -79,6 +81,8 @@ enum Bench {
     Checks,
     /// Measure registration, memory, restart and the cost of one change with up to 2000 services
     Scale,
+    /// Measure what changes cost the servers of a mesh with thousands of simulated sidecars
+    Mesh(mesh::Options),
     /// Measure the rate, latency and CPU time of reads and writes in a cluster
     Store,
     /// Measure the time without successful writes after the leader of three servers is killed
@@ -120,12 +124,18 @@ async fn main() -> anyhow::Result<()> {
     if run(&Bench::Scale) {
         scale::run(&arguments.weft, arguments.short).await?;
     }
+    if let Bench::Mesh(options) = &arguments.bench {
+        mesh::run(&arguments, options).await?;
+    } else if matches!(arguments.bench, Bench::All) {
+        mesh::run(&arguments, &mesh::Options::parse_from(["mesh"])).await?;
+    }
     if run(&Bench::Proxy) {
         proxy::run(&arguments.weft, arguments.envoy.as_deref(), &arguments.case, arguments.short).await?;
     }
     for product in arguments.products() {
         if run(&Bench::Store) {
-            store::run(&product, arguments.servers, &arguments.case, &arguments.clients, arguments.short).await?;
+            let servers = arguments.servers.unwrap_or(cluster::SERVERS);
+            store::run(&product, servers, &arguments.case, &arguments.clients, arguments.short).await?;
         }
         if run(&Bench::Failover) {
             failover::run(&product, arguments.short).await?;

@@ -41,6 +41,14 @@ pub(crate) fn anonymous_mib(pid: u32) -> f64 {
     status_mib(pid, "RssAnon:")
 }
 
+/// The highest resident memory of a process since the last call, in MiB.
+pub(crate) fn take_peak_mib(pid: u32) -> f64 {
+    let peak = status_mib(pid, "VmHWM:");
+    // If the reset fails, the next result is the peak since the start of the process.
+    let _ = std::fs::write(format!("/proc/{pid}/clear_refs"), "5");
+    peak
+}
+
 fn status_mib(pid: u32, field: &str) -> f64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let line = status.lines().find(|line| line.starts_with(field)).unwrap_or_default();

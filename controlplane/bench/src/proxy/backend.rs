@@ -7,7 +7,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::{Protocol, http1, http2, loopback};
 
 /// Starts the application in the current tokio runtime, and returns its address.
-pub(super) async fn start(protocol: Protocol) -> anyhow::Result<SocketAddr> {
+pub(crate) async fn start(protocol: Protocol) -> anyhow::Result<SocketAddr> {
     let listener = TcpListener::bind(loopback(0)).await?;
     let address = listener.local_addr()?;
     tokio::spawn(async move {

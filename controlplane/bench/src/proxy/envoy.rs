@@ -9,7 +9,7 @@ use super::Protocol;
 use super::hand_configured::Side;
 
 /// Writes the bootstrap into `file`, and returns the command that starts Envoy with it and one worker thread.
-pub(super) fn command(envoy: &Path, bootstrap: &Value, file: &Path) -> anyhow::Result<Command> {
+pub(crate) fn command(envoy: &Path, bootstrap: &Value, file: &Path) -> anyhow::Result<Command> {
     std::fs::write(file, bootstrap.to_string())?;
     let mut command = Command::new(envoy);
     command.arg("--config-path").arg(file);

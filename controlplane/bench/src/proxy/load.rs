@@ -62,6 +62,11 @@ impl ProxyResults {
     }
 }
 
+/// Makes one HTTP/1.1 call on a new connection.
+pub(crate) async fn call_once(entry: SocketAddr) -> anyhow::Result<()> {
+    Caller::open(Protocol::Http1, entry).await.map(drop)
+}
+
 /// A client connection.
 pub(super) enum Caller {
     Http1(TcpStream),

@@ -2,14 +2,14 @@
 //! one, and HAProxy. All pairs of sidecars for a protocol run at the same time and get load in turn for several rounds,
 //! so that other processes of the machine affect all of them.
 
-mod backend;
+pub(crate) mod backend;
 mod cores;
-mod envoy;
+pub(crate) mod envoy;
 mod hand_configured;
 mod haproxy;
 mod http1;
 mod http2;
-mod load;
+pub(crate) mod load;
 mod pair;
 mod reporting;
 
@@ -28,7 +28,7 @@ use pair::{BenchSetup, Pair, ProxyKind};
 
 /// The protocol between the application and its caller.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Protocol {
+pub(crate) enum Protocol {
     Http1,
     Http2,
     /// HTTP/1.1 through TCP proxies.

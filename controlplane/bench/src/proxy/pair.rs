@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
@@ -14,6 +14,7 @@ use super::load::Caller;
 use super::{Protocol, envoy, hand_configured, haproxy, loopback};
 use crate::agent::Agent;
 use crate::http::Connection;
+use crate::process::Process;
 use crate::{server_log, stats};
 
 /// The time limit for the first successful call through a new pair of sidecars.
@@ -63,7 +64,7 @@ pub(super) struct BenchSetup<'a> {
 
 /// Two running proxies.
 pub(super) struct Pair {
-    proxies: Vec<Proxy>,
+    proxies: Vec<Process>,
     /// The address of the caller's sidecar, to which the caller connects.
     pub(super) entry: SocketAddr,
     /// Memory of both proxies before the load, in MiB.
@@ -114,7 +115,8 @@ impl Pair {
         };
         let mut pair = Self { proxies: Vec::new(), entry: loopback(entry), idle_mib: 0.0 };
         for (number, command) in commands.into_iter().enumerate() {
-            pair.proxies.push(Proxy::start(command, home.join(format!("{name}-{number}.log")), setup.cores)?);
+            let log = home.join(format!("{name}-{number}.log"));
+            pair.proxies.push(Process::start(command, log, |command| setup.cores.spawn_proxy(command))?);
         }
         pair.wait_ready(protocol).await?;
         pair.idle_mib = pair.proxies.iter().map(|proxy| stats::anonymous_mib(proxy.child.id())).sum();
@@ -164,25 +166,4 @@ fn sidecar(setup: &BenchSetup<'_>, kind: &ProxyKind, service: &str, home: &Path)
         config["node"]["metadata"]["listener_form"] = json!(1);
     }
     envoy::command(binary, &config, &home.join(format!("{service}.json")))
-}
-
-/// A running proxy; killed when dropped.
-struct Proxy {
-    child: Child,
-    log: PathBuf,
-}
-
-impl Proxy {
-    fn start(mut command: Command, log: PathBuf, cores: Cores) -> anyhow::Result<Self> {
-        server_log::capture_output(&mut command, &log)?;
-        Ok(Self { child: cores.spawn_proxy(&mut command)?, log })
-    }
-}
-
-impl Drop for Proxy {
-    fn drop(&mut self) {
-        // Killing fails if the process has exited already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
