@@ -43,7 +43,7 @@ pub(crate) struct Options {
     /// Content of the report that each simulated sidecar sends every five seconds
     #[arg(long, value_enum, default_value_t = Reports::Busy)]
     reports: Reports,
-    /// Use transparent proxies instead of declared upstreams; own proxies ask for the services that they call
+    /// Use transparent proxies instead of declared upstreams; each begins with the addresses that it calls
     #[arg(long)]
     transparent: bool,
     /// Allow calls by default, and register no intentions

@@ -92,7 +92,7 @@ impl Sidecars {
             Reports::Idle => Some(report::metrics(options.proxy, &[], &trust_domain)),
             Reports::Off => None,
         });
-        let asks = catalog.is_transparent && options.proxy == ProxyKind::Own && count > 0;
+        let asks = catalog.is_transparent && count > 0;
         let shared = Shared {
             destinations: if asks { Some(servers.virtual_addresses(catalog.services).await?) } else { None },
             catalog,
