@@ -115,6 +115,7 @@ impl Client {
         }
         let bad = |resource: &&Arc<Resource>| show(resource).ends_with("=bad");
         let invalid: Vec<_> = response.resources.iter().filter(bad).cloned().collect();
+        let before = self.held[of].clone();
         if invalid.is_empty() || self.nack_behavior.keeps_valid {
             self.apply(&response, &invalid);
         }
@@ -124,7 +125,7 @@ impl Client {
             self.expected[of].extend(names.iter().cloned());
             self.uncertain[of].extend(names);
             response.resources.iter().for_each(|r| self.expect_children(r));
-            if self.nack_behavior.keeps_valid {
+            if self.held[of] != before {
                 // The client now has resources of several versions. Envoy still reports the last accepted version, and
                 // a server that does not know this client must rely on it.
                 self.version[of].clear();

@@ -113,7 +113,12 @@ fn import(name: &str, nodes: &[CaseNode]) -> [Command; 2] {
     });
     let feed = Feed::Instances(Origin::Datacenter(name.into()));
     let copy = Replication { feed, after: 0, source_index: Some(source.index()), changes: changes.collect() };
-    let datacenter = OtherDatacenter { name: name.into(), cluster: name.into(), ..OtherDatacenter::default() };
+    let datacenter = OtherDatacenter {
+        name: name.into(),
+        cluster: name.into(),
+        primary: "dc1".into(),
+        ..OtherDatacenter::default()
+    };
     [FederationOp::Add(datacenter).into(), FederationOp::Replicate(copy).into()]
 }
 
