@@ -8,22 +8,22 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::Stream;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, mpsc};
-use tokio::task::JoinSet;
+use tokio::sync::mpsc;
+use tokio::task::{JoinSet, unconstrained};
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 use weft_api::PerAddress;
 
 use super::TlsListener;
+use super::handshake_queue::HandshakeQueue;
 
-/// The most concurrent TLS handshakes on a gRPC port. Further connections wait in the system's accept queue.
-const HANDSHAKES_MAX: usize = 256;
+/// The most connections without a completed handshake. Further ones wait in the system's accept queue.
+const WAITING_MAX: usize = 32_768;
 
-/// The most concurrent TLS handshakes with one client address, so that silent clients cannot use up all of them.
-/// Further connections of the address are closed.
-pub(super) const HANDSHAKES_OF_ONE: usize = 64;
+/// The most such connections of one client address. Further ones are closed.
+const WAITING_OF_ONE: usize = 1024;
 
 /// The pause after a TCP connection could not be accepted.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
@@ -33,30 +33,30 @@ pub(crate) struct TlsConnection(TlsStream<TcpStream>);
 
 /// Accepts gRPC connections over TLS until the returned stream is dropped.
 pub(crate) fn incoming(listener: TcpListener, tls: Arc<TlsListener>) -> impl Stream<Item = io::Result<TlsConnection>> {
-    let (sender, mut receiver) = mpsc::channel(1);
+    let (sender, mut receiver) = mpsc::channel(128);
     tokio::spawn(accept(listener, tls, sender));
     futures::stream::poll_fn(move |context| receiver.poll_recv(context).map(|connection| connection.map(Ok)))
 }
 
 async fn accept(listener: TcpListener, tls: Arc<TlsListener>, sender: mpsc::Sender<TlsConnection>) {
-    let slots = Arc::new(Semaphore::new(HANDSHAKES_MAX));
-    let addresses = PerAddress::new(HANDSHAKES_OF_ONE.into(), true);
+    let queue = Arc::new(HandshakeQueue::new());
+    let addresses = PerAddress::new(WAITING_OF_ONE.into(), true);
     let mut handshakes = JoinSet::new();
     loop {
-        let next = async {
-            // Waiting for a free TLS handshake slot cannot fail, because the semaphore is never closed.
-            let slot = Arc::clone(&slots).acquire_owned().await.ok()?;
-            Some((slot, listener.accept().await))
-        };
-        let (slot, accepted) = tokio::select! {
+        // The task does not yield while connections arrive, because its next turn may be too late for the accept queue.
+        let accepted = tokio::select! {
             () = sender.closed() => return,
-            Some(_) = handshakes.join_next() => continue,
-            Some(next) = next => next,
+            Some(_) = unconstrained(handshakes.join_next()) => continue,
+            accepted = unconstrained(listener.accept()), if handshakes.len() < WAITING_MAX => accepted,
         };
-        let (stream, turn) = match accepted {
+        let (stream, from, turn) = match accepted {
             Ok((stream, from)) => match addresses.acquire(from.ip()) {
-                Some(turn) => (stream, turn),
-                None => continue,
+                Some(turn) => (stream, from.ip(), turn),
+                None => {
+                    drop(stream);
+                    tokio::task::consume_budget().await;
+                    continue;
+                }
             },
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection");
@@ -64,11 +64,17 @@ async fn accept(listener: TcpListener, tls: Arc<TlsListener>, sender: mpsc::Send
                 continue;
             }
         };
-        let (tls, sender) = (Arc::clone(&tls), sender.clone());
+        let (tls, queue, sender) = (Arc::clone(&tls), Arc::clone(&queue), sender.clone());
         handshakes.spawn(async move {
+            let slot = tokio::select! {
+                biased;
+                slot = queue.acquire(from) => slot,
+                // This readiness includes the end of the connection, and not the client's first message.
+                _ = stream.ready(Interest::PRIORITY) => return,
+            };
             let shaken = async {
                 stream.set_nodelay(true)?;
-                tls.accept(stream).await
+                Box::pin(tls.accept(stream)).await
             };
             let shaken = shaken.await;
             drop((slot, turn));

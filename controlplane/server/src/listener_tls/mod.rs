@@ -6,6 +6,7 @@
 //!
 //! New settings apply to new handshakes. Open connections stay unchanged.
 
+mod handshake_queue;
 mod https;
 mod incoming;
 #[cfg(test)]

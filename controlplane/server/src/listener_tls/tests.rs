@@ -14,7 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 use weft_settings::{Config, Flags};
 
 use self::support::{BOTH, Operator, chain, get};
-use super::incoming::HANDSHAKES_OF_ONE;
+use super::handshake_queue::HANDSHAKES_OF_ONE;
 use super::*;
 use crate::app::Agent;
 
@@ -161,8 +161,8 @@ async fn the_handshakes_of_one_address_are_limited() {
         silent.push(TcpStream::connect(at).await.unwrap());
     }
     let mut one_more = TcpStream::connect(at).await.unwrap();
-    let ended = tokio::time::timeout(Duration::from_secs(30), one_more.read_u8()).await;
-    assert!(ended.expect("the connection is closed at once").is_err());
+    one_more.write_all(b"no handshake").await.unwrap();
+    assert!(tokio::time::timeout(Duration::from_millis(300), one_more.read_u8()).await.is_err(), "it waits");
 
     // Connections of other client addresses are accepted, and so are those of this one once some of its TLS handshakes
     // have ended.
@@ -174,6 +174,7 @@ async fn the_handshakes_of_one_address_are_limited() {
     drop(other.read_to_end(&mut answer).await);
     assert_eq!(answer.first(), Some(&21), "a TLS alert, so the handshake had begun");
     silent.truncate(HANDSHAKES_OF_ONE / 2);
+    assert_eq!(one_more.read_u8().await.unwrap(), 21);
     let again = async {
         while operator.dial(at, None, BOTH, b"h2").await.is_err() {
             tokio::time::sleep(Duration::from_millis(20)).await;
