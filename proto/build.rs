@@ -2,14 +2,18 @@
 
 use std::error::Error;
 
-const PROTOS: [&str; 2] = ["weft/certificate/v1/certificate.proto", "weft/peer/v1/peer.proto"];
+/// Each file, with the codec of its services.
+const PROTOS: [(&str, &str); 2] = [
+    ("weft/certificate/v1/certificate.proto", "crate::codec::SmallBuffers"),
+    ("weft/peer/v1/peer.proto", "tonic_prost::ProstCodec"),
+];
 
 fn main() -> Result<(), Box<dyn Error>> {
-    for proto in PROTOS {
+    for (proto, codec) in PROTOS {
         println!("cargo::rerun-if-changed={proto}");
+        let files = protox::compile([proto], ["."])?;
+        // In the generated types, fields of type `bytes` share the memory of the received buffer.
+        tonic_prost_build::configure().bytes(".").codec_path(codec).build_transport(false).compile_fds(files)?;
     }
-    let files = protox::compile(PROTOS, ["."])?;
-    // In the generated types, fields of type `bytes` share the memory of the received buffer.
-    tonic_prost_build::configure().bytes(".").build_transport(false).compile_fds(files)?;
     Ok(())
 }

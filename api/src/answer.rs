@@ -1,17 +1,19 @@
 //! The response of a handler. JSON bodies are encoded late: only if the response is sent, and in the requested layout.
 
-use std::io;
+use std::io::{self, Write as _};
 
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use futures::future::BoxFuture;
-use http::header::{AGE, CONTENT_TYPE, HeaderName, HeaderValue};
+use http::header::{AGE, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue};
 use http::{HeaderMap, StatusCode};
 use serde::Serialize;
 use serde_json::ser::PrettyFormatter;
 
-use crate::error::ApiError;
+use crate::error::{ApiError, shortened};
 use crate::host::Contact;
 
 pub(crate) const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
@@ -162,6 +164,31 @@ impl Answer {
         self
     }
 
+    /// Encodes a JSON body now, on this thread.
+    #[must_use]
+    pub(crate) fn rendered(self, layout: Layout) -> Self {
+        let Content::Json(value) = &self.content else { return self };
+        match value.render(layout) {
+            Ok(bytes) => Self { content: Content::Ready(JSON, bytes.into()), ..self },
+            Err(_) => self,
+        }
+    }
+
+    /// The length of a body that is encoded already; else 0.
+    pub(crate) fn rendered_len(&self) -> usize {
+        if let Content::Ready(_, bytes) = &self.content { bytes.len() } else { 0 }
+    }
+
+    /// Compresses a body that is encoded already.
+    #[must_use]
+    pub(crate) fn gzipped(mut self) -> Self {
+        let Content::Ready(_, bytes) = &mut self.content else { return self };
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+        let Ok(compressed) = encoder.write_all(bytes).and_then(|()| encoder.finish()) else { return self };
+        *bytes = compressed.into();
+        self.constant(CONTENT_ENCODING, "gzip")
+    }
+
     /// Encodes the body, so that the response can be sent more than once. `None` if the body is streamed or cannot be
     /// encoded.
     pub(crate) fn encode(self, layout: Layout) -> Option<EncodedAnswer> {
@@ -224,7 +251,7 @@ impl EncodedAnswer {
 
 impl From<ApiError> for Answer {
     fn from(refusal: ApiError) -> Self {
-        Self::text(refusal.text).status(refusal.status)
+        Self::text(shortened(refusal.text)).status(refusal.status)
     }
 }
 

@@ -4,13 +4,16 @@
 //! request has one subscription, which ends with the request's future: the future is dropped when the client
 //! disconnects.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
+use weft_model::Topic;
 use weft_model::mutant::{self, Mutant};
 use weft_state::{Reads, StateView, Store, Subscription};
 
 use crate::error::ApiError;
+use crate::pool::{self, Queue};
 
 /// The deadline of a blocking query. Its random jitter spreads out clients that started waiting at the same time.
 pub(crate) fn deadline(wait: Duration) -> Instant {
@@ -18,36 +21,45 @@ pub(crate) fn deadline(wait: Duration) -> Instant {
     Instant::now() + wait + Duration::from_millis(rand::random_range(0..=jitter))
 }
 
-/// Evaluates a blocking query, and again after each change of its topics, until `is_news` accepts the result. After the
-/// deadline, returns the last result.
+/// Evaluates a short blocking query, and again after each change of its topics, until `is_news` accepts the result. After
+/// the deadline, returns the last result.
 pub(crate) async fn until<T>(
     store: &Store,
     deadline: Instant,
     evaluate: impl Fn(&StateView<'_>) -> Result<T, ApiError>,
     is_news: impl Fn(&T, &Reads) -> bool,
 ) -> Result<(T, Reads), ApiError> {
-    let mut subscription: Option<Subscription> = None;
+    let conclude = |outcome, reads: &Reads, expired| (expired || is_news(&outcome, reads)).then_some(outcome);
+    until_concluded(store, deadline, || None, evaluate, conclude).await
+}
+
+/// Like [`until`], with each evaluation in the queue that `queue` names. `conclude` runs there too, and must return a
+/// result once it is told that the deadline has passed.
+pub(crate) async fn until_concluded<T>(
+    store: &Store,
+    deadline: Instant,
+    queue: impl Fn() -> Option<Queue>,
+    evaluate: impl Fn(&StateView<'_>) -> Result<T, ApiError>,
+    conclude: impl Fn(T, &Reads, bool) -> Option<T>,
+) -> Result<(T, Reads), ApiError> {
+    let mut subscription: Option<(Subscription, BTreeSet<Topic>)> = None;
     let mut expired = false;
     loop {
-        let (outcome, reads, looked_at) = look(store, &evaluate)?;
-        if expired || is_news(&outcome, &reads) {
-            return Ok((outcome, reads));
-        }
-        drop(outcome);
+        let step =
+            || look(store, &evaluate).map(|(outcome, reads, index)| (conclude(outcome, &reads, expired), reads, index));
+        let (reads, looked_at) = match pool::run(queue(), step).await? {
+            (Some(outcome), reads, _) => return Ok((outcome, reads)),
+            (None, reads, looked_at) => (reads, looked_at),
+        };
         if mutant::active(Mutant::SubscribeAfterCheck) {
             // Gives a commit time to happen before the subscription, so that a test detects this deliberate bug.
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        let waiting = match subscription.take() {
-            None => store.subscribe(reads.topics),
-            Some(mut waiting) => {
-                waiting.watch(reads.topics);
-                waiting
-            }
-        };
-        let waiting = subscription.insert(waiting);
-        // A commit between the evaluation and the subscription sends no wake-up: evaluate again at once.
-        if mutant::active(Mutant::SubscribeAfterCheck) || store.current().index() == looked_at {
+        subscription.take_if(|(_, topics)| *topics != reads.topics);
+        let was_subscribed = subscription.is_some() || mutant::active(Mutant::SubscribeAfterCheck);
+        let (waiting, _) = subscription.get_or_insert_with(|| (store.subscribe(reads.topics.clone()), reads.topics));
+        // A commit between the evaluation and a new subscription sends no wake-up: evaluate again at once.
+        if was_subscribed || store.current().index() == looked_at {
             expired = tokio::select! {
                 changed = timeout_at(deadline, waiting.changed()) => changed.is_err(),
                 // The server is shutting down: respond as after a timeout, so that the client's next request goes to

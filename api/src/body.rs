@@ -24,19 +24,30 @@ pub(crate) struct Limit {
 
 /// Reads a complete body. A declared length above the limit is refused before anything is read; a body without a
 /// declared length is refused once it exceeds the limit.
-pub(crate) async fn read(body: Body, declared: Option<u64>, limit: Limit) -> Result<Bytes, ApiError> {
+pub(crate) async fn read(mut body: Body, declared: Option<u64>, limit: Limit) -> Result<Bytes, ApiError> {
     if let Some(length) = declared.filter(|length| *length > limit.bytes as u64) {
         return Err(too_large(&format!("({length} bytes)"), limit));
     }
-    match timeout(limit.patience, Limited::new(body, limit.bytes).collect()).await {
+    let outcome = timeout(limit.patience, Limited::new(&mut body, limit.bytes).collect()).await;
+    match outcome {
         Ok(Ok(collected)) => Ok(collected.to_bytes()),
-        Ok(Err(error)) if error.downcast_ref::<LengthLimitError>().is_some() => Err(too_large("", limit)),
+        Ok(Err(error)) if error.downcast_ref::<LengthLimitError>().is_some() => {
+            discard(body);
+            Err(too_large("", limit))
+        }
         Ok(Err(error)) => Err(ApiError::bad_request(format!("Request body could not be read: {error}"))),
         Err(_) => Err(ApiError::new(
             StatusCode::REQUEST_TIMEOUT,
             format!("Request body did not arrive within {:?}", limit.patience),
         )),
     }
+}
+
+/// Reads the rest of a refused body for a moment. A connection that closes with unread data is reset, and its client may
+/// never see the response.
+pub(crate) fn discard(mut body: Body) {
+    const LINGER: Duration = Duration::from_millis(500);
+    tokio::spawn(timeout(LINGER, async move { while let Some(Ok(_)) = body.frame().await {} }));
 }
 
 fn too_large(length: &str, limit: Limit) -> ApiError {

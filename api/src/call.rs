@@ -8,6 +8,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use uuid::Uuid;
+use weft_mesh::restrictions::check_filter_size;
 use weft_metrics::TraceParent;
 use weft_model::mutant::{self, Mutant};
 use weft_model::secret::Secret;
@@ -26,6 +27,7 @@ use crate::host::Host;
 use crate::metrics;
 use crate::notice::{self, Notices};
 use crate::options::QueryOptions;
+use crate::pool;
 use crate::query::Query;
 use crate::sealing;
 
@@ -106,15 +108,13 @@ impl Call {
 
     /// Parses the `filter` parameter and checks it against the type of the list elements.
     pub(crate) fn filter(&self, schema: &'static Schema) -> Result<Option<Filter>, ApiError> {
-        match self.query.text("filter") {
-            "" => Ok(None),
-            text => match Filter::parse_limited(text, schema) {
-                Ok(filter) => Ok(Some(filter)),
-                Err(reason) => {
-                    Err(ApiError::failed(format!("Failed to create boolean expression evaluator: {reason}")))
-                }
-            },
+        let text = self.query.text("filter");
+        if text.is_empty() {
+            return Ok(None);
         }
+        check_filter_size("filter", text).map_err(ApiError::oversized)?;
+        let invalid = |reason| ApiError::failed(format!("Failed to create boolean expression evaluator: {reason}"));
+        Filter::parse(text, schema).map(Some).map_err(invalid)
     }
 
     /// The boolean query parameter `name`: false if absent, true without a value, otherwise one of Go's spellings.
@@ -215,7 +215,7 @@ impl Call {
             Err(error) => return Err(error.into()),
         };
         if !subjects.is_empty() && notice::took_effect(&reply) {
-            self.notices.review(self, &subjects);
+            pool::run(notice::queue(self, &subjects), || self.notices.review(self, &subjects)).await;
         }
         if let Some(before) = before.filter(|_| notice::took_effect(&reply)) {
             self.notices.add_closed_connections(self, before).await;

@@ -3,10 +3,13 @@
 use std::fmt;
 
 use http::StatusCode;
-use weft_model::{ApplyError, Datacenter};
+use weft_model::{ApplyError, Datacenter, Faults};
 use weft_state::ProposeError;
 
 use crate::host::{AuthorityError, ClusterError, HeartbeatError};
+
+/// The size limit of the text of an error, which may quote the request.
+const TEXT_BYTES_MAX: usize = 32 * 1024;
 
 /// The error response to a refused or failed API request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +26,11 @@ impl ApiError {
     /// 400: the request is malformed at the HTTP level.
     pub(crate) fn bad_request(text: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, text)
+    }
+
+    /// 400: a part of the request exceeds a limit of size.
+    pub(crate) fn oversized(faults: Faults) -> Self {
+        Self::bad_request(faults.to_string())
     }
 
     /// 404: the named object does not exist.
@@ -70,6 +78,16 @@ impl ApiError {
     pub(crate) fn no_path_to_datacenter() -> Self {
         Self::failed("No path to datacenter")
     }
+}
+
+/// Omits the middle of an error's text that is too long. The reason often follows the quoted value.
+pub(crate) fn shortened(text: String) -> String {
+    if text.len() <= TEXT_BYTES_MAX {
+        return text;
+    }
+    let boundary = |at: usize| (0..=at).rfind(|at| text.is_char_boundary(*at)).unwrap_or(0);
+    let (from, to) = (boundary(TEXT_BYTES_MAX / 2), boundary(text.len() - TEXT_BYTES_MAX / 4));
+    format!("{} [{} bytes are omitted] {}", &text[..from], to - from, &text[to..])
 }
 
 impl fmt::Display for ApiError {

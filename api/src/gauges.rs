@@ -8,6 +8,7 @@ use weft_model::config_entry::KINDS;
 use weft_state::{State, StateView};
 
 use crate::host::{Host, MemberStatus, RaftStats};
+use crate::pool::Queue;
 use crate::v1::operator::count_usage;
 
 /// All gauges of this agent. Only servers have those of Raft, autopilot, xDS and the replicated state.
@@ -22,13 +23,9 @@ pub async fn gauges(host: &Host) -> Vec<Gauge> {
         gauges.push(Gauge::new("autopilot.healthy", vec![], u64::from(health.healthy)));
         gauges.push(Gauge::new("autopilot.failure_tolerance", vec![], health.failure_tolerance.into()));
     }
-    let streams = server.proxies.proxies().as_array().map_or(0, Vec::len);
-    gauges.push(Gauge::count("xds.server.streams", vec![("version", "v3".to_owned())], streams));
-    gauges.extend(server.proxies.gauges());
-    // Counting a hundred thousand service instances takes long, so a blocking thread does it.
-    let (state, datacenter) = (host.store.current(), host.agent.node.datacenter.as_str().to_owned());
-    let counted = tokio::task::spawn_blocking(move || of_state(&state, &datacenter)).await;
-    gauges.extend(counted.unwrap_or_default());
+    let datacenter = host.agent.node.datacenter.as_str();
+    let count = || server.proxies.gauges().into_iter().chain(of_state(&host.store.current(), datacenter));
+    gauges.extend(Queue::Duties.run(count).await);
     gauges
 }
 
@@ -54,7 +51,7 @@ fn raft(stats: &RaftStats) -> Vec<Gauge> {
 }
 
 fn of_state(state: &Arc<State>, datacenter: &str) -> Vec<Gauge> {
-    let view = StateView::new(state);
+    let view = StateView::untracked(state);
     let within = |labels: Labels| {
         let mut labels = labels;
         labels.push(("datacenter", datacenter.to_owned()));

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use weft_mesh::prove::{self, Breach, Proof};
 use weft_model::acl::{AccessLevel, GlobalResource, Permission};
@@ -29,6 +29,7 @@ use crate::author::cut;
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::host::Host;
+use crate::pool::Queue;
 
 /// How often a write is proven again because a write at another server came first.
 const ATTEMPTS_MAX: usize = 16;
@@ -40,13 +41,9 @@ const TURN_MAX: Duration = Duration::from_secs(5);
 /// The size limit of the names in the parameters `override`, which must fit into the note of a revision.
 const OVERRIDES_BYTES_MAX: usize = 400;
 
-/// The right to spend processor time on proofs. Readers have permits of their own, so that they cannot delay writes.
+/// The turn of a write to be proven: of concurrent proofs for writes, all but one would be outdated.
 #[derive(Clone)]
-pub struct Provers {
-    /// One permit: of concurrent proofs for writes, all but one would be outdated.
-    writes: Arc<Semaphore>,
-    reads: Arc<Semaphore>,
-}
+pub struct Provers(Arc<Semaphore>);
 
 /// A write, and its author's rights concerning invariants.
 pub struct ProvenWrite<'a> {
@@ -62,7 +59,7 @@ pub struct ProvenWrite<'a> {
 
 impl Default for Provers {
     fn default() -> Self {
-        Self { writes: Arc::new(Semaphore::new(1)), reads: Arc::new(Semaphore::new(1)) }
+        Self(Arc::new(Semaphore::new(1)))
     }
 }
 
@@ -92,7 +89,7 @@ impl Provers {
         if !is_unproven(&outcome) {
             return outcome;
         }
-        let _turn = permit(&self.writes).await;
+        let _turn = self.0.acquire().await;
         for _ in 0..ATTEMPTS_MAX {
             let before = store.current();
             let after = Arc::new(before.after(write.command.clone(), weft_clock::now()).state);
@@ -108,29 +105,18 @@ impl Provers {
         }
         outcome
     }
+}
 
-    /// Runs the proofs of a read on a thread of their own.
-    pub(crate) async fn read<T: Send + 'static>(
-        &self,
-        prove: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, ApiError> {
-        let busy =
-            |_| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "The server is busy with other proofs: try again");
-        let permit = timeout(TURN_MAX, permit(&self.reads)).await.map_err(busy)?;
-        let proven = tokio::task::spawn_blocking(move || (prove(), permit).0).await;
-        proven.map_err(|_| ApiError::failed("internal error"))
-    }
+/// Runs the proofs of a read in the pool.
+pub(crate) async fn prove_for_read<T>(prove: impl FnOnce() -> T) -> Result<T, ApiError> {
+    let busy = |_| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "The server is busy with other proofs: try again");
+    timeout(TURN_MAX, Queue::Proofs.run(prove)).await.map_err(busy)
 }
 
 fn deletes_invariant(command: &Command) -> bool {
     let command = if let Command::Once { command, .. } = command { command } else { command };
     let deletes = |op: &TxnOp| matches!(op, TxnOp::Config(ConfigOp::Delete { kind: Kind::Invariant, .. }));
     matches!(command, Command::Txn(ops) if ops.iter().any(deletes))
-}
-
-/// Waits for a permit. `None` cannot happen, because nothing closes the semaphore.
-async fn permit(semaphore: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
-    Arc::clone(semaphore).acquire_owned().await.ok()
 }
 
 /// Refuses a write that leads from `before` to `after` and breaks an invariant.
@@ -144,9 +130,7 @@ async fn check(
     if count(&after) > count(&before).max(INVARIANTS_MAX) {
         return Err(ApplyError::Refused(format!("a cluster can have at most {INVARIANTS_MAX} invariants")).into());
     }
-    let states = (Arc::clone(&before), Arc::clone(&after));
-    let breaches = tokio::task::spawn_blocking(move || prove::breaches(&states.0, &states.1, default)).await;
-    let breaches = breaches.map_err(|_| ProposeError::ShuttingDown)?;
+    let breaches = Queue::Invariants.run(|| prove::breaches(&before, &after, default)).await;
     Ok(refuse((&before, &after), &breaches, &write.overrides, write.allows)?)
 }
 
@@ -240,8 +224,7 @@ impl Call {
     /// Refuses a candidate state as [`Call::propose_proven`] would refuse the write that leads to it.
     pub(crate) async fn check_invariants(&self, before: &Arc<State>, after: &Arc<State>) -> Result<(), ApiError> {
         let (overrides, default) = (self.overrides()?, self.host.mesh.scope().default_policy);
-        let states = (Arc::clone(before), Arc::clone(after));
-        let breaches = self.host.provers.read(move || prove::breaches(&states.0, &states.1, default)).await?;
+        let breaches = prove_for_read(|| prove::breaches(before, after, default)).await?;
         let acl_filter = self.acl_filter(before)?;
         refuse((before, after), &breaches, &overrides, &|need| acl_filter.allows(need))
             .map_err(|error| ProposeError::from(error).into())

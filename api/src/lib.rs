@@ -38,6 +38,7 @@ mod namespace;
 mod notice;
 pub mod openapi;
 mod options;
+pub mod pool;
 mod query;
 mod response_cache;
 mod route;

@@ -18,15 +18,19 @@ use weft_model::catalog::{Service, ServiceKind};
 use weft_model::config_entry::{Invariant, Kind};
 use weft_model::txn::{CatalogVerb, ConfigOp, TxnOp};
 use weft_model::{Command, NodeName, Reply, ServiceName};
-use weft_state::{State, StateView};
+use weft_state::{Rows, State, StateView};
 
 use crate::access;
 use crate::answer::Answer;
 use crate::call::Call;
+use crate::pool::Queue;
 
 /// The largest number of notice headers: some clients reject responses with about a hundred headers.
 const LINES_MAX: usize = 16;
 const LINE_MAX: usize = 400;
+
+/// The notices of a sidecar with more upstreams are found in the pool.
+const FEW_UPSTREAMS: usize = 16;
 
 /// The warnings about one API request that succeeds, for example about settings without effect.
 #[derive(Debug, Default)]
@@ -105,6 +109,17 @@ fn operation(op: &TxnOp) -> Option<Written> {
     }
 }
 
+/// The queue for the notices about written objects; `None` for one ordinary sidecar.
+pub(crate) fn queue(call: &Call, written: &[Written]) -> Option<Queue> {
+    let [Written::Instance { node, id }] = written else { return Some(Queue::Notices) };
+    let state = call.host.store.current();
+    let service = StateView::untracked(&state).own_service(node, id)?.value;
+    let is_large = service.kind.is_gateway()
+        || service.proxy.as_ref().is_some_and(|proxy| proxy.upstreams.len() > FEW_UPSTREAMS)
+        || Queue::of_list(&state, Rows::OnNode(node.as_str())).is_some();
+    is_large.then_some(Queue::Notices)
+}
+
 /// Whether a write took effect: a failed check-and-set or transaction did not.
 pub(crate) fn took_effect(reply: &Reply) -> bool {
     match reply {
@@ -119,7 +134,7 @@ impl Notices {
     pub(crate) fn review(&self, call: &Call, written: &[Written]) {
         let state = call.host.store.current();
         let Some(may_see) = readable(call, &state) else { return };
-        let view = StateView::new(&state);
+        let view = StateView::untracked(&state);
         let review = if call.host.server.is_some() { review } else { review_on_client };
         self.0.lock().extend(written.iter().flat_map(|written| review(&call.host.mesh, &view, written, &may_see)));
         for written in written {
@@ -172,12 +187,9 @@ fn readable(call: &Call, state: &State) -> Option<impl Fn(&ServiceName) -> bool 
 }
 
 fn lines(notices: &[Notice]) -> Vec<String> {
-    let mut lines: Vec<String> = Vec::new();
-    for line in notices.iter().map(|notice| visible(&notice.to_string())) {
-        if !lines.contains(&line) {
-            lines.push(line);
-        }
-    }
+    let mut seen = BTreeSet::new();
+    let all = notices.iter().map(|notice| visible(&notice.to_string()));
+    let mut lines: Vec<String> = all.filter(|line| seen.insert(line.clone())).collect();
     let more = lines.len().saturating_sub(LINES_MAX);
     if more > 0 {
         // The last notice header gives the number of notices that are not shown.

@@ -66,17 +66,22 @@ impl ResponseCache {
             layout: call.layout,
             authorizer: authorizer.as_ref().map(|authorizer| Arc::as_ptr(authorizer).addr()),
         };
+        let mut uncached = None;
         let found = self.0.read(state, &key, |state| {
             let answer = view(call, state).ok()?.encode(call.layout)?;
             let filtered = call.authorization.is_filtered();
-            (answer.len() <= MAX_BYTES).then(|| CachedAnswer { answer, filtered, _authorizer: authorizer.clone() })
+            if answer.len() > MAX_BYTES {
+                uncached = Some(answer);
+                return None;
+            }
+            Some(CachedAnswer { answer, filtered, _authorizer: authorizer.clone() })
         });
         match &found.value {
             Some(cached) => {
                 call.authorization.restore(cached.filtered);
                 Ok(cached.answer.to_answer())
             }
-            None => view(call, state),
+            None => uncached.map_or_else(|| view(call, state), |answer| Ok(answer.to_answer())),
         }
     }
 }

@@ -2,11 +2,18 @@
 
 use axum::body::Body;
 use futures::future::BoxFuture;
-use weft_state::StateView;
+use weft_state::{Rows, StateView};
 
 use crate::answer::Outcome;
 use crate::call::Call;
 use crate::limits::BodyLimit;
+use crate::pool::Queue;
+
+/// A request with a larger JSON body is decoded and validated in the pool.
+const SMALL_DOCUMENT_BYTES: usize = 8 * 1024;
+
+/// A longer filter is evaluated in the pool, as is each one with regular expressions.
+const SMALL_FILTER_BYTES: usize = 1024;
 
 /// The HTTP methods of endpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +51,18 @@ pub(crate) enum Run {
     Act(Task),
     /// A write that streams its request body.
     Upload(UploadTask),
+}
+
+/// The list with which the work of an endpoint grows.
+#[derive(Clone, Copy)]
+pub(crate) enum Scans {
+    All(Rows<'static>),
+    /// The rows of the node, the service or the prefix of keys in the path.
+    Node,
+    Service,
+    Keys,
+    /// The rows of the agent's node.
+    OwnNode,
 }
 
 /// The common query options that an endpoint accepts.
@@ -227,6 +246,7 @@ pub(crate) struct Route {
     pub(crate) shared: bool,
     /// Whether the endpoint can write policy: it then accepts `enforced`, and answers with `X-Weft-Change`.
     pub(crate) policy: bool,
+    scans: Option<Scans>,
     /// The endpoint's documented HTTP statuses besides 200 and those common to all endpoints.
     pub(crate) statuses: &'static [u16],
     pub(crate) about: &'static str,
@@ -247,6 +267,7 @@ impl Route {
             cacheable: false,
             shared: false,
             policy: false,
+            scans: None,
             statuses: &[],
             about: "",
         }
@@ -330,6 +351,37 @@ impl Route {
 
     pub(crate) const fn policy(self) -> Self {
         Self { policy: true, ..self }
+    }
+
+    pub(crate) const fn scans(self, scans: Scans) -> Self {
+        Self { scans: Some(scans), ..self }
+    }
+
+    pub(crate) const fn scans_all(self, rows: Rows<'static>) -> Self {
+        self.scans(Scans::All(rows))
+    }
+
+    /// The queue in which the handler runs for a request; `None` if its work is short.
+    pub(crate) fn queue(&self, call: &Call) -> Option<Queue> {
+        let (query, filter) = (&call.query, call.query.text("filter"));
+        let rows = self.scans.and_then(|scans| match scans {
+            Scans::Keys => (query.has("recurse") || query.has("keys")).then_some(Rows::Keys(&call.rest)),
+            _ if !query.text("peer").is_empty() && self.params.iter().any(|it| it.name == "peer") => {
+                Some(Rows::Imported)
+            }
+            Scans::All(rows) => Some(rows),
+            Scans::Node => Some(Rows::OnNode(&call.rest)),
+            Scans::OwnNode => Some(Rows::OnNode(call.own_node().as_str())),
+            Scans::Service => Some(Rows::OfService(&call.rest)),
+        });
+        let is_costly = filter.len() > SMALL_FILTER_BYTES || filter.contains("matches");
+        let is_large = call.body.len() > SMALL_DOCUMENT_BYTES && !matches!(self.body, Payload::Bytes(_));
+        let of_list = rows.and_then(|rows| Queue::of_list(&call.host.store.current(), rows));
+        let is_dry_run = query.has("dry-run") || self.path == "/v1/weft/lint";
+        (query.has("as-of").then_some(Queue::Overviews))
+            .or(of_list)
+            .or((is_costly && self.verb == Verb::Get).then_some(Queue::Filters))
+            .or(is_large.then_some(if is_dry_run { Queue::DryRuns } else { Queue::Documents }))
     }
 
     pub(crate) const fn statuses(self, statuses: &'static [u16]) -> Self {

@@ -21,7 +21,7 @@ use tower_http::compression::predicate::{DefaultPredicate, NotForContentType, Pr
 use tracing::error;
 use uuid::Uuid;
 use weft_metrics::{Timer, TraceParent};
-use weft_state::StateView;
+use weft_state::{Reads, StateView};
 
 use crate::accept::Accept;
 use crate::access;
@@ -43,6 +43,7 @@ use crate::metrics::ApiMetrics;
 use crate::namespace;
 use crate::notice::Notices;
 use crate::options::{self, QueryOptions};
+use crate::pool::{self, Queue};
 use crate::query::{Plus, Query, unescape};
 use crate::response_cache::ResponseCache;
 use crate::route::{Options, Payload, Route, Run, Verb, View};
@@ -54,6 +55,8 @@ const CONSISTENCY: HeaderName = HeaderName::from_static("x-consul-effective-cons
 const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
 const TRANSLATES: HeaderName = HeaderName::from_static("x-consul-translate-addresses");
 const BODY_PATIENCE: Duration = Duration::from_secs(30);
+/// A larger response is compressed in the pool, not by the task of its connection.
+const POOLED_GZIP_BYTES: usize = 1 << 20;
 
 /// The REST API of an agent.
 pub fn router(host: Host) -> Router {
@@ -108,6 +111,11 @@ fn worth_compressing() -> impl tower_http::compression::Predicate {
     const LEAST_BYTES: u64 = 4096;
     const COMPRESSED: NotForContentType = NotForContentType::const_new("application/x-gzip");
     DefaultPredicate::new().and(SizeAbove::new(LEAST_BYTES)).and(COMPRESSED)
+}
+
+fn takes_gzip(headers: &HeaderMap) -> bool {
+    let accepted = headers.get(ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
+    accepted.is_some_and(|list| list.split(',').any(|encoding| encoding.trim() == "gzip"))
 }
 
 /// The routes whose paths are equal up to the first parameter, in the order of the route table.
@@ -174,9 +182,13 @@ async fn handle(host: Arc<Host>, pattern: Arc<Pattern>, mut request: Request) ->
         pattern.record(route, begun.elapsed());
         return end(response);
     }
+    let takes_gzip = takes_gzip(request.headers());
     let outcome = run(host, route, &pattern, query, layout, request).await;
     pattern.record(route, begun.elapsed());
-    let answer = outcome.unwrap_or_else(Answer::from);
+    let mut answer = outcome.unwrap_or_else(Answer::from);
+    if takes_gzip && answer.rendered_len() > POOLED_GZIP_BYTES {
+        answer = Queue::Compression.run(|| answer.gzipped()).await;
+    }
     // If a read with an unclean path returns 404 or 403, the client may have meant the cleaned path. Writes are not
     // redirected, because clients drop the body.
     let moves = route.verb == Verb::Get && matches!(answer.status, StatusCode::NOT_FOUND | StatusCode::FORBIDDEN);
@@ -324,13 +336,18 @@ async fn answer(route: &'static Route, shared: &ResponseCache, call: Call) -> Ou
                 access::authorize(route, &call, state.state())?;
                 as_of::evaluate(route, &call, state, |state| view(&call, state))
             };
-            let (answer, _) = blocking::once(&call.host.store, evaluate)?;
+            let look = || blocking::once(&call.host.store, evaluate).map(|(answer, _)| answer.rendered(call.layout));
+            let answer = pool::run(route.queue(&call), look).await?;
             Ok(answer.completed().await)
         }
         Run::Act(task) => {
             access::authorize(route, &call, &call.host.store.current())?;
+            let (queue, layout, mut task) = (route.queue(&call), call.layout, task(call));
+            if let Some(queue) = queue {
+                task = Box::pin(queue.drive(async move { Ok(task.await?.rendered(layout)) }));
+            }
             // Blocking reads are dropped when the client disconnects; writes run to completion.
-            if route.verb == Verb::Get { task(call).await } else { complete(task(call)).await }
+            if route.verb == Verb::Get { task.await } else { complete(task).await }
         }
         Run::Upload(_) => Err(ApiError::failed("internal error")),
     }
@@ -367,11 +384,15 @@ async fn read(route: &Route, shared: &ResponseCache, call: &Call, view: View) ->
         as_of::evaluate(route, call, state, |state| shared.answer(route, call, state, view))
     };
     let (answer, reads) = if asked == 0 {
-        blocking::once(store, evaluate)?
+        let look = || blocking::once(store, evaluate).map(|(answer, reads)| (answer.rendered(call.layout), reads));
+        pool::run(route.queue(call), look).await?
     } else {
         let deadline = blocking::deadline(call.options.wait);
         let moves = |answer: &Answer| call.may_move && answer.status == StatusCode::NOT_FOUND;
-        blocking::until(store, deadline, evaluate, |answer, reads| reads.changed_at > asked || moves(answer)).await?
+        let conclude = |answer: Answer, reads: &Reads, expired| {
+            (expired || reads.changed_at > asked || moves(&answer)).then(|| answer.rendered(call.layout))
+        };
+        blocking::until_concluded(store, deadline, || route.queue(call), evaluate, conclude).await?
     };
     let contact = fresh.contact(cluster, asked != 0);
     let answer = answer

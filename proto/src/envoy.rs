@@ -64,6 +64,7 @@ pub mod filter {
         pub use v3::http_connection_manager::v3 as http_connection_manager;
         pub use v3::local_ratelimit::v3 as local_ratelimit;
         pub use v3::rbac::v3 as rbac;
+        pub use v3::set_filter_state::v3 as set_filter_state;
         pub use v3::sni_cluster::v3 as sni_cluster;
         pub use v3::tcp_proxy::v3 as tcp_proxy;
         pub use v3::wasm::v3 as wasm;
@@ -91,12 +92,14 @@ pub mod extension {
     pub use v3::access_loggers::stream::v3 as stream_access_log;
     pub use v3::clusters::aggregate::v3 as aggregate_cluster;
     pub use v3::common::ratelimit::v3 as rate_limit;
+    pub use v3::filters::common::set_filter_state::v3 as filter_state;
     pub use v3::http::early_header_mutation::header_mutation::v3 as early_header_mutation;
     pub use v3::http::header_formatters::preserve_case::v3 as preserve_case;
     pub use v3::matching::common_inputs::network::v3 as network_inputs;
     pub use v3::rate_limit_descriptors::expr::v3 as rate_limit_expression;
     pub use v3::retry::host::previous_hosts::v3 as previous_hosts;
     pub use v3::tracers::opentelemetry::samplers::v3 as trace_samplers;
+    pub use v3::transport_sockets::internal_upstream::v3 as internal_upstream;
     pub use v3::transport_sockets::raw_buffer::v3 as raw_buffer;
     pub use v3::transport_sockets::tls::v3 as tls;
     pub use v3::upstreams::http::v3 as upstream_http;

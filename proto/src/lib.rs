@@ -5,6 +5,7 @@
 //! generated from the `.proto` files in this crate.
 
 pub mod certificate;
+mod codec;
 pub mod envoy;
 pub mod peer;
 pub mod stable;

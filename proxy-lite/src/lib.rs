@@ -16,6 +16,7 @@ mod config;
 mod conn;
 mod control_plane;
 mod decode;
+mod demand;
 mod filter;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
@@ -46,5 +47,5 @@ pub use admin::SetLogLevel;
 pub use config::check_resource;
 pub use control_plane::ControlPlane;
 pub use hot_restart::Predecessor;
-pub use run::{Settings, run};
+pub use run::{Settings, raise_file_limit, run};
 pub use state::{Saved, StateDir};

@@ -20,6 +20,7 @@ use crate::admin::ProxyView;
 use crate::certificate::{Credentials, Issuing};
 use crate::config::{ConnectionSource, Kind, OwnLeaf};
 use crate::control_plane::{ControlPlane, describe};
+use crate::demand::Demand;
 use crate::hot_restart::{ADMIN, Sockets, Successor};
 use crate::lifecycle::Lifecycle;
 use crate::listener::{ActiveListener, Config, adopt, check_bindable, open};
@@ -28,7 +29,7 @@ use crate::state::StateStore;
 use crate::stats::Stats;
 use crate::tls::Identities;
 use crate::worker::Threads;
-use crate::xds::{self, Session, runtime};
+use crate::xds::{self, Asking, Session, runtime};
 
 /// The pause before the next attempt to connect to the control plane. It doubles with each failure.
 const RETRY_MIN: Duration = Duration::from_millis(100);
@@ -41,6 +42,7 @@ pub(crate) struct Proxy {
     node: Node,
     threads: Threads,
     session: Session,
+    demand: Arc<Demand>,
     /// The certificate for this proxy's own private key. `None`: none is issued yet, or the control plane makes the
     /// keys.
     credentials: Option<Credentials>,
@@ -75,8 +77,10 @@ impl Proxy {
     ) -> io::Result<Self> {
         let (connected, control_plane) = watch::channel(None);
         limit::serve(control_plane);
+        let demand = Arc::default();
         Ok(Self {
-            threads: Threads::start(threads.max(1), &node.cluster, &stats)?,
+            threads: Threads::start(threads.max(1), &node.cluster, &stats, &demand)?,
+            demand,
             node,
             session: Session::default(),
             credentials: None,
@@ -172,7 +176,9 @@ impl Proxy {
     async fn stream(&mut self, control_plane: &ControlPlane, address: &str) -> anyhow::Result<()> {
         let channel = xds::connect(control_plane, address).await?;
         let mut issuing = self.request_certificates(channel.clone(), control_plane).await;
-        let mut first = self.session.begin(&self.node);
+        let mut node = self.node.clone();
+        let mut asking = Asking::begin(&self.demand, &self.session, &mut node);
+        let mut first = self.session.begin(&node);
         first.push(runtime::subscription());
         let (requests, mut responses) = xds::subscribe(channel.clone(), control_plane.token.clone(), first).await?;
         tracing::info!("connected to the control plane at {address}");
@@ -187,7 +193,7 @@ impl Proxy {
                 // The control plane sends these listeners again, and the reply (ACK) clears their error.
                 requests.send(Session::resubscribe(Kind::Listener, well)).await?;
             }
-            let again = self.again;
+            let (again, idle_timeout) = (self.again, self.session.resources.destinations.idle_timeout());
             tokio::select! {
                 response = responses.message() => {
                     let response = response.map_err(|status| anyhow::anyhow!(describe(&status)))?;
@@ -197,7 +203,7 @@ impl Proxy {
                         requests.send(reply).await?;
                         continue;
                     }
-                    let received = self.session.receive(response);
+                    let received = asking.receive(&mut self.session, response);
                     for fault in &received.faults {
                         tracing::warn!("rejected a resource of the control plane: {fault}");
                     }
@@ -225,6 +231,7 @@ impl Proxy {
                         requests.send(request).await?;
                     }
                 }
+                request = asking.next(idle_timeout) => requests.send(request).await?,
                 credentials = next(&mut issuing) => {
                     tracing::info!("received a new certificate");
                     self.session.resources.own_leaf = OwnLeaf::Requested(Some(Arc::clone(&credentials.leaf)));
@@ -310,6 +317,7 @@ impl Proxy {
         }
         self.config = Arc::new(config);
         self.threads.update(&self.config, opened).await;
+        self.demand.applied();
         self.view.send_replace(ProxyView::of(&self.config, &self.session.resources, &faults));
         for (name, fault) in faults.iter().filter(|(name, fault)| self.faults.get(*name) != Some(*fault)) {
             tracing::warn!("a listener does not serve its newest configuration: {name}: {fault}");

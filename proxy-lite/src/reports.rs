@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 use tonic::Request;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
+use weft_names::stats::REPORT_INTERVAL_HEADER;
 use weft_proto::envoy::core::Node;
 use weft_proto::otlp::collector::metrics::v1::ExportMetricsServiceRequest;
 use weft_proto::otlp::collector::metrics::v1::metrics_service_client::MetricsServiceClient;
@@ -19,7 +20,7 @@ use crate::control_plane::describe;
 use crate::stats::{Deltas, Stats};
 use crate::xds::node_name;
 
-/// Envoy's default `stats_flush_interval`.
+/// Envoy's default `stats_flush_interval`. The control plane can name another one in its responses.
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Sends a report after each interval, forever. A report that cannot be sent is lost: the control plane shows a gap.
@@ -30,10 +31,10 @@ pub(crate) async fn send(
     connection: watch::Receiver<Option<Channel>>,
 ) {
     let mut deltas = Deltas::new(SystemTime::now());
-    let mut ticks = interval_at(Instant::now() + INTERVAL, INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut interval, mut last) = (INTERVAL, Instant::now());
     loop {
-        ticks.tick().await;
+        sleep_until(last + interval).await;
+        last = Instant::now();
         let metrics = deltas.next(&stats, SystemTime::now());
         let Some(channel) = connection.borrow().clone() else { continue };
         let scope_metrics = vec![ScopeMetrics { metrics, ..ScopeMetrics::default() }];
@@ -42,8 +43,18 @@ pub(crate) async fn send(
         if let Some(token) = token.clone() {
             request.metadata_mut().insert("x-consul-token", token);
         }
-        if let Ok(Err(status)) = timeout(INTERVAL, MetricsServiceClient::new(channel).export(request)).await {
-            tracing::debug!("the control plane has refused a report of calls: {}", describe(&status));
+        match timeout(interval, MetricsServiceClient::new(channel).export(request)).await {
+            Ok(Ok(response)) => {
+                let wanted = response
+                    .metadata()
+                    .get(REPORT_INTERVAL_HEADER)
+                    .and_then(|ms| ms.to_str().ok()?.parse::<u32>().ok());
+                interval = wanted.map_or(INTERVAL, |ms| Duration::from_millis(ms.into()));
+            }
+            Ok(Err(status)) => {
+                tracing::debug!("the control plane has refused a report of calls: {}", describe(&status))
+            }
+            Err(_) => {}
         }
     }
 }

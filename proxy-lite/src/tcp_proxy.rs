@@ -55,7 +55,7 @@ pub(crate) async fn serve(mut down: Conn, caller: Option<Rc<Peer>>, current: Lis
     let Some(target) = tcp.target() else { return };
     WorkerStats::called();
     if matches!(target.cluster.discovery, Discovery::Called) {
-        return serve_called(down, (&live, target), tcp).await;
+        return serve_called(down, (&live, target), tcp, &current).await;
     }
     let log = Log::begin(&live, target, down.ends, caller.as_deref());
     let is_admitted = may(tcp, caller.as_deref());
@@ -114,7 +114,7 @@ pub(crate) async fn serve(mut down: Conn, caller: Option<Rc<Peer>>, current: Lis
 }
 
 /// Forwards a connection of the application to the address that it has called.
-async fn serve_called(mut down: Conn, (live, target): (&ActiveListener, &Target), tcp: &Tcp) {
+async fn serve_called(mut down: Conn, (live, target): (&ActiveListener, &Target), tcp: &Tcp, current: &ListenerHandle) {
     let log = Log::begin(live, target, down.ends, None);
     let Some(address) = down.called.map(NetAddr::Ip) else { return };
     let mut up = match connect(target, &address, Want::Raw).await {
@@ -127,7 +127,11 @@ async fn serve_called(mut down: Conn, (live, target): (&ActiveListener, &Target)
             return down.reset();
         }
     };
-    let is_whole = tunnel(&mut down, &mut up, tcp.proxy.idle, HalfClose::Allowed).await.is_ok();
+    let is_whole = tokio::select! {
+        ended = tunnel(&mut down, &mut up, tcp.proxy.idle, HalfClose::Allowed) => ended.is_ok(),
+        // Outside the mesh, no sidecar closes the connection when an intention denies it.
+        () = until_denied(current, tcp, None), if target.cluster.transport.is_none() => false,
+    };
     target.stats.sent(up.sent);
     target.stats.received(up.received);
     log.write(&down, &Entry { upstream: Some(&address), attempts: 1, ..log.entry() });

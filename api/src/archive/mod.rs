@@ -22,6 +22,7 @@ pub use damage::Damage;
 pub use meta::{Configuration, Meta, Peer};
 pub use pack::{Content, pack};
 pub use seal::{SealKey, open};
+pub(crate) use unpack::may_begin_with;
 pub use unpack::{Unpacked, unpack};
 
 /// The largest state in a snapshot archive, in bytes.

@@ -59,6 +59,11 @@ pub fn unpack(input: impl Read, mut state: impl Write, state_max: u64) -> Result
     Ok(Unpacked { meta, meta_bytes })
 }
 
+/// Whether the first kilobytes of an upload are those of a snapshot archive.
+pub(crate) fn may_begin_with(bytes: &[u8]) -> bool {
+    matches!(tar::next(&mut GzDecoder::new(bytes)), Ok(Some(member)) if [META, STATE, SUMS].contains(&member.name.as_str()))
+}
+
 /// Refuses input that is not gzip, with Consul's error texts.
 fn check_magic(input: &mut impl BufRead) -> Result<(), Damage> {
     const HEAD: usize = 10;
@@ -105,10 +110,11 @@ fn whole(found: u64, size: u64) -> Result<(), Damage> {
 /// Reads to the end of the gzip stream, so that its checksum is verified. Only zeros may follow the tar archive.
 fn read_to_end(tar: &mut GzDecoder<impl BufRead>) -> Result<(), Damage> {
     let mut buffer = [0; 4096];
+    let mut padding = 0;
     loop {
         match tar.read(&mut buffer) {
             Ok(0) => break,
-            Ok(read) if buffer[..read].iter().all(|byte| *byte == 0) => {}
+            Ok(read) if padding <= SMALL_MAX && buffer[..read].iter().all(|byte| *byte == 0) => padding += read as u64,
             Ok(_) => return Err(Damage::Form("unexpected data after the end of the archive".to_owned())),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(Damage::read(&error)),

@@ -58,7 +58,7 @@ pub struct ServiceImpact {
 
 /// The server has not made a plan in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("The plan took more than 5s, or the server is busy with other plans: try again")]
+#[error("The plan took more than 30s, or the server is busy with other plans: try again")]
 pub struct PlanRefused;
 
 /// What to report about each xDS stream.

@@ -1,5 +1,7 @@
 //! Routes: access control.
 
+use weft_state::Rows;
+
 use super::{REGISTRATION_MAX_BYTES, param, task};
 use crate::limits::BodyLimit;
 use crate::route::Access::{AclRead, AclWrite, AgentWrite, Open, Own};
@@ -30,6 +32,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers_bytes("text/plain")
         .about("Translate ACL rules from the syntax used before Consul 1.4 to the current one"),
     Route::read("/v1/acl/tokens", AclRead, token::list)
+        .scans_all(Rows::Acl)
         .params(&[
             param("policy", Form::Text, "Only tokens linked to the policy with this ID."),
             param("role", Form::Text, "Only tokens linked to the role with this ID."),
@@ -62,6 +65,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("True")
         .about("Delete a token"),
     Route::read("/v1/acl/policies", AclRead, policy::list)
+        .scans_all(Rows::Acl)
         .answers("AclPolicies")
         .about("List all policies, without their rules"),
     Route::act(Put, "/v1/acl/policy", AclWrite, task!(policy::put))
@@ -82,6 +86,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("AclPolicy")
         .about("Show a policy, given by name"),
     Route::read("/v1/acl/roles", AclRead, role::list)
+        .scans_all(Rows::Acl)
         .params(&[param("policy", Form::Text, "Only roles linked to the policy with this ID.")])
         .answers("AclRoles")
         .about("List all roles"),
@@ -118,6 +123,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("True")
         .about("Delete an auth method with its binding rules and tokens"),
     Route::read("/v1/acl/binding-rules", AclRead, binding_rule::list)
+        .scans_all(Rows::Acl)
         .params(&[param("authmethod", Form::Text, "Only the binding rules of this auth method.")])
         .answers("AclBindingRules")
         .about("List all binding rules"),

@@ -1,5 +1,7 @@
 //! Routes: agent.
 
+use weft_state::Rows;
+
 use super::{FILTER, PEM, REGISTRATION_MAX_BYTES, param, task};
 use crate::limits::BodyLimit;
 use crate::route::Access::{
@@ -7,7 +9,7 @@ use crate::route::Access::{
     ServiceWrite,
 };
 use crate::route::Verb::{Get, Post, Put};
-use crate::route::{Form, Param, Route};
+use crate::route::{Form, Param, Route, Scans};
 use crate::v1::agent;
 
 const NOTE: Param = param("note", Form::Text, "The check's new output.");
@@ -30,6 +32,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("AgentHost")
         .about("Show memory, CPUs, operating system and disk of this agent's host"),
     Route::local_look("/v1/agent/members", NodeRead, agent::members)
+        .scans_all(Rows::Nodes)
         .params(&[
             param("wan", Form::Text, "Any value: list the servers of all datacenters, each as `node.datacenter`."),
             param("segment", Form::OneOf(&["", "_all"]), "The only network segment has an empty name."),
@@ -64,6 +67,7 @@ pub(super) const ROUTES: &[Route] = &[
         .statuses(&[429])
         .about("Stream this agent's log, beginning with the next line"),
     Route::local_look("/v1/agent/services", ServiceRead, agent::services)
+        .scans(Scans::OwnNode)
         .params(&[FILTER])
         .answers("AgentServices")
         .about("List the service instances registered with this agent"),
@@ -106,6 +110,7 @@ pub(super) const ROUTES: &[Route] = &[
         .statuses(&[404, 429, 503])
         .about("Show the aggregated health of a service's instances on this agent"),
     Route::local_look("/v1/agent/checks", ServiceRead, agent::checks)
+        .scans(Scans::OwnNode)
         .params(&[FILTER])
         .answers("AgentChecks")
         .about("List the checks registered with this agent"),

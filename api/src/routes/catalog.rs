@@ -1,10 +1,12 @@
 //! Routes: catalog.
 
+use weft_state::Rows;
+
 use super::{FILTER, MERGE, NEAR, NODE_META, PEER, REGISTRATION_MAX_BYTES, TAG, task};
 use crate::limits::BodyLimit;
 use crate::route::Access::{CatalogWrite, NodeRead, Open, ServiceRead};
-use crate::route::Route;
 use crate::route::Verb::Put;
+use crate::route::{Route, Scans};
 use crate::v1::{catalog, status};
 
 pub(super) const ROUTES: &[Route] = &[
@@ -22,38 +24,45 @@ pub(super) const ROUTES: &[Route] = &[
         .cacheable()
         .about("List the known datacenters"),
     Route::read("/v1/catalog/nodes", NodeRead, catalog::nodes)
+        .scans_all(Rows::Nodes)
         .params(&[NEAR, NODE_META, FILTER, PEER])
         .answers("Nodes")
         .about("List all nodes"),
     Route::read("/v1/catalog/services", ServiceRead, catalog::services)
+        .scans_all(Rows::Mesh)
         .params(&[NODE_META, FILTER, PEER])
         .answers("ServiceTags")
         .cacheable()
         .shared()
         .about("List all service names with their tags"),
     Route::read("/v1/catalog/service/{service}", ServiceRead, catalog::service)
+        .scans(Scans::Service)
         .params(&[TAG, NEAR, NODE_META, FILTER, PEER, MERGE])
         .answers("CatalogServices")
         .cacheable()
         .shared()
         .about("List the instances of a service"),
     Route::read("/v1/catalog/connect/{service}", ServiceRead, catalog::connect)
+        .scans(Scans::Service)
         .params(&[TAG, NEAR, NODE_META, FILTER, PEER, MERGE])
         .answers("CatalogServices")
         .cacheable()
         .shared()
         .about("List the mesh endpoints of a service: its sidecars and Connect-native instances"),
     Route::read("/v1/catalog/node/{node}", NodeRead, catalog::node)
+        .scans(Scans::Node)
         .params(&[FILTER, PEER])
         .answers("CatalogNode")
         .about("Show a node and its service instances by ID; null if the node does not exist"),
     Route::read("/v1/catalog/node-services/{node}", NodeRead, catalog::node_services)
+        .scans(Scans::Node)
         .params(&[FILTER, PEER, MERGE])
         .answers("CatalogNodeServices")
         .cacheable()
         .shared()
         .about("Show a node and the list of its service instances"),
     Route::read("/v1/catalog/gateway-services/{gateway}", ServiceRead, catalog::gateway_services)
+        .scans_all(Rows::Mesh)
         .answers("GatewayServices")
         .about("List the services of an ingress or terminating gateway"),
 ];

@@ -1,5 +1,7 @@
 //! Routes: config entries.
 
+use weft_state::Rows;
+
 use super::{AS_OF, CAS, FILTER, param, task};
 use crate::limits::BodyLimit;
 use crate::route::Access::{ConfigRead, ConfigWrite, OperatorRead, ServiceRead};
@@ -20,6 +22,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("Bool")
         .about("Create or replace a config entry"),
     Route::read("/v1/config/{kind}", ConfigRead, config_entry::list)
+        .scans_all(Rows::Config)
         .params(&[FILTER, AS_OF])
         .answers("ConfigEntries")
         .about("List the config entries of one kind"),
@@ -44,9 +47,11 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("DiscoveryChain")
         .about("Show the discovery chain of a service with an upstream's overrides applied"),
     Route::read("/v1/exported-services", OperatorRead, exported::list)
+        .scans_all(Rows::Mesh)
         .answers("ResolvedExports")
         .about("List the exported services with their consumers"),
     Route::read("/v1/imported-services", OperatorRead, exported::imported)
+        .scans_all(Rows::Imported)
         .answers("ImportedServices")
         .about("List the services that cluster peers export to this cluster"),
 ];

@@ -1,5 +1,7 @@
 //! Routes: connect.
 
+use weft_state::Rows;
+
 use super::{AS_OF, FILTER, PEM, REGISTRATION_MAX_BYTES, param, task};
 use crate::limits::BodyLimit;
 use crate::route::Access::{IntentionRead, IntentionWrite, Open, OperatorWrite};
@@ -24,6 +26,7 @@ pub(super) const ROUTES: &[Route] = &[
         .body_max(BodyLimit::Bytes(REGISTRATION_MAX_BYTES))
         .about("Configure the certificate authority; rotates the root if the change requires it"),
     Route::read("/v1/connect/intentions", IntentionRead, connect::intention::list)
+        .scans_all(Rows::Config)
         .params(&[FILTER, AS_OF])
         .answers("Intentions")
         .about("List all intentions by precedence"),

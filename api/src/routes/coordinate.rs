@@ -1,5 +1,7 @@
 //! Routes: coordinates.
 
+use weft_state::Rows;
+
 use super::{param, task};
 use crate::route::Access::{NodeRead, NodeWrite, Open};
 use crate::route::Verb::Put;
@@ -14,6 +16,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("DatacenterCoordinates")
         .about("List the network coordinates of the servers, by datacenter"),
     Route::read("/v1/coordinate/nodes", NodeRead, coordinate::nodes)
+        .scans_all(Rows::Nodes)
         .params(&[SEGMENT])
         .answers("NodeCoordinates")
         .about("List the network coordinates of all nodes"),

@@ -1,5 +1,7 @@
 //! Routes: datacenters.
 
+use weft_state::Rows;
+
 use super::{param, task};
 use crate::route::Access::{Management, OperatorRead, OperatorWrite, ServiceRead};
 use crate::route::Verb::{Delete, Get, Post};
@@ -42,6 +44,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("Bool")
         .about("Make this datacenter the primary; also needs acl:write"),
     Route::look("/v1/weft/federation/set-aside", Management, datacenters::set_aside)
+        .scans_all(Rows::Config)
         .answers("Anything")
         .about("List the config entries and ACLs of this datacenter that a new primary has replaced"),
     Route::act(Delete, "/v1/weft/federation/set-aside", Management, task!(datacenters::drop_set_aside))

@@ -1,5 +1,7 @@
 //! Routes: the calls between services.
 
+use weft_state::Rows;
+
 use super::{FROM, LOCAL, SERVICE, TO, param, task};
 use crate::route::Access::ServiceRead;
 use crate::route::Verb::Get;
@@ -8,6 +10,7 @@ use crate::v1::edges;
 
 pub(super) const ROUTES: &[Route] = &[
     Route::act(Get, "/v1/weft/edges", ServiceRead, task!(edges::summary))
+        .scans_all(Rows::Mesh)
         .params(&[
             param("window", Form::Duration, "The time until now, from 10s to 1h; by default 5m."),
             SERVICE,
@@ -28,6 +31,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("EdgeHistory")
         .about("Show requests, errors and latency of the calls between services over time"),
     Route::act(Get, "/v1/weft/edges/outgoing", ServiceRead, task!(edges::outgoing))
+        .scans_all(Rows::Mesh)
         .params(&[
             param("to-dc", Form::Required, "The datacenter of the called services."),
             param("window", Form::Duration, "The time until now, from 10s to 1h; by default 5m."),

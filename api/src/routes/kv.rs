@@ -4,7 +4,7 @@ use super::{param, task};
 use crate::limits::BodyLimit;
 use crate::route::Access::{KeyRead, KeyWrite};
 use crate::route::Verb::{Delete, Put};
-use crate::route::{Form, Param, Route};
+use crate::route::{Form, Param, Route, Scans};
 use crate::v1::kv;
 
 const INDEX: Param = param(
@@ -15,6 +15,7 @@ const INDEX: Param = param(
 
 pub(super) const ROUTES: &[Route] = &[
     Route::read("/v1/kv/{key}", KeyRead, kv::get)
+        .scans(Scans::Keys)
         .params(&[
             param("raw", Form::Flag, "Return only the value, without JSON."),
             param("recurse", Form::Flag, "Return all keys with this prefix."),

@@ -1,5 +1,7 @@
 //! Routes: machines that join with a token.
 
+use weft_state::Rows;
+
 use super::task;
 use crate::route::Access::{AclRead, AclWrite, Open};
 use crate::route::Route;
@@ -8,6 +10,7 @@ use crate::v1::machines;
 
 pub(super) const ROUTES: &[Route] = &[
     Route::look("/v1/weft/machines", AclRead, machines::list)
+        .scans_all(Rows::Nodes)
         .answers("Machines")
         .about("List the machines that have joined with a token, and the unused join tokens"),
     Route::act(Post, "/v1/weft/machines", AclWrite, task!(machines::token))

@@ -1,5 +1,7 @@
 //! Routes: views of the whole mesh, for the web UI and the command line.
 
+use weft_state::Rows;
+
 use super::{param, task};
 use crate::limits::BodyLimit;
 use crate::route::Access::{ConfigRead, NodeRead, ServiceRead, ServiceWrite};
@@ -21,14 +23,17 @@ pub(super) const ROUTES: &[Route] = &[
         .statuses(&[429])
         .about("Stream server-sent events that name the topics that have changed"),
     Route::read("/v1/weft/nodes", NodeRead, nodes::nodes)
+        .scans_all(Rows::Mesh)
         .shared()
         .answers("Anything")
         .about("List all nodes with the numbers of their instances, proxies and checks"),
     Route::read("/v1/weft/topology", ServiceRead, topology::topology)
+        .scans_all(Rows::Mesh)
         .shared()
         .answers("Anything")
         .about("List all services, and the calls that upstreams and intentions declare, each with its decision"),
     Route::act(Get, "/v1/weft/proxies", ServiceRead, task!(proxies::proxies))
+        .scans_all(Rows::Mesh)
         .params(&[
             param("all", Form::Flag, "List all registered proxies. Without it, the token needs `operator:read`."),
             param("index", Form::Number, "With `all`: the change to count as in force; by default the newest."),
@@ -40,6 +45,7 @@ pub(super) const ROUTES: &[Route] = &[
             "Show the xDS versions that the proxies of this server accepted or rejected, or the state of all proxies",
         ),
     Route::act(Get, "/v1/weft/proxies/{node}/{id}/resources", ServiceWrite, task!(proxies::resources))
+        .scans_all(Rows::Mesh)
         .params(&[param("full", Form::Flag, "Add the bodies of the resources, without secrets.")])
         .answers("Anything")
         .statuses(&[404])
@@ -56,6 +62,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("Anything")
         .about("List likely mistakes in config entries and registrations"),
     Route::look("/v1/weft/lint/services", ServiceRead, lint::services)
+        .scans_all(Rows::Mesh)
         .answers("Anything")
         .about("List the names of the services, for the lint of another datacenter"),
     Route::act(Post, "/v1/weft/lint", ConfigRead, task!(lint::lint_entries))

@@ -1,5 +1,7 @@
 //! Routes: operator.
 
+use weft_state::Rows;
+
 use super::{CAS, param, task};
 use crate::route::Access::{KeyringRead, KeyringWrite, OperatorRead, OperatorWrite};
 use crate::route::Verb::{Delete, Get, Post, Put};
@@ -42,6 +44,7 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("AutopilotState")
         .about("Show the autopilot state: the health of each server by node ID"),
     Route::look("/v1/operator/usage", OperatorRead, operator::usage)
+        .scans_all(Rows::Mesh)
         .params(&[param("global", Form::Flag, "Include all datacenters; there is one.")])
         .answers("UsageAnswer")
         .about("Count nodes, services and service instances"),

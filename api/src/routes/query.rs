@@ -1,5 +1,7 @@
 //! Routes: prepared queries.
 
+use weft_state::Rows;
+
 use super::{param, task};
 use crate::route::Access::{QueryRead, QueryWrite, ServiceRead};
 use crate::route::Verb::{Delete, Post, Put};
@@ -7,7 +9,10 @@ use crate::route::{Form, Route};
 use crate::v1::query;
 
 pub(super) const ROUTES: &[Route] = &[
-    Route::read("/v1/query", QueryRead, query::list).answers("PreparedQueries").about("List all prepared queries"),
+    Route::read("/v1/query", QueryRead, query::list)
+        .scans_all(Rows::Queries)
+        .answers("PreparedQueries")
+        .about("List all prepared queries"),
     Route::act(Post, "/v1/query", QueryWrite, task!(query::create))
         .body("PreparedQueryRequest")
         .answers("Identified")

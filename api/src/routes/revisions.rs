@@ -1,5 +1,7 @@
 //! Routes: the history of policy.
 
+use weft_state::Rows;
+
 use super::{DRY_RUN, param, task};
 use crate::route::Access::{ConfigRead, ConfigWrite};
 use crate::route::Verb::Put;
@@ -8,6 +10,7 @@ use crate::v1::revisions;
 
 pub(super) const ROUTES: &[Route] = &[
     Route::read("/v1/weft/revisions", ConfigRead, revisions::list)
+        .scans_all(Rows::Config)
         .params(&[
             param("kind", Form::Text, "Only objects of this kind of config entry, `default-policy` or `ca-config`."),
             param("name", Form::Text, "Only config entries with this name."),
@@ -17,10 +20,12 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("Revisions")
         .about("List who changed config entries, intentions, the default policy or the CA's settings, newest first"),
     Route::read("/v1/weft/revisions/{revision}", ConfigRead, revisions::get)
+        .scans_all(Rows::Config)
         .answers("Revision")
         .statuses(&[404, 410])
         .about("Show a revision with the values before and after it"),
     Route::read("/v1/weft/diff", ConfigRead, revisions::diff)
+        .scans_all(Rows::Config)
         .params(&[
             param("from", Form::Required, "A revision, or a time (RFC 3339)."),
             param("to", Form::Text, "A revision, or a time (RFC 3339); by default now."),

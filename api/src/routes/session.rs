@@ -1,5 +1,7 @@
 //! Routes: sessions.
 
+use weft_state::Rows;
+
 use super::task;
 use crate::route::Access::{SessionRead, SessionWrite};
 use crate::route::Route;
@@ -24,5 +26,8 @@ pub(super) const ROUTES: &[Route] = &[
     Route::read("/v1/session/node/{node}", SessionRead, session::of_node)
         .answers("Sessions")
         .about("List the sessions of a node"),
-    Route::read("/v1/session/list", SessionRead, session::list).answers("Sessions").about("List all sessions"),
+    Route::read("/v1/session/list", SessionRead, session::list)
+        .scans_all(Rows::Sessions)
+        .answers("Sessions")
+        .about("List all sessions"),
 ];

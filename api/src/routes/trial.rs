@@ -1,5 +1,7 @@
 //! Routes: the trial of intentions on live traffic.
 
+use weft_state::Rows;
+
 use super::{param, task};
 use crate::route::Access::{IntentionRead, IntentionWrite};
 use crate::route::Verb::{Delete, Get};
@@ -8,6 +10,7 @@ use crate::v1::trial;
 
 pub(super) const ROUTES: &[Route] = &[
     Route::act(Get, "/v1/weft/trial/{id}", IntentionRead, task!(trial::get))
+        .scans_all(Rows::Mesh)
         .params(&[
             param("max-refused", Form::Text, "The number of calls that may be refused, or a share such as `0.1%`."),
             param("per-pair", Form::Bool, "Apply `max-refused` to each pair of services, instead of all together."),

@@ -1,38 +1,48 @@
 //! Routes: the endpoints for Consul's web UI.
 
+use weft_state::Rows;
+
 use super::{FILTER, PEER, param, task};
 use crate::route::Access::{NodeRead, OperatorRead, ServiceRead};
 use crate::route::Verb::Get;
-use crate::route::{Form, Route};
+use crate::route::{Form, Route, Scans};
 use crate::v1::internal_ui;
 
 pub(super) const ROUTES: &[Route] = &[
     Route::read("/v1/internal/ui/nodes", NodeRead, internal_ui::nodes)
+        .scans_all(Rows::Mesh)
         .params(&[FILTER])
         .answers("Anything")
         .about("List all nodes with their service instances and checks"),
     Route::read("/v1/internal/ui/node/{node}", NodeRead, internal_ui::node)
+        .scans(Scans::Node)
         .answers("Anything")
         .statuses(&[404])
         .about("Show a node with its service instances and checks"),
     Route::read("/v1/internal/ui/services", ServiceRead, internal_ui::services)
+        .scans_all(Rows::Mesh)
         .params(&[FILTER, PEER])
         .answers("Anything")
         .about("Summarize all services: instances, checks, gateways and external sources"),
     Route::read("/v1/internal/ui/exported-services", OperatorRead, internal_ui::exported)
+        .scans_all(Rows::Mesh)
         .params(&[FILTER, param("peer", Form::Text, "Only services exported to this peer.")])
         .answers("Anything")
         .about("Summarize the services exported to a peer"),
     Route::read("/v1/internal/ui/catalog-overview", OperatorRead, internal_ui::overview)
+        .scans_all(Rows::Mesh)
         .answers("Anything")
         .about("Count nodes, services and checks by status"),
     Route::read("/v1/internal/ui/gateway-services-nodes/{gateway}", ServiceRead, internal_ui::behind)
+        .scans_all(Rows::Mesh)
         .answers("Anything")
         .about("Summarize the services of a gateway"),
     Route::read("/v1/internal/ui/gateway-intentions/{gateway}", ServiceRead, internal_ui::intentions)
+        .scans_all(Rows::Mesh)
         .answers("Anything")
         .about("List the intentions whose destination is a service of a gateway"),
     Route::read("/v1/internal/ui/service-topology/{service}", ServiceRead, internal_ui::topology)
+        .scans_all(Rows::Mesh)
         .params(&[param(
             "kind",
             Form::RequiredOneOf(internal_ui::KINDS),

@@ -57,9 +57,8 @@ pub(super) fn decode(
     let entry = ConfigEntry::decode(document).map_err(|error| refuse(format!("{error}{}", place(&error))))?;
     refuse_legacy(&entry).map_err(refuse)?;
     let entry = completed(call, entry, &legacy_ids);
-    let checked = restrictions::check_size(&entry)
-        .and_then(|()| entry.validate())
-        .and_then(|()| restrictions::check_entry(&entry));
+    restrictions::check_size(&entry).map_err(ApiError::oversized)?;
+    let checked = entry.validate().and_then(|()| restrictions::check_entry(&entry));
     checked.map_err(|faults| ApiError::failed(faults.to_string()))?;
     check_destination(call, &entry)?;
     Ok(entry)

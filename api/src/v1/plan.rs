@@ -14,6 +14,7 @@ use crate::access;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::invariants::prove_for_read;
 use crate::v1::txn::conditions;
 use crate::wire::plan::{Plan, PlannedChange, PlannedProxies};
 use crate::wire::prove::AccessRow;
@@ -75,5 +76,5 @@ async fn changes_of_access(call: &Call, before: Arc<State>, after: Arc<State>) -
         let changes = access_changes((&*before, &*after), default, shows, ACCESS_MAX + 1);
         Ok(changes.into_iter().map(AccessRow::from).collect())
     };
-    call.host.provers.read(find).await?
+    prove_for_read(find).await?
 }

@@ -15,7 +15,7 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::consistency::Freshness;
 use crate::error::ApiError;
-use crate::invariants::may_prove;
+use crate::invariants::{may_prove, prove_for_read};
 use crate::wire::prove::{ProofRow, ProofsRow};
 
 /// The parameters that describe an assertion.
@@ -36,7 +36,7 @@ pub(crate) async fn run(call: Call) -> Outcome {
     // Each proof waits for its turn, and none follows after the client has disconnected.
     for (invariant, mode, calls) in questions {
         let state = state.clone();
-        let row = call.host.provers.read(move || {
+        let row = prove_for_read(move || {
             let assertion = Assertion { mode, calls: &calls };
             ProofRow::new(
                 invariant,
@@ -45,6 +45,7 @@ pub(crate) async fn run(call: Call) -> Outcome {
             )
         });
         rows.push(row.await?);
+        tokio::task::yield_now().await;
     }
     rows.extend(hidden);
     Ok(Answer::json(ProofsRow::new(index, rows)))

@@ -5,7 +5,7 @@
 //! streams of all servers ─┴─> one row for each proxy that the token may read
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use std::time::Duration;
 
@@ -126,11 +126,35 @@ pub struct ResourcesQuery {
 pub(crate) async fn resources(call: Call) -> Outcome {
     let (node, id) = call.path_pair();
     let (proxy, full) = (ProxyId { node: node.into(), id: id.into() }, call.query.has("full"));
-    let upstreams = upstreams(&call, &proxy, full)?;
+    let mut upstreams = upstreams(&call, &proxy, full)?;
     let query = ResourcesQuery { node: node.to_owned(), id: id.to_owned(), bodies: full };
     let (resources, servers) = sent(&call.host.server()?.all, query).await;
     let (connected, resources) = (resources.is_some(), resources.unwrap_or_default());
+    if connected {
+        mark_requested(&call, &proxy, &mut upstreams.upstreams, &resources);
+    }
     Ok(Answer::json(ProxyResources { servers, connected, resources, ..upstreams }))
+}
+
+/// Corrects the upstreams whose resources are not among those of a proxy that asks for its destinations.
+fn mark_requested(call: &Call, proxy: &ProxyId, upstreams: &mut [UpstreamRow], resources: &[Value]) {
+    let offered = resources.iter().filter(|row| !row["Sent"].is_null());
+    let names: BTreeSet<&str> = offered.filter_map(|row| row["Name"].as_str()).collect();
+    let asked = names.iter().copied().filter_map(weft_names::on_demand::address).collect();
+    let (state, mesh) = (call.host.store.current(), &call.host.mesh);
+    let view = StateView::new(&state);
+    let plan = plan::plan_without(mesh, &view, proxy, ListenerForm::default(), &BTreeSet::new(), Some(&asked));
+    let trust = mesh.trust(&view);
+    let (Some(plan), Some(trust)) = (plan, &trust.value) else { return };
+    let requested = plan.upstreams(&trust.domain);
+    for row in upstreams.iter_mut().filter(|row| !row.ips.is_empty()) {
+        if row.routes.iter().chain(&row.cluster).any(|name| !names.contains(name.as_str())) {
+            match requested.iter().find(|one| one.name == row.id && one.listener == row.listener) {
+                Some(one) => row.cluster.clone_from(&one.cluster),
+                None => row.not_requested = true,
+            }
+        }
+    }
 }
 
 /// The resources of a proxy's newest stream; `None` if no server has one.
@@ -164,6 +188,7 @@ fn upstreams(call: &Call, proxy: &ProxyId, full: bool) -> Result<ProxyResources<
         cluster,
         clusters,
         ips,
+        not_requested: false,
     };
     let omitted_upstreams = plan.omitted.into_iter().map(|(id, notice)| (id, notice.reason)).collect();
     Ok(ProxyResources { upstreams: upstreams.map(row).collect(), omitted_upstreams, ..ProxyResources::default() })

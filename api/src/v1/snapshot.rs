@@ -32,12 +32,14 @@ use weft_state::{DecodeError, State, StateView};
 
 use crate::answer::{Answer, INDEX, Outcome};
 use crate::archive::{self, Content, Damage, Meta, STATE_MAX_BYTES, SealKey};
+use crate::body;
 use crate::call::Call;
 use crate::consistency::Freshness;
 use crate::consul_snapshot::{self, Target};
 use crate::error::ApiError;
 use crate::host::RaftConfiguration;
 use crate::options;
+use crate::pool::Queue;
 use crate::v1::impact;
 use crate::wire::impact::KnownCalls;
 use crate::wire::snapshot::{Report, Treatment};
@@ -48,7 +50,6 @@ const CHUNK_BYTES: usize = 1024 * 1024;
 const UPLOAD_PATIENCE: Duration = Duration::from_secs(30);
 /// The number of buffered parts of a snapshot that a client downloads.
 const QUEUE: usize = 8;
-const GZIP_FIRST_BYTE: u8 = 0x1f;
 const PIECE_BYTES: usize = 64 * 1024;
 
 /// Streams a snapshot archive. With `stale`, it contains the state of this server, which works without a leader.
@@ -143,7 +144,9 @@ pub(crate) async fn restore(call: Call, upload: Body) -> Outcome {
         lengthen_log(&call, meta.index.min(REVISIONS_MAX as u64).saturating_sub(before.index())).await?;
     }
     put_in_place(&call, state).await?;
-    for note in impact::restore::notes(&before, &call.host.store.current()) {
+    let after = call.host.store.current();
+    // The former state is freed in the pool too.
+    for note in Queue::Snapshots.run(move || impact::restore::notes(&before, &after)).await {
         call.notices.note(Notice::new("the restore", note));
     }
     warn!(id = meta.id, index = meta.index, "restored a snapshot");
@@ -158,20 +161,21 @@ pub(crate) async fn restore(call: Call, upload: Body) -> Outcome {
 pub(crate) async fn dry_run(call: Call, upload: Body) -> Outcome {
     let Prepared { mut state, report, .. } = prepare(&call, upload).await?;
     let (known, before) = (KnownCalls::everywhere(&call).await?, call.host.store.current());
-    let impact = blocking(move || {
-        let mut copy = State::clone(&before);
-        let bytes = Bytes::from(read(&mut state, STATE_MAX_BYTES)?);
-        let (id, now, mut chunks) = (Uuid::new_v4(), weft_clock::now(), 0);
-        for chunk in bytes.chunks(CHUNK_BYTES) {
-            copy = copy.after(Command::RestoreChunk { id, seq: chunks, bytes: bytes.slice_ref(chunk) }, now).state;
-            chunks += 1;
-        }
-        let commit = Command::RestoreCommit { id, chunks, sha256: Sha256::digest(&bytes).into() };
-        let applied = copy.after(commit, now);
-        applied.reply.map_err(refused)?;
-        Ok(impact::restore::judge(known, &call.host.mesh, &before, &applied.state))
-    })
-    .await?;
+    let impact = Queue::Snapshots
+        .run(move || {
+            let mut copy = State::clone(&before);
+            let bytes = Bytes::from(read(&mut state, STATE_MAX_BYTES)?);
+            let (id, now, mut chunks) = (Uuid::new_v4(), weft_clock::now(), 0);
+            for chunk in bytes.chunks(CHUNK_BYTES) {
+                copy = copy.after(Command::RestoreChunk { id, seq: chunks, bytes: bytes.slice_ref(chunk) }, now).state;
+                chunks += 1;
+            }
+            let commit = Command::RestoreCommit { id, chunks, sha256: Sha256::digest(&bytes).into() };
+            let applied = copy.after(commit, now);
+            applied.reply.map_err(refused)?;
+            Ok::<_, ApiError>(impact::restore::judge(known, &call.host.mesh, &before, &applied.state))
+        })
+        .await?;
     Ok(Answer::json(Report { impact: Some(impact), ..report }))
 }
 
@@ -187,15 +191,16 @@ async fn prepare(call: &Call, upload: Body) -> Result<Prepared, ApiError> {
     let spool = spool(upload).await?;
     let keys = call.host.server()?.cluster.seal_keys();
     let status = call.status_of_mistake();
-    let (meta, mut state, is_consul) = blocking(move || {
-        let (meta, mut state) = check(spool, &keys).map_err(|damage| ApiError::new(status, damage.to_string()))?;
-        let is_consul = consul_snapshot::is_consul(&read(&mut state, 1)?);
-        Ok((meta, state, is_consul))
-    })
-    .await?;
+    let (meta, mut state, is_consul) = Queue::Snapshots
+        .run(move || {
+            let (meta, mut state) = check(spool, &keys).map_err(|damage| ApiError::new(status, damage.to_string()))?;
+            let is_consul = consul_snapshot::is_consul(&read(&mut state, 1)?);
+            Ok::<_, ApiError>((meta, state, is_consul))
+        })
+        .await?;
     if is_consul {
         let (call, present) = (call.clone(), call.caught_up().await?);
-        let (state, report) = blocking(move || convert(&call, &present, state)).await?;
+        let (state, report) = Queue::Snapshots.run(move || convert(&call, &present, state)).await?;
         return Ok(Prepared { meta, state, report });
     }
     if stated_policy(call)?.is_some() {
@@ -208,9 +213,9 @@ async fn prepare(call: &Call, upload: Body) -> Result<Prepared, ApiError> {
         return Err(call.too_early("a snapshot from a newer cluster", meta.level));
     }
     if call.flag("isolated")? {
-        state =
-            blocking(move || encode(&State::decode(&read(&mut state, STATE_MAX_BYTES)?).map_err(refused)?.isolated()))
-                .await?;
+        state = Queue::Snapshots
+            .run(move || encode(&State::decode(&read(&mut state, STATE_MAX_BYTES)?).map_err(refused)?.isolated()))
+            .await?;
     }
     Ok(Prepared { meta, state, report: Report::default() })
 }
@@ -261,13 +266,6 @@ fn read(file: &mut File, bytes_max: u64) -> Result<Vec<u8>, ApiError> {
     Ok(bytes)
 }
 
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
-) -> Result<T, ApiError> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|failure| ApiError::failed(format!("checking the snapshot was interrupted: {failure}")))?
-}
-
 fn refused(why: impl std::fmt::Display) -> ApiError {
     ApiError::bad_request(format!("failed to restore the snapshot: {why}"))
 }
@@ -282,7 +280,7 @@ async fn spool(upload: Body) -> Result<File, ApiError> {
         tokio::task::spawn_blocking(tempfile::tempfile).await.map_err(|error| spool_error(io::Error::other(error)))?;
     let mut file = tokio::fs::File::from_std(file.map_err(spool_error)?);
     let mut pieces = upload.into_data_stream();
-    let (mut size, mut first) = (0, None);
+    let (mut size, mut beginning) = (0, Some(Vec::new()));
     loop {
         let piece = match tokio::time::timeout(UPLOAD_PATIENCE, pieces.next()).await {
             Err(_) => {
@@ -300,9 +298,10 @@ async fn spool(upload: Body) -> Result<File, ApiError> {
             return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text));
         }
         file.write_all(&piece).await.map_err(spool_error)?;
-        first = first.or(piece.first().copied());
-        if first != Some(GZIP_FIRST_BYTE) && size > CHUNK_BYTES as u64 {
-            // The check of the archive refuses this beginning, whatever follows.
+        beginning.iter_mut().for_each(|bytes| bytes.extend_from_slice(&piece));
+        if beginning.take_if(|bytes| bytes.len() >= PIECE_BYTES).is_some_and(|bytes| !archive::may_begin_with(&bytes)) {
+            // The check of the archive says what is wrong.
+            body::discard(Body::from_stream(pieces));
             break;
         }
     }

@@ -1,15 +1,17 @@
 //! `/v1/weft/topology`: all services, and the calls between them that registrations and config entries declare.
 
+use std::collections::BTreeMap;
+
 use weft_mesh::calls::{self, DeclaredCall};
-use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel::Read, Permission};
-use weft_model::catalog::ServiceKind;
+use weft_model::catalog::{Service, ServiceKind};
 use weft_model::discovery_chain::protocol;
 use weft_model::health::CheckStatus;
 use weft_model::names::SERVERS;
-use weft_state::{Instance, StateView};
+use weft_model::{NodeName, ServiceId, ServiceName, Topic};
+use weft_state::StateView;
 
-use super::health::worst;
+use super::stream;
 use crate::access::{self, AclFilter};
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
@@ -22,22 +24,45 @@ const GROUP: &str = "group";
 /// Returns the services, without sidecars, and the calls of which the token may read one end.
 pub(crate) fn topology(call: &Call, view: &StateView<'_>) -> Outcome {
     let (mesh, acl_filter) = (&call.host.mesh, call.acl_filter(view.state())?);
-    let names = view.services(|_| true).into_keys().filter(|name| *name != SERVERS);
-    let services = names.filter_map(|name| service(&acl_filter, view, name)).collect();
+    let tables = [Topic::Services, Topic::Checks, Topic::Queries, Topic::Datacenters, Topic::Peerings, Topic::JwtKeys];
+    stream::configuration().chain(tables).for_each(|topic| view.note(topic));
+    let view = &StateView::untracked(view.state());
+    let services =
+        instances(&acl_filter, view).into_iter().filter_map(|(name, all)| service(view, name.clone(), &all)).collect();
     let calls = calls::declared(mesh, view).into_iter().filter_map(|declared| call_row(&acl_filter, declared));
     Ok(Answer::json(Topology { default_policy: Some(mesh.default_policy(view)), services, calls: calls.collect() }))
 }
 
-fn service(acl_filter: &AclFilter<'_>, view: &StateView<'_>, name: ServiceName) -> Option<ServiceRow> {
-    let mut instances = view.instances(&name);
-    instances.retain(|instance| instance.service.value.kind != ServiceKind::ConnectProxy);
-    acl_filter.instances(&mut instances);
-    let kind = instances.first()?.service.value.kind;
-    let proxies = view.connect_instances(&name);
-    let statuses: Vec<_> = instances.iter().map(|instance| status(instance, &proxies)).collect();
-    let count = |wanted: CheckStatus| statuses.iter().filter(|status| **status == wanted).count();
+/// The instances that the token may read, by service. Each has the worst status of itself, its node and its sidecars.
+fn instances<'a>(
+    acl_filter: &AclFilter<'_>,
+    view: &StateView<'a>,
+) -> BTreeMap<&'a ServiceName, Vec<(&'a Service, CheckStatus)>> {
+    let mut failing = BTreeMap::<NodeName, BTreeMap<ServiceId, CheckStatus>>::new();
+    for check in view.checks().iter().map(|check| &check.value).filter(|check| check.status != CheckStatus::Passing) {
+        let checked =
+            view.service(&check.node, &check.service_id).filter(|it| it.value.kind == ServiceKind::ConnectProxy);
+        let application = checked.as_ref().and_then(|it| it.value.proxy.as_ref()).map(|it| &it.destination_service_id);
+        let id = application.filter(|id| !id.is_empty()).unwrap_or(&check.service_id);
+        let worst = failing.entry(check.node.clone()).or_default().entry(id.clone()).or_insert(check.status);
+        *worst = check.status.max(*worst);
+    }
+    let (mut found, of_node) = (BTreeMap::<_, Vec<_>>::new(), ServiceId::default());
+    for (node, own) in view.registrations().filter(|(_, it)| it.kind != ServiceKind::ConnectProxy && it.name != SERVERS)
+    {
+        if acl_filter.shows(&access::node(node, Read)) && acl_filter.shows(&access::service(&own.name, Read)) {
+            let worst = failing.get(node).and_then(|all| all.get(&own.id).max(all.get(&of_node)));
+            found.entry(&own.name).or_default().push((own, worst.copied().unwrap_or(CheckStatus::Passing)));
+        }
+    }
+    found
+}
+
+fn service(view: &StateView<'_>, name: ServiceName, instances: &[(&Service, CheckStatus)]) -> Option<ServiceRow> {
+    let kind = instances.first()?.0.kind;
+    let count = |wanted: CheckStatus| instances.iter().filter(|(_, status)| *status == wanted).count();
     let mut uniform = [CheckStatus::Passing, CheckStatus::Critical].into_iter();
-    let group = instances.iter().find_map(|instance| instance.service.value.meta.get(GROUP));
+    let group = instances.iter().find_map(|(instance, _)| instance.meta.get(GROUP));
     let prefix = name.as_str().split('-').next().unwrap_or_default();
     let status = uniform.find(|status| count(*status) == instances.len()).or(Some(CheckStatus::Warning));
     Some(ServiceRow {
@@ -47,19 +72,10 @@ fn service(acl_filter: &AclFilter<'_>, view: &StateView<'_>, name: ServiceName) 
         state: Some(Health::of_checks(status)),
         instances: instances.len(),
         passing: count(CheckStatus::Passing),
-        mesh: kind.is_gateway() || !proxies.is_empty(),
+        mesh: kind.is_gateway() || view.is_in_mesh(&name),
         protocol: protocol(view, name.as_str()),
         name,
     })
-}
-
-/// The worst status of an instance and its sidecars.
-fn status(instance: &Instance, proxies: &[Instance]) -> CheckStatus {
-    let is_sidecar = |proxy: &&Instance| {
-        let destination = proxy.service.value.proxy.as_ref().map(|proxy| &proxy.destination_service_id);
-        destination == Some(&instance.service.value.id) && proxy.node.value.name == instance.node.value.name
-    };
-    proxies.iter().filter(is_sidecar).map(|sidecar| worst(&sidecar.checks)).fold(worst(&instance.checks), Ord::max)
 }
 
 fn call_row(acl_filter: &AclFilter<'_>, declared: DeclaredCall) -> Option<CallRow> {

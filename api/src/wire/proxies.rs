@@ -87,6 +87,9 @@ pub struct UpstreamRow {
     pub clusters: Vec<String>,
     #[serde(rename = "IPs")]
     pub ips: Vec<IpAddr>,
+    /// Whether a transparent proxy lacks the resources of this upstream because it has not asked for them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub not_requested: bool,
 }
 
 #[derive(Default, Serialize, Deserialize)]

@@ -76,7 +76,7 @@ pub struct ErrorRow {
 
 impl From<TxnError> for ErrorRow {
     fn from(error: TxnError) -> Self {
-        Self { op_index: Some(error.op), what: error.what }
+        Self { op_index: Some(error.op), what: crate::error::shortened(error.what) }
     }
 }
 

@@ -17,6 +17,7 @@ mod kv;
 mod names;
 mod notices;
 mod operator;
+mod pool;
 mod read_modes;
 mod requests;
 mod serve;

@@ -7,33 +7,28 @@ use weft_model::Timestamp;
 use weft_model::acl::SecretHash;
 
 /// At this many entries the cache of resolved ACL tokens is cleared, which drops unused tokens.
-const ENTRIES_MAX: usize = 16_384;
+const ENTRIES_MAX: usize = 65_536;
 
-/// Resolved ACL tokens by the digest of their secret ID. Any change of a token, role or policy clears the cache:
-/// changes are rare, and this way no dependency can be missed.
+/// Resolved ACL tokens by the digest of their secret ID. Any change of a token, role or policy outdates all entries, so
+/// no dependency can be missed. An outdated entry is replaced at its next use, so that a change costs nothing here.
 #[derive(Default)]
 pub(super) struct Cache {
-    changed_at: u64,
-    entries: HashMap<SecretHash, (Bearer, Option<Timestamp>)>,
+    entries: HashMap<SecretHash, (u64, Bearer, Option<Timestamp>)>,
 }
 
 impl Cache {
     /// The cached permissions of an ACL token, if the ACL tables last changed at this Raft index and the token has not
     /// expired.
     pub(super) fn get(&self, hash: &SecretHash, changed_at: u64, now: Timestamp) -> Option<Bearer> {
-        let (bearer, expires) = self.entries.get(hash).filter(|_| self.changed_at == changed_at)?;
+        let (_, bearer, expires) = self.entries.get(hash).filter(|(at, ..)| *at == changed_at)?;
         expires.is_none_or(|expires| expires > now).then(|| bearer.clone())
     }
 
-    /// Adds a resolved token, unless it comes from an older state than the tokens in the cache.
+    /// Adds a resolved token.
     pub(super) fn put(&mut self, hash: SecretHash, changed_at: u64, bearer: Bearer, expires: Option<Timestamp>) {
-        if changed_at < self.changed_at {
-            return;
-        }
-        if changed_at > self.changed_at || self.entries.len() >= ENTRIES_MAX {
+        if self.entries.len() >= ENTRIES_MAX {
             self.entries.clear();
-            self.changed_at = changed_at;
         }
-        self.entries.insert(hash, (bearer, expires));
+        self.entries.insert(hash, (changed_at, bearer, expires));
     }
 }

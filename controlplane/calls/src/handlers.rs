@@ -36,6 +36,17 @@ impl Handlers {
         assert!(self.0.insert(name, Box::new(answer)).is_none(), "two calls have the name {name:?}");
     }
 
+    /// Lets `run` drive the answers of the handlers so far, for example on other threads.
+    #[must_use]
+    pub fn run_by(self, run: &(impl Fn(Answering) -> Answering + Clone + Send + Sync + 'static)) -> Self {
+        let mut all = Self::default();
+        for (name, handler) in self.0 {
+            let run = run.clone();
+            all.0.insert(name, Box::new(move |question| run(handler(question))));
+        }
+        all
+    }
+
     /// Answers a call; `None` if no handler has its name.
     #[must_use]
     pub fn answer(&self, name: &str, question: Bytes) -> Option<Answering> {

@@ -10,19 +10,25 @@ use crate::failure::plain_io;
 /// The file name that stands for standard input.
 pub(crate) const STDIN: &str = "-";
 
+/// The size limit of a document, far above that of any request.
+const TEXT_BYTES_MAX: u64 = 32 << 20;
+
 /// Reads the bytes of a file, or of standard input for `-`. Only values of keys and PEM files are read as bytes; all
 /// other input is read with [`text`].
 ///
 /// # Errors
 /// The file cannot be read. The error does not contain the file's name.
 pub(crate) fn bytes(path: impl AsRef<Path>) -> Result<Vec<u8>, String> {
-    let path = path.as_ref();
-    if path != Path::new(STDIN) {
-        return std::fs::read(path).map_err(|error| plain_io(&error));
-    }
+    read(path.as_ref(), u64::MAX)
+}
+
+fn read(path: &Path, bytes_max: u64) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
-    std::io::stdin().read_to_end(&mut bytes).map_err(|error| plain_io(&error))?;
-    Ok(bytes)
+    let read = match path == Path::new(STDIN) {
+        true => std::io::stdin().take(bytes_max).read_to_end(&mut bytes),
+        false => std::fs::File::open(path).and_then(|file| file.take(bytes_max).read_to_end(&mut bytes)),
+    };
+    read.map(|_| bytes).map_err(|error| plain_io(&error))
 }
 
 /// Reads the text of a file, or of standard input for `-`. The text may be UTF-8 or UTF-16, with or without byte order
@@ -31,5 +37,9 @@ pub(crate) fn bytes(path: impl AsRef<Path>) -> Result<Vec<u8>, String> {
 /// # Errors
 /// The file cannot be read or decoded. The error does not contain the file's name.
 pub(crate) fn text(path: impl AsRef<Path>) -> Result<String, String> {
-    decode::text(&bytes(path)?).map(Into::into).map_err(|error| error.to_string())
+    let bytes = read(path.as_ref(), TEXT_BYTES_MAX + 1)?;
+    if bytes.len() as u64 > TEXT_BYTES_MAX {
+        return Err(format!("the text is too large: at most {TEXT_BYTES_MAX} bytes are allowed"));
+    }
+    decode::text(&bytes).map(Into::into).map_err(|error| error.to_string())
 }

@@ -2,16 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weft_model::catalog::{DestinationType, ServiceKind};
-use weft_model::config_entry::{ApiGateway, IngressGateway, Kind};
+use weft_model::catalog::DestinationType;
+use weft_model::config_entry::{ApiGateway, IngressGateway, Kind, ServiceIntentions};
 use weft_model::discovery_chain::Target;
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_model::names::WILDCARD;
 use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
+use crate::delivery::CHAIN_KINDS;
 use crate::explain::Guard;
-use crate::{Mesh, authz, gateway};
+use crate::{Mesh, authz, gateway, replicas};
 
 /// A call from one service to another that the configuration provides for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,15 +59,20 @@ impl<'a> Rulings<'a> {
 #[must_use]
 pub fn declared(mesh: &Mesh, view: &StateView<'_>) -> Vec<DeclaredCall> {
     let local = &mesh.scope().datacenter;
-    let mut is_upstream = BTreeMap::new();
-    for intention in view.intentions() {
-        if intention.source != WILDCARD && intention.destination != WILDCARD && intention.source_peer.is_empty() {
-            is_upstream.insert((intention.source, intention.destination, Datacenter::default(), String::new()), false);
+    let (mut is_upstream, here) = (BTreeMap::new(), Datacenter::default());
+    for entry in view.documents::<ServiceIntentions>().filter(|entry| entry.name != WILDCARD) {
+        for source in entry.sources.iter().filter(|source| source.name != WILDCARD && source.peer.is_empty()) {
+            is_upstream.insert((source.name.clone(), entry.name.clone(), here.clone(), String::new()), false);
         }
     }
+    let chains = CHAIN_KINDS.map(|kind| view.config_entries(kind));
+    let routed: BTreeSet<_> = chains.iter().flatten().map(|entry| entry.value.name()).collect();
     for (from, upstream) in upstreams(mesh, view) {
-        for Target { service, datacenter, peer, .. } in targets(mesh, view, upstream) {
-            let datacenter = if peer.is_empty() && datacenter != *local { datacenter } else { Datacenter::default() };
+        let is_routed = upstream.peer.is_empty() && routed.contains(upstream.service.as_str());
+        for Target { service, datacenter, peer, .. } in
+            if is_routed { targets(mesh, view, upstream) } else { vec![upstream] }
+        {
+            let datacenter = if peer.is_empty() && datacenter != *local { datacenter } else { here.clone() };
             is_upstream.insert((from.clone(), service, datacenter, peer), true);
         }
     }
@@ -104,8 +110,7 @@ fn upstreams(mesh: &Mesh, view: &StateView<'_>) -> BTreeSet<(ServiceName, Target
     let local = &mesh.scope().datacenter;
     let here = |service: ServiceName| Target { service, datacenter: local.clone(), ..Target::default() };
     let mut found = BTreeSet::new();
-    let sidecars = view.registered_services().filter(|service| service.kind == ServiceKind::ConnectProxy);
-    for proxy in sidecars.filter_map(|sidecar| sidecar.proxy.as_deref()) {
+    for proxy in replicas::with_distinct_upstreams(view) {
         for upstream in &proxy.upstreams {
             if upstream.destination_type == DestinationType::PreparedQuery {
                 let first = crate::queries::targets(view, local, upstream).map(|(first, _)| first);
@@ -134,9 +139,6 @@ fn upstreams(mesh: &Mesh, view: &StateView<'_>) -> BTreeSet<(ServiceName, Target
 
 /// The targets of an upstream's routes, without failover targets.
 fn targets(mesh: &Mesh, view: &StateView<'_>, upstream: Target) -> Vec<Target> {
-    if !upstream.peer.is_empty() {
-        return vec![upstream];
-    }
     match &mesh.chain_in(view, &upstream.service, &upstream.datacenter).value.requests {
         Ok(routing) => routing.targets.keys().cloned().collect(),
         Err(_) => vec![upstream],

@@ -44,7 +44,7 @@ pub fn compiled(
     datacenter: &Datacenter,
     overrides: Overrides,
 ) -> Result<CompiledChain, String> {
-    let trust_domain = view.ca().map(|ca| ca.value.trust_domain.clone()).unwrap_or_default();
+    let trust_domain = view.trust_domain().unwrap_or_default().to_owned();
     let request = Request { service: service.to_string(), datacenter: datacenter.clone(), trust_domain, overrides };
     compile(view, &request)
 }

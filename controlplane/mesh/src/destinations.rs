@@ -1,11 +1,20 @@
 //! `Destination` of `service-defaults`: addresses outside the mesh that transparent proxies call through a terminating
 //! gateway. Each address is a subset of the service, so that the server name tells the gateway which one was called.
 
-use weft_model::config_entry::Destination;
+use weft_model::config_entry::{Destination, Kind, ServiceDefaults};
 use weft_model::discovery_chain::{Target, digest};
+use weft_model::{ServiceName, Topic, TransparentTopic};
 use weft_state::StateView;
 
 use crate::endpoints::{Endpoint, Endpoints, Named};
+
+/// All destinations, by their services. The result does not depend on other `service-defaults`.
+pub(crate) fn all(view: &StateView<'_>) -> Vec<(ServiceName, Destination)> {
+    view.note(Topic::Transparent(TransparentTopic::Outside));
+    let entries = StateView::new(view.state()).config_entries(Kind::ServiceDefaults);
+    let documents = entries.iter().filter_map(|entry| entry.value.document::<ServiceDefaults>());
+    documents.filter_map(|one| one.destination.clone().map(|outside| (ServiceName::from(&one.name), outside))).collect()
+}
 
 /// The name of the subset for an address.
 pub(crate) fn subset(address: &str) -> String {

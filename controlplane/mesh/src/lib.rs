@@ -10,12 +10,13 @@
 //! valid. If the setting restricts calls, these calls are refused instead ([`restrictions`]).
 
 pub mod address;
+pub mod affected;
 pub mod authz;
-pub mod caller_rules;
 pub mod calls;
 pub mod chain;
 mod defaults;
 pub mod delivery;
+mod destination_sample;
 mod destinations;
 pub mod effective;
 pub mod endpoints;
@@ -36,6 +37,8 @@ pub mod plan;
 mod ports;
 pub mod prove;
 mod queries;
+pub mod replicas;
+pub mod report_interval;
 pub mod request;
 pub mod restrictions;
 pub mod routing;

@@ -53,9 +53,7 @@ impl<K: Clone + Ord, V> Memo<K, V> {
             return Arc::clone(known);
         }
         self.computed.fetch_add(1, Ordering::Relaxed);
-        let view = StateView::new(state);
-        let value = derive(&view);
-        let fresh = Arc::new(Derived { value, reads: view.reads() });
+        let fresh = Derived::of(state, derive);
         *held = Some(Arc::clone(&fresh));
         fresh
     }
@@ -100,6 +98,12 @@ impl<K: Clone + Ord, V> Memo<K, V> {
 }
 
 impl<V> Derived<V> {
+    /// Derives a value without a cache.
+    pub fn of(state: &State, derive: impl FnOnce(&StateView<'_>) -> V) -> Arc<Self> {
+        let view = StateView::new(state);
+        Arc::new(Self { value: derive(&view), reads: view.reads() })
+    }
+
     /// Whether the inputs of the derived value are unchanged in `state`. A later change to any of them has a higher
     /// index than the highest one at the time of the computation.
     fn is_valid(&self, state: &State) -> bool {

@@ -1,9 +1,10 @@
 //! Caches the values that the configurations of all proxies share, such as discovery chains and endpoints. Each value
 //! is derived once per change.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use weft_model::config_entry::{InlineCertificate, Protocol};
+use weft_model::config_entry::{Destination, InlineCertificate, Protocol};
 use weft_model::discovery_chain::Target;
 use weft_model::intention::DefaultPolicy;
 use weft_model::replication::Origin;
@@ -12,14 +13,15 @@ use weft_model::{Datacenter, NodeName, ServiceName};
 use weft_state::{State, StateView};
 
 use crate::authz::{self, Authorization, Terms};
-use crate::caller_rules::{BySource, CallerRules};
 use crate::chain::{self, Chain};
+use crate::destination_sample::DestinationSample;
+use crate::destinations;
 use crate::endpoints::{self, Endpoints};
 use crate::exposed_checks::{self, ExposedCheck};
 use crate::memo::{Derived, Memo};
 use crate::mesh_gateways::{self, GatewayMode};
 use crate::peers::ImportedRoutes;
-use crate::plan::ListenerForm;
+use crate::plan::{self, ListenerForm, Owners};
 use crate::settings::{self, Settings};
 use crate::trust::{self, Trust};
 
@@ -53,7 +55,9 @@ const ROOM: usize = 16_384;
 #[derive(Debug)]
 pub struct Mesh {
     scope: Scope,
-    by_source: Memo<(), BySource>,
+    owners: Memo<(), Owners>,
+    networks: Memo<(), BTreeSet<u8>>,
+    outside: Memo<(), Vec<(ServiceName, Destination)>>,
     chains: Memo<(ServiceName, Datacenter), Chain>,
     endpoints: Memo<(Target, GatewayMode), Endpoints>,
     imported_routes: Memo<(String, ServiceName), Option<Result<ImportedRoutes, String>>>,
@@ -62,6 +66,8 @@ pub struct Mesh {
     exposed_checks: Memo<NodeName, Vec<ExposedCheck>>,
     settings: Memo<(), Settings>,
     trust: Memo<(), Option<Trust>>,
+    /// `None`: transparent proxies are planned with all destinations.
+    sample: Option<DestinationSample>,
 }
 
 impl Mesh {
@@ -70,7 +76,9 @@ impl Mesh {
     pub fn new(scope: Scope) -> Self {
         Self {
             scope,
-            by_source: Memo::with_room(ROOM),
+            owners: Memo::with_room(ROOM),
+            networks: Memo::with_room(ROOM),
+            outside: Memo::with_room(ROOM),
             chains: Memo::with_room(ROOM),
             endpoints: Memo::with_room(ROOM),
             imported_routes: Memo::with_room(ROOM),
@@ -79,18 +87,48 @@ impl Mesh {
             exposed_checks: Memo::with_room(ROOM),
             settings: Memo::with_room(ROOM),
             trust: Memo::with_room(ROOM),
+            sample: None,
         }
     }
 
-    /// What the intentions say about the calls of a service.
-    pub fn caller_rules(&self, state: &State, service: &ServiceName) -> CallerRules {
-        self.by_source.get(state, &(), BySource::of).value.caller(service)
+    /// The services by their virtual IPs. A reader notes the topics of the addresses that it looks up.
+    pub(crate) fn owners(&self, state: &State) -> Arc<Derived<Owners>> {
+        self.owners.get(state, &(), plan::owners)
+    }
+
+    /// See [`StateView::mesh_networks`].
+    pub(crate) fn networks(&self, view: &StateView<'_>) -> BTreeSet<u8> {
+        self.networks.read(view, &(), |view| view.mesh_networks()).value.clone()
+    }
+
+    /// The services that stand for addresses outside the mesh.
+    pub(crate) fn outside(&self, view: &StateView<'_>) -> Arc<Derived<Vec<(ServiceName, Destination)>>> {
+        self.outside.read(view, &(), destinations::all)
     }
 
     /// The settings of this server's configuration that affect the configuration of proxies.
     #[must_use]
     pub fn scope(&self) -> &Scope {
         &self.scope
+    }
+
+    /// Creates an empty cache for plans that no proxy gets.
+    pub(crate) fn sampling(scope: &Scope, sample: DestinationSample) -> Self {
+        Self { sample: Some(sample), ..Self::new(scope.clone()) }
+    }
+
+    /// Creates an empty cache with which transparent sidecars are planned with these destinations only. No proxy must get
+    /// such a plan.
+    #[must_use]
+    pub fn with_destinations(&self, names: BTreeSet<ServiceName>) -> Self {
+        let mut sample = DestinationSample::default();
+        sample.common = names;
+        Self::sampling(&self.scope, sample)
+    }
+
+    /// The destinations with which the transparent sidecars of a service are planned; `None`: all.
+    pub(crate) fn sampled_destinations(&self, caller: &ServiceName) -> Option<BTreeSet<&ServiceName>> {
+        self.sample.as_ref().map(|sample| sample.of(caller))
     }
 
     /// The default intention policy: the one in the state, or that of this server's configuration while the state has
@@ -170,8 +208,7 @@ impl Mesh {
         self.authorizations.read(view, &(service.clone(), protocol), |view| {
             let guard_paths = self.settings(view).value.http.guard_paths;
             let terms = Terms { default: self.default_policy(view), protocol, guard_paths };
-            let trust = self.trust(view);
-            Some(authz::authz(view, service, terms, &trust.value.as_ref()?.domain))
+            Some(authz::authz(view, service, terms, view.trust_domain()?))
         })
     }
 

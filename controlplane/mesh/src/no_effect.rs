@@ -4,13 +4,15 @@
 use serde::Serialize;
 use serde_json::Value;
 use weft_model::catalog::{Proxy, Upstream};
-use weft_model::config_entry::{ConfigEntry, EnvoyExtension, ServiceResolver};
+use weft_model::config_entry::{ConfigEntry, EnvoyExtension, Kind, PROXY_DEFAULTS_NAME, ServiceResolver};
 use weft_model::faults::Faults;
 use weft_model::filter::{Filter, HEALTH_ROW};
+use weft_state::StateView;
 
 use crate::effective::is_ignored_protocol;
 use crate::opaque::Opaque;
 use crate::plan::check_tracing;
+use crate::report_interval;
 use crate::restrictions::fields::{self, ALL_CONFIG, GATEWAY_CONFIG, SIDECAR_CONFIG, UPSTREAM_CONFIG};
 use crate::{Notice, restrictions};
 
@@ -22,11 +24,18 @@ const PROTOCOLS: &[&str] = &["", "tcp", "http", "http2", "grpc"];
 
 /// Reports unsupported settings of a proxy's registration, except those of its upstreams.
 pub(crate) fn proxy(about: &str, proxy: &Proxy, notices: &mut Vec<Notice>) {
-    unlisted(about, proxy, &fields::with_effect("Proxy"), notices);
+    // Upstreams have notices of their own, and would be most of the document.
+    unlisted(about, &Proxy { upstreams: Vec::new(), ..proxy.clone() }, &fields::with_effect("Proxy"), notices);
     extensions(about, &proxy.envoy_extensions, notices);
     let config = Opaque::new(about, [&proxy.config]);
     config.report_unknown(&fields::keys(&[SIDECAR_CONFIG, ALL_CONFIG], ""), notices);
+    report_interval::check(&config, notices);
     protocol(about, config.text("protocol", &mut Vec::new()).unwrap_or_default(), notices);
+}
+
+/// Reports unsupported settings of the stored `proxy-defaults`.
+pub(crate) fn stored_proxy_defaults(view: &StateView<'_>) -> Vec<Notice> {
+    view.config_entry(Kind::ProxyDefaults, PROXY_DEFAULTS_NAME).map(|stored| entry(&stored.value)).unwrap_or_default()
 }
 
 /// Reports unsupported settings of a gateway's registration.
@@ -40,6 +49,9 @@ pub(crate) fn gateway(about: &str, proxy: &Proxy, notices: &mut Vec<Notice>) {
 pub(crate) fn upstream(about: &str, upstream: &Upstream, notices: &mut Vec<Notice>) {
     const BLOCKS: [&str; 5] = ["limits", "passive_health_check", "active_health_check", "retry_budget", "pool"];
     unlisted(about, upstream, &fields::with_effect("Upstream"), notices);
+    if upstream.config.is_empty() {
+        return;
+    }
     let (config, keys) = (Opaque::new(about, [&upstream.config]), |block| fields::keys(&[UPSTREAM_CONFIG], block));
     config.report_unknown(&keys(""), notices);
     config.check_blocks(&BLOCKS, notices);
@@ -91,6 +103,8 @@ pub fn entry(entry: &ConfigEntry) -> Vec<Notice> {
 fn values(config: &Opaque<'_>, notices: &mut Vec<Notice>) {
     config.port("bind_port", notices);
     check_tracing(config, notices);
+    report_interval::check(config, notices);
+    crate::plan::OnDemandSettings::read(config, notices);
     let stats = config.parsed("weft_stats", notices, |text| Ok(text.to_owned()));
     if let Some(other) = stats.filter(|text| !["", "essential", "all"].contains(&text.as_str())) {
         let reason = format!("Config weft_stats is {other:?}, so no Envoy starts: expected \"essential\" or \"all\"");

@@ -5,6 +5,7 @@ use std::fmt;
 
 use weft_model::ServiceName;
 use weft_model::catalog::{Service, ServiceKind};
+use weft_model::config_entry::ServiceDefaults;
 use weft_state::StateView;
 
 use crate::ports::Basis;
@@ -21,23 +22,28 @@ pub(crate) enum Opening {
 
 /// The openings of a service; with `*`, those of any service without config entries of its own.
 pub(crate) fn of(view: &StateView<'_>, service: &ServiceName, basis: Basis) -> BTreeSet<Opening> {
-    let unregistered = Service { name: service.clone(), ..Service::default() };
-    let instances = if basis == Basis::Registrations { view.connect_instances(service) } else { Vec::new() };
-    let sidecars = instances.iter().map(|instance| &*instance.service.value);
-    let has_paths = |sidecar: &Service| sidecar.proxy.as_ref().is_some_and(|proxy| !proxy.expose.paths.is_empty());
-    let sidecars = sidecars
-        .filter(|sidecar| sidecar.kind == ServiceKind::ConnectProxy && has_paths(sidecar))
-        .chain([&unregistered]);
-    let paths = sidecars.flat_map(|sidecar| effective::proxy(view, sidecar).expose.paths);
-    let is_central = effective::proxy(view, &unregistered).expose.checks;
-    let exposing =
-        instances.iter().filter(|it| is_central || it.service.value.proxy.as_ref().is_some_and(|it| it.expose.checks));
-    let of_checks = exposing.flat_map(|instance| {
-        let checks = exposed_checks::of_node(view, &instance.node.value.name).into_iter();
-        checks.filter(|check| check.sidecar == instance.service.value.id).flat_map(|check| check.path)
-    });
-    let exposed = paths.chain(of_checks).filter(|path| path.listener_port != 0).map(|path| Opening::Exposed(path.path));
+    let central = effective::proxy(view, &Service { name: service.clone(), ..Service::default() }).expose;
+    let mut paths = central.paths;
+    for (node, sidecar) in
+        (basis == Basis::Registrations).then(|| view.mesh_registrations(service)).into_iter().flatten()
+    {
+        let Some(proxy) = sidecar.proxy.as_ref().filter(|_| sidecar.kind == ServiceKind::ConnectProxy) else {
+            continue;
+        };
+        paths.extend_from_slice(&proxy.expose.paths);
+        if central.checks || proxy.expose.checks {
+            let checks = exposed_checks::of_node(view, node).into_iter();
+            paths.extend(checks.filter(|check| check.sidecar == sidecar.id).flat_map(|check| check.path));
+        }
+    }
+    let exposed = paths.into_iter().filter(|path| path.listener_port != 0).map(|path| Opening::Exposed(path.path));
     exposed.chain(plan::is_permissive(view, service, &mut Vec::new()).then_some(Opening::Permissive)).collect()
+}
+
+/// The services whose config entries may give them other openings than `*` has.
+pub(crate) fn with_own_settings<'a>(view: &StateView<'a>) -> impl Iterator<Item = &'a str> + use<'a> {
+    let is_set = |own: &&ServiceDefaults| !own.expose.paths.is_empty() || !own.mutual_tls_mode.is_empty();
+    view.documents().filter(is_set).map(|own| own.name.as_str())
 }
 
 /// Writes the calls that pass, and the setting: `/metrics (Expose)`.

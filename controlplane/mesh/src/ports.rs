@@ -4,13 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::ServiceName;
-use weft_model::catalog::ServiceKind;
+use weft_model::catalog::{ServiceKind, setting};
 use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::protocol;
 use weft_state::StateView;
 
 use crate::effective;
-use crate::explain::protocol_in;
 
 /// The data on which an answer about policy rests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,11 +32,10 @@ impl Ports {
         let defaults = view.service_defaults(service.as_str()).unwrap_or_default();
         let configured = Protocol::parse(&protocol(view, service.as_str()));
         let mut ports = Self { protocols: BTreeMap::new() };
-        let instances = if basis == Basis::Registrations { view.connect_instances(service) } else { Vec::new() };
-        let sidecars = instances.iter().map(|instance| &*instance.service.value);
-        for sidecar in sidecars.filter(|sidecar| sidecar.kind == ServiceKind::ConnectProxy) {
-            let has_settings = sidecar.proxy.as_ref().is_some_and(|proxy| !proxy.config.is_empty());
-            let general = if has_settings { protocol_in(&effective::proxy(view, sidecar).config) } else { configured };
+        let instances = (basis == Basis::Registrations).then(|| view.mesh_registrations(service)).into_iter().flatten();
+        for (_, sidecar) in instances.filter(|(_, sidecar)| sidecar.kind == ServiceKind::ConnectProxy) {
+            let with_protocol = sidecar.proxy.as_ref().filter(|proxy| setting(&proxy.config, "protocol").is_some());
+            let general = with_protocol.map_or(configured, |proxy| effective::protocol(view, proxy));
             let of_port = |name: &str| defaults.port_protocol(name).map_or(general, Protocol::parse);
             let default = sidecar.ports.iter().find(|port| port.default).map_or("", |port| &port.name);
             ports.add("", of_port(default));

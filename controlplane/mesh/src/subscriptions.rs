@@ -59,13 +59,23 @@ fn of_transparent_proxies(mesh: &Mesh, view: &StateView<'_>) -> Vec<ServiceName>
     let mut callers = BTreeSet::new();
     for sidecar in view.registered_services().filter(|service| service.kind == ServiceKind::ConnectProxy) {
         let caller = sidecar.mesh_destination().filter(|name| !callers.contains(name));
-        callers.extend(caller.filter(|_| effective::proxy(view, sidecar).is_transparent()));
+        callers.extend(caller.filter(|_| effective::is_transparent(view, sidecar)));
     }
     if callers.is_empty() {
         return Vec::new();
     }
     let default = mesh.default_policy(view);
-    let is_called = |to: &ServiceName| callers.iter().any(|from| plan::may_call(view, default, from, to));
+    // The list of the entries below stands for the topics of all their intentions.
+    let untracked = StateView::untracked(view.state());
+    let is_called = |to: &ServiceName| {
+        let named: BTreeSet<_> = untracked.enforced_intentions_to(to).into_iter().map(|one| one.source).collect();
+        let other = callers.iter().copied().find(|from| !named.contains(*from));
+        named
+            .iter()
+            .filter(|from| callers.contains(from))
+            .chain(other)
+            .any(|from| plan::may_call(&untracked, default, from, to))
+    };
     let entries = view.config_entries(Kind::ServiceIntentions);
     entries.iter().map(|entry| entry.value.name().into()).chain([WILDCARD.into()]).filter(is_called).collect()
 }

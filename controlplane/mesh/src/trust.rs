@@ -25,10 +25,7 @@ pub fn trust(view: &StateView<'_>) -> Option<Trust> {
     roots.retain(|pem| !pem.is_empty());
     roots.sort_unstable();
     roots.dedup();
-    if roots.is_empty() || ca.value.trust_domain.is_empty() {
-        return None;
-    }
-    Some(Trust { domain: ca.value.trust_domain.clone(), roots_pem: roots.join("\n") + "\n" })
+    Some(Trust { domain: view.trust_domain()?.to_owned(), roots_pem: roots.join("\n") + "\n" })
 }
 
 impl Trust {

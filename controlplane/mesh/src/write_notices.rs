@@ -1,19 +1,23 @@
 //! Notices for the response to a write in the REST API: settings in the written object that proxies ignore or replace.
 //! The configuration of proxies does not depend on this module; the plan of each proxy reports its own notices.
 
-use weft_model::catalog::{DestinationType, Service, ServiceKind};
+use std::collections::BTreeSet;
+
+use weft_model::catalog::{DestinationType, Node, Service, ServiceKind};
 use weft_model::config_entry::{Kind, Protocol, ServiceDefaults};
 use weft_model::discovery_chain::protocol;
 use weft_model::intention::{HttpPermission, Rule};
-use weft_model::registration::listeners;
+use weft_model::registration::listeners::{self, ByPlace, Listener};
 use weft_model::{NodeName, ServiceId, ServiceName};
 use weft_state::StateView;
 
 use crate::authz::{self, Terms};
 use crate::delivery::CHAIN_KINDS;
+use crate::destination_sample::DestinationSample;
 use crate::endpoints::Place;
 use crate::plan::{self, ListenerForm, ProxyId, plan};
-use crate::{Mesh, Notice, endpoints, gateway, no_effect, peers, restrictions, settings};
+use crate::replicas::Replica;
+use crate::{Mesh, Notice, effective, endpoints, gateway, no_effect, peers, restrictions, settings};
 
 /// The object that a write in the REST API has created or changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,65 +90,82 @@ fn instance(
     may_see: &dyn Fn(&ServiceName) -> bool,
 ) -> Vec<Notice> {
     let Some(service) = view.own_service(node, id).map(|found| found.value) else { return Vec::new() };
-    let mut notices: Vec<Notice> = match service.kind {
-        ServiceKind::Typical => {
-            let destination = service.mesh_destination();
-            destination.and_then(|destination| plan::identity(destination, mesh)).into_iter().collect()
+    let mut notices = match Replica::of((node, &service)).filter(|_| effective::is_transparent(view, &service)) {
+        Some(proxy) => {
+            let mut sample = DestinationSample::default();
+            sample.add_configured(view, proxy);
+            of_settings(&Mesh::sampling(mesh.scope(), sample), view, node, &service)
         }
-        ServiceKind::ConnectProxy
-        | ServiceKind::MeshGateway
-        | ServiceKind::TerminatingGateway
-        | ServiceKind::IngressGateway
-        | ServiceKind::ApiGateway => {
-            let proxy = ProxyId { node: node.clone(), id: id.clone() };
-            let plan = plan(mesh, view, &proxy, ListenerForm::default());
-            plan.map(|plan| plan.notices)
-                .into_iter()
-                .flatten()
-                .chain(neighbours(view, node, &service, may_see))
-                .collect()
-        }
+        None => of_settings(mesh, view, node, &service),
     };
-    if let (Some(_), Some(node)) = (service.mesh_destination(), view.node(node)) {
-        notices.extend(match endpoints::place(&service, &node.value, "") {
-            Ok(Place::Ip(..)) => None,
-            Ok(Place::Name(name, _)) => Some(Notice::new(
-                format!("instance {id} on {}", node.value.name),
-                format!("the address {name:?} is a host name, which each calling proxy resolves on its own machine"),
-            )),
-            Err(notice) => Some(notice),
-        });
-    }
+    let (ports, others) = (BTreeSet::from_iter(listeners::possible_ports(&service)), view.node_services(node));
+    let near = others
+        .iter()
+        .map(|other| &*other.value)
+        .filter(|other| listeners::possible_ports(other).any(|port| ports.contains(&port)) && may_see(&other.name));
+    notices.extend(Neighbours::new(near).clashes(&service));
+    notices.extend(view.node(node).and_then(|node| of_address(&node.value, &service)));
     notices
 }
 
-/// Notices about other sidecars on the node that listen on the same address as this one. This is not an error, because
-/// each sidecar may have its own network namespace, as in containers.
-pub(crate) fn neighbours(
-    view: &StateView<'_>,
-    node: &NodeName,
-    service: &Service,
-    may_see: &dyn Fn(&ServiceName) -> bool,
-) -> Vec<Notice> {
-    let own = listeners::of_sidecar(service);
-    let ports: Vec<u16> = own.iter().filter_map(|listener| listener.place.port()).collect();
-    let others = view.node_services(node);
-    let others = others.iter().filter(|other| other.value.id != service.id && may_see(&other.value.name));
-    let others = others.filter(|other| ports.iter().any(|port| listeners::may_use(&other.value, *port)));
-    let mut notices = Vec::new();
-    for other in others {
-        for theirs in listeners::of_sidecar(&other.value) {
-            for own in own.iter().filter(|own| own.place.meets(&theirs.place)) {
+/// The notices about the settings of a proxy or a Connect-native instance.
+pub(crate) fn of_settings(mesh: &Mesh, view: &StateView<'_>, node: &NodeName, service: &Service) -> Vec<Notice> {
+    if service.kind == ServiceKind::Typical {
+        return Vec::from_iter(service.mesh_destination().and_then(|destination| plan::identity(destination, mesh)));
+    }
+    let proxy = ProxyId { node: node.clone(), id: service.id.clone() };
+    plan(mesh, view, &proxy, ListenerForm::default()).map(|plan| plan.notices).unwrap_or_default()
+}
+
+/// The notice about the address at which proxies call an instance.
+pub(crate) fn of_address(node: &Node, service: &Service) -> Option<Notice> {
+    service.mesh_destination()?;
+    match endpoints::place(service, node, "") {
+        Ok(Place::Ip(..)) => None,
+        Ok(Place::Name(name, _)) => Some(Notice::new(
+            format!("instance {} on {}", service.id, node.name),
+            format!("the address {name:?} is a host name, which each calling proxy resolves on its own machine"),
+        )),
+        Err(notice) => Some(notice),
+    }
+}
+
+/// The listeners of the sidecars on one node.
+pub(crate) struct Neighbours<'a>(ByPlace<(&'a Service, Listener)>);
+
+impl<'a> Neighbours<'a> {
+    /// The number of other listeners that are named for one listener.
+    const CLASHES_MAX: usize = 3;
+
+    pub(crate) fn new(services: impl Iterator<Item = &'a Service>) -> Self {
+        let mut all = ByPlace::default();
+        for service in services {
+            listeners::of_sidecar(service).into_iter().for_each(|one| all.insert(one.place.clone(), (service, one)));
+        }
+        Self(all)
+    }
+
+    /// Notices about other sidecars that listen on the same address as this one. This is not an error, because each sidecar
+    /// may have its own network namespace, as in containers.
+    pub(crate) fn clashes(&self, service: &Service) -> Vec<Notice> {
+        // Transparent sidecars with addresses of their own are those of pods.
+        let is_pod =
+            |one: &Service| !one.address.is_empty() && one.proxy.as_ref().is_some_and(|it| it.is_transparent());
+        let is_apart = |other: &Service| is_pod(service) && is_pod(other) && service.address != other.address;
+        let mut notices = Vec::new();
+        for own in listeners::of_sidecar(service) {
+            let others = self.0.meeting(&own.place).filter(|(other, _)| other.id != service.id && !is_apart(other));
+            for (other, theirs) in others.take(Self::CLASHES_MAX) {
                 let reason = format!(
                     "{theirs} of {} has the same address: each connection reaches only one of them, unless each \
                      sidecar has its own network namespace",
-                    other.value.id
+                    other.id
                 );
                 notices.push(Notice::new(format!("{own} of {}", service.id), reason));
             }
         }
+        notices
     }
-    notices
 }
 
 /// Notices about the routes that do not apply to the calls of peers.
@@ -157,7 +178,7 @@ fn for_peers(
     let local = &mesh.scope().datacenter;
     if kind == Kind::ExportedServices {
         peers::notices(view, local, may_see)
-    } else if CHAIN_KINDS.contains(&kind) {
+    } else if CHAIN_KINDS.contains(&kind) && !view.consumers_of(&name.into()).is_empty() {
         peers::notices(view, local, &|service| *service == name)
     } else {
         Vec::new()
@@ -169,8 +190,8 @@ fn entry(mesh: &Mesh, view: &StateView<'_>, kind: Kind, name: &str) -> Vec<Notic
     if matches!(kind, Kind::Mesh | Kind::ProxyDefaults) {
         // The module `settings` also reports values that are replaced, such as an old TLS version; `no_effect` does
         // not.
-        let mut notices = settings::settings(view).notices;
-        notices.retain(|notice| notice.about.starts_with(kind.as_str()));
+        let mut notices =
+            if kind == Kind::Mesh { settings::settings(view).notices } else { no_effect::entry(&entry.value) };
         notices.extend(entry.value.document().into_iter().flat_map(restrictions::on_all_tcp_ports));
         return notices;
     }

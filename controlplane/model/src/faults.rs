@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The largest number of faults in the text of an error.
-const DISPLAYED_MAX: usize = 100;
+pub(crate) const DISPLAYED_MAX: usize = 100;
 
 /// An error in a document.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

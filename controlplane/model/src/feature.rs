@@ -82,6 +82,10 @@ pub const MACHINES: u32 = 10;
 /// The feature level from which routed, linked and imported services have virtual IPs.
 pub const MORE_VIRTUAL_IPS: u32 = 10;
 
+/// In a cluster that was created with this feature level or a later one, transparent proxies ask for their destinations,
+/// and servers sign more certificates per second.
+pub const LARGE_MESH_DEFAULTS: u32 = 10;
+
 /// The feature level from which peerings contain the routes of exported services.
 pub const PEER_ROUTES: u32 = 10;
 
@@ -177,6 +181,7 @@ pub const FEATURES: &[Feature] = &[
         name: "join tokens of machines",
         is_written_by: |command| matches!(command, Command::Acl(op) if matches!(**op, AclOp::Machine(_))),
     },
+    Feature { level: LARGE_MESH_DEFAULTS, name: "destinations on demand in new clusters", is_written_by: |_| false },
     // Apply assigns these addresses by itself, once the cluster has the level.
     Feature {
         level: MORE_VIRTUAL_IPS,

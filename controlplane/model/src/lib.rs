@@ -57,7 +57,7 @@ pub use kv::{Key, KvEntry, KvOp, KvVerb};
 pub use names::{CheckId, Datacenter, NodeName, ServiceId, ServiceName};
 pub use session::{Session, SessionId};
 pub use time::{GoDuration, Timeout, Timestamp};
-pub use topic::Topic;
+pub use topic::{Topic, TransparentTopic};
 pub use txn::{ConfigOp, TxnError, TxnOp, TxnResult};
 
 /// Whether a field has its default value, so that serde can omit it.

@@ -2,6 +2,8 @@
 //! topics of the data that it uses, and a write names the topics that it changes. Missing objects and lists have topics
 //! as well.
 
+use std::net::IpAddr;
+
 use serde::{Deserialize, Serialize};
 
 use crate::acl::AclTable;
@@ -38,6 +40,10 @@ pub enum Topic {
     AllIntentions,
     /// The CA's configuration and roots.
     Ca,
+    /// The trust domain, and whether the CA has a root.
+    TrustDomain,
+    /// The access logs and extensions of `proxy-defaults`.
+    ListenerDefaults,
     /// One key of the key/value store. Readers can also wait until it is created.
     Kv(Key),
     /// All keys with this prefix. Writes name only [`Topic::Kv`]; the waiter index finds the readers whose prefix
@@ -86,8 +92,24 @@ pub enum Topic {
     Cut(ServiceName),
     /// The services that have virtual IPs, with these addresses and the names of their ports.
     MeshDestinations,
+    /// A fact on which the plans of transparent proxies depend.
+    Transparent(TransparentTopic),
     /// The whole state, which changes when a snapshot is restored.
     Everything,
+}
+
+/// The small parts of large tables that transparent proxies read, so that a change wakes only those that it concerns.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum TransparentTopic {
+    /// The service that has this virtual IP, with the names of its ports, and the sidecars that have this address.
+    Address(IpAddr),
+    /// The first bytes of the addresses in the mesh.
+    Networks,
+    /// The field `Destination` of all `service-defaults`.
+    Outside,
+    /// Whether there is an intention with exactly this source and destination, and its action. `None`
+    /// stands for each destination.
+    Callable(ServiceName, Option<ServiceName>),
 }
 
 impl Topic {

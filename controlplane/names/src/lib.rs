@@ -9,6 +9,7 @@
 //! [`patterns`] and [`stats`] have the regular expressions with which Envoy reads these names.
 
 pub mod cluster_name;
+pub mod on_demand;
 pub mod patterns;
 pub mod server_name;
 pub mod spiffe;

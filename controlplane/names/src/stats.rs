@@ -3,6 +3,9 @@
 
 use crate::{ClusterName, NAMESPACE, Place, qualified};
 
+/// The header in the response to a report that tells weft's own proxy the milliseconds until the next one.
+pub const REPORT_INTERVAL_HEADER: &str = "x-weft-report-interval-ms";
+
 /// A regular expression for one label of a dotted name.
 const LABEL: &str = "[^.]+";
 /// A regular expression for the label of a subset.

@@ -2,6 +2,8 @@
 
 use std::io;
 
+use tokio::runtime::{Handle, RuntimeFlavor};
+
 use crate::simulation;
 
 /// Runs file operations on a thread where they cannot delay heartbeats.
@@ -12,4 +14,12 @@ pub(crate) async fn blocking<T: Send + 'static>(
         return work();
     }
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+}
+
+/// Runs long work on this thread, after another thread has taken over its tasks.
+pub(crate) fn in_place<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
+        true => tokio::task::block_in_place(work),
+        false => work(),
+    }
 }

@@ -19,7 +19,7 @@ use weft_model::mutant::{Mutant, active};
 use weft_model::{Command, Envelope};
 use weft_state::{Changes, State, Store, apply, rows};
 
-use crate::blocking::blocking;
+use crate::blocking::{blocking, in_place};
 use crate::progress::Progress;
 use crate::snapshot::{Snapshot, SnapshotFile, SnapshotStore, is_snapshot_due};
 use crate::state_hash::Hashes;
@@ -73,7 +73,10 @@ impl StateMachine {
             }
             EntryPayload::Normal(request) => {
                 let (index, envelope) = (entry.log_id.index, request.envelope()?);
-                let outcome = apply(&self.state, index, &envelope);
+                let outcome = match matches!(envelope.command, Command::RestoreCommit { .. }) {
+                    true => in_place(|| apply(&self.state, index, &envelope)),
+                    false => apply(&self.state, index, &envelope),
+                };
                 let level = outcome.state.level();
                 if level > LEVEL {
                     let why = format!(

@@ -26,6 +26,7 @@ mod listener_tls;
 mod listeners;
 mod log;
 mod pid_file;
+mod proxy_runtime;
 mod reload;
 mod self_registration;
 pub mod snapshot_lint;

@@ -119,7 +119,7 @@ impl SelfRegistration {
         let view = StateView::new(&state);
         let own = self.common.node.get();
         let name = &own.name;
-        view.nodes().iter().any(|node| node.value.id == own.id && node.value.name == *name)
+        view.node(name).is_some_and(|node| node.value.id == own.id)
             && view.service(name, &SERVER_SERVICE.into()).is_some()
             && view.check(name, &SERF_HEALTH.into()).is_some()
     }

@@ -26,6 +26,7 @@ pub(crate) struct Derived {
     pub(crate) by_name: OrdSet<(ServiceName, NodeName, ServiceId)>,
     /// Proxies and Connect-native instances by the service that they represent in the mesh.
     pub(crate) by_destination: OrdSet<(ServiceName, NodeName, ServiceId)>,
+    pub(crate) gateways: OrdSet<(NodeName, ServiceId)>,
     pub(crate) spellings: CaseIndex,
     pub(crate) properties: Properties,
     /// Health checks by their service instance; node checks have an empty instance ID.
@@ -67,15 +68,33 @@ impl Derived {
         self.instances_at.extend(at(node, service));
         self.spellings.add_service(&service.name);
         self.properties.add(service);
+        if service.kind.is_gateway() {
+            self.gateways.insert((node.clone(), service.id.clone()));
+        }
         if let Some(destination) = service.mesh_destination() {
             self.by_destination.insert((destination.clone(), node.clone(), service.id.clone()));
             self.spellings.add_service(destination);
         }
     }
 
+    /// Most changes of an instance leave the indexes as they are, and each write of one copies a path of its tree.
+    pub(crate) fn replace_service(&mut self, node: &NodeName, former: Option<&Service>, service: &Service) {
+        if let Some(former) = former {
+            let [was, is] = [former, service].map(|it| (&it.name, it.kind, &it.address, it.mesh_destination()));
+            if was == is && Properties::are_equal(former, service) {
+                return;
+            }
+            self.remove_service(node, former);
+        }
+        self.add_service(node, service);
+    }
+
     pub(crate) fn remove_service(&mut self, node: &NodeName, service: &Service) {
         self.by_name.remove(&(service.name.clone(), node.clone(), service.id.clone()));
         self.properties.remove(service);
+        if service.kind.is_gateway() {
+            self.gateways.remove(&(node.clone(), service.id.clone()));
+        }
         if let Some(key) = at(node, service) {
             self.instances_at.remove(&key);
         }

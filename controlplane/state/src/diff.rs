@@ -24,7 +24,8 @@ impl State {
     #[must_use]
     pub fn changes_since(&self, older: &Self) -> Changes {
         let of_federation = differences(&older.federation.touched, &self.federation.touched);
-        let topics = differences(&older.touched, &self.touched).chain(of_federation).map(|(topic, ..)| topic.clone());
+        let topics = differences(&older.touched, &self.touched).chain(of_federation);
+        let topics = topics.chain(differences(&older.narrow.0, &self.narrow.0)).map(|(topic, ..)| topic.clone());
         let keys = differences(&older.kv.entries, &self.kv.entries).map(|(key, ..)| Topic::Kv(key.clone()));
         let instances = self.changed_instances(older).map(|(node, id)| Topic::Instance(node.clone(), id.clone()));
         let sessions = self.session_changes(older).map(|(id, _)| Topic::Session(id));
@@ -34,6 +35,7 @@ impl State {
             (self.destinations_changed_at.0 != older.destinations_changed_at.0).then_some(Topic::MeshDestinations);
         let without_rows =
             [policy, jwt_keys, destinations].into_iter().flatten().chain(self.changed_acl_objects(older));
+        let topics = topics.chain(self.transparent_indexes.since(&older.transparent_indexes));
         Changes(topics.chain(keys).chain(instances).chain(sessions).chain(without_rows).collect())
     }
 

@@ -50,14 +50,24 @@ impl KvTable {
     /// Log index of the last change to any KV key under `prefix`, at least `floor`, and the index to report to clients.
     /// An empty prefix, or one without keys and tombstones, reports the index of the whole table.
     pub(crate) fn prefix_indexes(&self, prefix: &str) -> (u64, u64) {
+        if prefix.is_empty() {
+            return (self.index.max(self.floor), self.index);
+        }
         let newest = self.newest_under(prefix);
         let changed_at = newest.unwrap_or(0).max(self.floor);
-        if newest.is_some() && !prefix.is_empty() { (changed_at, changed_at) } else { (changed_at, self.index) }
+        if newest.is_some() { (changed_at, changed_at) } else { (changed_at, self.index) }
+    }
+
+    /// The log indexes of the tombstones of the keys that begin with `prefix`.
+    pub(crate) fn graves_under<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = u64> {
+        self.graves
+            .range::<_, str>(from(prefix))
+            .take_while(move |(key, _)| key.starts_with(prefix))
+            .map(|(_, index)| *index)
     }
 
     fn newest_under(&self, prefix: &str) -> Option<u64> {
-        let graves = self.graves.range::<_, str>(from(prefix)).take_while(|(key, _)| key.starts_with(prefix));
-        let newest_grave = graves.map(|(_, index)| *index).max();
+        let newest_grave = self.graves_under(prefix).max();
         let newest_entry = self.under(prefix).map(|(_, entry)| entry.modify_index).max();
         newest_entry.max(newest_grave)
     }

@@ -22,15 +22,18 @@ mod kv;
 mod lock_delay;
 mod mesh_destinations;
 mod messages;
+mod narrow_topics;
 mod ops;
 mod pending_restore;
 mod proof;
 mod recovery;
 mod replication;
 mod requests;
+mod rows;
 mod state;
 mod store;
 mod summary;
+mod transparent_topics;
 mod view;
 mod virtual_ips;
 mod waiters;
@@ -43,13 +46,16 @@ pub use diff::CheckChange;
 pub use lock_delay::LockDelay;
 pub use mesh_destinations::{MeshDestination, Sidecar};
 pub use messages::{Frame, change_size, decode_command, encode_command, row_size};
+pub use narrow_topics::ListenerDefaults;
 pub use proof::{PROOF_TOPICS, ROUTE_TOPICS};
 pub use recovery::Object;
 pub use replication::{primary_topics, reconcile};
+pub use rows::Rows;
 pub use state::State;
 pub use store::{Committed, Proposal, ProposeError, Store};
 pub use summary::{Table, rows, summary};
 pub use view::{
     CatalogPermissions, FailoverResult, IngressRoute, Instance, NEAR_IP, NEW_MESH_GATEWAY, OwnData, Reads, StateView,
+    count_queries,
 };
 pub use waiters::{Changes, Subscription};

@@ -1,6 +1,6 @@
 //! The services of the mesh as transparent proxies see them.
 //!
-//! Each transparent proxy reads this list, so the list has a topic of its own. An instance that joins or leaves others of
+//! Proxies with all destinations read this list, so it has a topic of its own. An instance that joins or leaves others of
 //! its kind does not change it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,10 +9,12 @@ use std::net::IpAddr;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use weft_model::catalog::{Node, Service};
-use weft_model::{ServiceName, Topic};
+use weft_model::{NodeName, ServiceId, ServiceName, Topic, TransparentTopic};
 
+use crate::diff::differences;
 use crate::state::State;
 use crate::view::StateView;
+use crate::virtual_ips::NET;
 
 /// A service of the mesh, as applications call it through a transparent proxy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,7 +39,7 @@ pub struct Sidecar {
 }
 
 impl Sidecar {
-    fn of(node: &Node, service: &Service) -> Option<Self> {
+    pub(crate) fn of(node: &Node, service: &Service) -> Option<Self> {
         let address = if service.address.is_empty() { &node.address } else { &service.address };
         let application = (address.parse().ok()?, service.proxy.as_ref()?.local_service_port);
         Some(Self { application, is_dialed_directly: is_dialed_directly(service) })
@@ -60,6 +62,10 @@ enum Property {
 pub(crate) struct Properties(OrdMap<(ServiceName, Property), usize>);
 
 impl Properties {
+    pub(crate) fn are_equal(one: &Service, other: &Service) -> bool {
+        properties(one).eq(properties(other))
+    }
+
     pub(crate) fn add(&mut self, service: &Service) {
         for key in properties(service) {
             *self.0.entry(key).or_default() += 1;
@@ -72,6 +78,11 @@ impl Properties {
                 self.0.insert(key, count - 1);
             }
         }
+    }
+
+    /// The services that have got or lost a property.
+    pub(crate) fn changed<'a>(&'a self, older: &'a Self) -> impl Iterator<Item = &'a ServiceName> {
+        differences(&older.0, &self.0).filter(|(_, was, is)| was.is_some() != is.is_some()).map(|((name, _), ..)| name)
     }
 
     fn of<'a>(&'a self, service: &'a ServiceName) -> impl Iterator<Item = &'a Property> {
@@ -99,6 +110,11 @@ impl PartialEq for ChangedAt {
     }
 }
 
+/// The first byte of an IPv4 address. Transparent proxies get no connections to IPv6 addresses.
+pub(crate) const fn network(address: IpAddr) -> Option<u8> {
+    if let IpAddr::V4(address) = address { Some(address.octets()[0]) } else { None }
+}
+
 impl State {
     /// Whether the list of mesh destinations differs from that of the state from which this one was cloned.
     pub(crate) fn has_other_destinations(&self, older: &Self) -> bool {
@@ -123,32 +139,64 @@ impl StateView<'_> {
     /// All services that have virtual IPs, sorted by name.
     #[must_use]
     pub fn mesh_destinations(&self) -> Vec<MeshDestination> {
+        self.mesh_destinations_among(
+            self.state.virtual_ips.by_name.keys().chain(self.state.chosen_ips.keys()).collect(),
+        )
+    }
+
+    /// Those of the services that have virtual IPs.
+    #[must_use]
+    pub fn mesh_destinations_among(&self, names: BTreeSet<&ServiceName>) -> Vec<MeshDestination> {
+        self.note(Topic::MeshDestinations);
+        let State { virtual_ips, chosen_ips, .. } = self.state;
+        let has_ips = |name: &&ServiceName| virtual_ips.by_name.contains_key(*name) || chosen_ips.contains_key(*name);
+        names.into_iter().filter(has_ips).map(|name| self.mesh_destination(name)).collect()
+    }
+
+    /// One element of [`Self::mesh_destinations`].
+    #[must_use]
+    pub fn mesh_destination(&self, name: &ServiceName) -> MeshDestination {
         self.note(Topic::MeshDestinations);
         let State { virtual_ips, chosen_ips, derived, .. } = self.state;
-        let destination = |name: &ServiceName| {
-            let mut destination = MeshDestination {
-                name: name.clone(),
-                virtual_ip: virtual_ips.of(name).map(IpAddr::V4),
-                chosen_ips: chosen_ips.get(name).cloned().unwrap_or_default(),
-                ports: BTreeMap::new(),
-                is_dialed_directly: false,
-            };
-            for property in derived.properties.of(name) {
-                match property {
-                    Property::DialedDirectly => destination.is_dialed_directly = true,
-                    Property::Port(number, name) => drop(destination.ports.insert(*number, name.clone())),
-                }
-            }
-            destination
+        let mut destination = MeshDestination {
+            name: name.clone(),
+            virtual_ip: virtual_ips.of(name).map(IpAddr::V4),
+            chosen_ips: chosen_ips.get(name).cloned().unwrap_or_default(),
+            ports: BTreeMap::new(),
+            is_dialed_directly: false,
         };
-        virtual_ips
-            .by_name
-            .keys()
-            .chain(chosen_ips.keys())
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .map(destination)
-            .collect()
+        for property in derived.properties.of(name) {
+            match property {
+                Property::DialedDirectly => destination.is_dialed_directly = true,
+                Property::Port(number, name) => drop(destination.ports.insert(*number, name.clone())),
+            }
+        }
+        destination
+    }
+
+    /// The first bytes of all IPv4 addresses that may lead to a service of the mesh.
+    #[must_use]
+    pub fn mesh_networks(&self) -> BTreeSet<u8> {
+        self.note(Topic::Transparent(TransparentTopic::Networks));
+        self.state.transparent_indexes.networks.keys().copied().chain(NET.to_be_bytes()[0]..=u8::MAX).collect()
+    }
+
+    /// The sidecars whose applications have this address, sorted by their services.
+    #[must_use]
+    pub fn sidecars_at(&self, address: IpAddr) -> Vec<(ServiceName, Sidecar)> {
+        self.note(Topic::Transparent(TransparentTopic::Address(address)));
+        let State { derived, services, nodes, .. } = self.state;
+        let first = (address, ServiceName::default(), NodeName::default(), ServiceId::default());
+        let own = derived.instances_at.range(first..).take_while(|(at, ..)| *at == address);
+        let own = own.filter_map(|(_, _, node, id)| Some((node, services.get(&(node.clone(), id.clone()))?)));
+        let hosts = derived.nodes_at.range((address, NodeName::default())..).take_while(|(at, _)| *at == address);
+        let hosted = hosts.flat_map(|(_, node)| self.state.services_on(node).map(move |service| (node, service)));
+        let all = own.chain(hosted.filter(|(_, service)| service.value.address.is_empty()));
+        let mut found = Vec::from_iter(all.filter_map(|(node, service)| {
+            Some((service.value.mesh_destination()?.clone(), Sidecar::of(&nodes.get(node)?.value, &service.value)?))
+        }));
+        found.sort_by(|one, other| one.0.cmp(&other.0));
+        found
     }
 
     /// The sidecars of a service whose applications have an IP address.

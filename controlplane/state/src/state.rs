@@ -26,9 +26,11 @@ use crate::history::History;
 use crate::kv::KvTable;
 use crate::lock_delay::LockDelay;
 use crate::mesh_destinations::ChangedAt;
+use crate::narrow_topics::{self, NarrowTopics};
 use crate::pending_restore::PendingRestore;
 use crate::recovery::Recovery;
 use crate::requests::Requests;
+use crate::transparent_topics::TransparentIndexes;
 use crate::virtual_ips::VirtualIps;
 
 /// The replicated state at one log index. Clones are cheap, because they share structure.
@@ -74,6 +76,9 @@ pub struct State {
     /// the same bytes and hashes.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) level: u32,
+    /// See [`State::first_level`]. 0 is not encoded, for the same reason.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) first_level: u32,
     /// The default intention policy of the cluster. `None` is not encoded, because older servers must get the same
     /// bytes and hashes.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -107,7 +112,11 @@ pub struct State {
     #[serde(skip)]
     pub(crate) derived: Derived,
     #[serde(skip)]
+    pub(crate) narrow: NarrowTopics,
+    #[serde(skip)]
     pub(crate) destinations_changed_at: ChangedAt,
+    #[serde(skip)]
+    pub(crate) transparent_indexes: TransparentIndexes,
 }
 
 impl State {
@@ -115,6 +124,13 @@ impl State {
     #[must_use]
     pub const fn level(&self) -> u32 {
         self.level
+    }
+
+    /// The feature level with which the cluster was created, for defaults that only new clusters have. It is 0 for
+    /// levels below 10. A restored snapshot brings that of its cluster.
+    #[must_use]
+    pub const fn first_level(&self) -> u32 {
+        self.first_level
     }
 
     /// The index of the last log entry that was applied to this state.
@@ -142,10 +158,14 @@ impl State {
         } else if let Topic::AclObject(_) = topic {
             // The rows of a secondary have the indexes of the primary, and a removed row has none.
             self.acl.changed_at
+        } else if matches!(topic, Topic::TrustDomain | Topic::ListenerDefaults) {
+            self.narrow.0.get(topic).copied().unwrap_or(0)
         } else if *topic == Topic::JwtKeys {
             self.jwt_keys.values().map(|keys| keys.modify_index).max().unwrap_or(0)
         } else if *topic == Topic::MeshDestinations {
             self.destinations_changed_at.0
+        } else if let Topic::Transparent(topic) = topic {
+            self.transparent_indexes.of(topic)
         } else if topic.is_about_other_clusters() {
             self.federation.touched.get(topic).copied().unwrap_or(0)
         } else if let Topic::Instance(node, id) = topic
@@ -173,6 +193,7 @@ impl State {
                     | Topic::AclObject(_)
                     | Topic::JwtKeys
                     | Topic::MeshDestinations
+                    | Topic::Transparent(_)
                     | Topic::Everything
             )
     }
@@ -187,8 +208,8 @@ impl State {
             return self.kv.prefix_indexes(prefix);
         }
         let changed_at = self.touched_at(topic);
-        let reported = if let Topic::Session(_) = topic { self.touched_at(&Topic::Sessions) } else { changed_at };
-        (changed_at, reported)
+        let wider = if let Topic::Session(_) = topic { Some(Topic::Sessions) } else { narrow_topics::wider(topic) };
+        (changed_at, wider.map_or(changed_at, |wider| self.touched_at(&wider)))
     }
 
     /// Builds the derived indexes of a decoded state.
@@ -221,7 +242,22 @@ impl State {
         derived.add_acl(&self.acl);
         self.derived = derived;
         self.destinations_changed_at = ChangedAt(self.index);
+        self.transparent_indexes = TransparentIndexes::all_at(self.index, self);
         self.derive_virtual_ips();
+        self.derive_narrow_topics();
+    }
+
+    /// The nodes and IDs of all gateways.
+    pub fn gateway_ids(&self) -> impl Iterator<Item = (&NodeName, &ServiceId)> {
+        self.derived.gateways.iter().map(|(node, id)| (node, id))
+    }
+
+    /// The nodes and IDs of the sidecars and Connect-native instances of a service.
+    pub fn mesh_instance_ids<'a>(
+        &'a self,
+        service: &'a ServiceName,
+    ) -> impl Iterator<Item = (&'a NodeName, &'a ServiceId)> {
+        self.instances_in(&self.derived.by_destination, service).map(|(node, instance)| (&node.name, &instance.id))
     }
 
     /// The topics with a row in the table of changes that were touched at or after a log index.

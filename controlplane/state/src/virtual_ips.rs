@@ -21,7 +21,7 @@ use weft_model::{ServiceName, Topic};
 use crate::state::State;
 use crate::view::StateView;
 
-const NET: u32 = 0xf000_0000;
+pub(crate) const NET: u32 = 0xf000_0000;
 
 /// The number of assignable virtual IPs: the range without its first and last address.
 const COUNT: u32 = 0x0fff_fffe;
@@ -78,7 +78,7 @@ fn preferred_offset(name: &ServiceName) -> u32 {
     (head % u64::from(COUNT)) as u32
 }
 
-fn address(offset: u32) -> Ipv4Addr {
+pub(crate) fn address(offset: u32) -> Ipv4Addr {
     Ipv4Addr::from(NET + 1 + offset)
 }
 
@@ -158,6 +158,16 @@ impl StateView<'_> {
         self.note(Topic::MeshDestinations);
         let from_first = self.state.imported_ips.range((origin.clone(), ServiceName::default())..);
         from_first.take_while(move |((of, _), _)| of == origin).map(|((_, name), offset)| (name, address(*offset)))
+    }
+
+    /// All virtual IPs, each with its service and, for an imported one, the other cluster.
+    pub fn all_virtual_ips(&self) -> impl Iterator<Item = (IpAddr, Option<&Origin>, &ServiceName)> {
+        self.note(Topic::MeshDestinations);
+        let State { virtual_ips, chosen_ips, imported_ips, .. } = self.state;
+        let automatic = virtual_ips.by_name.iter().map(|(name, offset)| (IpAddr::V4(address(*offset)), None, name));
+        let chosen = chosen_ips.iter().flat_map(|(name, all)| all.iter().map(move |ip| (*ip, None, name)));
+        let imported = imported_ips.iter().map(|((of, name), offset)| (IpAddr::V4(address(*offset)), Some(of), name));
+        automatic.chain(chosen).chain(imported)
     }
 
     /// The names with a virtual IP that equal `name` in any case, also those without instances.

@@ -60,7 +60,7 @@ pub struct Subscription {
     number: u64,
     waiter: Arc<Waiter>,
     waiters: Arc<Waiters>,
-    topics: Arc<BTreeSet<Topic>>,
+    sets: Vec<Arc<BTreeSet<Topic>>>,
 }
 
 impl Waiters {
@@ -71,7 +71,7 @@ impl Waiters {
             index.newest
         };
         let (waiter, waiters) = (Arc::default(), Arc::clone(self));
-        let mut subscription = Subscription { number, waiter, waiters, topics: Arc::default() };
+        let mut subscription = Subscription { number, waiter, waiters, sets: Vec::new() };
         subscription.watch(topics);
         subscription
     }
@@ -118,6 +118,10 @@ impl Index {
     }
 
     fn add(&mut self, topic: &Topic, number: u64, waiter: &Arc<Waiter>) {
+        if let Some(waiters) = self.by_topic.get_mut(topic) {
+            waiters.insert(number, Arc::downgrade(waiter));
+            return;
+        }
         let waiters = self.by_topic.entry(topic.clone()).or_insert_with(|| {
             if let Topic::KvPrefix(prefix) = topic {
                 *self.prefix_lengths.entry(prefix.len()).or_default() += 1;
@@ -163,20 +167,31 @@ fn fire(topic: &Topic, waiters: &TopicWaiters) {
     }
 }
 
+/// The topics that are in one of `sets` and in none of `others`.
+fn difference<'a>(sets: &'a [Arc<BTreeSet<Topic>>], others: &[Arc<BTreeSet<Topic>>]) -> Vec<&'a Topic> {
+    let own = sets.iter().filter(|set| !others.iter().any(|other| Arc::ptr_eq(set, other)));
+    own.flat_map(|set| set.iter()).filter(|topic| !others.iter().any(|other| other.contains(topic))).collect()
+}
+
 impl Subscription {
     /// Replaces the topics of a subscription. Earlier commits do not wake the subscriber, so read the store's current
     /// state afterwards.
     pub fn watch(&mut self, topics: impl Into<Arc<BTreeSet<Topic>>>) {
-        let topics = topics.into();
+        self.watch_all(vec![topics.into()]);
+    }
+
+    /// Like [`Self::watch`], for sets of topics that several subscriptions share. A set that stays costs nothing.
+    pub fn watch_all(&mut self, sets: Vec<Arc<BTreeSet<Topic>>>) {
+        let (gone, added) = (difference(&self.sets, &sets), difference(&sets, &self.sets));
         let mut index = self.waiters.0.lock();
-        for topic in self.topics.difference(&topics) {
+        for topic in gone {
             index.remove(topic, self.number);
         }
-        for topic in topics.difference(&self.topics) {
+        for topic in added {
             index.add(topic, self.number, &self.waiter);
         }
         drop(index);
-        self.topics = topics;
+        self.sets = sets;
     }
 
     /// Runs `read` and takes the changed topics, with no publication in between.
@@ -200,7 +215,7 @@ impl Subscription {
 impl Drop for Subscription {
     fn drop(&mut self) {
         let mut index = self.waiters.0.lock();
-        for topic in &*self.topics {
+        for topic in self.sets.iter().flat_map(|set| set.iter()) {
             index.remove(topic, self.number);
         }
     }

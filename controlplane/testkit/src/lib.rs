@@ -70,6 +70,6 @@ pub use seed::seeded;
 pub use server::{Server, Setup};
 pub use sidecar::{ProxyKind, SMALL_ENVOY, Sidecar, state_dir};
 pub use streaming::{AnyError, Chunks, HttpConnection, chunks, one_chunk, serve_http};
-pub use tls::{Handshake, Identity, OtherAuthority, any_server};
+pub use tls::{Handshake, Identity, OtherAuthority, any_server, envoy_client};
 pub use until::{SECOND, print_times, until, until_ok};
 pub use upstream::Upstream;

@@ -132,6 +132,17 @@ pub fn any_server(identity: Option<&Identity>) -> ClientConfig {
     config(identity, &[&rustls::version::TLS13])
 }
 
+/// Like [`any_server`], with the key exchange and the cipher that Envoy prefers.
+#[must_use]
+pub fn envoy_client() -> ClientConfig {
+    let provider = CryptoProvider {
+        kx_groups: vec![aws_lc_rs::kx_group::X25519],
+        cipher_suites: vec![aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256],
+        ..aws_lc_rs::default_provider()
+    };
+    config_of(provider, None, &[&rustls::version::TLS13])
+}
+
 fn config(identity: Option<&Identity>, versions: &[&'static SupportedProtocolVersion]) -> ClientConfig {
     config_of(aws_lc_rs::default_provider(), identity, versions)
 }

@@ -3,17 +3,19 @@
 //!
 //! [`StaticSource`]: crate::StaticSource
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tokio::sync::{Notify, watch};
 use weft_mesh::Notice;
+use weft_mesh::plan::Asked;
+use weft_model::ServiceName;
 use weft_model::secret::Secret;
-use weft_model::{ServiceName, Topic};
 use weft_proto::envoy::core::Node;
 
+use crate::resources::Topics;
 use crate::session::{Offer, Protocol};
 
 /// A new ADS stream, as described by its gRPC call and its first request.
@@ -51,8 +53,15 @@ pub trait Subscription: Send + 'static {
     /// Must be cancel safe: no resource set is lost if the future is dropped before it completes.
     fn changed(&mut self) -> impl Future<Output = Result<Offer, StreamRefused>> + Send;
 
+    /// Sets the addresses for which a transparent proxy has asked. The next call of `changed` returns the set with the
+    /// answers, even if it is the same.
+    fn ask(&mut self, asked: Asked);
+
     /// The catalog node on which the proxy is registered.
     fn node_name(&self) -> String;
+
+    /// The service of the proxy, if it is a sidecar.
+    fn sidecar_of(&self) -> Option<&ServiceName>;
 
     /// Returns the latest Raft index at which the last returned resource set is known to be current. With it, the
     /// ledger also counts changes that do not affect the proxy's set as enforced. After `changed` has returned a new
@@ -66,11 +75,11 @@ pub trait Subscription: Send + 'static {
 /// Tells until which Raft index a stream's last resource set is known to be current; see [`Subscription::freshness`].
 #[derive(Clone)]
 pub struct Freshness {
-    /// Returns the Raft index until which the resource set is known to be current. Can be called from any thread at any
-    /// time.
-    pub index: Arc<dyn Fn() -> u64 + Send + Sync>,
+    /// Returns the Raft index until which the resource set is known to be current. It need not look further than the
+    /// given index. Can be called from any thread at any time.
+    pub index: Arc<dyn Fn(u64) -> u64 + Send + Sync>,
     /// Returns the topics of the state from which the resource set was built; `None` if they are not known yet.
-    pub topics: Arc<dyn Fn() -> Option<Arc<BTreeSet<Topic>>> + Send + Sync>,
+    pub topics: Arc<dyn Fn() -> Option<Topics> + Send + Sync>,
     /// Notified when the source has found that the resource set is still current after a change that could have
     /// affected it.
     pub moved: Arc<Notify>,

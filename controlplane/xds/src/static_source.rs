@@ -116,8 +116,16 @@ impl Subscription for StaticSubscription {
         }
     }
 
+    fn ask(&mut self, _: weft_mesh::plan::Asked) {
+        self.state.mark_changed();
+    }
+
     fn node_name(&self) -> String {
         String::new()
+    }
+
+    fn sidecar_of(&self) -> Option<&weft_model::ServiceName> {
+        None
     }
 
     fn freshness(&self) -> Option<Freshness> {

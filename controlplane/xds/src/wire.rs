@@ -1,7 +1,7 @@
 //! xDS discovery responses with resources that are already encoded.
 //!
 //! Protobuf encodes an embedded message and a byte string in the same way. The responses below therefore declare their
-//! resources as bytes, and all streams share the encoded resources. Requests use Envoy's own types.
+//! resources as bytes, and all streams share the encoded resources.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};

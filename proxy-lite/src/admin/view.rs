@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use crate::config::Resources;
+use crate::config::{Listener, Resources};
 use crate::listener::Config;
 use crate::tls::certs_json;
 
@@ -26,7 +26,11 @@ impl ProxyView {
 
     /// Whether the control plane has sent listeners, and all of them accept connections.
     pub(crate) fn is_ready(&self) -> bool {
-        !self.resources.listeners.is_empty() && self.config.listeners.len() == self.resources.listeners.len()
+        // Connections wait for the filter chain of a new destination.
+        let asking = self.resources.destinations.listener().map(|it| Listener::of_chain_named(&it.name, ""));
+        let is_awaited = |name: &str| asking.as_deref().is_some_and(|chains| name.starts_with(chains));
+        !self.resources.listeners.is_empty()
+            && self.resources.listeners.keys().all(|name| self.config.listeners.contains_key(name) || is_awaited(name))
     }
 
     /// Whether this proxy has a listener on each of these addresses.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use weft_names::on_demand;
 use weft_proto::Any;
 use weft_proto::envoy::core::http_protocol_options::HeadersWithUnderscoresAction;
 use weft_proto::envoy::extension::early_header_mutation::HeaderMutation as EarlyMutation;
@@ -151,8 +152,13 @@ impl Listener {
                 bypass_overload_manager
             ]
         );
-        let is_redirected = matches!(wire.listener_filters.as_slice(), [first, others @ ..]
-            if first.name == ORIGINAL_DST && others.iter().all(|other| other.name == TLS_INSPECTOR));
+        let asking = wire.listener_filters.iter().find(|filter| filter.name == on_demand::FILTER);
+        let is_known = |name: &str| name == TLS_INSPECTOR || name == on_demand::FILTER;
+        let is_answer = on_demand::address(&wire.name).is_some()
+            && matches!(wire.listener_filters.as_slice(), [only] if only.name == on_demand::ANSWER_FILTER);
+        let is_redirected = is_answer
+            || matches!(wire.listener_filters.as_slice(), [first, others @ ..]
+            if first.name == ORIGINAL_DST && others.iter().all(|other| is_known(&other.name)));
         let server_names = if inspects_tls(wire) { ServerNames::read(&wire.filter_chains) } else { None };
         if is_redirected {
             for chain in &wire.filter_chains {
@@ -172,7 +178,7 @@ impl Listener {
         let source = match server_names {
             Some(names) => ConnectionSource::ServerNames(Arc::new(names)),
             None => ConnectionSource::Redirected {
-                chains: Arc::new(CalledAddresses::read(wire.filter_chain_matcher.as_ref())?),
+                chains: Arc::new(CalledAddresses::read(wire.filter_chain_matcher.as_ref())?.asking(asking)?),
                 uses_tproxy: wire.transparent.is_some_and(|is_transparent| is_transparent.value),
             },
         };
@@ -185,7 +191,7 @@ impl Listener {
                 // Without a cluster, connections are closed.
                 service: FilterChain::Tcp { rules: None, proxy: TcpProxy::default() },
                 chain: Arc::default(),
-                telemetry: Telemetry::read(wire),
+                telemetry: Telemetry::read(wire, wire.filter_chains.first()),
                 plain_text: None,
                 source: ConnectionSource::Address,
             },
@@ -221,7 +227,7 @@ impl Listener {
             transport: chain.transport_socket.as_ref().map(Transport::downstream).transpose()?,
             service: spoken(&chain.filters)?,
             chain: chain.name.as_str().into(),
-            telemetry: Telemetry::read(wire),
+            telemetry: Telemetry::read(wire, Some(chain)),
             plain_text: None,
             source: ConnectionSource::Address,
         })

@@ -6,6 +6,7 @@
 //! ```
 
 mod cluster;
+mod destinations;
 mod endpoints;
 mod kind;
 mod listener;

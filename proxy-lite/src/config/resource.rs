@@ -12,6 +12,7 @@ use weft_proto::envoy::listener::Listener as WireListener;
 use weft_proto::envoy::route::RouteConfiguration;
 
 use super::cluster::Cluster;
+use super::destinations::Destinations;
 use super::listener::{FilterChain, Listener};
 use super::{Discovery, Endpoints, Kind};
 use crate::decode::Fault;
@@ -52,6 +53,8 @@ pub(crate) struct Resources {
     pub(crate) clusters: Arc<ByName<Cluster>>,
     pub(crate) endpoints: Arc<ByName<Endpoints>>,
     pub(crate) listeners: Arc<ByName<Listener>>,
+    /// These become a part of `listeners` by [`Resources::join_destinations`].
+    pub(crate) destinations: Destinations,
     pub(crate) routes: Arc<ByName<Routes>>,
     pub(crate) own_leaf: OwnLeaf,
     pub(crate) leaves: BTreeMap<String, Arc<Leaf>>,
@@ -98,9 +101,9 @@ impl Resources {
             Resource::Endpoints(endpoints) => drop(Arc::make_mut(&mut self.endpoints).insert(name, endpoints.into())),
             Resource::Listener(listener, chains) => {
                 self.remove_listener(&name);
-                let all = Arc::make_mut(&mut self.listeners);
-                all.insert(name, listener.into());
-                all.extend(chains.into_iter().map(|chain| (chain.name.clone(), chain.into())));
+                if let Some((listener, chains)) = self.destinations.insert(&name, (listener, chains)) {
+                    self.add_listener(name, listener, chains);
+                }
             }
             Resource::Routes(routes) => drop(Arc::make_mut(&mut self.routes).insert(name, routes.into())),
             Resource::Leaf(leaf) => drop(self.leaves.insert(name, leaf.into())),
@@ -115,7 +118,10 @@ impl Resources {
     /// calls that depend on the resource are refused. Only endpoints and certificates stay in use.
     pub(crate) fn refuse(&mut self, kind: Kind, name: &str) {
         let closed = match kind {
-            Kind::Listener => return self.remove_listener(name),
+            Kind::Listener => {
+                self.remove_listener(name);
+                return self.destinations.refuse(name);
+            }
             Kind::Routes => Resource::Routes(Routes::default()),
             Kind::Filter => Resource::Filter(FilterSettings::rejected()),
             Kind::Cluster => match Cluster::rejected(name) {
@@ -141,8 +147,27 @@ impl Resources {
         }
     }
 
-    /// Removes a listener with those of its filter chains.
+    /// Gives the listener that asks for its destinations the filter chains of the current answers.
+    pub(crate) fn join_destinations(&mut self) {
+        if let Some((listener, chains)) = self.destinations.joined() {
+            self.remove_with_chains(&listener.name);
+            self.add_listener(listener.name.clone(), listener, chains);
+        }
+    }
+
+    fn add_listener(&mut self, name: String, listener: Listener, chains: Vec<Listener>) {
+        let all = Arc::make_mut(&mut self.listeners);
+        all.insert(name, listener.into());
+        all.extend(chains.into_iter().map(|chain| (chain.name.clone(), chain.into())));
+    }
+
     fn remove_listener(&mut self, name: &str) {
+        self.destinations.remove(name);
+        self.remove_with_chains(name);
+    }
+
+    /// Removes a listener with those of its filter chains.
+    fn remove_with_chains(&mut self, name: &str) {
         let chains = Listener::of_chain_named(name, "");
         Arc::make_mut(&mut self.listeners).retain(|known, _| known != name && !known.starts_with(&chains));
     }

@@ -2,7 +2,7 @@
 
 use weft_proto::envoy::filter::network::http_connection_manager::HttpConnectionManager;
 use weft_proto::envoy::filter::network::tcp_proxy::TcpProxy;
-use weft_proto::envoy::listener::{Listener, filter};
+use weft_proto::envoy::listener::{FilterChain, Listener, filter};
 
 use crate::access_log::AccessLogs;
 use crate::decode::unpack;
@@ -18,8 +18,8 @@ pub(crate) struct Telemetry {
 }
 
 impl Telemetry {
-    pub(super) fn read(wire: &Listener) -> Self {
-        let last = wire.filter_chains.first().and_then(|chain| chain.filters.last());
+    pub(super) fn read(wire: &Listener, chain: Option<&FilterChain>) -> Self {
+        let last = chain.and_then(|chain| chain.filters.last());
         let config = last.and_then(|filter| match &filter.config_type {
             Some(filter::ConfigType::TypedConfig(config)) => Some(config),
             Some(filter::ConfigType::ConfigDiscovery(_)) | None => None,

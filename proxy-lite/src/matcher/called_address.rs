@@ -3,9 +3,12 @@
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
+use std::time::Duration;
 
+use weft_names::on_demand::{IDLE_TIMEOUT_MS, NETWORKS};
 use weft_proto::envoy::extension::network_inputs::{DestinationIpInput, DestinationPortInput, ServerNameInput};
-use weft_proto::google::protobuf::StringValue;
+use weft_proto::envoy::listener::{ListenerFilter, listener_filter};
+use weft_proto::google::protobuf::{StringValue, Struct, value};
 use weft_proto::xds::r#type::matcher::v3::Matcher;
 use weft_proto::xds::r#type::matcher::v3::matcher::matcher_tree::TreeType;
 use weft_proto::xds::r#type::matcher::v3::matcher::{MatcherType, OnMatch, on_match};
@@ -20,6 +23,29 @@ pub(crate) struct CalledAddresses {
     addresses: BTreeMap<IpAddr, Chains<u16>>,
     /// For other addresses: by port, and then by the server name of TLS.
     hosts: BTreeMap<u16, Chains<String>>,
+    /// `None`: the listener has all destinations.
+    on_demand: Option<OnDemand>,
+    /// The addresses about which the control plane has answered, and whether this proxy has accepted the answer.
+    answers: BTreeMap<IpAddr, bool>,
+}
+
+#[derive(Clone, Debug)]
+struct OnDemand {
+    /// The first bytes of the addresses that need an answer.
+    networks: Vec<u8>,
+    idle_timeout: Duration,
+}
+
+impl OnDemand {
+    fn read(filter: &ListenerFilter) -> Option<Self> {
+        let listener_filter::ConfigType::TypedConfig(config) = filter.config_type.as_ref()? else { return None };
+        let fields = unpack::<Struct>(config).ok()?.fields;
+        let text = |key: &str| {
+            if let value::Kind::StringValue(text) = fields.get(key)?.kind.as_ref()? { Some(text) } else { None }
+        };
+        let networks = text(NETWORKS)?.split(',').map(|first| first.parse().ok()).collect::<Option<_>>()?;
+        Some(Self { networks, idle_timeout: Duration::from_millis(text(IDLE_TIMEOUT_MS)?.parse().ok()?) })
+    }
 }
 
 /// The names of the filter chains for the values of one input.
@@ -39,7 +65,45 @@ impl CalledAddresses {
             }
             Some(_) => return Err("on_no_match of the filter chains can only match ports".to_owned()),
         };
-        Ok(Self { addresses: parsed(exact::<DestinationIpInput>(wire)?, Chains::read::<DestinationPortInput>)?, hosts })
+        Ok(Self {
+            addresses: parsed(exact::<DestinationIpInput>(wire)?, Chains::read::<DestinationPortInput>)?,
+            hosts,
+            ..Self::default()
+        })
+    }
+
+    /// These chains for a listener with the filter that makes the proxy ask for its destinations.
+    pub(crate) fn asking(self, filter: Option<&ListenerFilter>) -> Result<Self, Fault> {
+        let read =
+            |filter: &ListenerFilter| OnDemand::read(filter).ok_or_else(|| format!("{} is invalid", filter.name));
+        Ok(Self { on_demand: filter.map(read).transpose()?, ..self })
+    }
+
+    /// The time after which an address without connections is forgotten; `None`: the proxy does not ask.
+    pub(crate) fn idle_timeout(&self) -> Option<Duration> {
+        self.on_demand.as_ref().map(|on_demand| on_demand.idle_timeout)
+    }
+
+    /// Adds the chains of an address; `None`: this proxy has rejected them.
+    pub(crate) fn add_answer(&mut self, address: IpAddr, answer: Option<&Self>) {
+        self.answers.insert(address, answer.is_some());
+        self.addresses.extend(answer.and_then(|answer| Some((address, answer.addresses.get(&address)?.clone()))));
+    }
+
+    /// Whether the proxy tells the control plane that it uses this address. A proxy with all destinations does so too,
+    /// in order to keep them when it begins to ask.
+    pub(crate) fn is_asked_for(&self, address: IpAddr) -> bool {
+        match (&self.on_demand, address) {
+            (Some(on_demand), IpAddr::V4(address)) => on_demand.networks.contains(&address.octets()[0]),
+            (Some(_), IpAddr::V6(_)) => true,
+            (None, _) => self.addresses.contains_key(&address),
+        }
+    }
+
+    /// Whether connections to this address can be served; `None`: that is not known yet.
+    pub(crate) fn serves(&self, called: SocketAddr) -> Option<bool> {
+        let is_known = self.on_demand.is_none() || !self.is_asked_for(called.ip()) || self.of_address(called).is_some();
+        self.answers.get(&called.ip()).copied().or(is_known.then_some(true))
     }
 
     /// Whether the filter chain for this address depends on the server name.

@@ -92,6 +92,7 @@ impl StateStore {
             // Subscribe first, because the session ignores resources that no other resource refers to.
             drop(session.update_subscriptions());
             reader.resources(kind, &mut session);
+            session.resources.join_destinations();
         }
         let leaves = session.resources.leaves.iter();
         let expired: Vec<_> = leaves.filter_map(|(name, leaf)| Some((name.clone(), expired(leaf)?))).collect();

@@ -13,6 +13,7 @@ use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
+use weft_names::on_demand::WAIT_MS;
 
 use super::spread::{Accepted, Assigned, Spread};
 use super::{Shared, Socket, age_max, suites};
@@ -20,6 +21,7 @@ use crate::access_log::Entry;
 use crate::address::NetAddr;
 use crate::config::{self, ConnectionSource};
 use crate::conn::{Conn, IDLE_MAX, Stream, is_preface};
+use crate::demand::InUse;
 use crate::listener::{ActiveListener, ListenerHandle, Service};
 use crate::request::{self, Caller};
 use crate::stats::DownstreamEvent;
@@ -97,18 +99,14 @@ fn start((accepted, assigned): (Accepted, Option<Assigned>), current: &ListenerH
                 ConnectionSource::ServerNames(_) => {
                     spawn(shared, assigned, serve_named(stream, remote, current.clone(), shared.clone()));
                 }
-                ConnectionSource::Redirected { chains, uses_tproxy } => {
+                ConnectionSource::Redirected { uses_tproxy, .. } => {
                     let called = match uses_tproxy {
                         true => stream.local_addr().ok(),
                         false => SockRef::from(&stream).original_dst_v4().ok().and_then(|called| called.as_socket()),
                     };
                     // A client that calls the listener itself would make the proxy call itself for ever.
                     let Some(called) = called.filter(|called| NetAddr::Ip(*called) != live.address) else { return };
-                    if chains.needs_server_name(called) {
-                        spawn(shared, assigned, serve_host(stream, remote, called, current.clone(), shared.clone()));
-                    } else if let Some(chain) = find_chain(called, "", current, shared) {
-                        spawn(shared, assigned, serve_tcp(stream, remote, Some(called), chain.begun(), pools));
-                    }
+                    spawn(shared, assigned, serve_redirected(stream, remote, called, current.clone(), shared.clone()));
                 }
             }
         }
@@ -118,30 +116,55 @@ fn start((accepted, assigned): (Accepted, Option<Assigned>), current: &ListenerH
     }
 }
 
-/// The listener for a connection that the kernel has redirected. `None`: nobody can serve it.
-fn find_chain(
-    called: SocketAddr,
-    server_name: &str,
-    current: &ListenerHandle,
-    shared: &Shared,
-) -> Option<ListenerHandle> {
-    let live = current.get()?;
-    let ConnectionSource::Redirected { chains, .. } = &live.source else { return None };
-    let Some(chain) = chains.chain(called, server_name) else { return Some(current.clone()) };
-    shared.chains.borrow().get(&config::Listener::of_chain_named(&live.name, chain)).cloned()
-}
-
-/// Serves a redirected connection to a port on which server names select filter chains.
-async fn serve_host(
+/// Serves a connection that the kernel has redirected.
+async fn serve_redirected(
     stream: TcpStream,
     remote: SocketAddr,
     called: SocketAddr,
     current: ListenerHandle,
     shared: Shared,
 ) {
-    let name = timeout(SERVER_NAME_MAX, server_name(&stream)).await.ok().flatten().unwrap_or_default();
-    if let Some(chain) = find_chain(called, &name, &current, &shared) {
-        serve_tcp(stream, remote, Some(called), chain.begun(), Rc::clone(&shared.pools)).await;
+    match timeout(Duration::from_millis(WAIT_MS), find_chain(&stream, called, &current, &shared)).await {
+        Ok(Some((chain, _in_use))) => {
+            serve_tcp(stream, remote, Some(called), chain.begun(), Rc::clone(&shared.pools)).await;
+        }
+        Ok(None) => {}
+        Err(_) => tracing::warn!("closing a connection to {called}: the control plane has not sent its destination"),
+    }
+}
+
+/// Waits until the proxy has the listener for a redirected connection. `None`: nobody can serve it.
+async fn find_chain(
+    stream: &TcpStream,
+    called: SocketAddr,
+    current: &ListenerHandle,
+    shared: &Shared,
+) -> Option<(ListenerHandle, Option<InUse>)> {
+    let (mut in_use, mut name) = (None, None);
+    loop {
+        let configured = shared.demand.configured.notified();
+        let live = current.get()?;
+        let ConnectionSource::Redirected { chains, .. } = &live.source else { return None };
+        if in_use.is_none() && chains.is_asked_for(called.ip()) {
+            in_use = shared.demand.connect(called.ip());
+        }
+        match chains.serves(called).filter(|_| !shared.demand.is_leaving(called.ip())) {
+            Some(false) => return None,
+            Some(true) if name.is_none() && chains.needs_server_name(called) => {
+                name = Some(timeout(SERVER_NAME_MAX, server_name(stream)).await.ok().flatten().unwrap_or_default());
+                continue;
+            }
+            Some(true) => {
+                let Some(chain) = chains.chain(called, name.as_deref().unwrap_or_default()) else {
+                    return Some((current.clone(), in_use));
+                };
+                if let Some(chain) = shared.chains.borrow().get(&config::Listener::of_chain_named(&live.name, chain)) {
+                    return Some((chain.clone(), in_use));
+                }
+            }
+            None => {}
+        }
+        configured.await;
     }
 }
 

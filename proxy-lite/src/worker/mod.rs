@@ -23,6 +23,7 @@ use tokio::task::spawn_local;
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
+use crate::demand::Demand;
 use crate::lifecycle::Listeners;
 use crate::listener::{ActiveListener, Config, ListenerHandle, Opened, Service};
 use crate::stats::Stats;
@@ -65,6 +66,7 @@ struct Thread {
 #[derive(Clone)]
 struct Shared {
     pools: Rc<Pools>,
+    demand: Arc<Demand>,
     connections: TaskTracker,
     /// The listeners that get their connections from others.
     chains: Rc<RefCell<HashMap<String, ListenerHandle>>>,
@@ -125,12 +127,12 @@ impl Threads {
     ///
     /// # Errors
     /// A thread cannot be started.
-    pub(crate) fn start(count: usize, service: &str, stats: &Stats) -> io::Result<Self> {
+    pub(crate) fn start(count: usize, service: &str, stats: &Stats, demand: &Arc<Demand>) -> io::Result<Self> {
         let start = |number| {
             let (sender, messages) = mpsc::channel(1);
             let (started, start) = std::sync::mpsc::channel();
             let thread = std::thread::Builder::new().name(format!("proxy-{number}"));
-            let (service, calls) = (service.to_owned(), stats.worker());
+            let (service, calls, demand) = (service.to_owned(), stats.worker(), Arc::clone(demand));
             let handle = thread.spawn(move || {
                 calls.count_this_thread();
                 let mut builder = Builder::new_current_thread();
@@ -138,7 +140,7 @@ impl Threads {
                 match builder.enable_all().on_thread_unpark(clock::woken).build_local(LocalOptions::default()) {
                     Ok(runtime) => {
                         let _ = started.send(Ok(()));
-                        runtime.block_on(run(messages, service, number == 0, count));
+                        runtime.block_on(run(messages, service, demand, number == 0, count));
                     }
                     Err(error) => drop(started.send(Err(error))),
                 }
@@ -206,9 +208,15 @@ impl Threads {
 }
 
 /// `is_first`: this thread runs the health checks.
-async fn run(mut messages: mpsc::Receiver<Message>, service: String, is_first: bool, threads: usize) {
+async fn run(
+    mut messages: mpsc::Receiver<Message>,
+    service: String,
+    demand: Arc<Demand>,
+    is_first: bool,
+    threads: usize,
+) {
     let mut health_checks = is_first.then(HealthChecks::default);
-    let shared = Shared { pools: Pools::new(threads), connections: TaskTracker::new(), chains: Rc::default() };
+    let shared = Shared { pools: Pools::new(threads), demand, connections: TaskTracker::new(), chains: Rc::default() };
     spawn_local(request::export_spans(service, Rc::clone(&shared.pools)));
     let mut listeners: HashMap<String, Listener> = HashMap::new();
     let mut tidy = tokio::time::interval(TIDY_EVERY);

@@ -14,6 +14,8 @@ use crate::filter::{CLAIMS, Filter, SERVICE_ACCOUNT};
 /// Validates a binding rule against the variables that its auth method provides.
 pub(crate) fn check(rule: &BindingRule, variables: &Verified) -> Result<(), String> {
     if !rule.selector.is_empty() {
+        weft_mesh::restrictions::check_filter_size("Selector", &rule.selector)
+            .map_err(|faults| format!("invalid Binding Rule: {faults}"))?;
         selector(rule, variables).map_err(|reason| format!("invalid Binding Rule: Selector is invalid: {reason}"))?;
     }
     let name = fill_in(&rule.bind_name, variables);

@@ -88,6 +88,8 @@ pub(crate) async fn register_service(call: Call) -> Outcome {
     let refuse = |faults: Faults| ApiError::bad_request(faults.to_string());
     let mut registration =
         definition.into_registration(&agent.node, agent.sidecar_ports, replace_checks).map_err(refuse)?;
+    restrictions::check_registration_size(&StateView::new(&call.host.store.current()), &registration)
+        .map_err(refuse)?;
     registration.services.iter().try_for_each(|one| restrictions::check_proxy(&one.service)).map_err(refuse)?;
     authorize::own_service(&call, &registration).await?;
     StateView::new(&call.host.store.current()).settle_ports(&mut registration);

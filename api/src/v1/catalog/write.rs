@@ -224,6 +224,7 @@ impl ServiceBody {
         if self.service.is_empty() {
             return Err(ApiError::failed("Must provide service name"));
         }
+        self.proxy.iter().try_for_each(restrictions::check_proxy_size).map_err(ApiError::oversized)?;
         let mut faults = Faults::default();
         settle_ports(&mut self.port, &mut self.ports, true, &mut faults);
         faults.into_result().map_err(|faults| ApiError::failed(faults.to_string()))?;

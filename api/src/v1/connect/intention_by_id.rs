@@ -11,7 +11,7 @@ use weft_model::names::WILDCARD;
 use weft_state::StateView;
 
 use super::authorize;
-use super::intention_exact::check_audit;
+use super::intention_exact::{check_audit, check_size};
 use crate::answer::{Answer, Outcome};
 use crate::body;
 use crate::call::Call;
@@ -59,6 +59,7 @@ pub(crate) async fn create(call: Call) -> Outcome {
     let audit = request.audit;
     let write = request.into_write(|meta| IntentionForm::LegacyCreate { id: id.clone(), meta })?;
     authorize::write(&call, write.destination.as_str())?;
+    check_size(&call, &write)?;
     check_audit(&call, &write, audit)?;
     call.propose(Command::IntentionUpsert(Box::new(write))).await?;
     Ok(Answer::json(Identified { id }))
@@ -73,9 +74,9 @@ pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
 }
 
 fn find(view: &StateView<'_>, id: &str) -> Option<Intention> {
-    let has_id =
-        |intention: &Intention| intention.legacy.as_ref().is_some_and(|legacy| legacy.id.eq_ignore_ascii_case(id));
-    view.intentions().into_iter().find(has_id)
+    view.intentions_where(|source| source.legacy.as_ref().is_some_and(|it| it.id.eq_ignore_ascii_case(id)))
+        .into_iter()
+        .next()
 }
 
 /// Replaces an intention. Its source and destination may change.
@@ -86,6 +87,7 @@ pub(crate) async fn update(call: Call) -> Outcome {
     let write = request.into_write(|meta| IntentionForm::LegacyUpdate { id: id.clone(), meta })?;
     authorize::write(&call, write.destination.as_str())?;
     authorize_stored(&call, &id)?;
+    check_size(&call, &write)?;
     check_audit(&call, &write, audit)?;
     call.propose(Command::IntentionUpsert(Box::new(write))).await?;
     Ok(Answer::json(Identified { id }))

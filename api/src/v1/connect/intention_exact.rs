@@ -4,8 +4,9 @@ use serde::Deserialize;
 use serde_json::Value;
 use weft_model::catalog::Meta;
 use weft_model::command::{IntentionForm, IntentionKey, IntentionWrite};
-use weft_model::config_entry::{ConfigEntry, Kind, ServiceIntentions, Source};
+use weft_model::config_entry::{ConfigEntry, ServiceIntentions, Source};
 use weft_model::intention::{Action, Permission};
+use weft_model::names::WILDCARD;
 use weft_model::{Command, Faults, ServiceName};
 use weft_state::StateView;
 
@@ -92,17 +93,26 @@ pub(crate) async fn put(call: Call) -> Outcome {
     Ok(Answer::json(true))
 }
 
-/// Checks the size of the config entry that an intention with permissions would leave. A plain action is always possible.
-fn check_size(call: &Call, write: &IntentionWrite) -> Result<(), ApiError> {
-    if write.permissions.is_empty() {
+/// Checks the size of the config entry that an intention would leave. A denial is always possible.
+pub(super) fn check_size(call: &Call, write: &IntentionWrite) -> Result<(), ApiError> {
+    let state = call.host.store.current();
+    let stored = StateView::new(&state).document::<ServiceIntentions>(write.destination.as_str());
+    let sources = stored.map_or(&[][..], |entry| &entry.sources);
+    // The permissions of the wildcard repeat each other source.
+    let is_repeated = write.action == Some(Action::Allow)
+        && sources.iter().any(|source| source.name == WILDCARD && !source.permissions.is_empty())
+        && sources.iter().all(|source| source.name != write.source);
+    if write.permissions.is_empty() && !is_repeated {
         return Ok(());
     }
-    let stored =
-        StateView::new(&call.host.store.current()).config_entry(Kind::ServiceIntentions, write.destination.as_str());
-    let mut entry = stored.and_then(|stored| stored.value.document::<ServiceIntentions>().cloned()).unwrap_or_default();
+    let mut entry = ServiceIntentions { name: write.destination.clone(), ..stored.cloned().unwrap_or_default() };
     entry.sources.retain(|source| source.name != write.source || !source.peer.is_empty());
-    entry.sources.push(Source { permissions: write.permissions.clone(), ..Source::default() });
-    weft_mesh::restrictions::check_size(&entry.into()).map_err(|faults| ApiError::failed(faults.to_string()))
+    entry.sources.push(Source {
+        name: write.source.clone(),
+        permissions: write.permissions.clone(),
+        ..Source::default()
+    });
+    weft_mesh::restrictions::check_size(&entry.into()).map_err(ApiError::oversized)
 }
 
 /// Refuses a write that would begin or end the audit mode of an intention: only writes of the config entry do so. A

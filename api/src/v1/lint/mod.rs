@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use tokio::sync::Semaphore;
 use weft_mesh::lint::{self, Catalog, Code, Finding, OtherCatalogs};
-use weft_mesh::{Mesh, restrictions};
+use weft_mesh::restrictions;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::config_entry::{ConfigEntry, Kind};
 use weft_model::{ApplyError, Command, ConfigOp, Envelope, RequestId, TxnOp};
@@ -15,6 +14,7 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::host::EdgeQuery;
+use crate::pool::Queue;
 use crate::v1::edges::WINDOW_MAX;
 use crate::verdicts::unused;
 use crate::{invariants, members};
@@ -32,9 +32,9 @@ pub(crate) async fn lint(call: Call) -> Outcome {
     let query = EdgeQuery { window: WINDOW_MAX, ..EdgeQuery::default() };
     let edges = call.host.server()?.edges.summary(query.clone()).await;
     let others = members::ask_all(&call, SERVICES).await;
-    on_own_thread(move || {
+    in_pool(move || {
         let state = call.host.store.current();
-        let (mut found, acl_filter) = (findings(&call, &call.host.mesh, &state, &others)?, call.acl_filter(&state)?);
+        let (mut found, acl_filter) = (findings(&call, &state, &others)?, call.acl_filter(&state)?);
         let view = StateView::new(&state);
         let unused = unused::intentions(&view, (&query, &edges), weft_clock::now(), &|need| acl_filter.allows(need));
         found.extend(unused.unwrap_or_default().into_iter().filter_map(|one| {
@@ -53,16 +53,13 @@ pub(crate) async fn lint_entries(call: Call) -> Outcome {
     call.require_primary()?;
     call.require_now(&ANY_SERVICE)?;
     let others = members::ask_all(&call, SERVICES).await;
-    on_own_thread(move || {
+    in_pool(move || {
         let (entries, before) = (decode(&call)?, call.host.store.current());
         for need in entries.iter().filter_map(|entry| entry.kind().permission(entry.name(), AccessLevel::Read)) {
             call.require(&before, &need)?;
         }
         let (after, refused) = with_entries(&before, &entries);
-        // The shared cache must not get values of a state that never existed.
-        let mesh = Mesh::new(call.host.mesh.scope().clone());
-        let (known, mut found) =
-            (findings(&call, &call.host.mesh, &before, &others)?, findings(&call, &mesh, &after, &others)?);
+        let (known, mut found) = (findings(&call, &before, &others)?, findings(&call, &after, &others)?);
         let given: BTreeSet<_> = entries.iter().map(|entry| (entry.kind().as_str(), entry.name())).collect();
         found.retain(|finding| given.contains(&(finding.kind, finding.name.as_str())) || !known.contains(finding));
         // The reason can name any service. A writer of the entry would get it too.
@@ -99,18 +96,13 @@ pub(crate) fn services(call: &Call, view: &StateView<'_>) -> Outcome {
     Ok(Answer::json(Catalog::of(view, &|need| acl_filter.shows(need))))
 }
 
-/// Linting plans the configuration of every proxy, which takes too long for a thread of the runtime. Only one
-/// request lints at a time, also after its client has left.
-async fn on_own_thread(find: impl FnOnce() -> Result<BTreeSet<Finding>, ApiError> + Send + 'static) -> Outcome {
-    static TURN: Semaphore = Semaphore::const_new(1);
-    let turn = TURN.acquire().await;
-    let find = move || (find(), turn).0;
-    tokio::task::spawn_blocking(find).await.map_err(|_| ApiError::failed("internal error"))?.map(Answer::json)
+async fn in_pool(find: impl FnOnce() -> Result<BTreeSet<Finding>, ApiError>) -> Outcome {
+    Queue::Lint.run(find).await.map(Answer::json)
 }
 
-fn findings(call: &Call, mesh: &Mesh, state: &State, others: &OtherCatalogs) -> Result<BTreeSet<Finding>, ApiError> {
+fn findings(call: &Call, state: &State, others: &OtherCatalogs) -> Result<BTreeSet<Finding>, ApiError> {
     let acl_filter = call.acl_filter(state)?;
-    Ok(lint::lint(mesh, &StateView::new(state), others, &|need| acl_filter.shows(need)))
+    Ok(lint::lint(&call.host.mesh, &StateView::untracked(state), others, &|need| acl_filter.shows(need)))
 }
 
 fn decode(call: &Call) -> Result<Vec<ConfigEntry>, ApiError> {
@@ -123,9 +115,8 @@ fn decode(call: &Call) -> Result<Vec<ConfigEntry>, ApiError> {
     let decoded = documents.into_iter().enumerate().map(|(position, document)| {
         let invalid = |reason: String| ApiError::bad_request(format!("Config entry {position} is invalid: {reason}"));
         let entry = ConfigEntry::decode(document).map_err(|error| invalid(error.to_string()))?;
-        entry
-            .validate()
-            .and_then(|()| restrictions::check_size(&entry))
+        restrictions::check_size(&entry)
+            .and_then(|()| entry.validate())
             .and_then(|()| restrictions::check_entry(&entry))
             .map_err(|faults| invalid(faults.to_string()))?;
         Ok(entry)

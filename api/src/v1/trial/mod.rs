@@ -21,6 +21,7 @@ use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::host::TrialCounts;
+use crate::invariants::prove_for_read;
 use crate::query::go_uint;
 use budget::Budget;
 
@@ -51,7 +52,7 @@ pub(super) async fn start(call: &Call, before: Arc<State>, after: State) -> Outc
         let services = weft_mesh::trial::services(&before, &after).map_err(ApiError::bad_request)?;
         Ok((services, weft_mesh::trial::unjudged((&before, &after), default, &shows)))
     };
-    let (services, unjudged) = call.host.provers.read(compare).await??;
+    let (services, unjudged) = prove_for_read(compare).await??;
     if !unjudged.is_empty() {
         return Ok(Answer::json(report::not_started(unjudged)));
     }

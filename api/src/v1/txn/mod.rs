@@ -11,14 +11,15 @@ use http::StatusCode;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::feature::CONDITIONS;
 use weft_model::txn::TxnOutcome;
-use weft_model::{Command, Reply, TxnError, TxnOp};
-use weft_state::StateView;
+use weft_model::{Command, KvOp, KvVerb, Reply, TxnError, TxnOp};
+use weft_state::{Rows, StateView};
 
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::consistency::Freshness;
 use crate::error::ApiError;
 use crate::options;
+use crate::pool::{self, Queue};
 use crate::v1::{plan, trial};
 use crate::wire::QueryMeta;
 use crate::wire::txn::{Results, TxnAnswer};
@@ -37,12 +38,19 @@ pub(crate) async fn run(call: Call) -> Outcome {
     let fresh = Freshness::reach(&*call.host.cluster, &options).await?;
     let contact = fresh.contact(&*call.host.cluster, false);
     let state = call.host.store.current();
-    let outcome = match authorize::denied(&call, &state, &ops)? {
-        denied if denied.is_empty() => authorize::filter(&call, &state, StateView::new(&state).read_txn(&ops))?,
-        denied => Err(denied),
+    let read = || {
+        let outcome = match authorize::denied(&call, &state, &ops)? {
+            denied if denied.is_empty() => authorize::filter(&call, &state, StateView::new(&state).read_txn(&ops))?,
+            denied => Err(denied),
+        };
+        // The index is always 0, because transactions cannot block.
+        Ok(answer(outcome, Some(QueryMeta::new(0, contact, ""))).contact(contact).rendered(call.layout))
     };
-    // The index is always 0, because transactions cannot block.
-    Ok(answer(outcome, Some(QueryMeta::new(0, contact, ""))).contact(contact))
+    let queue = ops.iter().find_map(|op| {
+        let TxnOp::Kv(KvOp { verb: KvVerb::GetTree, key: prefix, .. }) = op else { return None };
+        Queue::of_list(&state, Rows::Keys(prefix))
+    });
+    pool::run(queue, read).await
 }
 
 async fn write(call: &Call, ops: Vec<request::Op>) -> Outcome {

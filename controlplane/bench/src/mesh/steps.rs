@@ -34,7 +34,7 @@ const SETTLE_MAX: Duration = Duration::from_secs(5);
 pub(super) enum Step {
     /// Connect the sidecars at once, until each has its resources and its certificate
     Connect,
-    /// Wait for five seconds, in which each sidecar reports once
+    /// Wait for five seconds, in which the sidecars only report
     Idle,
     /// Let one instance fail or recover
     Health,

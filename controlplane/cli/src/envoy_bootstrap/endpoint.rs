@@ -47,6 +47,8 @@ pub(super) fn cluster(name: &str, to: &[Address]) -> Value {
 /// connection.
 pub(super) fn http2_cluster(name: &str, to: &[Address]) -> Value {
     let mut cluster = cluster(name, to);
+    // The time includes the TLS handshake, which waits in a queue when all proxies of a server connect at once.
+    cluster["connect_timeout"] = json!("5s");
     cluster["typed_extension_protocol_options"] = json!({
         HTTP_OPTIONS: {
             "@type": "type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions",

@@ -102,6 +102,11 @@ pub(crate) fn build(proxy: &Proxy, settings: &EnvoySettings, env: &Env) -> Resul
     }
     bootstrap["stats_sinks"] =
         options.stats_sinks.into_iter().chain([edges::sink(proxy, settings.token.reveal())]).collect();
+    // A transparent proxy passes its first connections to an address through an internal listener.
+    bootstrap["bootstrap_extensions"] = json!([{
+        "name": "envoy.bootstrap.internal_listener",
+        "typed_config": { "@type": "type.googleapis.com/envoy.extensions.bootstrap.internal_listener.v3.InternalListener" },
+    }]);
     if let Some(interval) = options.stats_flush_interval {
         bootstrap["stats_flush_interval"] = json!(interval);
     }
@@ -120,6 +125,7 @@ fn node(proxy: &Proxy) -> Value {
             "partition": weft_names::PARTITION,
             "node_name": proxy.node,
             LISTENER_FORM: 3,
+            weft_names::on_demand::METADATA: "",
         },
     })
 }
@@ -154,6 +160,8 @@ fn dynamic_resources(token: &str) -> Value {
         "cds_config": over_ads,
         "ads_config": {
             "api_type": "DELTA_GRPC",
+            // The node lists Envoy's extensions in 60 KB, which each acknowledgement would repeat.
+            "set_node_on_first_message_only": true,
             "transport_api_version": "V3",
             "grpc_services": [agent],
         },

@@ -80,7 +80,9 @@ impl Options {
             keeps_all_stats: keys.keeps_all_stats()?,
             stats_tags: keys.tags()?,
             stats_config: keys.json("envoy_stats_config_json")?,
-            stats_flush_interval: keys.text("envoy_stats_flush_interval")?,
+            stats_flush_interval: keys.text("envoy_stats_flush_interval")?.or_else(|| {
+                weft_mesh::report_interval::in_config(config).map(|ms| format!("{}.{:03}s", ms / 1000, ms % 1000))
+            }),
             tracing: keys.json("envoy_tracing_json")?,
             clusters: keys.fragments("envoy_extra_static_clusters_json")?,
             listeners: keys.fragments("envoy_extra_static_listeners_json")?,

@@ -17,7 +17,12 @@ use weft_testkit::{Cluster, Server, free_port, until_ok};
 const ACL: &str = r#"acl { enabled = true default_policy = "deny" tokens { initial_management = "root" default = "root" agent = "root" } }"#;
 
 /// Reports ten requests to the service `to` in the name of the sidecar of `from` on the node `n1`.
-async fn report(agent: &Server, token: &str, from: &str, to: &str) -> Result<ExportMetricsServiceResponse, Status> {
+async fn report(
+    agent: &Server,
+    token: &str,
+    from: &str,
+    to: &str,
+) -> Result<tonic::Response<ExportMetricsServiceResponse>, Status> {
     let attribute = |(key, text): (&str, &str)| KeyValue {
         key: key.to_owned(),
         value: Some(AnyValue { value: Some(any_value::Value::StringValue(text.to_owned())) }),
@@ -40,7 +45,7 @@ async fn report(agent: &Server, token: &str, from: &str, to: &str) -> Result<Exp
     let mut request = Request::new(ExportMetricsServiceRequest { resource_metrics });
     request.metadata_mut().insert("x-consul-token", token.parse().unwrap());
     let mut client = MetricsServiceClient::connect(format!("http://{}:8502", agent.setup.address)).await.unwrap();
-    Ok(client.export(request).await?.into_inner())
+    client.export(request).await
 }
 
 /// Creates a token with these rules.
@@ -65,13 +70,16 @@ async fn servers_add_up_their_edges_for_those_who_may_read_them() {
         let service = json!({ "Name": name, "Port": 9, "Connect": { "SidecarService": { "Port": free_port() } } });
         first.put("/v1/agent/service/register", &service.to_string()).await;
     }
+    let defaults = json!({ "Kind": "proxy-defaults", "Name": "global", "Config": { "report_interval_ms": 30_000 } });
+    first.put("/v1/config", &defaults.to_string()).await;
     let web = token(first, "web", r#"service "web" { policy = "write" }"#).await;
     let db = token(first, "db", r#"service "db" { policy = "read" }"#).await;
     for agent in cluster.servers.iter().chain([&client]) {
         // A read waits until the server has the tokens.
         agent.get("/v1/catalog/services?consistent").await;
         let answer = report(agent, &web, "web", "api").await.unwrap();
-        assert_eq!(answer.partial_success.unwrap().rejected_data_points, 1);
+        assert_eq!(answer.metadata().get("x-weft-report-interval-ms").unwrap(), "30000");
+        assert_eq!(answer.into_inner().partial_success.unwrap().rejected_data_points, 1);
         assert_eq!(report(agent, &web, "api", "db").await.unwrap_err().code(), Code::PermissionDenied);
     }
     report(first, "root", "api", "db").await.unwrap();

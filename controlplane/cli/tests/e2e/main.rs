@@ -24,6 +24,7 @@ mod intentions_http;
 mod intentions_tcp;
 mod mixed_load;
 mod mtls;
+mod on_demand;
 mod outside_ca;
 mod own_proxy;
 mod own_proxy_hot_restart;

@@ -31,7 +31,7 @@ fn command(line: &str) -> Command {
     command
 }
 
-fn sh(line: &str) {
+pub(crate) fn sh(line: &str) {
     let ended = command(line).output().unwrap();
     assert!(ended.status.success(), "{line}: {}", String::from_utf8_lossy(&ended.stderr));
 }
@@ -256,7 +256,7 @@ async fn destinations_pass_a_gateway(own: OwnProxy) {
             "tcp",
             "localhost",
             by_tls,
-            format!("-k --connect-to ::{HERE}: https://localhost:{by_tls}/page"),
+            format!("-k --connect-to ::{THERE}: https://localhost:{by_tls}/page"),
             ["secure", ""],
         ),
     ];
@@ -271,6 +271,9 @@ async fn destinations_pass_a_gateway(own: OwnProxy) {
     agent
         .write_config(&json!({ "Kind": "proxy-defaults", "Name": "global", "Mode": "transparent", "Config": config }))
         .await;
+    // The proxy has to ask for the address that the application has for the host, because a service is in its network.
+    agent.write_config(&json!({ "Kind": "service-resolver", "Name": "other" })).await;
+    agent.put("/v1/internal/service-virtual-ip", &json!({ "Service": "other", "ManualVIPs": ["10.1.0.1"] })).await;
     agent.register(&weft_testkit::caller("web", free_port(), &json!([]))).await;
     let gateway = weft_testkit::Sidecar::gateway(&scratch, &agent, "terminating", "out", free_port(), &[]).await;
     gateway.wait_for("LOGICAL_DNS").await;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use axum::body::Body;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
+use weft_api::pool::Queue;
 use weft_backoff::Backoff;
 use weft_model::catalog::ServiceKind;
 use weft_model::datacenter::OtherDatacenter;
@@ -57,10 +58,13 @@ impl Datacenters {
         let mut changes = store.subscribe(BTreeSet::new());
         let mut tasks: BTreeMap<Stream, AbortOnDropHandle<()>> = BTreeMap::new();
         loop {
-            let (state, leads, begun) = (store.current(), raft.leads(), Instant::now());
-            let view = StateView::new(&state);
-            let is_federated = view.federation().is_some();
-            let wanted = if leads { self.streams(&view) } else { BTreeSet::new() };
+            let (state, leads) = (store.current(), raft.leads());
+            let plan = || {
+                let (view, begun) = (StateView::new(&state), Instant::now());
+                let wanted = if leads { self.streams(&view) } else { BTreeSet::new() };
+                (view.federation().is_some(), wanted, view.reads().topics, begun.elapsed())
+            };
+            let (is_federated, wanted, topics, took) = Queue::Duties.run(plan).await;
             for (stream, _) in tasks.extract_if(.., |stream, _| !wanted.contains(stream)) {
                 self.report(&stream.subject(), Ok(()));
             }
@@ -68,10 +72,9 @@ impl Datacenters {
                 let task = || AbortOnDropHandle::new(tokio::spawn(self.clone().follow(stream.clone())));
                 tasks.entry(stream.clone()).or_insert_with(task);
             }
-            let topics = view.reads().topics;
             changes.watch(topics.clone());
             // Planning reads all proxies, so it gets at most a tenth of a core.
-            sleep(begun.elapsed() * 9).await;
+            sleep(took * 9).await;
             let current = store.current();
             if topics.iter().any(|topic| current.touched_at(topic) > state.index()) {
                 continue;

@@ -59,5 +59,6 @@ pub(crate) fn checked(kind: Kind, mut fields: Map<String, Value>) -> Result<Conf
     let listed = |faults: Faults| faults.0.iter().map(weft_model::Fault::in_file).collect::<Vec<_>>().join("; ");
     fields.insert("Kind".to_owned(), json!(kind));
     let entry = ConfigEntry::decode(fields.into()).map_err(|error| listed(error.faults()))?;
+    weft_mesh::restrictions::check_size(&entry).map_err(listed)?;
     entry.validate().and_then(|()| weft_mesh::restrictions::check_entry(&entry)).map_err(listed).map(|()| entry)
 }

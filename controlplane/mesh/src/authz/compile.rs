@@ -3,6 +3,8 @@
 //! Only callers whose action differs from the default policy are listed. Each rule excludes the requests that
 //! intentions of higher precedence or earlier permissions decide, so that it is correct on its own.
 
+use std::collections::BTreeSet;
+
 use weft_model::ServiceName;
 use weft_model::intention::{Action, DefaultPolicy, Intention, Permission, Rule};
 use weft_model::mutant::{Mutant, active};
@@ -40,7 +42,7 @@ pub fn compile(intentions: &[Intention], terms: Terms, trust_domain: &str) -> Au
         trial: None,
         notices: Vec::new(),
     };
-    let mut decided: Vec<ServiceName> = Vec::new();
+    let (mut decided, mut refused) = (BTreeSet::new(), Vec::new());
     let mut others = terms.default == DefaultPolicy::Allow;
     for intention in intentions {
         if decided.contains(&intention.source) {
@@ -58,13 +60,14 @@ pub fn compile(intentions: &[Intention], terms: Terms, trust_domain: &str) -> Au
         let principal = Principal::Service(intention.source.clone());
         if admits {
             compiled.admitted.push(principal.clone());
+        } else {
+            refused.push(intention.source.clone());
         }
         compiled.add(principal, intention, terms);
-        decided.push(intention.source.clone());
+        decided.insert(intention.source.clone());
     }
     if others {
-        let admitted = |name: &ServiceName| compiled.admitted.contains(&Principal::Service(name.clone()));
-        compiled.admitted = vec![all_except(decided.into_iter().filter(|name| !admitted(name)))];
+        compiled.admitted = vec![all_except(refused.into_iter())];
     }
     compiled
 }
@@ -167,10 +170,7 @@ impl Authorization {
 /// that an earlier permission with the other action matches.
 pub(super) fn rules(permissions: &[Permission], listed: Action, guard_paths: bool) -> Vec<Expr> {
     let is_other = |permission: &&Permission| !permission.audit && condition::action(permission) != listed;
-    let others = permissions.iter().filter(is_other).count();
-    if others * (permissions.len() - others) > FLAT_EXCLUSIONS_MAX {
-        // The rules of the second half share one exclusion, so the size is n log n, and the depth log n.
-        let (first, second) = permissions.split_at(permissions.len() / 2);
+    if let Some((first, second)) = halves(permissions, listed) {
         let decided = first.iter().filter(is_other).map(|permission| condition::permission(permission, guard_paths));
         let later = Expr::all(vec![Expr::any(decided.collect()).not(), Expr::any(rules(second, listed, guard_paths))]);
         let mut all = rules(first, listed, guard_paths);
@@ -190,4 +190,11 @@ pub(super) fn rules(permissions: &[Permission], listed: Action, guard_paths: boo
     }
     rules.retain(|rule| *rule != Expr::Always(false));
     rules
+}
+
+/// Splits a long list of permissions. The rules of the second half share one exclusion, so the size is n log n, and the
+/// depth log n.
+pub(super) fn halves(permissions: &[Permission], listed: Action) -> Option<(&[Permission], &[Permission])> {
+    let others = permissions.iter().filter(|one| !one.audit && condition::action(one) != listed).count();
+    (others * (permissions.len() - others) > FLAT_EXCLUSIONS_MAX).then(|| permissions.split_at(permissions.len() / 2))
 }

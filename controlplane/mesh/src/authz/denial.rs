@@ -15,6 +15,9 @@ pub const DEFAULT_RULE: &str = "default";
 /// exclude the earlier permissions that allow. Without that, denials also match some allowed requests, whose rule nobody reads.
 const EXCLUSIONS_MAX: usize = 1000;
 
+/// In longer lists of permissions, positions have leading zeros, so that the names are in the order of the list.
+const UNPADDED_MAX: usize = 100;
+
 /// A rule that denies. Of the denials that match a request, the one whose name is first in lexicographic order decides, as
 /// among the policies of Envoy's RBAC filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,6 +46,7 @@ pub(super) fn of(intention: &Intention, principal: &Principal, terms: Terms) -> 
         Rule::Permissions(permissions) if terms.protocol.is_http() => {
             let with = |action| Expr::any(compile::rules(permissions, action, terms.guard_paths));
             let is_allowed = match by_default(terms.default) {
+                _ if intention.jwt.is_none() => Expr::Always(false),
                 Action::Allow => with(Action::Deny).not(),
                 Action::Deny => with(Action::Allow),
             };
@@ -56,37 +60,49 @@ pub(super) fn of(intention: &Intention, principal: &Principal, terms: Terms) -> 
     denials
 }
 
-/// The position and the condition of each permission that denies. A condition excludes the earlier permissions, except
-/// denials whose names are first anyway: otherwise the conditions of a long list would grow with the square of its length.
+/// The position and the condition of each permission that denies.
 fn of_permissions(intention: &Intention, permissions: &[Permission], terms: Terms) -> Vec<(usize, Expr)> {
-    let denying = permissions.iter().filter(|permission| condition::action(permission) == Action::Deny).count();
+    let matches: Vec<_> = permissions.iter().map(|one| condition::permission(one, terms.guard_paths)).collect();
+    let conditions = exclusions(permissions, intention.jwt.is_some()).map(|(position, excluded)| {
+        let excluded = excluded.into_iter().map(|earlier| matches[earlier].clone().not());
+        (position, Expr::all(std::iter::once(matches[position].clone()).chain(excluded).collect()))
+    });
+    conditions.collect()
+}
+
+/// The position of each permission that denies, with those of the earlier permissions that its condition excludes. Denials
+/// whose names are first anyway are not among them: otherwise the conditions would grow with the square of their number.
+pub(super) fn exclusions(permissions: &[Permission], has_jwt: bool) -> impl Iterator<Item = (usize, Vec<usize>)> {
+    let (count, denies) = (permissions.len(), move |at: usize| condition::action(&permissions[at]) == Action::Deny);
+    let denying = (0..count).filter(|at| denies(*at)).count();
     // A request that a permission allows can still be refused for its token.
-    let excludes_allowed = intention.jwt.is_some() || denying * (permissions.len() - denying) <= EXCLUSIONS_MAX;
-    let mut conditions = Vec::new();
-    let mut earlier: Vec<(Option<String>, Expr)> = Vec::new();
-    for (position, permission) in permissions.iter().enumerate().filter(|(_, permission)| !permission.audit) {
-        let matches = condition::permission(permission, terms.guard_paths);
-        let denial = (condition::action(permission) == Action::Deny).then(|| name(intention, Some(position)));
-        if let Some(own) = &denial {
-            let excluded =
-                earlier.iter().filter(|(other, _)| other.as_ref().map_or(excludes_allowed, |other| other > own));
-            let excluded = excluded.map(|(_, matches)| matches.clone().not());
-            conditions.push((position, Expr::all(std::iter::once(matches.clone()).chain(excluded).collect())));
-        }
-        earlier.push((denial, matches));
-    }
-    conditions
+    let excludes_allowed = has_jwt || denying * (count - denying) <= EXCLUSIONS_MAX;
+    let labels: Vec<_> = (0..count).map(|at| label(at, count) + "@").collect();
+    let mut earlier: Vec<usize> = Vec::new();
+    (0..count).filter(move |at| !permissions[*at].audit).filter_map(move |at| {
+        let is_excluded = |other: &usize| !denies(*other) || labels[*other] > labels[at];
+        let found = denies(at).then(|| (at, earlier.iter().copied().filter(is_excluded).collect()));
+        earlier.extend(if denies(at) { count <= UNPADDED_MAX } else { excludes_allowed }.then_some(at));
+        found
+    })
+}
+
+/// The part of a rule's name for one of `count` permissions.
+fn label(position: usize, count: usize) -> String {
+    let digits = if count > UNPADDED_MAX { (count - 1).to_string().len() } else { 0 };
+    format!("#{position:0digits$}")
 }
 
 fn name(intention: &Intention, permission: Option<usize>) -> String {
     let peer = if intention.source_peer.is_empty() { String::new() } else { escaped(&intention.source_peer) + "/" };
     let (source, destination) = (escaped(intention.source.as_str()), escaped(intention.destination.as_str()));
-    let permission = permission.map(|position| format!("#{position}")).unwrap_or_default();
+    let count = if let Rule::Permissions(all) = &intention.rule { all.len() } else { 0 };
+    let permission = permission.map(|position| label(position, count)).unwrap_or_default();
     format!("{peer}{source}~{destination}{permission}@{}", intention.modify_index)
 }
 
 /// Percent-encodes a name, so that it is valid in a header and contains none of the separators of a rule's name.
-fn escaped(name: &str) -> String {
+pub(super) fn escaped(name: &str) -> String {
     const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'*');
     utf8_percent_encode(name, ESCAPED).to_string()
 }

@@ -21,6 +21,7 @@ mod expr;
 mod path;
 mod peers;
 mod rules;
+mod size;
 pub mod space;
 
 use std::collections::BTreeSet;
@@ -44,6 +45,7 @@ pub use expr::Expr;
 pub(crate) use peers::intentions_of_peer;
 pub(crate) use rules::requests_text;
 pub use rules::{ListedRule, rules};
+pub(crate) use size::compiled_bytes;
 
 /// The action for a request, with the rule that decides.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -152,7 +154,7 @@ pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trus
 fn has_own_headers(view: &StateView<'_>, destination: &ServiceName, enforced: &[Intention]) -> bool {
     let defaults = view.service_defaults(destination.as_str()).unwrap_or_default();
     let mut names: Vec<String> = defaults.ext_authz.map(|authorizer| authorizer.headers).unwrap_or_default();
-    for item in view.proxy_defaults().unwrap_or_default().envoy_extensions.iter().chain(&defaults.envoy_extensions) {
+    for item in view.listener_defaults().envoy_extensions.iter().chain(&defaults.envoy_extensions) {
         if let Ok(EnvoyExtension {
             is_outbound: false,
             is_for_api_gateways: false,

@@ -16,7 +16,7 @@ use std::iter::once;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use weft_model::catalog::{DestinationType, Service, ServiceKind};
+use weft_model::catalog::{DestinationType, Service};
 use weft_model::config_entry::{Kind, Protocol, ServiceDefaults};
 use weft_model::discovery_chain::{Target, protocol};
 use weft_model::intention::DefaultPolicy;
@@ -29,7 +29,7 @@ use crate::gateway::hosts;
 use crate::plan::TokenRequirement;
 use crate::request::Request;
 use crate::routing::{self, Action, Criteria, Forward, Leg, MILLION, Route, Routing, SHARES};
-use crate::{Mesh, Scope, effective, peers};
+use crate::{Mesh, Scope, effective, peers, replicas};
 
 /// The kinds that send the calls of a name elsewhere, in the order in which they apply.
 pub const CHAIN_KINDS: [Kind; 3] = [Kind::ServiceRouter, Kind::ServiceSplitter, Kind::ServiceResolver];
@@ -255,8 +255,7 @@ impl<'a> Router<'a> {
     /// The upstreams of the registered sidecars in this mesh, and the services of gateways.
     pub(crate) fn declared(&self) -> BTreeSet<Declared> {
         let mut calls = self.gateway_calls();
-        let sidecars = self.view.registered_services().filter(|service| service.kind == ServiceKind::ConnectProxy);
-        for proxy in sidecars.filter_map(|sidecar| sidecar.proxy.as_deref()) {
+        for proxy in replicas::with_distinct_upstreams(self.view) {
             let own = proxy.upstreams.iter().filter(|upstream| {
                 upstream.destination_type == DestinationType::Service
                     && upstream.destination_peer.is_empty()

@@ -3,12 +3,15 @@
 
 mod upstreams;
 
+use std::collections::BTreeMap;
+
 use serde_json::{Map, Value};
 use weft_model::ServiceName;
 use weft_model::catalog::{Proxy, ProxyMode, Service, ServiceKind, Upstream, is_same_setting};
-use weft_model::config_entry::{EnvoyExtension, ProxyDefaults, ServiceDefaults};
+use weft_model::config_entry::{EnvoyExtension, PROXY_DEFAULTS_NAME, Protocol, ProxyDefaults, ServiceDefaults};
 use weft_state::StateView;
 
+use crate::explain::protocol_in;
 use crate::mesh_gateways::GatewayMode;
 use crate::names;
 
@@ -29,6 +32,11 @@ pub fn proxy(view: &StateView<'_>, service: &Service) -> Proxy {
     merged(view, service).0
 }
 
+/// Like [`proxy`], without the upstreams.
+pub(crate) fn without_upstreams(view: &StateView<'_>, service: &Service) -> Proxy {
+    merged_with(view, service, Vec::new()).0
+}
+
 /// The effective configuration of an upstream that the registration of the proxy does not have. An empty `port` is the
 /// default one.
 pub(crate) fn unregistered_upstream(
@@ -44,9 +52,7 @@ pub(crate) fn unregistered_upstream(
 
 /// Like [`unregistered_upstream`], for an upstream that may name a datacenter or a peer.
 pub(crate) fn completed(view: &StateView<'_>, service: &Service, upstream: Upstream) -> Upstream {
-    let registered = service.proxy.as_deref().cloned().unwrap_or_default();
-    let only = Proxy { upstreams: vec![upstream.clone()], ..registered };
-    let (merged, _) = merged(view, &Service { proxy: Some(only.into()), ..service.clone() });
+    let (merged, _) = merged_with(view, service, vec![upstream.clone()]);
     merged.upstreams.into_iter().next().unwrap_or(upstream)
 }
 
@@ -55,7 +61,12 @@ pub(crate) fn completed(view: &StateView<'_>, service: &Service, upstream: Upstr
 pub(crate) fn chosen_gateway_mode(view: &StateView<'_>, service: &Service, upstream: &Upstream) -> Option<GatewayMode> {
     let proxy = service.proxy.as_deref();
     let name = names::upstream(upstream);
-    let registered = proxy.and_then(|proxy| proxy.upstreams.iter().find(|other| names::upstream(other) == name));
+    let registered = proxy.and_then(|proxy| {
+        proxy
+            .upstreams
+            .iter()
+            .find(|other| other.destination_name == upstream.destination_name && names::upstream(other) == name)
+    });
     registered.and_then(|registered| GatewayMode::parse(&registered.mesh_gateway.mode)).or_else(|| {
         let represented = service.proxy_identity()?;
         let sources = upstreams::Sources {
@@ -68,12 +79,17 @@ pub(crate) fn chosen_gateway_mode(view: &StateView<'_>, service: &Service, upstr
 }
 
 fn merged(view: &StateView<'_>, service: &Service) -> (Proxy, upstreams::Sources) {
-    let mut proxy = service.proxy.as_deref().cloned().unwrap_or_default();
+    merged_with(view, service, service.proxy.as_ref().map(|proxy| proxy.upstreams.clone()).unwrap_or_default())
+}
+
+/// Merges a registration that has these upstreams in place of its own.
+fn merged_with(view: &StateView<'_>, service: &Service, upstreams: Vec<Upstream>) -> (Proxy, upstreams::Sources) {
+    let mut proxy = Proxy { upstreams, ..service.proxy.as_deref().cloned().unwrap_or_default() };
     let is_sidecar = service.kind == ServiceKind::ConnectProxy;
     let represented = if is_sidecar { proxy.destination_service_name.as_str() } else { service.name.as_str() };
     let own = view.service_defaults(represented).unwrap_or_default();
     let proxy_defaults = view.proxy_defaults().unwrap_or_default();
-    fill(&mut proxy.config, &config(&own, &proxy_defaults));
+    fill(&mut proxy.config, &config(&own, proxy_defaults.config.iter()));
     // The mesh gateway mode of upstreams depends on the mode in the proxy's registration, not on the effective one.
     let registered_gateway = proxy.mesh_gateway.mode.clone();
     fill_rest(&mut proxy, &own, &proxy_defaults);
@@ -82,13 +98,36 @@ fn merged(view: &StateView<'_>, service: &Service) -> (Proxy, upstreams::Sources
     (proxy, entries)
 }
 
-/// The `Config` map that config entries give the sidecars of a service.
-pub(crate) fn central_config(view: &StateView<'_>, service: &str) -> Map<String, Value> {
-    config(&view.service_defaults(service).unwrap_or_default(), &view.proxy_defaults().unwrap_or_default())
+/// Some settings of the `Config` map that config entries give the sidecars of a service.
+pub(crate) fn central_config(view: &StateView<'_>, service: &str, keys: &[&str]) -> Map<String, Value> {
+    let general = view.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME).into_iter().flat_map(|all| &all.config);
+    let wanted = general.filter(|(key, _)| keys.iter().any(|wanted| is_same_setting(key, wanted)));
+    config(view.document(service).unwrap_or(&ServiceDefaults::default()), wanted)
 }
 
-/// The `Config` map of a proxy that results from the config entries, without the registration.
-fn config(own: &ServiceDefaults, proxy_defaults: &ProxyDefaults) -> Map<String, Value> {
+/// The protocol in the effective configuration of a sidecar.
+pub(crate) fn protocol(view: &StateView<'_>, sidecar: &Proxy) -> Protocol {
+    let mut config = sidecar.config.clone();
+    fill(&mut config, &central_config(view, sidecar.destination_service_name.as_str(), &["protocol"]));
+    protocol_in(&config)
+}
+
+/// Whether the effective configuration of a sidecar has the transparent mode.
+#[must_use]
+pub fn is_transparent(view: &StateView<'_>, sidecar: &Service) -> bool {
+    let Some(proxy) = sidecar.proxy.as_deref().filter(|_| sidecar.kind == ServiceKind::ConnectProxy) else {
+        return false;
+    };
+    let is_set = |mode: &ProxyMode| *mode != ProxyMode::Default;
+    let own =
+        || view.document::<ServiceDefaults>(proxy.destination_service_name.as_str()).map(|it| it.mode).filter(is_set);
+    let general = || view.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME).map(|all| all.mode);
+    Some(proxy.mode).filter(is_set).or_else(own).or_else(general) == Some(ProxyMode::Transparent)
+}
+
+/// The `Config` map of a proxy that results from the config entries, without the registration. `general` are the settings
+/// of `proxy-defaults`.
+fn config<'a>(own: &ServiceDefaults, general: impl Iterator<Item = (&'a String, &'a Value)>) -> Map<String, Value> {
     let text = |value: &str| (!value.is_empty()).then(|| Value::from(value));
     let number = |value: u64| (value > 0).then(|| Value::from(value));
     let own = [
@@ -100,9 +139,7 @@ fn config(own: &ServiceDefaults, proxy_defaults: &ProxyDefaults) -> Map<String, 
         ("balance_inbound_connections", text(&own.balance_inbound_connections)),
     ];
     let mut config: Map<_, _> = own.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect();
-    let mut general = proxy_defaults.config.clone();
-    general.retain(|key, _| !is_ignored_protocol(key));
-    fill(&mut config, &general);
+    fill(&mut config, general.filter(|(key, _)| !is_ignored_protocol(key)));
     config
 }
 
@@ -151,10 +188,13 @@ fn first(texts: &[&str]) -> String {
 /// Adds to `config` the settings of the config entries in `central` that it lacks, also in nested maps. Keys are
 /// compared like setting names: `MaxFailures` equals `max_failures`. A setting that is `null` or an empty string counts
 /// as missing.
-fn fill(config: &mut Map<String, Value>, central: &Map<String, Value>) {
+fn fill<'a>(config: &mut Map<String, Value>, central: impl IntoIterator<Item = (&'a String, &'a Value)>) {
+    let folded = |key: &str| key.replace('_', "").to_ascii_lowercase();
+    // Of several spellings, the first one counts.
+    let mut spellings: BTreeMap<_, _> = config.keys().rev().map(|key| (folded(key), key.clone())).collect();
     for (key, value) in central {
-        let own = config.iter_mut().find(|(own, _)| is_same_setting(own, key)).map(|(_, own)| own);
-        let Some(own) = own else {
+        let spelling = spellings.entry(folded(key)).or_insert_with(|| key.clone());
+        let Some(own) = config.get_mut(spelling.as_str()) else {
             config.insert(key.clone(), value.clone());
             continue;
         };

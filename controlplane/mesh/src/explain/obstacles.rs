@@ -102,6 +102,7 @@ fn listens(mesh: &Mesh, view: &StateView<'_>, sidecar: &Instance, port: &str) ->
     let port = if is_default { "" } else { port };
     let is_wanted = |part: &Part| matches!(part.inner(), Part::Inbound(own) if own.port.eq_ignore_ascii_case(port));
     let proxy = ProxyId { node: node.name.clone(), id: service.id.clone() };
+    let mesh = &mesh.with_destinations([].into());
     plan::plan(mesh, view, &proxy, ListenerForm::default()).is_none_or(|plan| plan.parts.iter().any(is_wanted))
 }
 

@@ -1,7 +1,7 @@
 //! Findings about calls that get another decision than the intentions of the called service suggest: routes to a service
 //! that refuses the caller, rules for requests on a TCP port, and ways around the intentions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::ServiceName;
 use weft_model::acl::{AccessLevel, Permission};
@@ -28,7 +28,7 @@ pub(super) fn findings(context: &Context<'_>) -> Vec<Finding> {
     }
     findings.extend(on_tcp_ports(context, &shows));
     let with_entry = view.config_entries(Kind::ServiceDefaults).into_iter().map(|entry| entry.value.name().into());
-    let in_mesh = context.registered.iter().filter(|name| !view.connect_instances(name).is_empty());
+    let in_mesh = context.registered.iter().filter(|name| view.is_in_mesh(name));
     let services: BTreeSet<ServiceName> = in_mesh.map(|name| (*name).clone()).chain(with_entry).collect();
     for service in services.iter().filter(|service| shows(service) && is_guarded(context, service)) {
         findings.extend(open(context, service));
@@ -51,18 +51,23 @@ fn in_first<'a>(
 /// notice says so already.
 fn on_tcp_ports(context: &Context<'_>, shows: &dyn Fn(&ServiceName) -> bool) -> Vec<Finding> {
     let (view, mut findings) = (context.view, Vec::new());
+    let (mut ports, mut intentions) = (BTreeMap::new(), BTreeMap::new());
     for call in
         Router::new(view).declared_ends().into_iter().filter(|call| shows(&call.to) && context.may_see(&call.from))
     {
-        let intentions = view.enforced_intentions_to(&call.to);
-        let Some(intention) = authz::deciding(&intentions, &call.from) else { continue };
+        let intentions = intentions.entry(call.to.clone()).or_insert_with(|| view.enforced_intentions_to(&call.to));
+        let Some(intention) = authz::deciding(intentions, &call.from) else { continue };
         let needs_requests = match intention.rule {
             Rule::Permissions(_) => true,
             Rule::Action(action) => action == Action::Allow && intention.jwt.is_some(),
         };
         if needs_requests
             && Protocol::parse(&protocol(view, call.to.as_str())).is_http()
-            && Ports::of(view, &call.to, Basis::Registrations).protocols(&call.port).contains(&Protocol::Tcp)
+            && ports
+                .entry(call.to.clone())
+                .or_insert_with(|| Ports::of(view, &call.to, Basis::Registrations))
+                .protocols(&call.port)
+                .contains(&Protocol::Tcp)
         {
             let port = if call.port.is_empty() { "default port".to_owned() } else { format!("port {}", call.port) };
             let about = authz::about(&intention.source, &intention.destination);
@@ -101,13 +106,8 @@ fn open(context: &Context<'_>, service: &ServiceName) -> Vec<Finding> {
                 false => (Kind::ProxyDefaults, PROXY_DEFAULTS_NAME),
             };
             findings.extend(in_first(context, [place], Code::OpenService, message));
-        } else if let Some(instance) = view.connect_instances(service).first() {
-            findings.extend(Code::ExposedPath.finding(
-                "service",
-                service.as_str(),
-                &instance.service.value.meta,
-                message,
-            ));
+        } else if let Some((_, instance)) = view.mesh_registrations(service).next() {
+            findings.extend(Code::ExposedPath.finding("service", service.as_str(), &instance.meta, message));
         }
     }
     findings

@@ -21,10 +21,14 @@ use serde::{Deserialize, Serialize};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::catalog::Meta;
 use weft_model::config_entry::{ConfigEntry, KINDS, Kind, Protocol};
+use weft_model::intention::{Action, Rule};
+use weft_model::names::WILDCARD;
 use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
-use crate::{Mesh, Notice, Written, review};
+use crate::destination_sample::DestinationSample;
+use crate::replicas::{self, Replica};
+use crate::{Mesh, Notice, Written, effective, review};
 pub use remote::{Catalog, OtherCatalogs};
 
 /// The key in the `Meta` of a config entry or an instance whose value lists the codes to omit, separated by commas.
@@ -193,8 +197,14 @@ pub fn lint(
     allows: &dyn Fn(&Permission) -> bool,
 ) -> BTreeSet<Finding> {
     let (registered, members) = (registered(view), view.state().other_members());
+    let reads = |resource, name: &str| allows(&Permission::Named(resource, name.to_owned(), AccessLevel::Read));
+    let proxies = view.registrations().filter_map(Replica::of).filter(|proxy| {
+        reads(NamedResource::Node, proxy.node.as_str())
+            && reads(NamedResource::Service, proxy.registration.name.as_str())
+    });
+    let groups = replicas::groups(&[view], proxies);
     let mut context = Context {
-        mesh,
+        mesh: &Mesh::sampling(mesh.scope(), sample(view, &groups)),
         view,
         allows,
         registered,
@@ -223,12 +233,31 @@ pub fn lint(
     }
     findings.extend(access::findings(&context));
     for node in view.nodes().into_iter().map(|node| node.value) {
-        if allows(&Permission::Named(NamedResource::Node, node.name.to_string(), AccessLevel::Read)) {
+        if reads(NamedResource::Node, node.name.as_str()) {
             findings.extend(instances::on_node(&context, &node));
         }
     }
+    findings.extend(groups.iter().flat_map(|group| instances::of_replicas(&context, group)));
     findings.extend(upgrade::of_cluster(&context));
     findings
+}
+
+/// The destinations of the transparent sidecars. A mistake that all callers of a destination share needs only one of them.
+fn sample(view: &StateView<'_>, groups: &[Vec<Replica<'_>>]) -> DestinationSample {
+    let callers: Vec<_> =
+        groups.iter().map(|group| group[0]).filter(|it| effective::is_transparent(view, it.registration)).collect();
+    let mut sample = DestinationSample::default();
+    if let Some(first) = callers.first() {
+        sample.add(view, &view.mesh_destinations(), &callers);
+        sample.add_all(view, first.service);
+        // The first caller may be one that reaches nothing.
+        let to_all = view.enforced_intentions_to(&WILDCARD.into());
+        let is_allowed = |name| to_all.iter().any(|it| &it.source == name && it.rule == Rule::Action(Action::Allow));
+        if let Some(caller) = callers.iter().find(|caller| is_allowed(caller.service)) {
+            sample.add_all(view, caller.service);
+        }
+    }
+    sample
 }
 
 fn registered<'a>(view: &'a StateView<'_>) -> BTreeSet<&'a ServiceName> {

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use weft_model::acl::{AccessLevel::Read, GlobalResource, NamedResource, Permission};
-use weft_model::catalog::{Meta, Node, Service, ServiceKind};
+use weft_model::catalog::{Meta, Service, ServiceKind};
 use weft_model::config_entry::{ConfigEntry, ExportedServices, ServiceIntentions};
 use weft_model::intention::{Action, Rule};
 use weft_model::names::WILDCARD;
-use weft_model::{Datacenter, ServiceName};
+use weft_model::{Datacenter, NodeName, ServiceName};
 use weft_state::StateView;
 
 use super::{Code, Context, Finding, unknown_services};
@@ -37,7 +37,7 @@ impl Catalog {
         let may_see = |name: &&ServiceName| allows(&Permission::Named(NamedResource::Service, name.to_string(), Read));
         let registered: BTreeSet<_> = super::registered(view).into_iter().filter(may_see).cloned().collect();
         Self {
-            in_mesh: registered.iter().filter(|name| !view.connect_instances(name).is_empty()).cloned().collect(),
+            in_mesh: registered.iter().filter(|name| view.is_in_mesh(name)).cloned().collect(),
             registered,
             complete: allows(&Permission::Prefix(NamedResource::Service, String::new(), Read)),
         }
@@ -72,12 +72,12 @@ pub(super) fn not_checked(context: &Context<'_>) -> Vec<Finding> {
 }
 
 /// The findings about the targets that a proxy cannot reach. A transparent proxy has targets that it never calls.
-pub(super) fn of_proxy(context: &Context<'_>, node: &Node, proxy: &Service) -> Vec<(Code, String)> {
+pub(super) fn of_proxy(context: &Context<'_>, node: &NodeName, proxy: &Service) -> Vec<(Code, String)> {
     let (mesh, view) = (context.mesh, context.view);
     if view.datacenters().is_empty() && view.peerings().is_empty() {
         return Vec::new();
     }
-    let (id, effective) = (ProxyId { node: node.name.clone(), id: proxy.id.clone() }, effective::proxy(view, proxy));
+    let (id, effective) = (ProxyId { node: node.clone(), id: proxy.id.clone() }, effective::proxy(view, proxy));
     let parts = plan(mesh, view, &id, ListenerForm::default()).map(|plan| plan.parts).unwrap_or_default();
     let mut found = Vec::new();
     for part in &parts {
@@ -122,8 +122,7 @@ pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code,
     let consumers: BTreeSet<_> = exported.flat_map(|service| &service.consumers).map(|to| &to.peer).collect();
     for peer in consumers.into_iter().filter(|peer| !peer.is_empty() && context.reads_peerings()) {
         // Services outside the mesh are exported for discovery, which needs no gateway.
-        let is_in_mesh =
-            |service: &ServiceName| context.may_see(service) && !view.connect_instances(service).is_empty();
+        let is_in_mesh = |service: &ServiceName| context.may_see(service) && view.is_in_mesh(service);
         if view.peer(peer).is_some() && view.exported_to(peer).iter().any(is_in_mesh) {
             let message = |outage: Outage| format!("calls from the peer {peer} fail: {}", outage.reason);
             found.extend(Outage::for_peer(context.mesh, view, peer).map(|outage| (Code::Unreachable, message(outage))));

@@ -71,7 +71,7 @@ pub(super) fn of_target(context: &Context<'_>, role: &str, target: &Target) -> O
     }
     let is_here = *datacenter == context.mesh.scope().datacenter;
     let (is_registered, is_in_mesh) = match is_here {
-        true => (context.registered.contains(service), !context.view.connect_instances(service).is_empty()),
+        true => (context.registered.contains(service), context.view.is_in_mesh(service)),
         false => {
             context.catalog(datacenter).map(|it| (it.registered.contains(service), it.in_mesh.contains(service)))?
         }

@@ -270,7 +270,10 @@ fn gateway_tokens(context: &Context<'_>) -> Vec<Found> {
     let gateways = context.view.instances_of(ServiceKind::MeshGateway);
     let names: BTreeSet<_> = gateways.iter().map(|gateway| &gateway.service.value.name).collect();
     let tokens = if names.is_empty() { Vec::new() } else { context.view.tokens() };
-    let found = tokens.iter().filter_map(|token| {
+    // The join token of a machine has allowed its gateways.
+    let machines = context.view.machines().values();
+    let joined: BTreeSet<_> = machines.flat_map(|one| one.service_tokens.values().chain([&one.agent_token])).collect();
+    let found = tokens.iter().filter(|token| !joined.contains(&token.value.accessor)).filter_map(|token| {
         let grant = context.view.state().grant(&token.value.secret, context.mesh.scope().datacenter.as_str())?;
         let rights = Authorizer::new(grant.rules?, Fallback::Deny);
         let write = |name: &str| Permission::Named(NamedResource::Service, name.to_owned(), AccessLevel::Write);

@@ -101,7 +101,7 @@ impl AuthorizationService {
             outbound::call_or_failure(plan, mesh, view, (about, &effect), (proxy, &settings.service, OwnProtocol::Any));
         let replacing = settings.headers.iter().map(|name| Text::of(Form::Exact, &name.to_ascii_lowercase()));
         Self {
-            cluster: call.cluster_name(mesh, view),
+            cluster: call.cluster_name(view),
             host: if call.is_grpc { String::new() } else { call.cluster.target.service.to_string() },
             is_grpc: call.is_grpc,
             timeout_ms: or_default(settings.timeout, TIMEOUT_MS),
@@ -134,7 +134,7 @@ impl AuthorizationService {
             if is_grpc && call.is_planned && !call.is_grpc {
                 plan.notice(about, format!("{name} must have the protocol grpc; all requests are {effect}"));
             }
-            (call.cluster_name(mesh, view), if is_grpc { String::new() } else { name.clone() })
+            (call.cluster_name(view), if is_grpc { String::new() } else { name.clone() })
         };
         let (grpc, http) = (config.grpc_service.unwrap_or_default(), config.http_service.unwrap_or_default());
         let (request, response) = (http.authorization_request, http.authorization_response);

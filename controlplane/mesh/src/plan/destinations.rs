@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use weft_model::ServiceName;
 use weft_model::catalog::Service;
-use weft_model::config_entry::{Kind, Protocol, ServiceDefaults};
+use weft_model::config_entry::Protocol;
 use weft_model::discovery_chain::{Target, protocol};
 use weft_state::StateView;
 
@@ -90,10 +90,8 @@ type Addresses = Vec<(ServiceName, String, u16)>;
 /// The addresses for which a terminating gateway stands or whose intentions refuse calls, and those that may be called directly.
 fn addresses(mesh: &Mesh, view: &StateView<'_>, caller: &ServiceName) -> (Addresses, Addresses) {
     let mut found = (Vec::new(), Vec::new());
-    for entry in view.config_entries(Kind::ServiceDefaults) {
-        let Some(ServiceDefaults { name, destination: Some(outside), .. }) = entry.value.document() else { continue };
-        let service = ServiceName::from(name);
-        let is_direct = !view.is_linked(&service) && authz::check(view, caller, &service, mesh.default_policy(view));
+    for (service, outside) in &mesh.outside(view).value {
+        let is_direct = !view.is_linked(service) && authz::check(view, caller, service, mesh.default_policy(view));
         let list = if is_direct { &mut found.1 } else { &mut found.0 };
         list.extend(outside.addresses.iter().map(|address| (service.clone(), address.clone(), outside.port)));
     }

@@ -48,7 +48,7 @@ pub(super) struct Filters {
 }
 
 /// The filters of all listeners of a proxy, and the changes of its resources.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(super) struct Extensions {
     pub(super) inbound: Filters,
     pub(super) outbound: Filters,

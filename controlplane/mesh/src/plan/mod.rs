@@ -17,13 +17,16 @@ mod health_check;
 mod inbound;
 mod jwt;
 mod listener_form;
+mod on_demand;
 mod outbound;
 mod peers;
 mod raised_limits;
 mod rate_limits;
 mod remote_targets;
 mod server_names;
+mod sidecar;
 mod telemetry;
+mod template;
 mod transparent;
 mod upstreams;
 
@@ -32,14 +35,12 @@ use std::fmt;
 use std::sync::Arc;
 
 use weft_model::catalog::{Service, Upstream};
-use weft_model::config_entry::Kind;
 use weft_model::{NodeName, ServiceId, ServiceName};
 use weft_names::spiffe;
 use weft_state::StateView;
 
 use crate::address::Bind;
-use crate::opaque::Opaque;
-use crate::{Mesh, Notice, effective, names, no_effect};
+use crate::{Mesh, Notice, names};
 
 use filters::Extensions;
 
@@ -55,6 +56,8 @@ pub(crate) use inbound::is_permissive;
 pub use inbound::{Inbound, Linked, LocalApp};
 pub use jwt::{TokenLocation, TokenProvider, Tokens, VerificationKeys};
 pub use listener_form::ListenerForm;
+pub use on_demand::{Asked, Coverage, is_on_demand};
+pub(crate) use on_demand::{OnDemandSettings, Owners, owners};
 pub use outbound::{Outbound, RouteTable};
 pub use peers::{PeerService, TrustBundle};
 pub use raised_limits::RaisedLimits;
@@ -63,6 +66,7 @@ pub use remote_targets::Pings;
 pub use server_names::ServerNameListener;
 pub(crate) use telemetry::check_tracing;
 pub use telemetry::{Collector, CollectorProtocol, OtlpLog, Tracer, Tracing};
+pub use template::Template;
 pub(crate) use transparent::may_call;
 pub use transparent::{CalledAddress, Passthrough, TransparentChain, TransparentListener};
 pub use upstreams::PlannedUpstream;
@@ -81,14 +85,13 @@ impl fmt::Display for ProxyId {
 }
 
 /// The planned configuration of one proxy, with notices about settings that are ignored or replaced.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
     pub proxy: ProxyId,
     /// The service that the proxy represents. Its certificate has the identity of this service.
     pub service: ServiceName,
     pub parts: BTreeSet<Part>,
-    /// For a transparent proxy: the plan is valid while these are equal, although it has noted no topic for them.
-    pub caller_rules: Option<crate::caller_rules::CallerRules>,
+    registration: Arc<Service>,
     /// The certificates that a gateway needs besides that of its service, also those that are withheld.
     pub leaves: BTreeSet<LeafRequest>,
     /// Settings of the proxy's registration that are ignored or replaced.
@@ -156,6 +159,7 @@ pub enum Part {
 }
 
 /// The settings that the listeners of a proxy share.
+#[derive(Debug)]
 struct Listeners {
     form: ListenerForm,
     tracing: Option<Tracing>,
@@ -168,10 +172,11 @@ struct Listeners {
 /// is neither.
 #[must_use]
 pub fn plan(mesh: &Mesh, view: &StateView<'_>, proxy: &ProxyId, form: ListenerForm) -> Option<Plan> {
-    plan_without(mesh, view, proxy, form, &BTreeSet::new())
+    plan_without(mesh, view, proxy, form, &BTreeSet::new(), None)
 }
 
-/// Like [`plan`], for a terminating gateway that does not get the leaves of the services in `withheld`.
+/// Like [`plan`], for a terminating gateway that does not get the leaves of the services in `withheld`, or for a
+/// sidecar that can ask for its destinations and has `asked` for these.
 #[must_use]
 pub fn plan_without(
     mesh: &Mesh,
@@ -179,68 +184,15 @@ pub fn plan_without(
     proxy: &ProxyId,
     form: ListenerForm,
     withheld: &BTreeSet<ServiceName>,
+    asked: Option<&Asked>,
 ) -> Option<Plan> {
     let service = view.own_service(&proxy.node, &proxy.id)?.value;
-    let mut plan = Plan {
-        proxy: proxy.clone(),
-        service: service.proxy_identity()?.clone(),
-        parts: BTreeSet::from([Part::Roots]),
-        caller_rules: None,
-        leaves: BTreeSet::new(),
-        notices: Vec::new(),
-        of_entries: Vec::new(),
-        omitted: BTreeMap::new(),
-    };
+    let mut plan = Plan::empty(proxy, &service)?;
     if service.kind.is_gateway() {
         gateway::add(&mut plan, mesh, view, &service, form, withheld);
         return Some(plan);
     }
-    sidecar(plan, mesh, view, &service, form)
-}
-
-/// Adds the parts of a sidecar to its plan.
-fn sidecar(mut plan: Plan, mesh: &Mesh, view: &StateView<'_>, service: &Service, form: ListenerForm) -> Option<Plan> {
-    let (config, id) = (service.proxy.as_ref()?, &service.id);
-    no_effect::proxy(&format!("proxy {id}"), config, &mut plan.notices);
-    plan.notices.extend(identity(&plan.service, mesh));
-    if let Some(defaults) = view.config_entry(Kind::ServiceDefaults, plan.service.as_str()) {
-        plan.of_entries.extend(no_effect::entry(&defaults.value));
-    }
-    let effective = effective::proxy(view, service);
-    let listeners = Listeners {
-        form,
-        tracing: telemetry::add_tracing(&mut plan, &Opaque::new(&format!("proxy {id}"), [&effective.config])),
-        extensions: filters::of_sidecar(&mut plan, mesh, view, (service, &effective), form),
-        raised: RaisedLimits::of(&effective.config),
-        is_sidecar: true,
-    };
-    inbound::add(&mut plan, view, service, &effective, &listeners);
-    for (registered, upstream) in config.upstreams.iter().zip(&effective.upstreams) {
-        if effective.is_transparent() && upstream.local_bind_port == 0 && upstream.local_bind_socket_path.is_empty() {
-            continue;
-        }
-        let about = about_upstream(id, registered);
-        no_effect::upstream(&about, registered, &mut plan.notices);
-        let add = if upstream.server_names().is_empty() { outbound::add } else { server_names::add };
-        match add(&mut plan, mesh, view, &about, &listeners, upstream) {
-            Ok(parts) => plan.parts.extend(parts),
-            Err(reason) => {
-                let notice = Notice::new(about, format!("{reason}; the upstream has no listener"));
-                plan.omitted.insert(names::upstream(registered), notice.clone());
-                plan.notices.push(notice);
-            }
-        }
-    }
-    if effective.is_transparent() {
-        transparent::add(&mut plan, mesh, view, service, &effective, &listeners);
-    }
-    exposed::add(&mut plan, mesh, view, (service, &effective), form);
-    peers::add_callers(&mut plan, mesh, view);
-    let patches = &listeners.extensions.patches;
-    if !patches.is_empty() {
-        plan.parts = plan.parts.into_iter().map(|part| extensions::patched(part, patches)).collect();
-    }
-    Some(plan)
+    sidecar::whole(plan, mesh, view, form, asked)
 }
 
 /// The subject of the notices about an upstream.
@@ -270,7 +222,8 @@ pub(crate) fn identity(service: &ServiceName, mesh: &Mesh) -> Option<Notice> {
 
 impl Part {
     /// This part without the changes of the user.
-    pub(crate) fn inner(&self) -> &Self {
+    #[must_use]
+    pub fn inner(&self) -> &Self {
         if let Self::Patched(patched) = self { &patched.part } else { self }
     }
 
@@ -301,6 +254,20 @@ impl Part {
 }
 
 impl Plan {
+    /// `None` if the instance is neither a sidecar nor a gateway.
+    fn empty(proxy: &ProxyId, registration: &Arc<Service>) -> Option<Self> {
+        Some(Self {
+            proxy: proxy.clone(),
+            service: registration.proxy_identity()?.clone(),
+            parts: BTreeSet::from([Part::Roots]),
+            registration: Arc::clone(registration),
+            leaves: BTreeSet::new(),
+            notices: Vec::new(),
+            of_entries: Vec::new(),
+            omitted: BTreeMap::new(),
+        })
+    }
+
     /// Checks that no other listener has this address, because Envoy would reject the whole update.
     fn check_bind(&self, bind: &Bind) -> Result<(), String> {
         let is_elsewhere = |part: &&Part| matches!(part.inner(), Part::Outbound(other) if other.bind != *bind);

@@ -204,14 +204,14 @@ pub(super) fn prepare_chain(
         policy.outliers.max_ejection_percent.get_or_insert(CONSUL_EJECTION_PERCENT);
     }
     policy.is_customized = upstream.destination_type == DestinationType::PreparedQuery;
-    policy.remote = remote_targets::targets(mesh, view, &plan.proxy, upstream, &routing);
+    policy.remote = remote_targets::targets(mesh, view, &plan.registration, upstream, &routing);
     let (customization, mut parts) = policy.clusters(&name, &routing, plan, view);
     let is_for_own_proxy = listeners.form == ListenerForm::OwnProxy;
     let table = RouteTable { name: name.clone(), protocol: policy.protocol, is_for_own_proxy, routing, customization };
     let cluster = (!policy.protocol.is_http()).then(|| table.routing.targets.keys().next()).flatten();
     let of_pool = RaisedLimits { tcp_idle_ms: policy.pool.idle_ms, ..RaisedLimits::default() };
     // The routes do not count, because a change of them must not replace the listener.
-    let of_service = RaisedLimits::of(&effective::central_config(view, service.as_str()));
+    let of_service = RaisedLimits::of(&effective::central_config(view, service.as_str(), &RaisedLimits::KEYS));
     let outbound = Outbound {
         name,
         raised: listeners.raised.max_with(of_service).max_with(of_pool).in_form(listeners.form),
@@ -250,8 +250,8 @@ pub(super) struct OwnCall {
 
 impl OwnCall {
     /// The name of the cluster. Without a CA, the proxy gets no resources that could use it.
-    pub(super) fn cluster_name(&self, mesh: &Mesh, view: &StateView<'_>) -> String {
-        self.cluster.name(mesh.trust(view).value.as_ref().map_or("", |trust| &trust.domain))
+    pub(super) fn cluster_name(&self, view: &StateView<'_>) -> String {
+        self.cluster.name(view.trust_domain().unwrap_or_default())
     }
 }
 
@@ -307,7 +307,7 @@ fn own_call(
     let routing = chain.connections.clone().and_then(|routing| known(routing, mesh, view, about, &mut notices));
     plan.notices.append(&mut notices);
     let routing = peers::routed(mesh, view, (routing?, false), about, &mut Vec::new());
-    policy.remote = remote_targets::targets(mesh, view, &plan.proxy, upstream, &routing);
+    policy.remote = remote_targets::targets(mesh, view, &plan.registration, upstream, &routing);
     let (customization, parts) = policy.clusters(about, &routing, plan, view);
     plan.parts.extend(parts);
     let (target, destination) = routing.targets.first_key_value().ok_or("the service has no target")?;

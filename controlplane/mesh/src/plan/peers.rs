@@ -44,12 +44,11 @@ impl PeerService {
 }
 
 /// Adds the trust bundles of the callers of a sidecar's service, if it is exported to a peer.
-pub(super) fn add_callers(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>) {
+pub(super) fn add_callers(plan: &mut Plan, view: &StateView<'_>) {
     if !view.has_exports() {
         return;
     }
-    let own = mesh.trust(view);
-    if own.value.as_ref().is_some_and(|own| !trust::importers(view, &plan.service, &own.domain).is_empty()) {
+    if view.trust_domain().is_some_and(|own| !trust::importers(view, &plan.service, own).is_empty()) {
         plan.parts.insert(Part::TrustBundle(TrustBundle::Callers(plan.service.clone())));
     }
 }

@@ -19,6 +19,9 @@ pub struct RaisedLimits {
 }
 
 impl RaisedLimits {
+    /// The keys of a `Config` map that [`RaisedLimits::of`] reads.
+    pub(super) const KEYS: [&str; 2] = ["max_request_headers_kb", "local_idle_timeout_ms"];
+
     /// The limits in the `Config` map of a proxy. The public listener reports invalid values.
     pub(super) fn of(config: &Map<String, Value>) -> Self {
         let (config, ignored) = (Opaque::new("", [config]), &mut Vec::new());

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use weft_model::catalog::Upstream;
+use weft_model::catalog::{Service, Upstream};
 use weft_model::config_entry::{Kind, ServiceResolver};
 use weft_model::discovery_chain::Target;
 use weft_state::StateView;
 
-use super::{Cluster, HealthCheck, HealthRequest, PeerService, ProxyId};
+use super::{Cluster, HealthCheck, HealthRequest, PeerService};
 use crate::mesh_gateways::{GatewayMode, origin};
 use crate::routing::Routing;
 use crate::{Mesh, effective};
@@ -53,7 +53,7 @@ pub(super) struct RemoteTarget {
 pub(super) fn targets(
     mesh: &Mesh,
     view: &StateView<'_>,
-    proxy: &ProxyId,
+    caller: &Service,
     upstream: &Upstream,
     routing: &Routing,
 ) -> BTreeMap<Target, RemoteTarget> {
@@ -61,8 +61,7 @@ pub(super) fn targets(
     let remote = routing.all_targets().filter(|target| origin(target, local).is_some());
     remote
         .map(|target| {
-            let caller = view.own_service(&proxy.node, &proxy.id);
-            let chosen = caller.and_then(|caller| effective::chosen_gateway_mode(view, &caller.value, upstream));
+            let chosen = effective::chosen_gateway_mode(view, caller, upstream);
             let entry = view.config_entry(Kind::ServiceResolver, target.service.as_str());
             let resolver = entry.as_ref().and_then(|entry| entry.value.document::<ServiceResolver>());
             let has_connect_timeout =

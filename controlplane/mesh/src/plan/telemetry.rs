@@ -165,8 +165,7 @@ pub(super) fn add_log(
             if call.is_planned && !call.is_grpc {
                 plan.notice(&about, format!("{service} must have the protocol grpc; all requests are not logged"));
             }
-            let trust = mesh.trust(view);
-            (call.cluster.name(&trust.value.as_ref().filter(|_| call.is_grpc)?.domain), service.clone())
+            (call.cluster.name(view.trust_domain().filter(|_| call.is_grpc)?), service.clone())
         }
     };
     if settings.grpc_service.authority.is_empty() {

@@ -4,22 +4,27 @@
 //! application ─connects to 240.1.2.3:80─> nftables ─> TransparentListener ─by address─> filter chain of the service
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use weft_model::catalog::{DestinationType, Proxy, Service, Upstream};
-use weft_model::config_entry::Protocol;
+use weft_model::config_entry::{Kind, Protocol};
 use weft_model::discovery_chain::{Target, protocol};
 use weft_model::intention::{Action, DefaultPolicy, Rule};
+use weft_model::names::WILDCARD;
 use weft_model::replication::Origin;
-use weft_model::{ServiceName, Topic};
-use weft_state::{MeshDestination, StateView};
+use weft_model::{ServiceName, Topic, TransparentTopic};
+use weft_names::on_demand::ADDRESSES_MAX;
+use weft_state::{MeshDestination, Sidecar, StateView};
 
+use super::on_demand::{self, Asked, Coverage, OnDemandSettings};
 use super::{CalledHosts, ListenerForm, Listeners, Outbound, Part, Plan, destinations, outbound};
 use crate::address::Bind;
 use crate::delivery::CHAIN_KINDS;
+use crate::destination_sample::COMPLETE_MAX;
 use crate::gateway::hosts;
+use crate::opaque::Opaque;
 use crate::{Mesh, authz, effective, names};
 
 /// The largest number of services of one peer for which a transparent proxy gets filter chains.
@@ -33,6 +38,7 @@ const REFUSED: &str = "refused";
 pub struct TransparentListener {
     pub bind: Bind,
     pub form: ListenerForm,
+    pub coverage: Coverage,
     /// Whether connections arrive by TPROXY.
     pub uses_tproxy: bool,
     /// The filter chains by name.
@@ -71,8 +77,20 @@ pub struct CalledAddress {
     pub others: Option<String>,
 }
 
+/// The services that a listener has to decide about.
+#[derive(Default)]
+pub(super) struct Services {
+    /// Whether these are all services of the mesh.
+    pub(super) are_all: bool,
+    pub(super) local: Vec<MeshDestination>,
+    /// The services of other clusters, with their virtual IPs.
+    pub(super) imported: Vec<(Origin, ServiceName, IpAddr)>,
+    /// The instances that may be called by their own addresses.
+    pub(super) instances: Vec<(ServiceName, Sidecar)>,
+}
+
 /// Adds the listener of a transparent proxy to its plan, with a filter chain for each service that it may call. `proxy`
-/// is the effective configuration.
+/// is the effective configuration. `asked` is `None` for a proxy that cannot ask for its destinations.
 pub(super) fn add(
     plan: &mut Plan,
     mesh: &Mesh,
@@ -80,6 +98,7 @@ pub(super) fn add(
     sidecar: &Service,
     proxy: &Proxy,
     listeners: &Listeners,
+    asked: Option<&Asked>,
 ) {
     let settings = proxy.transparent_proxy.clone().unwrap_or_default();
     let port = settings.port();
@@ -94,6 +113,7 @@ pub(super) fn add(
         bind,
         uses_tproxy: settings.tproxy,
         form: listeners.form,
+        coverage: Coverage::All,
         hosts: BTreeMap::new(),
         chains: BTreeMap::new(),
         addresses: BTreeMap::new(),
@@ -104,45 +124,22 @@ pub(super) fn add(
     };
     // A client that calls the listener itself would make the proxy call itself for ever.
     listener.forward((IpAddr::from([127, 0, 0, 1]), port), "itself", Passthrough::Nowhere);
-    let default = mesh.default_policy(view);
-    // The plan depends on one topic for each kind of entry. Otherwise each proxy would subscribe to four for each service.
-    let unnoted = StateView::new(view.state());
-    plan.caller_rules = Some(mesh.caller_rules(view.state(), &plan.service));
-    CHAIN_KINDS.into_iter().for_each(|kind| view.note(Topic::ConfigKind(kind)));
-    let caller = plan.service.clone();
-    let is_allowed = |service: &ServiceName| may_call(&unnoted, default, &caller, service);
-    for destination in view.mesh_destinations() {
-        // A plan depends on each chain that it reads, and most services have no such entry.
-        let has_chain =
-            || CHAIN_KINDS.into_iter().any(|kind| unnoted.config_entry(kind, destination.name.as_str()).is_some());
-        if is_allowed(&destination.name) || (has_chain() && leads_to(mesh, view, &destination.name, is_allowed)) {
-            let ports = std::iter::once((None, ""))
-                .chain(destination.ports.iter().map(|(port, name)| (Some(*port), name.as_str())));
-            for (number, port) in ports {
-                let (destination_name, destination_port) = (destination.name.clone(), port.to_owned());
-                let called = Upstream { destination_name, destination_port, ..Upstream::default() };
-                let upstream = upstream(view, sidecar, proxy, called);
-                listener.add_upstream(plan, mesh, view, listeners, &upstream, (&destination, number));
-            }
-            // Direct calls would bypass the filters of the upstream.
-            let protocol = Protocol::parse(&protocol(view, destination.name.as_str()));
-            listener.add_instances(view, mesh, &destination, listeners.extensions.outbound.may_be_bypassed(protocol));
-        } else {
-            listener.refuse(&destination);
+    let about = format!("proxy {}", sidecar.id);
+    let demand = OnDemandSettings::read(&Opaque::new(&about, [&proxy.config]), &mut plan.notices);
+    let asked = asked.filter(|_| demand.is_on(view));
+    // A service of the mesh keeps its address if a `Destination` has the same one.
+    let outside = mesh.outside(view);
+    let fixed: Asked =
+        outside.value.iter().flat_map(|(_, to)| &to.addresses).filter_map(|it| it.parse().ok()).collect();
+    let services = match asked {
+        Some(asked) if asked.len() <= ADDRESSES_MAX => on_demand::services_at(mesh, view, &(asked | &fixed)),
+        Some(_) => {
+            plan.notice(about, format!("it has called more than {ADDRESSES_MAX} addresses, and gets all destinations"));
+            all_services(plan, mesh, view)
         }
-    }
-    for (called, address) in imported(plan, view, is_allowed) {
-        let name = names::upstream(&called).into();
-        let destination = MeshDestination { name, virtual_ip: Some(address), ..MeshDestination::default() };
-        listener.add_upstream(
-            plan,
-            mesh,
-            view,
-            listeners,
-            &upstream(view, sidecar, proxy, called),
-            (&destination, None),
-        );
-    }
+        None => all_services(plan, mesh, view),
+    };
+    listener.add_services(plan, mesh, view, (sidecar, proxy, listeners), &services);
     destinations::add(&mut listener, plan, mesh, view, (sidecar, listeners));
     plan.parts.insert(Part::Passthrough(listener.others.clone()));
     let others = listener.chains.values().filter_map(|chain| match chain {
@@ -150,7 +147,14 @@ pub(super) fn add(
         TransparentChain::Upstream(_) => None,
     });
     plan.parts.extend(others);
-    plan.parts.insert(Part::Transparent(Arc::new(listener)));
+    let all = match asked {
+        Some(asked) => {
+            let networks = Some(mesh.networks(view)).filter(|_| !services.are_all).unwrap_or_default();
+            listener.on_demand((asked, &fixed), networks, demand.idle_timeout_ms)
+        }
+        None => vec![listener],
+    };
+    plan.parts.extend(all.into_iter().map(|listener| Part::Transparent(Arc::new(listener))));
 }
 
 /// Whether the intentions allow at least some calls.
@@ -182,36 +186,136 @@ fn upstream(view: &StateView<'_>, sidecar: &Service, proxy: &Proxy, called: Upst
     registered.unwrap_or_else(|| effective::completed(view, sidecar, called))
 }
 
-/// The services of other datacenters for which `is_allowed` holds, and those of peers, whose intentions are not known.
-fn imported(
-    plan: &mut Plan,
-    view: &StateView<'_>,
-    is_allowed: impl Fn(&ServiceName) -> bool,
-) -> Vec<(Upstream, IpAddr)> {
+/// Whether config entries let transparent proxies call all instances of a service by their own addresses.
+fn is_dialed_directly(view: &StateView<'_>, service: &ServiceName) -> bool {
+    let own = view.service_defaults(service.as_str()).and_then(|defaults| defaults.transparent_proxy);
+    own.into_iter().chain(view.proxy_defaults().and_then(|all| all.transparent_proxy)).any(|it| it.dialed_directly)
+}
+
+/// All services of this cluster, of other datacenters and of peers.
+fn all_services(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>) -> Services {
     let mut found = Vec::new();
-    let named = |name: &ServiceName| Upstream { destination_name: name.clone(), ..Upstream::default() };
     for datacenter in view.datacenters().keys() {
         let origin = Origin::Datacenter(datacenter.clone());
-        let services = view.imported_ips(&origin).filter(|(name, _)| is_allowed(name));
-        found
-            .extend(services.map(|(name, ip)| (Upstream { datacenter: datacenter.clone(), ..named(name) }, ip.into())));
+        found.extend(view.imported_ips(&origin).map(|(name, ip)| (origin.clone(), name.clone(), IpAddr::V4(ip))));
     }
     for peer in view.peers().into_keys() {
         let origin = Origin::Peer(peer.clone());
         // A name that a proxy rejects would cost it the whole listener.
         let mut services = view.imported_ips(&origin).filter(|(name, _)| hosts::is_name(name.as_str()));
         let first = services.by_ref().take(PEER_SERVICES_MAX);
-        found.extend(first.map(|(name, ip)| (Upstream { destination_peer: peer.clone(), ..named(name) }, ip.into())));
+        found.extend(first.map(|(name, ip)| (origin.clone(), name.clone(), IpAddr::V4(ip))));
         if let Some((name, _)) = services.next() {
             let reason =
                 format!("it exports more than {PEER_SERVICES_MAX} services: those from {name} on need a redirect");
             plan.notice(format!("virtual addresses of peer {peer}"), reason);
         }
     }
-    found
+    let sample = mesh.sampled_destinations(&plan.service);
+    if let Some(names) = &sample {
+        let mut position = 0..;
+        found.retain(|(_, name, _)| position.next() < Some(COMPLETE_MAX) || names.contains(name));
+        // The topics of policy that the other destinations would read.
+        let kinds = CHAIN_KINDS.into_iter().chain([Kind::ServiceDefaults, Kind::TerminatingGateway]);
+        let callable = [plan.service.clone(), WILDCARD.into()].map(|from| TransparentTopic::Callable(from, None));
+        let topics = kinds.map(Topic::ConfigKind).chain(callable.map(Topic::Transparent));
+        topics.chain([Topic::DefaultPolicy]).for_each(|topic| view.note(topic));
+    }
+    let local = sample.map_or_else(|| view.mesh_destinations(), |names| view.mesh_destinations_among(names));
+    Services { are_all: true, local, imported: found, instances: Vec::new() }
+}
+
+/// Decides which services the application may call, and notes as few topics as that needs.
+struct Access<'a> {
+    mesh: &'a Mesh,
+    view: &'a StateView<'a>,
+    caller: ServiceName,
+    /// Whether all services are judged. One topic then stands for a kind of entry: otherwise each proxy would subscribe
+    /// to five for each service.
+    is_for_all: bool,
+}
+
+impl Access<'_> {
+    fn is_allowed(&self, service: &ServiceName) -> bool {
+        let any = ServiceName::from(WILDCARD);
+        for (from, to) in [(&self.caller, service), (&self.caller, &any), (&any, service), (&any, &any)] {
+            let to = (!self.is_for_all).then(|| to.clone());
+            self.view.note(Topic::Transparent(TransparentTopic::Callable(from.clone(), to)));
+        }
+        may_call(&StateView::new(self.view.state()), self.mesh.default_policy(self.view), &self.caller, service)
+    }
+
+    /// Whether calls to a service are allowed there, or at one of its targets.
+    fn reaches(&self, service: &ServiceName) -> bool {
+        // A plan depends on each chain that it reads, and most services have no such entry.
+        let has_entry = |kind| {
+            self.view.note(Topic::ConfigKind(kind));
+            StateView::new(self.view.state()).config_entry(kind, service.as_str()).is_some()
+        };
+        self.is_allowed(service)
+            || ((!self.is_for_all || CHAIN_KINDS.into_iter().any(has_entry))
+                && leads_to(self.mesh, self.view, service, |target| self.is_allowed(target)))
+    }
 }
 
 impl TransparentListener {
+    fn add_services(
+        &mut self,
+        plan: &mut Plan,
+        mesh: &Mesh,
+        view: &StateView<'_>,
+        (sidecar, proxy, listeners): (&Service, &Proxy, &Listeners),
+        services: &Services,
+    ) {
+        let access = Access { mesh, view, caller: plan.service.clone(), is_for_all: services.are_all };
+        let named = |name: &ServiceName| Upstream { destination_name: name.clone(), ..Upstream::default() };
+        // The first upstream of a target gets the plain names of its clusters. That must not depend on which addresses
+        // were called, because Envoy closes the TCP connections of a chain whose cluster gets another name.
+        let mut redirected = BTreeSet::new();
+        for MeshDestination { name, .. } in services.local.iter().filter(|_| !services.are_all) {
+            let chain = mesh.chain(view, name);
+            let targets = chain.value.connections.iter().flat_map(|routing| routing.targets.keys());
+            let others = targets.filter(|to| to.peer.is_empty() && to.service != *name);
+            redirected.extend(others.map(|to| to.service.clone()).filter(|to| access.is_allowed(to)));
+        }
+        for name in redirected {
+            let upstream = upstream(view, sidecar, proxy, named(&name));
+            let without_addresses = MeshDestination { name, ..MeshDestination::default() };
+            self.add_upstream(plan, mesh, view, listeners, &upstream, (&without_addresses, None));
+        }
+        for destination in &services.local {
+            let name = &destination.name;
+            if !access.reaches(name) {
+                self.refuse(destination);
+                continue;
+            }
+            let ports = destination.ports.iter().map(|(number, port)| (Some(*number), port.as_str()));
+            for (number, port) in std::iter::once((None, "")).chain(ports) {
+                let called = Upstream { destination_port: port.to_owned(), ..named(name) };
+                let upstream = upstream(view, sidecar, proxy, called);
+                self.add_upstream(plan, mesh, view, listeners, &upstream, (destination, number));
+            }
+            if services.are_all && (destination.is_dialed_directly || is_dialed_directly(view, name)) {
+                self.add_instances(&access, listeners, name, &view.sidecars_of(name));
+            }
+        }
+        for (service, instance) in &services.instances {
+            self.add_instances(&access, listeners, service, std::slice::from_ref(instance));
+        }
+        for (origin, name, address) in &services.imported {
+            let called = match origin {
+                Origin::Datacenter(_) if !access.is_allowed(name) => continue,
+                Origin::Datacenter(datacenter) => Upstream { datacenter: datacenter.clone(), ..named(name) },
+                // The intentions of a peer are not known.
+                Origin::Peer(peer) => Upstream { destination_peer: peer.clone(), ..named(name) },
+            };
+            let name = names::upstream(&called).into();
+            let destination = MeshDestination { name, virtual_ip: Some(*address), ..MeshDestination::default() };
+            let upstream = upstream(view, sidecar, proxy, called);
+            self.add_upstream(plan, mesh, view, listeners, &upstream, (&destination, None));
+        }
+    }
+
     fn add_upstream(
         &mut self,
         plan: &mut Plan,
@@ -243,24 +347,23 @@ impl TransparentListener {
         self.chains.insert(outbound.name.clone(), TransparentChain::Upstream(Arc::new(outbound)));
     }
 
-    /// Adds the addresses of the instances that can be called directly. Unless `is_allowed`, their connections are closed.
-    fn add_instances(&mut self, view: &StateView<'_>, mesh: &Mesh, destination: &MeshDestination, is_allowed: bool) {
-        let of =
-            |settings: Option<weft_model::catalog::TransparentProxy>| settings.is_some_and(|all| all.dialed_directly);
-        let defaults = view.service_defaults(destination.name.as_str()).and_then(|defaults| defaults.transparent_proxy);
-        let is_direct = of(defaults) || of(view.proxy_defaults().and_then(|defaults| defaults.transparent_proxy));
-        if !is_direct && !destination.is_dialed_directly {
+    /// Adds the addresses of those instances of a service that can be called directly.
+    fn add_instances(&mut self, access: &Access<'_>, listeners: &Listeners, service: &ServiceName, all: &[Sidecar]) {
+        let (view, is_direct) = (access.view, is_dialed_directly(access.view, service));
+        let mut direct = all.iter().filter(|sidecar| is_direct || sidecar.is_dialed_directly).peekable();
+        if direct.peek().is_none() || !access.reaches(service) {
             return;
         }
-        let sidecars =
-            view.sidecars_of(&destination.name).into_iter().filter(|sidecar| is_direct || sidecar.is_dialed_directly);
-        let name = format!("instances of {}", destination.name);
-        for sidecar in sidecars {
-            let datacenter = mesh.scope().datacenter.clone();
-            let target = Target { service: destination.name.clone(), datacenter, ..Target::default() }.named_in(view);
-            let to = if is_allowed { Passthrough::Instance(target) } else { Passthrough::Nowhere };
-            self.forward(sidecar.application, &name, to);
-        }
+        let datacenter = access.mesh.scope().datacenter.clone();
+        let target = Target { service: service.clone(), datacenter, ..Target::default() }.named_in(view);
+        // Direct calls would bypass the filters of the upstream.
+        let to = match listeners.extensions.outbound.may_be_bypassed(Protocol::parse(&protocol(view, service.as_str())))
+        {
+            true => Passthrough::Instance(target),
+            false => Passthrough::Nowhere,
+        };
+        let name = format!("instances of {service}");
+        direct.for_each(|sidecar| self.forward(sidecar.application, &name, to.clone()));
     }
 
     /// Closes the connections to the assigned addresses of a service that the application cannot call. Such an address,

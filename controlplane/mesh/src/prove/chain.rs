@@ -1,72 +1,203 @@
 //! Chains of allowed calls. A chain is an upper bound: a service in between may pass nothing on.
+//!
+//! Each write of policy repeats this search, which can cover the whole mesh. So it reads the stored entries in place, and
+//! searches for requests only where an intention has conditions.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
+use std::iter::{once, successors};
 
 use weft_model::ServiceName;
-use weft_model::config_entry::{Calls, Kind};
-use weft_model::intention::{Action, Rule};
+use weft_model::config_entry::{Calls, ServiceDefaults, ServiceIntentions, Source};
+use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::names::WILDCARD;
 
-use super::destination::Destination;
 use super::{Caller, Counterexample, Prover};
 use crate::authz::space::Unknown;
-use crate::openings;
+use crate::ports::Basis;
+use crate::{authz, openings};
 
-impl Prover<'_> {
-    /// The shortest chain from `caller` to a service that may make one of the assertion's calls, by a breadth-first
-    /// search from the destination backwards.
+/// The number of different conditions whose result a search remembers.
+const CONDITIONS_MAX: usize = 64;
+
+#[allow(clippy::disallowed_types)] // only for lookups, so its order has no effect
+type ByName<T> = std::collections::HashMap<ServiceName, T>;
+
+/// An intention in its config entry.
+type Stored<'a> = (&'a ServiceIntentions, &'a Source);
+
+/// The state of a breadth-first search from the destination backwards.
+#[derive(Default)]
+struct Search<'a> {
+    entries: ByName<&'a ServiceIntentions>,
+    /// The services that have been reached, or that cannot be links.
+    closed: ByName<()>,
+    /// The reached services, each with the position of the one that it calls; `None`: the destination.
+    links: Vec<(ServiceName, Option<usize>)>,
+    /// The known services that may not have been reached. They are listed once a service admits unnamed callers.
+    others: Option<BTreeSet<ServiceName>>,
+    /// Intentions with conditions, and whether these allow any call.
+    conditions: Vec<(Stored<'a>, bool)>,
+    /// Whether the default policy has refused a caller.
+    rests_on_default: bool,
+}
+
+impl<'a> Prover<'a> {
+    /// The shortest chain from `caller` to a service that may make one of the assertion's calls.
     pub(super) fn chain(&mut self, caller: &Caller) -> Result<Option<Counterexample>, Unknown> {
-        let view = self.state.view;
-        // An open service matters as a link even if no intention names it.
-        let with_entry = view.config_entries(Kind::ServiceDefaults).into_iter().map(|entry| entry.value.name().into());
-        let open: Vec<_> = with_entry.filter(|name| !openings::of(view, name, self.state.basis).is_empty()).collect();
-        let intentions = view.intentions().into_iter().filter(|intention| intention.source_peer.is_empty());
-        let names = intentions.flat_map(|intention| [intention.source, intention.destination]).chain([WILDCARD.into()]);
-        let is_link = |name: &ServiceName| *name != caller.service && !self.assertion.calls.except.contains(name);
-        let mut unreached: BTreeSet<ServiceName> = names.chain(open).filter(is_link).collect();
-        let mut queue = VecDeque::new();
-        for link in candidates(&self.destination, &unreached, true) {
-            if let Some(found) = self.at_sidecars(&Caller::own(&link))? {
-                unreached.remove(&link);
-                queue.push_back(Counterexample { caller: caller.clone(), via: vec![link], ..found });
+        let (any, entries) = (ServiceName::from(WILDCARD), self.state.view.documents::<ServiceIntentions>());
+        let mut search = Search {
+            entries: Vec::from_iter(entries).into_iter().map(|entry| (entry.name.clone(), entry)).collect(),
+            closed: once(&caller.service).chain(&self.assertion.calls.except).map(|name| (name.clone(), ())).collect(),
+            ..Search::default()
+        };
+        search.closed.reserve(search.entries.len());
+        self.add_last_links(&mut search)?;
+        let (for_all, mut position, mut rules) = (search.entries.get(&any).copied(), 0, Vec::<Stored<'a>>::new());
+        self.links.clear();
+        while let Some((to, _)) = search.links.get(position).cloned() {
+            self.links.push(to.clone());
+            rules.clear();
+            for entry in search.entries.get(&to).copied().filter(|_| to != WILDCARD).into_iter().chain(for_all) {
+                rules.extend(
+                    entry.sources.iter().filter(|it| it.peer.is_empty() && it.is_enforced()).map(|it| (entry, it)),
+                );
             }
-        }
-        while let Some(found) = queue.pop_front() {
-            let next = self.state.destination(&found.via[0]);
-            self.links.insert(found.via[0].clone());
-            if self.may_call(&caller.service, &next)? {
-                return Ok(Some(found));
+            if self.may_call(&mut search, (&caller.service, &to), &rules)? {
+                return self.example(caller, &search, position);
             }
-            let admits_others = self.may_call(&WILDCARD.into(), &next)?;
-            for link in candidates(&next, &unreached, admits_others) {
-                if self.may_call(&link, &next)? {
-                    unreached.remove(&link);
-                    queue.push_back(Counterexample { via: [&[link], found.via.as_slice()].concat(), ..found.clone() });
+            let admits_others = self.may_call(&mut search, (&any, &to), &rules)?;
+            let named = rules.iter().map(|(_, source)| &source.name);
+            for from in self.candidates(&mut search, named, admits_others) {
+                if self.may_call(&mut search, (&from, &to), &rules)? {
+                    search.reach(from, Some(position));
                 }
             }
+            position += 1;
         }
         Ok(None)
     }
 
-    /// Whether a destination allows any call of a service.
-    fn may_call(&mut self, service: &ServiceName, destination: &Destination) -> Result<bool, Unknown> {
-        let caller = Caller::own(service);
-        // A plain `allow` needs no search, so a large mesh of plain intentions does not use up the budget.
-        let is_allowed = match destination.intention(&caller).map(|intention| (&intention.rule, &intention.jwt)) {
-            Some((Rule::Action(Action::Allow), None)) => true,
-            _ => destination.find_allowed(&caller, &Calls::default(), &mut self.budget)?.is_some(),
+    /// Begins a search with the services that may make one of the assertion's calls.
+    fn add_last_links(&mut self, search: &mut Search<'a>) -> Result<(), Unknown> {
+        let own = self.destination.callers().filter(|caller| caller.peer.is_empty() && caller.service != WILDCARD);
+        let named: BTreeSet<_> = own.map(|caller| caller.service).collect();
+        let admits_others = self.at_sidecars(&Caller::own(&WILDCARD.into()))?.is_some();
+        for link in self.candidates(search, named.iter(), admits_others) {
+            if !named.contains(&link) || self.at_sidecars(&Caller::own(&link))?.is_some() {
+                search.reach(link, None);
+            }
+        }
+        Ok(())
+    }
+
+    /// The chain that begins with the link at this position.
+    fn example(
+        &mut self,
+        caller: &Caller,
+        search: &Search<'_>,
+        first: usize,
+    ) -> Result<Option<Counterexample>, Unknown> {
+        let positions = successors(Some(first), |at| search.links[*at].1);
+        let via: Vec<_> = positions.map(|at| search.links[at].0.clone()).collect();
+        let found = self.at_sidecars(&Caller::own(&via[via.len() - 1]))?;
+        Ok(found.map(|found| Counterexample { caller: caller.clone(), via, ..found }))
+    }
+
+    /// Those of the unreached services that a service may allow: the ones that its intentions name, then the others.
+    fn candidates<'n>(
+        &self,
+        search: &mut Search<'_>,
+        named: impl Iterator<Item = &'n ServiceName>,
+        with_others: bool,
+    ) -> Vec<ServiceName> {
+        let mut found: Vec<_> =
+            named.filter(|name| **name != WILDCARD && !search.closed.contains_key(*name)).cloned().collect();
+        found.sort();
+        found.dedup();
+        if with_others {
+            let others = search.others.get_or_insert_with(|| self.known_services());
+            others.retain(|name| !search.closed.contains_key(name));
+            found.extend(Vec::from_iter(others.iter().filter(|name| found.binary_search(name).is_err()).cloned()));
+        }
+        found
+    }
+
+    /// The services that intentions name, and `*` for all others. An open service matters as a link even without an intention.
+    fn known_services(&self) -> BTreeSet<ServiceName> {
+        let (view, may_be_open) = (self.state.view, self.may_be_open());
+        let with_entry = view.documents::<ServiceDefaults>().filter(|own| may_be_open(&own.name));
+        let open = with_entry
+            .map(|own| (&own.name).into())
+            .filter(|name| !openings::of(view, name, self.state.basis).is_empty());
+        let mut seen = ByName::new();
+        let named = view.documents::<ServiceIntentions>().flat_map(|entry| {
+            let mut sources = entry.sources.iter().filter(|source| source.peer.is_empty()).peekable();
+            sources.peek().is_some().then_some(&entry.name).into_iter().chain(sources.map(|source| &source.name))
+        });
+        named
+            .filter(|name| seen.insert((*name).clone(), ()).is_none())
+            .cloned()
+            .chain(open)
+            .chain([WILDCARD.into()])
+            .collect()
+    }
+
+    /// A cheap test that is true for each service with an opening.
+    pub(super) fn may_be_open(&self) -> impl Fn(&str) -> bool + use<'a> {
+        let view = self.state.view;
+        let is_general = self.state.basis == Basis::Registrations
+            || !openings::of(view, &WILDCARD.into(), Basis::Entries).is_empty();
+        let own: BTreeSet<_> = openings::with_own_settings(view).collect();
+        move |service| is_general || own.contains(service)
+    }
+
+    /// Whether a service allows any call of another one. `rules` are its intentions, sorted by precedence.
+    fn may_call(
+        &mut self,
+        search: &mut Search<'a>,
+        (from, to): (&ServiceName, &ServiceName),
+        rules: &[Stored<'a>],
+    ) -> Result<bool, Unknown> {
+        let deciding = rules.iter().find(|(_, source)| source.name == *from || source.name == WILDCARD);
+        let is_allowed = match deciding {
+            None => self.destination.default == DefaultPolicy::Allow,
+            Some((_, source)) if source.action == Some(Action::Deny) => false,
+            Some((entry, source)) if source.action.is_some() && entry.jwt.is_none() => true,
+            Some(rule) => self.has_allowed_request(search, (from, to), *rule)?,
         };
         if !is_allowed {
-            self.rests_on.extend(destination.deciders(&caller));
+            self.rests_on.extend(deciding.map(|(entry, source)| authz::about(&source.name, &entry.name)));
+            if !search.rests_on_default && deciding.is_none_or(|(_, source)| source.action.is_none()) {
+                search.rests_on_default = true;
+                self.rests_on.insert(self.destination.default_rule());
+            }
         }
         Ok(is_allowed)
     }
+
+    fn has_allowed_request(
+        &mut self,
+        search: &mut Search<'a>,
+        (from, to): (&ServiceName, &ServiceName),
+        rule: Stored<'a>,
+    ) -> Result<bool, Unknown> {
+        let conditions = |(entry, source): Stored<'a>| (&entry.jwt, source.action, &source.permissions);
+        if let Some((_, is_allowed)) =
+            search.conditions.iter().find(|(known, _)| conditions(*known) == conditions(rule))
+        {
+            return Ok(*is_allowed);
+        }
+        let found = self.state.destination(to).find_allowed(&Caller::own(from), &Calls::default(), &mut self.budget)?;
+        if search.conditions.len() < CONDITIONS_MAX {
+            search.conditions.push((rule, found.is_some()));
+        }
+        Ok(found.is_some())
+    }
 }
 
-/// Those of the unreached services that a destination may allow: the ones that its intentions name, then the others.
-fn candidates(destination: &Destination, unreached: &BTreeSet<ServiceName>, with_others: bool) -> Vec<ServiceName> {
-    let named = destination.callers().filter(|caller| caller.peer.is_empty()).map(|caller| caller.service);
-    let named: BTreeSet<_> = named.filter(|name| *name != WILDCARD && unreached.contains(name)).collect();
-    let others = with_others.then(|| unreached.difference(&named)).into_iter().flatten();
-    named.iter().chain(others).cloned().collect()
+impl Search<'_> {
+    fn reach(&mut self, link: ServiceName, next: Option<usize>) {
+        self.closed.insert(link.clone(), ());
+        self.links.push((link, next));
+    }
 }

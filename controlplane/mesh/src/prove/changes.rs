@@ -13,6 +13,7 @@ use super::access::{self, Access};
 use super::conditions::Edited;
 use super::routed::{Found, Routed};
 use super::{Caller, text};
+use crate::affected::Affected;
 use crate::authz;
 use crate::authz::space::{self, Budget, Policy, Unknown};
 use crate::delivery::{Declared, Table};
@@ -67,20 +68,31 @@ pub fn access_changes(
     shows: impl Fn(&ServiceName) -> bool,
     count_max: usize,
 ) -> Vec<AccessChange> {
-    let views = [before, after].map(StateView::new);
+    let views = [before, after].map(StateView::untracked);
     let mut comparison = Comparison::new(&views, default, &shows);
     let kinds = [Kind::ServiceIntentions, Kind::ServiceDefaults];
-    let entries = views.iter().flat_map(|view| kinds.into_iter().flat_map(move |kind| view.config_entries(kind)));
-    let mut guarded: BTreeSet<ServiceName> = entries.map(|entry| entry.value.name().into()).collect();
-    guarded.insert(WILDCARD.into());
-    let routed = comparison.routed_names();
-    let registered = views[0].registered_services().filter_map(|service| service.mesh_destination().cloned());
-    let names: BTreeSet<ServiceName> = guarded.iter().chain(&routed).cloned().chain(registered).collect();
+    let is_guarded = |name: &ServiceName| {
+        *name == WILDCARD
+            || views.iter().any(|view| kinds.iter().any(|kind| view.config_entry(*kind, name.as_str()).is_some()))
+    };
+    let (routed, affected) = (comparison.routed_names(), Affected::by(before, after));
+    let mut names = affected.services;
+    names.extend(comparison.states.iter().flat_map(|state| state.router.gateway_calls()).map(|call| call.to));
+    if affected.is_general {
+        let entries = views.iter().flat_map(|view| kinds.into_iter().flat_map(move |kind| view.config_entries(kind)));
+        names.extend(
+            entries
+                .map(|entry| ServiceName::from(entry.value.name()))
+                .chain([WILDCARD.into()])
+                .chain(routed.iter().cloned()),
+        );
+        names.extend(views[0].registered_services().filter_map(|service| service.mesh_destination().cloned()));
+    }
     let mut changes = Vec::new();
     for name in names.iter().filter(|name| shows(name)) {
         changes.extend(comparison.without_tls(name));
         let is_routed = routed.contains(name);
-        if is_routed || guarded.contains(name) {
+        if is_routed || is_guarded(name) {
             for caller in comparison.callers(name, is_routed) {
                 if changes.len() >= count_max {
                     break;

@@ -29,7 +29,7 @@ pub struct Breach {
 pub fn breaches(before: &State, after: &State, default: DefaultPolicy) -> Vec<Breach> {
     let changes_rules =
         after.differences(before).iter().any(|one| !matches!(one.subject, Subject::Entry(Kind::Invariant, _)));
-    let (before, after) = (StateView::new(before), StateView::new(after));
+    let (before, after) = (StateView::untracked(before), StateView::untracked(after));
     let first_breach = |invariant: &Invariant, is_removed: bool| {
         let other = if is_removed { &after } else { &before }.config_entry(Kind::Invariant, &invariant.name);
         let other = other.as_ref().and_then(|other| other.value.document::<Invariant>());

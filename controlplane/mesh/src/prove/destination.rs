@@ -20,7 +20,7 @@ use crate::settings::HttpRules;
 #[derive(PartialEq)]
 pub(super) struct Destination {
     name: ServiceName,
-    default: DefaultPolicy,
+    pub(super) default: DefaultPolicy,
     guard_paths: bool,
     pub(super) ports: Ports,
     pub(super) openings: BTreeSet<Opening>,
@@ -126,11 +126,15 @@ impl Destination {
         Ok(None)
     }
 
+    pub(super) fn default_rule(&self) -> String {
+        format!("the default policy {}", self.default.as_str())
+    }
+
     /// The names of the rules that decide about the calls of a caller: an intention, the default policy, or both.
     pub(super) fn deciders(&self, caller: &Caller) -> impl Iterator<Item = String> + use<> {
         let intention = self.intention(caller);
         let has_default = intention.is_none_or(|intention| matches!(intention.rule, Rule::Permissions(_)));
-        let default = has_default.then(|| format!("the default policy {}", self.default.as_str()));
+        let default = has_default.then(|| self.default_rule());
         intention.map(|intention| authz::about(&intention.source, &intention.destination)).into_iter().chain(default)
     }
 }

@@ -1,6 +1,6 @@
 //! Routes that lead callers to a refusal, for lint and for trials.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::ServiceName;
 use weft_model::config_entry::Calls;
@@ -34,10 +34,13 @@ pub(crate) fn refused_routes(
     shows: &dyn Fn(&ServiceName) -> bool,
 ) -> BTreeSet<RefusedRoute> {
     let (state, mut found) = (Routed::new(view, default, Basis::Registrations), BTreeSet::new());
-    let declared = state.router.declared();
+    let mut declared = BTreeMap::<_, BTreeSet<_>>::new();
+    for call in state.router.declared() {
+        declared.entry(call.to.clone()).or_default().insert(call);
+    }
     for to in state.router.routed_names().into_iter().filter(|name| shows(name)) {
         let (own, mut budget) = (state.destination(&to), Budget::default());
-        let mut calls: BTreeSet<_> = declared.iter().filter(|call| call.to == to).cloned().collect();
+        let mut calls = declared.remove(&to).unwrap_or_default();
         for caller in state.inputs(&WILDCARD.into(), &to).all_callers() {
             let allows = |protocol| Access::of(own.policy(&caller, protocol), &mut budget) != Access::Nothing;
             if own.ports.protocols("").into_iter().any(allows) {
@@ -104,7 +107,7 @@ pub(crate) fn rerouted_to_refusals(
     default: DefaultPolicy,
     shows: &dyn Fn(&ServiceName) -> bool,
 ) -> Vec<String> {
-    let views = [before, after].map(StateView::new);
+    let views = [before, after].map(StateView::untracked);
     let (mut comparison, mut texts) = (Comparison::new(&views, default, shows), Vec::new());
     for to in comparison.routed_names() {
         let [was, is] = comparison.states.each_ref().map(|state| state.inputs(&WILDCARD.into(), &to));

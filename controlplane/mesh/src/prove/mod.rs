@@ -30,7 +30,7 @@ use crate::Notice;
 use crate::authz::space::{self, Budget, Unknown};
 use crate::authz::{Expr, ListedRule};
 use crate::delivery::{Declared, Router};
-use crate::openings::Opening;
+use crate::openings::{self, Opening};
 use crate::ports::Basis;
 use crate::request::Request;
 use crate::text::{Form, Text};
@@ -128,7 +128,7 @@ struct Prover<'a> {
     budget: Budget,
     rests_on: BTreeSet<String>,
     /// The services from which a chain leads to the destination, as far as a search has got.
-    links: BTreeSet<ServiceName>,
+    links: Vec<ServiceName>,
     /// The results `Unknown` whose cause is a route, and not the limit of a search.
     doubts: Vec<Unknown>,
 }
@@ -161,7 +161,7 @@ impl<'a> Prover<'a> {
             assertion,
             budget: Budget::default(),
             rests_on: BTreeSet::new(),
-            links: BTreeSet::new(),
+            links: Vec::new(),
             doubts: Vec::new(),
         }
     }
@@ -305,11 +305,17 @@ impl<'a> Prover<'a> {
             }
             found.insert(text(&calls.to, opening));
         }
-        if self.follows_chains() && self.links.is_empty() {
+        if !self.follows_chains() {
+            return found;
+        }
+        if self.links.is_empty() {
             drop(self.chain(&Caller::own(&calls.from)));
         }
-        for link in &self.links {
-            found.extend(self.state.destination(link).openings.iter().map(|opening| text(link, opening)));
+        let may_be_open = self.may_be_open();
+        for link in self.links.iter().filter(|link| may_be_open(link.as_str())) {
+            found.extend(
+                openings::of(self.state.view, link, self.state.basis).iter().map(|opening| text(link, opening)),
+            );
         }
         found
     }

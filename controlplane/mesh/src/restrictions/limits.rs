@@ -66,20 +66,26 @@ impl Limits {
     /// The limits that are invalid, misspelt or in the wrong block.
     pub(super) fn faults(&self, config: &Map<String, Value>, protocol: Protocol) -> Faults {
         let mut faults = Faults::default();
+        // Most maps are empty, or have only the protocol from a config entry.
+        if config.keys().all(|key| key == "protocol") {
+            return faults;
+        }
         let known = fields::keys(self.sections, "");
-        let unknown = || set(config).filter(|(key, _)| !known.iter().any(|known| is_same_setting(known, key)));
+        let unknown = set(config).filter(|(key, _)| !known.iter().any(|known| is_same_setting(known, key)));
+        let unknown: Vec<_> = unknown.map(|(key, _)| (key.as_str(), nearest(key, &known))).collect();
         for &(limit, shape) in self.keys.iter().filter(|(_, shape)| protocol.is_http() || *shape != Shape::HttpNumber) {
             match setting(config, limit).filter(|value| is_set(value)) {
                 Some(value) => self.check_value(limit, shape, value, &mut faults),
                 None => {
-                    for (key, _) in unknown().filter(|(key, _)| nearest(key, &known) == Some(limit)) {
+                    for &(key, _) in unknown.iter().filter(|(_, meant)| *meant == Some(limit)) {
                         faults.add(key, format!("is unknown; did you mean {limit:?}?"));
                     }
                 }
             }
             if shape == Shape::Block {
                 let inner = fields::keys(self.sections, limit);
-                for (key, _) in unknown().filter(|(key, _)| inner.iter().any(|inner| is_same_setting(inner, key))) {
+                for &(key, _) in unknown.iter().filter(|(key, _)| inner.iter().any(|inner| is_same_setting(inner, key)))
+                {
                     faults.add(key, format!("belongs into the block {limit:?}"));
                 }
             }

@@ -29,7 +29,7 @@ use weft_state::StateView;
 use crate::Notice;
 use crate::routing::http_route;
 use crate::settings::TlsRules;
-pub use sizes::check_size;
+pub use sizes::{check_filter_size, check_proxy_size, check_registration_size, check_size};
 
 /// Checks that proxies can enforce each setting of a config entry that restricts calls.
 ///
@@ -94,7 +94,6 @@ pub fn check_entry(entry: &ConfigEntry) -> Result<(), Faults> {
 pub fn check_proxy(service: &Service) -> Result<(), Faults> {
     let mut faults = Faults::default();
     if let Some(proxy) = service.proxy.as_deref().filter(|_| service.proxy_identity().is_some()) {
-        sizes::of_proxy(proxy, &mut faults);
         let known = if service.kind.is_gateway() { &limits::GATEWAY } else { &limits::SIDECAR };
         faults.extend_from("Proxy.Config", known.faults(&proxy.config, Protocol::Http));
         for (position, upstream) in proxy.upstreams.iter().enumerate() {

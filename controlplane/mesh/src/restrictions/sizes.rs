@@ -2,8 +2,13 @@
 
 use serde_json::{Map, Value};
 use weft_model::catalog::Proxy;
-use weft_model::config_entry::{ConfigEntry, ProxyDefaults, ServiceIntentions};
+use weft_model::config_entry::{ConfigEntry, ProxyDefaults, ServiceIntentions, ServiceResolver};
 use weft_model::faults::Faults;
+use weft_model::filter::count_patterns;
+use weft_model::registration::Registration;
+use weft_state::StateView;
+
+use crate::authz;
 
 const UPSTREAMS_MAX: usize = 2048;
 
@@ -16,6 +21,13 @@ const ALL_PERMISSIONS_MAX: usize = 4096;
 
 /// With a JWT for the whole entry, the named rule of each permission repeats the earlier permissions.
 const PERMISSIONS_WITH_JWT_MAX: usize = 256;
+
+/// The conditions in the compiled rules of a destination.
+const COMPILED_BYTES_MAX: usize = 4 << 20;
+
+/// The regular expressions of one filter, and of the filters of all subsets of a service.
+const PATTERNS_MAX: usize = 32;
+const ALL_PATTERNS_MAX: usize = 128;
 
 /// Checks the size of a config entry.
 ///
@@ -33,11 +45,67 @@ pub fn check_size(entry: &ConfigEntry) -> Result<(), Faults> {
             limit(&format!("Sources[{position}].Permissions"), count, "items", most, &mut faults);
         }
         limit("Sources", counts.sum(), "permissions", ALL_PERMISSIONS_MAX, &mut faults);
+        if faults.0.is_empty() {
+            let unit = "bytes of compiled rules, which repeat the JWT, earlier permissions and the names of sources";
+            limit("Sources", authz::compiled_bytes(intentions), unit, COMPILED_BYTES_MAX, &mut faults);
+        }
+    }
+    if let Some(resolver) = entry.document::<ServiceResolver>() {
+        let mut all = 0;
+        for (name, subset) in &resolver.subsets {
+            all += of_filter(&format!("Subsets[{name:?}].Filter"), &subset.filter, &mut faults);
+        }
+        limit("Subsets", all, "regular expressions", ALL_PATTERNS_MAX, &mut faults);
     }
     faults.into_result()
 }
 
-pub(super) fn of_proxy(proxy: &Proxy, faults: &mut Faults) {
+/// Checks the size of the filter in a field or parameter.
+///
+/// # Errors
+/// As [`check_size`].
+pub fn check_filter_size(field: &str, filter: &str) -> Result<(), Faults> {
+    let mut faults = Faults::default();
+    of_filter(field, filter, &mut faults);
+    faults.into_result()
+}
+
+/// Checks the size of the `Proxy` block of an instance.
+///
+/// # Errors
+/// As [`check_size`].
+pub fn check_proxy_size(proxy: &Proxy) -> Result<(), Faults> {
+    let mut faults = Faults::default();
+    of_proxy(proxy, &mut faults);
+    faults.into_result()
+}
+
+/// Checks the sizes in a registration of an agent. Agents repeat their registrations, so a `Proxy` block that is stored
+/// already may have any size.
+///
+/// # Errors
+/// As [`check_size`].
+pub fn check_registration_size(view: &StateView<'_>, registration: &Registration) -> Result<(), Faults> {
+    for service in registration.services.iter().map(|one| &one.service) {
+        if let Some(Err(faults)) = service.proxy.as_deref().map(check_proxy_size)
+            && view
+                .own_service(&registration.node.name, &service.id)
+                .is_none_or(|stored| stored.value.proxy != service.proxy)
+        {
+            return Err(faults);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the number of the filter's regular expressions.
+fn of_filter(field: &str, filter: &str, faults: &mut Faults) -> usize {
+    let count = count_patterns(filter);
+    limit(field, count, "regular expressions", PATTERNS_MAX, faults);
+    count
+}
+
+fn of_proxy(proxy: &Proxy, faults: &mut Faults) {
     limit("Proxy.Upstreams", proxy.upstreams.len(), "items", UPSTREAMS_MAX, faults);
     limit("Proxy.Config", keys(&proxy.config), "keys", CONFIG_KEYS_MAX, faults);
     for (position, upstream) in proxy.upstreams.iter().enumerate() {
@@ -46,7 +114,11 @@ pub(super) fn of_proxy(proxy: &Proxy, faults: &mut Faults) {
 }
 
 fn keys(config: &Map<String, Value>) -> usize {
-    config.len() + config.values().filter_map(Value::as_object).map(keys).sum::<usize>()
+    config.len() + config.values().map(nested_keys).sum::<usize>()
+}
+
+fn nested_keys(value: &Value) -> usize {
+    value.as_object().map_or_else(|| value.as_array().into_iter().flatten().map(nested_keys).sum(), keys)
 }
 
 fn limit(field: &str, count: usize, unit: &str, most: usize, faults: &mut Faults) {

@@ -4,7 +4,7 @@ mod access_log;
 mod http;
 mod tls;
 
-use weft_model::config_entry::{Kind, MESH_NAME, PROXY_DEFAULTS_NAME, TlsDirection};
+use weft_model::config_entry::{Kind, MESH_NAME, TlsDirection};
 use weft_state::StateView;
 
 use crate::plan::ListenerForm;
@@ -46,9 +46,8 @@ impl Settings {
 #[must_use]
 pub fn settings(view: &StateView<'_>) -> Settings {
     let mesh = view.mesh().unwrap_or_default();
-    let entries = [(Kind::Mesh, MESH_NAME), (Kind::ProxyDefaults, PROXY_DEFAULTS_NAME)];
-    let entries = entries.into_iter().filter_map(|(kind, name)| view.config_entry(kind, name));
-    let mut notices: Vec<Notice> = entries.flat_map(|entry| no_effect::entry(&entry.value)).collect();
+    let entry = view.config_entry(Kind::Mesh, MESH_NAME);
+    let mut notices = entry.map(|entry| no_effect::entry(&entry.value)).unwrap_or_default();
     let mut tls = mesh.tls.clone().unwrap_or_default();
     for direction in [&mut tls.incoming, &mut tls.outgoing].into_iter().filter(|_| mesh.consul_defaults) {
         let min = &mut direction.get_or_insert_default().tls_min_version;
@@ -73,6 +72,6 @@ pub fn settings(view: &StateView<'_>) -> Settings {
                       to TLSv1_2 in both";
         notices.push(Notice::new("mesh TLS", reason));
     }
-    let access_log = view.proxy_defaults().and_then(|defaults| AccessLog::read(defaults.access_logs.as_ref()?));
+    let access_log = view.listener_defaults().access_logs.as_ref().and_then(AccessLog::read);
     Settings { incoming, outgoing, http: HttpRules::read(&mesh), access_log, notices }
 }

@@ -1,6 +1,8 @@
 //! `service-intentions`: the intentions for a destination. The intention endpoints of the API read and write these
 //! entries.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::Entry;
@@ -110,6 +112,13 @@ impl Source {
         }
     }
 
+    /// As [`Intention::is_enforced`].
+    #[must_use]
+    pub fn is_enforced(&self) -> bool {
+        !self.audit
+            && (self.action.is_some() || self.permissions.is_empty() || self.permissions.iter().any(|it| !it.audit))
+    }
+
     fn validate(&self, place: &str, destination: &ServiceName, faults: &mut Faults) {
         if self.name.is_empty() {
             faults.add(format!("{place}.Name"), "is required");
@@ -183,11 +192,11 @@ impl Entry for ServiceIntentions {
         if self.sources.is_empty() {
             faults.say("At least one source is required");
         }
+        let mut earlier = BTreeSet::new();
         for (position, source) in self.sources.iter().enumerate() {
             let place = format!("Sources[{position}]");
             source.validate(&place, &self.name, faults);
-            if self.sources[..position].iter().any(|earlier| earlier.name == source.name && earlier.peer == source.peer)
-            {
+            if !earlier.insert((&source.name, &source.peer)) {
                 faults.add(&place, format!("defines {:?} more than once", source.name.as_str()));
             }
         }

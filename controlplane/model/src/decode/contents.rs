@@ -63,7 +63,13 @@ impl<'a> Fields<'a> {
         let mut matched: Vec<Field> = Vec::with_capacity(fields.len());
         for (written, value) in fields {
             let folded = fold(&written);
-            let Some(name) = known.iter().find(|name| fold(name) == folded) else {
+            let is_same = |name: &&&str| {
+                name.bytes().filter(|byte| *byte != b'_').map(|byte| byte.to_ascii_lowercase()).eq(folded.bytes())
+            };
+            let Some(name) = known.iter().find(is_same) else {
+                if place.has_most_faults() {
+                    continue;
+                }
                 let hint = similar(&folded, known);
                 if place.flavor == Flavor::File || !is_ignored(&folded, &value, hint.is_some()) {
                     place.note_unknown(&written, hint);

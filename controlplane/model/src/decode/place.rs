@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::mismatch::{Mismatch, What};
 use super::{DecodeError, Flavor, fold};
+use crate::faults::DISPLAYED_MAX;
 
 /// The path of a value during decoding: a linked list on the stack, which needs no allocation.
 #[derive(Clone, Copy)]
@@ -76,6 +77,11 @@ impl Place<'_> {
         Mismatch { steps: self.steps(), path: self.to_string(), what }
     }
 
+    /// Whether the document has so many faulty keys that an error would list no further one.
+    pub(super) fn has_most_faults(&self) -> bool {
+        self.notes.borrow().keys.len() >= DISPLAYED_MAX
+    }
+
     /// Notes an unknown key in the document.
     pub(super) fn note_unknown(&self, key: &str, spelling_hint: Option<&'static str>) {
         let misfit = self.field(key).misfit(What::Unknown { spelling_hint });
@@ -85,7 +91,7 @@ impl Place<'_> {
     /// Notes a key that was set before in another spelling. The last one wins, as in Go. In a config entry it is
     /// an error: whoever reviews the entry could read `deny` where `allow` applies.
     pub(super) fn note_twice(&self, key: &str) {
-        if self.flavor == Flavor::ConfigEntry {
+        if self.flavor == Flavor::ConfigEntry && !self.has_most_faults() {
             let misfit = self.field(key).misfit(What::Refused("is set twice".to_owned()));
             self.notes.borrow_mut().keys.push(misfit);
         }

@@ -13,9 +13,11 @@ pub fn spelling_hint<'a>(written: &str, known: impl Iterator<Item = &'a str>) ->
         return None;
     }
     let farthest = (written.len() / 3).max(2);
+    let length = written.chars().count();
+    let known = known.filter(|name| name.chars().count().abs_diff(length) <= farthest);
     let near = known.map(|name| (osa_distance(written, name), name)).min();
     // More than half of a name's letters must match for a spelling hint, so that short names do not match everything.
-    near.filter(|(far, _)| *far <= farthest && far * 2 < written.chars().count()).map(|(_, name)| name)
+    near.filter(|(far, _)| *far <= farthest && far * 2 < length).map(|(_, name)| name)
 }
 
 #[cfg(test)]

@@ -12,11 +12,16 @@ pub fn affected<'a>(kind: Kind, name: &str, all: impl Iterator<Item = &'a Config
         Chains::OfService => {}
         Chains::None => return BTreeSet::new(),
     }
-    let links: Vec<(&str, &str)> = all.flat_map(|entry| leads_to(entry).map(move |to| (entry.name(), to))).collect();
-    let mut found = BTreeSet::from([name.to_owned()]);
-    let mut ahead = vec![name.to_owned()];
+    leading_to(BTreeSet::from([name.to_owned()]), all)
+}
+
+/// These services, and those whose discovery chains lead to one of them. `all` is as in [`affected`].
+pub fn leading_to<'a>(services: BTreeSet<String>, all: impl Iterator<Item = &'a ConfigEntry>) -> BTreeSet<String> {
+    let links: BTreeSet<(&str, &str)> =
+        all.flat_map(|entry| leads_to(entry).map(move |to| (to, entry.name()))).collect();
+    let (mut ahead, mut found) = (Vec::from_iter(services.iter().cloned()), services);
     while let Some(to) = ahead.pop() {
-        for (from, _) in links.iter().filter(|(_, named)| *named == to) {
+        for (_, from) in links.range((to.as_str(), "")..).take_while(|(named, _)| *named == to) {
             if found.insert((*from).to_owned()) {
                 ahead.push((*from).to_owned());
             }

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-pub use affected::affected;
+pub use affected::{affected, leading_to};
 pub use compiler::digest;
 pub use protocol::{protocol, set_protocol};
 pub use target::{CompiledTarget, Target, is_ambiguous};

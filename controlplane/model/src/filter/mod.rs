@@ -40,26 +40,6 @@ impl Filter {
         checked.map(Self)
     }
 
-    /// Like [`Filter::parse`], for the filter of a request, which anybody can send.
-    ///
-    /// # Errors
-    /// Also if the filter has too many regular expressions, each of which can take a megabyte.
-    pub fn parse_limited(text: &str, schema: &'static Schema) -> Result<Self, String> {
-        const PATTERNS_MAX: usize = 32;
-        let count = Cell::new(0);
-        let expression = parser::parse(text)?.try_map(&|found: Written| {
-            count.set(count.get() + usize::from(matches!(found.operator, Operator::Matches | Operator::NotMatches)));
-            Ok::<_, String>(found)
-        })?;
-        if count.get() > PATTERNS_MAX {
-            return Err(format!(
-                "the filter has {} regular expressions, but at most {PATTERNS_MAX} are allowed",
-                count.get()
-            ));
-        }
-        expression.try_map(&|found| Condition::check(found, schema)).map(Self)
-    }
-
     /// Whether the filter matches the element.
     #[must_use]
     pub fn keep(&self, row: &Value) -> bool {
@@ -80,4 +60,18 @@ impl Filter {
 /// Consul's error text for a syntax error.
 pub fn check_syntax(text: &str) -> Result<(), String> {
     parser::parse(text).map(drop)
+}
+
+/// The number of regular expressions in a filter, each of which can take a megabyte; 0 if the syntax is invalid.
+#[must_use]
+pub fn count_patterns(text: &str) -> usize {
+    if !text.contains("matches") {
+        return 0;
+    }
+    let count = Cell::new(0);
+    let add = |found: Written| {
+        count.set(count.get() + usize::from(matches!(found.operator, Operator::Matches | Operator::NotMatches)));
+        Ok::<_, String>(())
+    };
+    parser::parse(text).and_then(|expression| expression.try_map(&add)).map_or(0, |_| count.get())
 }

@@ -1,6 +1,7 @@
 //! Finds address conflicts between the listeners of a sidecar proxy and its application. Envoy does not fail if two
 //! listeners have the same address: it sets `SO_REUSEPORT`, so each would get some of the other's connections.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -61,6 +62,35 @@ impl Place {
     }
 }
 
+/// Values by the address of a listener, for the search of conflicts.
+#[derive(Debug)]
+pub struct ByPlace<T>(BTreeMap<(u16, String), Vec<(Place, T)>>);
+
+impl<T> Default for ByPlace<T> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<T> ByPlace<T> {
+    pub fn insert(&mut self, place: Place, value: T) {
+        self.0.entry(Self::key(&place)).or_default().push((place, value));
+    }
+
+    /// The values whose address conflicts with `place`, in the order of their insertion.
+    pub fn meeting(&self, place: &Place) -> impl Iterator<Item = &T> {
+        let near = self.0.get(&Self::key(place)).into_iter().flatten();
+        near.filter(move |(other, _)| other.meets(place)).map(|(_, value)| value)
+    }
+
+    fn key(place: &Place) -> (u16, String) {
+        match place {
+            Place::Tcp { port, .. } => (*port, String::new()),
+            Place::Socket(path) => (0, path.clone()),
+        }
+    }
+}
+
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -85,14 +115,12 @@ pub fn of_sidecar(service: &Service) -> Vec<Listener> {
         return Vec::new();
     };
     let public = public(service, proxy).map(|place| Listener { what: "the public listener".into(), place });
-    let shares = |one: &Upstream, other: &Upstream| {
-        let place = |upstream: &Upstream| (upstream.bind_address().to_owned(), upstream.local_bind_port);
-        !one.server_names().is_empty() && !other.server_names().is_empty() && place(one) == place(other)
+    let mut shared = BTreeSet::new();
+    let is_first = |upstream: &&Upstream| {
+        upstream.server_names().is_empty()
+            || shared.insert((upstream.bind_address().to_owned(), upstream.local_bind_port))
     };
-    let is_first = |(position, upstream): &(usize, &Upstream)| {
-        !proxy.upstreams.iter().take(*position).any(|earlier| shares(earlier, upstream))
-    };
-    let upstreams = proxy.upstreams.iter().enumerate().filter(is_first).filter_map(|(_, upstream)| {
+    let upstreams = proxy.upstreams.iter().filter(is_first).filter_map(|upstream| {
         let place = match upstream.local_bind_socket_path.as_str() {
             "" => Place::tcp(upstream.bind_address(), upstream.local_bind_port)?,
             path => Place::Socket(path.to_owned()),
@@ -113,11 +141,16 @@ pub fn of_sidecar(service: &Service) -> Vec<Listener> {
 /// Whether a listener of a sidecar proxy possibly uses this port. This is a cheaper first test than [`of_sidecar`].
 #[must_use]
 pub fn may_use(service: &Service, port: u16) -> bool {
-    let Some(proxy) = service.proxy.as_deref() else { return false };
-    service.port_numbers().any(|own| own == port)
-        || proxy.upstreams.iter().any(|upstream| upstream.local_bind_port == port)
-        || bind_port(proxy) == Some(port)
-        || (proxy.is_transparent() && transparent_port(proxy) == port)
+    possible_ports(service).any(|own| own == port)
+}
+
+/// The ports that the listeners of a sidecar proxy possibly use.
+pub fn possible_ports(service: &Service) -> impl Iterator<Item = u16> {
+    service.proxy.iter().flat_map(move |proxy| {
+        let of_upstreams = proxy.upstreams.iter().map(|upstream| upstream.local_bind_port);
+        let transparent = proxy.is_transparent().then(|| transparent_port(proxy));
+        service.port_numbers().chain(of_upstreams).chain(bind_port(proxy)).chain(transparent)
+    })
 }
 
 fn transparent_port(proxy: &Proxy) -> u16 {
@@ -137,7 +170,7 @@ impl fmt::Display for Clash {
 /// The first address conflict between the listeners of a sidecar proxy and its application, which also has these ports.
 #[must_use]
 pub fn clash(service: &Service, named: &[ServicePort]) -> Option<Clash> {
-    let mut known = Vec::new();
+    let mut known: Vec<Listener> = Vec::new();
     let listeners = of_sidecar(service);
     if !listeners.is_empty() {
         let application = service.proxy.as_deref().and_then(application);
@@ -149,11 +182,14 @@ pub fn clash(service: &Service, named: &[ServicePort]) -> Option<Clash> {
         known.extend(application.iter().flat_map(|one| named.clone().map(|port| at_port(one, port))));
         known.extend(application);
     }
+    let mut by_place = ByPlace::default();
+    known.into_iter().for_each(|listener| by_place.insert(listener.place.clone(), listener));
     for listener in listeners {
-        if let Some(earlier) = known.iter().find(|earlier: &&Listener| earlier.place.meets(&listener.place)) {
-            return Some(Clash(listener, earlier.clone()));
+        let earlier = by_place.meeting(&listener.place).next().cloned();
+        if let Some(earlier) = earlier {
+            return Some(Clash(listener, earlier));
         }
-        known.push(listener);
+        by_place.insert(listener.place.clone(), listener);
     }
     None
 }

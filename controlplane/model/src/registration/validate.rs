@@ -1,5 +1,6 @@
 //! Validation of service definitions, with Consul's error texts.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use serde_json::Value;
@@ -7,7 +8,7 @@ use serde_json::Value;
 use super::ServiceDefinition;
 use crate::catalog::{EXPOSES_SERVERS_META, Meta, Proxy, ServiceKind, Upstream, Weights, setting};
 use crate::faults::Faults;
-use crate::names::WILDCARD;
+use crate::names::{Datacenter, ServiceName, WILDCARD};
 
 impl ServiceDefinition {
     /// Checks the service definition, and adds its errors to `faults`. A sidecar proxy needs no port, because it gets
@@ -56,10 +57,11 @@ impl ServiceDefinition {
         if self.connect.as_ref().is_some_and(|connect| connect.native) {
             faults.list("A Proxy cannot also be Connect Native, only typical services");
         }
+        let mut earlier = EarlierUpstreams::default();
         for (position, upstream) in proxy.upstreams.iter().enumerate() {
             let mut found = Faults::default();
             validate_upstream(upstream, proxy, &mut found);
-            validate_unique(upstream, &proxy.upstreams[..position], &mut found);
+            validate_unique(upstream, &mut earlier, &mut found);
             faults.extend_from(&format!("proxy.upstreams[{position}]"), found);
         }
     }
@@ -110,27 +112,36 @@ fn validate_upstream(upstream: &Upstream, proxy: &Proxy, faults: &mut Faults) {
     }
 }
 
+/// The addresses and destinations of the upstreams that have been checked.
+#[derive(Default)]
+struct EarlierUpstreams<'a> {
+    /// For each address: whether an upstream there has no server names, and the server names of the others.
+    places: BTreeMap<(&'a str, u16), (bool, BTreeSet<String>)>,
+    destinations: BTreeSet<(&'a ServiceName, String, &'a Datacenter, &'a str)>,
+}
+
 /// Checks that no earlier upstream of the proxy has the same address or the same destination.
-fn validate_unique(upstream: &Upstream, earlier: &[Upstream], faults: &mut Faults) {
+fn validate_unique<'a>(upstream: &'a Upstream, earlier: &mut EarlierUpstreams<'a>, faults: &mut Faults) {
     let (bind, port) = (upstream.bind_address(), upstream.local_bind_port);
     let names = upstream.server_names();
-    let is_at_place = |other: &&Upstream| (other.bind_address(), other.local_bind_port) == (bind, port);
     // Upstreams with server names share a listener.
-    let clashes = |other: &Upstream| {
-        let others = other.server_names();
-        names.is_empty() || others.is_empty() || !names.is_disjoint(&others)
-    };
-    if port != 0 && earlier.iter().filter(is_at_place).any(clashes) {
+    let (is_exclusive, others) = earlier.places.entry((bind, port)).or_default();
+    let clashes = *is_exclusive || (names.is_empty() && !others.is_empty()) || !names.is_disjoint(others);
+    *is_exclusive |= names.is_empty();
+    others.extend(names);
+    if port != 0 && clashes {
         let place = format!("{bind}:{port}");
         faults.list(format!(
             "upstreams cannot contain duplicates by local bind address and port; {place:?} is specified twice"
         ));
     }
-    let destination = |upstream: &Upstream| {
-        let port = upstream.destination_port.to_ascii_lowercase();
-        (upstream.destination_name.clone(), port, upstream.datacenter.clone(), upstream.destination_peer.clone())
-    };
-    if earlier.iter().any(|other| destination(other) == destination(upstream)) {
+    let port = upstream.destination_port.to_ascii_lowercase();
+    if !earlier.destinations.insert((
+        &upstream.destination_name,
+        port,
+        &upstream.datacenter,
+        &upstream.destination_peer,
+    )) {
         faults.list(format!(
             "upstreams cannot contain duplicates of [type=\"service\", name={:?}, namespace=\"\", datacenter={:?}]",
             upstream.destination_name.as_str(),

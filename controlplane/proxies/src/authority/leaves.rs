@@ -9,7 +9,6 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 use weft_api::host::{AuthorityError, IssuedLeaf};
-use weft_ca::config;
 use weft_ca::seal::Keyring;
 use weft_model::{Datacenter, ServiceName};
 use weft_state::{StateView, Store};
@@ -22,8 +21,8 @@ use super::rate_limit::{CsrLimit, RateLimiter};
 
 /// After a root rotation, renewals are spread over at most this time.
 const SPREAD_MAX: Duration = Duration::from_secs(30);
-/// After a root rotation, each leaf adds this much to the period over which renewals are spread, so that few leaves are
-/// renewed quickly.
+/// After a root rotation, each leaf adds at most this much to the period over which renewals are spread, so that few
+/// leaves are renewed quickly.
 const SPREAD_EACH: Duration = Duration::from_millis(10);
 
 /// Watches the leaf certificate of a service.
@@ -133,9 +132,9 @@ impl Leaves {
 
     /// The rate limit for signing leaves from the CA configuration; no limit if that is invalid.
     pub(super) fn csr_limit(&self) -> CsrLimit {
-        let ca = StateView::new(&self.store.current()).ca();
-        let settings = ca.and_then(|ca| config::settings(&ca.value.config).ok());
-        settings.map_or(CsrLimit::Any, |settings| CsrLimit::of(&settings))
+        let state = self.store.current();
+        let ca = StateView::new(&state).ca();
+        ca.and_then(|ca| CsrLimit::in_cluster(&ca.value.config, state.first_level())).unwrap_or(CsrLimit::Any)
     }
 
     /// Called when a leaf is due for renewal. Removes the leaf if it has no watcher and was not requested since its
@@ -156,7 +155,11 @@ impl Leaves {
     pub(super) fn jitter(&self) -> Duration {
         let count = self.managed.lock().len() + Arc::strong_count(&self.requested);
         let count = u32::try_from(count).unwrap_or(u32::MAX);
-        SPREAD_EACH.saturating_mul(count).min(SPREAD_MAX).mul_f64(rand::random())
+        let each = match self.csr_limit() {
+            CsrLimit::PerSecond(rate) => Duration::from_secs_f64(SPREAD_EACH.as_secs_f64().min(rate.recip())),
+            CsrLimit::Any | CsrLimit::AtOnce(_) => SPREAD_EACH,
+        };
+        each.saturating_mul(count).min(SPREAD_MAX).mul_f64(rand::random())
     }
 }
 

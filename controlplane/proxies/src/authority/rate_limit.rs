@@ -9,7 +9,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
-use weft_model::ca::CaSettings;
+use weft_ca::config;
+use weft_model::ca::{CaConfig, CaSettings};
+use weft_model::feature::LARGE_MESH_DEFAULTS;
 
 /// How long a request waits for a queued leaf before it is refused.
 pub(super) const WAIT_MAX: Duration = Duration::from_millis(500);
@@ -17,6 +19,8 @@ pub(super) const WAIT_MAX: Duration = Duration::from_millis(500);
 pub(super) const RATE_LIMITED: &str = "Rate limit reached, try again later";
 /// How often a leaf that waits to be signed checks whether the rate limit has changed.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The default of `CSRMaxPerSecond` in new clusters with ECDSA keys.
+const NEW_CLUSTER_RATE: f64 = 2500.0;
 
 /// The configured limit for signing leaves.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -27,7 +31,17 @@ pub(super) enum CsrLimit {
 }
 
 impl CsrLimit {
-    pub(super) fn of(settings: &CaSettings) -> Self {
+    /// The limit in a cluster that was created with this feature level; `None` if the configuration is invalid.
+    pub(super) fn in_cluster(stored: &CaConfig, first_level: u32) -> Option<Self> {
+        let settings = config::settings(stored).ok()?;
+        let is_default = !stored.config.contains_key("CSRMaxPerSecond") && settings.private_key_type == "ec";
+        Some(match is_default && first_level >= LARGE_MESH_DEFAULTS {
+            true => Self::PerSecond(NEW_CLUSTER_RATE),
+            false => Self::of(&settings),
+        })
+    }
+
+    fn of(settings: &CaSettings) -> Self {
         match (settings.csr_max_per_second, settings.csr_max_concurrent) {
             (rate, _) if rate > 0.0 => Self::PerSecond(rate),
             (_, 0) => Self::Any,
@@ -159,6 +173,15 @@ mod tests {
             (of(2.5, 7), of(0.0, 7), of(0.0, 0)),
             (CsrLimit::PerSecond(2.5), CsrLimit::AtOnce(7), CsrLimit::Any)
         );
+    }
+
+    #[test]
+    fn only_new_clusters_have_the_higher_default_rate() {
+        let mut stored = config::default_config();
+        let rates = |stored: &CaConfig| [0, 10].map(|level| CsrLimit::in_cluster(stored, level).unwrap());
+        assert_eq!(rates(&stored), [50.0, 2500.0].map(CsrLimit::PerSecond));
+        stored.config.insert("CSRMaxPerSecond".into(), 50.into());
+        assert_eq!(rates(&stored), [CsrLimit::PerSecond(50.0); 2]);
     }
 
     #[test]

@@ -37,7 +37,12 @@ impl Rig {
             unsealer: None,
             dns_domains: Vec::new(),
         };
-        let rollouts = Rollouts::new(Default::default(), Arc::clone(&store), Arc::new(weft_mesh::Mesh::new(scope)));
+        let rollouts = Rollouts::new(
+            Default::default(),
+            Arc::clone(&store),
+            &weft_mesh::Mesh::new(scope),
+            tokio::runtime::Handle::current(),
+        );
         let authority = LocalAuthority::new(Arc::clone(&store), rollouts, "dc1".into(), data_dir, keys);
         Self { store, authority, _log: log }
     }

@@ -1,5 +1,6 @@
 //! Answers another server's question about which proxies of this server enforce a change.
 
+use std::collections::BTreeSet;
 use std::sync::Weak;
 use std::time::Duration;
 
@@ -36,6 +37,9 @@ pub(crate) struct Question {
     pub(crate) since: Option<u64>,
     /// How long the server may wait for its proxies before it answers.
     pub(crate) timeout_ms: u64,
+    /// The answer may omit the sidecars of other services. Servers of earlier versions report all streams.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) services: Option<BTreeSet<ServiceName>>,
 }
 
 /// An element of the answer to [`PROXY_ACKS`].
@@ -55,10 +59,15 @@ pub(crate) async fn answer(
     (ledger, deregistered): (&Ledger, &Deregistered),
     question: Question,
 ) -> Result<Vec<Reported>, String> {
-    let (change, deadline) = applied(raft, question).await?;
+    let (change, deadline) = applied(raft, &question).await?;
     let state = store.current();
     let (touches, builds_on) = (concerned::touched_by(&state, change), concerned::builds_on(&state, change));
-    let change = PolicyChange { index: change.index, touches: &touches, builds_on: &builds_on };
+    let change = PolicyChange {
+        index: change.index,
+        services: question.services.as_ref(),
+        touches: &touches,
+        builds_on: &builds_on,
+    };
     drop(timeout_at(deadline, ledger.wait_policy_decided(change)).await);
     let mut streams = ledger.policy_acks(change);
     for stream in &mut streams {
@@ -86,15 +95,15 @@ pub(crate) async fn answer_pending(
     ledger: &Ledger,
     question: Question,
 ) -> Result<ChangeStatus, String> {
-    let (Change { index, .. }, deadline) = applied(raft, question).await?;
+    let (Change { index, .. }, deadline) = applied(raft, &question).await?;
     drop(timeout_at(deadline, ledger.wait_decided(index)).await);
     Ok(ledger.change_status(index))
 }
 
 /// Waits until this server has the change of a question: without it, the server cannot know which proxies it concerns.
 /// Returns the change and the deadline of the answer.
-async fn applied(raft: &Weak<Raft>, question: Question) -> Result<(Change, Instant), String> {
-    let Question { index, since, timeout_ms } = question;
+async fn applied(raft: &Weak<Raft>, question: &Question) -> Result<(Change, Instant), String> {
+    let Question { index, since, timeout_ms, .. } = *question;
     let raft = raft.upgrade().ok_or("this server is shutting down")?;
     let max_wait = Duration::from_millis(timeout_ms);
     let deadline = Instant::now() + max_wait;

@@ -8,8 +8,10 @@ use std::sync::Arc;
 use weft_api::host::Change;
 use weft_mesh::ProxyId;
 use weft_mesh::plan::ListenerForm;
-use weft_model::config_entry::Kind;
-use weft_model::{ServiceName, Topic};
+use weft_model::catalog::{Indexed, Service};
+use weft_model::config_entry::{Kind, PROXY_DEFAULTS_NAME};
+use weft_model::names::WILDCARD;
+use weft_model::{NodeName, ServiceName, Topic};
 use weft_state::history::{Revision, Subject};
 use weft_state::{State, StateView};
 use weft_xds::resources::{ProxyCompiler, SharedResources};
@@ -28,22 +30,53 @@ pub(crate) fn registered(state: &State) -> Vec<Registered> {
     let (view, mut all) = (StateView::new(state), Vec::new());
     for node in view.nodes() {
         let node = &node.value.name;
-        all.extend(view.node_services(node).iter().filter_map(|proxy| {
-            Some(Registered {
-                service: proxy.value.proxy_identity()?.clone(),
-                id: ProxyId { node: node.clone(), id: proxy.value.id.clone() },
-                create_index: proxy.create_index,
-                modify_index: proxy.modify_index,
-            })
-        }));
+        all.extend(view.node_services(node).iter().filter_map(|proxy| Registered::of(node, proxy)));
     }
     all
+}
+
+/// The gateways, the sidecars of these services, and those of `others` that are in the catalog.
+pub(crate) fn registered_of(
+    state: &State,
+    services: &BTreeSet<ServiceName>,
+    others: impl Iterator<Item = ProxyId>,
+) -> Vec<Registered> {
+    let ids = services.iter().flat_map(|service| state.mesh_instance_ids(service)).chain(state.gateway_ids());
+    let mut ids: BTreeSet<_> = ids.map(|(node, id)| ProxyId { node: node.clone(), id: id.clone() }).collect();
+    ids.extend(others);
+    let view = StateView::new(state);
+    ids.iter().filter_map(|ProxyId { node, id }| Registered::of(node, &view.own_service(node, id)?)).collect()
+}
+
+impl Registered {
+    fn of(node: &NodeName, proxy: &Indexed<Service>) -> Option<Self> {
+        Some(Self {
+            service: proxy.value.proxy_identity()?.clone(),
+            id: ProxyId { node: node.clone(), id: proxy.value.id.clone() },
+            create_index: proxy.create_index,
+            modify_index: proxy.modify_index,
+        })
+    }
+}
+
+/// The only services whose sidecars a change can concern; `None`: any. Intentions concern their destination, and the
+/// transparent proxies of the sources that may now call it or not any more.
+pub(crate) fn services(state: &State, change: Change) -> Option<BTreeSet<ServiceName>> {
+    let destination = |subject: &Subject| {
+        if let Subject::Entry(Kind::ServiceIntentions, name) = subject { Some(name.as_str().into()) } else { None }
+    };
+    let mut services: BTreeSet<ServiceName> =
+        change.revision(state)?.subjects().map(destination).collect::<Option<_>>()?;
+    services.extend(state.sources_changed_since(change.since)?.cloned());
+    (!services.contains(WILDCARD)).then_some(services)
 }
 
 /// Returns a function that says whether a change may have touched a topic of policy.
 pub(crate) fn touched_by(state: &State, change: Change) -> impl Fn(&Topic) -> bool + Sync + '_ {
     let known: Option<BTreeSet<Topic>> = change.revision(state).map(|one| one.subjects().flat_map(topics).collect());
     move |topic| match &known {
+        // The history does not say which of these a revision has changed.
+        _ if matches!(topic, Topic::Transparent(_)) => state.touched_at(topic) >= change.since,
         Some(known) => known.contains(topic),
         // A peer waits until the proxies here have its roots.
         None => (is_policy(topic) || *topic == Topic::Peerings) && state.touched_at(topic) >= change.since,
@@ -66,6 +99,7 @@ fn topics(subject: &Subject) -> Vec<Topic> {
     let mut topics = vec![subject.topic()];
     if let Subject::Entry(kind, name) = subject {
         topics.push(Topic::ConfigKind(*kind));
+        topics.extend((*kind == Kind::ProxyDefaults).then_some(Topic::ListenerDefaults));
         if *kind == Kind::ServiceIntentions {
             topics.extend([Topic::Intentions(name.as_str().into()), Topic::AllIntentions]);
         }
@@ -80,18 +114,22 @@ pub(crate) fn is_policy(topic: &Topic) -> bool {
             | Topic::ConfigKind(_)
             | Topic::Intentions(_)
             | Topic::AllIntentions
+            | Topic::ListenerDefaults
             | Topic::DefaultPolicy
             | Topic::Ca
             | Topic::Cut(_)
+            | Topic::Transparent(_)
     )
 }
 
-/// Whether a change concerns a proxy that has no xDS stream. Compiles the proxy's resources.
+/// Whether a change concerns a proxy that has no xDS stream. Compiles the proxy's resources, and keeps
+/// them in `last` for the next instance of the service.
 pub(crate) fn concerns_absent(
     resources: &Arc<SharedResources>,
     state: &State,
     change: Change,
     proxy: &Registered,
+    last: &mut Option<ProxyCompiler>,
 ) -> bool {
     if proxy.create_index > change.index {
         return false;
@@ -100,8 +138,13 @@ pub(crate) fn concerns_absent(
     if proxy.modify_index > change.since {
         return true;
     }
+    let touches = touched_by(state, change);
+    // Each proxy reads these.
+    if touches(&Topic::Ca) || touches(&Topic::ConfigEntry(Kind::ProxyDefaults, PROXY_DEFAULTS_NAME.to_owned())) {
+        return true;
+    }
     let compiler = ProxyCompiler::new(Arc::clone(resources), proxy.id.clone());
     let mut compiler = compiler.with_listeners(ListenerForm::Tolerant);
     let _ = compiler.update(state, &BTreeSet::new());
-    compiler.topics().iter().any(touched_by(state, change))
+    last.insert(compiler).topics().iter().any(touches)
 }

@@ -5,7 +5,7 @@
 //! deregistration ─> the stream ends ─> the proxy reconnects ─> its stream waits, until it is registered or disconnects
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use weft_mesh::ProxyId;
 use weft_model::{ServiceName, Topic};
+use weft_xds::resources::Topics;
 
 use super::concerned::is_policy;
 
@@ -26,7 +27,7 @@ pub(crate) struct Deregistered(Arc<Mutex<BTreeMap<ProxyId, Running>>>);
 struct Running {
     service: ServiceName,
     /// The topics from which the last resources of the proxy were built; `None` if this server has not built them.
-    topics: Option<Arc<BTreeSet<Topic>>>,
+    topics: Option<Topics>,
     /// The number of its streams that wait for a registration.
     streams: usize,
     /// Until when the proxy counts as running without a stream.
@@ -41,9 +42,9 @@ pub(crate) struct WaitingStream {
 
 impl Deregistered {
     /// Records that the stream of a proxy ends because of its deregistration.
-    pub(crate) fn ended(&self, proxy: &ProxyId, service: &ServiceName, topics: Arc<BTreeSet<Topic>>) {
+    pub(crate) fn ended(&self, proxy: &ProxyId, service: &ServiceName, topics: Topics) {
         let mut all = self.0.lock();
-        all.retain(|_, running| running.counts());
+        forget_stopped(&mut all, proxy);
         let streams = all.get(proxy).map_or(0, |running| running.streams);
         let until = Instant::now() + RECONNECT_MAX;
         all.insert(proxy.clone(), Running { service: service.clone(), topics: Some(topics), streams, until });
@@ -57,7 +58,7 @@ impl Deregistered {
     /// Records a stream that waits for the registration of its proxy.
     pub(crate) fn waiting(&self, proxy: &ProxyId, service: ServiceName) -> WaitingStream {
         let mut all = self.0.lock();
-        all.retain(|_, running| running.counts());
+        forget_stopped(&mut all, proxy);
         let running =
             all.entry(proxy.clone()).or_insert(Running { service, topics: None, streams: 0, until: Instant::now() });
         (running.streams, running.until) = (running.streams + 1, Instant::now());
@@ -66,12 +67,21 @@ impl Deregistered {
 
     /// The running proxies whose resources may be built from a topic that a change touches, with their services.
     pub(crate) fn concerned(&self, touches: impl Fn(&Topic) -> bool) -> Vec<(ProxyId, ServiceName)> {
-        let is_concerned =
-            |topics: &Arc<BTreeSet<Topic>>| topics.iter().any(|topic| is_policy(topic) && touches(topic));
+        let is_concerned = |topics: &Topics| topics.iter().any(|topic| is_policy(topic) && touches(topic));
         let all = self.0.lock();
         let concerned =
             all.iter().filter(|(_, running)| running.counts() && running.topics.as_ref().is_none_or(is_concerned));
         concerned.map(|(proxy, running)| (proxy.clone(), running.service.clone())).collect()
+    }
+}
+
+/// Removes `proxy` if it has stopped. Looks at all others only now and then, because thousands may be deregistered at once.
+fn forget_stopped(all: &mut BTreeMap<ProxyId, Running>, proxy: &ProxyId) {
+    const CHECKED_ON_AVERAGE: usize = 16;
+    if rand::random_range(0..=all.len()) < CHECKED_ON_AVERAGE {
+        all.retain(|_, running| running.counts());
+    } else if all.get(proxy).is_some_and(|running| !running.counts()) {
+        all.remove(proxy);
     }
 }
 

@@ -16,13 +16,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
+use tokio_util::task::AbortOnDropHandle;
 use weft_api::host::{Change, Enforcement, UnconfirmedProxy, UnconfirmedReason};
 use weft_calls::{AllServers, Answers};
 use weft_mesh::{Mesh, ProxyId};
+use weft_model::ServiceName;
 use weft_model::mutant::{self, Mutant};
-use weft_state::{State, Store};
+use weft_state::{Rows, State, Store};
 use weft_xds::ledger::{AckStatus, StreamAck};
 use weft_xds::resources::SharedResources;
 
@@ -37,6 +40,9 @@ const ROUND_MAX: Duration = Duration::from_secs(2);
 /// The time for a question to a server and its answer, besides the wait for the proxies.
 const TRANSIT: Duration = Duration::from_millis(500);
 
+/// The further time for each row of the catalog, if the answers list all streams.
+const TRANSIT_PER_ROW: Duration = Duration::from_micros(50);
+
 /// Asks all servers which of their proxies enforce a change. Cheap to clone.
 #[derive(Clone)]
 pub struct Rollouts {
@@ -45,6 +51,8 @@ pub struct Rollouts {
     resources: Arc<SharedResources>,
     /// One permit to compile absent proxies, so that many requests take only one thread.
     compiling: Arc<Semaphore>,
+    /// The runtime of the proxies, because a wait may look at all of them.
+    runtime: Handle,
 }
 
 /// The proxies that a wait is for.
@@ -56,8 +64,9 @@ enum Counted {
 }
 
 impl Rollouts {
-    pub fn new(all: AllServers, store: Arc<Store>, mesh: Arc<Mesh>) -> Self {
-        Self { all, store, resources: SharedResources::new(mesh), compiling: Arc::new(Semaphore::new(1)) }
+    pub fn new(all: AllServers, store: Arc<Store>, mesh: &Mesh, runtime: Handle) -> Self {
+        let resources = SharedResources::new(Arc::new(mesh.with_destinations(BTreeSet::new())));
+        Self { all, store, resources, compiling: Arc::new(Semaphore::new(1)), runtime }
     }
 
     /// Waits until every concerned proxy in the catalog enforces or has refused a change, for at most `max_wait`.
@@ -71,13 +80,19 @@ impl Rollouts {
     }
 
     async fn wait(&self, change: Change, max_wait: Duration, counted: Counted) -> Enforcement {
+        let rounds = AbortOnDropHandle::new(self.runtime.spawn(self.clone().rounds(change, max_wait, counted)));
+        rounds.await.unwrap_or_else(|_| lagging(&self.store.current()))
+    }
+
+    async fn rounds(self, change: Change, max_wait: Duration, counted: Counted) -> Enforcement {
         let deadline = Instant::now() + max_wait;
         // Whether the change concerns each proxy that was absent in a round.
         let mut is_concerned = BTreeMap::new();
         let mut round = ROUND_FIRST;
         loop {
             let round_end = deadline.min(Instant::now() + round);
-            let answers = self.ask(change, round_end.saturating_duration_since(Instant::now())).await;
+            let services = concerned::services(&self.store.current(), change);
+            let answers = self.ask(change, services.clone(), round_end.saturating_duration_since(Instant::now())).await;
             let state = self.store.current();
             if state.index() < change.index {
                 if Instant::now() >= deadline {
@@ -87,7 +102,14 @@ impl Rollouts {
                 continue;
             }
             let (answers, mut deregistered) = split(answers);
-            let (mut enforcement, absent) = merge(concerned::registered(&state), answers);
+            let reported = answers.by_server.iter().flat_map(|(_, streams)| streams);
+            let reported =
+                reported.map(|one| ProxyId { node: one.node.as_str().into(), id: one.proxy.as_str().into() });
+            let registered = match &services {
+                Some(services) => concerned::registered_of(&state, services, reported),
+                None => concerned::registered(&state),
+            };
+            let (mut enforcement, absent) = merge(registered, answers);
             let unknown: Vec<_> =
                 absent.iter().filter(|proxy| !is_concerned.contains_key(&proxy.id)).cloned().collect();
             is_concerned.extend(self.concerns(state, change, unknown).await);
@@ -112,20 +134,29 @@ impl Rollouts {
         }
     }
 
-    async fn ask(&self, change: Change, max_wait: Duration) -> Answers<Vec<Reported>> {
+    async fn ask(
+        &self,
+        change: Change,
+        services: Option<BTreeSet<ServiceName>>,
+        max_wait: Duration,
+    ) -> Answers<Vec<Reported>> {
         let timeout_ms = u64::try_from(max_wait.as_millis()).unwrap_or_default();
-        let question = Question { index: change.index, since: Some(change.since), timeout_ms };
-        self.all.ask(PROXY_ACKS, &question, max_wait + TRANSIT).await
+        let rows = if services.is_some() { 0 } else { self.store.current().count(Rows::Mesh, 0) };
+        let transit = TRANSIT + TRANSIT_PER_ROW * u32::try_from(rows).unwrap_or(u32::MAX);
+        let question = Question { index: change.index, since: Some(change.since), timeout_ms, services };
+        self.all.ask(PROXY_ACKS, &question, max_wait + transit).await
     }
 
     /// Whether the change concerns each of these absent proxies.
-    async fn concerns(&self, state: Arc<State>, change: Change, absent: Vec<Registered>) -> Vec<(ProxyId, bool)> {
+    async fn concerns(&self, state: Arc<State>, change: Change, mut absent: Vec<Registered>) -> Vec<(ProxyId, bool)> {
         if absent.is_empty() {
             return Vec::new();
         }
         let (resources, turn) = (Arc::clone(&self.resources), Arc::clone(&self.compiling).acquire_owned().await);
+        absent.sort_by(|one, other| one.service.cmp(&other.service));
+        let mut last = None;
         let judge = move |proxy: Registered| {
-            let is_concerned = concerned::concerns_absent(&resources, &state, change, &proxy);
+            let is_concerned = concerned::concerns_absent(&resources, &state, change, &proxy, &mut last);
             (proxy.id, is_concerned)
         };
         tokio::task::spawn_blocking(move || (absent.into_iter().map(judge).collect(), turn).0).await.unwrap_or_default()

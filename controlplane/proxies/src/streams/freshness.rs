@@ -1,12 +1,11 @@
 //! Tracks up to which Raft index an xDS stream's latest resource set is current.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use weft_model::Topic;
 use weft_state::Store;
+use weft_xds::resources::Topics;
 use weft_xds::source;
 
 /// The state topics from which an xDS stream's latest resource set was built, and the Raft index up to which it is
@@ -20,7 +19,7 @@ pub(super) struct Freshness {
 #[derive(Default)]
 struct Read {
     /// The state topics from which the xDS stream's latest resource set was built; `None` if no set was recorded yet.
-    topics: Option<Arc<BTreeSet<Topic>>>,
+    topics: Option<Topics>,
     /// The latest Raft index at which the xDS resource set is known to be current.
     at: u64,
 }
@@ -28,10 +27,10 @@ struct Read {
 impl Freshness {
     /// Records that the latest xDS resource set was built from these state topics at this index, and wakes those who
     /// wait for it.
-    pub(super) fn record(&self, topics: &Arc<BTreeSet<Topic>>, at: u64) {
+    pub(super) fn record(&self, topics: &Topics, at: u64) {
         let mut read = self.read.lock();
         // Never decrease the index: the reader may have found a later one at which the same topics were unchanged.
-        *read = Read { topics: Some(Arc::clone(topics)), at: at.max(read.at) };
+        *read = Read { topics: Some(topics.clone()), at: at.max(read.at) };
         drop(read);
         self.moved.notify_waiters();
     }
@@ -40,13 +39,13 @@ impl Freshness {
     /// the state itself, because change notifications arrive later.
     pub(super) fn reader(&self, store: &Arc<Store>) -> source::Freshness {
         let (read, store) = (Arc::clone(&self.read), Arc::clone(store));
-        let index = move || {
+        let index = move |wanted: u64| {
             let state = store.current();
             let mut read = read.lock();
-            let topics = read.topics.as_ref();
+            let topics = read.topics.as_ref().filter(|_| read.at < wanted.min(state.index()));
             // If the state has changed in one of the topics, keep the index. Then a change that was once reported as
             // enforced stays so.
-            if topics.is_some_and(|topics| topics.iter().all(|topic| state.touched_at(topic) <= read.at)) {
+            if topics.is_some_and(|topics| topics.changed_at(&state) <= read.at) {
                 read.at = state.index().max(read.at);
             }
             read.at

@@ -5,29 +5,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::sync::Semaphore;
 use weft_api::host::{PlanRefused, ServiceImpact};
+use weft_api::pool::Queue;
+use weft_mesh::affected::{Affected, Candidates};
+use weft_mesh::effective::is_transparent;
 use weft_mesh::plan::ListenerForm;
-use weft_mesh::{Mesh, ProxyId};
-use weft_model::catalog::ProxyMode;
-use weft_model::config_entry::Kind;
+use weft_mesh::replicas::Replica;
+use weft_mesh::{ProxyId, Scope};
+use weft_model::ServiceName;
 use weft_model::health::CheckStatus;
-use weft_model::names::WILDCARD;
-use weft_model::{ServiceName, Topic};
-use weft_state::{Instance, State, StateView};
+use weft_state::{State, StateView};
 use weft_xds::ledger::Ledger;
 use weft_xds::resources::{ProxyCompiler, SharedResources, replaced_listeners};
 
-use crate::rollout::concerned::{Registered, is_policy, registered};
-
-/// The largest number of plans that a server makes at the same time.
-const PLANS_MAX: usize = 2;
-
 /// How long a plan may take, with the wait for other plans.
-const TIME_MAX: Duration = Duration::from_secs(5);
+const TIME_MAX: Duration = Duration::from_secs(30);
 
 /// The most listeners that are named for one service.
 const LISTENERS_MAX: usize = 8;
+
+/// For how many replicas a plan names the listeners and notices, besides the first proxy of each group.
+const DETAILED_MAX: usize = 16;
 
 /// For how many services a write compiles a proxy, and after what time it begins no further one.
 const SAMPLE_MAX: usize = 12;
@@ -35,26 +33,29 @@ const SAMPLE_TIME: Duration = Duration::from_secs(1);
 
 /// Compiles proxies for candidate states.
 pub struct Planner {
-    /// The cache of this server's xDS streams, which only real states may use.
     live: Arc<SharedResources>,
-    permits: Arc<Semaphore>,
+}
+
+/// The states before and after a change, each with its cache.
+struct Comparison<'a>([(&'a State, Arc<SharedResources>); 2]);
+
+/// The effect of a change on one proxy.
+struct Effect {
+    is_changed: bool,
+    listeners: Vec<String>,
+    notices: Vec<String>,
 }
 
 impl Planner {
     pub(super) fn new(live: Arc<SharedResources>) -> Self {
-        Self { live, permits: Arc::new(Semaphore::new(PLANS_MAX)) }
+        Self { live }
     }
 
     /// The effect of a change on the registered proxies, by service.
     pub(super) async fn impact(&self, before: Arc<State>, after: State) -> Result<Vec<ServiceImpact>, PlanRefused> {
-        let (live, deadline) = (Arc::clone(&self.live), Instant::now() + TIME_MAX);
-        let permit = tokio::time::timeout(TIME_MAX, Arc::clone(&self.permits).acquire_owned()).await;
-        let permit = permit.ok().and_then(Result::ok).ok_or(PlanRefused)?;
-        let work = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
-            compare(&live, &before, &after, deadline)
-        });
-        work.await.ok().flatten().ok_or(PlanRefused)
+        let deadline = Instant::now() + TIME_MAX;
+        let work = Queue::Plans.run(|| impact(self.live.mesh().scope(), &before, &after, deadline));
+        tokio::time::timeout(TIME_MAX, work).await.ok().flatten().ok_or(PlanRefused)
     }
 
     /// See [`weft_api::host::ProxyLedger::closing`].
@@ -64,130 +65,116 @@ impl Planner {
         before: Arc<State>,
         after: Arc<State>,
     ) -> (Vec<ServiceImpact>, bool) {
-        let live = Arc::clone(&self.live);
-        let work = move || {
-            let topics: BTreeSet<_> = after.changes_since(&before).0.into_iter().filter(is_policy).collect();
-            // In the cache of the streams, the older state would replace current values.
-            let former = SharedResources::new(Arc::new(Mesh::new(live.mesh().scope().clone())));
-            let (deadline, mut found) = (Instant::now() + SAMPLE_TIME, Vec::new());
-            for (position, (service, proxy)) in sample(&before, &topics, &ledger).into_iter().enumerate() {
-                if position == SAMPLE_MAX || Instant::now() > deadline {
-                    return (found, true);
-                }
-                let new = compiled(&live, &after, &proxy);
-                if !new.topics().is_disjoint(&topics) {
-                    let all = replaced_listeners(compiled(&former, &before, &proxy).compiled(), new.compiled());
-                    let listeners: BTreeSet<_> = all.into_iter().take(LISTENERS_MAX).collect();
-                    found.extend((!listeners.is_empty()).then(|| ServiceImpact {
-                        service,
-                        listeners,
-                        ..Default::default()
-                    }));
-                }
-            }
-            (found, false)
-        };
-        tokio::task::spawn_blocking(work).await.unwrap_or_default()
+        Queue::Notices.run(|| closing(&self.live, &ledger, &before, &after)).await
     }
 }
 
-/// One running proxy of each service that may be an Envoy. The services that the topics name come first, then their callers,
-/// then gateways. For the intentions of single services, only their own proxies count.
-fn sample(state: &State, topics: &BTreeSet<Topic>, ledger: &Ledger) -> Vec<(ServiceName, ProxyId)> {
-    let (view, mut names, mut is_general) = (StateView::new(state), BTreeSet::new(), false);
-    for topic in topics {
-        is_general |= *topic == Topic::DefaultPolicy;
-        if let Topic::ConfigEntry(kind, name) = topic {
-            is_general |= *kind != Kind::ServiceIntentions || name == WILDCARD;
-            names.insert(ServiceName::from(name));
+/// `None` if the deadline has passed.
+fn impact(scope: &Scope, before: &State, after: &State, deadline: Instant) -> Option<Vec<ServiceImpact>> {
+    let candidates = Affected::by(before, after).proxies();
+    let comparison = Comparison::new(scope, &candidates, [before, after]);
+    let effect_on = |proxy: &Replica<'_>| (Instant::now() <= deadline).then(|| comparison.effect(&proxy.id()));
+    let (mut services, mut detailed) = (BTreeMap::<&ServiceName, ServiceImpact>::new(), 0);
+    for group in &candidates.groups {
+        let mut effect = effect_on(&group[0])?;
+        if !effect.is_changed && effect.notices.is_empty() {
+            continue;
+        }
+        for (position, proxy) in group.iter().enumerate() {
+            // Listeners and notices have the addresses and IDs of their proxies.
+            let has_notices = !effect.notices.is_empty();
+            let is_detailed = detailed < DETAILED_MAX && (has_notices || !effect.listeners.is_empty());
+            if position > 0 && (is_detailed || (has_notices && proxy.service != group[position - 1].service)) {
+                (effect, detailed) = (effect_on(proxy)?, detailed + 1);
+            }
+            effect.add_to(services.entry(proxy.service).or_default());
         }
     }
-    let mut proxies: Vec<Instance> = match is_general {
-        true => registered(state).iter().filter_map(|it| view.instance(&it.id.node, &it.id.id)).collect(),
-        false => names.iter().flat_map(|name| view.connect_instances(name)).collect(),
+    Some(services.into_iter().map(|(service, row)| ServiceImpact { service: service.clone(), ..row }).collect())
+}
+
+fn closing(live: &Arc<SharedResources>, ledger: &Ledger, before: &State, after: &State) -> (Vec<ServiceImpact>, bool) {
+    let candidates = Affected::by(before, after).enforcing_proxies();
+    let (groups, views) = (&candidates.groups, [before, after].map(StateView::untracked));
+    // Both states are committed, so one cache serves them. That of the streams would plan all destinations.
+    let cache = match groups.iter().any(|group| views.iter().any(|view| is_transparent(view, group[0].registration))) {
+        true => SharedResources::new(Arc::new(candidates.mesh(live.mesh().scope()))),
+        false => Arc::clone(live),
     };
-    proxies.sort_by_cached_key(|proxy| {
-        let own = &proxy.service.value;
-        let mut upstreams = own.proxy.iter().flat_map(|proxy| &proxy.upstreams);
-        let is_named = own.proxy_identity().is_some_and(|service| names.contains(service));
-        (!is_named, !upstreams.any(|it| names.contains(&it.destination_name)), !own.kind.is_gateway())
-    });
-    let wanted: BTreeSet<_> = proxies.iter().map(|proxy| proxy.service.value.id.as_str()).collect();
+    let comparison = Comparison([before, after].map(|state| (state, Arc::clone(&cache))));
+    // Most writes of intentions close nothing, and need no look at all streams.
+    if groups.len() <= SAMPLE_MAX
+        && groups
+            .iter()
+            .all(|it| !it[0].registration.kind.is_gateway() && comparison.effect(&it[0].id()).listeners.is_empty())
+    {
+        return (Vec::new(), false);
+    }
+    let (deadline, mut found) = (Instant::now() + SAMPLE_TIME, Vec::new());
+    for (position, proxy) in envoys(before, groups, ledger).enumerate() {
+        if position == SAMPLE_MAX || Instant::now() > deadline {
+            return (found, true);
+        }
+        let listeners: BTreeSet<_> = comparison.effect(&proxy.id()).listeners.into_iter().take(LISTENERS_MAX).collect();
+        if !listeners.is_empty() {
+            found.push(ServiceImpact { service: proxy.service.clone(), listeners, ..Default::default() });
+        }
+    }
+    (found, false)
+}
+
+/// One running proxy of each service that may be an Envoy.
+fn envoys<'a>(
+    state: &'a State,
+    groups: &'a [Vec<Replica<'a>>],
+    ledger: &Ledger,
+) -> impl Iterator<Item = &'a Replica<'a>> {
+    let wanted: BTreeSet<_> = groups.iter().flatten().map(|proxy| proxy.registration.id.as_str()).collect();
     let is_envoy: BTreeMap<_, _> = ledger.identities(|it| {
         let id = || ProxyId { node: it.node_name.as_str().into(), id: it.node.as_str().into() };
         wanted.contains(it.node.as_str()).then(|| (id(), it.agent.starts_with("envoy")))
     });
-    let mut seen = BTreeSet::new();
-    let chosen = proxies.iter().filter_map(|proxy| {
-        let id = ProxyId { node: proxy.node.value.name.clone(), id: proxy.service.value.id.clone() };
+    let (view, mut seen) = (StateView::untracked(state), BTreeSet::new());
+    groups.iter().flatten().filter(move |proxy| {
         // Of a proxy on another server, only the health is known.
-        let is_healthy = || proxy.checks.iter().all(|check| check.value.status != CheckStatus::Critical);
-        let service = proxy.service.value.proxy_identity()?;
-        (is_envoy.get(&id).copied().unwrap_or_else(is_healthy) && seen.insert(service)).then(|| (service.clone(), id))
-    });
-    chosen.collect()
+        let is_healthy = || {
+            let mut checks = view.instance(proxy.node, &proxy.registration.id).into_iter().flat_map(|it| it.checks);
+            checks.all(|check| check.value.status != CheckStatus::Critical)
+        };
+        !seen.contains(proxy.service)
+            && is_envoy.get(&proxy.id()).copied().unwrap_or_else(is_healthy)
+            && seen.insert(proxy.service)
+    })
 }
 
-/// The proxies that may read one of the topics. The intentions of a service concern no sidecar of another service, unless that
-/// is transparent.
-fn candidates(state: &State, topics: &BTreeSet<Topic>) -> Vec<Registered> {
-    let is_intention = |topic: &Topic| {
-        matches!(topic, Topic::Intentions(name) if *name != WILDCARD)
-            || matches!(topic, Topic::AllIntentions | Topic::ConfigKind(Kind::ServiceIntentions))
-            || matches!(topic, Topic::ConfigEntry(Kind::ServiceIntentions, _))
-    };
-    let mut all = if topics.is_empty() { Vec::new() } else { registered(state) };
-    let is_transparent = |mode: Option<ProxyMode>| mode == Some(ProxyMode::Transparent);
-    if topics.iter().all(is_intention) && !is_transparent(StateView::new(state).proxy_defaults().map(|all| all.mode)) {
-        all.retain(|Registered { id, service, .. }| {
-            let view = StateView::new(state);
-            let own = view.own_service(&id.node, &id.id).map(|own| own.value);
-            topics.contains(&Topic::Intentions(service.clone()))
-                || own.is_none_or(|own| own.kind.is_gateway() || is_transparent(own.proxy.as_ref().map(|it| it.mode)))
-                || is_transparent(view.service_defaults(service.as_str()).map(|defaults| defaults.mode))
+impl<'a> Comparison<'a> {
+    /// Gives each state a cache of its own, because that of the streams must get nothing of a candidate state.
+    fn new(scope: &Scope, candidates: &Candidates<'_>, states: [&'a State; 2]) -> Self {
+        Self(states.map(|state| (state, SharedResources::new(Arc::new(candidates.mesh(scope))))))
+    }
+
+    /// Compares the resources of an Envoy that this version of weft has started.
+    fn effect(&self, proxy: &ProxyId) -> Effect {
+        let [old, new] = self.0.each_ref().map(|(state, shared)| {
+            let mut compiler =
+                ProxyCompiler::new(Arc::clone(shared), proxy.clone()).with_listeners(ListenerForm::Tolerant);
+            let _ = compiler.update(state, &BTreeSet::new());
+            compiler
         });
+        let (was, is, known) = (old.compiled(), new.compiled(), BTreeSet::from_iter(old.notices()));
+        let mut listeners = replaced_listeners(was, is);
+        // That filter chain of a transparent proxy closes all its connections anyway.
+        listeners.retain(|name| !name.ends_with(" (refused)"));
+        let notices = new.notices().iter().filter(|notice| !known.contains(notice)).map(ToString::to_string).collect();
+        Effect { is_changed: was != is, listeners, notices }
     }
-    all
 }
 
-/// `None` if the deadline has passed.
-fn compare(
-    live: &Arc<SharedResources>,
-    before: &State,
-    after: &State,
-    deadline: Instant,
-) -> Option<Vec<ServiceImpact>> {
-    let candidate = SharedResources::new(Arc::new(Mesh::new(live.mesh().scope().clone())));
-    let topics = after.changes_since(before).0;
-    let mut services = BTreeMap::<ServiceName, ServiceImpact>::new();
-    for Registered { id: proxy, service, .. } in candidates(before, &topics) {
-        if Instant::now() > deadline {
-            return None;
-        }
-        let old = compiled(live, before, &proxy);
-        if old.topics().is_disjoint(&topics) {
-            continue;
-        }
-        let new = compiled(&candidate, after, &proxy);
-        let (was, is) = (old.compiled(), new.compiled());
-        let known = old.notices();
-        let notices: Vec<_> = new.notices().into_iter().filter(|notice| !known.contains(notice)).collect();
-        if was == is && notices.is_empty() {
-            continue;
-        }
-        let row = services.entry(service.clone()).or_insert_with(|| ServiceImpact { service, ..Default::default() });
-        let listeners = replaced_listeners(was, is);
-        row.changed += usize::from(was != is);
-        row.reconnecting += usize::from(!listeners.is_empty());
-        row.listeners.extend(listeners.into_iter().take(LISTENERS_MAX.saturating_sub(row.listeners.len())));
-        row.notices.extend(notices.iter().map(ToString::to_string));
+impl Effect {
+    fn add_to(&self, row: &mut ServiceImpact) {
+        row.changed += usize::from(self.is_changed);
+        row.reconnecting += usize::from(!self.listeners.is_empty());
+        row.listeners.extend(self.listeners.iter().take(LISTENERS_MAX.saturating_sub(row.listeners.len())).cloned());
+        row.notices.extend(self.notices.iter().cloned());
     }
-    Some(services.into_values().collect())
-}
-
-/// The resources of an Envoy that this version of weft has started.
-fn compiled(shared: &Arc<SharedResources>, state: &State, proxy: &ProxyId) -> ProxyCompiler {
-    let mut compiler = ProxyCompiler::new(Arc::clone(shared), proxy.clone()).with_listeners(ListenerForm::Tolerant);
-    let _ = compiler.update(state, &BTreeSet::new());
-    compiler
 }

@@ -47,7 +47,7 @@ impl ProxyLedger for LedgerView {
     }
 
     fn gauges(&self) -> Vec<Gauge> {
-        let states: Vec<_> = self.ledger.list().iter().map(|record| sync_state(record).0).collect();
+        let states: Vec<_> = self.ledger.records(|record| Some(sync_state(record).0));
         let names = [("in-step", SyncState::InStep), ("waiting", SyncState::Waiting), ("refused", SyncState::Refused)];
         let proxies = names.map(|(name, state)| {
             let count = states.iter().filter(|known| **known == state).count();
@@ -56,7 +56,8 @@ impl ProxyLedger for LedgerView {
         let rejections = ResourceType::all().map(|of| {
             Gauge::new("xds.server.rejections", vec![("type", of.kind().short.to_owned())], self.ledger.rejections(of))
         });
-        proxies.into_iter().chain(rejections).collect()
+        let streams = Gauge::count("xds.server.streams", vec![("version", "v3".to_owned())], states.len());
+        proxies.into_iter().chain(rejections).chain([streams]).collect()
     }
 
     fn streams(&self, query: StreamsQuery) -> BoxFuture<'_, (ServersAsked, Vec<ProxyStream>)> {

@@ -176,7 +176,8 @@ impl ResourceSource for Proxies {
         let key_holder = if has_own_key { KeyHolder::Proxy } else { KeyHolder::Agent };
         let listeners = listener_form(&opening.node);
         let tap = Tap::new(self.taps.clone().filter(|_| listeners.reports()));
-        ProxyStream::new(shared, proxy, (token, service), key_holder, (listeners, tap))
+        let stream = ProxyStream::new(shared, proxy, (token, service), key_holder, (listeners, tap))?;
+        Ok(stream.with_asked(weft_xds::ads::first_asked(&opening.node, opening.protocol)))
     }
 }
 

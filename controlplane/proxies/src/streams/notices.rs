@@ -7,6 +7,9 @@ use parking_lot::Mutex;
 use weft_mesh::{Notice, ProxyId};
 use weft_xds::source;
 
+/// How many proxies an update checks for their registration, on average.
+const CHECKS_PER_UPDATE: usize = 16;
+
 /// The notices about ignored settings in an xDS stream's latest resource set; `None` before the first set. Cheap to
 /// clone.
 #[derive(Clone, Default)]
@@ -34,6 +37,8 @@ pub(super) struct LoggedNotices(Mutex<Table>);
 
 #[derive(Default)]
 struct Table {
+    /// The updates since the last search for deregistered proxies.
+    updates: usize,
     by_proxy: BTreeMap<ProxyId, Vec<Notice>>,
     /// The number of proxies with each notice.
     holders: BTreeMap<Notice, usize>,
@@ -44,7 +49,13 @@ impl LoggedNotices {
     /// proxies that are no longer registered, because their streams may have ended earlier.
     pub(super) fn update(&self, proxy: &ProxyId, notices: Vec<Notice>, is_registered: impl Fn(&ProxyId) -> bool) {
         let mut table = self.0.lock();
-        let gone: Vec<_> = table.by_proxy.keys().filter(|known| !is_registered(known)).cloned().collect();
+        table.updates += 1;
+        let is_due = table.updates * CHECKS_PER_UPDATE >= table.by_proxy.len();
+        let gone: Vec<_> =
+            table.by_proxy.keys().take_while(|_| is_due).filter(|known| !is_registered(known)).cloned().collect();
+        if is_due {
+            table.updates = 0;
+        }
         for proxy in gone {
             table.update(&proxy, Vec::new());
         }

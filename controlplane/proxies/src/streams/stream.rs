@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
 use weft_mesh::ProxyId;
-use weft_mesh::plan::ListenerForm;
+use weft_mesh::plan::{Asked, ListenerForm};
 use weft_model::secret::Secret;
 use weft_model::{ServiceName, Topic};
 use weft_state::{State, Subscription, secret_hash};
@@ -20,7 +20,7 @@ use super::freshness::Freshness;
 use super::gateway_leaves::GatewayLeaves;
 use super::notices::Notices;
 use super::tap::Tap;
-use super::{Shared, pool, require_sidecar};
+use super::{Shared, require_sidecar};
 use crate::authority::LeafWatch;
 
 /// During a burst of changes, the pause between two compilations of an xDS stream's resources is at least
@@ -46,8 +46,8 @@ pub struct ProxyStream {
     token: Secret,
     compiler: ProxyCompiler,
     changes: Subscription,
-    /// The changes of the token, and of its roles and policies.
-    permissions: Subscription,
+    /// The topics of the token, and of its roles and policies.
+    permissions: Arc<BTreeSet<Topic>>,
     /// The state topics that changed since the last compilation of the xDS resources.
     changed_topics: BTreeSet<Topic>,
     /// `None`: the proxy has its own key, and gets its leaf from `certificates`.
@@ -56,6 +56,8 @@ pub struct ProxyStream {
     current_leaf: (ServiceName, u64),
     gateway_leaves: GatewayLeaves,
     tap: Tap,
+    /// Whether the session waits for the answer about the addresses that the proxy has asked for.
+    is_asked: bool,
     /// When to compile the xDS resources next; `None`: no change is pending.
     due: Option<Instant>,
     /// The earliest time at which the xDS resources may be compiled again.
@@ -85,12 +87,13 @@ impl ProxyStream {
         Ok(Self {
             compiler,
             changes: shared.store.subscribe(BTreeSet::new()),
-            permissions: shared.store.subscribe(BTreeSet::new()),
+            permissions: Arc::default(),
             changed_topics: BTreeSet::new(),
             leaf,
             current_leaf: (service, 0),
             gateway_leaves: GatewayLeaves::default(),
             tap,
+            is_asked: false,
             due: Some(Instant::now()),
             rested: Instant::now(),
             place: None,
@@ -103,18 +106,23 @@ impl ProxyStream {
         })
     }
 
+    /// Sets the addresses with which the stream of a proxy begins that can ask for its destinations.
+    pub(super) fn with_asked(mut self, asked: Option<Asked>) -> Self {
+        if let Some(asked) = asked {
+            self.compiler.ask(asked);
+        }
+        self
+    }
+
     /// Compiles the current xDS resource set; `None` if it has not changed. An error ends the stream.
     fn compile(&mut self) -> Result<Option<Offer>, StreamRefused> {
         let started = Instant::now();
         self.due = None;
         // The ACK of a resource set counts for all changes up to its Raft index, so the set must contain all of them.
         let (state, mut changed_topics) = self.shared.store.current_with_changes(&mut self.changes);
-        changed_topics.append(&mut self.changed_topics);
-        let former_topics = Arc::clone(self.compiler.topics());
-        let update = match self.compiler.is_plan_stale(&changed_topics) {
-            true => pool::run_long(|| self.compiler.update(&state, &changed_topics)),
-            false => self.compiler.update(&state, &changed_topics),
-        };
+        changed_topics.extend(std::mem::take(&mut self.changed_topics));
+        let former_topics = self.compiler.topics().clone();
+        let update = self.compiler.update(&state, &changed_topics);
         if self.compiler.readiness() == Readiness::Unregistered {
             self.shared.deregistered.ended(&self.proxy, &self.current_leaf.0, former_topics);
             self.shared.log_notices(&state, &self.proxy, Vec::new());
@@ -131,12 +139,11 @@ impl ProxyStream {
         let has_new_tap = self.tap.update(&self.current_leaf.0);
         let is_new = update.resources || has_new_leaf || of_gateway.resources || has_new_tap;
         self.rested = Instant::now() + (started.elapsed() * COMPILE_PAUSE_FACTOR).max(COMPILE_PAUSE_MIN);
-        if update.topics || of_gateway.topics {
-            self.watch_topics(state.index());
+        if self.update_permissions(&state) || update.topics || of_gateway.topics {
+            self.watch_topics(&state);
         }
-        self.watch_permissions(&state);
         self.update_notices(&state);
-        match self.compiler.resources().filter(|_| is_new) {
+        match self.compiler.resources().filter(|_| std::mem::take(&mut self.is_asked) || is_new) {
             Some(set) => {
                 self.last_offered = Some(state.index());
                 Ok(Some(Offer { index: state.index(), set: self.tap.applied_to(set) }))
@@ -150,32 +157,28 @@ impl ProxyStream {
 
     /// Waits in the queue of the changes so far, and moves to another queue if a later change belongs there.
     async fn turn(&mut self) -> Option<OwnedSemaphorePermit> {
+        let permits = self.shared.pool.permits(self.compiler.topics());
         loop {
-            let queue = self.shared.pool.queue(&self.changed_topics);
+            let queue = self.shared.pool.queue(&self.changed_topics, self.is_asked);
             self.place.take_if(|(former, _)| !Arc::ptr_eq(former, &queue));
-            let (_, permit) = self.place.get_or_insert_with(|| (Arc::clone(&queue), Box::pin(queue.acquire_owned())));
+            let (_, permit) =
+                self.place.get_or_insert_with(|| (Arc::clone(&queue), Box::pin(queue.acquire_many_owned(permits))));
             tokio::select! {
                 permit = permit => {
                     self.place = None;
                     return permit.ok();
                 }
                 changed_topics = self.changes.changed() => self.changed_topics.extend(changed_topics),
-                changed_topics = self.permissions.changed() => self.changed_topics.extend(changed_topics),
             }
         }
     }
 
-    /// Subscribes to the ACL objects that have authorized the stream in `state`.
-    fn watch_permissions(&mut self, state: &State) {
-        if !self.shared.acl.enabled() {
-            return;
-        }
-        let topics = Arc::new(state.grant_topics(&secret_hash(&self.token)));
-        self.permissions.watch(Arc::clone(&topics));
-        let newest = self.shared.store.current();
-        if newest.acl_changed_at() != state.acl_changed_at() && !newest.changes_since(state).0.is_disjoint(&topics) {
-            self.due = Some(self.rested);
-        }
+    /// Finds the ACL objects that have authorized the stream in `state`. Returns whether they are others than before.
+    fn update_permissions(&mut self, state: &State) -> bool {
+        let topics = self.shared.acl.enabled().then(|| state.grant_topics(&secret_hash(&self.token)));
+        let Some(topics) = topics.filter(|topics| *topics != *self.permissions) else { return false };
+        self.permissions = Arc::new(topics);
+        true
     }
 
     fn update_notices(&self, state: &State) {
@@ -212,11 +215,15 @@ impl ProxyStream {
 
     /// Subscribes to the state topics on which the xDS resources depend. Changes between the compilation and the
     /// subscription are not notified, so they are looked up here.
-    fn watch_topics(&mut self, compiled_at: u64) {
-        let topics = Arc::clone(self.compiler.topics());
-        self.changes.watch(Arc::clone(&topics));
+    fn watch_topics(&mut self, compiled: &State) {
+        let topics = self.compiler.topics();
+        self.changes.watch_all(topics.sets().chain([&self.permissions]).cloned().collect());
         let newest = self.shared.store.current();
-        let missed = topics.iter().filter(|topic| newest.touched_at(topic) > compiled_at);
+        if newest.index() == compiled.index() {
+            return;
+        }
+        let missed =
+            topics.iter().chain(&*self.permissions).filter(|topic| newest.touched_at(topic) > compiled.index());
         self.changed_topics.extend(missed.cloned());
         if !self.changed_topics.is_empty() {
             self.due = Some(self.rested);
@@ -232,7 +239,9 @@ impl source::Subscription for ProxyStream {
         }
         loop {
             if let Some(due) = self.due {
-                sleep_until(due).await;
+                if due > Instant::now() {
+                    sleep_until(due).await;
+                }
                 let _turn = self.turn().await;
                 if let Some(offer) = self.compile()? {
                     return Ok(offer);
@@ -241,7 +250,6 @@ impl source::Subscription for ProxyStream {
             }
             tokio::select! {
                 changed_topics = self.changes.changed() => self.changed_topics.extend(changed_topics),
-                changed_topics = self.permissions.changed() => self.changed_topics.extend(changed_topics),
                 () = leaf_changed(&mut self.leaf) => {}
                 () = self.gateway_leaves.changed() => {}
                 () = self.tap.changed(&self.current_leaf.0) => {}
@@ -250,8 +258,17 @@ impl source::Subscription for ProxyStream {
         }
     }
 
+    fn ask(&mut self, asked: Asked) {
+        self.compiler.ask(asked);
+        (self.is_asked, self.due) = (true, Some(self.rested));
+    }
+
     fn node_name(&self) -> String {
         self.proxy.node.to_string()
+    }
+
+    fn sidecar_of(&self) -> Option<&ServiceName> {
+        self.compiler.sidecar_of()
     }
 
     fn freshness(&self) -> Option<source::Freshness> {

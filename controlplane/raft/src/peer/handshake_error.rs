@@ -44,9 +44,9 @@ const OTHER_SECRET: &str = "the join secret (encrypt) or the CA of ca_file diffe
 
 /// Why the servers of two clusters do not trust each other's CA. Their join secrets may differ.
 const OTHER_CLUSTER: &str = "one cluster does not know the CA of the other one. If a join secret or CA was changed while \
-                             the two were apart, put the former one first in its file again until `weft operator \
-                             join-secret` reports nobody away. If a cluster was rebuilt, restore its snapshot. Otherwise \
-                             join or peer with a new token";
+                             the two were apart, put the former one first in its file again until the two are \
+                             connected, and then continue the rotation. If a cluster was rebuilt, restore its snapshot. \
+                             A token for a machine, datacenter or peer from before the change needs to be created again";
 
 fn distrust(cause: &Error, remedy: &str) -> Option<String> {
     if let Error::InvalidCertificate(fault) = cause {

@@ -15,6 +15,7 @@ use weft_membership::agent_tls::DatacenterTls;
 use weft_membership::coordinates::Coordinates;
 use weft_membership::heartbeats::LastSeen;
 use weft_membership::node::{GONE, RESTARTING, serf_health_update};
+use weft_mesh::restrictions::check_registration_size;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::catalog::Node;
 use weft_model::command::Target;
@@ -179,7 +180,9 @@ impl AgentHandler {
 
     fn authorize(&self, node: &NodeName, command: &Command, token: &Secret, state: &State) -> Result<(), String> {
         check_command(node, command)?;
-        self.permit(command, token, state)
+        self.permit(command, token, state)?;
+        let Command::Register(registration) = command else { return Ok(()) };
+        check_registration_size(&StateView::new(state), registration).map_err(|faults| faults.to_string())
     }
 
     fn permit(&self, command: &Command, token: &Secret, state: &State) -> Result<(), String> {

@@ -22,6 +22,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::service::Routes;
 use tower::ServiceExt as _;
 use weft_agent_link::message::{
@@ -79,6 +80,7 @@ pub(crate) struct AgentListener(OnceLock<Services>);
 pub(crate) struct Services {
     pub(crate) rest: Router,
     pub(crate) grpc: Routes,
+    pub(crate) proxy_runtime: tokio::runtime::Handle,
     pub(crate) names: Handler,
     pub(crate) handler: AgentHandler,
     pub(crate) datacenters: Datacenters,
@@ -227,8 +229,14 @@ impl Services {
             OnBehalf { node }.mark(remote, &mut request);
         }
         let is_grpc = GRPC.iter().any(|prefix| request.uri().path().starts_with(*prefix));
-        let router = if is_grpc { self.grpc.into_axum_router() } else { self.rest };
-        let Ok(response) = router.oneshot(request).await;
+        if !is_grpc {
+            let Ok(response) = self.rest.oneshot(request).await;
+            return response;
+        }
+        let call = AbortOnDropHandle::new(self.proxy_runtime.spawn(self.grpc.into_axum_router().oneshot(request)));
+        let Ok(Ok(response)) = call.await else {
+            return tonic::Status::unavailable("the server is shutting down").into_http();
+        };
         response
     }
 

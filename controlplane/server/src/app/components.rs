@@ -30,6 +30,7 @@ use crate::common::{self, Common};
 use crate::dns;
 use crate::listeners::{Addresses, Listeners};
 use crate::log::Logging;
+use crate::proxy_runtime::ProxyRuntime;
 use crate::reload::Reloader;
 
 /// The components of a server that its tasks and its listeners need.
@@ -45,6 +46,7 @@ pub(super) struct Components {
     pub(super) runner: weft_checks::Runner,
     pub(super) reloader: Reloader,
     pub(super) grpc: Routes,
+    pub(super) runtime: ProxyRuntime,
 }
 
 impl Components {
@@ -57,13 +59,13 @@ impl Components {
     ) -> anyhow::Result<Self> {
         let cluster = &member.cluster;
         let LocalCluster { raft, store, node, .. } = cluster.clone();
-        let ledger = Ledger::default();
+        let (ledger, runtime) = (Ledger::default(), ProxyRuntime::start()?);
         let datacenter = node.datacenter.clone();
         let (data_dir, seal_keys) = (config.data_dir.clone(), config.ca_seal_keys.clone());
         let acl = Acl::new(config)?;
         let mesh = common::mesh(config, &node);
         let all = AllServers::new(&raft);
-        let rollouts = Rollouts::new(all.clone(), Arc::clone(&store), Arc::clone(&mesh));
+        let rollouts = Rollouts::new(all.clone(), Arc::clone(&store), &mesh, runtime.handle.clone());
         let datacenters = datacenters(config, cluster, &acl, &mesh, rollouts.clone());
         let peerings = Peerings::new(config, &datacenters, Arc::clone(&mesh));
         let names = dns::handler(config.dns.clone(), Arc::clone(&store), Arc::clone(&raft), acl.clone())
@@ -87,9 +89,10 @@ impl Components {
         .with_taps(access_logs.switches());
         let mut member = Handlers::default();
         proxies.serve(&mut member, &ledger);
-        peerings.serve(&mut member);
         edges.serve(&mut member);
         access_logs.serve(&mut member);
+        let mut member = runtime.answering(member);
+        peerings.serve(&mut member);
         raft.serve_as_member(member);
         let planner = proxies.planner();
         let reports = edges::service(edges, proxies.authenticator(), Arc::clone(&store), Arc::clone(&mesh));
@@ -117,7 +120,20 @@ impl Components {
         let host = common.host(addresses, mesh, Arc::new(cluster.clone()), reloads);
         let host = Host { server: Some(Arc::new(parts)), ..host };
         let rest = weft_api::router(host.clone());
-        Ok(Self { common, host, rest, ads, datacenters, peerings, authority, access_logs, runner, reloader, grpc })
+        Ok(Self {
+            common,
+            host,
+            rest,
+            ads,
+            datacenters,
+            peerings,
+            authority,
+            access_logs,
+            runner,
+            reloader,
+            grpc,
+            runtime,
+        })
     }
 
     /// What the server port serves to client agents and to other clusters.
@@ -126,6 +142,7 @@ impl Components {
         Services {
             rest: self.rest.clone(),
             grpc: self.grpc.clone(),
+            proxy_runtime: self.runtime.handle.clone(),
             names: self.common.names.clone(),
             handler: AgentHandler {
                 store,

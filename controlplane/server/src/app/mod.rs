@@ -47,7 +47,7 @@ pub struct Agent {
 }
 
 enum Role {
-    Server(Server),
+    Server(Box<Server>),
     Client(ClientAgent),
 }
 
@@ -57,6 +57,7 @@ struct Server {
     ads: Ads<Proxies>,
     /// Stops the listener for other agents, only after Raft has stopped.
     stop_peers: CancellationToken,
+    _proxies: crate::proxy_runtime::ProxyRuntime,
     _peers: Option<AbortOnDropHandle<()>>,
 }
 
@@ -76,7 +77,7 @@ impl Agent {
         let listeners = Listeners::bind(config).await?;
         if config.server {
             let (serving, server) = Server::start(config, listeners, log).await?;
-            return Ok(Self { serving, role: Role::Server(server) });
+            return Ok(Self { serving, role: Role::Server(Box::new(server)) });
         }
         let (serving, client) = ClientAgent::start(config, listeners, log).await?;
         Ok(Self { serving, role: Role::Client(client) })
@@ -115,7 +116,7 @@ impl Agent {
     /// has refused the agent.
     pub(crate) async fn ended(&mut self) -> anyhow::Result<()> {
         let (refused, departure) = match &self.role {
-            Role::Server(Server { cluster, .. }) => (Either::Left(cluster.formation.refused()), &cluster.departure),
+            Role::Server(server) => (Either::Left(server.cluster.formation.refused()), &server.cluster.departure),
             Role::Client(client) => (Either::Right(client.refused()), client.departure()),
         };
         tokio::select! {
@@ -149,18 +150,19 @@ impl Server {
         member.agents.open(components.for_agents(&member));
         tasks.start(tasks::before_registration(&components, &member));
 
-        let Components { common, host, rest, ads, grpc: routes, runner, reloader, .. } = components;
+        let Components { common, host, rest, ads, grpc: routes, runner, reloader, runtime, .. } = components;
         let registration = SelfRegistration { common: common.clone(), cluster: member.cluster.clone(), server_port };
         if is_alone(config) {
             first_writes(config, &registration).await?;
         }
         tasks.start(tasks::after_registration(config, &member, &host, registration, runner, reloader));
 
-        let stop = common.stop.clone();
-        let grpc: ServeGrpc =
-            Box::new(move |listener, tls| grpc::serve(listener, tls, routes.clone(), stop.clone()).boxed());
+        let (stop, handle) = (common.stop.clone(), runtime.handle.clone());
+        let grpc: ServeGrpc = Box::new(move |listener, tls| {
+            grpc::serve_on(handle.clone(), listener, tls, routes.clone(), stop.clone()).boxed()
+        });
         let serving = common.serve(listeners, addresses, host, rest, grpc, tasks);
-        Ok((serving, Self { cluster: member.cluster, ads, stop_peers, _peers: member.peers }))
+        Ok((serving, Self { cluster: member.cluster, ads, stop_peers, _peers: member.peers, _proxies: runtime }))
     }
 
     /// Transfers the leadership, accepts no new connections, ends the streams, waits for running requests up to a

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
+use weft_api::pool::Queue;
 use weft_api::sealing;
 use weft_ca::seal::Keyring;
 use weft_model::acl::AclTable;
@@ -97,7 +98,7 @@ pub(crate) async fn run(
 }
 
 async fn perform(duty: &Duty, state: &State, context: PlanContext<'_>, store: &Store) {
-    match (duty.plan)(state, context) {
+    match Queue::Duties.run(|| (duty.plan)(state, context)).await {
         Ok(None) => {}
         Ok(Some(command)) => {
             let author = Author { accessor: String::new(), name: format!("duty: {}", duty.name) };

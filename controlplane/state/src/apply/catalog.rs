@@ -155,11 +155,10 @@ impl Txn {
             return;
         }
         if let Some(former) = &former {
-            self.state.derived.remove_service(node, &former.value);
             self.touch_service(node, &former.value);
         }
         self.touch_service(node, &service);
-        self.state.derived.add_service(node, &service);
+        self.state.derived.replace_service(node, former.as_ref().map(|former| &*former.value), &service);
         let renamed = former
             .as_ref()
             .is_some_and(|former| former.value.name != service.name || former.value.tags != service.tags);

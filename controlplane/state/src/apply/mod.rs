@@ -29,7 +29,7 @@ mod virtual_ips;
 
 use std::collections::BTreeSet;
 
-use weft_model::feature::{PEER_ROUTES, RECOVERY, REVOCATIONS};
+use weft_model::feature::{LARGE_MESH_DEFAULTS, PEER_ROUTES, RECOVERY, REVOCATIONS};
 use weft_model::names::WILDCARD;
 use weft_model::{ApplyError, Command, Envelope, Reply, Timestamp, Topic};
 
@@ -65,8 +65,9 @@ pub fn apply(state: &State, index: u64, envelope: &Envelope) -> Applied {
         txn.state.destinations_changed_at.0 = index;
         txn.touch(Topic::MeshDestinations);
     }
+    txn.state.touch_transparent(state, index, &mut txn.touched);
     txn.touched.extend(txn.state.changed_acl_objects(state));
-    let (mut after, changed) = match &reply {
+    let (mut after, mut changed) = match &reply {
         Ok(_) => (txn.state, Changes(txn.touched)),
         Err(_) => (state.clone(), Changes::default()),
     };
@@ -84,6 +85,7 @@ pub fn apply(state: &State, index: u64, envelope: &Envelope) -> Applied {
             after.touched.remove(topic);
         }
     }
+    after.record_narrow_topics(state, &mut changed);
     after.record_revocations(state);
     after.record_deletions(state, txn.revives, envelope.at);
     after.record_revision(state, envelope, &changed);
@@ -153,6 +155,9 @@ impl Txn {
                 }
                 if self.state.level < RECOVERY && *level >= RECOVERY {
                     self.state.recovery.has_older_peerings = self.state.touched_at(&Topic::Peerings) > 0;
+                }
+                if self.state.level == 0 && self.state.ca.is_none() && *level >= LARGE_MESH_DEFAULTS {
+                    self.state.first_level = *level;
                 }
                 self.state.level = self.state.level.max(*level);
                 self.drop_keys_set_aside();

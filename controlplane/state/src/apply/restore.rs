@@ -31,6 +31,7 @@ impl Txn {
         let missing = || ApplyError::Refused("no restore is in progress: start the restore again".into());
         let bytes = staged.ok_or_else(missing)?.complete(id, chunks, sha256).map_err(ApplyError::Refused)?;
         let restored = State::decode(&bytes).map_err(|error| ApplyError::Refused(error.to_string()))?;
+        drop(bytes);
         // At feature level 0, accept every snapshot: older servers, which know no levels, do so too, and all servers
         // must decide alike.
         if self.state.level > 0 && restored.level > self.state.level {

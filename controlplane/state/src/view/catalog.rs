@@ -8,6 +8,7 @@ use weft_model::health::Check;
 use weft_model::{CheckId, NodeName, ServiceId, ServiceName, Topic};
 
 use super::StateView;
+use crate::State;
 
 /// A service instance with its node, and the checks of both.
 #[derive(Clone, Debug, PartialEq)]
@@ -18,7 +19,25 @@ pub struct Instance {
     pub checks: Vec<Indexed<Check>>,
 }
 
-impl StateView<'_> {
+impl<'a> StateView<'a> {
+    /// Like [`StateView::registered_services`], each with the name of its node.
+    pub fn registrations(&self) -> impl Iterator<Item = (&'a NodeName, &'a Service)> + use<'a> {
+        self.note(Topic::Services);
+        self.state.services.iter().map(|((node, _), service)| (node, &*service.value))
+    }
+
+    /// The registrations of the sidecars and the Connect-native instances of a service, each with the name of its node.
+    pub fn mesh_registrations(
+        &self,
+        name: &ServiceName,
+    ) -> impl Iterator<Item = (&'a NodeName, &'a Service)> + use<'a> {
+        self.note(Topic::Connect(name.clone()));
+        let (state, name) = (self.state, name.clone());
+        let keys = state.derived.by_destination.range((name.clone(), NodeName::default(), ServiceId::default())..);
+        keys.take_while(move |(found, ..)| *found == name)
+            .filter_map(move |(_, node, id)| Some((node, &*state.services.get(&(node.clone(), id.clone()))?.value)))
+    }
+
     /// All nodes.
     #[must_use]
     pub fn nodes(&self) -> Vec<Indexed<Node>> {
@@ -101,8 +120,12 @@ impl StateView<'_> {
     pub fn services(&self, keep: impl Fn(&Node) -> bool) -> BTreeMap<ServiceName, BTreeSet<String>> {
         self.note(Topic::Services);
         let mut tags = BTreeMap::<ServiceName, BTreeSet<String>>::new();
+        let (mut last, mut is_kept) = (None, false);
         for ((node, _), service) in &self.state.services {
-            if self.state.nodes.get(node).is_some_and(|node| keep(&node.value)) {
+            if last.replace(node) != Some(node) {
+                is_kept = self.state.nodes.get(node).is_some_and(|node| keep(&node.value));
+            }
+            if is_kept {
                 tags.entry(service.value.name.clone()).or_default().extend(service.value.tags.iter().cloned());
             }
         }
@@ -122,16 +145,24 @@ impl StateView<'_> {
         self.collect(&self.state.derived.by_name, name)
     }
 
-    /// All service instances of a kind, such as proxies. This scans the whole catalog.
+    /// All service instances of a kind. Except for gateways, this scans the whole catalog.
     #[must_use]
     pub fn instances_of(&self, kind: ServiceKind) -> Vec<Instance> {
         self.note(Topic::Services);
-        let of_kind = self.state.services.iter().filter(|(_, service)| service.value.kind == kind);
-        let found = of_kind.filter_map(|((node, id), service)| {
-            self.note(Topic::Service(service.value.name.clone()));
-            self.join(node, id)
-        });
-        found.collect()
+        let State { services, derived, .. } = self.state;
+        let keys: Vec<_> = match kind.is_gateway() {
+            true => derived.gateways.iter().collect(),
+            false => services.iter().filter(|(_, service)| service.value.kind == kind).map(|(key, _)| key).collect(),
+        };
+        let found = keys.into_iter().filter_map(|(node, id)| self.join(node, id));
+        let of_kind = found.filter(|found| found.service.value.kind == kind);
+        of_kind.inspect(|found| self.note(Topic::Service(found.service.value.name.clone()))).collect()
+    }
+
+    /// Whether a service has any [mesh endpoint](StateView::connect_instances).
+    #[must_use]
+    pub fn is_in_mesh(&self, service: &ServiceName) -> bool {
+        self.mesh_registrations(service).next().is_some() || !self.terminating_gateways_to(service, false).is_empty()
     }
 
     /// The mesh endpoints of a service: its proxies and its Connect-native instances, then its terminating gateways.

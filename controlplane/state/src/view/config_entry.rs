@@ -13,7 +13,13 @@ use weft_model::discovery_chain::Entries;
 use super::StateView;
 use crate::State;
 
-impl StateView<'_> {
+impl<'a> StateView<'a> {
+    /// The documents of all config entries of a kind, sorted by name.
+    pub fn documents<T: Document + 'a>(&self) -> impl Iterator<Item = &'a T> + use<'a, T> {
+        self.note(Topic::ConfigKind(T::KIND));
+        self.state.entries_of(T::KIND).filter_map(|(_, entry)| entry.value.document())
+    }
+
     /// One config entry.
     #[must_use]
     pub fn config_entry(&self, kind: Kind, name: &str) -> Option<Indexed<ConfigEntry>> {
@@ -31,13 +37,13 @@ impl StateView<'_> {
     /// The `service-defaults` entry of one service.
     #[must_use]
     pub fn service_defaults(&self, name: &str) -> Option<ServiceDefaults> {
-        self.document(name)
+        self.document(name).cloned()
     }
 
     /// The `jwt-provider` entry with this name.
     #[must_use]
     pub fn jwt_provider(&self, name: &str) -> Option<JwtProvider> {
-        self.document(name)
+        self.document(name).cloned()
     }
 
     /// The keys that were fetched for a `jwt-provider` with a remote key set.
@@ -50,17 +56,20 @@ impl StateView<'_> {
     /// The `proxy-defaults` entry.
     #[must_use]
     pub fn proxy_defaults(&self) -> Option<ProxyDefaults> {
-        self.document(PROXY_DEFAULTS_NAME)
+        self.document(PROXY_DEFAULTS_NAME).cloned()
     }
 
     /// The `mesh` entry.
     #[must_use]
     pub fn mesh(&self) -> Option<Mesh> {
-        self.document(MESH_NAME)
+        self.document(MESH_NAME).cloned()
     }
 
-    fn document<T: Document + Clone>(&self, name: &str) -> Option<T> {
-        self.config_entry(T::KIND, name)?.value.document().cloned()
+    /// The document of one config entry.
+    #[must_use]
+    pub fn document<T: Document>(&self, name: &str) -> Option<&'a T> {
+        self.note(Topic::ConfigEntry(T::KIND, name.to_owned()));
+        self.state.config.get(&(T::KIND, name.to_owned()))?.value.document()
     }
 }
 

@@ -25,7 +25,8 @@ impl StateView<'_> {
     /// servers.
     #[must_use]
     pub fn ordinary_services(&self) -> Vec<ServiceName> {
-        self.services(|_| true).into_keys().filter(|name| self.is_ordinary(name)).collect()
+        let typical = self.registered_services().filter(|it| it.kind == ServiceKind::Typical && it.name != SERVERS);
+        typical.map(|service| &service.name).collect::<BTreeSet<_>>().into_iter().cloned().collect()
     }
 
     fn is_ordinary(&self, service: &ServiceName) -> bool {

@@ -2,7 +2,7 @@
 //! precedence, then by name.
 
 use weft_model::catalog::Indexed;
-use weft_model::config_entry::{ConfigEntry, Kind, ServiceIntentions};
+use weft_model::config_entry::{ConfigEntry, Kind, ServiceIntentions, Source};
 use weft_model::intention::{DefaultPolicy, Intention};
 use weft_model::names::WILDCARD;
 use weft_model::trial::Trial;
@@ -42,10 +42,21 @@ impl StateView<'_> {
     /// The intentions that apply to requests from `source`, including wildcard intentions.
     #[must_use]
     pub fn intentions_from(&self, source: &ServiceName) -> Vec<Intention> {
-        let mut found = self.intentions();
-        found.retain(|intention| intention.source_peer.is_empty());
-        found.retain(|intention| intention.source == *source || intention.source == WILDCARD);
-        found
+        self.intentions_where(|one| one.peer.is_empty() && (one.name == *source || one.name == WILDCARD))
+    }
+
+    /// The intentions whose sources `keep` selects.
+    #[must_use]
+    pub fn intentions_where(&self, keep: impl Fn(&Source) -> bool) -> Vec<Intention> {
+        self.note(Topic::AllIntentions);
+        let mut found = Vec::new();
+        for (_, stored) in self.state.entries_of(Kind::ServiceIntentions) {
+            let sources = stored.value.document::<ServiceIntentions>().map_or(&[][..], |entry| &entry.sources);
+            if sources.iter().any(&keep) {
+                found.extend(listed(stored).zip(sources).filter(|(_, source)| keep(source)).map(|(one, _)| one));
+            }
+        }
+        sorted(found)
     }
 
     /// The intention with this source and destination.
@@ -102,7 +113,7 @@ impl StateView<'_> {
         of(service.clone()).max(of(WILDCARD.into()))
     }
 
-    fn entry_intentions(&self, destination: &str) -> impl Iterator<Item = Intention> {
+    pub(crate) fn entry_intentions(&self, destination: &str) -> impl Iterator<Item = Intention> {
         let stored = self.state.config.get(&(Kind::ServiceIntentions, destination.to_owned()));
         stored.into_iter().flat_map(listed)
     }

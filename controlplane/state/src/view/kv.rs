@@ -1,5 +1,6 @@
 //! Queries of the KV store. Lists are in byte order.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use weft_model::catalog::Indexed;
@@ -35,7 +36,10 @@ impl StateView<'_> {
     pub fn kv_keys(&self, prefix: &str, separator: &str) -> Vec<Key> {
         self.note(Topic::KvPrefix(prefix.into()));
         let mut names: Vec<Key> = Vec::new();
-        for (key, _) in self.state.kv.under(prefix) {
+        let from =
+            |first: &str| self.state.kv.entries.range::<_, Key>((Bound::Included(Key::from(first)), Bound::Unbounded));
+        let mut entries = from(prefix);
+        while let Some((key, _)) = entries.next().filter(|(key, _)| key.starts_with(prefix)) {
             let cut = if separator.is_empty() { None } else { key[prefix.len()..].find(separator) };
             let Some(cut) = cut else {
                 names.push(Arc::clone(key));
@@ -45,6 +49,7 @@ impl StateView<'_> {
             // Keys that are equal after the cut are adjacent, because keys are in byte order.
             if names.last().is_none_or(|last| **last != *name) {
                 names.push(name.into());
+                entries = from(&format!("{name}{}", char::MAX));
             }
         }
         names

@@ -19,7 +19,7 @@ mod prepared_query;
 mod rate_limit_key;
 mod session;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
 use weft_model::Topic;
@@ -36,6 +36,17 @@ pub use prepared_query::{FailoverResult, NEAR_IP};
 pub struct StateView<'a> {
     pub(crate) state: &'a State,
     topics: RefCell<BTreeSet<Topic>>,
+    notes_topics: bool,
+}
+
+thread_local! {
+    static QUERIES: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Runs `work`, and counts its queries in all views. Tests compare this number for states of different sizes.
+pub fn count_queries<T>(work: impl FnOnce() -> T) -> (T, u64) {
+    let before = QUERIES.get();
+    (work(), QUERIES.get() - before)
 }
 
 /// The topics of the state that an answer depends on, with the index of their last change.
@@ -53,7 +64,13 @@ impl<'a> StateView<'a> {
     /// Creates a view of `state` that has not noted any topics.
     #[must_use]
     pub fn new(state: &'a State) -> Self {
-        Self { state, topics: RefCell::default() }
+        Self { state, topics: RefCell::default(), notes_topics: true }
+    }
+
+    /// Creates a view that notes no topics, for large reads that wait for whole tables or not at all.
+    #[must_use]
+    pub fn untracked(state: &'a State) -> Self {
+        Self { notes_topics: false, ..Self::new(state) }
     }
 
     /// The state, for reads whose topics must not be noted in this view.
@@ -70,7 +87,22 @@ impl<'a> StateView<'a> {
 
     /// Notes that the answer of a query depends on `topic`.
     pub fn note(&self, topic: Topic) {
-        self.topics.borrow_mut().insert(topic);
+        QUERIES.set(QUERIES.get() + 1);
+        if self.notes_topics {
+            self.topics.borrow_mut().insert(topic);
+        }
+    }
+
+    /// Whether a query so far depends on this topic.
+    #[must_use]
+    pub fn has_noted(&self, topic: &Topic) -> bool {
+        self.topics.borrow().contains(topic)
+    }
+
+    /// The topics that the queries depend on.
+    #[must_use]
+    pub fn into_topics(self) -> BTreeSet<Topic> {
+        self.topics.into_inner()
     }
 
     /// The topics that the queries so far depend on, and their indexes.
@@ -106,6 +138,8 @@ fn table(topic: &Topic) -> Option<Topic> {
         | Topic::ConfigKind(_)
         | Topic::AllIntentions
         | Topic::Ca
+        | Topic::TrustDomain
+        | Topic::ListenerDefaults
         | Topic::Kv(_)
         | Topic::KvPrefix(_)
         | Topic::Session(_)
@@ -121,6 +155,7 @@ fn table(topic: &Topic) -> Option<Topic> {
         | Topic::DefaultPolicy
         | Topic::JwtKeys
         | Topic::MeshDestinations
+        | Topic::Transparent(_)
         | Topic::Datacenters
         | Topic::Replication
         | Topic::Imports(_)

@@ -48,7 +48,10 @@ fn a_restore_sets_all_indexes_and_wakes_all_readers() {
     let applied = world.apply(commit);
     assert_eq!(
         (applied.reply, applied.changed.0.into_iter().collect()),
-        (Ok(Reply::Done), vec![Topic::MeshDestinations, Topic::Everything])
+        (
+            Ok(Reply::Done),
+            vec![Topic::MeshDestinations, Topic::Transparent(weft_model::TransparentTopic::Outside), Topic::Everything]
+        )
     );
     let at = world.index();
     let view = world.view();

@@ -107,8 +107,9 @@ fn a_manual_virtual_ip_moves_to_the_service_that_was_assigned_last() {
     let before = ip(&state, "web");
     let moved = run(&state, 4, choose("db", &[2, 9]));
     assert_eq!(moved.reply, Ok(Reply::Assigned(Some(vec![ServiceName::from("web")]))));
+    assert!(moved.changed.0.contains(&Topic::Transparent(weft_model::TransparentTopic::Address(addresses(&[2])[0]))));
     assert_eq!(
-        moved.changed.0.iter().collect::<Vec<_>>(),
+        moved.changed.0.iter().filter(|topic| !matches!(topic, Topic::Transparent(_))).collect::<Vec<_>>(),
         [&Topic::Connect("db".into()), &Topic::Connect("web".into()), &Topic::MeshDestinations]
     );
     assert_eq!(chosen(&moved.state, "web"), addresses(&[1, 3]));
@@ -117,7 +118,13 @@ fn a_manual_virtual_ip_moves_to_the_service_that_was_assigned_last() {
     let again = run(&moved.state, 5, choose("db", &[2, 9]));
     assert_eq!((again.reply, again.changed.0.len()), (Ok(Reply::Assigned(Some(vec![]))), 0));
     let none = run(&moved.state, 5, choose("db", &[]));
-    assert_eq!((chosen(&none.state, "db"), none.changed.0.len()), (vec![], 2));
+    assert_eq!(
+        (
+            chosen(&none.state, "db"),
+            none.changed.0.iter().filter(|topic| !matches!(topic, Topic::Transparent(_))).count()
+        ),
+        (vec![], 2)
+    );
     assert_eq!(State::decode(&moved.state.encode()).unwrap(), moved.state);
 }
 

@@ -52,14 +52,17 @@ impl Counts {
     /// Removes and returns the share `part` of `whole`, rounded down.
     pub(super) fn take(&mut self, part: u64, whole: u64) -> Self {
         let share = |count: u64| u128::from(count) * u128::from(part.min(whole)) / u128::from(whole.max(1));
-        let taken = Self(self.0.map(|count| u64::try_from(share(count)).unwrap_or(count)));
+        let is_whole = |count| count == 0 || (1..=part).contains(&whole);
+        let taken = Self(
+            self.0.map(|count| if is_whole(count) { count } else { u64::try_from(share(count)).unwrap_or(count) }),
+        );
         *self -= &taken;
         taken
     }
 
     /// The counts as varints, which take about 30 bytes instead of 176.
     pub(super) fn packed(&self) -> Box<[u8]> {
-        let mut bytes = Vec::new();
+        let mut bytes = Vec::with_capacity(64);
         self.0.iter().for_each(|count| encode_varint(*count, &mut bytes));
         bytes.as_slice().into()
     }

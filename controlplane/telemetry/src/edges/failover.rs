@@ -3,12 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use weft_mesh::delivery::CHAIN_KINDS;
+use weft_mesh::effective::is_transparent;
 use weft_mesh::plan::{ListenerForm, plan};
 use weft_mesh::{Mesh, Part, ProxyId};
+use weft_model::discovery_chain::leading_to;
 use weft_state::StateView;
 
 use super::counts::Count;
-use super::report::ClusterReport;
+use super::report::{Callee, ClusterReport};
 
 /// The beginning of the names of the members of aggregate clusters.
 const MEMBER: &str = "failover-target~";
@@ -16,7 +19,21 @@ const MEMBER: &str = "failover-target~";
 /// The names of a proxy's aggregate clusters, each with the names of its members.
 pub(super) type Aggregates = Vec<(String, Vec<String>)>;
 
-pub(super) fn aggregates(mesh: &Mesh, view: &StateView<'_>, proxy: &ProxyId) -> Aggregates {
+/// The result has at least the aggregate clusters among `clusters`.
+pub(super) fn aggregates(
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    proxy: &ProxyId,
+    clusters: &BTreeSet<String>,
+) -> Aggregates {
+    let own = view.own_service(&proxy.node, &proxy.id);
+    let of_transparent = own.filter(|own| is_transparent(view, &own.value)).map(|_| {
+        let called = clusters.iter().filter_map(|name| Some(Callee::in_state(name, mesh, view)?.service.to_string()));
+        let chains = CHAIN_KINDS.map(|kind| view.config_entries(kind));
+        let names = leading_to(called.collect(), chains.iter().flatten().map(|entry| &*entry.value));
+        mesh.with_destinations(names.into_iter().map(Into::into).collect())
+    });
+    let mesh = of_transparent.as_ref().unwrap_or(mesh);
     let trust = mesh.trust(view);
     let (Some(trust), Some(plan)) = (&trust.value, plan(mesh, view, proxy, ListenerForm::numbered(1))) else {
         return Vec::new();
@@ -31,7 +48,10 @@ pub(super) fn aggregates(mesh: &Mesh, view: &StateView<'_>, proxy: &ProxyId) -> 
 
 /// Divides the counts of each aggregate cluster among its members, in the ratio of their attempts. `aggregates` is
 /// expensive, and is called only if a member may have got the requests of another target.
-pub(super) fn assign(clusters: &mut BTreeMap<String, ClusterReport>, aggregates: impl FnOnce() -> Aggregates) {
+pub(super) fn assign(
+    clusters: &mut BTreeMap<String, ClusterReport>,
+    aggregates: impl FnOnce(&BTreeSet<String>) -> Aggregates,
+) {
     let is_aggregate = |cluster: &ClusterReport| cluster.attempts == 0 && cluster.counts[Count::Requests] > 0;
     let aggregates_with_requests: BTreeSet<String> =
         clusters.iter().filter(|(_, cluster)| is_aggregate(cluster)).map(|(name, _)| name.clone()).collect();
@@ -46,7 +66,7 @@ pub(super) fn assign(clusters: &mut BTreeMap<String, ClusterReport>, aggregates:
     if !has_failover || aggregates_with_requests.is_empty() {
         return;
     }
-    for (name, members) in aggregates() {
+    for (name, members) in aggregates(&aggregates_with_requests) {
         let Some(mut rest) = clusters.get(&name).filter(|one| is_aggregate(one)).map(|one| one.counts) else {
             continue;
         };

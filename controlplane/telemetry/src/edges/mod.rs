@@ -12,6 +12,7 @@
 mod counts;
 mod failover;
 mod merge;
+mod otlp;
 mod outgoing;
 mod report;
 mod series;

@@ -13,12 +13,10 @@ use weft_model::discovery_chain::is_ambiguous;
 use weft_model::{Datacenter, ServiceName};
 use weft_names::cluster_name::split_statistic;
 use weft_names::{ClusterName, Place, ServerName};
-use weft_proto::otlp::metrics::v1::metric::Data;
-use weft_proto::otlp::metrics::v1::number_data_point::Value;
-use weft_proto::otlp::metrics::v1::{AggregationTemporality, HistogramDataPoint, Metric, NumberDataPoint};
 use weft_state::StateView;
 
 use super::counts::{Count, Counts};
+use super::otlp::{Number, Point};
 
 /// The interval of a report that does not tell a plausible one, such as Envoy's first: Envoy's default.
 const USUAL_INTERVAL: Duration = Duration::from_secs(5);
@@ -61,10 +59,10 @@ pub(crate) struct Callee {
 }
 
 impl Report {
-    pub(super) fn read<'a>(metrics: impl Iterator<Item = &'a Metric>) -> Self {
+    pub(super) fn read<'a>(metrics: impl Iterator<Item = Option<(&'a str, Point<'a>)>>) -> Self {
         let mut report = Self::default();
         for metric in metrics {
-            report.rejected += i64::from(report.add(metric).is_none());
+            report.rejected += i64::from(metric.and_then(|(name, point)| report.add(name, &point)).is_none());
         }
         report.clusters.values_mut().for_each(ClusterReport::count_errors);
         report
@@ -75,41 +73,39 @@ impl Report {
     }
 
     /// `None` if the metric is not about edges.
-    fn add(&mut self, metric: &Metric) -> Option<()> {
-        let delta = i32::from(AggregationTemporality::Delta);
-        match metric.data.as_ref()? {
-            Data::Gauge(gauge) if metric.name == HEARTBEAT => self.number(gauge.data_points.first()?).map(drop),
-            Data::Gauge(gauge) => {
-                let open = self.number(gauge.data_points.first()?)?;
-                let (cluster, _) = split_statistic(&metric.name).filter(|(_, stat)| *stat == "upstream_cx_active")?;
-                self.cluster(cluster).open = open;
-                Some(())
+    fn add(&mut self, name: &str, point: &Point<'_>) -> Option<()> {
+        match *point {
+            Point::Gauge(point) if name == HEARTBEAT => self.number(point).map(drop),
+            Point::Gauge(point) => {
+                let open = self.number(point)?;
+                self.update(name, |cluster, stat| (stat == "upstream_cx_active").then(|| cluster.open = open))
             }
-            Data::Sum(sum) if sum.aggregation_temporality == delta => {
-                let (more, (cluster, stat)) = (self.number(sum.data_points.first()?)?, split_statistic(&metric.name)?);
-                self.cluster(cluster).count(stat, more)
+            Point::Sum(point) => {
+                let more = self.number(point)?;
+                self.update(name, |cluster, stat| cluster.count(stat, more))
             }
-            Data::Histogram(histogram) if histogram.aggregation_temporality == delta => {
-                let (cluster, _) = split_statistic(&metric.name).filter(|(_, stat)| *stat == "upstream_rq_time")?;
-                self.cluster(cluster).time(histogram.data_points.first()?);
-                Some(())
-            }
-            Data::Sum(_) | Data::Histogram(_) | Data::ExponentialHistogram(_) | Data::Summary(_) => None,
+            Point::Histogram(times) => self.update(name, |cluster, stat| {
+                let count = |(bound, requests)| cluster.counts.time(bound, requests);
+                (stat == "upstream_rq_time").then(|| times.buckets().filter(|bucket| bucket.1 > 0).for_each(count))
+            }),
         }
     }
 
-    fn cluster(&mut self, name: &str) -> &mut ClusterReport {
-        self.clusters.entry(name.to_owned()).or_default()
+    /// Calls `add` with the cluster and the statistic in the name of a metric. The name of each cluster is parsed only once.
+    fn update(&mut self, metric: &str, add: impl FnOnce(&mut ClusterReport, &str) -> Option<()>) -> Option<()> {
+        let (cluster, last_label) = metric.strip_prefix("cluster.")?.rsplit_once('.')?;
+        if let Some(known) = self.clusters.get_mut(cluster) {
+            return add(known, last_label);
+        }
+        let (cluster, stat) = split_statistic(metric)?;
+        add(self.clusters.entry(cluster.to_owned()).or_default(), stat)
     }
 
     /// The value of a point. Only the length of its interval is used, because the proxy's clock may be wrong.
-    fn number(&mut self, point: &NumberDataPoint) -> Option<u64> {
-        let interval = point.time_unix_nano.checked_sub(point.start_time_unix_nano).map(Duration::from_nanos);
+    fn number(&mut self, point: Number) -> Option<u64> {
+        let interval = point.end_nanos.checked_sub(point.start_nanos).map(Duration::from_nanos);
         self.interval = self.interval.or(interval.filter(|interval| !interval.is_zero() && *interval <= INTERVAL_MAX));
-        match point.value? {
-            Value::AsInt(value) => u64::try_from(value).ok(),
-            Value::AsDouble(_) => None,
-        }
+        point.value
     }
 }
 
@@ -140,11 +136,6 @@ impl ClusterReport {
             _ => return None,
         }
         Some(())
-    }
-
-    fn time(&mut self, point: &HistogramDataPoint) {
-        let bounds = point.explicit_bounds.iter().copied().chain([f64::INFINITY]);
-        bounds.zip(&point.bucket_counts).for_each(|(bound, requests)| self.counts.time(bound, *requests));
     }
 
     /// Counts each failed call once. A proxy answers a reset, a timeout or a failed connection with a status of 5xx,

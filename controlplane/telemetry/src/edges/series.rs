@@ -64,7 +64,9 @@ impl Series {
     /// Removes the steps that are too old, and those in the future after the clock was set back.
     fn expire(&mut self, resolution: Resolution, now: i64) {
         let kept = resolution.oldest(now)..=now + resolution.step;
-        self.0.retain(|(start, _)| kept.contains(start));
+        if self.0.front().into_iter().chain(self.0.back()).any(|(start, _)| !kept.contains(start)) {
+            self.0.retain(|(start, _)| kept.contains(start));
+        }
     }
 
     /// The allocated memory, with each block rounded up to 16 bytes.

@@ -1,24 +1,29 @@
 //! OTLP's gRPC service for metrics, to which proxies send their reports.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::future::{Ready, ready};
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use sha2::{Digest as _, Sha256};
+use tonic::body::Body;
+use tonic::codegen::{BoxFuture, Bytes, Service, http};
+use tonic::server::{Grpc, NamedService, UnaryService};
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status};
-use weft_mesh::{Mesh, ProxyId};
+use tonic_prost::ProstCodec;
+use weft_mesh::{Mesh, ProxyId, report_interval};
 use weft_model::ServiceName;
 use weft_model::catalog::ServiceKind;
-use weft_proto::otlp::collector::metrics::v1::metrics_service_server::{MetricsService, MetricsServiceServer};
-use weft_proto::otlp::collector::metrics::v1::{
-    ExportMetricsPartialSuccess, ExportMetricsServiceRequest, ExportMetricsServiceResponse,
-};
-use weft_proto::otlp::common::v1::any_value::Value;
-use weft_proto::otlp::metrics::v1::ResourceMetrics;
+use weft_names::stats::REPORT_INTERVAL_HEADER;
+use weft_proto::otlp::collector::metrics::v1::metrics_service_server::SERVICE_NAME;
+use weft_proto::otlp::collector::metrics::v1::{ExportMetricsPartialSuccess, ExportMetricsServiceResponse};
 use weft_state::{StateView, Store};
 use weft_xds::authenticator::Authenticator;
 
 use super::counts::Counts;
+use super::otlp::ResourceMetrics;
 use super::report::{Callee, Report};
 use super::table::Calls;
 use super::{LocalEdges, failover};
@@ -31,9 +36,10 @@ const PROXY_ID: &str = "service.instance.id";
 const NODE: &str = "weft.node";
 
 /// The tonic server of the service. Cheap to clone.
-pub type ProxyMetrics = InterceptedService<MetricsServiceServer<Receiver>, Authenticator>;
+pub type ProxyMetrics = InterceptedService<Receiver, Authenticator>;
 
 /// Records the reports of proxies.
+#[derive(Clone)]
 pub struct Receiver {
     edges: LocalEdges,
     proxies: Authenticator,
@@ -42,53 +48,96 @@ pub struct Receiver {
 }
 
 pub fn service(edges: LocalEdges, proxies: Authenticator, store: Arc<Store>, mesh: Arc<Mesh>) -> ProxyMetrics {
-    let server = MetricsServiceServer::new(Receiver { edges, proxies: proxies.clone(), store, mesh });
-    InterceptedService::new(server.max_decoding_message_size(REQUEST_BYTES_MAX), proxies)
+    InterceptedService::new(Receiver { edges, proxies: proxies.clone(), store, mesh }, proxies)
 }
 
-#[tonic::async_trait]
-impl MetricsService for Receiver {
-    async fn export(
-        &self,
-        request: Request<ExportMetricsServiceRequest>,
-    ) -> Result<Response<ExportMetricsServiceResponse>, Status> {
-        let mut rejected = 0;
+/// `ExportMetricsServiceRequest` with its resources still encoded.
+#[derive(prost::Message)]
+struct ExportRequest {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    resource_metrics: Vec<Bytes>,
+}
+
+impl NamedService for Receiver {
+    const NAME: &'static str = SERVICE_NAME;
+}
+
+impl Service<http::Request<Body>> for Receiver {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<Self::Response, Infallible>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        if !request.uri().path().ends_with("/Export") {
+            return Box::pin(ready(Ok(Status::unimplemented("the only method is Export").into_http())));
+        }
+        let mut grpc = Grpc::new(ProstCodec::default()).max_decoding_message_size(REQUEST_BYTES_MAX);
+        let export = Export(self.clone());
+        Box::pin(async move { Ok(grpc.unary(export, request).await) })
+    }
+}
+
+struct Export(Receiver);
+
+impl UnaryService<ExportRequest> for Export {
+    type Response = ExportMetricsServiceResponse;
+    type Future = Ready<Result<Response<Self::Response>, Status>>;
+
+    fn call(&mut self, request: Request<ExportRequest>) -> Self::Future {
+        ready(self.0.export(&request))
+    }
+}
+
+impl Receiver {
+    fn export(&self, request: &Request<ExportRequest>) -> Result<Response<ExportMetricsServiceResponse>, Status> {
+        let (mut rejected, mut interval_ms, state) = (0, None, self.store.current());
+        let view = StateView::untracked(&state);
         for (position, resource) in request.get_ref().resource_metrics.iter().enumerate() {
-            let metrics = resource.scope_metrics.iter().flat_map(|scope| &scope.metrics);
+            let resource = ResourceMetrics(resource);
             // A proxy sends one resource.
-            let (0, Some(id), Some(node)) = (position, attribute(resource, PROXY_ID), attribute(resource, NODE)) else {
-                rejected += i64::try_from(metrics.count()).unwrap_or_default();
+            let (0, Some(id), Some(node)) = (position, resource.attribute(PROXY_ID), resource.attribute(NODE)) else {
+                rejected += i64::try_from(resource.metrics().count()).unwrap_or_default();
                 continue;
             };
-            let (proxy, caller) = self.proxies.authenticate(&request, id, node)?;
-            let report = Report::read(metrics);
+            let (proxy, caller) = self.proxies.authenticate(request, id, node)?;
+            let (report, own) = (Report::read(resource.metrics()), view.own_service(&proxy.node, &proxy.id));
             rejected += report.rejected;
-            let calls = self.calls(&proxy, caller, report);
+            interval_ms = own.as_ref().and_then(|own| report_interval::of_proxy(&view, &own.value));
+            let calls = self.calls(&view, (&proxy, own.map(|own| own.value.kind)), caller, report);
             self.edges.0.lock().record(calls, weft_clock::now());
         }
         let partial_success = (rejected > 0).then(|| ExportMetricsPartialSuccess {
             rejected_data_points: rejected,
             error_message: "weft keeps only the statistics that proxies report about their upstreams".to_owned(),
         });
-        Ok(Response::new(ExportMetricsServiceResponse { partial_success }))
+        let mut response = Response::new(ExportMetricsServiceResponse { partial_success });
+        if let Some(ms) = interval_ms {
+            response.metadata_mut().insert(REPORT_INTERVAL_HEADER, ms.into());
+        }
+        Ok(response)
     }
-}
 
-impl Receiver {
     /// Adds up the clusters of a report by the called service.
-    fn calls(&self, proxy: &ProxyId, caller: ServiceName, mut report: Report) -> Calls {
-        let state = self.store.current();
-        let view = StateView::new(&state);
-        let kind = view.own_service(&proxy.node, &proxy.id).map(|service| service.value.kind);
+    fn calls(
+        &self,
+        view: &StateView<'_>,
+        (proxy, kind): (&ProxyId, Option<ServiceKind>),
+        caller: ServiceName,
+        mut report: Report,
+    ) -> Calls {
         // The callers of a terminating gateway report the same calls.
         if kind == Some(ServiceKind::TerminatingGateway) {
             report.clusters.clear();
         }
-        failover::assign(&mut report.clusters, || failover::aggregates(&self.mesh, &view, proxy));
+        failover::assign(&mut report.clusters, |used| failover::aggregates(&self.mesh, view, proxy, used));
         let mut callees = BTreeMap::<Callee, (Counts, u64)>::new();
         let callee_of = if kind == Some(ServiceKind::MeshGateway) { Callee::of_mesh_gateway } else { Callee::in_state };
         for (name, cluster) in &report.clusters {
-            let Some(callee) = callee_of(name, &self.mesh, &view) else { continue };
+            let Some(callee) = callee_of(name, &self.mesh, view) else { continue };
             let (counts, open) = callees.entry(callee).or_default();
             *counts += &cluster.counts;
             *open = open.saturating_add(cluster.open);
@@ -97,10 +146,4 @@ impl Receiver {
         let proxy = digest.iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte));
         Calls { proxy, caller, interval: report.interval(), callees }
     }
-}
-
-fn attribute<'a>(metrics: &'a ResourceMetrics, key: &str) -> Option<&'a str> {
-    let attribute = metrics.resource.as_ref()?.attributes.iter().find(|attribute| attribute.key == key)?;
-    let Value::StringValue(text) = attribute.value.as_ref()?.value.as_ref()? else { return None };
-    Some(text)
 }

@@ -1,6 +1,6 @@
 //! The edges that one server keeps, and its answers about them. Without IO.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ pub(super) struct Table {
     /// The number of edges of all callers.
     edges: usize,
     /// When each edge without room in the table was last reported, by its hash.
-    omitted: BTreeMap<u64, i64>,
+    omitted: HashMap<u64, i64>,
     /// The minute in which old entries were last removed.
     swept: i64,
 }
@@ -166,7 +166,7 @@ fn is_fine(query: &EdgeQuery) -> bool {
 
 impl Table {
     pub(super) fn new(now: Timestamp) -> Self {
-        Self { started: now, callers: BTreeMap::new(), edges: 0, omitted: BTreeMap::new(), swept: 0 }
+        Self { started: now, callers: BTreeMap::new(), edges: 0, omitted: HashMap::new(), swept: 0 }
     }
 
     /// Adds a report that has arrived now.
@@ -268,7 +268,7 @@ impl Table {
     }
 }
 
-fn omit(omitted: &mut BTreeMap<u64, i64>, edge: (&ServiceName, &Callee), now: Timestamp) {
+fn omit(omitted: &mut HashMap<u64, i64>, edge: (&ServiceName, &Callee), now: Timestamp) {
     let edge = hash(edge);
     if omitted.len() < OMITTED_MAX || omitted.contains_key(&edge) {
         omitted.insert(edge, now.seconds());

@@ -8,8 +8,11 @@
 //!
 //! [`Session`]: crate::session::Session
 
+mod asked;
 mod deadlines;
+mod framing;
 mod node;
+mod request;
 mod service;
 mod stream;
 mod task;
@@ -26,6 +29,8 @@ use weft_model::envoy::{self, EnvoyVersion};
 use crate::ledger::Ledger;
 use crate::session::{Limits, TooManyNames};
 use crate::source::{ResourceSource, StreamRefused};
+
+pub use asked::first_asked;
 
 /// The limits of the ADS service.
 #[derive(Debug, Clone)]

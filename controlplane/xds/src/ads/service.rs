@@ -2,19 +2,19 @@
 //! type, and the responses here contain encoded resources that all streams share.
 
 use std::convert::Infallible;
-use std::marker::PhantomData;
+use std::future::{Ready, ready};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
+use http::header::CONTENT_TYPE;
 use tonic::body::Body;
-use tonic::codegen::{BoxFuture, Service, StdError};
-use tonic::server::{Grpc, NamedService, StreamingService};
-use tonic::{Request, Response, Status, Streaming};
-use tonic_prost::ProstCodec;
+use tonic::codegen::Service;
+use tonic::metadata::GRPC_CONTENT_TYPE;
+use tonic::server::NamedService;
+use tonic::{Request, Status};
 use weft_model::secret::Secret;
 
+use super::framing::{self, Requests};
 use super::variant::{Delta, Sotw, Variant};
 use super::{Ads, Shared, task};
 use crate::source::{Opening, ResourceSource};
@@ -23,67 +23,38 @@ impl<S> NamedService for Ads<S> {
     const NAME: &'static str = "envoy.service.discovery.v3.AggregatedDiscoveryService";
 }
 
-impl<S, B> Service<http::Request<B>> for Ads<S>
-where
-    S: ResourceSource,
-    B: tonic::codegen::Body + Send + 'static,
-    B::Error: Into<StdError> + Send + 'static,
-{
+impl<S: ResourceSource> Service<http::Request<Body>> for Ads<S> {
     type Response = http::Response<Body>;
     type Error = Infallible;
-    type Future = BoxFuture<Self::Response, Self::Error>;
+    type Future = Ready<Result<Self::Response, Infallible>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: http::Request<B>) -> Self::Future {
-        let shared = self.shared.clone();
-        let method = request.uri().path().rsplit('/').next().unwrap_or_default();
-        match method {
-            "DeltaAggregatedResources" => Box::pin(answer::<S, Delta, B>(shared, request)),
-            "StreamAggregatedResources" => Box::pin(answer::<S, Sotw, B>(shared, request)),
-            _ => Box::pin(async {
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        ready(Ok(match request.uri().path().rsplit('/').next().unwrap_or_default() {
+            "DeltaAggregatedResources" => answer::<S, Delta>(&self.shared, request),
+            "StreamAggregatedResources" => answer::<S, Sotw>(&self.shared, request),
+            _ => {
                 let text = "unknown ADS method: use DeltaAggregatedResources or StreamAggregatedResources";
-                Ok(Status::unimplemented(text).into_http())
-            }),
-        }
+                Status::unimplemented(text).into_http()
+            }
+        }))
     }
 }
 
-async fn answer<S, V, B>(shared: Arc<Shared<S>>, request: http::Request<B>) -> Result<http::Response<Body>, Infallible>
-where
-    S: ResourceSource,
-    V: Variant,
-    B: tonic::codegen::Body + Send + 'static,
-    B::Error: Into<StdError> + Send + 'static,
-{
-    let request_bytes = shared.config.request_bytes;
-    let codec = ProstCodec::<V::Frame, V::Request>::new();
-    let mut grpc = Grpc::new(codec).max_decoding_message_size(request_bytes);
-    let method = Method::<S, V> { shared, variant: PhantomData };
-    Ok(grpc.streaming(method, request).await)
-}
-
-struct Method<S, V> {
-    shared: Arc<Shared<S>>,
-    variant: PhantomData<V>,
-}
-
-impl<S: ResourceSource, V: Variant> StreamingService<V::Request> for Method<S, V> {
-    type Response = V::Frame;
-    type ResponseStream = ReceiverStream<Result<V::Frame, Status>>;
-    type Future = BoxFuture<Response<Self::ResponseStream>, Status>;
-
-    fn call(&mut self, request: Request<Streaming<V::Request>>) -> Self::Future {
-        let shared = self.shared.clone();
-        // At most one xDS response waits until the client reads it. Later ones are then composed from the latest set.
-        let (sender, receiver) = mpsc::channel(1);
-        let caller = Caller::of(&request);
-        let task = task::run::<S, V>(shared.clone(), caller, request.into_inner(), sender);
-        shared.tasks.spawn(task);
-        Box::pin(async { Ok(Response::new(ReceiverStream::new(receiver))) })
-    }
+fn answer<S: ResourceSource, V: Variant>(
+    shared: &Arc<Shared<S>>,
+    request: http::Request<Body>,
+) -> http::Response<Body> {
+    let request = Request::from_http(request);
+    let (caller, (sender, body)) = (Caller::of(&request), framing::responses());
+    let requests = Requests::new(request.into_inner(), shared.config.request_bytes);
+    shared.tasks.spawn(task::run::<S, V>(Arc::clone(shared), caller, requests, sender));
+    let mut response = http::Response::new(body);
+    response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
+    response
 }
 
 /// The properties of an ADS client that are known from its gRPC call, before its first request.
@@ -104,14 +75,14 @@ impl Caller {
         }
     }
 
-    pub(super) fn open<V: Variant>(&self, node: weft_proto::envoy::core::Node, resumes: bool) -> Opening {
+    pub(super) fn open<V: Variant>(self, node: weft_proto::envoy::core::Node, resumes: bool) -> Opening {
         Opening {
             node,
-            token: self.token.clone(),
+            token: self.token,
             peer: self.peer,
             protocol: V::PROTOCOL,
             resumes,
-            extensions: self.extensions.clone(),
+            extensions: self.extensions,
         }
     }
 }

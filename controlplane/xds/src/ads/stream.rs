@@ -6,11 +6,12 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::Duration;
 
 use futures::FutureExt;
-use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
-use tonic::{Status, Streaming};
+use tonic::Status;
 
+use super::asked::AskedAddresses;
 use super::deadlines::Deadlines;
+use super::framing::{self, Requests, Sender};
 use super::variant::{Incoming, Variant};
 use super::{Config, Shared, node};
 use crate::ledger::{Entry, Identity};
@@ -29,8 +30,6 @@ const RESUME_PAUSE: Duration = Duration::from_millis(30);
 /// The maximum number of unsupported type URLs that are logged per ADS stream.
 const UNKNOWN_TYPES_LOGGED: usize = 16;
 
-pub(super) type Sender<V> = mpsc::Sender<Result<<V as Variant>::Frame, Status>>;
-
 /// The status with which an ADS stream ends; `None` if the status is OK or the client has closed the stream.
 pub(super) type End = Option<Status>;
 
@@ -43,7 +42,9 @@ pub(super) fn refused(node: &str, refusal: StreamRefused) -> Status {
 pub(super) struct Stream<'a> {
     config: &'a Config,
     node: String,
+    is_own_proxy: bool,
     session: Session,
+    asked: AskedAddresses,
     entry: Entry,
     settled: PerType<Option<u64>>,
     unknown: HashSet<String>,
@@ -51,7 +52,12 @@ pub(super) struct Stream<'a> {
 }
 
 impl<'a> Stream<'a> {
-    pub(super) fn new<S>(shared: &'a Shared<S>, identity: Identity, subscription: &impl Subscription) -> Self {
+    pub(super) fn new<S>(
+        shared: &'a Shared<S>,
+        identity: Identity,
+        asked: AskedAddresses,
+        subscription: &impl Subscription,
+    ) -> Self {
         let config = &shared.config;
         let number = shared.ledger.next_stream();
         let age = config.age_max.map(|age| age.mul_f64(rand::random_range(0.9..1.1)));
@@ -60,8 +66,14 @@ impl<'a> Stream<'a> {
         Self {
             config,
             node: identity.node.clone(),
-            session: if is_own_proxy { session.without_former_versions() } else { session },
+            is_own_proxy,
+            session: if is_own_proxy {
+                session.without_former_versions()
+            } else {
+                session.with_clusters_first(asked.can_ask())
+            },
             entry: shared.ledger.enter(number, identity, subscription.freshness(), subscription.notices()),
+            asked,
             settled: PerType::default(),
             unknown: HashSet::new(),
             deadlines: Deadlines { age: age.map(|age| Instant::now() + age), send: None, ack: None },
@@ -70,13 +82,23 @@ impl<'a> Stream<'a> {
 
     pub(super) async fn run<V: Variant>(
         &mut self,
-        requests: &mut Streaming<V::Request>,
+        requests: &mut Requests<V::Request>,
         subscription: &mut impl Subscription,
-        sender: &Sender<V>,
+        sender: &Sender,
     ) -> End {
         loop {
             if let Break(end) = self.read_ready_requests::<V>(requests) {
                 return end;
+            }
+            // The former set would take from a reconnecting Envoy the destinations that it has just named.
+            if let Some(asked) =
+                self.asked.take_changed(|| self.is_own_proxy || self.session.is_settled(ResourceType::Cluster))
+            {
+                subscription.ask(asked);
+                match subscription.changed().await {
+                    Ok(offer) => self.offer(offer, subscription),
+                    Err(refusal) => return Some(refused(&self.node, refusal)),
+                }
             }
             let full = self.send_ready::<V>(sender);
             self.record_settled();
@@ -86,12 +108,14 @@ impl<'a> Stream<'a> {
                     Break(end) => return end,
                 },
                 offer = subscription.changed() => match offer {
-                    Ok(offer) => self.offer(offer),
+                    Ok(offer) => self.offer(offer, subscription),
                     Err(refusal) => return Some(refused(&self.node, refusal)),
                 },
                 _ = sender.reserve(), if full => {}
-                Some(inspection) = self.entry.inspection() => drop(inspection.send(self.session.holdings())),
-                () = sleep_until(self.deadlines.next()) => {
+                inspections = self.entry.inspections() => for inspection in inspections {
+                    drop(inspection.send(self.session.holdings()));
+                },
+                () = sleep_until(self.asked.due().unwrap_or_else(|| self.deadlines.next())) => {
                     if let Some(end) = self.deadlines.expired(Instant::now()) {
                         tracing::info!(node = self.node, reason = end.reason(), "xDS stream ended");
                         return end.status();
@@ -104,7 +128,7 @@ impl<'a> Stream<'a> {
     /// Reads the xDS requests that follow the first request of a reconnecting client.
     pub(super) async fn read_resuming_requests<V: Variant>(
         &mut self,
-        requests: &mut Streaming<V::Request>,
+        requests: &mut Requests<V::Request>,
     ) -> ControlFlow<End> {
         for _ in 0..REQUESTS_AT_ONCE {
             match timeout(RESUME_PAUSE, requests.message()).await {
@@ -116,7 +140,7 @@ impl<'a> Stream<'a> {
     }
 
     /// Reads the xDS requests that have already arrived.
-    fn read_ready_requests<V: Variant>(&mut self, requests: &mut Streaming<V::Request>) -> ControlFlow<End> {
+    fn read_ready_requests<V: Variant>(&mut self, requests: &mut Requests<V::Request>) -> ControlFlow<End> {
         for _ in 0..REQUESTS_AT_ONCE {
             match requests.message().now_or_never() {
                 Some(request) => self.receive_message::<V>(request)?,
@@ -147,9 +171,10 @@ impl<'a> Stream<'a> {
         }
     }
 
-    fn receive(&mut self, request: Request) -> ControlFlow<End> {
+    fn receive(&mut self, mut request: Request) -> ControlFlow<End> {
         let of = request.of;
         tracing::debug!(node = self.node, ?request, "xDS request");
+        self.asked.take_from(&mut request);
         let acknowledgement = match self.session.receive(request) {
             Ok(acknowledgement) => acknowledgement,
             Err(error) => return Break(Some(error.into())),
@@ -181,14 +206,15 @@ impl<'a> Stream<'a> {
         }
     }
 
-    pub(super) fn offer(&mut self, offer: Offer) {
+    pub(super) fn offer(&mut self, offer: Offer, subscription: &impl Subscription) {
+        self.entry.represents(subscription.sidecar_of());
         self.session.confirm_current(self.entry.fresh_until());
         self.session.offer(offer);
         self.entry.update(&self.session);
     }
 
     /// Sends the xDS responses that are due. Returns whether further responses may have to wait until the client reads.
-    fn send_ready<V: Variant>(&mut self, sender: &Sender<V>) -> bool {
+    fn send_ready<V: Variant>(&mut self, sender: &Sender) -> bool {
         while let Ok(permit) = sender.try_reserve() {
             self.deadlines.send = None;
             let Some(response) = self.session.poll_response() else {
@@ -197,7 +223,7 @@ impl<'a> Stream<'a> {
             };
             tracing::debug!(node = self.node, ?response, "xDS response");
             self.entry.sent(&response);
-            permit.send(Ok(response.into()));
+            permit.send(Box::new(framing::encode(&V::Frame::from(response))));
             let now = Instant::now();
             self.deadlines.send = Some(now + self.config.send_timeout);
             self.deadlines.ack = Some(now + self.config.ack_timeout);

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
-use tonic::{Status, Streaming};
+use tonic::Status;
 use weft_proto::envoy::core::Node;
 
+use super::asked::AskedAddresses;
+use super::framing::{Requests, Sender};
 use super::service::Caller;
-use super::stream::{End, Sender, Stream, refused};
+use super::stream::{End, Stream, refused};
 use super::variant::{Incoming, Variant};
 use super::{Config, Shared, node};
 use crate::ledger::Identity;
@@ -19,62 +21,68 @@ use crate::source::{ResourceSource, Subscription};
 pub(super) async fn run<S: ResourceSource, V: Variant>(
     shared: Arc<Shared<S>>,
     caller: Caller,
-    requests: Streaming<V::Request>,
-    sender: Sender<V>,
+    requests: Requests<V::Request>,
+    sender: Sender,
 ) {
     let end = tokio::select! {
-        end = serve::<S, V>(&shared, &caller, requests, &sender) => end,
+        end = serve::<S, V>(&shared, caller, requests, &sender) => end,
         () = sender.closed() => None,
         () = shared.closing.cancelled() => Some(Status::unavailable("the server is shutting down")),
     };
     if let Some(status) = end {
         // Send the final gRPC status with a short timeout: a client that has stopped reading responses does not read
         // the status either.
-        let _ = timeout(Duration::from_secs(1), sender.send(Err(status))).await;
+        let _ = timeout(Duration::from_secs(1), sender.send(Box::new(Err(status)))).await;
     }
 }
 
 async fn serve<S: ResourceSource, V: Variant>(
     shared: &Shared<S>,
-    caller: &Caller,
-    mut requests: Streaming<V::Request>,
-    sender: &Sender<V>,
+    caller: Caller,
+    mut requests: Requests<V::Request>,
+    sender: &Sender,
 ) -> End {
-    let (node, first) = match first_request::<V>(&mut requests, &shared.config).await {
-        Continue(first) => first,
+    // The boxes keep what only the opening needs out of the task, which lives as long as the stream.
+    let mut opened = match Box::pin(open::<S, V>(shared, caller, &mut requests)).await {
+        Continue(opened) => opened,
         Break(end) => return end,
     };
+    let (stream, subscription) = &mut *opened;
+    stream.run::<V>(&mut requests, subscription, sender).await
+}
+
+async fn open<'a, S: ResourceSource, V: Variant>(
+    shared: &'a Shared<S>,
+    caller: Caller,
+    requests: &mut Requests<V::Request>,
+) -> ControlFlow<End, Box<(Stream<'a>, S::Subscription)>> {
+    let (node, first) = first_request::<V>(requests, &shared.config).await?;
     let resumes = first.request.as_ref().is_some_and(Request::resumes);
-    let opened = shared.source.open(caller.open::<V>(node.clone(), resumes)).await;
-    let mut subscription = match opened {
+    let peer = caller.peer.map(|peer| peer.to_string()).unwrap_or_default();
+    let (agent, id, cluster) = (node::agent(&node), node.id.clone(), node.cluster.clone());
+    let asked = AskedAddresses::new(&node, V::PROTOCOL);
+    let mut subscription = match Box::pin(shared.source.open(caller.open::<V>(node, resumes))).await {
         Ok(subscription) => subscription,
-        Err(refusal) => return Some(refused(&node.id, refusal)),
+        Err(refusal) => return Break(Some(refused(&id, refusal))),
     };
     let offer = match subscription.changed().await {
         Ok(offer) => offer,
-        Err(refusal) => return Some(refused(&node.id, refusal)),
+        Err(refusal) => return Break(Some(refused(&id, refusal))),
     };
-    let identity = Identity {
-        agent: node::agent(&node),
-        node: node.id,
-        node_name: subscription.node_name(),
-        cluster: node.cluster,
-        peer: caller.peer.map(|peer| peer.to_string()).unwrap_or_default(),
-        protocol: V::PROTOCOL,
-    };
-    let mut stream = Stream::new(shared, identity, &subscription);
-    stream.offer(offer);
-    if let Break(end) = stream.handle(first) {
-        return end;
+    let identity =
+        Identity { agent, node: id, node_name: subscription.node_name(), cluster, peer, protocol: V::PROTOCOL };
+    let mut opened = Box::new((Stream::new(shared, identity, asked, &subscription), subscription));
+    let (stream, subscription) = &mut *opened;
+    stream.offer(offer, subscription);
+    stream.handle(first)?;
+    if resumes {
+        stream.read_resuming_requests::<V>(requests).await?;
     }
-    if resumes && let Break(end) = stream.read_resuming_requests::<V>(&mut requests).await {
-        return end;
-    }
-    stream.run::<V>(&mut requests, &mut subscription, sender).await
+    Continue(opened)
 }
 
 async fn first_request<V: Variant>(
-    requests: &mut Streaming<V::Request>,
+    requests: &mut Requests<V::Request>,
     config: &Config,
 ) -> ControlFlow<End, (Node, Incoming)> {
     let first = match timeout(config.first_request_timeout, requests.message()).await {

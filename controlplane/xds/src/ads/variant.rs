@@ -2,9 +2,9 @@
 //! responses.
 
 use weft_proto::envoy::core::Node;
-use weft_proto::envoy::discovery::{DeltaDiscoveryRequest, DiscoveryRequest};
 use weft_proto::google::rpc::Status;
 
+use super::request::{DeltaDiscoveryRequest, DiscoveryRequest};
 use crate::session::{Change, ErrorDetail, Protocol, Request, Response};
 use crate::set::ResourceType;
 use crate::wire::{DeltaFrame, SotwFrame};
@@ -39,7 +39,7 @@ impl Variant for Delta {
     fn read(request: DeltaDiscoveryRequest) -> Incoming {
         let of = ResourceType::from_type_url(&request.type_url);
         Incoming {
-            node: request.node,
+            node: request.node.map(|node| (*node).into()),
             request: of.map(|of| Request {
                 of,
                 nonce: request.response_nonce,
@@ -63,7 +63,7 @@ impl Variant for Sotw {
     fn read(request: DiscoveryRequest) -> Incoming {
         let of = ResourceType::from_type_url(&request.type_url);
         Incoming {
-            node: request.node,
+            node: request.node.map(|node| (*node).into()),
             request: of.map(|of| Request {
                 of,
                 nonce: request.response_nonce,

@@ -1,10 +1,11 @@
 //! How far a change of the replicated state has reached the connected proxies.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use weft_model::Topic;
+use weft_model::{ServiceName, Topic};
 
 /// How far a change of the replicated state has reached the proxies that are connected to this server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +32,8 @@ pub struct PendingProxy {
 pub struct PolicyChange<'a> {
     /// The Raft index of the change.
     pub index: u64,
+    /// The only services whose sidecars the change can concern; `None`: any.
+    pub services: Option<&'a BTreeSet<ServiceName>>,
     /// Whether the change may have touched a topic of the state.
     pub touches: &'a (dyn Fn(&Topic) -> bool + Sync),
     /// Whether a log entry in this range of indexes may have written something that the change names too.

@@ -5,13 +5,14 @@
 mod change;
 mod record;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{Notify, oneshot};
+use weft_model::ServiceName;
 use weft_model::mutant::{self, Mutant};
 
 pub use change::{AckStatus, ChangeStatus, PendingProxy, PolicyChange, StreamAck};
@@ -30,6 +31,8 @@ pub struct Ledger {
 #[derive(Default)]
 struct Shared {
     proxies: RwLock<BTreeMap<u64, Arc<Proxy>>>,
+    /// The streams by the service of their sidecar. `None`: gateways, and sidecars that have had several services.
+    by_service: RwLock<BTreeSet<(Option<ServiceName>, u64)>>,
     next_stream: AtomicU64,
     counts: Counts,
 }
@@ -64,8 +67,9 @@ struct Proxy {
     notices: Option<Notices>,
     /// Notified when the proxy may enforce, or have refused, more changes than before.
     moved: Arc<Notify>,
-    /// Asks the task of the stream for its resources, which only its session knows.
-    inspections: mpsc::Sender<Inspection>,
+    /// The requests for the stream's resources, which only its session knows; `None`: the stream has ended.
+    inspections: Mutex<Option<Vec<Inspection>>>,
+    inspected: Notify,
 }
 
 /// A request for the resources of a stream.
@@ -77,14 +81,14 @@ impl Proxy {
         ProxyRecord { notices, ..self.record.lock().clone() }
     }
 
-    fn fresh_until(&self) -> u64 {
-        self.freshness.as_ref().map_or(0, |freshness| (freshness.index)())
+    fn fresh_until(&self, wanted: u64) -> u64 {
+        self.freshness.as_ref().map_or(0, |freshness| (freshness.index)(wanted))
     }
 
     fn ack_status(&self, index: u64) -> AckStatus {
         // Read the index until which the resource set is current before the record. In the other order, the index of a
         // newer set could be combined with the record of an older one, and a change could count as enforced too early.
-        let fresh_until = self.fresh_until();
+        let fresh_until = self.fresh_until(index);
         self.record.lock().ack_status(index, fresh_until)
     }
 
@@ -128,20 +132,19 @@ impl Ledger {
     ) -> Entry {
         let record = Mutex::new(ProxyRecord::new(stream, identity));
         let moved = freshness.as_ref().map(|freshness| Arc::clone(&freshness.moved)).unwrap_or_default();
-        let (inspections, inspected) = mpsc::channel(1);
-        let proxy = Arc::new(Proxy { record, freshness, notices, moved, inspections });
+        let (inspections, inspected) = (Mutex::new(Some(Vec::new())), Notify::new());
+        let proxy = Arc::new(Proxy { record, freshness, notices, moved, inspections, inspected });
         self.shared.counts.streams.fetch_add(1, Ordering::Relaxed);
-        let mut proxies = self.shared.proxies.write();
-        proxies.insert(stream, proxy.clone());
-        Entry { ledger: self.clone(), stream, proxy, inspected }
+        self.shared.proxies.write().insert(stream, proxy.clone());
+        self.shared.by_service.write().insert((None, stream));
+        Entry { ledger: self.clone(), stream, proxy, service: None, is_new: true }
     }
 
     /// How far the change of the replicated state at this Raft index has reached the connected proxies. A proxy that
     /// has reconnected while the server still has its former stream counts for each stream.
     pub fn change_status(&self, index: u64) -> ChangeStatus {
         let mut status = ChangeStatus::default();
-        let proxies = self.shared.proxies.read();
-        for proxy in proxies.values() {
+        for (_, proxy) in self.streams(None) {
             let refusal = match proxy.ack_status(index) {
                 AckStatus::Enforcing => {
                     status.enforcing += 1;
@@ -160,22 +163,22 @@ impl Ledger {
     /// Waits until each connected proxy enforces or has refused the change at this Raft index, which must already be in
     /// this server's state. A proxy that does not answer can delay this forever, so callers need a timeout.
     pub async fn wait_decided(&self, index: u64) {
-        self.wait_while(&|proxy| proxy.ack_status(index) == AckStatus::Pending).await;
+        self.wait_while(None, &|proxy| proxy.ack_status(index) == AckStatus::Pending).await;
     }
 
     /// Like [`Ledger::wait_decided`], for the standings of [`Ledger::policy_acks`].
     pub async fn wait_policy_decided(&self, change: PolicyChange<'_>) {
-        self.wait_while(&|proxy| proxy.policy_standing(change) == Some(AckStatus::Pending)).await;
+        self.wait_while(change.services, &|proxy| proxy.policy_standing(change) == Some(AckStatus::Pending)).await;
     }
 
-    /// For each ADS stream, whether a change of policy concerns its proxy, and whether the proxy enforces the change.
+    /// For each ADS stream that it may concern, whether a change of policy concerns its proxy, and whether the proxy enforces the change.
     pub fn policy_acks(&self, change: PolicyChange<'_>) -> Vec<StreamAck> {
-        let of_stream = |proxy: &Arc<Proxy>| {
+        let of_stream = |(_, proxy): (u64, Arc<Proxy>)| {
             let standing = proxy.policy_standing(change);
             let record = proxy.record.lock();
             StreamAck { node: record.identity.node_name.clone(), proxy: record.identity.node.clone(), standing }
         };
-        self.shared.proxies.read().values().map(of_stream).collect()
+        self.streams(change.services).into_iter().map(of_stream).collect()
     }
 
     /// The records of all connected proxies, in the order in which their ADS streams were opened.
@@ -185,7 +188,12 @@ impl Ledger {
 
     /// What `read` finds in the identities of the connected proxies.
     pub fn identities<T, All: FromIterator<T>>(&self, read: impl Fn(&Identity) -> Option<T>) -> All {
-        self.shared.proxies.read().values().filter_map(|proxy| read(&proxy.record.lock().identity)).collect()
+        self.records(|record| read(&record.identity))
+    }
+
+    /// What `read` finds in the records of the connected proxies, which lack their notices here.
+    pub fn records<T, All: FromIterator<T>>(&self, read: impl Fn(&ProxyRecord) -> Option<T>) -> All {
+        self.shared.proxies.read().values().filter_map(|proxy| read(&proxy.record.lock())).collect()
     }
 
     /// Like [`Self::list`], but only the proxies that `is_wanted` selects.
@@ -196,20 +204,21 @@ impl Ledger {
 
     /// Like [`Ledger::list`], and whether each proxy enforces the change at this Raft index.
     pub fn list_enforcing(&self, index: u64) -> Vec<(ProxyRecord, bool)> {
-        let proxies = self.shared.proxies.read();
-        proxies.values().map(|proxy| (proxy.show(), proxy.ack_status(index) == AckStatus::Enforcing)).collect()
+        let proxies = self.streams(None).into_iter();
+        proxies.map(|(_, proxy)| (proxy.show(), proxy.ack_status(index) == AckStatus::Enforcing)).collect()
     }
 
     /// When the newest stream of a proxy was opened, in milliseconds since 1970, and its resources. `None` if the proxy
     /// has no stream.
     pub async fn holdings(&self, node_name: &str, id: &str) -> Option<(u64, Vec<Holding>)> {
-        let (opened_ms, inspections) = self.shared.proxies.read().values().rev().find_map(|proxy| {
+        let (opened_ms, proxy) = self.shared.proxies.read().values().rev().find_map(|proxy| {
             let record = proxy.record.lock();
             let is_wanted = record.identity.node == id && record.identity.node_name.eq_ignore_ascii_case(node_name);
-            is_wanted.then(|| (record.connected_at_ms, proxy.inspections.clone()))
+            is_wanted.then(|| (record.connected_at_ms, Arc::clone(proxy)))
         })?;
         let (inspection, holdings) = oneshot::channel();
-        inspections.send(inspection).await.ok()?;
+        proxy.inspections.lock().as_mut()?.push(inspection);
+        proxy.inspected.notify_one();
         Some((opened_ms, holdings.await.ok()?))
     }
 
@@ -230,26 +239,33 @@ impl Ledger {
         self.shared.counts.nacks[of].load(Ordering::Relaxed)
     }
 
+    /// The streams of gateways and of the sidecars of these services; with `None`, all streams.
+    fn streams(&self, services: Option<&BTreeSet<ServiceName>>) -> Vec<(u64, Arc<Proxy>)> {
+        let (proxies, owned) = (self.shared.proxies.read(), |(stream, proxy): (&u64, _)| (*stream, Arc::clone(proxy)));
+        let Some(services) = services else { return proxies.iter().map(owned).collect() };
+        let by_service = self.shared.by_service.read();
+        let keys = services.iter().cloned().map(Some).chain([None]);
+        let streams = keys.flat_map(|key| by_service.range((key.clone(), 0)..=(key, u64::MAX)));
+        streams.filter_map(|(_, stream)| proxies.get_key_value(stream)).map(owned).collect()
+    }
+
     /// Waits until `is_pending` holds for no connected proxy.
-    async fn wait_while(&self, is_pending: &(dyn Fn(&Proxy) -> bool + Sync)) {
+    async fn wait_while(&self, services: Option<&BTreeSet<ServiceName>>, is_pending: &(dyn Fn(&Proxy) -> bool + Sync)) {
         loop {
-            let pending: Vec<_> = {
-                let proxies = self.shared.proxies.read();
-                let pending = proxies.iter().filter(|(_, proxy)| is_pending(proxy));
-                pending.map(|(stream, proxy)| (*stream, Arc::clone(proxy))).collect()
-            };
-            if pending.is_empty() {
-                return;
-            }
-            for (stream, proxy) in pending {
+            let mut has_waited = false;
+            for (stream, proxy) in self.streams(services) {
+                tokio::task::consume_budget().await;
                 loop {
                     let moved = proxy.moved.notified();
-                    let connected = self.shared.proxies.read().contains_key(&stream);
-                    if !connected || !is_pending(&proxy) {
+                    if !is_pending(&proxy) || !self.shared.proxies.read().contains_key(&stream) {
                         break;
                     }
                     moved.await;
+                    has_waited = true;
                 }
+            }
+            if !has_waited {
+                return;
             }
         }
     }
@@ -260,19 +276,33 @@ pub struct Entry {
     ledger: Ledger,
     stream: u64,
     proxy: Arc<Proxy>,
-    inspected: mpsc::Receiver<Inspection>,
+    /// The key in `by_service`.
+    service: Option<ServiceName>,
+    is_new: bool,
 }
 
 impl Entry {
-    /// Waits for a request for the stream's resources. Cancel safe.
-    pub async fn inspection(&mut self) -> Option<Inspection> {
-        self.inspected.recv().await
+    /// Waits for requests for the stream's resources. Cancel safe.
+    pub async fn inspections(&self) -> Vec<Inspection> {
+        self.proxy.inspected.notified().await;
+        self.proxy.inspections.lock().replace(Vec::new()).unwrap_or_default()
+    }
+
+    /// Records the service of which the proxy is a sidecar in its next resource set.
+    pub fn represents(&mut self, service: Option<&ServiceName>) {
+        let is_new = std::mem::take(&mut self.is_new);
+        let service = service.filter(|_| is_new || service == self.service.as_ref());
+        if service != self.service.as_ref() {
+            let mut by_service = self.ledger.shared.by_service.write();
+            by_service.remove(&(std::mem::replace(&mut self.service, service.cloned()), self.stream));
+            by_service.insert((service.cloned(), self.stream));
+        }
     }
 
     /// The latest Raft index at which the last resource set of the stream is known to be current; 0 if the source of
     /// the set does not tell.
     pub fn fresh_until(&self) -> u64 {
-        self.proxy.fresh_until()
+        self.proxy.fresh_until(u64::MAX)
     }
 
     /// Records the Raft index of the session's latest resource set, and the changes that the client does not have yet.
@@ -319,6 +349,8 @@ impl Entry {
 impl Drop for Entry {
     fn drop(&mut self) {
         self.ledger.shared.proxies.write().remove(&self.stream);
+        self.ledger.shared.by_service.write().remove(&(self.service.take(), self.stream));
+        *self.proxy.inspections.lock() = None;
         self.proxy.moved.notify_waiters();
     }
 }
@@ -336,7 +368,7 @@ mod tests {
     async fn wait_decided_returns_when_only_the_freshness_of_a_proxy_moves() {
         let (index, moved) = (Arc::new(AtomicU64::new(1)), Arc::new(Notify::new()));
         let reader = Arc::clone(&index);
-        let read = Arc::new(move || reader.load(Ordering::Relaxed));
+        let read = Arc::new(move |_| reader.load(Ordering::Relaxed));
         let freshness = Freshness { index: read, topics: Arc::new(|| None), moved: Arc::clone(&moved) };
         let identity = Identity {
             node: "web".to_owned(),

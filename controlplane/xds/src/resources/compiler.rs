@@ -1,7 +1,8 @@
 //! Compiles the xDS resources of one proxy. After a change of the state, only the affected parts are built again.
 //!
 //! ```text
-//! changed topics ─> the plan, or the parts that depend on them ─> SharedResources ─> ResourceSet
+//! changed topics ─┬─> the upstreams, once for the Group ─┬─> ResourceSet
+//!                 └─> the proxy's own parts ─────────────┘
 //! ```
 //!
 //! There is no resource set until the proxy is registered, the certificate authority exists, and the proxy has a
@@ -13,14 +14,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use weft_mesh::memo::Derived;
-use weft_mesh::plan::{ClusterId, LeafRequest, ListenerForm};
-use weft_mesh::{Notice, Part, Plan, ProxyId};
+use weft_mesh::plan::{Asked, LeafRequest, ListenerForm, is_on_demand, plan_without};
+use weft_mesh::{Notice, Plan, ProxyId};
 use weft_model::ca::Leaf;
 use weft_model::{ServiceName, Topic};
 use weft_state::{State, StateView};
 
-use super::shared::{Compiled, SharedResources};
-use super::{gateway, property_override, secret};
+use super::built_parts::{BuiltParts, Planned};
+use super::group::{Group, GroupResources};
+use super::shared::SharedResources;
+use super::topics::Topics;
+use super::{gateway, secret};
 use crate::set::{Resource, ResourceSet, ResourceType};
 
 /// The compiler for the xDS resources of one proxy.
@@ -29,21 +33,29 @@ pub struct ProxyCompiler {
     shared: Arc<SharedResources>,
     proxy: ProxyId,
     listeners: ListenerForm,
-    /// The plan without its parts, which the proxy shares with others in `parts`.
-    plan: Option<Derived<Option<Plan>>>,
+    /// `None`: the proxy is no sidecar.
+    group: Option<Arc<Derived<Group>>>,
+    of_group: Arc<GroupResources>,
+    /// Whether the proxy has the resources of its group. Otherwise `own` has all its parts.
+    is_sharing: bool,
+    /// The plan without its parts; `None`: the proxy is not registered.
+    plan: Option<Plan>,
+    own: BuiltParts,
+    /// Whether the next update plans the proxy, whatever has changed.
+    needs_plan: bool,
     trusted: bool,
-    parts: BTreeMap<Arc<Part>, Compiled>,
-    /// The topics of the state on which the resource set depends. The `Arc` is replaced only if the topics change.
-    topics: Arc<BTreeSet<Topic>>,
-    /// Whether the resource set may depend on other topics of the state since the last update.
-    topics_changed: bool,
+    topics: Topics,
     leaf: Option<(ServiceName, Arc<Resource>)>,
     /// Whether the resource set is complete only with a certificate for the proxy.
     needs_leaf: bool,
-    /// The names of the secrets in the set with leaves that a gateway's plan has asked for.
-    requested_leaves: BTreeSet<String>,
+    /// The secrets in the set with leaves that a gateway's plan has asked for.
+    requested_leaves: BTreeMap<String, Arc<Resource>>,
     /// The linked services that a terminating gateway is planned without, because it does not have their leaves.
     withheld: BTreeSet<ServiceName>,
+    /// `None`: the proxy cannot ask for its destinations.
+    asked: Option<Asked>,
+    /// Whether the plan depends on `asked`.
+    is_on_demand: bool,
     set: ResourceSet,
     offered: Option<ResourceSet>,
 }
@@ -77,15 +89,20 @@ impl ProxyCompiler {
             shared,
             proxy,
             listeners: ListenerForm::default(),
+            group: None,
+            of_group: Arc::default(),
+            is_sharing: false,
             plan: None,
+            own: BuiltParts::default(),
+            needs_plan: true,
             trusted: false,
-            parts: BTreeMap::new(),
-            topics: Arc::default(),
-            topics_changed: true,
+            topics: Topics::default(),
             leaf: None,
             needs_leaf: true,
-            requested_leaves: BTreeSet::new(),
+            requested_leaves: BTreeMap::new(),
             withheld: BTreeSet::new(),
+            asked: None,
+            is_on_demand: false,
             set: ResourceSet::default(),
             offered: None,
         }
@@ -106,52 +123,32 @@ impl ProxyCompiler {
     /// Compiles those parts of the proxy's configuration from `state` that depend on `fired`, the topics that have
     /// changed since the last update.
     pub fn update(&mut self, state: &State, fired: &BTreeSet<Topic>) -> Update {
-        let mut stale = BTreeSet::new();
-        if self.is_plan_stale(fired) && (self.reads_any(fired) || self.has_other_caller_rules(state)) {
-            let mut plan = self.shared.plan(state, &self.proxy, self.listeners, &self.withheld);
-            // Without a plan, the proxy was deregistered and its parts remain.
-            if let Some(plan) = &mut plan.value {
-                stale = self.replace_parts(std::mem::take(&mut plan.parts));
-            }
-            let rules = |plan: &Derived<Option<Plan>>| plan.value.as_ref().map(|plan| plan.caller_rules.is_some());
-            self.topics_changed |= self
-                .plan
-                .as_ref()
-                .is_none_or(|old| old.reads.topics != plan.reads.topics || rules(old) != rules(&plan));
-            self.plan = Some(plan);
+        let (former, was_sharing) = (Arc::clone(&self.of_group), self.is_sharing);
+        let needs_plan = std::mem::take(&mut self.needs_plan);
+        self.update_group(state, fired, needs_plan);
+        let template = |resources: &GroupResources| resources.template.as_ref().map(Arc::as_ptr);
+        let is_stale = needs_plan || template(&former) != template(&self.of_group) || self.own.is_plan_stale(fired);
+        let planned = is_stale.then(|| self.plan(state));
+        let difference = self.own.update(&self.shared, state, fired, planned);
+        if !self.is_sharing && !was_sharing {
+            difference.apply_to(&mut self.set);
+        } else if !difference.is_empty() || !Arc::ptr_eq(&former, &self.of_group) || self.is_sharing != was_sharing {
+            self.set = if self.is_sharing { self.of_group.set.clone() } else { ResourceSet::default() };
+            let leaves = self.leaf.iter().map(|(_, leaf)| leaf).chain(self.requested_leaves.values());
+            self.set.extend(self.own.resources().chain(leaves).cloned());
         }
-        let readers = self.parts.iter().filter(|(_, compiled)| !compiled.reads.topics.is_disjoint(fired));
-        stale.extend(readers.map(|(part, _)| Arc::clone(part)));
-        let mut changed_clusters = Vec::new();
-        for part in stale {
-            let compiled = self.compile(state, &part);
-            if let Part::Endpoints(cluster) = &*part
-                && self.has_names(cluster) != compiled.value.has_names
-            {
-                changed_clusters.push(cluster.clone());
-            }
-            self.put(part, compiled);
-        }
-        for cluster in changed_clusters {
-            let is_changed = |part: &&Arc<Part>| part.cluster().is_some_and(|spec| spec.id == cluster);
-            for part in self.parts.keys().filter(is_changed).cloned().collect::<Vec<_>>() {
-                let compiled = self.compile(state, &part);
-                self.put(part, compiled);
-            }
-        }
-        self.trusted = self.shared.mesh().trust(&StateView::new(state)).value.is_some();
+        self.trusted = StateView::new(state).trust_domain().is_some();
         self.offer()
     }
 
-    /// Whether an update for these topics may plan the proxy again, which costs more than building a part.
-    #[must_use]
-    pub fn is_plan_stale(&self, fired: &BTreeSet<Topic>) -> bool {
-        self.reads_any(fired) || (self.has_caller_rules() && fired.contains(&Topic::AllIntentions))
+    /// Sets the addresses for which a transparent proxy has asked. The next update answers for them.
+    pub fn ask(&mut self, asked: Asked) {
+        self.needs_plan |= self.asked.replace(asked).is_none() || self.is_on_demand;
     }
 
     /// Sets or renews the proxy's certificate.
     pub fn set_leaf(&mut self, leaf: &Leaf) -> Update {
-        let resource = Arc::new(secret::leaf(leaf));
+        let resource = self.group.as_ref().map_or_else(|| Arc::new(secret::leaf(leaf)), |group| group.value.leaf(leaf));
         self.set.insert(Arc::clone(&resource));
         self.leaf = Some((leaf.service.clone(), resource));
         self.offer()
@@ -161,13 +158,14 @@ impl ProxyCompiler {
     /// and then call [`settle_leaves`](Self::settle_leaves).
     #[must_use]
     pub fn leaf_requests(&self) -> Vec<LeafRequest> {
-        self.current().into_iter().flat_map(|plan| &plan.leaves).cloned().collect()
+        self.plan.iter().flat_map(|plan| &plan.leaves).cloned().collect()
     }
 
     /// Sets or renews a leaf that a gateway needs besides its own.
     pub fn set_requested_leaf(&mut self, request: &LeafRequest, leaf: &Leaf) {
-        self.set.insert(Arc::new(gateway::leaf(request.secret(), leaf)));
-        self.requested_leaves.insert(request.secret());
+        let resource = Arc::new(gateway::leaf(request.secret(), leaf));
+        self.set.insert(Arc::clone(&resource));
+        self.requested_leaves.insert(request.secret(), resource);
     }
 
     /// Removes the leaves that a gateway no longer needs, and the linked services in `refused` with their leaves.
@@ -178,7 +176,7 @@ impl ProxyCompiler {
         let (mut needed, mut withheld) = (BTreeSet::new(), refused);
         for request in self.leaf_requests() {
             if let LeafRequest::Linked(service) = &request {
-                if self.offered.is_some() && !self.requested_leaves.contains(&request.secret()) {
+                if self.offered.is_some() && !self.requested_leaves.contains_key(&request.secret()) {
                     withheld.insert(service.clone());
                 }
                 if withheld.contains(service) {
@@ -187,13 +185,13 @@ impl ProxyCompiler {
             }
             needed.insert(request.secret());
         }
-        for name in self.requested_leaves.extract_if(.., |name| !needed.contains(name)) {
+        for (name, _) in self.requested_leaves.extract_if(.., |name, _| !needed.contains(name)) {
             self.set.remove(ResourceType::Secret, &name);
         }
         if withheld == self.withheld {
             return self.offer();
         }
-        (self.withheld, self.plan) = (withheld, None);
+        (self.withheld, self.needs_plan) = (withheld, true);
         self.update(state, &BTreeSet::new())
     }
 
@@ -207,13 +205,19 @@ impl ProxyCompiler {
     /// registered.
     #[must_use]
     pub fn service(&self) -> Option<&ServiceName> {
-        self.current().map(|plan| &plan.service)
+        self.plan.as_ref().map(|plan| &plan.service)
+    }
+
+    /// The service of the proxy, if it is a sidecar.
+    #[must_use]
+    pub fn sidecar_of(&self) -> Option<&ServiceName> {
+        self.service().filter(|_| self.group.is_some())
     }
 
     /// Whether the proxy's resource set can be compiled. Even if it can, the certificate may be missing.
     #[must_use]
     pub fn readiness(&self) -> Readiness {
-        match (self.current(), self.trusted) {
+        match (self.plan.as_ref(), self.trusted) {
             (None, _) => Readiness::Unregistered,
             (Some(_), false) => Readiness::NoAuthority,
             (Some(_), true) => Readiness::Ready,
@@ -235,133 +239,67 @@ impl ProxyCompiler {
     /// The topics of the state on which the resource set depends. Call [`update`](Self::update) after one of them has
     /// changed.
     #[must_use]
-    pub fn topics(&self) -> &Arc<BTreeSet<Topic>> {
+    pub fn topics(&self) -> &Topics {
         &self.topics
     }
 
     /// Notices about settings of the proxy that are ignored or applied differently, sorted and without duplicates.
     #[must_use]
     pub fn notices(&self) -> Vec<Notice> {
-        let own = self.current().into_iter().flat_map(|plan| plan.notices.iter().chain(&plan.of_entries));
-        let of_parts = self.parts.values().flat_map(|part| &part.value.notices);
+        let own = self.plan.iter().flat_map(|plan| plan.notices.iter().chain(&plan.of_entries));
+        let of_parts = self.own.notices().chain(self.of_group.parts.notices().filter(|_| self.is_sharing));
         let all: BTreeSet<&Notice> = own.chain(of_parts).collect();
         all.into_iter().cloned().collect()
     }
 
-    fn current(&self) -> Option<&Plan> {
-        self.plan.as_ref()?.value.as_ref()
-    }
-
-    /// Builds the resources for a part of the proxy's configuration. If an endpoint of a cluster has a host name, the
-    /// cluster contains its endpoints and depends on them.
-    fn compile(&self, state: &State, part: &Arc<Part>) -> Compiled {
-        match &**part {
-            Part::Cluster(spec) if self.has_names(&spec.id) => self.shared.cluster_by_name(state, spec),
-            Part::Patched(patched) if patched.part.cluster().is_some_and(|spec| self.has_names(&spec.id)) => {
-                let whole = self.compile(state, &Arc::new(patched.part.clone()));
-                let value = property_override::apply(&whole.value, patched);
-                Arc::new(Derived { value, reads: whole.reads.clone() })
+    /// Finds the proxy's group if its registration has changed, and takes the group's resources for `state`.
+    fn update_group(&mut self, state: &State, fired: &BTreeSet<Topic>, is_new: bool) {
+        let (ProxyId { node, id }, former) = (&self.proxy, self.group.clone());
+        let is_new = is_new || fired.contains(&Topic::Instance(node.clone(), id.clone()));
+        if is_new || (self.asked.is_some() && self.of_group.parts.is_plan_stale(fired)) {
+            let view = StateView::untracked(state);
+            let service = view.own_service(node, id).map(|service| service.value);
+            let asked = self.asked.as_ref().filter(|_| service.as_ref().is_some_and(|it| is_on_demand(&view, it)));
+            if std::mem::replace(&mut self.is_on_demand, asked.is_some()) != asked.is_some() || is_new {
+                self.group = service.and_then(|service| self.shared.group(state, &service, self.listeners, asked));
             }
-            Part::Cluster(_)
-            | Part::Patched(_)
-            | Part::Roots
-            | Part::TrustBundle(_)
-            | Part::Inbound(_)
-            | Part::LocalApp(_)
-            | Part::Exposed(_)
-            | Part::RateLimits(_)
-            | Part::SharedLimit(_)
-            | Part::Tokens(_)
-            | Part::Authorizer(_)
-            | Part::Extension(_)
-            | Part::Collector(_)
-            | Part::LocalAuthorizer(_)
-            | Part::CustomTracing(_)
-            | Part::Outbound(_)
-            | Part::ServerNames(_)
-            | Part::Transparent(_)
-            | Part::Passthrough(_)
-            | Part::Gateway(_)
-            | Part::Routes(_)
-            | Part::Aggregate(_)
-            | Part::MeshGateway(_)
-            | Part::Hop(_)
-            | Part::Endpoints(_) => self.shared.part(state, part),
+        }
+        let is_member = former.as_ref().map(Arc::as_ptr) == self.group.as_ref().map(Arc::as_ptr);
+        if !is_member || self.of_group.parts.is_stale(fired) {
+            let of = |group: &Derived<Group>| {
+                group.value.resources(&self.shared, state, (&self.of_group, fired), self.asked.as_ref(), is_member)
+            };
+            self.of_group = self.group.as_deref().map(of).unwrap_or_default();
         }
     }
 
-    fn has_names(&self, cluster: &ClusterId) -> bool {
-        self.parts.get(&Part::Endpoints(cluster.clone())).is_some_and(|endpoints| endpoints.value.has_names)
-    }
-
-    fn reads_any(&self, fired: &BTreeSet<Topic>) -> bool {
-        self.plan.as_ref().is_none_or(|plan| !plan.reads.topics.is_disjoint(fired))
-    }
-
-    fn has_caller_rules(&self) -> bool {
-        self.current().is_some_and(|plan| plan.caller_rules.is_some())
-    }
-
-    fn has_other_caller_rules(&self, state: &State) -> bool {
-        self.current()
-            .is_some_and(|plan| plan.caller_rules != Some(self.shared.mesh().caller_rules(state, &plan.service)))
-    }
-
-    /// Removes the parts that are not planned any more, and returns the new ones.
-    fn replace_parts(&mut self, mut planned: BTreeSet<Part>) -> BTreeSet<Arc<Part>> {
-        let gone: Vec<_> = self.parts.extract_if(.., |part, _| !planned.remove(&**part)).collect();
-        for (_, old) in gone {
-            self.drop_resources(&old);
-            self.topics_changed = true;
-        }
-        planned.into_iter().map(|part| self.shared.intern(part)).collect()
-    }
-
-    fn drop_resources(&mut self, old: &Compiled) {
-        for resource in &old.value.resources {
-            self.set.remove(resource.resource_type(), resource.name());
-        }
-    }
-
-    fn put(&mut self, part: Arc<Part>, compiled: Compiled) {
-        if self.parts.get(&part).is_some_and(|known| Arc::ptr_eq(known, &compiled)) {
-            return;
-        }
-        let old = self.parts.insert(part, Arc::clone(&compiled));
-        self.topics_changed |= old.as_ref().is_none_or(|old| old.reads.topics != compiled.reads.topics);
-        if let Some(old) = old {
-            self.drop_resources(&old);
-        }
-        for resource in &compiled.value.resources {
-            self.set.insert(Arc::clone(resource));
-        }
+    /// Plans the parts that the group does not have.
+    fn plan(&mut self, state: &State) -> Planned {
+        let (mesh, view) = (self.shared.mesh(), StateView::new(state));
+        let half = self.of_group.template.as_ref().and_then(|template| template.instance(mesh, &view, &self.proxy));
+        self.is_sharing = half.is_some();
+        self.plan = half.or_else(|| {
+            self.shared.count_plan();
+            plan_without(mesh, &view, &self.proxy, self.listeners, &self.withheld, self.asked.as_ref())
+        });
+        (self.plan.as_mut().map(|plan| std::mem::take(&mut plan.parts)).unwrap_or_default(), view.into_topics())
     }
 
     fn offer(&mut self) -> Update {
-        let topics = std::mem::take(&mut self.topics_changed) && self.update_topics();
+        let sets = [&self.own.topics, &self.of_group.parts.topics];
+        let topics = sets.map(Arc::as_ptr) != self.topics.0.each_ref().map(Arc::as_ptr);
+        self.topics = Topics(sets.map(Arc::clone));
         let own_leaf = self.leaf.as_ref().is_some_and(|(service, _)| Some(service) == self.service());
         let is_withheld =
             |request: &LeafRequest| matches!(request, LeafRequest::Linked(it) if self.withheld.contains(it));
-        let mut requests = self.current().into_iter().flat_map(|plan| &plan.leaves);
+        let mut requests = self.plan.iter().flat_map(|plan| &plan.leaves);
         let has_leaves =
-            requests.all(|request| is_withheld(request) || self.requested_leaves.contains(&request.secret()));
+            requests.all(|request| is_withheld(request) || self.requested_leaves.contains_key(&request.secret()));
         let complete = (own_leaf || !self.needs_leaf) && has_leaves && self.readiness() == Readiness::Ready;
         let resources = complete && self.offered.as_ref() != Some(&self.set);
         if resources {
             self.offered = Some(self.set.clone());
         }
         Update { resources, topics }
-    }
-
-    /// Updates the topics of the state on which the resource set depends, and returns whether they have changed.
-    fn update_topics(&mut self) -> bool {
-        let reads = self.parts.values().map(|part| &part.reads).chain(self.plan.iter().map(|plan| &plan.reads));
-        let more = [Some(Topic::Ca), self.has_caller_rules().then_some(Topic::AllIntentions)];
-        let topics: BTreeSet<&Topic> = reads.flat_map(|reads| &reads.topics).chain(more.iter().flatten()).collect();
-        let changed = !topics.iter().copied().eq(self.topics.iter());
-        if changed {
-            self.topics = Arc::new(topics.into_iter().cloned().collect());
-        }
-        changed
     }
 }

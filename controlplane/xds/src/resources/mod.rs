@@ -11,6 +11,7 @@
 
 mod access_log;
 pub mod agent_log;
+mod built_parts;
 mod callers;
 mod cluster;
 mod common;
@@ -19,9 +20,11 @@ mod custom_json;
 mod endpoint;
 mod filter;
 mod gateway;
+mod group;
 mod json;
 mod listener;
 mod mesh_gateway;
+mod on_demand;
 mod otlp_log;
 mod part;
 mod property_override;
@@ -32,6 +35,7 @@ mod secret;
 mod shared;
 mod spans;
 mod tls;
+mod topics;
 mod transparent;
 
 pub use compiler::{ProxyCompiler, Readiness, Update};
@@ -40,3 +44,4 @@ pub use part::{Built, build, build_by_name};
 pub use replaced::replaced_listeners;
 pub use secret::{LEAF, ROOTS, leaf, roots};
 pub use shared::{Compiled, SharedResources};
+pub use topics::Topics;

@@ -8,8 +8,8 @@ use weft_state::StateView;
 
 use super::filter::{ext_authz, extension, jwt_authn, local_ratelimit, ratelimit};
 use super::{
-    callers, cluster, endpoint, gateway, listener, mesh_gateway, property_override, route, runtime, secret, spans,
-    transparent,
+    callers, cluster, endpoint, gateway, listener, mesh_gateway, on_demand, property_override, route, runtime, secret,
+    spans,
 };
 use crate::set::Resource;
 
@@ -27,13 +27,15 @@ pub struct Built {
 /// not on the proxy, so all streams can share it. Without a trusted root certificate it is empty.
 #[must_use]
 pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
-    let trust = mesh.trust(view);
-    let Some(trust) = trust.value.as_ref() else { return Built::default() };
+    let Some(domain) = view.trust_domain() else { return Built::default() };
     match part {
         Part::Roots => {
-            Built::of([secret::roots(&trust.roots_pem), runtime::layer(mesh.settings(view).value.access_log.as_ref())])
+            let roots = mesh.trust(view).value.as_ref().map(|trust| secret::roots(&trust.roots_pem));
+            Built::of(roots.into_iter().chain([runtime::layer(mesh.settings(view).value.access_log.as_ref())]))
         }
-        Part::TrustBundle(bundle) => Built::of(secret::trust_bundle(view, bundle, trust)),
+        Part::TrustBundle(bundle) => {
+            Built::of(mesh.trust(view).value.as_ref().and_then(|trust| secret::trust_bundle(view, bundle, trust)))
+        }
         Part::LocalApp(app) => Built::of([cluster::local_app(app)]),
         Part::Exposed(exposed) => {
             let name = names::exposed_listener(&exposed.path, &exposed.bind);
@@ -44,17 +46,14 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
                 route::exposed(&name, exposed),
             ])
         }
-        Part::RateLimits(limits) => Built::of([local_ratelimit::settings(
-            local_ratelimit::NAME,
-            limits,
-            &mesh.scope().datacenter,
-            &trust.domain,
-        )]),
+        Part::RateLimits(limits) => {
+            Built::of([local_ratelimit::settings(local_ratelimit::NAME, limits, &mesh.scope().datacenter, domain)])
+        }
         Part::SharedLimit(limit) => Built::of([ratelimit::settings(ratelimit::NAME, limit)]),
         Part::Tokens(tokens) => Built::of([jwt_authn::settings(tokens)]),
         Part::Authorizer(authorizer) => Built::of([ext_authz::settings(authorizer)]),
         Part::LocalAuthorizer(local) => Built::of([cluster::authorizer(local)]),
-        Part::Extension(spec) => Built::of([extension::settings(spec, &mesh.scope().datacenter, &trust.domain)]),
+        Part::Extension(spec) => Built::of([extension::settings(spec, &mesh.scope().datacenter, domain)]),
         Part::Collector(collector) => Built::of([cluster::collector(collector)]),
         Part::CustomTracing(json) => Built { notices: Vec::from_iter(spans::check(json)), ..Built::default() },
         Part::Inbound(inbound) => {
@@ -76,27 +75,27 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
         }
         Part::Outbound(outbound) => {
             let settings = mesh.listener_settings(view, outbound.form);
-            Built::of([listener::outbound(outbound, &trust.domain, &settings)])
+            Built::of([listener::outbound(outbound, domain, &settings)])
         }
         Part::ServerNames(spec) => {
             let settings = mesh.listener_settings(view, spec.form);
-            Built::of([listener::by_server_name(spec, &trust.domain, &settings)])
+            Built::of([listener::by_server_name(spec, domain, &settings)])
         }
         Part::Transparent(spec) => {
             let settings = mesh.listener_settings(view, spec.form);
-            Built::of([transparent::listener(spec, &trust.domain, &settings)])
+            Built::of(on_demand::resources(spec, domain, &settings))
         }
         Part::Passthrough(to) => {
             let settings = mesh.settings(view);
-            Built::of([cluster::passthrough(to, &settings.value.outgoing, &trust.domain)])
+            Built::of([cluster::passthrough(to, &settings.value.outgoing, domain)])
         }
-        Part::Routes(table) => Built::of([route::outbound(table, &trust.domain)]),
-        Part::Aggregate(spec) => Built::of([cluster::aggregate(spec, &trust.domain)]),
+        Part::Routes(table) => Built::of([route::outbound(table, domain)]),
+        Part::Aggregate(spec) => Built::of([cluster::aggregate(spec, domain)]),
         Part::Cluster(spec) => {
             let settings = mesh.settings(view);
-            Built::of([cluster::target(spec, &settings.value.outgoing, &trust.domain)])
+            Built::of([cluster::target(spec, &settings.value.outgoing, domain)])
         }
-        Part::Gateway(part) => gateway::build(mesh, view, part, &trust.domain),
+        Part::Gateway(part) => gateway::build(mesh, view, part, domain),
         Part::MeshGateway(spec) => Built::of([mesh_gateway::listener(spec, &mesh.listener_settings(view, spec.form))]),
         Part::Hop(hop) => {
             let endpoints = hop.to.endpoints(mesh, view);
@@ -110,7 +109,7 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
             Built {
                 notices,
                 has_names,
-                ..Built::of([endpoint::assignment(cluster, &cluster.name(&trust.domain), &endpoints.value)])
+                ..Built::of([endpoint::assignment(cluster, &cluster.name(domain), &endpoints.value)])
             }
         }
     }
@@ -119,10 +118,9 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
 /// Builds the cluster for a target with instances whose address is a host name.
 #[must_use]
 pub fn build_by_name(mesh: &Mesh, view: &StateView<'_>, spec: &Cluster) -> Built {
-    let trust = mesh.trust(view);
-    let Some(trust) = trust.value.as_ref() else { return Built::default() };
+    let Some(domain) = view.trust_domain() else { return Built::default() };
     let (settings, endpoints) = (mesh.settings(view), mesh.endpoints_through(view, &spec.id.target, spec.id.gateway));
-    Built::of([cluster::target_by_name(spec, &settings.value.outgoing, &trust.domain, &endpoints.value)])
+    Built::of([cluster::target_by_name(spec, &settings.value.outgoing, domain, &endpoints.value)])
 }
 
 impl Built {

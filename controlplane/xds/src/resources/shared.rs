@@ -1,16 +1,17 @@
 //! Caches the parts of proxy configurations that all streams share, such as clusters. Each part is built once per
 //! change, by the first stream that needs it.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use sha2::{Digest as _, Sha256};
 use weft_mesh::memo::{Derived, Memo};
-use weft_mesh::plan::{Cluster, ListenerForm, Plan, ProxyId, plan_without};
+use weft_mesh::plan::{Asked, Cluster, Coverage, ListenerForm, Template};
 use weft_mesh::{Mesh, Part};
-use weft_model::ServiceName;
+use weft_model::catalog::Service;
 use weft_state::{State, StateView};
 
+use super::group::Group;
 use super::part::{self, Built};
 
 /// The xDS resources for a part of a proxy's configuration, with the topics of the state on which they depend.
@@ -21,6 +22,10 @@ pub type Compiled = Arc<Derived<Built>>;
 pub struct SharedResources {
     mesh: Arc<Mesh>,
     parts: Memo<Arc<Part>, Built>,
+    /// The listeners with all destinations, which are too large to keep many unused ones.
+    large_parts: Memo<Arc<Part>, Built>,
+    /// By the digest of the registration and of the asked addresses.
+    groups: Memo<([u8; 32], ListenerForm), Group>,
     plans: AtomicU64,
     clusters_by_name: Memo<Arc<Cluster>, Built>,
 }
@@ -33,7 +38,14 @@ impl SharedResources {
     #[must_use]
     pub fn new(mesh: Arc<Mesh>) -> Arc<Self> {
         let (parts, clusters_by_name) = (Memo::with_room(ROOM), Memo::with_room(ROOM));
-        Arc::new(Self { mesh, parts, plans: AtomicU64::new(0), clusters_by_name })
+        Arc::new(Self {
+            mesh,
+            parts,
+            large_parts: Memo::with_room(1),
+            groups: Memo::with_room(ROOM),
+            plans: AtomicU64::new(0),
+            clusters_by_name,
+        })
     }
 
     /// The cache of mesh values from which the xDS resources are built.
@@ -45,10 +57,10 @@ impl SharedResources {
     /// How many parts of proxy configurations all streams together have built.
     #[must_use]
     pub fn builds(&self) -> u64 {
-        self.parts.computed()
+        self.parts.computed() + self.large_parts.computed()
     }
 
-    /// How many plans all streams together have made.
+    /// How often all streams together have planned the upstreams of a sidecar, or a gateway.
     #[must_use]
     pub fn plans(&self) -> u64 {
         self.plans.load(Ordering::Relaxed)
@@ -57,24 +69,39 @@ impl SharedResources {
     /// A part in the copy that other proxies have too.
     pub(super) fn intern(&self, part: Part) -> Arc<Part> {
         let part = Arc::new(part);
-        self.parts.shared_key(&part).unwrap_or(part)
+        self.cache_of(&part).and_then(|cache| cache.shared_key(&part)).unwrap_or(part)
     }
 
-    pub(super) fn plan(
+    /// `None` for a part that only one group uses, and that each request of a proxy may replace.
+    fn cache_of(&self, part: &Part) -> Option<&Memo<Arc<Part>, Built>> {
+        let Part::Transparent(listener) = part.inner() else { return Some(&self.parts) };
+        match listener.coverage {
+            Coverage::All => Some(&self.large_parts),
+            Coverage::Asked { .. } => None,
+            Coverage::Outside { .. } | Coverage::Address(_) => Some(&self.parts),
+        }
+    }
+
+    pub(super) fn count_plan(&self) {
+        self.plans.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// The group of a proxy; `None` if it is no sidecar.
+    pub(super) fn group(
         &self,
         state: &State,
-        proxy: &ProxyId,
+        service: &Service,
         form: ListenerForm,
-        withheld: &BTreeSet<ServiceName>,
-    ) -> Derived<Option<Plan>> {
-        self.plans.fetch_add(1, Ordering::Relaxed);
-        let view = StateView::new(state);
-        let value = plan_without(&self.mesh, &view, proxy, form, withheld);
-        Derived { value, reads: view.reads() }
+        asked: Option<&Asked>,
+    ) -> Option<Arc<Derived<Group>>> {
+        let registration = Template::registration(service)?;
+        let digest = Sha256::digest(serde_json::to_vec(&(&registration.proxy, asked)).ok()?).into();
+        Some(self.groups.get(state, &(digest, form), |_| Group::new(registration, form)))
     }
 
     pub(super) fn part(&self, state: &State, part: &Arc<Part>) -> Compiled {
-        self.parts.get(state, part, |view| part::build(&self.mesh, view, part))
+        let build = |view: &StateView<'_>| part::build(&self.mesh, view, part);
+        self.cache_of(part).map_or_else(|| Derived::of(state, build), |cache| cache.get(state, part, build))
     }
 
     pub(super) fn cluster_by_name(&self, state: &State, spec: &Arc<Cluster>) -> Compiled {

@@ -23,12 +23,11 @@ use weft_proto::{Message, Name, any};
 use super::common::{bind_address, boolean, millis};
 use super::listener::tls_inspector;
 use super::{access_log, filter};
-use crate::set::Resource;
 
 /// How long a client may send nothing before its connection counts as one without a server name.
 const INSPECTION_MS: u64 = 1000;
 
-pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings: &Settings) -> Resource {
+pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings: &Settings) -> Listener {
     let chains = spec.chains.iter().map(|(name, chain)| FilterChain {
         name: name.clone(),
         filters: match chain {
@@ -44,7 +43,7 @@ pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings:
         ..FilterChain::default()
     };
     let inspector = inspector(spec);
-    Resource::of(&Listener {
+    Listener {
         name: names::transparent_listener(&spec.bind),
         address: Some(bind_address(&spec.bind)),
         traffic_direction: TrafficDirection::Outbound.into(),
@@ -63,7 +62,7 @@ pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings:
         default_filter_chain: Some(others),
         access_log: access_log::of_listener(settings.access_log.as_ref()),
         ..Listener::default()
-    })
+    }
 }
 
 /// Reads server names, but only on the ports that need them: the filter delays protocols in which the server speaks first.
@@ -107,7 +106,7 @@ fn choice<M: Message + Name>(input: &M, map: HashMap<String, OnMatch>, others: O
     OnMatch { on_match: Some(on_match::OnMatch::Matcher(Box::new(matcher))), ..OnMatch::default() }
 }
 
-fn select(chain: &str) -> OnMatch {
+pub(super) fn select(chain: &str) -> OnMatch {
     let action = extension("chain", &StringValue { value: chain.to_owned() });
     OnMatch { on_match: Some(on_match::OnMatch::Action(action)), ..OnMatch::default() }
 }
@@ -119,6 +118,6 @@ fn tree<M: Message + Name>(input: &M, map: HashMap<String, OnMatch>) -> Option<M
     }))
 }
 
-fn extension<M: Message + Name>(name: &str, config: &M) -> TypedExtensionConfig {
+pub(super) fn extension<M: Message + Name>(name: &str, config: &M) -> TypedExtensionConfig {
     TypedExtensionConfig { name: name.to_owned(), typed_config: Some(any(config)) }
 }

@@ -59,6 +59,7 @@ pub struct Session {
     types: PerType<TypeState>,
     /// Whether no xDS response can be sent until the next request or resource set arrives.
     is_idle: bool,
+    has_clusters_first: bool,
     oversized: Vec<Oversized>,
 }
 
@@ -75,6 +76,7 @@ impl Session {
             current_until: 0,
             types: PerType::default(),
             is_idle: false,
+            has_clusters_first: false,
             oversized: Vec::new(),
         }
     }
@@ -85,6 +87,13 @@ impl Session {
     pub fn without_former_versions(mut self) -> Self {
         ResourceType::all().for_each(|of| self.types[of].drops_former_versions = true);
         self
+    }
+
+    /// Sets whether the client gets no listener before it has asked for clusters. A reconnecting Envoy names its
+    /// destinations in that request, which it holds back while a cluster is warming.
+    #[must_use]
+    pub fn with_clusters_first(self, has_clusters_first: bool) -> Self {
+        Self { has_clusters_first, ..self }
     }
 
     /// Processes an xDS request. Returns the ACK or NACK that it contains, if it matches the last response.
@@ -131,7 +140,8 @@ impl Session {
         self.offer.as_ref()?;
         loop {
             let backlog = self.backlog();
-            for kind in &KINDS {
+            let holds_listeners = self.has_clusters_first && !self.asks_for(ResourceType::Cluster);
+            for kind in KINDS.iter().filter(|kind| !holds_listeners || kind.of != ResourceType::Listener) {
                 if let Some(response) = self.poll_type(kind.of) {
                     return Some(response);
                 }
@@ -141,6 +151,7 @@ impl Session {
             if self.backlog() == backlog {
                 self.is_idle = true;
                 self.forget_unneeded();
+                ResourceType::all().for_each(|of| self.types[of].shrink());
                 return None;
             }
         }

@@ -37,6 +37,9 @@ impl<'a> PushOrder<'a> {
     /// Whether this resource can be sent: the client needs the clusters that it refers to. A cluster that becomes an
     /// aggregate of other clusters keeps its former version until the client has these with their endpoints.
     pub(super) fn put(&self, resource: &Resource) -> Readiness {
+        if resource.refs().iter().any(|pointer| pointer.of == ResourceType::Listener && !self.serves(pointer)) {
+            return Readiness::Later;
+        }
         let is_replaced = self.kind.of == ResourceType::Cluster && self.types[self.kind.of].holds(resource.name());
         let Some(target) = is_replaced.then_some(ResourceType::Cluster).or(self.kind.points_to) else {
             return Readiness::Ready;
@@ -48,6 +51,14 @@ impl<'a> PushOrder<'a> {
             Readiness::Soon if is_replaced => Readiness::Later,
             other @ (Readiness::Ready | Readiness::Soon | Readiness::Later) => other,
         }
+    }
+
+    /// Whether the client has the latest version of a listener with its routes and filters. The connections that wait
+    /// for a cluster of an internal listener go there as soon as the cluster arrives.
+    fn serves(&self, listener: &Ref) -> bool {
+        let is_held = |to: &Ref| self.types[to.of].holds(&to.name) || self.set.get(to.of, &to.name).is_none();
+        let latest = self.set.get(listener.of, &listener.name);
+        latest.is_none_or(|latest| self.types[listener.of].has(latest) && latest.refs().iter().all(is_held))
     }
 
     /// Whether a resource of this type can be removed: the client must have acknowledged the latest version of all

@@ -55,7 +55,7 @@ impl TypeSubscription {
     pub(super) fn apply_delta(
         &mut self,
         of: ResourceType,
-        subscribe: Vec<String>,
+        subscribe: Vec<Name>,
         unsubscribe: &[String],
     ) -> SubscriptionDiff {
         let mut diff = self.begin();
@@ -67,11 +67,10 @@ impl TypeSubscription {
         }
         for name in subscribe {
             self.named = true;
-            if wildcards && name == WILDCARD {
+            if wildcards && &*name == WILDCARD {
                 self.wildcard = true;
                 diff.wildcard_on = true;
             } else {
-                let name = Name::from(name);
                 self.names.insert(name.clone());
                 diff.added.push(name);
             }
@@ -91,12 +90,12 @@ impl TypeSubscription {
 
     /// Applies a SotW request to the subscription: its names replace the previous list. Only new names require a
     /// response.
-    pub(super) fn apply_sotw(&mut self, of: ResourceType, names: Vec<String>) -> SubscriptionDiff {
+    pub(super) fn apply_sotw(&mut self, of: ResourceType, names: Vec<Name>) -> SubscriptionDiff {
         let mut diff = self.begin();
         let had_wildcard = self.wildcard;
         let wildcards = of.kind().wildcard;
         self.named |= !names.is_empty();
-        let mut now: HashSet<Name> = names.into_iter().map(Name::from).collect();
+        let mut now: HashSet<Name> = names.into_iter().collect();
         self.wildcard = wildcards && (now.remove(WILDCARD) || !self.named);
         diff.wildcard_on = self.wildcard && !had_wildcard;
         diff.wildcard_off = had_wildcard && !self.wildcard;

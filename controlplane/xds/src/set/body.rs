@@ -6,10 +6,13 @@
 
 use prost::{Message, Name as _};
 use weft_proto::envoy::cluster::{Cluster, cluster};
+use weft_proto::envoy::core::address::Address;
+use weft_proto::envoy::core::envoy_internal_address::AddressNameSpecifier;
 use weft_proto::envoy::core::grpc_service::TargetSpecifier;
 use weft_proto::envoy::core::http_uri::HttpUpstreamType;
 use weft_proto::envoy::core::{GrpcService, TypedExtensionConfig};
 use weft_proto::envoy::endpoint::ClusterLoadAssignment;
+use weft_proto::envoy::endpoint::lb_endpoint::HostIdentifier;
 use weft_proto::envoy::extension::aggregate_cluster::ClusterConfig;
 use weft_proto::envoy::extension::tls::Secret;
 use weft_proto::envoy::filter::http::ext_authz::ExtAuthz;
@@ -100,13 +103,22 @@ impl Body for Cluster {
         }
         let eds = cluster::ClusterDiscoveryType::Type(cluster::DiscoveryType::Eds.into());
         if self.cluster_discovery_type != Some(eds) {
-            return Vec::new();
+            return Vec::from_iter(internal_listener(self).map(|name| pointer(ResourceType::Listener, name)));
         }
         let config = self.eds_cluster_config.as_ref();
         let name = config.map(|eds| eds.service_name.as_str());
         let name = name.filter(|name| !name.is_empty()).unwrap_or(&self.name);
         vec![pointer(ResourceType::ClusterLoadAssignment, name)]
     }
+}
+
+/// The listener of the same proxy to which a cluster leads.
+fn internal_listener(cluster: &Cluster) -> Option<&str> {
+    let first = cluster.load_assignment.as_ref()?.endpoints.first()?.lb_endpoints.first()?;
+    let HostIdentifier::Endpoint(endpoint) = first.host_identifier.as_ref()? else { return None };
+    let Address::EnvoyInternalAddress(address) = endpoint.address.as_ref()?.address.as_ref()? else { return None };
+    let AddressNameSpecifier::ServerListenerName(name) = address.address_name_specifier.as_ref()?;
+    Some(name)
 }
 
 impl Body for Listener {

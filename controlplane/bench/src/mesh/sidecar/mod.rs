@@ -58,6 +58,7 @@ struct Shared {
     idle_metrics: Vec<u8>,
     /// The virtual address of each service, if the sidecars ask for their destinations.
     destinations: Option<Vec<String>>,
+    report_interval: Duration,
     is_reporting: AtomicBool,
     progress: Vec<Mutex<Progress>>,
     resources: AtomicUsize,
@@ -80,7 +81,10 @@ impl Sidecars {
         count: usize,
         faults: Faults,
     ) -> anyhow::Result<Self> {
-        let mut tls = weft_testkit::any_server(None);
+        let mut tls = match options.proxy {
+            ProxyKind::Envoy => weft_testkit::envoy_client(),
+            ProxyKind::Own => weft_testkit::any_server(None),
+        };
         tls.alpn_protocols = vec![b"h2".into()];
         // Separate processes cannot resume each other's sessions.
         tls.resumption = Resumption::disabled();
@@ -104,6 +108,7 @@ impl Sidecars {
             signing_request: request.serialize_request(&KeyPair::generate()?)?.pem()?,
             metrics: metrics.collect(),
             idle_metrics: report::metrics(options.proxy, &[], &trust_domain),
+            report_interval: Duration::from_secs(options.report_interval),
             is_reporting: AtomicBool::new(false),
             progress: (0..count).map(|_| Mutex::default()).collect(),
             resources: AtomicUsize::new(0),

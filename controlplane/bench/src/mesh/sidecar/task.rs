@@ -160,8 +160,8 @@ impl Sidecar {
         let shared = &self.shared;
         let Some(metrics) = shared.metrics.get(self.instance.service) else { return pending().await };
         let identity = report::identity(self.instance);
-        let delay = report::INTERVAL.mul_f64((self.number as f64 * std::f64::consts::SQRT_2).fract());
-        let mut ticks = interval_at(Instant::now() + delay, report::INTERVAL);
+        let delay = shared.report_interval.mul_f64((self.number as f64 * std::f64::consts::SQRT_2).fract());
+        let mut ticks = interval_at(Instant::now() + delay, shared.report_interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             ticks.tick().await;

@@ -120,6 +120,7 @@ impl Agent {
     pub(crate) fn run(&self, env: &Env) -> CommandResult {
         let config = weft_settings::load(&self.flags(env))
             .map_err(|faults| Failure::new(format!("configuration: {faults}").trim_end()))?;
+        weft_proxy_lite::raise_file_limit();
         weft_server::agent::run(config).map_err(|error| Failure::new(format!("agent: {error:#}")))?;
         Ok(DONE)
     }

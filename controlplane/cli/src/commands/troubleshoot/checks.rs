@@ -141,6 +141,9 @@ pub(super) fn omitted(id: &str, reason: &str) -> Check {
 /// Follows the held resources of an upstream from its listener to its endpoints.
 pub(super) fn resources(upstream: &UpstreamRow, resources: &[ResourceRow]) -> Vec<Check> {
     let id = &upstream.id;
+    if upstream.not_requested {
+        return vec![Check::note(format!("Proxy gets upstream {id:?} at the application's next connection to it"))];
+    }
     let held =
         |of: &str, name: &str| resources.iter().find(|one| one.r#type == of && one.name == name && one.held.is_some());
     let lacking = |what: String| {

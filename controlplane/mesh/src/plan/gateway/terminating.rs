@@ -55,6 +55,7 @@ pub(super) fn add(
             Err(why) => plan.notice(&gateway.about, why),
         }
     }
+    plan.of_entries.extend(crate::no_effect::stored_proxy_defaults(view));
     let trust = mesh.trust(view);
     let (Some(trust), Some((_, first))) = (&trust.value, binds.first()) else { return };
     let tracing = telemetry::add_tracing(plan, &Opaque::new(&gateway.about, [&gateway.config]));

@@ -178,6 +178,6 @@ fn inbound_stat_prefix(spec: &Inbound) -> String {
     if spec.linked.is_some() { format!("terminating_gateway.{}", spec.service) } else { "public_listener".to_owned() }
 }
 
-fn network(name: &str, config: Any) -> Filter {
+pub(super) fn network(name: &str, config: Any) -> Filter {
     Filter { name: name.to_owned(), config_type: Some(filter::ConfigType::TypedConfig(config)) }
 }

@@ -24,7 +24,7 @@ impl TypeState {
         of: ResourceType,
         request: &Request,
     ) -> Option<Acknowledgement> {
-        let pending = self.pending.take_if(|pending| pending.nonce == request.nonce)?;
+        let pending = *self.pending.take_if(|pending| pending.nonce == request.nonce)?;
         let nonce = pending.nonce.clone();
         let Some(mut error_detail) = request.error_detail.clone() else {
             self.ack(pending);

@@ -126,11 +126,11 @@ impl TypeState {
         self.changed_since_sent = false;
         self.last_nonce = Some(nonce.to_owned());
         let gone = message.items.iter().filter(|(_, item)| item.is_none());
-        self.pending = Some(PendingResponse {
+        self.pending = Some(Box::new(PendingResponse {
             nonce: nonce.to_owned(),
             gone: gone.map(|(name, _)| name.clone()).collect(),
             items: message.items.clone(),
-        });
+        }));
     }
 
     fn mark_clean(&mut self, name: &Name) {

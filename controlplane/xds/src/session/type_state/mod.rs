@@ -83,13 +83,25 @@ pub(super) struct TypeState {
     /// SotW: whether the client may have further resources from an earlier stream. It has none after it accepts a full
     /// response.
     resumed: bool,
-    pending: Option<PendingResponse>,
+    pending: Option<Box<PendingResponse>>,
     /// Whether a resource or the subscription has changed since the pending xDS response was composed.
     changed_since_sent: bool,
     last_nonce: Option<String>,
 }
 
 impl TypeState {
+    /// Frees the memory of the collections that are empty between two changes.
+    pub(super) fn shrink(&mut self) {
+        if self.dirty.is_empty() {
+            self.dirty = BTreeSet::new();
+            self.forced.shrink_to_fit();
+            self.parent_sent.shrink_to_fit();
+        }
+        if self.unsettled.is_empty() {
+            self.unsettled = UnsettledNames::default();
+        }
+    }
+
     pub(super) fn dirty(&self) -> impl Iterator<Item = &Name> {
         self.dirty.iter()
     }

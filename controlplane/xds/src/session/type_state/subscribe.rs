@@ -30,11 +30,19 @@ impl TypeState {
 
     /// Changes the client's subscription, and schedules the resources that it requires.
     pub(in crate::session) fn subscribe(&mut self, of: ResourceType, change: Change, offer: Option<&Offer>) {
+        // All streams share the names of their resources.
+        let shared = |name: String| {
+            let offered = offer.and_then(|offer| offer.set.get(of, &name));
+            offered.map_or_else(|| name.into(), |resource| resource.name().clone())
+        };
         let diff = match change {
             Change::Delta { subscribe, unsubscribe, initial } => {
-                self.subscribe_delta(of, subscribe, &unsubscribe, &initial)
+                let initial = initial.into_iter().map(|(name, version)| (shared(name), version)).collect();
+                self.subscribe_delta(of, subscribe.into_iter().map(shared).collect(), &unsubscribe, &initial)
             }
-            Change::Sotw { names, version } => self.subscribe_sotw(of, names, &version),
+            Change::Sotw { names, version } => {
+                self.subscribe_sotw(of, names.into_iter().map(shared).collect(), &version)
+            }
         };
         if diff.wildcard_on {
             let offered = offer.into_iter().flat_map(|offer| offer.set.iter(of));
@@ -63,9 +71,9 @@ impl TypeState {
     fn subscribe_delta(
         &mut self,
         of: ResourceType,
-        subscribe: Vec<String>,
+        subscribe: Vec<Name>,
         unsubscribe: &[String],
-        initial: &HashMap<String, String>,
+        initial: &HashMap<Name, String>,
     ) -> SubscriptionDiff {
         let diff = self.subscription.apply_delta(of, subscribe, unsubscribe);
         self.remove_unsubscribed(&diff);
@@ -89,7 +97,7 @@ impl TypeState {
         diff
     }
 
-    fn subscribe_sotw(&mut self, of: ResourceType, names: Vec<String>, version: &str) -> SubscriptionDiff {
+    fn subscribe_sotw(&mut self, of: ResourceType, names: Vec<Name>, version: &str) -> SubscriptionDiff {
         let diff = self.subscription.apply_sotw(of, names);
         self.remove_unsubscribed(&diff);
         let whole = of.kind().wildcard;
@@ -103,13 +111,12 @@ impl TypeState {
         diff
     }
 
-    fn record_initial_versions(&mut self, initial: &HashMap<String, String>) {
+    fn record_initial_versions(&mut self, initial: &HashMap<Name, String>) {
         for (name, version) in initial {
             if self.subscription.covers(name) {
-                let name = Name::from(name.as_str());
                 let held = Held::Kept(Version::parse(version));
                 self.copies.insert(name.clone(), held);
-                self.dirty.insert(name);
+                self.dirty.insert(name.clone());
             }
         }
     }

@@ -2,8 +2,11 @@
 
 pub(crate) mod authority;
 mod datacenters;
+mod dry_run;
 mod golden;
+mod growth;
 mod laws;
+mod on_demand;
 mod own_proxy;
 mod render;
 mod revocations;

@@ -1,0 +1,206 @@
+//! Transparent proxies that ask for their destinations. No call of these tests is repeated after a failure.
+//!
+//! A server outside the mesh answers at all addresses, also at those of services, so that a connection that leaves in
+//! plain text gets the wrong answer.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::time::{sleep, timeout};
+use weft_testkit::{
+    Agent, Backend, OwnProxy, SECOND, Scratch, Sidecar, Storage, free_port, in_own_network, run, until_ok,
+};
+
+use crate::transparent::sh;
+
+/// The connections from this address are redirected.
+const APPLICATION: &str = "10.77.0.1";
+const DB: &str = "10.96.0.1";
+const ALIASES: u8 = 12;
+
+#[tokio::test]
+async fn envoy_asks_for_its_destinations() {
+    if in_own_network() {
+        let (mut mesh, mut open) = first_calls(OwnProxy::Neither).await;
+        mesh.agent.kill();
+        without_servers(&mut mesh).await;
+        too_many_addresses(&mesh).await;
+        echoes(&mut open).await;
+    }
+}
+
+#[tokio::test]
+async fn wefts_proxy_asks_for_its_destinations_and_forgets_them() {
+    if !in_own_network() {
+        return;
+    }
+    let (mut mesh, mut open) = first_calls(OwnProxy::Both).await;
+    for (mode, forget_after_ms, addresses) in [("all", 0, 0), ("on_demand", 200, 1), ("on_demand", 0, 1)] {
+        let config = json!({ "transparent_destinations": mode, "transparent_forget_after_ms": forget_after_ms });
+        let entry = json!({ "Kind": "proxy-defaults", "Name": "global", "Config": config });
+        mesh.agent.put("/v1/config?enforced", &entry).await;
+        until_ok("the proxy has only what is in use", 5 * SECOND, async || {
+            let held = mesh.held("destination/").await;
+            if held == addresses { Ok(()) } else { Err(format!("{held} addresses")) }
+        })
+        .await;
+        echoes(&mut open).await;
+    }
+    tokio::join!(request(0), greeted("10.88.0.1", b'o'));
+    // The outage is longer than the time after which the proxy forgets.
+    let config = json!({ "transparent_forget_after_ms": 200 });
+    let in_use = tokio::join!(connect("10.96.1.0"), greeted("10.88.0.1", b'o'));
+    mesh.agent
+        .put("/v1/config?enforced", &json!({ "Kind": "proxy-defaults", "Name": "global", "Config": config }))
+        .await;
+    mesh.agent.kill();
+    drop(in_use);
+    sleep(Duration::from_millis(500)).await;
+    let next = Sidecar::take_over(&mesh.scratch, &mesh.agent, "web", &mesh.web);
+    until_ok("the new process serves", 10 * SECOND, async || {
+        if mesh.web.log().contains("has taken over") { Ok(()) } else { Err(next.log()) }
+    })
+    .await;
+    let mut second = greeted(DB, b'm').await;
+    without_servers(&mut mesh).await;
+    echoes(&mut open).await;
+    mesh.web.kill();
+    too_many_addresses(&mesh).await;
+    echoes(&mut second).await;
+}
+
+struct Mesh {
+    web: Sidecar,
+    _others: (Backend, Sidecar, Sidecar),
+    agent: Agent,
+    scratch: Scratch,
+}
+
+impl Mesh {
+    /// The number of resources of the caller's proxy whose names begin like this.
+    async fn held(&self, prefix: &str) -> usize {
+        let answer = self.agent.get("/v1/weft/proxies/n1/web-sidecar-proxy/resources").await;
+        let all = answer["Resources"].as_array().unwrap().iter().filter(|row| !row["Held"].is_null());
+        all.filter(|row| row["Name"].as_str().unwrap().starts_with(prefix)).count()
+    }
+}
+
+/// Calls all services but the last two aliases of `api`. Returns the first connection to `db`.
+async fn first_calls(own: OwnProxy) -> (Mesh, TcpStream) {
+    sh("ip route add local 10.0.0.0/8 dev lo");
+    sh("ip route add local 192.0.2.0/24 dev lo");
+    sh("nft add table ip test");
+    sh("nft add chain ip test out { type nat hook output priority 0 ; }");
+    sh(&format!("nft add rule ip test out ip saddr {APPLICATION} tcp dport 80 redirect to :15001"));
+    let (scratch, backend, db_port) = (Scratch::new(), Backend::http("api").await, free_port());
+    greet(80, b'o');
+    greet(db_port, b'm');
+    let agent = Agent::start(&scratch, Storage::Disk, "allow").await;
+    for (name, port, mode) in [("api", backend.port, "direct"), ("db", db_port, "direct"), ("web", 9, "transparent")] {
+        let checks = json!([{ "TTL": "1h", "Status": "passing" }]);
+        let sidecar = json!({ "Port": free_port(), "Proxy": { "Mode": mode }, "Checks": checks });
+        agent.register(&json!({ "Name": name, "Port": port, "Connect": { "SidecarService": sidecar } })).await;
+    }
+    let assign = async |name: &str, address: &str| {
+        agent.put("/v1/internal/service-virtual-ip", &json!({ "Service": name, "ManualVIPs": [address] })).await;
+    };
+    assign("db", DB).await;
+    agent.write_config(&json!({ "Kind": "service-defaults", "Name": "api", "Protocol": "http" })).await;
+    for number in 0..ALIASES {
+        let name = format!("alias{number}");
+        agent.write_config(&json!({ "Kind": "service-defaults", "Name": name, "Protocol": "http" })).await;
+        agent
+            .write_config(&json!({ "Kind": "service-resolver", "Name": name, "Redirect": { "Service": "api" } }))
+            .await;
+        assign(&name, &format!("10.96.1.{number}")).await;
+    }
+    let (api, db, web) = tokio::join!(
+        Sidecar::own_sidecar_for(&scratch, &agent, "api"),
+        Sidecar::own_sidecar_for(&scratch, &agent, "db"),
+        own.sidecar_for(&scratch, &agent, "web"),
+    );
+    let mesh = Mesh { web, _others: (backend, api, db), agent, scratch };
+    assert_eq!(mesh.held("alias").await + mesh.held("db").await, 0);
+    let line = format!("troubleshoot proxy --proxy-id web --upstream-ip {DB} --http-addr {}", mesh.agent.address());
+    let checked = run(&Vec::from_iter(line.split(' '))).await;
+    assert!(checked.stdout.contains("at the application's next connection"), "{}{}", checked.stdout, checked.stderr);
+
+    let mut open = greeted(DB, b'm').await;
+    let staggered = (0..4 * (ALIASES - 2)).map(async |call| {
+        sleep(Duration::from_millis(5) * call.into()).await;
+        request(call / 4).await;
+    });
+    tokio::join!(join_all(staggered), greeted("10.88.0.1", b'o'));
+    assert_eq!(mesh.held("alias").await, usize::from(ALIASES - 2));
+    echoes(&mut open).await;
+    (mesh, open)
+}
+
+/// Used addresses and other networks stay reachable. A new address waits until the agent is back.
+async fn without_servers(mesh: &mut Mesh) {
+    tokio::join!(request(0), greeted(DB, b'm'), greeted("10.88.0.1", b'o'), greeted("192.0.2.7", b'o'));
+    let mut waiting = tokio::spawn(request(ALIASES - 2));
+    assert!(timeout(Duration::from_millis(300), &mut waiting).await.is_err());
+    mesh.agent.restart().await;
+    waiting.await.unwrap();
+}
+
+async fn too_many_addresses(mesh: &Mesh) {
+    let mut open = Vec::new();
+    for high in 1..=13 {
+        open.push(join_all((0..40).map(async |low| greeted(&format!("10.88.{high}.{low}"), b'o').await)).await);
+    }
+    until_ok("the proxy has all destinations", 5 * SECOND, async || {
+        let held = mesh.held("alias").await;
+        if held == usize::from(ALIASES) { Ok(()) } else { Err(format!("{held} routes")) }
+    })
+    .await;
+    request(ALIASES - 1).await;
+    echoes(&mut open[0][0]).await;
+}
+
+/// Starts a server that speaks first, and then echoes.
+fn greet(port: u16, greeting: u8) {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([0, 0, 0, 0], port).into()).unwrap();
+    let listener = socket.listen(1024).unwrap();
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let (mut from, mut to) = stream.into_split();
+            tokio::spawn(async move {
+                to.write_u8(greeting).await?;
+                tokio::io::copy(&mut from, &mut to).await
+            });
+        }
+    });
+}
+
+async fn connect(address: &str) -> TcpStream {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(format!("{APPLICATION}:0").parse().unwrap()).unwrap();
+    socket.connect(format!("{address}:80").parse().unwrap()).await.unwrap()
+}
+
+async fn greeted(address: &str, greeting: u8) -> TcpStream {
+    let mut stream = connect(address).await;
+    assert_eq!(timeout(40 * SECOND, stream.read_u8()).await.unwrap().ok(), Some(greeting), "{address}");
+    stream
+}
+
+/// Sends more than the buffers of a proxy hold.
+async fn echoes(stream: &mut TcpStream) {
+    let ((mut from, mut to), sent, mut back) = (stream.split(), vec![7; 4 << 20], vec![0; 4 << 20]);
+    let both = async { tokio::try_join!(to.write_all(&sent), from.read_exact(&mut back)) };
+    timeout(40 * SECOND, both).await.unwrap().unwrap();
+    assert!(sent == back);
+}
+
+async fn request(alias: u8) {
+    let (mut stream, mut answer) = (connect(&format!("10.96.1.{alias}")).await, Vec::new());
+    stream.write_all(b"GET / HTTP/1.1\r\nhost: api\r\n\r\n").await.unwrap();
+    timeout(40 * SECOND, stream.read_buf(&mut answer)).await.unwrap().unwrap();
+    assert!(answer.starts_with(b"HTTP/1.1 200"), "alias{alias}: {:?}", String::from_utf8_lossy(&answer));
+}

@@ -1,0 +1,99 @@
+//! The destinations with which notices, lint and dry runs plan transparent sidecars. With all destinations, each of these
+//! plans would grow with the mesh. No proxy gets such a plan.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use weft_model::ServiceName;
+use weft_model::config_entry::{ServiceDefaults, ServiceIntentions};
+use weft_model::discovery_chain::protocol;
+use weft_model::names::WILDCARD;
+use weft_state::{MeshDestination, StateView};
+
+use crate::delivery::Router;
+use crate::replicas::Replica;
+
+/// Up to this number of destinations, a sample has all of them.
+pub(crate) const COMPLETE_MAX: usize = 32;
+
+/// The destinations that are planned for all callers, and those for single ones.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DestinationSample {
+    pub(crate) common: BTreeSet<ServiceName>,
+    by_caller: BTreeMap<ServiceName, BTreeSet<ServiceName>>,
+}
+
+impl DestinationSample {
+    pub(crate) fn of(&self, caller: &ServiceName) -> BTreeSet<&ServiceName> {
+        self.by_caller.get(caller).into_iter().flatten().chain(&self.common).collect()
+    }
+
+    /// Adds the destinations for which a sidecar has settings of its own.
+    pub(crate) fn add_configured(&mut self, view: &StateView<'_>, proxy: Replica<'_>) {
+        let upstreams = proxy.sidecar().into_iter().flat_map(|it| &it.upstreams).map(|it| it.destination_name.clone());
+        let config =
+            view.document::<ServiceDefaults>(proxy.service.as_str()).and_then(|own| own.upstream_config.as_ref());
+        let overrides = config.into_iter().flat_map(|config| &config.overrides).map(|one| (&one.name).into());
+        self.by_caller.entry(proxy.service.clone()).or_default().extend(upstreams.chain(overrides));
+    }
+
+    /// Adds each destination for the callers that its rules name. Of the other destinations, each caller gets one of every
+    /// kind.
+    pub(crate) fn add(&mut self, view: &StateView<'_>, destinations: &[MeshDestination], callers: &[Replica<'_>]) {
+        callers.iter().for_each(|caller| self.add_configured(view, *caller));
+        if destinations.len() <= COMPLETE_MAX {
+            return self.common.extend(destinations.iter().map(|destination| destination.name.clone()));
+        }
+        let router = Router::new(view);
+        let mut by_kind = BTreeMap::<_, Vec<&ServiceName>>::new();
+        for destination in destinations {
+            for caller in named_callers(view, &router, &destination.name) {
+                self.by_caller.entry(caller).or_default().insert(destination.name.clone());
+            }
+            by_kind.entry(kind(view, &router, destination)).or_default().push(&destination.name);
+        }
+        for own in self.by_caller.values_mut() {
+            let unnamed = by_kind.values().filter_map(|alike| alike.iter().copied().find(|name| !own.contains(*name)));
+            own.extend(Vec::from_iter(unnamed.cloned()));
+        }
+    }
+
+    /// Adds all destinations for one caller.
+    pub(crate) fn add_all(&mut self, view: &StateView<'_>, caller: &ServiceName) {
+        self.by_caller
+            .entry(caller.clone())
+            .or_default()
+            .extend(view.mesh_destinations().into_iter().map(|it| it.name));
+    }
+}
+
+/// The callers that the routes of a destination name, or the intentions of the services that get its calls.
+pub(crate) fn named_callers(view: &StateView<'_>, router: &Router<'_>, name: &ServiceName) -> BTreeSet<ServiceName> {
+    let table = router.has_chain(name).then(|| router.of_upstream(name, true).ok()).flatten();
+    let targets = table.iter().flat_map(|table| table.routing.all_targets()).map(|target| &target.service);
+    let entries = targets.chain([name]).filter_map(|target| view.document::<ServiceIntentions>(target.as_str()));
+    let of_routes = table.iter().flat_map(|table| &table.routing.routes).flat_map(|route| &route.callers);
+    entries.flat_map(|entry| &entry.sources).map(|source| &source.name).chain(of_routes).cloned().collect()
+}
+
+/// The properties of a destination that decide whether unnamed callers reach it, and which settings of the whole mesh apply
+/// to it.
+fn kind(view: &StateView<'_>, router: &Router<'_>, destination: &MeshDestination) -> impl Ord + use<> {
+    let of_service = |name: &ServiceName| {
+        let sources = view.document::<ServiceIntentions>(name.as_str()).into_iter().flat_map(|entry| &entry.sources);
+        let mut for_all = sources.filter(|it| it.name == WILDCARD && it.peer.is_empty() && it.is_enforced());
+        let own = view.document::<ServiceDefaults>(name.as_str()).map(|own| {
+            let is_direct = own.transparent_proxy.as_ref().is_some_and(|it| it.dialed_directly);
+            let flags = [own.protocol.is_empty(), own.max_request_headers_kb.is_some(), is_direct];
+            (flags, own.mesh_gateway.mode.clone(), BTreeSet::from_iter(own.port_protocols.values().cloned()))
+        });
+        (protocol(view, name.as_str()), for_all.next().map(|source| source.action.map(|it| it.as_str())), own)
+    };
+    let MeshDestination { name, ports, chosen_ips, is_dialed_directly, .. } = destination;
+    let chain = router.has_chain(name).then(|| router.of_upstream(name, true).ok()).flatten().map(|table| {
+        let targets =
+            table.routing.all_targets().map(|it| (it.datacenter.clone(), it.peer.clone(), of_service(&it.service)));
+        let has_failover = table.routing.targets.values().any(|target| !target.failover.is_empty());
+        (BTreeSet::from_iter(targets), has_failover, table.routing.routes.len() > 1)
+    });
+    (of_service(name), chain, [ports.is_empty(), chosen_ips.is_empty(), *is_dialed_directly])
+}

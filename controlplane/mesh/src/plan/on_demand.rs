@@ -1,0 +1,135 @@
+//! The plan of a transparent proxy that gets only the destinations for whose addresses it has asked. Such a plan reads
+//! no list of the mesh, so that other services do not wake it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use weft_model::catalog::Service;
+use weft_model::feature::LARGE_MESH_DEFAULTS;
+use weft_model::replication::Origin;
+use weft_model::{ServiceName, Topic, TransparentTopic};
+use weft_names::on_demand::IDLE_TIMEOUT;
+use weft_state::{MeshDestination, StateView};
+
+use super::transparent::Services;
+use super::{ListenerForm, TransparentListener};
+use crate::gateway::hosts;
+use crate::opaque::Opaque;
+use crate::{Mesh, Notice, effective};
+
+/// The addresses for which a transparent proxy has asked.
+pub type Asked = BTreeSet<IpAddr>;
+
+/// The addresses about which a [`TransparentListener`] decides.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Coverage {
+    All,
+    /// The listener of Envoy, which has to ask for further addresses with one of these first bytes.
+    Asked {
+        networks: BTreeSet<u8>,
+        asked: Asked,
+    },
+    /// The listener of weft's own proxy, which has to ask for all addresses with one of these first bytes.
+    Outside {
+        networks: BTreeSet<u8>,
+        idle_timeout_ms: u64,
+    },
+    /// The answer to weft's own proxy about one address.
+    Address(IpAddr),
+}
+
+/// The keys of a proxy's `Config` about destinations on demand.
+pub(crate) struct OnDemandSettings {
+    is_on: Option<bool>,
+    pub(super) idle_timeout_ms: u64,
+}
+
+impl OnDemandSettings {
+    pub(crate) fn read(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> Self {
+        let is_on = config.parsed("transparent_destinations", notices, |text| match text {
+            "on_demand" => Ok(true),
+            "all" => Ok(false),
+            _ => Err(format!("expected \"on_demand\" or \"all\", found {text:?}")),
+        });
+        let idle = config.number("transparent_forget_after_ms", notices);
+        Self { is_on, idle_timeout_ms: idle.unwrap_or(IDLE_TIMEOUT.as_secs() * 1000) }
+    }
+
+    pub(super) fn is_on(&self, view: &StateView<'_>) -> bool {
+        self.is_on.unwrap_or(view.state().first_level() >= LARGE_MESH_DEFAULTS)
+    }
+}
+
+/// Whether the plan of a sidecar depends on the addresses for which it has asked.
+#[must_use]
+pub fn is_on_demand(view: &StateView<'_>, sidecar: &Service) -> bool {
+    effective::is_transparent(view, sidecar) && {
+        let config = effective::without_upstreams(view, sidecar).config;
+        OnDemandSettings::read(&Opaque::new("", [&config]), &mut Vec::new()).is_on(view)
+    }
+}
+
+/// The services that have each virtual IP, with their cluster unless it is this one.
+pub(crate) type Owners = BTreeMap<IpAddr, Vec<(Option<Origin>, ServiceName)>>;
+
+pub(crate) fn owners(view: &StateView<'_>) -> Owners {
+    let mut found = Owners::new();
+    for (address, origin, name) in view.all_virtual_ips() {
+        found.entry(address).or_default().push((origin.cloned(), name.clone()));
+    }
+    found
+}
+
+/// The services and instances that have these addresses, without their other addresses.
+pub(super) fn services_at(mesh: &Mesh, view: &StateView<'_>, addresses: &Asked) -> Services {
+    let (mut found, mut local) = (Services::default(), BTreeSet::new());
+    for address in addresses {
+        view.note(Topic::Transparent(TransparentTopic::Address(*address)));
+        found.instances.extend(view.sidecars_at(*address));
+        for (origin, name) in mesh.owners(view.state()).value.get(address).into_iter().flatten() {
+            match origin {
+                None => drop(local.insert(name.clone())),
+                Some(Origin::Peer(_)) if !hosts::is_name(name.as_str()) => {}
+                Some(origin) => found.imported.push((origin.clone(), name.clone(), *address)),
+            }
+        }
+    }
+    found.imported.sort();
+    let destination = |name: &ServiceName| {
+        let mut whole = StateView::new(view.state()).mesh_destination(name);
+        whole.chosen_ips.retain(|address| addresses.contains(address));
+        MeshDestination { virtual_ip: whole.virtual_ip.filter(|address| addresses.contains(address)), ..whole }
+    };
+    Services { local: local.iter().map(destination).collect(), ..found }
+}
+
+impl TransparentListener {
+    /// The listeners for a proxy that asks in `networks`. weft's own proxy gets one for each address, which all proxies
+    /// with equal settings share, and one with the `fixed` addresses.
+    pub(super) fn on_demand(
+        self,
+        (asked, fixed): (&Asked, &Asked),
+        networks: BTreeSet<u8>,
+        idle_timeout_ms: u64,
+    ) -> Vec<Self> {
+        if self.form != ListenerForm::OwnProxy {
+            return vec![Self { coverage: Coverage::Asked { networks, asked: asked.clone() }, ..self }];
+        }
+        if networks.is_empty() {
+            return vec![self];
+        }
+        let answers = asked.iter().map(|address| self.part(Coverage::Address(*address), [address]));
+        answers.chain([self.part(Coverage::Outside { networks, idle_timeout_ms }, fixed)]).collect()
+    }
+
+    fn part<'a>(&self, coverage: Coverage, addresses: impl IntoIterator<Item = &'a IpAddr>) -> Self {
+        let addresses: BTreeMap<_, _> =
+            addresses.into_iter().filter_map(|ip| Some((*ip, self.addresses.get(ip)?.clone()))).collect();
+        let hosts = if matches!(coverage, Coverage::Address(_)) { BTreeMap::new() } else { self.hosts.clone() };
+        let of_addresses = addresses.values().flat_map(|called| called.by_port.values().chain(&called.others));
+        let of_hosts = hosts.values().flat_map(|called| called.by_server_name.values().chain(&called.http));
+        let chain = |name: &String| Some((name.clone(), self.chains.get(name)?.clone()));
+        let chains = of_addresses.chain(of_hosts).filter_map(chain).collect();
+        Self { bind: self.bind.clone(), others: self.others.clone(), coverage, chains, addresses, hosts, ..*self }
+    }
+}

@@ -1,0 +1,191 @@
+//! Groups the sidecars of a service that differ only in their IDs, addresses and ports. The plans of such replicas have the
+//! same notices and change at the same time, so lint and dry runs plan one sidecar of each group.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use weft_model::catalog::{
+    Locality, Proxy, Service, ServiceKind, ServicePort, TransparentProxy, Upstream, as_whole_number, setting,
+};
+use weft_model::config_entry::{PROXY_DEFAULTS_NAME, ProxyDefaults, ServiceDefaults};
+use weft_model::{NodeName, ServiceName};
+use weft_state::StateView;
+
+use crate::ProxyId;
+
+/// The number of earlier groups with which a sidecar is compared.
+pub(crate) const COMPARED_MAX: usize = 64;
+
+/// A registered sidecar or gateway.
+#[derive(Clone, Copy, Debug)]
+pub struct Replica<'a> {
+    pub node: &'a NodeName,
+    pub registration: &'a Service,
+    /// The service that the proxy represents.
+    pub service: &'a ServiceName,
+}
+
+/// The inputs of a sidecar's plan that are not in its `Proxy` block, as far as they must be equal among replicas.
+#[derive(PartialEq)]
+struct Surroundings<'a> {
+    locality: Option<Locality>,
+    socket_path: &'a str,
+    /// The names of the ports; whether each is the default one; whether the application has it.
+    ports: Vec<(&'a str, bool, bool)>,
+}
+
+/// The addresses that config entries give the listeners of a service's sidecars.
+#[derive(Default)]
+struct CentralListeners {
+    ports: Vec<u16>,
+    addresses: Vec<IpAddr>,
+    exposes_checks: bool,
+}
+
+impl<'a> Replica<'a> {
+    pub(crate) fn of((node, registration): (&'a NodeName, &'a Service)) -> Option<Self> {
+        Some(Self { node, registration, service: registration.proxy_identity()? })
+    }
+
+    #[must_use]
+    pub fn id(&self) -> ProxyId {
+        ProxyId { node: self.node.clone(), id: self.registration.id.clone() }
+    }
+
+    /// The `Proxy` block; `None` for a gateway.
+    pub(crate) fn sidecar(&self) -> Option<&'a Proxy> {
+        self.registration.proxy.as_deref().filter(|_| self.registration.kind == ServiceKind::ConnectProxy)
+    }
+
+    pub(crate) fn locality(&self, view: &StateView<'_>) -> Option<Locality> {
+        Locality::read(&self.registration.meta).or_else(|| Locality::read(&view.node(self.node)?.value.meta))
+    }
+
+    /// `None` if the plan depends on the checks, the address or the port numbers of this very proxy.
+    fn surroundings(&self, view: &StateView<'_>, central: &CentralListeners) -> Option<Surroundings<'a>> {
+        let (own, proxy) = (self.registration, self.sidecar()?);
+        let named = own.ports.iter().filter(|port| !port.default).map(|port| port.port);
+        let of_upstreams = proxy.upstreams.iter().map(|upstream| upstream.local_bind_port).filter(|port| *port != 0);
+        let mut ports: Vec<_> = named.chain([own.port]).chain(of_upstreams).collect();
+        ports.sort_unstable();
+        let exposed = proxy.expose.paths.iter().map(|path| path.listener_port);
+        let transparent = proxy.transparent_proxy.as_ref().map(TransparentProxy::port);
+        let mut fixed = exposed.chain(transparent).chain(bind_port(&proxy.config)).chain(central.ports.iter().copied());
+        if central.exposes_checks
+            || proxy.expose.checks
+            || ports.windows(2).any(|pair| pair[0] == pair[1])
+            || fixed.any(|port| ports.binary_search(&port).is_ok())
+            || central.addresses.iter().any(|ip| *ip == own.address.parse().unwrap_or(IpAddr::from([0; 4])))
+        {
+            return None;
+        }
+        let application = own.ports.first().and_then(|_| view.own_service(self.node, &proxy.destination_service_id));
+        let is_served =
+            |port: &ServicePort| application.as_ref().is_some_and(|it| it.value.port_named(&port.name).is_some());
+        let ports = own.ports.iter().map(|port| (port.name.as_str(), port.default, is_served(port))).collect();
+        Some(Surroundings { locality: self.locality(view), socket_path: &own.socket_path, ports })
+    }
+}
+
+impl CentralListeners {
+    fn of(views: &[&StateView<'_>], service: &ServiceName) -> Self {
+        let mut found = Self { ports: vec![0, TransparentProxy::PORT], ..Self::default() };
+        for view in views {
+            let own = view.document::<ServiceDefaults>(service.as_str()).map(|it| (&it.expose, &it.transparent_proxy));
+            let all = view.document::<ProxyDefaults>(PROXY_DEFAULTS_NAME);
+            for (expose, transparent) in own.into_iter().chain(all.map(|it| (&it.expose, &it.transparent_proxy))) {
+                found.exposes_checks |= expose.checks;
+                found.ports.extend(expose.paths.iter().map(|path| path.listener_port));
+                found.ports.extend(transparent.as_ref().map(TransparentProxy::port));
+            }
+            found.ports.extend(all.and_then(|all| bind_port(&all.config)));
+            found
+                .addresses
+                .extend(all.and_then(|all| setting(&all.config, "bind_address")?.as_str()?.parse::<IpAddr>().ok()));
+        }
+        found
+    }
+}
+
+fn bind_port(config: &serde_json::Map<String, serde_json::Value>) -> Option<u16> {
+    as_whole_number(setting(config, "bind_port")?)?.try_into().ok()
+}
+
+/// Groups proxies, sorted by service. The views have the same catalog, and may have different config entries. Each gateway
+/// is a group of its own.
+pub(crate) fn groups<'a>(
+    views: &[&StateView<'_>],
+    proxies: impl Iterator<Item = Replica<'a>>,
+) -> Vec<Vec<Replica<'a>>> {
+    let mut by_service = BTreeMap::<_, Vec<Replica<'a>>>::new();
+    proxies.for_each(|proxy| by_service.entry(proxy.service).or_default().push(proxy));
+    let mut all = Vec::new();
+    for (service, proxies) in by_service {
+        let central = CentralListeners::of(views, service);
+        let mut groups: Vec<(Surroundings<'a>, &Proxy, Vec<Replica<'a>>)> = Vec::new();
+        for proxy in proxies {
+            let Some((own, block)) = proxy.surroundings(views[0], &central).zip(proxy.sidecar()) else {
+                all.push(vec![proxy]);
+                continue;
+            };
+            let mut recent = groups.iter_mut().rev().take(COMPARED_MAX);
+            match recent.find(|(theirs, other, _)| *theirs == own && is_alike(block, other)) {
+                Some((.., group)) => group.push(proxy),
+                None => groups.push((own, block, vec![proxy])),
+            }
+        }
+        all.extend(groups.into_iter().map(|(.., group)| group));
+    }
+    all
+}
+
+/// The `Proxy` blocks of all sidecars, without most of those that repeat the upstreams of another sidecar of their service.
+pub(crate) fn with_distinct_upstreams<'a>(view: &StateView<'a>) -> impl Iterator<Item = &'a Proxy> + use<'a> {
+    let mut last = BTreeMap::new();
+    let sidecars = view.registrations().filter_map(|one| Replica::of(one)?.sidecar());
+    sidecars.filter(move |&proxy| {
+        !proxy.upstreams.is_empty()
+            && last.insert(&proxy.destination_service_name, proxy).is_none_or(|other| !has_same_upstreams(proxy, other))
+    })
+}
+
+fn is_alike(one: &Proxy, other: &Proxy) -> bool {
+    let application = |proxy: &Proxy| (proxy.local_service_port == 0, proxy.local_service_socket_path.is_empty());
+    calls_alike(one, other)
+        && has_same_upstreams(one, other)
+        && one.expose == other.expose
+        && application(one) == application(other)
+}
+
+/// Whether two sidecars have the same settings for the services that their upstreams do not name.
+pub(crate) fn calls_alike(one: &Proxy, other: &Proxy) -> bool {
+    // The pattern names every field, so that a new one cannot be left out.
+    let Proxy {
+        destination_service_name: _,
+        destination_service_id: _,
+        local_service_address: _,
+        local_service_port: _,
+        local_service_socket_path: _,
+        upstreams: _,
+        expose: _,
+        mode,
+        transparent_proxy,
+        config,
+        mesh_gateway,
+        access_logs,
+        envoy_extensions,
+    } = one;
+    (mode, transparent_proxy, config) == (&other.mode, &other.transparent_proxy, &other.config)
+        && (mesh_gateway, access_logs, envoy_extensions)
+            == (&other.mesh_gateway, &other.access_logs, &other.envoy_extensions)
+}
+
+fn has_same_upstreams(one: &Proxy, other: &Proxy) -> bool {
+    let is_same = |(one, other): (&Upstream, &Upstream)| match (one.local_bind_port, other.local_bind_port) {
+        (own @ 1.., local_bind_port @ 1..) if own != local_bind_port => {
+            Upstream { local_bind_port, ..one.clone() } == *other
+        }
+        _ => one == other,
+    };
+    one.upstreams.len() == other.upstreams.len() && one.upstreams.iter().zip(&other.upstreams).all(is_same)
+}

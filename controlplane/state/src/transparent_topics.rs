@@ -1,0 +1,162 @@
+//! Finds the [`TransparentTopic`]s that a log entry changes, and keeps the index of each one's last change.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use imbl::{OrdMap, OrdSet};
+use weft_model::config_entry::Kind;
+use weft_model::intention::{Action, Rule};
+use weft_model::{NodeName, ServiceId, ServiceName, Topic, TransparentTopic};
+
+use crate::diff::differences;
+use crate::mesh_destinations::{Sidecar, network};
+use crate::state::State;
+use crate::view::StateView;
+use crate::virtual_ips::address;
+
+/// With more changed topics, all count as changed and are forgotten, because many of them may not exist any more.
+const TOPICS_MAX: usize = 1 << 18;
+
+/// The log indexes of the last changes. They are not encoded, because older servers must get the same bytes, and do not
+/// count when states are compared.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TransparentIndexes {
+    /// The index of all other topics: that of the snapshot from which the state comes.
+    floor: u64,
+    changed: OrdMap<TransparentTopic, u64>,
+    /// The sources of the `Callable` topics, by the index of their last change.
+    sources: OrdSet<(u64, ServiceName)>,
+    /// How many sidecars and assigned virtual IPs have an address with each first byte.
+    pub(crate) networks: OrdMap<u8, usize>,
+}
+
+impl PartialEq for TransparentIndexes {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl TransparentIndexes {
+    pub(crate) fn all_at(floor: u64, state: &State) -> Self {
+        let mut all = Self { floor, ..Self::default() };
+        let sidecars = state.services.keys().filter_map(|key| state.sidecar_address(key));
+        all.count(&[], &Vec::from_iter(sidecars.chain(state.chosen_ips.values().flatten().copied())));
+        all
+    }
+
+    /// Counts the networks of removed and added addresses. Returns whether the list of networks has changed.
+    fn count(&mut self, removed: &[IpAddr], added: &[IpAddr]) -> bool {
+        let before = self.networks.len();
+        added.iter().copied().filter_map(network).for_each(|first| *self.networks.entry(first).or_default() += 1);
+        let between = self.networks.len();
+        for first in removed.iter().copied().filter_map(network) {
+            if let Some(count @ 2..) = self.networks.remove(&first) {
+                self.networks.insert(first, count - 1);
+            }
+        }
+        before != between || between != self.networks.len()
+    }
+
+    fn record(&mut self, topic: &TransparentTopic, index: u64) {
+        let former = self.changed.insert(topic.clone(), index);
+        if let TransparentTopic::Callable(source, None) = topic {
+            self.sources.remove(&(former.unwrap_or(0), source.clone()));
+            self.sources.insert((index, source.clone()));
+        }
+    }
+
+    pub(crate) fn of(&self, topic: &TransparentTopic) -> u64 {
+        self.changed.get(topic).copied().unwrap_or(self.floor)
+    }
+
+    /// The changed topics. Each plan that reads any of these topics reads `Outside`, which thus stands for all after a
+    /// snapshot.
+    pub(crate) fn since<'a>(&'a self, older: &'a Self) -> impl Iterator<Item = Topic> {
+        let changed = differences(&older.changed, &self.changed).map(|(topic, ..)| topic.clone());
+        changed.chain((self.floor != older.floor).then_some(TransparentTopic::Outside)).map(Topic::Transparent)
+    }
+}
+
+impl State {
+    /// Adds to the topics that the log entry at `index` has `touched` those of transparent proxies.
+    pub(crate) fn touch_transparent(&mut self, older: &Self, index: u64, touched: &mut BTreeSet<Topic>) {
+        if touched.contains(&Topic::Everything) || self.transparent_indexes.changed.len() > TOPICS_MAX {
+            self.transparent_indexes = TransparentIndexes::all_at(index, self);
+            touched.insert(Topic::Transparent(TransparentTopic::Outside));
+            return;
+        }
+        let (mut found, mut addresses, mut instances) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let (mut removed, mut added) = (Vec::new(), Vec::new());
+        let states = [older, &*self];
+        for topic in &*touched {
+            if let Topic::Instance(node, id) = topic {
+                instances.insert((node.clone(), id.clone()));
+            } else if let Topic::Node(name) = topic {
+                let [was, is] = states.map(|state| state.nodes.get(name).map(|node| &node.value.address));
+                if was != is {
+                    instances.extend(older.services_on(name).map(|service| (name.clone(), service.value.id.clone())));
+                }
+            } else if let Topic::Intentions(to) = topic {
+                let [was, is] = states.map(|state| state.callers_of(to));
+                for from in was.keys().chain(is.keys()).filter(|from| was.get(*from) != is.get(*from)) {
+                    found.extend([None, Some(to.clone())].map(|to| TransparentTopic::Callable(from.clone(), to)));
+                }
+            } else if let Topic::ConfigEntry(Kind::ServiceDefaults, name) = topic {
+                let [was, is] = states.map(|state| StateView::new(state).service_defaults(name)?.destination);
+                found.extend((was != is).then_some(TransparentTopic::Outside));
+            } else if *topic == Topic::MeshDestinations {
+                addresses.extend(self.changed_virtual_ips(older));
+                for (_, was, is) in differences(&older.chosen_ips, &self.chosen_ips) {
+                    removed.extend(was.into_iter().flatten().copied());
+                    added.extend(is.into_iter().flatten().copied());
+                }
+            }
+        }
+        removed.extend(instances.iter().filter_map(|key| older.sidecar_address(key)));
+        added.extend(instances.iter().filter_map(|key| self.sidecar_address(key)));
+        addresses.extend(removed.iter().chain(&added));
+        if self.transparent_indexes.count(&removed, &added) {
+            found.push(TransparentTopic::Networks);
+        }
+        for topic in found.into_iter().chain(addresses.into_iter().map(TransparentTopic::Address)) {
+            self.transparent_indexes.record(&topic, index);
+            touched.insert(Topic::Transparent(topic));
+        }
+    }
+
+    /// The sources that have gained or lost a destination at or after a log index; `None` if that is not known.
+    #[must_use]
+    pub fn sources_changed_since(&self, index: u64) -> Option<impl Iterator<Item = &ServiceName>> {
+        let TransparentIndexes { floor, sources, .. } = &self.transparent_indexes;
+        (*floor < index).then(|| sources.range((index, ServiceName::default())..).map(|(_, source)| source))
+    }
+
+    /// The sources in the intentions of one destination, each with its action, if it has one, and whether it needs a JWT.
+    fn callers_of(&self, destination: &ServiceName) -> BTreeMap<ServiceName, (Option<Action>, bool)> {
+        let intentions = StateView::new(self).enforced_intentions_to(destination).into_iter().rev();
+        let own = intentions.filter(|one| one.destination == *destination);
+        let action = |rule| if let Rule::Action(action) = rule { Some(action) } else { None };
+        own.map(|one| (one.source, (action(one.rule), one.jwt.is_some()))).collect()
+    }
+
+    fn sidecar_address(&self, key: &(NodeName, ServiceId)) -> Option<IpAddr> {
+        let service = self.services.get(key).filter(|service| service.value.proxy.is_some())?;
+        Some(Sidecar::of(&self.nodes.get(&key.0)?.value, &service.value)?.application.0)
+    }
+
+    /// The virtual IPs that lead to another service than before, or to other ports.
+    fn changed_virtual_ips(&self, older: &Self) -> Vec<IpAddr> {
+        let automatic = differences(&older.virtual_ips.by_name, &self.virtual_ips.by_name).map(|(name, ..)| name);
+        let chosen = differences(&older.chosen_ips, &self.chosen_ips).map(|(name, ..)| name);
+        let mut found = Vec::new();
+        for name in automatic.chain(chosen).chain(self.derived.properties.changed(&older.derived.properties)) {
+            for state in [older, self] {
+                found.extend(state.virtual_ips.of(name).map(IpAddr::V4));
+                found.extend(state.chosen_ips.get(name).into_iter().flatten().copied());
+            }
+        }
+        let imported = differences(&older.imported_ips, &self.imported_ips).flat_map(|(_, was, is)| [was, is]);
+        found.extend(imported.flatten().map(|offset| IpAddr::V4(address(*offset))));
+        found
+    }
+}

@@ -1,0 +1,195 @@
+//! The resources of a transparent proxy that asks for its destinations.
+//!
+//! Envoy can ask only for clusters, and only after it has chosen a filter chain. So the first connections to an address
+//! go through a copy of the listener. Later ones find their chain in the listener itself.
+//!
+//! ```text
+//! listener ─unknown address─> chain "on demand" ─asks for─> cluster destination/IP ─> internal copy of the listener
+//! ```
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use weft_mesh::plan::{Asked, Coverage, Limits, RetryBudget, TransparentListener};
+use weft_mesh::settings::Settings;
+use weft_names::on_demand::{self, ANSWER_FILTER, FILTER, IDLE_TIMEOUT_MS, NETWORKS, WAIT_MS};
+use weft_proto::any;
+use weft_proto::envoy::cluster::Cluster;
+use weft_proto::envoy::core::envoy_internal_address::AddressNameSpecifier;
+use weft_proto::envoy::core::substitution_format_string::Format;
+use weft_proto::envoy::core::{
+    Address, DataSource, EnvoyInternalAddress, SubstitutionFormatString, TransportSocket, address, data_source,
+    transport_socket,
+};
+use weft_proto::envoy::endpoint::lb_endpoint::HostIdentifier;
+use weft_proto::envoy::endpoint::{ClusterLoadAssignment, Endpoint, LbEndpoint, LocalityLbEndpoints};
+use weft_proto::envoy::extension::filter_state::FilterStateValue;
+use weft_proto::envoy::extension::filter_state::filter_state_value::{self, Key, SharedWithUpstream};
+use weft_proto::envoy::extension::internal_upstream::InternalUpstreamTransport;
+use weft_proto::envoy::extension::network_inputs::DestinationIpInput;
+use weft_proto::envoy::extension::raw_buffer::RawBuffer;
+use weft_proto::envoy::filter::network::set_filter_state;
+use weft_proto::envoy::filter::network::tcp_proxy::TcpProxy;
+use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::{ClusterSpecifier, OnDemand};
+use weft_proto::envoy::listener::listener::{InternalListenerConfig, ListenerSpecifier};
+use weft_proto::envoy::listener::{FilterChain, Listener, ListenerFilter, listener_filter};
+use weft_proto::google::protobuf::value::Kind;
+use weft_proto::google::protobuf::{Struct, Value};
+use weft_proto::xds::r#type::matcher::v3::matcher::matcher_list::predicate::{
+    MatchType, PredicateList, SinglePredicate, single_predicate,
+};
+use weft_proto::xds::r#type::matcher::v3::matcher::matcher_list::{FieldMatcher, Predicate};
+use weft_proto::xds::r#type::matcher::v3::matcher::{MatcherList, MatcherType, OnMatch, on_match};
+use weft_proto::xds::r#type::matcher::v3::string_matcher::MatchPattern;
+use weft_proto::xds::r#type::matcher::v3::{Matcher, StringMatcher};
+
+use super::cluster::circuit_breakers;
+use super::common::{ads, millis};
+use super::filter::network;
+use super::transparent::{self, extension, select};
+use crate::set::Resource;
+
+const CHAIN: &str = "on demand";
+const INTERNAL_LISTENER: &str = "outbound_first_connections";
+
+/// The name in the statistics of the chain and of its clusters.
+const STATS: &str = "on-demand";
+
+/// The listener of a transparent proxy, with all that it needs to ask.
+pub(super) fn resources(spec: &TransparentListener, trust_domain: &str, settings: &Settings) -> Vec<Resource> {
+    let (mut listener, mut found) = (transparent::listener(spec, trust_domain, settings), Vec::new());
+    match &spec.coverage {
+        Coverage::All => {}
+        Coverage::Outside { networks, idle_timeout_ms } => {
+            listener.listener_filters.push(own_filter(networks, *idle_timeout_ms));
+        }
+        Coverage::Address(address) => {
+            (listener.name, listener.default_filter_chain) = (on_demand::resource(address), None);
+            listener.listener_filters = vec![ListenerFilter { name: ANSWER_FILTER.to_owned(), ..Default::default() }];
+        }
+        Coverage::Asked { networks, asked } => {
+            if let Some(matcher) = listener.filter_chain_matcher.as_mut().filter(|_| !networks.is_empty()) {
+                matcher.on_no_match = Some(Box::new(unknown(spec, networks, asked, matcher.on_no_match.take())));
+            }
+            found.push(Resource::of(&internal(listener.clone())));
+            found.extend(asked.iter().copied().map(cluster));
+            listener.filter_chains.push(asking_chain());
+        }
+    }
+    found.push(Resource::of(&listener));
+    found
+}
+
+fn own_filter(networks: &BTreeSet<u8>, idle_timeout_ms: u64) -> ListenerFilter {
+    let fields = [(NETWORKS, on_demand::list(networks)), (IDLE_TIMEOUT_MS, idle_timeout_ms.to_string())];
+    let fields = fields.map(|(key, text)| (key.to_owned(), Value { kind: Some(Kind::StringValue(text)) }));
+    let config = listener_filter::ConfigType::TypedConfig(any(&Struct { fields: fields.into() }));
+    ListenerFilter { name: FILTER.to_owned(), config_type: Some(config), ..ListenerFilter::default() }
+}
+
+/// Selects the asking chain for the addresses in `networks` that have no answer yet. `others` decides about the rest.
+fn unknown(
+    spec: &TransparentListener,
+    networks: &BTreeSet<u8>,
+    asked: &Asked,
+    others: Option<Box<OnMatch>>,
+) -> OnMatch {
+    let predicate = |of| Predicate { match_type: Some(of) };
+    let called = |pattern| {
+        let value = StringMatcher { match_pattern: Some(pattern), ignore_case: false };
+        predicate(MatchType::SinglePredicate(SinglePredicate {
+            input: Some(extension("called", &DestinationIpInput::default())),
+            matcher: Some(single_predicate::Matcher::ValueMatch(value)),
+        }))
+    };
+    let prefixes = networks.iter().map(|first| called(MatchPattern::Prefix(format!("{first}.")))).collect();
+    let mut all = vec![predicate(MatchType::OrMatcher(PredicateList { predicate: prefixes }))];
+    // An address with a chain for all ports does not get here.
+    for address in asked.iter().filter(|ip| spec.addresses.get(*ip).is_none_or(|called| called.others.is_none())) {
+        all.push(predicate(MatchType::NotMatcher(Box::new(called(MatchPattern::Exact(address.to_string()))))));
+    }
+    // Envoy rejects a list of one predicate.
+    let is_unknown = if all.len() > 1 {
+        Some(predicate(MatchType::AndMatcher(PredicateList { predicate: all })))
+    } else {
+        all.pop()
+    };
+    let matchers = vec![FieldMatcher { predicate: is_unknown, on_match: Some(select(CHAIN)) }];
+    let matcher =
+        Matcher { matcher_type: Some(MatcherType::MatcherList(MatcherList { matchers })), on_no_match: others };
+    OnMatch { on_match: Some(on_match::OnMatch::Matcher(Box::new(matcher))), ..OnMatch::default() }
+}
+
+/// The copy of the listener. It closes the connections to addresses without an answer.
+fn internal(mut listener: Listener) -> Listener {
+    listener.filter_chains.push(FilterChain { name: CHAIN.to_owned(), ..FilterChain::default() });
+    Listener {
+        name: INTERNAL_LISTENER.to_owned(),
+        address: None,
+        transparent: None,
+        listener_specifier: Some(ListenerSpecifier::InternalListener(InternalListenerConfig {})),
+        ..listener
+    }
+}
+
+/// This chain depends on no setting, because a change would close its connections to all destinations.
+fn asking_chain() -> FilterChain {
+    let value = |key: &str, format: &str, shared: SharedWithUpstream| {
+        let specifier = Some(data_source::Specifier::InlineString(format.to_owned()));
+        let format = Some(Format::TextFormatSource(DataSource { specifier, ..DataSource::default() }));
+        let format = SubstitutionFormatString { format, ..SubstitutionFormatString::default() };
+        FilterStateValue {
+            key: Some(Key::ObjectKey(key.to_owned())),
+            value: Some(filter_state_value::Value::FormatString(format)),
+            shared_with_upstream: shared.into(),
+            ..FilterStateValue::default()
+        }
+    };
+    let cluster = on_demand::resource("%DOWNSTREAM_LOCAL_ADDRESS_WITHOUT_PORT%");
+    let on_new_connection = vec![
+        value("envoy.tcp_proxy.cluster", &cluster, SharedWithUpstream::None),
+        value("envoy.filters.listener.original_dst.local_ip", "%DOWNSTREAM_LOCAL_ADDRESS%", SharedWithUpstream::Once),
+        value("envoy.filters.listener.original_dst.remote_ip", "%DOWNSTREAM_REMOTE_ADDRESS%", SharedWithUpstream::Once),
+    ];
+    let state = set_filter_state::Config { on_new_connection, ..Default::default() };
+    let proxy = TcpProxy {
+        stat_prefix: STATS.to_owned(),
+        cluster_specifier: Some(ClusterSpecifier::Cluster(STATS.to_owned())),
+        on_demand: Some(OnDemand { odcds_config: Some(ads()), timeout: Some(millis(WAIT_MS)), ..OnDemand::default() }),
+        // The chain of the destination has the timeout.
+        idle_timeout: Some(millis(0)),
+        ..TcpProxy::default()
+    };
+    let filters = vec![
+        network("envoy.filters.network.set_filter_state", any(&state)),
+        network("envoy.filters.network.tcp_proxy", any(&proxy)),
+    ];
+    FilterChain { name: CHAIN.to_owned(), filters, ..FilterChain::default() }
+}
+
+/// The cluster for which the first connections to an address wait.
+fn cluster(called: IpAddr) -> Resource {
+    let socket = |name: &str, config| TransportSocket {
+        name: format!("envoy.transport_sockets.{name}"),
+        config_type: Some(transport_socket::ConfigType::TypedConfig(config)),
+    };
+    let transport_socket = Some(socket("raw_buffer", any(&RawBuffer {})));
+    let transport = InternalUpstreamTransport { transport_socket, ..InternalUpstreamTransport::default() };
+    let address_name_specifier = Some(AddressNameSpecifier::ServerListenerName(INTERNAL_LISTENER.to_owned()));
+    let listener = EnvoyInternalAddress { address_name_specifier, ..EnvoyInternalAddress::default() };
+    let address = Some(Address { address: Some(address::Address::EnvoyInternalAddress(listener)) });
+    let host_identifier = Some(HostIdentifier::Endpoint(Endpoint { address, ..Endpoint::default() }));
+    let lb_endpoints = vec![LbEndpoint { host_identifier, ..LbEndpoint::default() }];
+    Resource::of(&Cluster {
+        name: on_demand::resource(called),
+        alt_stat_name: STATS.to_owned(),
+        circuit_breakers: Some(circuit_breakers(&Limits::default(), RetryBudget::default())),
+        transport_socket: Some(socket("internal_upstream", any(&transport))),
+        load_assignment: Some(ClusterLoadAssignment {
+            cluster_name: on_demand::resource(called),
+            endpoints: vec![LocalityLbEndpoints { lb_endpoints, ..LocalityLbEndpoints::default() }],
+            ..ClusterLoadAssignment::default()
+        }),
+        ..Cluster::default()
+    })
+}

@@ -1,0 +1,176 @@
+//! Transparent proxies that ask for their destinations: they treat an address as a proxy with all destinations does, and
+//! the rest of the mesh costs them nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+use weft_mesh::plan::{Asked, ListenerForm, TransparentChain, plan_without};
+use weft_mesh::{Part, ProxyId};
+use weft_model::Command;
+use weft_model::catalog::Node;
+use weft_model::config_entry::ConfigEntry;
+use weft_model::feature::LARGE_MESH_DEFAULTS;
+use weft_model::intention::DefaultPolicy::Allow;
+use weft_model::registration::ServiceDefinition;
+use weft_state::{State, StateView};
+use weft_xds::resources::{ProxyCompiler, SharedResources};
+use weft_xds::set::ResourceType;
+
+use super::authority;
+use super::world::{shared, step};
+
+const FORMS: [ListenerForm; 2] = [ListenerForm::OwnProxy, ListenerForm::Tolerant];
+
+#[test]
+fn a_change_wakes_a_proxy_only_if_it_concerns_an_asked_address() {
+    let ports = json!([{ "Name": "http", "Port": 80 }, { "Name": "admin", "Port": 81 }]);
+    let outside = json!({ "Addresses": ["10.5.0.5"], "Port": 443 });
+    let changes = [
+        (false, register("new", "10.0.0.1", &json!({}))),
+        (false, entry("service-defaults", "new", json!({ "Protocol": "grpc" }))),
+        (false, entry("service-resolver", "new", json!({ "ConnectTimeout": "1s" }))),
+        (false, assign("new", "10.96.0.9")),
+        (false, intend("*", "new", "deny")),
+        (false, intend("s0", "s2", "deny")),
+        (false, intend("s2", "s1", "deny")),
+        (true, intend("s0", "s1", "deny")),
+        (true, entry("service-resolver", "s1", json!({ "Redirect": { "Service": "s3" } }))),
+        (true, intend("*", "s3", "deny")),
+        (true, intend("s0", "s3", "allow")),
+        (true, assign("s2", "10.96.0.1")),
+        (true, assign("s3", "10.96.0.1")),
+        (true, register("s3", "10.0.0.1", &json!({ "Port": 0, "Ports": ports }))),
+        (true, register("pod", "10.0.0.1", &json!({ "Address": "10.5.0.5" }))),
+        (true, entry("service-defaults", "pod", json!({ "TransparentProxy": { "DialedDirectly": true } }))),
+        (true, register("pod", "10.0.0.1", &json!({}))),
+        (true, register("new", "10.5.0.5", &json!({}))),
+        (true, entry("service-defaults", "db", json!({ "Destination": outside }))),
+        (true, intend("s0", "*", "deny")),
+        (true, assign("new", "172.16.0.1")),
+    ];
+    for form in FORMS {
+        let (mut state, live) = (mesh(4, true), shared(Allow));
+        let asked = Asked::from([virtual_ip(&state, "s1"), [10, 96, 0, 1].into(), [10, 5, 0, 5].into()]);
+        let mut compiler = compiled(&live, &state, ("s0", form), &asked);
+        for (row, (wakes, command)) in changes.iter().enumerate() {
+            let (next, changed) = step(&state, state.index() + 1, command.clone());
+            assert!(!changed.0.is_empty() && next.changes_since(&state) == changed, "row {row}");
+            state = next;
+            let fired: BTreeSet<_> = compiler.topics().intersection(&changed.0).cloned().collect();
+            assert_eq!(!fired.is_empty(), *wakes, "row {row}: {fired:?}");
+            let _ = compiler.update(&state, &fired);
+            let fresh = compiled(&shared(Allow), &state, ("s0", form), &asked);
+            assert!(compiler.resources() == fresh.resources(), "row {row}");
+            let [mut some, mut all] = [Some(&asked), None].map(|asked| chains(&state, form, asked));
+            for chains in [&mut some, &mut all] {
+                chains.retain(|(address, _), _| asked.contains(address));
+            }
+            assert_eq!(some, all, "row {row}");
+        }
+    }
+}
+
+#[test]
+fn the_resources_and_topics_of_a_proxy_do_not_grow_with_the_mesh() {
+    for form in FORMS {
+        let [small, large] = [4, 40].map(|services| {
+            let state = mesh(services, true);
+            compiled(&shared(Allow), &state, ("s0", form), &[virtual_ip(&state, "s1")].into())
+        });
+        assert!(small.resources() == large.resources() && small.topics().iter().eq(large.topics().iter()));
+    }
+}
+
+#[test]
+fn a_destination_of_the_own_proxy_is_shared_and_sent_alone() {
+    let (state, live) = (mesh(4, true), shared(Allow));
+    let [first, second] = ["s2", "s3"].map(|name| virtual_ip(&state, name));
+    let set = |name, asked: Asked| compiled(&live, &state, (name, ListenerForm::OwnProxy), &asked).compiled().clone();
+    let (one, two, other) = (set("s0", [first].into()), set("s0", [first, second].into()), set("s1", [second].into()));
+    let mut sizes = Vec::new();
+    for of in ResourceType::all() {
+        for name in one.changed(&two, of) {
+            let resource = two.get(of, name).unwrap();
+            assert!(Arc::ptr_eq(resource, other.get(of, name).unwrap()), "{name}");
+            weft_proxy_lite::check_resource(of.kind().type_url, resource.body()).unwrap();
+            sizes.push(resource.body().len());
+        }
+    }
+    assert!(sizes.len() == 4 && sizes.iter().sum::<usize>() < 4000, "{sizes:?}");
+}
+
+#[test]
+fn proxies_of_an_upgraded_cluster_get_all_destinations_until_a_setting_says_otherwise() {
+    let has_all = |state: &State| chains(state, FORMS[0], Some(&Asked::new())) == chains(state, FORMS[0], None);
+    for (is_new, other) in [(true, "all"), (false, "on_demand")] {
+        let state = mesh(2, is_new);
+        assert_eq!(has_all(&state), !is_new);
+        let fields = json!({ "Mode": "transparent", "Config": { "transparent_destinations": other } });
+        assert_eq!(has_all(&step(&state, state.index() + 1, entry("proxy-defaults", "global", fields)).0), is_new);
+    }
+}
+
+fn mesh(services: usize, is_new: bool) -> State {
+    let ca = Command::CaUpdate { expected_modify_index: 0, ca: Box::new(authority::fixed()) };
+    let level = Command::Level(LARGE_MESH_DEFAULTS);
+    let mut all = if is_new { vec![level, ca] } else { vec![ca, level] };
+    all.push(entry("proxy-defaults", "global", json!({ "Mode": "transparent", "Config": { "protocol": "http" } })));
+    all.extend((0..services).map(|number| register(&format!("s{number}"), "10.0.0.1", &json!({}))));
+    all.into_iter().fold(State::default(), |state, command| step(&state, state.index() + 1, command).0)
+}
+
+/// The services of [`mesh`] are on one node, and all others on a second one.
+fn register(name: &str, node_address: &str, fields: &Value) -> Command {
+    let node = if name.starts_with('s') { "n1" } else { "n2" };
+    let node = Node { name: node.into(), address: node_address.into(), datacenter: "dc1".into(), ..Node::default() };
+    let mut service = json!({ "Name": name, "Port": 80, "Connect": { "SidecarService": {} } });
+    service.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    let definition: ServiceDefinition = serde_json::from_value(service).unwrap();
+    let mut registration = definition.into_registration(&node, (21000, 21255), true).unwrap();
+    registration.skip_node_update = false;
+    Command::Register(Box::new(registration))
+}
+
+fn entry(kind: &str, name: &str, mut fields: Value) -> Command {
+    (fields["Kind"], fields["Name"]) = (kind.into(), name.into());
+    Command::ConfigUpsert { entry: Box::new(ConfigEntry::decode(fields).unwrap()), cas: None }
+}
+
+fn intend(from: &str, to: &str, action: &str) -> Command {
+    entry("service-intentions", to, json!({ "Sources": [{ "Name": from, "Action": action }] }))
+}
+
+fn assign(service: &str, address: &str) -> Command {
+    Command::VirtualIpsAssign { service: service.into(), addresses: vec![address.parse().unwrap()] }
+}
+
+fn virtual_ip(state: &State, service: &str) -> IpAddr {
+    StateView::new(state).virtual_ip(&service.into()).unwrap().into()
+}
+
+fn sidecar(service: &str) -> ProxyId {
+    ProxyId { node: "n1".into(), id: format!("{service}-sidecar-proxy").as_str().into() }
+}
+
+fn compiled(shared: &Arc<SharedResources>, state: &State, of: (&str, ListenerForm), asked: &Asked) -> ProxyCompiler {
+    let mut compiler = ProxyCompiler::new(shared.clone(), sidecar(of.0)).without_leaf().with_listeners(of.1);
+    compiler.ask(asked.clone());
+    assert!(compiler.update(state, &BTreeSet::new()).resources);
+    compiler
+}
+
+/// The filter chains of the sidecar of `s0`, by the called address and port.
+fn chains(state: &State, form: ListenerForm, asked: Option<&Asked>) -> BTreeMap<(IpAddr, u16), TransparentChain> {
+    let (view, mut found) = (StateView::new(state), BTreeMap::new());
+    for part in plan_without(shared(Allow).mesh(), &view, &sidecar("s0"), form, &BTreeSet::new(), asked).unwrap().parts
+    {
+        let Part::Transparent(listener) = part else { continue };
+        for (address, called) in &listener.addresses {
+            let ports = called.by_port.iter().chain(called.others.iter().map(|chain| (&0, chain)));
+            found.extend(ports.map(|(port, chain)| ((*address, *port), listener.chains[chain].clone())));
+        }
+    }
+    found
+}
