@@ -26,7 +26,8 @@ pub(crate) struct Listeners {
     socket: Option<(UnixListener, SocketFile)>,
     https: Vec<TcpListener>,
     grpc: Vec<TcpListener>,
-    grpc_tls: Vec<TcpListener>,
+    /// These listen only once they are served. While a server reads its log, remote proxies would overflow their queue.
+    grpc_tls: Vec<TcpSocket>,
     dns: Vec<Sockets>,
     pub(crate) tls: TlsListeners,
 }
@@ -71,7 +72,7 @@ impl Listeners {
             socket: config.http.socket.as_ref().map(unix_socket::bind).transpose()?,
             https: bind("HTTPS", &config.listen.https)?,
             grpc: bind("gRPC", &config.listen.grpc)?,
-            grpc_tls: bind("gRPC TLS", &config.listen.grpc_tls)?,
+            grpc_tls: bind_with("gRPC TLS", &config.listen.grpc_tls, Ok)?,
             dns: bind_dns(&config.listen.dns).await?,
             tls: TlsListeners::open(config.client_tls.clone()).await?,
         })
@@ -83,7 +84,7 @@ impl Listeners {
             http: address(&self.http)?,
             https: address(&self.https)?,
             grpc: address(&self.grpc)?,
-            grpc_tls: address(&self.grpc_tls)?,
+            grpc_tls: self.grpc_tls.first().map(TcpSocket::local_addr).transpose()?,
             dns: self.dns.iter().map(Sockets::local_addr).collect::<Result<_, _>>()?,
             server,
         })
@@ -112,8 +113,11 @@ impl Listeners {
         for listener in self.grpc {
             running.spawn(grpc(listener, None));
         }
-        for listener in self.grpc_tls {
-            running.spawn(grpc(listener, self.tls.grpc.clone()));
+        for socket in self.grpc_tls {
+            let serving = listen(socket).map(|listener| grpc(listener, self.tls.grpc.clone()));
+            running.spawn(async {
+                serving.map_err(|error| anyhow::anyhow!("cannot listen for gRPC TLS: {error}"))?.await
+            });
         }
         for sockets in self.dns {
             running.spawn(weft_dns::serve(sockets, names.clone(), stop.clone()).map(Ok));
@@ -170,6 +174,14 @@ async fn at_socket(
 
 /// Binds a TCP listener to each address of an endpoint; none if the endpoint is disabled.
 pub(crate) fn bind(name: &str, endpoint: &Endpoint) -> anyhow::Result<Vec<TcpListener>> {
+    bind_with(name, endpoint, listen)
+}
+
+fn bind_with<T>(
+    name: &str,
+    endpoint: &Endpoint,
+    finish: fn(TcpSocket) -> std::io::Result<T>,
+) -> anyhow::Result<Vec<T>> {
     let mut port = match endpoint.port {
         Port::Off => return Ok(Vec::new()),
         Port::At(port) => port,
@@ -177,21 +189,25 @@ pub(crate) fn bind(name: &str, endpoint: &Endpoint) -> anyhow::Result<Vec<TcpLis
     let mut listeners = Vec::new();
     for address in &endpoint.addresses {
         let address = SocketAddr::new(*address, port);
-        let listener = listen(address).map_err(|error| refused(name, address, error))?;
+        let socket = bound(address).map_err(|error| refused(name, address, error))?;
         // With port 0, all addresses use the port that was assigned to the first one.
-        port = listener.local_addr()?.port();
-        listeners.push(listener);
+        port = socket.local_addr()?.port();
+        listeners.push(finish(socket).map_err(|error| refused(name, address, error))?);
     }
     Ok(listeners)
 }
 
 /// Listens with the longest queue that the kernel allows, because all proxies connect at once after a restart.
-fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
+fn listen(socket: TcpSocket) -> std::io::Result<TcpListener> {
     const BACKLOG: u32 = 65_535;
+    socket.listen(BACKLOG)
+}
+
+fn bound(address: SocketAddr) -> std::io::Result<TcpSocket> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
-    socket.listen(BACKLOG)
+    Ok(socket)
 }
 
 /// Binds a UDP and a TCP socket on each address; none if DNS is off.
