@@ -27,8 +27,11 @@ pub fn of_proxy(view: &StateView<'_>, proxy: &Service) -> Option<u64> {
 }
 
 pub(crate) fn check(config: &Opaque<'_>, notices: &mut Vec<Notice>) {
-    if let Some(ms) = config.number(KEY, notices).filter(|ms| !VALID_MS.contains(ms)) {
+    if let Some(ms) = config.find(KEY).filter(|ms| as_whole_number(ms).is_none_or(|ms| !VALID_MS.contains(&ms))) {
         let (least, most) = VALID_MS.into_inner();
-        notices.push(config.notice(format!("Config {KEY} is ignored: expected {least} to {most}, found {ms}")));
+        notices
+            .push(config.notice(format!(
+                "Config {KEY} is ignored: expected a whole number from {least} to {most}, found {ms}"
+            )));
     }
 }

@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use sha2::{Digest as _, Sha256};
 use tonic::body::Body;
@@ -108,7 +109,10 @@ impl Receiver {
             rejected += report.rejected;
             interval_ms = own.as_ref().and_then(|own| report_interval::of_proxy(&view, &own.value));
             let calls = self.calls(&view, (&proxy, own.map(|own| own.value.kind)), caller, report);
-            self.edges.0.lock().record(calls, weft_clock::now());
+            self.edges
+                .0
+                .lock()
+                .record(Calls { next: interval_ms.map(Duration::from_millis), ..calls }, weft_clock::now());
         }
         let partial_success = (rejected > 0).then(|| ExportMetricsPartialSuccess {
             rejected_data_points: rejected,
@@ -144,6 +148,6 @@ impl Receiver {
         }
         let digest = Sha256::digest(proxy.to_string());
         let proxy = digest.iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte));
-        Calls { proxy, caller, interval: report.interval(), callees }
+        Calls { proxy, caller, interval: report.interval(), next: None, callees }
     }
 }

@@ -73,6 +73,8 @@ pub(super) struct Calls {
     pub(super) proxy: u64,
     pub(super) caller: ServiceName,
     pub(super) interval: Duration,
+    /// The time until the next report, if it is configured.
+    pub(super) next: Option<Duration>,
     /// The counts of the interval, and the number of open connections at its end.
     pub(super) callees: BTreeMap<Callee, (Counts, u64)>,
 }
@@ -196,7 +198,7 @@ impl Table {
             edge.last_used = now.seconds();
             edge.last_call = (counts[Count::Calls] > 0).then_some(now).or(edge.last_call);
         }
-        let valid_until = now.plus(calls.interval.max(Duration::from_secs(1)) * MISSED_MAX);
+        let valid_until = now.plus(calls.interval.max(calls.next.unwrap_or(Duration::from_secs(1))) * MISSED_MAX);
         let first_heard = caller.proxies.get(&calls.proxy).map_or(now, |known| known.first_heard);
         caller.proxies.insert(calls.proxy, Reporter { first_heard, heard: now, valid_until, open: all_open });
     }

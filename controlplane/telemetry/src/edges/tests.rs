@@ -27,7 +27,7 @@ fn calls(from: &str, to: impl IntoIterator<Item = String>, requests: u64, millis
     counts.count(Count::Calls, requests);
     counts.time(millis, requests);
     let callees = to.into_iter().map(|to| (callee(&format!("{to}.default.dc1.internal")), (counts, 2))).collect();
-    Calls { proxy: 1, caller: from.into(), interval: Duration::from_secs(5), callees }
+    Calls { proxy: 1, caller: from.into(), interval: Duration::from_secs(5), next: None, callees }
 }
 
 fn to_api(requests: u64, millis: f64) -> Calls {
