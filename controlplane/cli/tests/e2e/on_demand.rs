@@ -128,6 +128,11 @@ async fn first_calls(own: OwnProxy) -> (Mesh, TcpStream) {
     let checked = run(&Vec::from_iter(line.split(' '))).await;
     assert!(checked.stdout.contains("at the application's next connection"), "{}{}", checked.stdout, checked.stderr);
 
+    let all = json!({ "Kind": "proxy-defaults", "Name": "global", "Config": { "transparent_destinations": "all" } });
+    let write = json!([{ "Config": { "Verb": "set", "Entry": all } }]).to_string();
+    let plan = mesh.agent.send("PUT", "/v1/txn?dry-run", write).await.text();
+    assert!(plan.contains("outbound_first_connections"), "{plan}");
+
     let mut open = greeted(DB, b'm').await;
     let staggered = (0..4 * (ALIASES - 2)).map(async |call| {
         sleep(Duration::from_millis(5) * call.into()).await;

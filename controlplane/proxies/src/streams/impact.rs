@@ -9,14 +9,14 @@ use weft_api::host::{PlanRefused, ServiceImpact};
 use weft_api::pool::Queue;
 use weft_mesh::affected::{Affected, Candidates};
 use weft_mesh::effective::is_transparent;
-use weft_mesh::plan::ListenerForm;
+use weft_mesh::plan::{ListenerForm, is_on_demand};
 use weft_mesh::replicas::Replica;
 use weft_mesh::{ProxyId, Scope};
 use weft_model::ServiceName;
 use weft_model::health::CheckStatus;
 use weft_state::{State, StateView};
 use weft_xds::ledger::Ledger;
-use weft_xds::resources::{ProxyCompiler, SharedResources, replaced_listeners};
+use weft_xds::resources::{INTERNAL_LISTENER, ProxyCompiler, SharedResources, replaced_listeners};
 
 /// How long a plan may take, with the wait for other plans.
 const TIME_MAX: Duration = Duration::from_secs(30);
@@ -165,8 +165,15 @@ impl<'a> Comparison<'a> {
         let mut listeners = replaced_listeners(was, is);
         // That filter chain of a transparent proxy closes all its connections anyway.
         listeners.retain(|name| !name.ends_with(" (refused)"));
+        // The comparison has all destinations in both states, so it does not show a change of `transparent_destinations`.
+        let [asked, asks] = self.0.each_ref().map(|(state, _)| {
+            let view = StateView::untracked(state);
+            let own = view.own_service(&proxy.node, &proxy.id).filter(|own| is_transparent(&view, &own.value))?;
+            Some(is_on_demand(&view, &own.value))
+        });
+        listeners.extend(asked.zip(asks).filter(|(asked, asks)| asked != asks).map(|_| INTERNAL_LISTENER.to_owned()));
         let notices = new.notices().iter().filter(|notice| !known.contains(notice)).map(ToString::to_string).collect();
-        Effect { is_changed: was != is, listeners, notices }
+        Effect { is_changed: was != is || asked != asks, listeners, notices }
     }
 }
 

@@ -50,7 +50,9 @@ use super::transparent::{self, extension, select};
 use crate::set::Resource;
 
 const CHAIN: &str = "on demand";
-const INTERNAL_LISTENER: &str = "outbound_first_connections";
+
+/// The name of the copy of the listener.
+pub const INTERNAL_LISTENER: &str = "outbound_first_connections";
 
 /// The name in the statistics of the chain and of its clusters.
 const STATS: &str = "on-demand";
