@@ -187,7 +187,10 @@ fn proven(state: &State, default: DefaultPolicy, document: Value) -> String {
         let watched = if let Topic::ConfigEntry(kind, _) = topic { Topic::ConfigKind(kind) } else { topic };
         let watched = if is_intentions { Topic::ConfigKind(Kind::ServiceIntentions) } else { watched };
         // A discovery chain has the trust domain of the CA only in its server names.
-        assert!(PROOF_TOPICS.iter().chain(&ROUTE_TOPICS).chain([&Topic::Ca]).any(|one| *one == watched), "{watched:?}");
+        assert!(
+            PROOF_TOPICS.iter().chain(&ROUTE_TOPICS).chain([&Topic::TrustDomain]).any(|one| *one == watched),
+            "{watched:?}"
+        );
     }
     match proof {
         Proof::Holds { rests_on } => format!("holds: {}", Vec::from_iter(rests_on).join("; ")),
