@@ -15,9 +15,11 @@ use crate::kubernetes::resource::{
 use crate::kubernetes::watch::{Table, Watch};
 use crate::kubernetes::{Key, Kubernetes, Object, Resource};
 use crate::names::INJECTED_LABEL;
+use crate::owners::Owners;
+use crate::owners::uses::Subject;
 use crate::pod::Pod;
 use crate::report::Reporter;
-use crate::settings::Settings;
+use crate::settings::{Settings, may_use};
 
 /// The objects of the cluster. Cheap to clone.
 #[derive(Clone, Default)]
@@ -26,6 +28,7 @@ pub(crate) struct Cluster {
     pub(crate) pods: Table<Pod>,
     /// The other objects, by the plural of their kind.
     pub(crate) objects: BTreeMap<&'static str, Table<Object>>,
+    pub(crate) owners: Arc<Owners>,
 }
 
 impl Cluster {
@@ -51,13 +54,25 @@ impl Cluster {
         self.namespace(name).filter(|namespace| settings.is_in_mesh(namespace))
     }
 
-    /// Whether the objects of one of these kinds differ from those of an earlier value.
+    /// Checks that the objects of a namespace may run a service, and write its config entries.
+    pub(crate) fn may_configure(&self, settings: &Settings, namespace: &str, service: &str) -> Result<(), String> {
+        self.namespace(namespace).map_or(Ok(()), |namespace| may_use(namespace, service))?;
+        self.owners.check(settings, namespace, &Subject::Service(service.to_owned()))
+    }
+
+    /// Whether names have other owners than in an earlier value.
+    pub(crate) fn has_other_owners(&self, earlier: &Self) -> bool {
+        self.owners.generation != earlier.owners.generation
+    }
+
+    /// Whether the owners of names, or the objects of one of these kinds, differ from those of an earlier value.
     pub(crate) fn differs<'a>(&self, earlier: &Self, kinds: impl IntoIterator<Item = &'a Resource>) -> bool {
         let mut tables =
             kinds.into_iter().map(|kind| (self.objects.get(kind.plural), earlier.objects.get(kind.plural)));
-        tables.any(|(now, then)| {
-            now.zip(then).map_or(now.is_some() != then.is_some(), |(now, then)| now.diff(then).next().is_some())
-        })
+        self.has_other_owners(earlier)
+            || tables.any(|(now, then)| {
+                now.zip(then).map_or(now.is_some() != then.is_some(), |(now, then)| now.diff(then).next().is_some())
+            })
     }
 }
 

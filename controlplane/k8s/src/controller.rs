@@ -13,7 +13,7 @@ use crate::kubernetes::lease::Lease;
 use crate::report::{Reporter, Retries};
 use crate::servers::Servers;
 use crate::settings::Settings;
-use crate::{bootstrap, cluster, config, endpoints, report, sync, webhook};
+use crate::{bootstrap, cluster, config, endpoints, owners, report, sync, webhook};
 
 /// One process of the controller.
 pub struct Replica {
@@ -55,7 +55,6 @@ pub async fn run(
 ) -> Result<(), Error> {
     let listener = TcpListener::bind(replica.listen).await;
     let listener = listener.map_err(|error| Error::Invalid(format!("cannot listen on {}: {error}", replica.listen)))?;
-    let settings = Arc::new(settings);
     let lease = Lease { kubernetes: kubernetes.clone(), key: settings.own("controller"), holder: replica.name };
     let mut stop = std::pin::pin!(stop);
     let secrets = Retries::new(Reporter::default(), "creation of the Secrets");
@@ -96,6 +95,7 @@ async fn lead(context: Context, replica: String) {
     tasks.spawn(bootstrap::maintain(context.clone()));
     context.retries("setup of the servers").until_done(|| bootstrap::set_up_servers(&context)).await;
     let cluster = cluster::watch(&context.kubernetes, &context.settings, &context.reporter, &mut tasks).await;
+    let cluster = owners::store::watch(&context, cluster, &mut tasks).await;
     let (groups_sender, groups) = watch::channel(None);
     tasks.spawn(endpoints::run(context.clone(), cluster.clone(), groups_sender));
     tasks.spawn(config::run(context.clone(), cluster.clone(), groups.clone()));

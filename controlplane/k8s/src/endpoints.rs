@@ -75,6 +75,9 @@ impl Pods {
             );
             keys.insert(key.clone());
         }
+        if cluster.has_other_owners(&self.cluster) {
+            keys.extend(cluster.pods.keys().cloned());
+        }
         for kind in [NAMESPACE, SERVICE_ACCOUNT, SERVICE] {
             let (before, after) = (self.cluster.table(&kind), cluster.table(&kind));
             let changed: Vec<_> = changes(&before, &after).collect();

@@ -26,6 +26,7 @@ mod generated;
 mod http;
 mod kubernetes;
 mod names;
+mod owners;
 mod pod;
 mod report;
 mod servers;

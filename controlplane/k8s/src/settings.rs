@@ -32,6 +32,18 @@ pub struct Settings {
     pub(crate) inject: InjectSettings,
     pub(crate) gateways: GatewaySettings,
     pub(crate) sync: SyncSettings,
+    #[serde(default)]
+    pub(crate) switches: Switches,
+    /// Whether the installation began with a version that has the `switches`: see `bootstrap::defaults`.
+    #[serde(skip)]
+    pub(crate) is_new: bool,
+}
+
+/// The settings that are on in new installations and off in upgraded ones, unless a value of the chart sets them.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct Switches {
+    pub(crate) enforce_name_owners: Option<bool>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -136,6 +148,16 @@ impl Namespaces {
 }
 
 impl Settings {
+    /// The value of one of the `switches`.
+    pub(crate) fn is_on(&self, switch: Option<bool>) -> bool {
+        switch.unwrap_or(self.is_new)
+    }
+
+    /// Whether a namespace is refused the names of others.
+    pub(crate) fn enforces_owners(&self) -> bool {
+        self.is_on(self.switches.enforce_name_owners)
+    }
+
     /// Whether the pods of a namespace may be mesh gateways, or have the identity of one.
     pub(crate) fn allows_mesh_gateways(&self, namespace: &Object) -> bool {
         self.bootstrap_token.is_none()
@@ -189,13 +211,20 @@ impl Settings {
     }
 }
 
-/// Checks that a namespace may register and configure the service with this name.
+/// The patterns of the names that a namespace lists, in lower case; `None` if it has no list.
+pub(crate) fn listed_names(namespace: &Object) -> Option<impl Iterator<Item = String>> {
+    Some(namespace.annotation(SERVICES_ANNOTATION)?.split([',', '\n']).map(|pattern| pattern.trim().to_lowercase()))
+}
+
+pub(crate) fn pattern_fits(pattern: &str, name: &str) -> bool {
+    pattern.strip_suffix('*').map_or(pattern == name, |prefix| name.starts_with(prefix))
+}
+
+/// Checks that the list of a namespace, if it has one, has the name of a service.
 pub(crate) fn may_use(namespace: &Object, service: &str) -> Result<(), String> {
-    let Some(patterns) = namespace.annotation(SERVICES_ANNOTATION) else { return Ok(()) };
     // The catalog ignores the case of names.
-    let (name, patterns) = (service.to_lowercase(), patterns.to_lowercase());
-    let fits = |pattern: &str| pattern.strip_suffix('*').map_or(pattern == name, |prefix| name.starts_with(prefix));
-    if patterns.split(',').map(str::trim).any(fits) {
+    let name = service.to_lowercase();
+    if listed_names(namespace).is_none_or(|mut patterns| patterns.any(|pattern| pattern_fits(&pattern, &name))) {
         return Ok(());
     }
     let namespace = namespace.name();

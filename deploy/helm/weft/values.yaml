@@ -136,6 +136,9 @@ connectInject:
   k8sDenyNamespaces: []
   # Whether the pods of these namespaces get a sidecar without the annotation connect-inject.
   default: true
+  # Whether a namespace is refused the service names of others, and settings of the whole mesh. null means true in a new
+  # installation, and false in one that began with a version without this value.
+  enforceNameOwners: null
   # With "Ignore", pods start without a sidecar while no controller answers.
   failurePolicy: Fail
   # Only one release in a cluster installs weft's kinds of resources. They stay when it is uninstalled.

@@ -75,6 +75,10 @@ pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
     });
     let remedy = "the mesh has no namespaces: if these are different services, give their service accounts the annotation consul.hashicorp.com/service-name";
     lines.advise("each service runs in one namespace", shared, remedy);
+    let open = (!settings.enforces_owners())
+        .then(|| "each namespace of the mesh can run, redirect and open the services of all others".to_owned());
+    let remedy = "change the objects above that would be refused, and run \"weft k8s install --set connectInject.enforceNameOwners=true\"";
+    lines.advise("the owners of names are enforced", Ok(open.into_iter().collect()), remedy);
     if cluster::check_gateway_api(kubernetes, lines).await && settings.gateways.enabled {
         let classes = kubernetes.list(&GATEWAY_CLASS, "", "").await.map(|classes| {
             let has_own = classes.iter().any(|class| class.spec["controllerName"] == GATEWAY_CONTROLLER);

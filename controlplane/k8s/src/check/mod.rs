@@ -7,6 +7,7 @@ mod data_plane;
 
 use http::StatusCode;
 
+use crate::bootstrap::defaults;
 use crate::http::{Error, unless};
 use crate::kubernetes::resource::{CONFIG_MAP, DEPLOYMENT, STATEFUL_SET};
 use crate::kubernetes::{Kubernetes, Object, Resource, text};
@@ -119,6 +120,7 @@ pub async fn status(kubernetes: &Kubernetes, namespace: Option<&str>) -> Result<
         ("Cluster name", settings.cluster.clone()),
         ("ACLs", on(settings.bootstrap_token.is_some())),
         ("TLS", on(settings.tls.is_some())),
+        ("Owners of names", on(settings.enforces_owners())),
         ("Servers", servers),
         ("Controllers", pods(replicas(&installation.read(&DEPLOYMENT, "controller").await?))),
     ];
@@ -150,7 +152,11 @@ struct Installation<'a> {
 impl<'a> Installation<'a> {
     async fn find(kubernetes: &'a Kubernetes, namespace: Option<&str>) -> Result<Self, Error> {
         match &kubernetes.list(&CONFIG_MAP, namespace.unwrap_or_default(), SETTINGS_LABELS).await?[..] {
-            [one] => Ok(Self { kubernetes, settings: Settings::parse(text(&one.data["settings.json"]))? }),
+            [one] => {
+                let mut settings = Settings::parse(text(&one.data["settings.json"]))?;
+                settings.is_new = defaults::read(kubernetes, &settings).await?.unwrap_or_default();
+                Ok(Self { kubernetes, settings })
+            }
             [] => Err(Error::Invalid(format!(
                 "weft is not installed in {}",
                 namespace.map_or("the cluster".to_owned(), |it| format!("the namespace {it}"))

@@ -15,6 +15,7 @@ use crate::endpoints::Groups;
 use crate::kubernetes::resource::SERVICE;
 use crate::kubernetes::{Key, Object, text};
 use crate::names;
+use crate::owners::uses::Subject;
 use crate::pod::annotations::{self, Annotations};
 use crate::pod::registration::Group;
 use crate::pod::selection::{Selection, cluster_ip, tcp_ports};
@@ -149,7 +150,7 @@ impl<'a> Destinations<'a> {
         if let Some(protocol) = entries.protocol(name).filter(|protocol| protocol != "tcp") {
             return Ok(protocol);
         }
-        self.check_name(via, name)?;
+        self.check_name(via, name).and_then(|()| self.check_owner(via, name))?;
         let default = default.ok_or_else(|| format!("the service {name} has the protocol tcp, which a route of another namespace cannot change: set appProtocol in its Service"))?;
         let groups = self.groups.get(name).into_iter().flatten();
         let other_ports: Vec<_> = groups.flat_map(|(group, _)| group.other_ports.iter().cloned()).collect();
@@ -169,6 +170,11 @@ impl<'a> Destinations<'a> {
             return Ok(());
         }
         self.cluster.namespace(service.namespace()).map_or(Ok(()), |namespace| may_use(namespace, name))
+    }
+
+    /// Checks that the entries of a service may be written for a Service.
+    fn check_owner(&self, service: &Object, name: &str) -> Result<(), String> {
+        self.cluster.owners.check(self.settings, service.namespace(), &Subject::Service(name.to_owned()))
     }
 
     /// The protocol that a Service declares for the default port of its pods.
@@ -204,6 +210,7 @@ impl<'a> Destinations<'a> {
                 Some(service.name()).filter(|name| !self.has_pods(name) || several.iter().any(|it| it.0 == *name))
             }
         };
+        let name = name.filter(|name| self.check_owner(service, name).is_ok());
         match name.filter(|name| self.routed.values().all(|other| other != name)) {
             Some(name) => self.check_name(service, name).map(|()| (name.to_owned(), false)),
             None => Ok((self.alias(service), true)),

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use weft_model::config_entry::{ConfigEntry, MESH_NAME, ProxyDefaults, ServiceDefaults, TerminatingGateway};
+use weft_model::config_entry::{
+    ConfigEntry, Kind, MESH_NAME, ProxyDefaults, ServiceDefaults, ServiceIntentions, TerminatingGateway,
+};
 
 use super::conditions::{Conditions, Fault};
 use super::entries::{Entries, WantedEntry};
@@ -12,12 +14,15 @@ use super::{Outcome, Update};
 use crate::cluster::Cluster;
 use crate::kubernetes::{Object, Resource};
 use crate::names::FINALIZER;
+use crate::owners::uses::Subject;
 use crate::pod::annotations::Annotations;
 use crate::report::Problem;
 use crate::settings::{Settings, may_use};
 
 /// The annotation with which a resource takes over an entry that somebody else has written.
 const MIGRATE: &str = "consul.hashicorp.com/migrate-entry";
+/// The reason of a resource for something that belongs to another namespace.
+const NOT_OWNER: &str = "NotOwner";
 
 /// A resource, and why its entry is not written.
 pub(crate) struct Planned {
@@ -35,10 +40,11 @@ pub(super) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries
     for kind in CUSTOM_KINDS {
         let mut objects: Vec<_> = cluster.all(&kind.resource).collect();
         objects.sort_by_key(|object| object.age());
-        let read = |object: &Arc<Object>| (!object.is_being_deleted()).then(|| entry(settings, cluster, kind, object));
+        let read =
+            |object: &Arc<Object>| (!object.is_being_deleted()).then(|| owned_entry(settings, cluster, kind, object));
         let objects: Vec<_> = objects.into_iter().map(|object| (object, read(object))).collect();
         // A resource with a fault keeps its last entry: without it, an intention that denies would be gone.
-        let faulty = objects.iter().filter(|(_, entry)| matches!(entry, Some(Err(_))));
+        let faulty = objects.iter().filter(|(_, entry)| matches!(entry, Some(Err(fault)) if keeps_entry(fault)));
         entries.frozen.extend(faulty.map(|(object, _)| source(&kind.resource, object)));
         for (object, entry) in objects {
             let source = source(&kind.resource, object);
@@ -49,7 +55,7 @@ pub(super) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries
             let valid = entry.as_ref().and_then(|entry| entry.as_ref().ok());
             let (notices, is_permissive) = (valid.map(notices).unwrap_or_default(), valid.is_some_and(is_permissive));
             let fault = entry.and_then(|entry| entry.and_then(|entry| add(entries, object, &source, &entry)).err());
-            entries.frozen.extend(fault.is_some().then_some(source));
+            entries.frozen.extend(fault.as_ref().is_some_and(keeps_entry).then_some(source));
             planned.push(Planned {
                 resource: kind.resource,
                 object: Arc::clone(object),
@@ -77,11 +83,42 @@ pub(crate) fn source(resource: &Resource, object: &Object) -> String {
     format!("{} {}", resource.kind, object.key())
 }
 
-fn entry(settings: &Settings, cluster: &Cluster, kind: &CustomKind, object: &Object) -> Result<ConfigEntry, Fault> {
+/// Whether the last entry of a resource with this fault stays in force.
+fn keeps_entry(fault: &Fault) -> bool {
+    fault.reason != NOT_OWNER
+}
+
+/// Whether the deletion of an entry could only allow more.
+fn only_forbids(entry: &ConfigEntry) -> bool {
+    let denies = |all: &ServiceIntentions| all.sources.iter().all(|source| json!(source.action) == "deny");
+    entry.kind() == Kind::Invariant || entry.document().is_some_and(denies)
+}
+
+fn owned_entry(
+    settings: &Settings,
+    cluster: &Cluster,
+    kind: &CustomKind,
+    object: &Object,
+) -> Result<ConfigEntry, Fault> {
     let outside = || {
         Fault::new("NamespaceNotInMesh", format!("the namespace {} is not in the mesh: label it", object.namespace()))
     };
     let namespace = cluster.mesh_namespace(settings, object.namespace()).ok_or_else(outside)?;
+    let entry = entry(settings, namespace, kind, object)?;
+    let reason = if only_forbids(&entry) { "NameNotAllowed" } else { NOT_OWNER };
+    for subject in Subject::of_entry(&entry) {
+        cluster.owners.check(settings, namespace.name(), &subject).map_err(Fault::with(reason))?;
+    }
+    Ok(entry)
+}
+
+/// The entry of a resource, without a look at the owners of its names.
+pub(crate) fn entry(
+    settings: &Settings,
+    namespace: &Object,
+    kind: &CustomKind,
+    object: &Object,
+) -> Result<ConfigEntry, Fault> {
     let entry = kind.entry(object).map_err(Fault::with("Invalid"))?;
     if entry.name().starts_with(&format!("{}_", settings.owner())) {
         return Err(Fault::new(

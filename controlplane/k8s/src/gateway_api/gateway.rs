@@ -20,7 +20,6 @@ use crate::kubernetes::resource::{GATEWAY, GATEWAY_API, SERVICE};
 use crate::kubernetes::{Key, Object, items, text};
 use crate::names::is_label;
 use crate::pod::selection::{cluster_ip, load_balancer};
-use crate::settings::may_use;
 
 /// The most bytes that one route, and all routes, may take in the entries of a Gateway, which one transaction writes.
 const ROUTE_BYTES_MAX: usize = 128 << 10;
@@ -80,7 +79,9 @@ fn check(planner: &Planner<'_, '_, '_>, gateway: &Object, listeners: &[Listener]
             "the name {name:?} must be a DNS label that no service of the mesh has, because it is the Gateway's identity"
         )));
     }
-    may_use(namespace, name)
+    planner
+        .cluster
+        .may_configure(planner.settings, namespace.name(), name)
         .and_then(|()| planner.entries.check_free(&(Kind::ApiGateway, name.to_owned())))
         .map_err(&invalid)?;
     if !items(&gateway.spec["addresses"]).is_empty() {

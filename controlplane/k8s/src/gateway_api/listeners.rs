@@ -43,7 +43,7 @@ pub(super) struct Listener {
 }
 
 /// The Gateways of weft's classes, from the oldest to the newest.
-pub(super) fn own_gateways<'a>(settings: &Settings, cluster: &'a Cluster) -> Vec<&'a Arc<Object>> {
+pub(crate) fn own_gateways<'a>(settings: &Settings, cluster: &'a Cluster) -> Vec<&'a Arc<Object>> {
     let has_own_class = |gateway: &Object| {
         settings.gateways.enabled
             && cluster.get(&GATEWAY_CLASS, &Key::new("", text(&gateway.spec["gatewayClassName"]))).is_some_and(is_own)

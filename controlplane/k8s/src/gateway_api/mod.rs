@@ -21,7 +21,7 @@ use std::sync::Arc;
 use serde_json::json;
 
 pub(crate) use deployment::Deployed;
-pub(crate) use listeners::{Certificates, read_certificates};
+pub(crate) use listeners::{Certificates, own_gateways, read_certificates};
 
 use crate::cluster::Cluster;
 use crate::config::conditions::Conditions;

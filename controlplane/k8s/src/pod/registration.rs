@@ -59,6 +59,7 @@ pub(crate) fn register(
         namespace,
         cluster.get(&SERVICE_ACCOUNT, &Key::new(&key.namespace, &workload.account)),
     )?;
+    cluster.may_configure(settings, &key.namespace, &name)?;
     let services = index.selecting(&key.namespace, &pod.labels);
     let mut meta = workload.meta.clone();
     let own = [("k8s-namespace", &key.namespace), ("pod-name", &key.name), (POD_UID_META, &pod.uid)];

@@ -33,13 +33,8 @@ struct Endpoint<'a> {
     is_ready: bool,
 }
 
-/// The instances of a Service. `slices` are its EndpointSlices.
-fn instances(
-    settings: &Settings,
-    cluster: &Cluster,
-    service: &Object,
-    slices: &[&Object],
-) -> Result<Vec<Instance>, String> {
+/// The name of a Service in the catalog; `None` if it is not copied.
+pub(crate) fn synced_name(settings: &Settings, cluster: &Cluster, service: &Object) -> Result<Option<String>, String> {
     let (sync, annotations, namespace) = (&settings.sync, Annotations(service.annotations()), service.namespace());
     let is_copy = service.label(SYNCED_LABEL).is_some();
     let is_own = namespace == settings.namespace && service.label("app.kubernetes.io/name") == Some("weft");
@@ -48,7 +43,7 @@ fn instances(
         || !sync.namespaces.contains(namespace)
         || !annotations.switch(SYNC)?.unwrap_or(sync.default && !is_own)
     {
-        return Ok(Vec::new());
+        return Ok(None);
     }
     let suffix = if sync.adds_namespace_suffix { format!("-{namespace}") } else { String::new() };
     let derived = format!("{}{}{suffix}", sync.catalog_prefix, service.name());
@@ -58,8 +53,20 @@ fn instances(
             "\"consul\" is the name of the servers in the catalog: choose another one with the annotation {SERVICE_NAME}"
         ));
     }
-    let Some(in_namespace) = cluster.namespace(namespace) else { return Ok(Vec::new()) };
-    may_use(in_namespace, name)?;
+    let Some(in_namespace) = cluster.namespace(namespace) else { return Ok(None) };
+    may_use(in_namespace, name).map(|()| Some(name.to_owned()))
+}
+
+/// The instances of a Service. `slices` are its EndpointSlices.
+fn instances(
+    settings: &Settings,
+    cluster: &Cluster,
+    service: &Object,
+    slices: &[&Object],
+) -> Result<Vec<Instance>, String> {
+    let (sync, annotations, namespace) = (&settings.sync, Annotations(service.annotations()), service.namespace());
+    let Some(name) = synced_name(settings, cluster, service)? else { return Ok(Vec::new()) };
+    cluster.may_configure(settings, namespace, &name)?;
     let weight = annotations.number::<std::num::NonZero<u16>>(WEIGHT, "a weight from 1 to 65535")?.map_or(1, u16::from);
     let mut meta = annotations.meta();
     meta.extend(
@@ -196,7 +203,9 @@ impl Services {
         for (namespace, ..) in changes(&namespaces.0, &namespaces.1) {
             keys.extend(in_namespace(&services.1, &namespace.name).map(|(key, _)| key.clone()));
         }
-        if cluster.differs(&self.cluster, [&NODE]) {
+        if cluster.has_other_owners(&self.cluster) {
+            keys.extend(services.1.keys().cloned());
+        } else if cluster.differs(&self.cluster, [&NODE]) {
             keys.extend(
                 services.1.iter().filter(|(_, service)| service.spec["type"] == "NodePort").map(|(key, _)| key.clone()),
             );

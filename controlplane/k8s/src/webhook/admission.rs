@@ -1,16 +1,25 @@
 //! Answers the admission reviews of the API server.
 
+use std::time::Duration;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use crate::config::kinds::CUSTOM_KINDS;
 use crate::config::resources::notices;
 use crate::controller::Context;
 use crate::kubernetes::resource::{NAMESPACE, SERVICE_ACCOUNT};
 use crate::kubernetes::{Key, Object};
+use crate::owners::store;
+use crate::owners::uses::Subject;
+use crate::pod::Workload;
 use crate::pod::injection::{Injection, Surroundings, inject};
+
+/// The longest time that a review waits for the owners of names. The API server waits for ten seconds.
+const OWNERS_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Deserialize)]
 pub(super) struct Review {
@@ -73,17 +82,42 @@ async fn injection(context: &Context, namespace: &str, pod: Object) -> Result<In
     let (found, account) = read.map_err(|error| error.to_string())?;
     let namespace = found.ok_or_else(|| format!("the namespace {namespace} does not exist"))?;
     let controller_ca = &context.authority.certificate;
-    inject(
-        pod,
-        Surroundings { settings: &context.settings, namespace: &namespace, account: account.as_ref(), controller_ca },
-    )
+    let (settings, account) = (&*context.settings, account.as_ref());
+    let mut injection = inject(pod, Surroundings { settings, namespace: &namespace, account, controller_ca })?;
+    let service = injection.pod.as_ref().map(|pod| Workload::read(pod)?.service(settings, &namespace, account));
+    if let Some(Ok(service)) = service {
+        injection.warnings.extend(check_owners(context, namespace.name(), vec![Subject::Service(service)]).await?);
+    }
+    Ok(injection)
 }
 
-/// Refuses a resource that is no valid config entry, and warns about settings without effect.
-pub(super) fn validate(Review { request }: Review) -> Value {
+/// Refuses a resource that is no valid config entry or belongs to another namespace, and warns about settings without effect.
+pub(super) async fn validate(context: &Context, Review { request }: Review) -> Value {
     let kind = CUSTOM_KINDS.iter().find(|kind| request.kind["kind"] == kind.resource.kind);
-    let checked = kind.zip(request.object).map(|(kind, object)| kind.entry(&object)).transpose();
-    reviewed(&request.uid, checked.map(|entry| json!({"warnings": entry.as_ref().map(notices)})))
+    let Some((kind, object)) = kind.zip(request.object) else { return reviewed(&request.uid, Ok(json!({}))) };
+    let checked = async {
+        let entry = kind.entry(&object)?;
+        let mut warnings = notices(&entry);
+        warnings.extend(check_owners(context, &request.namespace, Subject::of_entry(&entry)).await?);
+        Ok(json!({"warnings": warnings}))
+    };
+    reviewed(&request.uid, checked.await)
+}
+
+/// Refuses what belongs to another namespace, or returns a warning if the installation does not enforce owners.
+async fn check_owners(
+    context: &Context,
+    namespace: &str,
+    mut subjects: Vec<Subject>,
+) -> Result<Option<String>, String> {
+    // Objects are admitted while the servers are down. The leader checks each one again before it takes effect.
+    let owners = timeout(OWNERS_TIMEOUT, store::foresee(context, namespace, &subjects)).await.ok().and_then(Result::ok);
+    subjects.retain(|subject| owners.is_some() || matches!(subject, Subject::Mesh(_)));
+    let owners = owners.unwrap_or_default();
+    match subjects.iter().find_map(|subject| owners.owns(&context.settings, namespace, subject).err()) {
+        Some(why) if context.settings.enforces_owners() => Err(why),
+        refusal => Ok(refusal.as_deref().map(store::warning)),
+    }
 }
 
 fn reviewed(uid: &str, outcome: Result<Value, String>) -> Value {

@@ -15,6 +15,8 @@ use crate::http::{Error, Http, Request, encode};
 use crate::kubernetes::resource::{NAMESPACE, POD, SERVICE_ACCOUNT, TOKEN_REVIEW};
 use crate::kubernetes::{Key, items, text};
 use crate::names::{self, POD_UID_META};
+use crate::owners::store;
+use crate::owners::uses::Subject;
 use crate::pod::Pod;
 use crate::settings::{Settings, may_use};
 
@@ -131,7 +133,16 @@ async fn identities(context: &Context, key: &Key, uid: &str) -> Result<Result<Ve
     let is_terminating = workload.gateway.is_some_and(|gateway| gateway.kind == ServiceKind::TerminatingGateway);
     let linked = if is_terminating { linked_services(context, &service).await? } else { Vec::new() };
     let linked = linked.into_iter().filter(|name| may_use(&namespace, name).is_ok());
-    let services: Vec<_> = std::iter::once(service).chain(linked).collect();
+    let mut services: Vec<_> = std::iter::once(service).chain(linked).collect();
+    if settings.enforces_owners() {
+        let subjects: Vec<_> = services.iter().cloned().map(Subject::Service).collect();
+        let owners = store::read(context, &key.namespace, &subjects).await?;
+        let check = |name: &String| owners.owns(settings, &key.namespace, &Subject::Service(name.clone()));
+        if let Err(why) = check(&services[0]) {
+            return Ok(Err(why));
+        }
+        services.retain(|name| check(name).is_ok());
+    }
     for name in services.iter().filter(|_| !settings.allows_mesh_gateways(&namespace)) {
         // The identity of a mesh gateway is enough to register another instance of it.
         let filter = encode("ServiceKind == \"mesh-gateway\"");

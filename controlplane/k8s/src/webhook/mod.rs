@@ -169,7 +169,7 @@ impl Server {
         match path {
             "/login" => login::answer(&self.context, &body).await,
             "/mutate" => Ok(admission::mutate(&self.context, review()?).await),
-            _ => Ok(admission::validate(review()?)),
+            _ => Ok(admission::validate(&self.context, review()?).await),
         }
     }
 }

@@ -4,6 +4,23 @@
 {{- dict "name" ($values.secretName | default (index . 1)) "key" $values.secretKey "generate" (not $values.secretName) | toJson -}}
 {{- end -}}
 
+{{/*
+The values of connectInject whose default depends on the age of the installation, as JSON. Those that are null are left out,
+and the controller decides them: see controlplane/k8s/src/bootstrap/defaults.rs.
+*/}}
+{{- define "weft.switches" -}}
+{{- $inject := .Values.connectInject -}}
+{{- $switches := dict -}}
+{{- range $key, $value := dict
+  "enforceNameOwners" $inject.enforceNameOwners
+-}}
+{{- if kindIs "bool" $value }}{{ $_ := set $switches $key $value }}
+{{- else if not (kindIs "invalid" $value) }}{{ fail (printf "connectInject.%s: expected true, false or null, found %q" $key (toString $value)) }}
+{{- end -}}
+{{- end -}}
+{{- toJson $switches -}}
+{{- end -}}
+
 {{/* The settings of the controller, as JSON: see controlplane/k8s/src/settings.rs. */}}
 {{- define "weft.settings" -}}
 {{- $name := include "weft.name" . -}}
@@ -98,5 +115,6 @@
   "tag" ($sync.k8sTag | default "")
   "writeNamespace" ($sync.k8sWriteNamespace | default $namespace)
   "domain" $global.domain) -}}
+{{- with include "weft.switches" . | fromJson }}{{ $_ = set $settings "switches" . }}{{ end -}}
 {{- toJson $settings -}}
 {{- end -}}

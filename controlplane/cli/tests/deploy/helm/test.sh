@@ -30,6 +30,7 @@ global.image=|global.image: expected the image
 server.replica=1|server.replica: weft's chart has no such value
 global.enableConsulNamespaces=true|global.enableConsulNamespaces: weft's chart has no such value
 global.tls.enabled=no|global.tls.enabled: expected true or false
+connectInject.enforceNameOwners=yes|connectInject.enforceNameOwners: expected true, false or null
 global.clusterName=Shop|global.clusterName: expected
 server.enabled=false|needs externalServers
 externalServers.enabled=true|set server.enabled to false

@@ -3,7 +3,8 @@
 mod chart;
 mod faults;
 mod gateway_api;
+mod owners;
 mod pods;
-mod resources;
+pub(crate) mod resources;
 mod scale;
 mod sync;

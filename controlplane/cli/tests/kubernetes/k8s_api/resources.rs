@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use weft_testkit::kubernetes::{Installation, sh, try_apply, until_prints};
 
-fn resource(kind: &str, name: &str, spec: &str) -> String {
+pub(crate) fn resource(kind: &str, name: &str, spec: &str) -> String {
     format!("---\n{{apiVersion: weft.internal/v1alpha1, kind: {kind}, metadata: {{name: {name}}}, spec: {spec}}}\n")
 }
 
@@ -21,7 +21,7 @@ async fn until_synced(weft: &Installation, object: &str, wanted: &str) {
 #[tokio::test]
 #[ignore = "needs a cluster: make kubernetes"]
 async fn every_kind_is_validated_written_and_deleted() {
-    let weft = Installation::start("kinds", "").await;
+    let weft = Installation::start("kinds", "--set connectInject.enforceNameOwners=false").await;
     weft.apply(include_str!("resources.yaml")).await;
     sh("kubectl -n kinds-apps wait --for condition=Synced weft --all --timeout 60s").await;
     let read = async |path: &str| weft.weft("GET", &format!("/v1/config/{path}"), &Value::Null).await;

@@ -14,6 +14,7 @@ async fn pods_and_a_machine_form_one_mesh() {
     let (scratch, _diagnosis) = (Scratch::new(), Diagnosis);
     sh(&format!("weft k8s install {VALUES} --set syncCatalog.enabled=true,client.enabled=true")).await;
     add_to_mesh("shop").await;
+    sh("kubectl annotate namespace shop 'weft.internal/services=*, billing, legacy'").await;
     let objects = [
         application(
             "web",

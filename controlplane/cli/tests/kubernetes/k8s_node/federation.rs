@@ -35,11 +35,11 @@ async fn pods_call_another_datacenter_and_outlive_an_upgrade() {
             &application("web", "web", "weft.internal/proxy: envoy"),
             &service("api", "app: api"),
             headless,
-            gateways,
         ]
         .concat(),
     )
     .await;
+    apply("weft", gateways).await;
     let direct = "consul.hashicorp.com/transparent-proxy: 'false', consul.hashicorp.com/connect-service-upstreams: 'api:5000:dc1'";
     let caller = application("caller", "caller", direct).replace("127.0.0.1:8080", "8080");
     // The secondary's controller writes the intention to the primary.

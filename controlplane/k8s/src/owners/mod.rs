@@ -1,0 +1,164 @@
+//! Which namespace of Kubernetes owns the name of a service: those that list it in their annotation, or else the first one
+//! that has used it. The namespace of the installation may use all names. Only `store` has IO.
+//!
+//! ```text
+//! watches ─> Cluster ─> uses of names ─> claims in the key/value store ─> Cluster with Owners ─> the other loops
+//! ```
+
+pub(crate) mod store;
+#[cfg(test)]
+pub(crate) mod tests;
+pub(crate) mod uses;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::Cluster;
+use crate::kubernetes::Object;
+use crate::kubernetes::resource::NAMESPACE;
+use crate::names::SERVICES_ANNOTATION;
+use crate::settings::{Settings, listed_names, pattern_fits};
+use uses::{Subject, Use};
+
+/// The most names that one namespace can claim.
+const CLAIMS_MAX: usize = 5000;
+
+/// The record that a namespace has used a name. It stays until the namespace is deleted, because intentions may still allow
+/// the name when its pods are gone.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct Claim {
+    /// Empty if the catalog had instances from outside the cluster first.
+    namespace: String,
+    /// Whether the namespace has run the service, and not only configured it.
+    runs: bool,
+}
+
+/// The claims of each name, from the oldest to the newest.
+type Claims = BTreeMap<String, Vec<Claim>>;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Owners {
+    claims: Claims,
+    /// The patterns in the annotations of namespaces, each with its namespace.
+    lists: Vec<(String, String)>,
+    /// A number that changes when an unchanged object may have got or lost the right to a name.
+    pub(crate) generation: u64,
+}
+
+/// The name under which a service is claimed. The catalog ignores case, and the identity of a service covers its sidecars.
+fn claimed_name(service: &str) -> String {
+    service.to_lowercase().trim_end_matches("-sidecar-proxy").to_owned()
+}
+
+impl Owners {
+    fn new<'a>(settings: &Settings, claims: Claims, namespaces: impl Iterator<Item = &'a Object>) -> Self {
+        let is_synced = |name: &str| settings.sync.to_catalog && settings.sync.namespaces.contains(name);
+        let mut lists = Vec::new();
+        for namespace in namespaces.filter(|it| settings.watches(it.name()) || is_synced(it.name())) {
+            // A lone `*` only lifts the limit of the namespace.
+            let patterns = listed_names(namespace).into_iter().flatten().filter(|pattern| pattern != "*");
+            lists.extend(patterns.map(|pattern| (pattern, namespace.name().to_owned())));
+        }
+        Self { claims, lists, generation: 0 }
+    }
+
+    /// The owners of a claimed name: the namespaces with the most specific pattern for it, or else that of its first claim.
+    fn of(&self, name: &str) -> Vec<&str> {
+        let rank = |pattern: &str| (!pattern.ends_with('*'), pattern.len());
+        let fitting = || self.lists.iter().filter(|(pattern, _)| pattern_fits(pattern, name));
+        match fitting().map(|(pattern, _)| rank(pattern)).max() {
+            Some(best) => fitting().filter(|it| rank(&it.0) == best).map(|it| it.1.as_str()).collect(),
+            None => self.claims.get(name).into_iter().flatten().take(1).map(|it| it.namespace.as_str()).collect(),
+        }
+    }
+
+    fn claim(&self, namespace: &str, name: &str) -> Option<&Claim> {
+        self.claims.get(name)?.iter().find(|claim| claim.namespace == namespace)
+    }
+
+    /// Checks that a namespace owns something, if the installation enforces that.
+    pub(crate) fn check(&self, settings: &Settings, namespace: &str, subject: &Subject) -> Result<(), String> {
+        if settings.enforces_owners() { self.owns(settings, namespace, subject) } else { Ok(()) }
+    }
+
+    /// Checks that a namespace owns something.
+    pub(crate) fn owns(&self, settings: &Settings, namespace: &str, subject: &Subject) -> Result<(), String> {
+        let service = match subject {
+            _ if namespace == settings.namespace => return Ok(()),
+            Subject::Service(service) => service,
+            Subject::Mesh(what) => {
+                return Err(format!(
+                    "{what} concerns the whole mesh: put it into the namespace {}",
+                    settings.namespace
+                ));
+            }
+        };
+        let state = match &self.of(&claimed_name(service))[..] {
+            owners if owners.contains(&namespace) => return Ok(()),
+            [] => format!("is not among the names of the namespace {namespace}, which can claim {CLAIMS_MAX}"),
+            [""] => "belongs to a service outside this cluster".to_owned(),
+            [owner, ..] => format!("belongs to the namespace {owner}"),
+        };
+        Err(format!(
+            "the name {service:?} {state}: choose another name, or list it in the annotation {SERVICES_ANNOTATION} of each \
+             namespace that may use it"
+        ))
+    }
+
+    /// Whether a use of a name should be recorded, and is not yet.
+    fn lacks(&self, settings: &Settings, namespace: &str, name: &str, runs: bool) -> bool {
+        let is_allowed = || {
+            let owners = self.of(name);
+            !settings.enforces_owners() || owners.is_empty() || owners.contains(&namespace)
+        };
+        // Administrators write the intentions of a service before it runs in another namespace.
+        (runs || namespace != settings.namespace)
+            && self.claim(namespace, name).is_none_or(|claim| runs && !claim.runs)
+            && is_allowed()
+    }
+
+    /// The owners in a cluster, without the claims of namespaces that are gone or have lost the name.
+    fn remaining(settings: &Settings, cluster: &Cluster, mut claims: Claims) -> Self {
+        for all in claims.values_mut() {
+            all.retain(|claim| claim.namespace.is_empty() || cluster.namespace(&claim.namespace).is_some());
+        }
+        let owners = Self::new(settings, claims.clone(), cluster.all(&NAMESPACE).map(|namespace| &**namespace));
+        claims.retain(|name, all| {
+            all.retain(|claim| !settings.enforces_owners() || owners.of(name).contains(&claim.namespace.as_str()));
+            !all.is_empty()
+        });
+        Self { claims, ..owners }
+    }
+
+    /// Records uses in their order. `outside` are the names without an owner that have instances outside the cluster.
+    fn record(&mut self, settings: &Settings, uses: &[Use], outside: BTreeSet<String>) {
+        self.claims.extend(outside.into_iter().map(|name| (name, vec![Claim::default()])));
+        let mut counts = BTreeMap::<String, usize>::new();
+        self.claims.values().flatten().for_each(|claim| *counts.entry(claim.namespace.clone()).or_default() += 1);
+        for (name, one) in uses.iter().filter_map(|one| Some((one.subject.claimed_name()?, one))) {
+            let namespace = &one.key.namespace;
+            let count = counts.entry(namespace.clone()).or_default();
+            if *count >= CLAIMS_MAX || !self.lacks(settings, namespace, &name, one.runs) {
+                continue;
+            }
+            let claims = self.claims.entry(name).or_default();
+            if let Some(claim) = claims.iter_mut().find(|claim| claim.namespace == *namespace) {
+                claim.runs = true;
+            } else {
+                claims.push(Claim { namespace: namespace.clone(), runs: one.runs });
+                *count += 1;
+            }
+        }
+    }
+
+    /// Sets the generation of the owners that follow `former`. A new claim concerns only the new object that has made it.
+    fn follow(&mut self, former: &Self) {
+        let stays = |(name, claims): (&String, &Vec<Claim>)| {
+            claims.iter().all(|claim| self.claim(&claim.namespace, name).is_some())
+        };
+        let is_same = self.lists == former.lists && former.claims.iter().all(stays);
+        self.generation = former.generation + u64::from(!is_same);
+    }
+}

@@ -1,0 +1,201 @@
+//! Keeps the claims in the key/value store, with one key for each name. The leader writes them, and the webhooks read them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use http::StatusCode;
+use serde::de::IgnoredAny;
+use serde_json::{Value, json};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+
+use super::uses::{self, Subject, Use};
+use super::{Claim, Claims, Owners};
+use crate::cluster::Cluster;
+use crate::config::kinds::CUSTOM_KINDS;
+use crate::controller::Context;
+use crate::http::{Error, encode, unless};
+use crate::kubernetes::resource::{GATEWAY, GATEWAY_CLASS, NAMESPACE, SERVICE, SERVICE_ACCOUNT};
+use crate::kubernetes::text;
+use crate::kubernetes::watch::changes;
+use crate::names::{self, CLUSTER_META};
+use crate::report::Problem;
+use crate::settings::Settings;
+
+/// The longest time until the leader notices that somebody has deleted a claim.
+const AUDIT_PAUSE: Duration = Duration::from_secs(15);
+const OPERATIONS_MAX: usize = 60;
+
+fn prefix(settings: &Settings) -> String {
+    format!("weft-k8s/{}/names/", settings.cluster)
+}
+
+/// The key of a name. The name of a config entry may be any text, which a key cannot.
+fn key(settings: &Settings, name: &str) -> String {
+    let is_plain = name.splitn(2, '/').all(names::is_label);
+    format!("{}{}", prefix(settings), if is_plain { name.to_owned() } else { format!("_{}", names::digest(name, 32)) })
+}
+
+/// The value of a key.
+#[derive(serde::Deserialize)]
+struct Record {
+    name: String,
+    claims: Vec<Claim>,
+}
+
+/// Returns the cluster with its owners. An object appears there only after its claims are stored.
+pub(crate) async fn watch(
+    context: &Context,
+    mut watched: watch::Receiver<Cluster>,
+    tasks: &mut JoinSet<()>,
+) -> watch::Receiver<Cluster> {
+    let ((sender, mut receiver), context) = (watch::channel(Cluster::default()), context.clone());
+    tasks.spawn(async move {
+        let (mut retries, mut next_audit) = (context.retries("claiming of names"), Instant::now());
+        loop {
+            let former = sender.borrow().clone();
+            let mut cluster = Cluster { owners: Arc::clone(&former.owners), ..watched.borrow_and_update().clone() };
+            let is_audit = next_audit <= Instant::now();
+            if is_audit || may_change_claims(&context.settings, &former, &cluster) {
+                match round(&context, &cluster, is_audit).await {
+                    Ok(owners) => cluster.owners = Arc::new(owners),
+                    Err(error) => {
+                        next_audit = Instant::now();
+                        retries.failed(error).await;
+                        continue;
+                    }
+                }
+                retries.succeeded();
+            }
+            if is_audit {
+                next_audit = Instant::now() + AUDIT_PAUSE;
+            }
+            sender.send_replace(cluster);
+            tokio::select! {
+                changed = watched.changed() => if changed.is_err() { return },
+                () = sleep_until(next_audit) => {}
+            }
+        }
+    });
+    // The loops must never see the empty first value, which would look like the deletion of all objects.
+    assert!(receiver.changed().await.is_ok(), "the claiming of names has ended");
+    receiver
+}
+
+fn may_change_claims(settings: &Settings, former: &Cluster, cluster: &Cluster) -> bool {
+    let kinds = [&NAMESPACE, &SERVICE_ACCOUNT, &GATEWAY_CLASS, &GATEWAY].into_iter();
+    let kinds = kinds.chain(settings.sync.to_catalog.then_some(&SERVICE));
+    let mut of_pods =
+        changes(&former.pods, &cluster.pods).filter_map(|(key, _, pod)| Use::of_pod(settings, cluster, key, pod?));
+    let is_new = |one: Use| {
+        one.subject.claimed_name().is_some_and(|name| cluster.owners.lacks(settings, &one.key.namespace, &name, true))
+    };
+    cluster.differs(former, kinds.chain(CUSTOM_KINDS.iter().map(|kind| &kind.resource))) || of_pods.any(is_new)
+}
+
+async fn round(context: &Context, cluster: &Cluster, is_audit: bool) -> Result<Owners, Error> {
+    let settings = &context.settings;
+    let stored = if is_audit { read_all(context).await? } else { cluster.owners.claims.clone() };
+    let (mut owners, uses) = (Owners::remaining(settings, cluster, stored.clone()), uses::all(settings, cluster));
+    // The first use of each name wins.
+    let named = uses.iter().rev().filter_map(|one| Some((one.subject.claimed_name()?, one)));
+    let new = named.filter(|(name, one)| owners.lacks(settings, &one.key.namespace, name, one.runs));
+    let mut outside = BTreeSet::new();
+    for (name, one) in new.collect::<BTreeMap<_, _>>() {
+        if owners.of(&name).is_empty() && runs_outside(context, &one.key.namespace, &name).await? {
+            outside.insert(name);
+        }
+    }
+    owners.record(settings, &uses, outside);
+    write(context, &stored, &owners.claims).await?;
+    owners.follow(&cluster.owners);
+    // If owners are enforced, the loop of each object reports its refusal.
+    let warnings = uses.into_iter().filter(|_| !settings.enforces_owners()).filter_map(|one| {
+        let message = warning(&owners.owns(settings, &one.key.namespace, &one.subject).err()?);
+        Some(Problem { resource: one.resource, key: one.key, uid: one.uid, message })
+    });
+    context.reporter.set("claimed names", owners.claims.len(), warnings.collect());
+    Ok(owners)
+}
+
+/// What an installation that does not enforce owners says instead of a refusal.
+pub(crate) fn warning(refusal: &str) -> String {
+    format!("connectInject.enforceNameOwners will refuse this object, because {refusal}")
+}
+
+async fn read_all(context: &Context) -> Result<Claims, Error> {
+    let rows = context.servers.get::<Vec<Value>>(&format!("/v1/kv/{}?recurse", prefix(&context.settings))).await;
+    let decode = |row: Value| {
+        let bytes = STANDARD.decode(text(&row["Value"])).unwrap_or_default();
+        let record = serde_json::from_slice(&bytes).map(|record: Record| (record.name, record.claims));
+        record.map_err(|error| Error::Invalid(format!("the key {} is invalid ({error}): delete it", row["Key"])))
+    };
+    unless(StatusCode::NOT_FOUND, rows)?.into_iter().flatten().map(decode).collect()
+}
+
+async fn write(context: &Context, stored: &Claims, wanted: &Claims) -> Result<(), Error> {
+    let key = |name: &str| key(&context.settings, name);
+    let written = wanted.iter().filter(|(name, claims)| stored.get(*name) != Some(claims)).map(|(name, claims)| {
+        let value = STANDARD.encode(json!({"name": name, "claims": claims}).to_string());
+        json!({"KV": {"Verb": "set", "Key": key(name), "Value": value}})
+    });
+    let deleted = stored.keys().filter(|name| !wanted.contains_key(*name));
+    let deleted = deleted.map(|name| json!({"KV": {"Verb": "delete", "Key": key(name)}}));
+    let operations: Vec<_> = written.chain(deleted).map(|operation| operation.to_string()).collect();
+    for batch in operations.chunks(OPERATIONS_MAX) {
+        let batch: Vec<_> = batch.iter().map(String::as_str).collect();
+        if let Err(refusals) = context.servers.transact::<IgnoredAny>(&batch, "").await? {
+            return Err(Error::Invalid(refusals.into_iter().map(|refusal| refusal.what).take(1).collect()));
+        }
+    }
+    Ok(())
+}
+
+/// Whether a service has instances on machines, or in another namespace of another cluster.
+async fn runs_outside(context: &Context, namespace: &str, name: &str) -> Result<bool, Error> {
+    let filter = format!(
+        "NodeMeta[{CLUSTER_META:?}] != {:?} and ServiceMeta[\"k8s-namespace\"] != {namespace:?} and \
+         ServiceMeta[\"external-k8s-ns\"] != {namespace:?}",
+        context.settings.cluster
+    );
+    let path = format!("/v1/catalog/service/{}?filter={}", encode(name), encode(&filter));
+    match context.servers.get::<Vec<IgnoredAny>>(&path).await {
+        Ok(instances) => Ok(!instances.is_empty()),
+        // No service can have a name that the servers do not accept in a path.
+        Err(Error::Status { status, .. }) if status.is_redirection() || matches!(status.as_u16(), 400 | 404) => {
+            Ok(false)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// The owners of some names, for a replica without watches.
+pub(crate) async fn read(context: &Context, namespace: &str, subjects: &[Subject]) -> Result<Owners, Error> {
+    let (settings, mut owners) = (&context.settings, Owners::default());
+    for name in subjects.iter().filter_map(Subject::claimed_name) {
+        let record = context.servers.value::<Record>(&key(settings, &name)).await?;
+        owners.claims.extend(record.map(|record| (name, record.claims)));
+    }
+    // The leader removes a claim when another namespace lists the name, so the usual case needs no list of namespaces.
+    if subjects.iter().all(|subject| owners.owns(settings, namespace, subject).is_ok()) {
+        return Ok(owners);
+    }
+    let namespaces = context.kubernetes.list(&NAMESPACE, "", "").await?;
+    Ok(Owners::new(settings, owners.claims, namespaces.iter()))
+}
+
+/// Like [`read`], with the claims that the leader will record for a new object.
+pub(crate) async fn foresee(context: &Context, namespace: &str, subjects: &[Subject]) -> Result<Owners, Error> {
+    let mut owners = read(context, namespace, subjects).await?;
+    for name in subjects.iter().filter_map(Subject::claimed_name) {
+        if owners.of(&name).is_empty() && owners.lacks(&context.settings, namespace, &name, false) {
+            let first = if runs_outside(context, namespace, &name).await? { "" } else { namespace };
+            owners.claims.insert(name, vec![Claim { namespace: first.to_owned(), runs: false }]);
+        }
+    }
+    Ok(owners)
+}

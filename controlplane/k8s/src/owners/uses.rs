@@ -1,0 +1,106 @@
+//! The names that the objects of a cluster use.
+
+use weft_model::config_entry::{ConfigEntry, Kind, ServiceDefaults, TerminatingGateway};
+
+use crate::cluster::Cluster;
+use crate::config::kinds::CUSTOM_KINDS;
+use crate::config::resources;
+use crate::gateway_api::own_gateways;
+use crate::kubernetes::resource::{GATEWAY, POD, SERVICE, SERVICE_ACCOUNT};
+use crate::kubernetes::{Key, Object, Resource};
+use crate::pod::Pod;
+use crate::settings::{Settings, may_use};
+use crate::sync::to_catalog::synced_name;
+
+/// The longest name that can be claimed.
+const NAME_MAX: usize = 255;
+
+/// Something that has an owner.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Subject {
+    Service(String),
+    /// The whole mesh. The text names the setting that concerns it.
+    Mesh(String),
+}
+
+impl Subject {
+    /// What a namespace must own to write an entry.
+    pub(crate) fn of_entry(entry: &ConfigEntry) -> Vec<Self> {
+        use Kind::{ExportedServices, Invariant, JwtProvider, Mesh, ProxyDefaults};
+        let kind = entry.kind().as_str();
+        if matches!(entry.kind(), ExportedServices | Invariant | JwtProvider | Mesh | ProxyDefaults) {
+            return vec![Self::Mesh(format!("the entry {kind}"))];
+        }
+        // All transparent proxies send the calls to these addresses to the service.
+        if entry.document::<ServiceDefaults>().is_some_and(|defaults| defaults.destination.is_some()) {
+            return vec![Self::Mesh(format!("the entry {kind} with a destination"))];
+        }
+        // A terminating gateway gets the identities of its services.
+        let linked = entry.document::<TerminatingGateway>().into_iter().flat_map(|gateway| &gateway.services);
+        let subject = |name: &str| match name {
+            "*" => Self::Mesh(format!("the entry {kind} for {name}")),
+            _ => Self::Service(name.to_owned()),
+        };
+        std::iter::once(entry.name()).chain(linked.map(|service| service.name.as_str())).map(subject).collect()
+    }
+
+    pub(super) fn claimed_name(&self) -> Option<String> {
+        match self {
+            Self::Service(service) => Some(super::claimed_name(service)).filter(|name| name.len() <= NAME_MAX),
+            Self::Mesh(_) => None,
+        }
+    }
+}
+
+/// An object that needs to own something.
+#[derive(Clone, Debug)]
+pub(super) struct Use {
+    pub(super) resource: Resource,
+    pub(super) key: Key,
+    pub(super) uid: String,
+    pub(super) subject: Subject,
+    /// Whether the object is an instance of the service.
+    pub(super) runs: bool,
+    since: Option<jiff::Timestamp>,
+}
+
+impl Use {
+    fn new(resource: Resource, object: &Object, subject: Subject, runs: bool) -> Self {
+        Self { resource, key: object.key(), uid: object.uid().to_owned(), subject, runs, since: object.age().0 }
+    }
+
+    pub(super) fn of_pod(settings: &Settings, cluster: &Cluster, key: &Key, pod: &Pod) -> Option<Self> {
+        let (namespace, workload) = (cluster.mesh_namespace(settings, &key.namespace)?, pod.workload.as_ref().ok()?);
+        let account = cluster.get(&SERVICE_ACCOUNT, &Key::new(&key.namespace, &workload.account));
+        let subject = Subject::Service(workload.service(settings, namespace, account).ok()?);
+        // A rollout replaces the pods of a service, but not their account.
+        let since = account.unwrap_or(namespace).age().0;
+        Some(Self { resource: POD, key: key.clone(), uid: pod.uid.clone(), subject, runs: true, since })
+    }
+}
+
+/// The uses in the order in which they claim names: instances before configuration, and older objects first.
+pub(super) fn all(settings: &Settings, cluster: &Cluster) -> Vec<Use> {
+    let mut pods: Vec<_> = cluster.pods.iter().collect();
+    pods.dedup_by(|one, other| one.0.namespace == other.0.namespace && one.1.workload == other.1.workload);
+    let mut uses: Vec<_> = pods.into_iter().filter_map(|(key, pod)| Use::of_pod(settings, cluster, key, pod)).collect();
+    for gateway in own_gateways(settings, cluster) {
+        let namespace = cluster.mesh_namespace(settings, gateway.namespace());
+        if namespace.is_some_and(|namespace| may_use(namespace, gateway.name()).is_ok()) {
+            uses.push(Use::new(GATEWAY, gateway, Subject::Service(gateway.name().to_owned()), true));
+        }
+    }
+    for service in cluster.all(&SERVICE) {
+        let name = synced_name(settings, cluster, service).ok().flatten();
+        uses.extend(name.map(|name| Use::new(SERVICE, service, Subject::Service(name), false)));
+    }
+    for kind in CUSTOM_KINDS {
+        for object in cluster.all(&kind.resource) {
+            let namespace = cluster.mesh_namespace(settings, object.namespace());
+            let entry = namespace.and_then(|namespace| resources::entry(settings, namespace, kind, object).ok());
+            uses.extend(entry.iter().flat_map(Subject::of_entry).map(|it| Use::new(kind.resource, object, it, false)));
+        }
+    }
+    uses.sort_by_key(|one| (!one.runs, one.since));
+    uses
+}
