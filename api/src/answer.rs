@@ -174,6 +174,15 @@ impl Answer {
         }
     }
 
+    /// The answer after a change of its JSON body. Other bodies stay as they are.
+    pub(crate) fn edited(self, layout: Layout, edit: impl FnOnce(&mut serde_json::Value)) -> Self {
+        let answer = self.rendered(layout);
+        let Content::Ready(content_type, bytes) = &answer.content else { return answer };
+        let Some(Ok(mut value)) = (*content_type == JSON).then(|| serde_json::from_slice(bytes)) else { return answer };
+        edit(&mut value);
+        Self { content: Content::Json(Box::new(value)), ..answer }.rendered(layout)
+    }
+
     /// The length of a body that is encoded already; else 0.
     pub(crate) fn rendered_len(&self) -> usize {
         if let Content::Ready(_, bytes) = &self.content { bytes.len() } else { 0 }

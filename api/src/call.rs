@@ -22,9 +22,11 @@ use crate::body;
 use crate::datacenter;
 use crate::enforced::WrittenPolicy;
 use crate::error::ApiError;
-use crate::filter::{Filter, Schema};
+use crate::filter::{Filter, RowFilter, Schema};
 use crate::host::Host;
 use crate::metrics;
+use crate::namespace::Scope;
+use crate::namespace::answers::Conversion;
 use crate::notice::{self, Notices};
 use crate::options::QueryOptions;
 use crate::pool;
@@ -41,6 +43,7 @@ pub(crate) struct Call {
     /// The path parameters: the request's path without the route's fixed beginning and suffix.
     pub(crate) rest: String,
     pub(crate) query: Query,
+    pub(crate) scope: Scope,
     /// Whether the path contains `//`. If a read with such a path finds nothing, the client is redirected to the
     /// cleaned path.
     pub(crate) may_move: bool,
@@ -107,14 +110,14 @@ impl Call {
     }
 
     /// Parses the `filter` parameter and checks it against the type of the list elements.
-    pub(crate) fn filter(&self, schema: &'static Schema) -> Result<Option<Filter>, ApiError> {
+    pub(crate) fn filter(&self, schema: &'static Schema) -> Result<Option<RowFilter>, ApiError> {
         let text = self.query.text("filter");
         if text.is_empty() {
             return Ok(None);
         }
         check_filter_size("filter", text).map_err(ApiError::oversized)?;
         let invalid = |reason| ApiError::failed(format!("Failed to create boolean expression evaluator: {reason}"));
-        Filter::parse(text, schema).map(Some).map_err(invalid)
+        Ok(Some(RowFilter(Filter::parse(text, schema).map_err(invalid)?, Conversion::of(self))))
     }
 
     /// The boolean query parameter `name`: false if absent, true without a value, otherwise one of Go's spellings.

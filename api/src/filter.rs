@@ -7,10 +7,24 @@ pub(crate) use weft_model::filter::{
     Schema, entry,
 };
 
+use crate::namespace::answers::Conversion;
+
+/// The filter of a request, which sees each row with the names that the response has.
+pub(crate) struct RowFilter(pub(crate) Filter, pub(crate) Option<Conversion>);
+
 /// Removes the list elements that do not match the `filter` parameter. `row` converts an element to its JSON form; it
 /// is called only if there is a filter.
-pub(crate) fn retain<T>(filter: Option<&Filter>, elements: &mut Vec<T>, row: impl Fn(&T) -> serde_json::Result<Value>) {
-    if let Some(filter) = filter {
-        elements.retain(|element| row(element).is_ok_and(|row| filter.keep(&row)));
+pub(crate) fn retain<T>(
+    filter: Option<&RowFilter>,
+    elements: &mut Vec<T>,
+    row: impl Fn(&T) -> serde_json::Result<Value>,
+) {
+    if let Some(RowFilter(filter, conversion)) = filter {
+        elements.retain(|element| {
+            row(element).is_ok_and(|mut row| {
+                conversion.iter().for_each(|conversion| conversion.rows(&mut row));
+                filter.keep(&row)
+            })
+        });
     }
 }

@@ -56,6 +56,11 @@ impl Query {
     pub(crate) fn has(&self, name: &str) -> bool {
         self.get(name).is_some()
     }
+
+    /// The values of all parameters with one of these names.
+    pub(crate) fn values_mut(&mut self, names: &[&str]) -> impl Iterator<Item = &mut String> {
+        self.0.iter_mut().filter(|(name, _)| names.contains(&name.as_str())).map(|(_, value)| value)
+    }
 }
 
 /// Go's `strconv.ParseUint` for base 10.

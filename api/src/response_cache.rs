@@ -10,6 +10,7 @@ use weft_state::StateView;
 
 use crate::answer::{EncodedAnswer, Layout, Outcome};
 use crate::call::Call;
+use crate::namespace::Scope;
 use crate::query::Query;
 use crate::route::{Route, View};
 
@@ -30,6 +31,7 @@ struct CacheKey {
     path: &'static str,
     rest: String,
     query: Query,
+    scope: Scope,
     layout: Layout,
     /// The address of the permissions of the request's token; `None` if ACLs are disabled.
     authorizer: Option<usize>,
@@ -63,6 +65,7 @@ impl ResponseCache {
             path: route.path,
             rest: call.rest.clone(),
             query: call.query.without(IGNORED_PARAMETERS),
+            scope: call.scope.clone(),
             layout: call.layout,
             authorizer: authorizer.as_ref().map(|authorizer| Arc::as_ptr(authorizer).addr()),
         };

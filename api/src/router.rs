@@ -40,7 +40,8 @@ use crate::forwarded::OnBehalf;
 use crate::host::Host;
 use crate::limits::RequestLimits;
 use crate::metrics::ApiMetrics;
-use crate::namespace;
+use crate::namespace::Scope;
+use crate::namespace::answers::Conversion;
 use crate::notice::Notices;
 use crate::options::{self, QueryOptions};
 use crate::pool::{self, Queue};
@@ -57,6 +58,9 @@ const TRANSLATES: HeaderName = HeaderName::from_static("x-consul-translate-addre
 const BODY_PATIENCE: Duration = Duration::from_secs(30);
 /// A larger response is compressed in the pool, not by the task of its connection.
 const POOLED_GZIP_BYTES: usize = 1 << 20;
+
+/// Larger responses get the names of Consul's form in the pool.
+const POOLED_CONVERSION_BYTES: usize = 64 << 10;
 
 /// The REST API of an agent.
 pub fn router(host: Host) -> Router {
@@ -249,7 +253,7 @@ async fn run(
     request: Request,
 ) -> Outcome {
     let (head, content) = request.into_parts();
-    namespace::check(route.path, &head.method, &query, &head.headers)?;
+    let scope = Scope::of(route, &query, &head.headers)?;
     datacenter::check_caller(route, &head.extensions)?;
     let rest = head.uri.path().strip_prefix(pattern.fixed).unwrap_or_default();
     let may_move = clean(head.uri.path()).is_some();
@@ -266,8 +270,9 @@ async fn run(
     let collected = Arc::clone(&notices);
     let mut call = Call {
         host: as_of::host(host, route, &query),
-        rest,
-        query,
+        rest: scope.qualify_path(route, rest),
+        query: scope.qualify_query(route, query),
+        scope,
         may_move,
         options,
         body,
@@ -307,7 +312,13 @@ async fn run(
     let (enabled, authorization) = (call.host.access.enabled(), Arc::clone(&call.authorization));
     let (host, body) = (Arc::clone(&call.host), call.body.clone());
     let write = PolicyWrite::of(&call)?;
-    let outcome = answer(route, &pattern.shared, call).await;
+    let conversion = Conversion::of(&call);
+    let mut outcome = answer(route, &pattern.shared, call).await;
+    if let Some(conversion) = conversion {
+        let queue =
+            outcome.as_ref().is_ok_and(|it| it.rendered_len() > POOLED_CONVERSION_BYTES).then_some(Queue::Compression);
+        outcome = pool::run(queue, || Ok(outcome?.edited(layout, |value| conversion.response(value)))).await;
+    }
     if let Some(primary) = outcome.as_ref().err().and_then(ApiError::primary).map(str::to_owned) {
         return match write {
             Some(write) if write.cuts() => {

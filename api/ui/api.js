@@ -42,7 +42,7 @@ export function url(endpoint, query = {}) {
  * @param {Request} request
  */
 export async function send({ url, method, body }, signal = AbortSignal.timeout(DEADLINE_MS), token = state.token) {
-  const headers = token ? { 'X-Consul-Token': token } : undefined;
+  const headers = { 'X-Weft-Names': 'full', ...(token && { 'X-Consul-Token': token }) };
   // The agent redirects paths with dot segments, which would turn the name of a key into another endpoint.
   const sent = fetch(state.agent + url, { method, body, headers, signal, cache: 'no-store', redirect: 'error' });
   const response = await sent.catch(() => {

@@ -71,12 +71,31 @@ export function ruleName(id) {
 export const byText = new Intl.Collator('en', { numeric: true }).compare;
 
 /**
+ * The namespace and the local name in a full name, as in `controlplane/names/src/namespace.rs`.
+ * @param {string} full
+ * @returns {[string, string]}
+ */
+export function splitName(full) {
+  const [, namespace, local] = /^(\*(?=\/\*$)|(?!-|default\/)[a-z\d-]{0,62}[a-z\d])\/(.+)$/s.exec(full) ?? [];
+  return namespace ? [namespace, local] : ['default', full];
+}
+
+/** @type {(namespace: string, local: string) => string} */
+export const fullName = (namespace, local) => (namespace && namespace !== 'default' ? `${namespace}/${local}` : local);
+
+/** @type {(name: string) => boolean} */
+export const isWildcard = (name) => splitName(name)[1] === '*';
+
+/** @type {(name: string) => string[]} the name and the wildcards that stand for it, the narrowest first */
+export const withWildcards = (name) => [name, fullName(splitName(name)[0], '*'), '*/*'];
+
+/**
  * The SPIFFE ID of the service of a discovery chain, with the escapes of `controlplane/names/src/spiffe.rs`.
  * @param {string} trustDomain
  * @param {{ Namespace: string, Datacenter: string, ServiceName: string }} chain
  */
 export function spiffeId(trustDomain, { Namespace, Datacenter, ServiceName }) {
-  const path = ['ns', Namespace, 'dc', Datacenter, 'svc', ServiceName].map((name) =>
+  const path = ['ns', Namespace, 'dc', Datacenter, 'svc', splitName(ServiceName)[1]].map((name) =>
     name.replace(/[^\w.~$&+,:;=@-]/gu, (other) =>
       "!'()*".includes(other) ? `%${other.charCodeAt(0).toString(16).toUpperCase()}` : encodeURIComponent(other),
     ),

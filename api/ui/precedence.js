@@ -1,6 +1,7 @@
 // @ts-check
 // Which intention decides about a pair of services. The matrix and the editor need this for more pairs than they
 // could ask `/v1/weft/explain` about; a browser test compares the two.
+import { isWildcard, splitName, withWildcards } from './format.js';
 
 /** @typedef {{decision: 'allow' | 'deny' | 'depends', intention?: any}} Verdict without `intention`: the default policy */
 
@@ -11,19 +12,31 @@
  */
 export function evaluator(intentions, topology) {
   const enforced = intentions.filter((intention) => !intention.Audit && !intention.SourcePeer);
-  const byCallee = new Map(enforced.map((intention) => [intention.DestinationName, new Map()]));
-  for (const intention of enforced) byCallee.get(intention.DestinationName)?.set(intention.SourceName, intention);
-  const match = (from, to) => byCallee.get(to)?.get(from) ?? byCallee.get(to)?.get('*');
   const tcp = new Set(topology.Services.filter((row) => row.Protocol === 'tcp').map((row) => row.Name));
+  /** @type {Map<string, {intention: any, action?: 'allow' | 'deny'}>} */
+  const rules = new Map();
+  for (const intention of enforced) {
+    const names = [intention.SourceName, intention.DestinationName];
+    rules.set(names.join('\n'), { intention, action: intention.Action });
+    // A restricting intention of `default` with `*` denies the other namespaces too.
+    const implied = names.map((name) => (name === '*' ? '*/*' : name)).join('\n');
+    const restricts = intention.Action !== 'allow' && names.every((name) => splitName(name)[0] === 'default');
+    if (restricts && !rules.has(implied)) rules.set(implied, { intention, action: 'deny' });
+  }
   return (from, to) => {
-    const intention = match(from, to) ?? match(from, '*');
-    if (!intention) return { decision: topology.DefaultPolicy };
-    return { intention, decision: intention.Action || (tcp.has(to) ? 'deny' : 'depends') };
+    const sources = withWildcards(from);
+    const matches = withWildcards(to).flatMap((callee) => sources.map((caller) => rules.get(`${caller}\n${callee}`)));
+    const rule = matches.find(Boolean);
+    if (!rule) return { decision: topology.DefaultPolicy };
+    return { intention: rule.intention, decision: rule.action || (tcp.has(to) ? 'deny' : 'depends') };
   };
 }
 
 /** @type {(from: string, to: string) => number} */
-export const precedence = (from, to) => (to === '*' ? 5 : 8) + (from === '*' ? 0 : 1);
+export const precedence = (from, to) => 3 * rank(to) + rank(from) + 1;
+
+/** @type {(name: string) => number} */
+const rank = (name) => Number(name !== '*/*') + Number(!isWildcard(name));
 
 /** The name of the rule behind a verdict. */
 export function ruleOf(/** @type {Verdict} */ { intention }) {

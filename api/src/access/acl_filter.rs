@@ -1,9 +1,11 @@
 //! Removes list elements that the request's token may not read.
 
+use std::sync::Arc;
+
 use weft_model::acl::{AccessLevel, Permission};
 use weft_model::catalog::Indexed;
 use weft_model::health::Check;
-use weft_state::Instance;
+use weft_state::{Instance, State};
 
 use super::authorization_state::AuthorizationState;
 use super::bearer::Bearer;
@@ -12,14 +14,14 @@ use super::{node, service};
 /// Filters lists by the permissions of a token, and records whether it removed anything.
 pub(crate) struct AclFilter<'a> {
     /// The owner of the request's token; `None` if ACLs are disabled.
-    bearer: Option<Bearer>,
+    bearer: Option<(Bearer, Arc<State>)>,
     authorization: &'a AuthorizationState,
     /// Whether the rows were imported from a cluster peer, so that their names mean nothing to ACL rules.
     is_imported: bool,
 }
 
 impl<'a> AclFilter<'a> {
-    pub(super) fn new(bearer: Option<Bearer>, authorization: &'a AuthorizationState) -> Self {
+    pub(super) fn new(bearer: Option<(Bearer, Arc<State>)>, authorization: &'a AuthorizationState) -> Self {
         Self { bearer, authorization, is_imported: false }
     }
 
@@ -30,9 +32,9 @@ impl<'a> AclFilter<'a> {
 
     /// Whether the request's token has a permission; always true if ACLs are disabled.
     pub(crate) fn allows(&self, need: &Permission) -> bool {
-        self.bearer.as_ref().is_none_or(|bearer| match self.is_imported {
+        self.bearer.as_ref().is_none_or(|(bearer, state)| match self.is_imported {
             true => bearer.authorizer.reads_imported(),
-            false => bearer.authorizer.allows(need),
+            false => bearer.authorizer.allows(state.literal_permission(need).as_ref().unwrap_or(need)),
         })
     }
 
@@ -43,6 +45,11 @@ impl<'a> AclFilter<'a> {
             self.authorization.mark_filtered();
         }
         allowed
+    }
+
+    /// Like [`Self::shows`], for something that can name any service.
+    pub(crate) fn shows_all_services(&self) -> bool {
+        self.bearer.as_ref().is_none_or(|(_, state)| self.shows(&state.to_read_all_services()))
     }
 
     /// Removes the list elements that the token may not read. `need` returns the permission for an element.

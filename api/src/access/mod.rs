@@ -112,7 +112,8 @@ impl Call {
     /// The filter that removes elements from lists in the response if the token may not read them.
     pub(crate) fn acl_filter(&self, state: &State) -> Result<AclFilter<'_>, ApiError> {
         self.authorization.mark_checked();
-        let bearer = if self.host.access.enabled() { Some(self.bearer(state)?) } else { None };
+        let bearer =
+            if self.host.access.enabled() { Some((self.bearer(state)?, self.host.store.current())) } else { None };
         Ok(AclFilter::new(bearer, &self.authorization))
     }
 
@@ -123,7 +124,7 @@ impl Call {
             return Ok(());
         }
         let bearer = self.bearer(state)?;
-        if bearer.authorizer.allows(need) {
+        if bearer.authorizer.allows(state.literal_permission(need).as_ref().unwrap_or(need)) {
             return Ok(());
         }
         Err(self.denied(&bearer, need))

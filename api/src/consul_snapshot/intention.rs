@@ -41,7 +41,7 @@ impl Import<'_> {
             let namespaces = [record.text("SourceNS"), record.text("DestinationNS")];
             let name = format!("{}/{from} => {}/{to}", namespaces[0], namespaces[1]);
             if namespaces.iter().any(|namespace| !matches!(namespace.as_str(), "" | "default" | WILDCARD)) {
-                self.note(Lost, INTENTION, &name, "weft has only the namespace \"default\"");
+                self.note(Lost, INTENTION, &name, "only the namespace \"default\" is imported");
             } else if seen.insert((from, to.clone())) {
                 if namespaces.iter().any(|namespace| namespace == WILDCARD) {
                     self.note(Changed, INTENTION, &name, "the namespace * becomes default, with a higher precedence");

@@ -61,7 +61,7 @@ pub(super) fn allow(origins: &[Origin], api: Router) -> Router {
             if let Some(page) = page {
                 headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, page);
                 headers.insert(ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("GET, PUT, POST, DELETE"));
-                headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, HeaderValue::from_static("X-Consul-Token"));
+                headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, HeaderValue::from_static("X-Consul-Token, X-Weft-Names"));
                 headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("*"));
                 headers.insert(ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static("600"));
             }

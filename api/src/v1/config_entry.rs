@@ -9,7 +9,7 @@ use weft_model::Command;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::{
-    ConfigEntry, ENTERPRISE_KINDS, InlineCertificate, Kind, MESH_NAME, ServiceDefaults, ServiceIntentions,
+    ConfigEntry, ENTERPRISE_KINDS, InlineCertificate, Kind, MESH_NAME, ServiceDefaults, ServiceIntentions, namespaces,
 };
 use weft_model::decode::DecodeError;
 use weft_state::StateView;
@@ -44,7 +44,7 @@ pub(crate) async fn put(call: Call) -> Outcome {
 /// Decodes and validates the document of a config entry. `place` describes where an error is in the request's body.
 pub(super) fn decode(
     call: &Call,
-    document: Value,
+    mut document: Value,
     place: impl Fn(&DecodeError) -> String,
 ) -> Result<ConfigEntry, ApiError> {
     let refuse = |text: String| ApiError::bad_request(format!("{DECODE_FAILED}: {text}"));
@@ -54,6 +54,7 @@ pub(super) fn decode(
     refuse_unwritable(fields)?;
     let sources = document["Sources"].as_array().into_iter().flatten();
     let legacy_ids = sources.filter_map(|source| source["LegacyID"].as_str().map(str::to_owned)).collect();
+    namespaces::set_default(&mut document, call.scope.name());
     let entry = ConfigEntry::decode(document).map_err(|error| refuse(format!("{error}{}", place(&error))))?;
     refuse_legacy(&entry).map_err(refuse)?;
     let entry = completed(call, entry, &legacy_ids);
@@ -141,6 +142,7 @@ pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
     let filter = call.filter(filter::entry(kind))?;
     let mut entries = view.config_entries(kind);
     let acl_filter = call.acl_filter(view.state())?;
+    entries.retain(|entry| call.scope.lists_entry(view.state(), kind, entry.value.name()));
     entries.retain(|entry| {
         let need = entry.value.kind().permission(entry.value.name(), AccessLevel::Read);
         need.is_none_or(|need| acl_filter.shows(&need))

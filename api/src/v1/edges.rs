@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::json;
 use weft_mesh::calls::Rulings;
 use weft_mesh::peers;
-use weft_model::acl::{AccessLevel, NamedResource, Permission};
+use weft_model::acl::{AccessLevel, Permission};
 use weft_model::catalog::ServiceKind;
 use weft_model::intention::Action;
 use weft_model::replication::{Listing, Origin};
@@ -128,7 +128,7 @@ pub(super) fn query(call: &Call, usual: Duration) -> Result<EdgeQuery, ApiError>
     let (service, from, to) = (name("service"), name("from"), name("to"));
     let state = call.host.store.current();
     let filter = call.acl_filter(&state)?;
-    let all = Permission::Prefix(NamedResource::Service, String::new(), AccessLevel::Read);
+    let all = state.to_read_all_services();
     // The other servers add up the edges, so they get the names that the token may read.
     let readable = (!filter.allows(&all)).then(|| {
         let view = StateView::new(&state);

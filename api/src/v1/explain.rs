@@ -13,7 +13,7 @@ use weft_mesh::{Mesh, peers};
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
 use weft_model::config_entry::Kind;
 use weft_model::discovery_chain::Target;
-use weft_model::names::WILDCARD;
+use weft_model::names::namespace;
 use weft_model::replication::Origin;
 use weft_model::{Datacenter, ServiceName};
 use weft_state::history::Revision;
@@ -200,19 +200,21 @@ impl Asked {
 /// The peer and the name of a service. That of a peer is `PEER/SERVICE`, as in the header `x-weft-rule`.
 fn with_peer<'a>(call: &'a Call, view: &StateView<'_>, parameter: &str) -> Result<(&'a str, ServiceName), ApiError> {
     let text = call.query.text(parameter);
-    match text.split_once('/').filter(|(_, name)| !name.is_empty() && !name.contains(['/', '*'])) {
-        Some((peer, name)) if view.peering(peer).is_some() => Ok((peer, name.into())),
-        Some(("default", _)) | None => Ok(("", named(call, parameter)?)),
-        Some((peer, _)) => Err(invalid(parameter, text, &format!("this datacenter has no peering {peer:?}"))),
+    match text.split_once('/').filter(|(_, name)| !name.is_empty() && !name.contains('*')) {
+        Some((peer, name)) if view.peering(peer).is_some() => Ok((peer, namespace::qualify("", name).into())),
+        Some((first, _)) if first != namespace::DEFAULT && !view.state().uses_namespaces() => {
+            Err(invalid(parameter, text, &format!("this datacenter has no peering {first:?}, and no namespaces")))
+        }
+        Some(_) | None => Ok(("", named(call, parameter)?)),
     }
 }
 
 /// The service in a required query parameter.
 pub(super) fn named(call: &Call, parameter: &str) -> Result<ServiceName, ApiError> {
-    let name = required(call, parameter).and_then(|text| service(parameter, text));
+    let name = required(call, parameter).and_then(|text| service(call, parameter, text));
     let name = name.map_err(|error| ApiError::bad_request(error.text))?;
-    if name == WILDCARD {
-        return Err(invalid(parameter, WILDCARD, "expected the name of one service"));
+    if name.is_wildcard() {
+        return Err(invalid(parameter, name.as_str(), "expected the name of one service"));
     }
     Ok(name)
 }
@@ -346,8 +348,11 @@ impl<'a> Reader<'a> {
 
     /// The reason why a discovery chain does not compile. It can name any service.
     fn fault(&self, fault: String) -> String {
-        let all = Permission::Prefix(NamedResource::Service, String::new(), AccessLevel::Read);
-        if self.0.shows(&all) { fault } else { "the config entries of the service contradict one another".to_owned() }
+        if self.0.shows_all_services() {
+            fault
+        } else {
+            "the config entries of the service contradict one another".to_owned()
+        }
     }
 
     fn decision(&self, decision: Decision) -> RuleRow {

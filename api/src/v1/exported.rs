@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 use weft_model::config_entry::{ExportedServices, Kind};
+use weft_model::names::namespace;
 use weft_state::StateView;
 
 use crate::answer::{Answer, Outcome};
@@ -24,8 +25,8 @@ pub(crate) fn list(_: &Call, view: &StateView<'_>) -> Outcome {
         let Some(entry) = entry.value.document::<ExportedServices>() else { continue };
         for exported in &entry.services {
             let consumers = || exported.consumers.iter().map(|consumer| consumer.peer.clone());
-            if exported.name == "*" {
-                for service in view.ordinary_services() {
+            if namespace::is_wildcard(&exported.name) {
+                for service in view.ordinary_services_of(&exported.name) {
                     peers.entry(service.to_string()).or_default().extend(consumers());
                 }
             } else {

@@ -24,7 +24,9 @@ pub(super) fn worst(checks: &[Indexed<Check>]) -> CheckStatus {
 /// Lists all checks of a node.
 pub(crate) fn node(call: &Call, view: &StateView<'_>) -> Outcome {
     let name = call.path_name("Missing node name")?;
-    checks_answer(call, view, Catalog::of(call, view).node_checks(&name.into()))
+    let mut checks = Catalog::of(call, view).node_checks(&name.into());
+    checks.retain(|check| call.scope.lists_check(view.state(), &check.value));
+    checks_answer(call, view, checks)
 }
 
 /// Lists the checks of a service's instances, without the checks of their nodes.
@@ -44,6 +46,7 @@ pub(crate) fn state(call: &Call, view: &StateView<'_>) -> Outcome {
     let wanted = call.path_name("Missing check state")?;
     let (any, status) = (wanted == "any", CheckStatus::parse(wanted));
     let mut checks = Catalog::of(call, view).checks();
+    checks.retain(|check| call.scope.lists_check(view.state(), &check.value));
     checks.retain(|check| any || status == Some(check.value.status));
     if call.query.has("node-meta") {
         let nodes: BTreeMap<NodeName, Arc<Node>> =

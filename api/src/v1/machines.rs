@@ -8,6 +8,7 @@ use weft_model::acl::{MachineGrant, MachineOp, MachineServices, is_identity_name
 use weft_model::catalog::ServiceKind;
 use weft_model::command::Target;
 use weft_model::names::SERVERS;
+use weft_model::names::namespace;
 use weft_model::secret::Secret;
 use weft_model::{Command, GoDuration, NodeName};
 use weft_state::{StateView, secret_hash};
@@ -96,11 +97,11 @@ pub(crate) fn token_directory(call: &Call, _: &StateView<'_>) -> Outcome {
 fn services(request: &MachineTokenRequest) -> Result<MachineServices, ApiError> {
     let mut services = MachineServices::new();
     for name in &request.services {
-        check_name("Services", name)?;
+        check_name("Services", namespace::split(name).1)?;
         services.insert(name.clone(), ServiceKind::Typical);
     }
     for (name, kind) in &request.gateways {
-        check_name("Gateways", name)?;
+        check_name("Gateways", namespace::split(name).1)?;
         let Some(kind) = GATEWAYS.into_iter().find(|known| known.as_str() == kind) else {
             let expected = GATEWAYS.map(ServiceKind::as_str).join(", ");
             return Err(ApiError::bad_request(format!("Gateways: expected one of {expected}, found {kind:?}")));

@@ -37,7 +37,7 @@ pub(crate) async fn assign(call: Call) -> Outcome {
             addresses.push(address);
         }
     }
-    let service = ServiceName::from(wanted.service);
+    let service = ServiceName::new(call.scope.name(), &wanted.service);
     match call.propose_once(Command::VirtualIpsAssign { service, addresses }).await? {
         Reply::Assigned(unassigned) => Ok(Answer::json(assigned(unassigned))),
         Reply::Done | Reply::Swapped(_) | Reply::Serial(_) | Reply::Txn(_) => {

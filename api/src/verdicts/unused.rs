@@ -6,7 +6,7 @@ use weft_model::Timestamp;
 use weft_model::acl::{AccessLevel::Read, Permission};
 use weft_model::config_entry::{Kind, ServiceIntentions};
 use weft_model::intention::{Action, Rule};
-use weft_model::names::WILDCARD;
+use weft_model::names::namespace;
 use weft_state::StateView;
 
 use crate::access;
@@ -58,7 +58,7 @@ pub(crate) fn intentions(
     let entries = view.config_entries(Kind::ServiceIntentions).into_iter().map(|entry| entry.value);
     let readable = entries.filter(|entry| {
         let name = entry.name();
-        name != WILDCARD
+        !namespace::is_wildcard(name)
             && allows(&Permission::Intention(name.to_owned(), Read))
             && allows(&access::service(name, Read))
     });

@@ -2,7 +2,7 @@
 // The editor of one config entry: its JSON, and fields for the usual settings. Writes use check-and-set.
 import { path, url } from '../api.js';
 import * as endpoints from '../endpoints.js';
-import { json, piped } from '../format.js';
+import { isWildcard, json, piped } from '../format.js';
 import { html, nothing } from '../lit.js';
 import { propose } from '../parts/change.js';
 import { field, form, section, select, textField } from '../parts/controls.js';
@@ -142,7 +142,7 @@ function remove(stored) {
 }
 
 function touched({ Kind, Name }) {
-  if (Kind === 'proxy-defaults' || Kind === 'mesh' || Name === '*')
+  if (Kind === 'proxy-defaults' || Kind === 'mesh' || isWildcard(Name))
     return html`<p>The change concerns all services.</p>`;
   if (!Kind.startsWith('service-') || typeof Name !== 'string') return nothing;
   const callers =

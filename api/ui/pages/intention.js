@@ -2,7 +2,7 @@
 // The editor of one intention. Before it saves, it shows which calls of the last hour would change.
 import { url } from '../api.js';
 import * as endpoints from '../endpoints.js';
-import { json, number } from '../format.js';
+import { fullName, isWildcard, json, number, withWildcards } from '../format.js';
 import { html, nothing } from '../lit.js';
 import { isUsed } from '../mesh.js';
 import { propose } from '../parts/change.js';
@@ -37,8 +37,8 @@ const NEW_PERMISSION = { Action: 'allow', HTTP: { PathPrefix: '/' } };
 export function intention(id) {
   const answer = endpoints.intentions();
   const [byId, parts] = [answer.value?.find((row) => row.ID === id), id.split(':')];
-  const from = state.form.from ?? byId?.SourceName ?? parts[2] ?? param('from');
-  const to = state.form.to ?? byId?.DestinationName ?? parts[5] ?? param('to');
+  const from = state.form.from ?? byId?.SourceName ?? fullName(parts[1], parts[2]) ?? param('from');
+  const to = state.form.to ?? byId?.DestinationName ?? fullName(parts[4], parts[5]) ?? param('to');
   const stored = answer.value?.find((row) => row.SourceName === from && row.DestinationName === to && !row.SourcePeer);
   return {
     title: stored ? `${from} → ${to}` : 'New intention',
@@ -69,7 +69,7 @@ function editor(from, to, stored, all) {
   const set = (fields) => setForm({ draft: { ...state.form.draft, ...fields } });
   const topology = endpoints.topology().value;
   const obstacle = to && lacking({ Resource: 'intention', Segment: to, Access: 'write' });
-  const now = topology && from && to && from !== '*' && to !== '*' ? evaluator(all, topology)(from, to) : undefined;
+  const now = topology && from && to && ![from, to].some(isWildcard) ? evaluator(all, topology)(from, to) : undefined;
   return form(
     () => review(from, to, stored, bodyOf(draft), all),
     html`
@@ -79,7 +79,7 @@ function editor(from, to, stored, all) {
       ${select('Action', draft.Action, (Action) => set({ Action }), [...ACTIONS, ['', 'By path and method']])}
       <div class="grow">${field('Description', draft.Description, (Description) => set({ Description }))}</div>
     </div>
-    ${suggestions(['*', ...(topology?.Services.map((service) => service.Name) ?? [])])}
+    ${suggestions([...new Set(['*', ...(topology?.Services.flatMap((service) => withWildcards(service.Name)) ?? [])])])}
     <p class="muted">
       <code>*</code> stands for all services. This intention has the precedence ${precedence(from, to)}; the highest match decides.
       ${now ? html`Now: ${mark(now.decision)} by ${ruleOf(now)}.` : nothing}

@@ -1,7 +1,7 @@
 // @ts-check
 // One service: why is it bad? The tabs have the addresses of Consul's.
 import * as endpoints from '../endpoints.js';
-import { clock, json, ruleName, spiffeId } from '../format.js';
+import { clock, json, ruleName, spiffeId, withWildcards } from '../format.js';
 import { html, nothing } from '../lit.js';
 import { around } from '../mesh.js';
 import { signals } from '../parts/charts.js';
@@ -210,7 +210,7 @@ function instances(name) {
 function intentions(name) {
   const answer = endpoints.intentions();
   const view = (all) => {
-    const rows = all.filter((row) => [name, '*'].includes(row.DestinationName) || row.SourceName === name);
+    const rows = all.filter((row) => withWildcards(name).includes(row.DestinationName) || row.SourceName === name);
     if (rows.length) return intentionTable(rows, all);
     return empty(
       `No intention names ${name}, so the default policy decides.`,

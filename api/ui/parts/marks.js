@@ -1,5 +1,6 @@
 // @ts-check
 // States as a shape with a word, never as a colour alone; and names as links.
+import { isWildcard } from '../format.js';
 import { html, nothing } from '../lit.js';
 import { OUTSIDE, healthOfStatus } from '../mesh.js';
 import { href } from '../router.js';
@@ -36,7 +37,7 @@ export function chips(texts) {
 
 /** @param {{name: string, place?: string, dc?: string}} service */
 export function serviceHref({ name, place, dc }) {
-  return name === '*' || name === OUTSIDE || (place && !dc) ? undefined : href(['services', name], {}, dc);
+  return isWildcard(name) || name === OUTSIDE || (place && !dc) ? undefined : href(['services', name], {}, dc);
 }
 
 /** @param {string | null | {name: string, place?: string, dc?: string}} service `null`: a caller outside the mesh */

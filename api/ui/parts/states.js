@@ -1,7 +1,7 @@
 // @ts-check
 // What a view shows instead of its data, or beside it: loading, empty, not allowed, partly answered.
 import * as endpoints from '../endpoints.js';
-import { count, number } from '../format.js';
+import { count, number, splitName } from '../format.js';
 import { html, nothing } from '../lit.js';
 import { href, setParams } from '../router.js';
 import { logOut } from '../session.js';
@@ -65,8 +65,11 @@ function aclRule({ Resource, Segment, Access }) {
     Resource === 'intention'
       ? ['service', `policy = "read" intentions = "${Access}"`]
       : [Resource, `policy = "${Access}"`];
-  const name = Segment === '*' ? '' : (Segment ?? '');
-  return `${resource}${!name || name.endsWith('/') ? '_prefix' : ''} ${JSON.stringify(name)} { ${policy} }`;
+  const [namespace, local] = resource === 'service' ? splitName(Segment ?? '') : ['default', Segment ?? ''];
+  const name = local === '*' ? '' : local;
+  const text = `${resource}${!name || name.endsWith('/') ? '_prefix' : ''} ${JSON.stringify(name)} { ${policy} }`;
+  if (namespace === 'default') return text;
+  return `${namespace === '*' ? 'namespace_prefix ""' : `namespace "${namespace}"`} { ${text} }`;
 }
 
 /**

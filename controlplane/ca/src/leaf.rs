@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use weft_model::ca::{CaRoot, Leaf, PrivateKeyPem};
 use weft_model::{ServiceName, Timestamp};
-use weft_names::{Identity, NAMESPACE, SpiffeId};
+use weft_names::{Identity, SpiffeId, namespace};
 
 use crate::cert::CertificateInfo;
 use crate::csr::CheckedCsr;
@@ -142,12 +142,15 @@ impl Signer {
 }
 
 /// The common name of a leaf. It is for display only: no verifier reads it. For a service it is
-/// `<service>.svc.default.<first 8 characters of the cluster id>.consul`.
+/// `<service>.svc.<namespace>.<first 8 characters of the cluster id>.consul`.
 fn common_name(id: &SpiffeId) -> String {
     let short = id.trust_domain().short();
     let (label, rest) = match id.identity() {
         Identity::Signing => (String::new(), format!("ca.{short}.consul")),
-        Identity::Service { service, .. } => (dns_label(service), format!(".svc.{NAMESPACE}.{short}.consul")),
+        Identity::Service { service, .. } => {
+            let (namespace, service) = namespace::split(service);
+            (dns_label(service), format!(".svc.{namespace:.32}.{short}.consul"))
+        }
         Identity::Agent { node, .. } => (dns_label(node), format!(".agnt.{short}.consul")),
         Identity::Server { datacenter } => (dns_label(datacenter), format!(".srv.{short}.consul")),
         Identity::MeshGateway { datacenter } => (dns_label(datacenter), format!(".mgw.{short}.consul")),

@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use hickory_proto::rr::Name;
+use weft_model::names::namespace;
 use weft_model::replication::Origin;
 
 use crate::settings::Settings;
@@ -59,7 +60,45 @@ pub(crate) fn parse_name_in(name: &Name, settings: &Settings, datacenter: &str) 
     let depth = usize::from(name.num_labels() - domain.num_labels());
     let labels: Vec<_> = name.iter().take(depth).map(String::from_utf8_lossy).collect();
     let labels: Vec<&str> = labels.iter().map(|label| &**label).collect();
-    if labels.is_empty() { ParsedName::Apex } else { below(&labels, datacenter) }
+    if labels.is_empty() { ParsedName::Apex } else { with_namespace(labels, datacenter) }
+}
+
+/// Parses the labels below the domain. `NAMESPACE.ns` may follow a label such as `service`, and services get their full names.
+fn with_namespace(mut labels: Vec<&str>, datacenter: &str) -> ParsedName {
+    let is_kind = |label: &&str| KINDS.iter().any(|kind| is(label, kind));
+    let mark = labels.iter().rposition(|label| is(label, "ns")).filter(|at| !labels[*at..].iter().any(is_kind));
+    let value =
+        mark.and_then(|at| at.checked_sub(1)).filter(|at| !is_kind(&labels[*at]) || labels[..*at].iter().any(is_kind));
+    let named = value.map(|at| (at, labels[at].to_ascii_lowercase()));
+    let Some((at, given)) = named.filter(|(_, given)| namespace::is_valid(given) && given != namespace::DEFAULT) else {
+        return below(&labels, datacenter);
+    };
+    labels[at] = namespace::DEFAULT;
+    below(&labels, datacenter).within(&given)
+}
+
+impl ParsedName {
+    fn within(mut self, given: &str) -> Self {
+        match self {
+            Self::Service { ref mut name, .. }
+            | Self::Protocol { ref mut name, .. }
+            | Self::Connect(ref mut name)
+            | Self::Virtual(ref mut name)
+            | Self::ImportedVirtual(ref mut name, _)
+            | Self::Ingress(ref mut name) => {
+                *name = namespace::join(given, name);
+                self
+            }
+            Self::Peer(peer, name) => Self::Peer(peer, Box::new(name.within(given))),
+            Self::Node(_) | Self::Query(_) => Self::Unknown,
+            Self::Apex
+            | Self::EmptyNonTerminal
+            | Self::Address(_)
+            | Self::Reverse(_)
+            | Self::Unknown
+            | Self::OutsideDomain => self,
+        }
+    }
 }
 
 fn reverse(name: &Name) -> Option<IpAddr> {

@@ -48,8 +48,8 @@ impl Readable<'_> {
     }
 
     pub(crate) fn instance(self, instance: &Instance) -> bool {
-        let (node, service) = (instance.node.value.name.as_str(), instance.service.value.name.as_str());
-        self.node(node) && self.service(service)
+        self.node(instance.node.value.name.as_str())
+            && self.0.is_none_or(|authorizer| authorizer.allows(&instance.service.value.permission(AccessLevel::Read)))
     }
 
     pub(crate) fn service(self, name: &str) -> bool {

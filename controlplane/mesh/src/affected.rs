@@ -9,7 +9,7 @@ use weft_model::config_entry::{
     Kind, PROXY_DEFAULTS_NAME, ProxyDefaults, ServiceDefaults, ServiceIntentions, ServiceResolver, TerminatingGateway,
 };
 use weft_model::discovery_chain::leading_to;
-use weft_model::names::WILDCARD;
+use weft_model::names::{WILDCARD, namespace};
 use weft_state::history::Subject;
 use weft_state::{State, StateView};
 
@@ -67,7 +67,7 @@ impl<'a> Affected<'a> {
         found.written.clone_from(&found.services);
         for view in found.views.iter().filter(|view| found.has_upstreams && view.has_exports()) {
             // The routes of exported services decide whether the intentions of their targets admit a peer.
-            let entries = view.documents::<ServiceIntentions>().filter(|entry| entry.name != WILDCARD);
+            let entries = view.documents::<ServiceIntentions>().filter(|entry| !entry.name.is_wildcard());
             let with_peers = entries.filter(|entry| entry.sources.iter().any(|source| !source.peer.is_empty()));
             found.services.extend(with_peers.map(|entry| entry.name.clone()));
         }
@@ -76,7 +76,7 @@ impl<'a> Affected<'a> {
         let named = found.services.iter().map(ToString::to_string).collect();
         found.services =
             leading_to(named, chains.iter().flatten().map(|it| &*it.value)).into_iter().map(Into::into).collect();
-        found.is_general |= found.services.contains(&ServiceName::from(WILDCARD));
+        found.is_general |= found.services.iter().any(ServiceName::is_wildcard);
         found
     }
 
@@ -95,7 +95,9 @@ impl<'a> Affected<'a> {
                     self.has_upstreams = true;
                     // The subset `v1` of `api` changes the cluster names of a service `v1.api`.
                     let subsets = view.document::<ServiceResolver>(name).into_iter().flat_map(|it| it.subsets.keys());
-                    self.services.extend(subsets.map(|subset| ServiceName::from(format!("{subset}.{name}"))));
+                    let (namespace, local) = namespace::split(name);
+                    self.services
+                        .extend(subsets.map(|subset| ServiceName::new(namespace, &format!("{subset}.{local}"))));
                 }
                 Kind::TerminatingGateway => {
                     let gateway = view.document::<TerminatingGateway>(name);
@@ -213,7 +215,8 @@ impl<'a> Affected<'a> {
         let (view, any, mut named) = (&self.views[0], ServiceName::from(WILDCARD), BTreeSet::<ServiceName>::new());
         for view in &self.views {
             let router = Router::new(view);
-            named.extend(self.services.iter().chain([&any]).flat_map(|name| named_callers(view, &router, name)));
+            let names: BTreeSet<_> = self.services.iter().chain([&any]).flat_map(ServiceName::with_wildcards).collect();
+            named.extend(names.iter().flat_map(|name| named_callers(view, &router, name)));
         }
         let (mut single, mut joined) = (Vec::new(), Vec::<((Option<Locality>, _), &Proxy, Vec<Replica<'a>>)>::new());
         for group in groups.into_iter().filter(|group| effective::is_transparent(view, group[0].registration)) {
@@ -223,7 +226,7 @@ impl<'a> Affected<'a> {
                 single.push(group);
                 continue;
             };
-            let own = (first.locality(view), caller_settings(view, first.service));
+            let own = (first.locality(view), (first.service.namespace(), caller_settings(view, first.service)));
             let mut known = joined.iter_mut().take(COMPARED_MAX);
             match known.find(|(theirs, other, _)| *theirs == own && replicas::calls_alike(sidecar, other)) {
                 Some((.., members)) => members.extend(group),

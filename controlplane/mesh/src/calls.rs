@@ -60,8 +60,8 @@ impl<'a> Rulings<'a> {
 pub fn declared(mesh: &Mesh, view: &StateView<'_>) -> Vec<DeclaredCall> {
     let local = &mesh.scope().datacenter;
     let (mut is_upstream, here) = (BTreeMap::new(), Datacenter::default());
-    for entry in view.documents::<ServiceIntentions>().filter(|entry| entry.name != WILDCARD) {
-        for source in entry.sources.iter().filter(|source| source.name != WILDCARD && source.peer.is_empty()) {
+    for entry in view.documents::<ServiceIntentions>().filter(|entry| !entry.name.is_wildcard()) {
+        for source in entry.sources.iter().filter(|source| !source.name.is_wildcard() && source.peer.is_empty()) {
             is_upstream.insert((source.name.clone(), entry.name.clone(), here.clone(), String::new()), false);
         }
     }
@@ -96,7 +96,10 @@ pub fn of_peers(mesh: &Mesh, view: &StateView<'_>) -> Vec<(String, ServiceName, 
             let rules = intentions.map(|one| (one.source, one.rule != Rule::Action(Action::Deny)));
             let mut decided = BTreeSet::<ServiceName>::new();
             for (from, allows) in rules.chain([(WILDCARD.into(), mesh.default_policy(view) == DefaultPolicy::Allow)]) {
-                if !decided.contains(&ServiceName::from(WILDCARD)) && decided.insert(from.clone()) && allows {
+                if !from.with_wildcards().any(|name| name.covers(&from) && decided.contains(&name))
+                    && decided.insert(from.clone())
+                    && allows
+                {
                     all.push((peer.clone(), from, to.clone()));
                 }
             }
@@ -133,7 +136,7 @@ fn upstreams(mesh: &Mesh, view: &StateView<'_>) -> BTreeSet<(ServiceName, Target
         let routed = bound.flat_map(|listener| listener.routes).flat_map(|route| gateway::route_services(&route));
         found.extend(exposed.chain(routed).map(|service| (entry.value.name().into(), here(service))));
     }
-    found.retain(|(_, target)| target.service != WILDCARD);
+    found.retain(|(_, target)| !target.service.is_wildcard());
     found
 }
 

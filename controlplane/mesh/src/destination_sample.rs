@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use weft_model::ServiceName;
 use weft_model::config_entry::{ServiceDefaults, ServiceIntentions};
 use weft_model::discovery_chain::protocol;
-use weft_model::names::WILDCARD;
 use weft_state::{MeshDestination, StateView};
 
 use crate::delivery::Router;
@@ -80,13 +79,14 @@ pub(crate) fn named_callers(view: &StateView<'_>, router: &Router<'_>, name: &Se
 fn kind(view: &StateView<'_>, router: &Router<'_>, destination: &MeshDestination) -> impl Ord + use<> {
     let of_service = |name: &ServiceName| {
         let sources = view.document::<ServiceIntentions>(name.as_str()).into_iter().flat_map(|entry| &entry.sources);
-        let mut for_all = sources.filter(|it| it.name == WILDCARD && it.peer.is_empty() && it.is_enforced());
+        let for_all = sources.filter(|it| it.name.is_wildcard() && it.peer.is_empty() && it.is_enforced());
         let own = view.document::<ServiceDefaults>(name.as_str()).map(|own| {
             let is_direct = own.transparent_proxy.as_ref().is_some_and(|it| it.dialed_directly);
             let flags = [own.protocol.is_empty(), own.max_request_headers_kb.is_some(), is_direct];
             (flags, own.mesh_gateway.mode.clone(), BTreeSet::from_iter(own.port_protocols.values().cloned()))
         });
-        (protocol(view, name.as_str()), for_all.next().map(|source| source.action.map(|it| it.as_str())), own)
+        let for_all = Vec::from_iter(for_all.map(|source| (source.name.clone(), source.action.map(|it| it.as_str()))));
+        (name.namespace().to_owned(), protocol(view, name.as_str()), for_all, own)
     };
     let MeshDestination { name, ports, chosen_ips, is_dialed_directly, .. } = destination;
     let chain = router.has_chain(name).then(|| router.of_upstream(name, true).ok()).flatten().map(|table| {

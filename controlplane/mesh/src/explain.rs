@@ -569,7 +569,7 @@ impl<'a> Explainer<'a> {
 
     /// The first condition of the route that the caller or its request does not meet.
     fn unmet(&self, route: &routing::Route) -> Option<String> {
-        if !route.callers.is_empty() && !route.callers.contains(self.from) {
+        if !route.is_for(self.from) {
             return Some("another caller".to_owned());
         }
         if route.criteria.share == 0 {

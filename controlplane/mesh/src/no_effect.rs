@@ -204,7 +204,7 @@ fn is_unset(value: &Value) -> bool {
         Value::Null => true,
         Value::Bool(value) => !value,
         Value::Number(number) => number.as_f64() == Some(0.0),
-        // `none`, the default mode of mesh gateways, and `default`, the only namespace, count as not set.
+        // `none`, the default mode of mesh gateways, and `default`, the only partition, count as not set.
         Value::String(text) => matches!(text.as_str(), "" | "none" | "default"),
         Value::Array(items) => items.is_empty(),
         Value::Object(fields) => fields.values().all(is_unset),

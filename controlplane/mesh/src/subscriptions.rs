@@ -37,7 +37,7 @@ pub fn subscriptions(mesh: &Mesh, view: &StateView<'_>) -> BTreeMap<Datacenter, 
     for name in (!others.is_empty()).then(|| of_transparent_proxies(mesh, view)).into_iter().flatten() {
         for datacenter in others.keys() {
             found.entry(datacenter.clone()).or_default().insert(name.clone());
-            chains.extend((name != WILDCARD).then(|| (name.clone(), datacenter)));
+            chains.extend((!name.is_wildcard()).then(|| (name.clone(), datacenter)));
         }
     }
     for (service, datacenter) in chains {
@@ -64,12 +64,14 @@ fn of_transparent_proxies(mesh: &Mesh, view: &StateView<'_>) -> Vec<ServiceName>
     if callers.is_empty() {
         return Vec::new();
     }
+    let mut by_namespace = BTreeMap::<_, Vec<_>>::new();
+    callers.iter().for_each(|caller| by_namespace.entry(caller.namespace()).or_default().push(*caller));
     let default = mesh.default_policy(view);
     // The list of the entries below stands for the topics of all their intentions.
     let untracked = StateView::untracked(view.state());
     let is_called = |to: &ServiceName| {
         let named: BTreeSet<_> = untracked.enforced_intentions_to(to).into_iter().map(|one| one.source).collect();
-        let other = callers.iter().copied().find(|from| !named.contains(*from));
+        let other = by_namespace.values().filter_map(|all| all.iter().copied().find(|from| !named.contains(*from)));
         named
             .iter()
             .filter(|from| callers.contains(from))
@@ -77,5 +79,7 @@ fn of_transparent_proxies(mesh: &Mesh, view: &StateView<'_>) -> Vec<ServiceName>
             .any(|from| plan::may_call(&untracked, default, from, to))
     };
     let entries = view.config_entries(Kind::ServiceIntentions);
-    entries.iter().map(|entry| entry.value.name().into()).chain([WILDCARD.into()]).filter(is_called).collect()
+    let names = entries.iter().map(|entry| entry.value.name().into()).chain([WILDCARD.into(), view.any_caller()]);
+    // The other datacenter takes `*` for its services in all namespaces.
+    names.filter(is_called).map(|name| name.watched_as()).collect()
 }

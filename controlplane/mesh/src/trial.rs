@@ -129,7 +129,11 @@ pub fn coverage(view: &StateView<'_>, trial: &Trial, default: DefaultPolicy) -> 
     let of_service = |(name, tried): (&ServiceName, &TrialService)| {
         let (ports, was) = (Ports::of(view, name, Basis::Registrations), enforced(view, name));
         let (has_tcp, all) = (ports.has_tcp(), || was.iter().chain(&tried.intentions));
-        let sources: BTreeSet<ServiceName> = all().map(|one| one.source.clone()).chain([WILDCARD.into()]).collect();
+        let sources: BTreeSet<ServiceName> = all()
+            .filter(|one| !one.is_implied() || view.state().uses_namespaces())
+            .map(|one| one.source.clone())
+            .chain([WILDCARD.into()])
+            .collect();
         let peers = crate::peers::consumers(view, name);
         let of_peers =
             peers.iter().map(|peer| [&was, &tried.intentions].map(|all| authz::intentions_of_peer(all, peer)));
@@ -181,8 +185,11 @@ fn of_this_mesh(intentions: &[Intention]) -> Vec<Intention> {
 
 /// The intentions that a service enforces, without the fields that decide nothing.
 fn enforced(view: &StateView<'_>, service: &ServiceName) -> Vec<Intention> {
+    // Older servers would read an implied intention as a stored one.
+    let any = view.any_caller();
+    let is_known = |one: &Intention| !one.is_implied() || any != WILDCARD;
     let bare = |one| Intention { description: String::new(), legacy: None, create_index: 0, modify_index: 0, ..one };
-    view.intentions_to(service).into_iter().filter(Intention::is_enforced).map(bare).collect()
+    view.intentions_to(service).into_iter().filter(Intention::is_enforced).filter(is_known).map(bare).collect()
 }
 
 /// Whether the policy with which a trial compares its candidate has changed since the candidate was made.

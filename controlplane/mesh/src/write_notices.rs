@@ -216,7 +216,7 @@ fn intentions(mesh: &Mesh, view: &StateView<'_>, destination: &ServiceName) -> V
     let protocol = Protocol::parse(&protocol(view, destination.as_str()));
     let terms = Terms { default: mesh.default_policy(view), protocol, guard_paths: true };
     let mut notices = authz::authz(view, destination, terms, "").notices;
-    for intention in view.intentions_to(destination).iter().filter(|one| one.destination == *destination) {
+    for intention in view.stored_intentions_to(destination).iter().filter(|one| one.destination == *destination) {
         let Rule::Permissions(permissions) = &intention.rule else { continue };
         let methods = permissions.iter().flat_map(|one| &one.http).flat_map(HttpPermission::unknown_methods);
         notices.extend(methods.map(|(_, reason)| Notice::new(authz::about(&intention.source, destination), reason)));

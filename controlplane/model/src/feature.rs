@@ -5,15 +5,15 @@
 //! therefore belongs to a [`Feature`], and is not written before the cluster has reached the feature's level. The
 //! leader raises the level when every server has reported that it supports the next one.
 
-use crate::Command;
 use crate::acl::AclOp;
 use crate::catalog::{Proxy, Service};
-use crate::config_entry::{ConfigEntry, InlineCertificate, Kind};
+use crate::config_entry::{ConfigEntry, InlineCertificate, Kind, ServiceIntentions};
 use crate::datacenter::FederationOp;
 use crate::intention::Permission;
 use crate::peering::PeeringOp;
 use crate::replication::{Change, Row, RowKey};
 use crate::txn::{ConfigOp, TxnOp};
+use crate::{Command, ServiceName};
 
 /// A data format that older servers cannot read.
 #[derive(Clone, Copy, Debug)]
@@ -75,6 +75,9 @@ pub const VAULT_CA: u32 = 9;
 /// The feature level from which an empty cluster takes the place of the one whose snapshot it restores, and the state
 /// records deletions.
 pub const RECOVERY: u32 = 10;
+
+/// The feature level from which services may be in other namespaces than `default`.
+pub const NAMESPACES: u32 = 10;
 
 /// The feature level from which client agents may join with a token.
 pub const MACHINES: u32 = 10;
@@ -175,6 +178,7 @@ pub const FEATURES: &[Feature] = &[
         name: "Vault as the CA provider",
         is_written_by: |command| matches!(command, Command::CaUpdate { ca, .. } if ca.config.is_vault()),
     },
+    Feature { level: NAMESPACES, name: "namespaces", is_written_by: uses_namespaces },
     Feature { level: RECOVERY, name: "rebuilt datacenters and revived objects", is_written_by: recovers },
     Feature {
         level: MACHINES,
@@ -208,6 +212,23 @@ fn recovers(command: &Command) -> bool {
     }
     matches!(**op, FederationOp::CaughtUp(_) | FederationOp::CancelRebuild | FederationOp::KeepRevived)
         || copies(command, |row| matches!(row, Row::Datacenter(other) if other.rebuilt.is_some()))
+}
+
+/// Whether a command writes an instance, a wildcard in an intention, or ACL rules for another namespace than `default`.
+fn uses_namespaces(command: &Command) -> bool {
+    fn is_new(name: &ServiceName) -> bool {
+        name.is_wildcard() && !name.is_in_default()
+    }
+    fn has_new(entry: &ConfigEntry) -> bool {
+        entry.document::<ServiceIntentions>().is_some_and(|entry| entry.names().any(is_new))
+    }
+    let writes = |op: &TxnOp| matches!(op, TxnOp::Service { service, .. } if !service.namespace.is_empty());
+    matches!(command, Command::Register(one) if one.services.iter().any(|one| !one.service.namespace.is_empty()))
+        || matches!(command, Command::Txn(ops) if ops.iter().any(writes))
+        || matches!(command, Command::IntentionUpsert(write) if is_new(&write.source) || is_new(&write.destination))
+        || matches!(command, Command::Acl(op) if op.has_namespaces())
+        || writes_entry(command, has_new)
+        || copies(command, |row| matches!(row, Row::Entry(entry) if has_new(&entry.value)))
 }
 
 /// Whether a command writes the sealed key of an inline certificate, or seals the token of a prepared query.

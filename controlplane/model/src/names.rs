@@ -11,6 +11,7 @@ use std::sync::Arc;
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use uuid::Uuid;
+pub use weft_names::namespace::{self, ALL};
 
 /// Parses a UUID.
 ///
@@ -130,7 +131,7 @@ macro_rules! exact_name_type {
 }
 
 exact_name_type!(
-    /// The name of a service. Some config entries and intentions also accept the wildcard `*`.
+    /// The [full name](namespace) of a service. Some config entries and intentions also accept wildcards.
     ServiceName
 );
 exact_name_type!(
@@ -149,6 +150,64 @@ exact_name_type!(
     /// The name of a datacenter.
     Datacenter
 );
+
+impl ServiceName {
+    /// The service with this local name in a namespace.
+    #[must_use]
+    pub fn new(namespace: &str, local: &str) -> Self {
+        namespace::join(namespace, local).into()
+    }
+
+    /// The namespace; `*` for [`ALL`].
+    #[must_use]
+    pub fn namespace(&self) -> &str {
+        namespace::split(&self.0).0
+    }
+
+    /// The name within the namespace.
+    #[must_use]
+    pub fn local(&self) -> &str {
+        namespace::split(&self.0).1
+    }
+
+    /// Whether the namespace is `default`.
+    #[must_use]
+    pub fn is_in_default(&self) -> bool {
+        self.namespace() == namespace::DEFAULT
+    }
+
+    /// See [`namespace::is_wildcard`].
+    #[must_use]
+    pub fn is_wildcard(&self) -> bool {
+        namespace::is_wildcard(&self.0)
+    }
+
+    /// Whether the name has a `*` without being a wildcard.
+    #[must_use]
+    pub fn has_partial_wildcard(&self) -> bool {
+        self.0.contains('*') && !self.is_wildcard()
+    }
+
+    /// See [`namespace::covers`].
+    #[must_use]
+    pub fn covers(&self, other: &Self) -> bool {
+        namespace::covers(&self.0, &other.0)
+    }
+
+    /// The name in the topics that readers watch for this one. `*` stands for every wildcard there, so that a proxy has no
+    /// further topics for namespaces.
+    #[must_use]
+    pub fn watched_as(&self) -> Self {
+        if self.is_wildcard() { WILDCARD.into() } else { self.clone() }
+    }
+
+    /// The destinations whose intentions can apply to this one. Those of `*` can deny calls in every namespace.
+    pub fn with_wildcards(&self) -> impl Iterator<Item = Self> {
+        let own = (!self.is_in_default()).then(|| Self::new(self.namespace(), WILDCARD));
+        let wider = own.into_iter().chain([WILDCARD, ALL].map(Self::from)).filter(move |wider| wider != self);
+        std::iter::once(self.clone()).chain(wider)
+    }
+}
 
 /// Runs a deserialization in which equal names share one string. This saves memory, because a snapshot repeats the
 /// names of nodes and services for every instance.
@@ -191,7 +250,7 @@ impl Visitor<'_> for Text {
     }
 }
 
-/// The wildcard that stands for all services.
+/// The wildcard that stands for all services of the namespace `default`.
 pub const WILDCARD: &str = "*";
 
 /// The service under which the servers themselves are registered.

@@ -3,13 +3,13 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::server_name::{ESCAPE, Labels, Place, without_last_label};
-use crate::{DOMAIN_END, NAMESPACE, NameError};
+use crate::server_name::{ESCAPE, Labels, Place, split_namespace};
+use crate::{DOMAIN_END, NameError, namespace};
 
 const FAILOVER_TARGET: &str = "failover-target";
 const PASSTHROUGH: &str = "passthrough";
 
-/// The name of a cluster, as in Consul: `[<prefix>~…]<labels>.<namespace>.<place>.<internal or external>.<trust domain>`.
+/// The name of a cluster, as in Consul: `[<prefix>~…]<labels>.<place>.<internal or external>.<trust domain>`.
 /// Without prefixes, the cluster of a target in a datacenter has the target's server name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterName {
@@ -60,13 +60,14 @@ impl Prefix {
 /// Whether the name of a service begins like a [`Prefix`], so that it needs [`ESCAPE`].
 #[must_use]
 pub fn has_prefix(service: &str) -> bool {
+    let (_, service) = namespace::split(service);
     service.trim_start_matches(ESCAPE).split_once('~').is_some_and(|(prefix, _)| Prefix::parse(prefix).is_some())
 }
 
 impl fmt::Display for ClusterName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.prefixes.iter().try_for_each(|prefix| write!(f, "{prefix}~"))?;
-        write!(f, "{}.{NAMESPACE}.{}", self.labels, self.place.domain(&self.trust_domain))
+        write!(f, "{}.{}", self.labels, self.place.domain(&self.trust_domain))
     }
 }
 
@@ -75,7 +76,7 @@ impl FromStr for ClusterName {
 
     fn from_str(text: &str) -> Result<Self, NameError> {
         let (rest, place, trust_domain) = Place::split(text).ok_or(NameError)?;
-        let (mut rest, mut prefixes) = (without_last_label(rest, NAMESPACE)?, Vec::new());
+        let (mut rest, mut prefixes) = (rest, Vec::new());
         // After a dot, `~` belongs to the name of the service.
         while let Some((first, after)) = rest.split_once('~').filter(|(first, _)| !first.contains('.'))
             && let Some(prefix) = Prefix::parse(first)
@@ -83,14 +84,14 @@ impl FromStr for ClusterName {
             prefixes.push(prefix);
             rest = after;
         }
-        Ok(Self { prefixes, labels: Labels::parse(rest, &place), place, trust_domain: trust_domain.into() })
+        Ok(Self { prefixes, labels: Labels::parse(rest, &place)?, place, trust_domain: trust_domain.into() })
     }
 }
 
 /// Whether a text is the name of a service's cluster, and not that of a cluster such as `local_app`.
 #[must_use]
 pub fn is_of_service(name: &str) -> bool {
-    Place::split(name).is_some_and(|(rest, ..)| without_last_label(rest, NAMESPACE).is_ok())
+    Place::split(name).is_some_and(|(rest, ..)| split_namespace(rest).is_ok())
 }
 
 /// Splits `cluster.<cluster name>.<statistic>`, the name of a statistic in Envoy.

@@ -9,6 +9,7 @@
 //! [`patterns`] and [`stats`] have the regular expressions with which Envoy reads these names.
 
 pub mod cluster_name;
+pub mod namespace;
 pub mod on_demand;
 pub mod patterns;
 pub mod server_name;
@@ -18,9 +19,6 @@ pub mod stats;
 pub use cluster_name::ClusterName;
 pub use server_name::{Labels, Place, ServerName};
 pub use spiffe::{Identity, SpiffeError, SpiffeId, TrustDomain};
-
-/// The namespace of all services.
-pub const NAMESPACE: &str = "default";
 
 /// The admin partition of all services.
 pub const PARTITION: &str = "default";
@@ -63,8 +61,9 @@ pub const CONSTANT_HASH_HEADER: &str = ":weft-constant=";
 
 /// `<service>.<namespace>.<partition>`, with which the names in discovery chains and of upstreams' statistics begin.
 #[must_use]
-pub fn qualified(service: impl std::fmt::Display) -> String {
-    format!("{service}.{NAMESPACE}.{PARTITION}")
+pub fn qualified(service: &str) -> String {
+    let (namespace, service) = namespace::split(service);
+    format!("{service}.{namespace}.{PARTITION}")
 }
 
 #[cfg(test)]

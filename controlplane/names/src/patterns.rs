@@ -2,37 +2,57 @@
 
 use std::collections::BTreeMap;
 
-use crate::spiffe::{SCHEME, escape, service_path};
+use crate::namespace;
+use crate::spiffe::{SCHEME, escape};
 
 /// Two groups that together are [`without_datacenter`](crate::spiffe::without_datacenter) of an ID.
 pub const AROUND_DATACENTER: &str = "^(.*?/dc/)[^/]*(/svc/.*)$";
 
-/// The IDs of a service in any datacenter.
+const SEGMENT: &str = "[^/]+";
+
+/// The IDs of a service in any datacenter, or those of all services that a wildcard stands for.
 #[must_use]
 pub fn service(name: &str, trust_domain: &str) -> String {
-    services(&literal(&escape(name).to_string()), trust_domain)
+    let segment = |text: &str| if text == "*" { SEGMENT.to_owned() } else { literal(&escape(text).to_string()) };
+    let (namespace, local) = namespace::split(name);
+    id(&path(&segment(namespace), &segment(local)), trust_domain)
 }
 
-/// The IDs of all services.
+/// The IDs of the services of a wildcard except `others`, which may be narrower wildcards. If the names in `others` are too
+/// long, it matches them too.
 #[must_use]
-pub fn any_service(trust_domain: &str) -> String {
-    services("[^/]+", trust_domain)
-}
-
-/// The IDs of all services except `others`. If the names in `others` are too long, it matches all services.
-#[must_use]
-pub fn any_service_but(others: &[impl AsRef<str>], trust_domain: &str) -> String {
-    let names: Vec<String> = others.iter().map(|name| escape(name.as_ref()).to_string()).collect();
-    if names.iter().any(|name| name.len() > 256) || names.iter().map(String::len).sum::<usize>() > 16_384 {
-        return any_service(trust_domain);
+pub fn services_but(wildcard: &str, others: &[impl AsRef<str>], trust_domain: &str) -> String {
+    let mut excluded = BTreeMap::<&str, Vec<String>>::new();
+    for (namespace, local) in others.iter().map(|name| namespace::split(name.as_ref())) {
+        excluded.entry(namespace).or_default().push(escape(local).to_string());
     }
-    // No service name is empty, so the regular expression must exclude the empty path segment too.
-    let words = names.iter().map(String::as_bytes).chain([&[][..]]).collect();
-    services(&segment_but(words), trust_domain)
+    let of_namespaces = excluded.keys().filter(|_| wildcard == namespace::ALL).map(|name| name.len());
+    let lengths = excluded.values().flatten().map(String::len).chain(of_namespaces);
+    if lengths.clone().any(|length| length > 256) || lengths.sum::<usize>() > 16_384 {
+        return service(wildcard, trust_domain);
+    }
+    let within =
+        |namespace: &str| path(namespace, &name_but(excluded.get(namespace).into_iter().flatten().map(String::as_str)));
+    if wildcard != namespace::ALL {
+        return id(&within(namespace::split(wildcard).0), trust_domain);
+    }
+    let any = escape("*").to_string();
+    let partly = excluded.iter().filter(|(_, names)| !names.contains(&any)).map(|(namespace, _)| within(namespace));
+    let ways = Vec::from_iter(partly.chain([path(&name_but(excluded.keys().copied()), SEGMENT)]));
+    id(&format!("(?:{})", ways.join("|")), trust_domain)
 }
 
-fn services(segment: &str, trust_domain: &str) -> String {
-    format!("^{SCHEME}{}{}$", literal(trust_domain), service_path("[^/]+", segment))
+fn path(namespace: &str, service: &str) -> String {
+    format!("{namespace}/dc/{SEGMENT}/svc/{service}")
+}
+
+fn id(path: &str, trust_domain: &str) -> String {
+    format!("^{SCHEME}{}/ns/{path}$", literal(trust_domain))
+}
+
+/// No name is empty, so the regular expression must exclude the empty path segment too.
+fn name_but<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    segment_but(names.chain([""]).map(str::as_bytes).collect())
 }
 
 /// A regular expression for every path segment except `words`. The expression branches on each byte, because RE2 has no
@@ -98,7 +118,7 @@ mod tests {
                 assert!(!pattern.is_match(&id(other)), "{name} {other}");
             }
         }
-        let any = Regex::new(&any_service(DOMAIN)).unwrap();
+        let any = Regex::new(&service("*", DOMAIN)).unwrap();
         assert!(any.is_match(&id("web")));
         assert!(!any.is_match(&id("web").replace(".consul", "xconsul")));
         assert!(!any.is_match(&format!("spiffe://{DOMAIN}/agent/client/dc/dc1/id/n1")));
@@ -108,11 +128,12 @@ mod tests {
     proptest! {
         #[test]
         fn a_pattern_matches_its_own_id_and_no_other(one in "[a-c.+*()\\[\\]$^|?{}é %-]{1,4}", two in "[a-c.+*()$^|?é -]{1,3}") {
+            prop_assume!(one != "*");
             let pattern = Regex::new(&service(&one, DOMAIN)).unwrap();
             prop_assert!(pattern.is_match(&service_id(&one, "dc 1", DOMAIN)));
             let other = service_id(&two, "dc1", DOMAIN);
             prop_assert_eq!(pattern.is_match(&other), one == two);
-            let but = Regex::new(&any_service_but(&[one.as_str(), "ab"], DOMAIN)).unwrap();
+            let but = Regex::new(&services_but("*", &[one.as_str(), "ab"], DOMAIN)).unwrap();
             prop_assert_eq!(but.is_match(&other), one != two && two != "ab");
             let in_any = service_id(&two, "", DOMAIN);
             prop_assert_eq!(Regex::new(AROUND_DATACENTER).unwrap().replace(&other, "$1$2"), in_any.as_str());

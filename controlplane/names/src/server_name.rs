@@ -5,13 +5,14 @@ use std::str::FromStr;
 
 use sha2::{Digest as _, Sha256};
 
-use crate::{DOMAIN_END, NAMESPACE, NameError, PARTITION};
+use crate::{DOMAIN_END, NameError, PARTITION, namespace};
 
 /// The label that precedes the name of a service, if the name alone would stand for another target. No port and no
 /// subset has this label.
 pub const ESCAPE: &str = "_.";
 
-/// The labels with which the name of a target begins: `[_<port>.][<subset>.|_.]<service>`. A missing part is empty.
+/// The labels with which the name of a target begins: `[_<port>.][<subset>.|_.]<service>.<namespace>`. A missing
+/// part is empty.
 ///
 /// The name of a service may contain dots. Parsing takes each label that can be a port or a subset for one, and
 /// [`Labels::resolve`] corrects that for callers that know the services.
@@ -21,6 +22,7 @@ pub struct Labels {
     pub subset: String,
     /// Whether [`ESCAPE`] precedes the service. Only a target without a subset needs it.
     pub is_escaped: bool,
+    /// The full name.
     pub service: String,
 }
 
@@ -35,8 +37,8 @@ pub enum Place {
 /// The server name with which a proxy calls a service, in the trust domain of that service:
 ///
 /// ```text
-/// <labels>.<namespace>.<datacenter>.internal.<trust domain>
-/// <labels>.<namespace>.<partition>.<peer>.external.<trust domain>
+/// <labels>.<datacenter>.internal.<trust domain>
+/// <labels>.<partition>.<peer>.external.<trust domain>
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerName {
@@ -46,23 +48,27 @@ pub struct ServerName {
 }
 
 impl Labels {
-    pub(crate) fn parse(text: &str, place: &Place) -> Self {
+    pub(crate) fn parse(text: &str, place: &Place) -> Result<Self, NameError> {
+        let (text, namespace) = split_namespace(text)?;
         let (port, rest) = split_label(text, |label| label.len() > 1 && label.starts_with('_'));
         let (escape, rest) = split_label(rest, |label| label == "_");
         // The services of peers have no subsets.
         let has_subsets = escape.is_empty() && matches!(place, Place::Datacenter(_));
         let (subset, service) = split_label(rest, |label| has_subsets && !label.starts_with('_'));
         let port = port.strip_prefix('_').unwrap_or_default();
-        Self { port: port.into(), subset: subset.into(), is_escaped: !escape.is_empty(), service: service.into() }
+        let service = namespace::join(namespace, service);
+        Ok(Self { port: port.into(), subset: subset.into(), is_escaped: !escape.is_empty(), service })
     }
 
     /// The service that parsed labels stand for: the longest name with the labels of the port or the subset that
     /// `is_service` accepts, else the name without them.
     #[must_use]
     pub fn resolve(self, is_service: impl Fn(&str) -> bool) -> String {
-        let with_port = (!self.port.is_empty()).then(|| self.to_string());
-        let with_subset = (!self.subset.is_empty()).then(|| format!("{}.{}", self.subset, self.service));
-        with_port.into_iter().chain(with_subset).find(|name| is_service(name)).unwrap_or(self.service)
+        let (text, (namespace, service)) = (self.to_string(), namespace::split(&self.service));
+        let with_port = without_last_label(&text, namespace).ok().filter(|_| !self.port.is_empty()).map(str::to_owned);
+        let with_subset = (!self.subset.is_empty()).then(|| format!("{}.{service}", self.subset));
+        let mut longer = with_port.into_iter().chain(with_subset).map(|name| namespace::join(namespace, &name));
+        longer.find(|name| is_service(name)).unwrap_or(self.service)
     }
 }
 
@@ -77,10 +83,11 @@ impl fmt::Display for Labels {
         if !self.port.is_empty() {
             write!(f, "_{}.", self.port)?;
         }
+        let (namespace, service) = namespace::split(&self.service);
         match self.subset.as_str() {
-            "" if self.is_escaped => write!(f, "{ESCAPE}{}", self.service),
-            "" => f.write_str(&self.service),
-            subset => write!(f, "{subset}.{}", self.service),
+            "" if self.is_escaped => write!(f, "{ESCAPE}{service}.{namespace}"),
+            "" => write!(f, "{service}.{namespace}"),
+            subset => write!(f, "{subset}.{service}.{namespace}"),
         }
     }
 }
@@ -109,7 +116,12 @@ impl Place {
     }
 }
 
-pub(crate) fn without_last_label<'a>(text: &'a str, label: &str) -> Result<&'a str, NameError> {
+/// Splits off the last label, which is the namespace.
+pub(crate) fn split_namespace(text: &str) -> Result<(&str, &str), NameError> {
+    text.rsplit_once('.').filter(|(_, last)| namespace::is_valid(last)).ok_or(NameError)
+}
+
+fn without_last_label<'a>(text: &'a str, label: &str) -> Result<&'a str, NameError> {
     text.strip_suffix(label).and_then(|rest| rest.strip_suffix('.')).ok_or(NameError)
 }
 
@@ -117,8 +129,8 @@ impl fmt::Display for ServerName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (labels, domain) = (&self.labels, self.place.domain(&self.trust_domain));
         match self.place {
-            Place::Datacenter(_) => write!(f, "{labels}.{NAMESPACE}.{domain}"),
-            Place::Peer(_) => write!(f, "{labels}.{NAMESPACE}.{PARTITION}.{domain}"),
+            Place::Datacenter(_) => write!(f, "{labels}.{domain}"),
+            Place::Peer(_) => write!(f, "{labels}.{PARTITION}.{domain}"),
         }
     }
 }
@@ -129,7 +141,7 @@ impl FromStr for ServerName {
     fn from_str(text: &str) -> Result<Self, NameError> {
         let (rest, place, trust_domain) = Place::split(text).ok_or(NameError)?;
         let rest = if matches!(place, Place::Peer(_)) { without_last_label(rest, PARTITION)? } else { rest };
-        let labels = Labels::parse(without_last_label(rest, NAMESPACE)?, &place);
+        let labels = Labels::parse(rest, &place)?;
         Ok(Self { labels, place, trust_domain: trust_domain.into() })
     }
 }

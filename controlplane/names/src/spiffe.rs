@@ -10,7 +10,7 @@ use std::str::FromStr;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, percent_decode_str, utf8_percent_encode};
 
-use crate::NAMESPACE;
+use crate::namespace;
 pub use trust_domain::TrustDomain;
 
 /// The longest SPIFFE id that the standard asks implementations to take.
@@ -89,7 +89,7 @@ impl SpiffeId {
         Ok(id)
     }
 
-    /// The id of a service: `spiffe://<td>/ns/default/dc/<dc>/svc/<service>`.
+    /// The id of a service: `spiffe://<td>/ns/<namespace>/dc/<dc>/svc/<service>`.
     ///
     /// # Errors
     /// As [`SpiffeId::new`].
@@ -118,7 +118,8 @@ impl Identity {
     fn names(&self) -> Vec<&str> {
         match self {
             Self::Signing => vec![],
-            Self::Service { datacenter, service } => vec![datacenter.as_str(), service.as_str()],
+            Self::Service { service, .. } if service == namespace::ALL => vec![service.as_str()],
+            Self::Service { datacenter, service } => vec![datacenter.as_str(), namespace::split(service).1],
             Self::Agent { datacenter, node } => vec![datacenter.as_str(), node.as_str()],
             Self::Server { datacenter } | Self::MeshGateway { datacenter } => vec![datacenter.as_str()],
         }
@@ -130,9 +131,7 @@ impl fmt::Display for SpiffeId {
         write!(f, "{SCHEME}{}", self.trust_domain)?;
         match &self.identity {
             Identity::Signing => Ok(()),
-            Identity::Service { datacenter, service } => {
-                f.write_str(&service_path(escape(datacenter), escape(service)))
-            }
+            Identity::Service { datacenter, service } => f.write_str(&service_path(datacenter, service)),
             Identity::Agent { datacenter, node } => {
                 write!(f, "/agent/client/dc/{}/id/{}", escape(datacenter), escape(node))
             }
@@ -165,8 +164,9 @@ impl FromStr for SpiffeId {
 fn parse_path(path: &str) -> Option<Identity> {
     let segments: Vec<&str> = path.split('/').collect();
     match segments.as_slice() {
-        ["ns", NAMESPACE, "dc", datacenter, "svc", service] => {
-            Some(Identity::Service { datacenter: unescape(datacenter)?, service: unescape(service)? })
+        ["ns", namespace, "dc", datacenter, "svc", service] => {
+            let service = namespace::join(namespace, &unescape(service)?);
+            Some(Identity::Service { datacenter: unescape(datacenter)?, service })
         }
         ["agent", "client", "dc", datacenter, "id", node] => {
             Some(Identity::Agent { datacenter: unescape(datacenter)?, node: unescape(node)? })
@@ -177,8 +177,9 @@ fn parse_path(path: &str) -> Option<Identity> {
     }
 }
 
-pub(crate) fn service_path(datacenter: impl fmt::Display, service: impl fmt::Display) -> String {
-    format!("/ns/{NAMESPACE}/dc/{datacenter}/svc/{service}")
+fn service_path(datacenter: &str, service: &str) -> String {
+    let (namespace, service) = namespace::split(service);
+    format!("/ns/{}/dc/{}/svc/{}", escape(namespace), escape(datacenter), escape(service))
 }
 
 pub(crate) fn escape(name: &str) -> PercentEncode<'_> {
@@ -193,7 +194,7 @@ fn unescape(segment: &str) -> Option<String> {
 /// ID, so such an ID matches no peer.
 #[must_use]
 pub fn service_id(service: &str, datacenter: &str, trust_domain: &str) -> String {
-    format!("{SCHEME}{trust_domain}{}", service_path(escape(datacenter), escape(service)))
+    format!("{SCHEME}{trust_domain}{}", service_path(datacenter, service))
 }
 
 /// The beginning of all IDs with a path in a trust domain.

@@ -1,7 +1,7 @@
 //! The tags of statistics that come from the names of clusters and upstreams: the regular expressions with which Envoy
 //! extracts them, and their values for weft's own proxy. A tag has the name of its label in Prometheus.
 
-use crate::{ClusterName, NAMESPACE, Place, qualified};
+use crate::{ClusterName, Place, namespace, qualified};
 
 /// The header in the response to a report that tells weft's own proxy the milliseconds until the next one.
 pub const REPORT_INTERVAL_HEADER: &str = "x-weft-report-interval-ms";
@@ -37,7 +37,7 @@ pub const IN_TRUST_DOMAIN: &str = r"cluster\..*\.consul\.";
 /// A regular expression for the beginning of the statistics of each [`ClusterName`].
 #[must_use]
 pub fn service_cluster() -> String {
-    format!(r"cluster\..+\.{NAMESPACE}\.[^.]+\.(?:internal|external)\.[^.]+\.consul\.")
+    format!(r"cluster\..+\.{LABEL}\.[^.]+\.(?:internal|external)\.[^.]+\.consul\.")
 }
 
 /// The tags of clusters with their regular expressions. Envoy removes the first group from the name of a statistic, and
@@ -45,7 +45,7 @@ pub fn service_cluster() -> String {
 pub fn cluster_tags() -> impl Iterator<Item = (&'static str, String)> {
     // The name of a service can have several labels after `_.` or a subset, which one group cannot express.
     let prefixed = format!(
-        r"^cluster\.((?:{LABEL}~)?{PORT}(?:_|{SUBSET})\.(.+?)\.{NAMESPACE}\.{LABEL}\.(?:internal|external)\.{LABEL}\.consul\.)"
+        r"^cluster\.((?:{LABEL}~)?{PORT}(?:_|{SUBSET})\.(.+?)\.{LABEL}\.{LABEL}\.(?:internal|external)\.{LABEL}\.consul\.)"
     );
     CLUSTER_TAGS.into_iter().flat_map(move |tag| {
         let prefixed = (tag == SERVICE_TAG).then(|| (tag, prefixed.clone()));
@@ -75,8 +75,8 @@ pub fn of_cluster(name: &ClusterName) -> Vec<(&'static str, String)> {
     let (full_target, _) = text.rsplit_once('.').unwrap_or_default();
     let (rest, cluster_id) = full_target.rsplit_once('.').unwrap_or_default();
     let (target, routing) = rest.rsplit_once('.').unwrap_or_default();
-    let (subset, service) = (&name.labels.subset, &name.labels.service);
-    let values = [prefixes.as_str(), subset, service, NAMESPACE, place, routing, cluster_id, target, full_target];
+    let (subset, (namespace, service)) = (&name.labels.subset, namespace::split(&name.labels.service));
+    let values = [prefixes.as_str(), subset, service, namespace, place, routing, cluster_id, target, full_target];
     let tags = CLUSTER_TAGS.into_iter().zip(values).filter(|(_, value)| !value.is_empty());
     tags.map(|(tag, value)| (tag, value.to_owned())).collect()
 }

@@ -107,6 +107,7 @@ impl Named {
 
 fn of_check(definition: &CheckBody, node: &Node) -> Registration {
     let mut check = definition.clone().into_check(&node.name, &definition.name, &definition.name);
+    check.move_to(&definition.namespace);
     check.definition.from_file = true;
     Registration {
         node: node.clone(),

@@ -22,6 +22,7 @@ mod kv;
 mod lock_delay;
 mod mesh_destinations;
 mod messages;
+mod namespaces;
 mod narrow_topics;
 mod ops;
 mod pending_restore;

@@ -79,6 +79,9 @@ pub struct State {
     /// See [`State::first_level`]. 0 is not encoded, for the same reason.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) first_level: u32,
+    /// See [`State::uses_namespaces`]. `false` is not encoded, for the same reason.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) uses_namespaces: bool,
     /// The default intention policy of the cluster. `None` is not encoded, because older servers must get the same
     /// bytes and hashes.
     #[serde(skip_serializing_if = "Option::is_none")]

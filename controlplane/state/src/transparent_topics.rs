@@ -99,7 +99,9 @@ impl State {
             } else if let Topic::Intentions(to) = topic {
                 let [was, is] = states.map(|state| state.callers_of(to));
                 for from in was.keys().chain(is.keys()).filter(|from| was.get(*from) != is.get(*from)) {
-                    found.extend([None, Some(to.clone())].map(|to| TransparentTopic::Callable(from.clone(), to)));
+                    found.extend(
+                        [None, Some(to.watched_as())].map(|to| TransparentTopic::Callable(from.watched_as(), to)),
+                    );
                 }
             } else if let Topic::ConfigEntry(Kind::ServiceDefaults, name) = topic {
                 let [was, is] = states.map(|state| StateView::new(state).service_defaults(name)?.destination);
@@ -134,7 +136,7 @@ impl State {
     /// The sources in the intentions of one destination, each with its action, if it has one, and whether it needs a JWT.
     fn callers_of(&self, destination: &ServiceName) -> BTreeMap<ServiceName, (Option<Action>, bool)> {
         let intentions = StateView::new(self).enforced_intentions_to(destination).into_iter().rev();
-        let own = intentions.filter(|one| one.destination == *destination);
+        let own = intentions.filter(|one| one.destination == *destination && !one.is_implied());
         let action = |rule| if let Rule::Action(action) = rule { Some(action) } else { None };
         own.map(|one| (one.source, (action(one.rule), one.jwt.is_some()))).collect()
     }

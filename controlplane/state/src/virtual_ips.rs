@@ -13,7 +13,6 @@ use sha2::{Digest, Sha256};
 use weft_model::catalog::Service;
 use weft_model::config_entry::Kind;
 use weft_model::feature::MORE_VIRTUAL_IPS;
-use weft_model::names::WILDCARD;
 use weft_model::peering::Phase;
 use weft_model::replication::{Listing, Origin};
 use weft_model::{ServiceName, Topic};
@@ -93,7 +92,7 @@ impl State {
                 && view.is_linked(name)
                 && view.service_defaults(name.as_str()).is_none_or(|defaults| defaults.destination.is_none())
         };
-        let may_be_callable = self.level >= MORE_VIRTUAL_IPS && *name != WILDCARD;
+        let may_be_callable = self.level >= MORE_VIRTUAL_IPS && !name.is_wildcard();
         if self.derived.is_served(name) || (may_be_callable && (self.is_routed(name) || is_linked())) {
             self.virtual_ips.assign(name);
         } else {

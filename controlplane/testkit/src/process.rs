@@ -36,7 +36,7 @@ pub struct Process {
 impl Process {
     /// Takes the command and starts it. Its output is appended to `NAME.log` in `dir`.
     pub fn start(name: &str, command: &mut Command, dir: &Path) -> Self {
-        let log = dir.join(format!("{name}.log"));
+        let log = dir.join(format!("{}.log", name.replace('/', ".")));
         let file = File::options().create(true).append(true).open(&log).unwrap();
         command.stdin(Stdio::null()).stdout(file.try_clone().unwrap()).stderr(file).process_group(0);
         let child = command.spawn().unwrap_or_else(|error| panic!("cannot start {name} ({command:?}): {error}"));

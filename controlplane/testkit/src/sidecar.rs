@@ -100,7 +100,7 @@ impl Sidecar {
         assert_eq!(printed.code, 0, "{}", printed.stderr);
         let bootstrap = printed.stdout.replace("DELTA_GRPC", "GRPC");
         assert_ne!(bootstrap, printed.stdout, "expected DELTA_GRPC in the bootstrap: {bootstrap}");
-        let file = scratch.path().join(format!("{id}-bootstrap.json"));
+        let file = scratch.path().join(format!("{}-bootstrap.json", id.replace('/', ".")));
         std::fs::write(&file, bootstrap).unwrap();
         let mut command = Command::new(envoy_binary());
         command.arg("--config-path").arg(file).args(["--drain-time-s", "1"]).args(SMALL_ENVOY);

@@ -17,7 +17,7 @@ pub(crate) fn of_proxy(node: &Node) -> Labels {
     };
     let labels = [
         ("local_cluster", Some(node.cluster.clone())),
-        ("consul_source_service", Some(node.cluster.clone())),
+        ("consul_source_service", Some(weft_names::namespace::split(&node.cluster).1.to_owned())),
         ("consul_source_namespace", known("namespace")),
         ("consul_source_partition", known("partition")),
         ("consul_source_datacenter", known("datacenter")),

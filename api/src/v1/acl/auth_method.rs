@@ -41,7 +41,7 @@ pub(crate) async fn put(call: Call) -> Outcome {
     }
     if body.namespace_rules.as_array().is_some_and(|rules| !rules.is_empty()) {
         return Err(ApiError::bad_request(
-            "Bad request: NamespaceRules cannot be enforced, because there is only the namespace \"default\"",
+            "Bad request: NamespaceRules cannot be enforced, because tokens have no namespaces: use NAMESPACE/NAME as a BindName",
         ));
     }
     let mut method = AuthMethod {

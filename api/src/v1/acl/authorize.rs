@@ -3,6 +3,7 @@
 use serde::Deserialize;
 use serde_json::Value;
 use weft_model::acl::{AccessLevel, GlobalResource, NamedResource, Permission};
+use weft_model::names::namespace;
 
 use crate::answer::{Answer, Outcome};
 use crate::body;
@@ -18,7 +19,7 @@ struct Question {
     resource: String,
     segment: String,
     access: String,
-    _namespace: Value,
+    namespace: String,
     _partition: Value,
 }
 
@@ -53,7 +54,7 @@ fn need(question: &Question) -> Result<Permission, String> {
         other => return Err(format!("Invalid access level: {other:?}")),
     };
     if question.resource == "intention" {
-        return Ok(Permission::Intention(question.segment.clone(), wanted));
+        return Ok(Permission::Intention(namespace::join(&question.namespace, &question.segment), wanted));
     }
     if let Some(plain) = GlobalResource::parse(&question.resource) {
         return Ok(Permission::Global(plain, wanted));
@@ -63,6 +64,9 @@ fn need(question: &Question) -> Result<Permission, String> {
     Ok(match question.segment.as_str() {
         // Without a resource name, ask whether the token has the permission for any resource of this type.
         "" => Permission::Any(resource, wanted),
+        name if resource == NamedResource::Service => {
+            Permission::Named(resource, namespace::join(&question.namespace, name), wanted)
+        }
         name => Permission::Named(resource, name.to_owned(), wanted),
     })
 }

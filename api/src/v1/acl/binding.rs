@@ -6,7 +6,8 @@
 
 use serde_json::{Map, Value, json};
 use weft_model::acl::{BindingRule, Identities, Link, NodeIdentity, ServiceIdentity, TemplatedPolicy, Token};
-use weft_model::acl::{is_identity_name, is_name};
+use weft_model::acl::{is_identity_name, is_name, is_service_identity};
+use weft_model::names::namespace;
 
 use crate::access::Verified;
 use crate::filter::{CLAIMS, Filter, SERVICE_ACCOUNT};
@@ -33,9 +34,14 @@ pub(super) fn grant(rule: &BindingRule, verified: &Verified, datacenter: &str, t
         return;
     }
     let Ok(name) = fill_in(&rule.bind_name, verified) else { return };
+    let name = if rule.bind_type == "service" && has_own_slashes(&rule.bind_name, &name) {
+        namespace::qualify("", &name)
+    } else {
+        name
+    };
     let Identities { services, nodes, templates } = &mut token.identities;
     match rule.bind_type.as_str() {
-        "service" if is_identity_name(&name) => {
+        "service" if is_service_identity(&name) && has_own_slashes(&rule.bind_name, &name) => {
             services.push(ServiceIdentity { service: name, datacenters: Vec::new() });
         }
         "node" if is_identity_name(&name) => {
@@ -45,6 +51,9 @@ pub(super) fn grant(rule: &BindingRule, verified: &Verified, datacenter: &str, t
         "policy" if is_name(name.trim_start_matches("builtin/"), 128) => token.policies.push(Link::named(&name)),
         "templated-policy" => {
             let Ok(variable) = fill_in(rule.bind_vars.as_deref().unwrap_or_default(), verified) else { return };
+            if !has_own_slashes(rule.bind_vars.as_deref().unwrap_or_default(), &variable) {
+                return;
+            }
             let policy = TemplatedPolicy { template: name, name: variable, datacenters: Vec::new() };
             let alone = Identities { templates: vec![policy.clone()], ..Identities::default() };
             if alone.validate("token", false).is_ok() {
@@ -53,6 +62,11 @@ pub(super) fn grant(rule: &BindingRule, verified: &Verified, datacenter: &str, t
         }
         _ => {}
     }
+}
+
+/// Whether no variable has added a slash to a template: only the rule may put a service into a namespace.
+fn has_own_slashes(template: &str, name: &str) -> bool {
+    name.matches('/').count() <= template.matches('/').count()
 }
 
 fn holds(rule: &BindingRule, verified: &Verified) -> bool {

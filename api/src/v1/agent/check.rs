@@ -3,6 +3,7 @@
 use serde::Deserialize;
 use weft_model::command::Target;
 use weft_model::health::CheckStatus;
+use weft_model::names::namespace;
 use weft_model::registration::{CheckBody, Registration};
 use weft_model::{CheckId, Command, ServiceId};
 use weft_state::StateView;
@@ -21,6 +22,7 @@ use crate::wire::check::{AgentChecks, check_value};
 pub(crate) fn checks(call: &Call, view: &StateView<'_>) -> Outcome {
     let filter = call.filter(&CHECK)?;
     let mut checks = local::checks(call, view);
+    checks.retain(|check| call.scope.lists_check(view.state(), &check.value));
     call.acl_filter(view.state())?.checks(&mut checks);
     retain(filter.as_ref(), &mut checks, check_value);
     Ok(Answer::json(AgentChecks(checks)))
@@ -34,8 +36,9 @@ pub(crate) async fn register_check(call: Call) -> Outcome {
     }
     body.validate().map_err(ApiError::bad_request)?;
     refuse_script(&call, &body)?;
+    let own = call.scope.or_field(&body.namespace)?;
     if !body.service_id.is_empty() {
-        let id = ServiceId::from(&body.service_id);
+        let id = ServiceId::from(namespace::join(&own, &body.service_id));
         if local::find_service(&call, &id).await?.is_none() {
             return Err(ApiError::failed(format!("ServiceID {:?} does not exist", id.as_str())));
         }
@@ -43,7 +46,8 @@ pub(crate) async fn register_check(call: Call) -> Outcome {
     let node = call.host.agent.node.clone();
     let fallback = body.name.clone();
     let token = if body.token.is_empty() { call.token.clone() } else { body.token.clone() };
-    let check = body.into_check(&node.name, &fallback, "");
+    let mut check = body.into_check(&node.name, &fallback, "");
+    check.move_to(&own);
     let registration = Registration {
         node,
         skip_node_update: true,

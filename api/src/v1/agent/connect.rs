@@ -7,7 +7,7 @@ use weft_mesh::authz::deciding;
 use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
-use weft_names::{Identity, SpiffeId};
+use weft_names::{Identity, SpiffeId, namespace};
 use weft_state::StateView;
 
 use crate::access;
@@ -55,7 +55,7 @@ struct AuthorizeRequest {
     #[serde(rename = "ClientCertURI")]
     client_cert_uri: String,
     _client_cert_serial: String,
-    _namespace: String,
+    namespace: String,
 }
 
 #[derive(Serialize)]
@@ -81,8 +81,9 @@ pub(crate) async fn authorize(call: Call) -> Outcome {
             return Err(bad("ClientCertURI not a valid Service identifier"));
         }
     };
-    let (state, target) = (call.host.store.current(), ServiceName::from(&request.target));
-    call.require(&state, &access::service(&request.target, AccessLevel::Write))?;
+    let target = ServiceName::from(namespace::qualify(&call.scope.or_field(&request.namespace)?, &request.target));
+    let state = call.host.store.current();
+    call.require(&state, &access::service(&target, AccessLevel::Write))?;
     let view = StateView::new(&state);
     let own = view.ca().map(|ca| ca.value.trust_domain.clone()).unwrap_or_default();
     let verdict = if id.trust_domain().as_str() == own {
@@ -115,7 +116,9 @@ fn shown(intention: &Intention) -> String {
     };
     let id = intention.legacy.as_ref().map_or("", |legacy| &legacy.id);
     format!(
-        "{action} default/{} => default/{} (ID: {id}, Precedence: {})",
-        intention.source, intention.destination, intention.precedence
+        "{action} {} => {} (ID: {id}, Precedence: {})",
+        namespace::explicit(intention.source.as_str()),
+        namespace::explicit(intention.destination.as_str()),
+        intention.precedence
     )
 }

@@ -8,7 +8,6 @@ use weft_model::{CheckId, Command, ServiceId, ServiceName, go_text};
 use weft_state::StateView;
 
 use super::local;
-use crate::access;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
 use crate::error::ApiError;
@@ -18,7 +17,7 @@ pub(crate) async fn service_maintenance(call: Call) -> Outcome {
     let id = ServiceId::from(call.path_name("Missing service ID")?);
     let enable = enable(&call)?;
     let service = local::existing_service(&call, &id).await?;
-    call.require_now(&access::service(service.value.name.as_str(), AccessLevel::Write))?;
+    call.require_now(&service.value.permission(AccessLevel::Write))?;
     let check = format!("{SERVICE_MAINTENANCE_PREFIX}{id}").into();
     switch(&call, enable, Subject { check, name: "Service Maintenance Mode", noun: "service", service: id }).await
 }

@@ -26,6 +26,7 @@ const CONTENT_HASH: HeaderName = HeaderName::from_static("x-consul-contenthash")
 pub(crate) fn services(call: &Call, view: &StateView<'_>) -> Outcome {
     let filter = call.filter(&SERVICE)?;
     let mut services = local::services(call, view);
+    services.retain(|service| call.scope.lists(view.state(), service.value.name.as_str()));
     let acl_filter = call.acl_filter(view.state())?;
     acl_filter.retain(&mut services, |found| access::service(found.value.name.as_str(), AccessLevel::Read));
     retain(filter.as_ref(), &mut services, |service| agent_service_value(&service.value));
@@ -74,7 +75,8 @@ fn unknown(id: &ServiceId) -> ApiError {
 
 /// Registers or replaces a service instance with its checks and, if requested, its sidecar.
 pub(crate) async fn register_service(call: Call) -> Outcome {
-    let definition: ServiceDefinition = call.decode()?;
+    let mut definition: ServiceDefinition = call.decode()?;
+    definition.namespace = call.scope.or_field(&definition.namespace)?;
     let replace_checks = call.flag("replace-existing-checks")?;
     refuse_scripts(&call, &definition)?;
     if definition.name == local::SERVERS || definition.id == local::SERVERS {
@@ -122,7 +124,7 @@ pub(super) fn refuse_script(call: &Call, check: &CheckBody) -> Result<(), ApiErr
 pub(crate) async fn deregister_service(call: Call) -> Outcome {
     let id = ServiceId::from(call.path_name("Missing service ID")?);
     let service = local::existing_service(&call, &id).await?;
-    call.require_now(&access::service(service.value.name.as_str(), AccessLevel::Write))?;
+    call.require_now(&service.value.permission(AccessLevel::Write))?;
     let command = Command::Deregister { node: call.own_node().clone(), target: Target::Service(id) };
     call.propose(command).await?;
     Ok(Answer::empty())

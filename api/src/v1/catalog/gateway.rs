@@ -8,13 +8,12 @@ use weft_mesh::gateway::{bind, route_services};
 use weft_model::ServiceName;
 use weft_model::acl::AccessLevel;
 use weft_model::config_entry::{ApiGateway, IngressGateway, Kind, LinkedService, TerminatingGateway};
+use weft_model::names::namespace;
 use weft_state::{IngressRoute, StateView};
 
 use crate::access;
 use crate::answer::{Answer, Outcome};
 use crate::call::Call;
-
-const ALL: &str = "*";
 
 #[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -129,8 +128,8 @@ fn api_links(mesh: &Mesh, view: &StateView<'_>, gateway: &str) -> Vec<Link> {
 fn terminating_links(view: &StateView<'_>, gateway: &TerminatingGateway, indexes: (u64, u64)) -> Vec<Link> {
     let mut found = BTreeMap::<ServiceName, (&LinkedService, bool)>::new();
     for linked in &gateway.services {
-        if linked.name == ALL {
-            for name in view.ordinary_services() {
+        if namespace::is_wildcard(&linked.name) {
+            for name in view.ordinary_services_of(&linked.name) {
                 found.entry(name).or_insert((linked, true));
             }
         } else {

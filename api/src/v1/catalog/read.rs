@@ -35,6 +35,7 @@ pub(crate) fn services(call: &Call, view: &StateView<'_>) -> Outcome {
     let catalog = Catalog::of(call, view);
     let mut services = catalog.services(|node| node_fits(call, node));
     let acl_filter = catalog.acl_filter()?;
+    services.retain(|name, _| call.scope.lists(view.state(), name.as_str()));
     services.retain(|name, _| acl_filter.shows(&access::service(name.as_str(), AccessLevel::Read)));
     if let Some(filter) = filter {
         services.retain(|name, tags| {
@@ -95,6 +96,7 @@ fn on_node(call: &Call, view: &StateView<'_>, form: Form) -> Result<Option<NodeS
     let found = known.filter(|node| acl_filter.shows(&access::node(node.value.name.as_str(), AccessLevel::Read)));
     let Some(node) = found else { return Ok(None) };
     let mut services = catalog.node_services(&node.value.name);
+    services.retain(|service| call.scope.lists(view.state(), service.value.name.as_str()));
     acl_filter.retain(&mut services, |service| access::service(service.value.name.as_str(), AccessLevel::Read));
     catalog.complete(&mut services, |service| service);
     super::central::add_checks(call, view, &node.value.name, &mut services);

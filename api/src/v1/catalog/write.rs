@@ -11,6 +11,7 @@ use weft_model::catalog::{
 use weft_model::command::Target;
 use weft_model::faults::Faults;
 use weft_model::health::{Check, CheckDefinition, CheckStatus};
+use weft_model::names::namespace;
 use weft_model::registration::{ConnectBody, Registration, ServiceDefinition, ServiceRegistration};
 use weft_model::{Command, Datacenter, NodeName, ServiceName};
 use weft_state::StateView;
@@ -38,6 +39,7 @@ pub(crate) struct RegisterRequest {
     locality: Option<Locality>,
     _peer_name: String,
     _write_request: Option<Value>,
+    namespace: String,
     _partition: String,
 }
 
@@ -61,7 +63,7 @@ pub(crate) struct ServiceBody {
     enable_tag_override: bool,
     proxy: Option<Proxy>,
     connect: ConnectRequest,
-    namespace: String,
+    pub(crate) namespace: String,
     partition: String,
     _content_hash: String,
     _datacenter: String,
@@ -99,7 +101,7 @@ pub(crate) struct HealthCheck {
     definition: CheckDefinition,
     _exposed_port: u32,
     _peer_name: String,
-    _namespace: String,
+    pub(crate) namespace: String,
     _partition: String,
     _create_index: u64,
     /// The `ModifyIndex` that `cas` operations of transactions compare with the stored one.
@@ -117,14 +119,15 @@ struct DeregisterRequest {
     #[serde(rename = "CheckID")]
     check_id: String,
     _address: String,
-    _namespace: String,
+    namespace: String,
     _partition: String,
     _write_request: Option<Value>,
 }
 
 /// Registers or replaces a node, an instance on it, and checks. Either all of them are written or none.
 pub(crate) async fn register(call: Call) -> Outcome {
-    let request: RegisterRequest = call.decode()?;
+    let mut request: RegisterRequest = call.decode()?;
+    request.namespace = call.scope.or_field(&request.namespace)?;
     call.check_datacenter(&request.datacenter)?;
     let registration = request.into_registration(call.host.agent.node.datacenter.clone())?;
     let command = Command::Register(Box::new(registration.clone()));
@@ -157,10 +160,11 @@ pub(crate) async fn deregister(call: Call) -> Outcome {
     if request.node.is_empty() {
         return Err(ApiError::failed("Must provide node"));
     }
+    let own = call.scope.or_field(&request.namespace)?;
     let target = match (request.service_id.as_str(), request.check_id.as_str()) {
         ("", "") => Target::Node,
-        ("", check) => Target::Check(check.into()),
-        (service, _) => Target::Service(service.into()),
+        ("", check) => Target::Check(namespace::join(&own, check).into()),
+        (service, _) => Target::Service(namespace::join(&own, service).into()),
     };
     let node = NodeName::from(&request.node);
     let command = Command::Deregister { node, target };
@@ -170,7 +174,7 @@ pub(crate) async fn deregister(call: Call) -> Outcome {
 }
 
 impl RegisterRequest {
-    pub(crate) fn into_registration(self, datacenter: Datacenter) -> Result<Registration, ApiError> {
+    pub(crate) fn into_registration(mut self, datacenter: Datacenter) -> Result<Registration, ApiError> {
         if self.node.is_empty() {
             return Err(ApiError::failed("Must provide node"));
         }
@@ -179,7 +183,14 @@ impl RegisterRequest {
         }
         check_node_id(&self.id)?;
         let name = NodeName::from(&self.node);
-        let checks = self.check.into_iter().chain(self.checks);
+        if let Some(service) = self.service.as_mut().filter(|service| service.namespace.is_empty()) {
+            service.namespace.clone_from(&self.namespace);
+        }
+        let own = self.service.as_ref().map_or(self.namespace, |service| service.namespace.clone());
+        let checks = self.check.into_iter().chain(self.checks).map(|check| match check.namespace.is_empty() {
+            true => HealthCheck { namespace: own.clone(), ..check },
+            false => check,
+        });
         let mut meta = self.node_meta;
         self.locality.into_iter().for_each(|locality| locality.write(&mut meta));
         Ok(Registration {
@@ -217,7 +228,9 @@ impl ServiceBody {
     /// Converts only the ID and name of the service, for operations that need no other fields.
     pub(crate) fn named(self) -> Service {
         let id = if self.id.is_empty() { self.service.as_str().into() } else { self.id.into() };
-        Service { id, name: self.service, ..Service::default() }
+        let mut service = Service { id, name: self.service, ..Service::default() };
+        service.move_to(&self.namespace, &mut Faults::default());
+        service
     }
 
     pub(crate) fn into_service(mut self) -> Result<ServiceRegistration, ApiError> {
@@ -232,7 +245,8 @@ impl ServiceBody {
         let weights = self.weights().unwrap_or_default();
         let mut meta = self.meta;
         self.locality.into_iter().for_each(|locality| locality.write(&mut meta));
-        let service = Service {
+        let mut service = Service {
+            namespace: String::new(),
             kind: self.kind,
             id: if self.id.is_empty() { self.service.as_str().into() } else { self.id.into() },
             name: self.service,
@@ -249,6 +263,9 @@ impl ServiceBody {
             native: self.connect.native,
             sidecar_of: None,
         };
+        // `validate` has reported the faults of these steps.
+        service.proxy.iter_mut().for_each(|proxy| proxy.move_to(&self.namespace, &mut Faults::default()));
+        service.move_to(&self.namespace, &mut Faults::default());
         restrictions::check_proxy(&service).map_err(|faults| ApiError::failed(faults.to_string()))?;
         Ok(ServiceRegistration { service, ..ServiceRegistration::default() })
     }
@@ -290,7 +307,7 @@ impl HealthCheck {
         if id.is_empty() {
             return Err(ApiError::failed("Must provide a check ID or a check name"));
         }
-        Ok(Check {
+        let mut check = Check {
             node: node.clone(),
             id: id.into(),
             kind: if self.kind.is_empty() { kind_of(&self.definition).to_owned() } else { self.kind },
@@ -303,7 +320,9 @@ impl HealthCheck {
             service_tags: Vec::new(),
             definition_public: self.definition != CheckDefinition::default(),
             definition: self.definition.into(),
-        })
+        };
+        check.move_to(&self.namespace);
+        Ok(check)
     }
 }
 

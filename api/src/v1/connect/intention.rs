@@ -15,6 +15,8 @@ use crate::wire::intention::{CheckAnswer, IntentionRows, Matches, intention_valu
 pub(crate) fn list(call: &Call, view: &StateView<'_>) -> Outcome {
     let filter = call.filter(&INTENTION)?;
     let mut intentions = view.intentions();
+    intentions
+        .retain(|one| [&one.source, &one.destination].iter().any(|name| call.scope.lists(view.state(), name.as_str())));
     let acl_filter = call.acl_filter(view.state())?;
     intentions.retain(|found| {
         let either = [&found.source, &found.destination].map(|name| read(name.as_str()));
@@ -34,9 +36,9 @@ pub(crate) fn matching(call: &Call, view: &StateView<'_>) -> Outcome {
     required(call, "name")?;
     let mut matches: Vec<(String, IntentionRows)> = Vec::new();
     for text in call.query.all("name") {
-        let name = service("name", text)?;
+        let name = service(call, "name", text)?;
         call.require(view.state(), &read(name.as_str()))?;
-        let found = if by_source { view.intentions_from(&name) } else { view.intentions_to(&name) };
+        let found = if by_source { view.intentions_from(&name) } else { view.stored_intentions_to(&name) };
         if matches.iter().all(|(known, _)| known != text) {
             matches.push((text.to_owned(), IntentionRows(found)));
         }
@@ -56,7 +58,7 @@ pub(crate) fn check(call: &Call, view: &StateView<'_>) -> Outcome {
     if !matches!(source_type, "" | "consul") {
         return Err(ApiError::failed(format!("unsupported SourceType: {source_type:?}")));
     }
-    let (source, destination) = (service("source", source)?, service("destination", destination)?);
+    let (source, destination) = (service(call, "source", source)?, service(call, "destination", destination)?);
     // Read access to the destination suffices: the result reveals no more than a call to the service would.
     call.require(view.state(), &access::service(destination.as_str(), AccessLevel::Read))?;
     let allowed = decide(call, view, &source, &destination);

@@ -7,7 +7,7 @@ use weft_model::Command;
 use weft_model::catalog::Meta;
 use weft_model::command::{IntentionForm, IntentionKey, IntentionWrite};
 use weft_model::intention::{Action, Intention};
-use weft_model::names::WILDCARD;
+use weft_model::names::{WILDCARD, namespace};
 use weft_state::StateView;
 
 use super::authorize;
@@ -57,7 +57,7 @@ pub(crate) async fn create(call: Call) -> Outcome {
     }
     let id = Uuid::new_v4().to_string();
     let audit = request.audit;
-    let write = request.into_write(|meta| IntentionForm::LegacyCreate { id: id.clone(), meta })?;
+    let write = request.into_write(&call, |meta| IntentionForm::LegacyCreate { id: id.clone(), meta })?;
     authorize::write(&call, write.destination.as_str())?;
     check_size(&call, &write)?;
     check_audit(&call, &write, audit)?;
@@ -84,7 +84,7 @@ pub(crate) async fn update(call: Call) -> Outcome {
     let request: IntentionRequest = call.decode_as("Bad request: Request decode failed")?;
     let id = id(&call).map_err(lookup_failed)?.to_owned();
     let audit = request.audit;
-    let write = request.into_write(|meta| IntentionForm::LegacyUpdate { id: id.clone(), meta })?;
+    let write = request.into_write(&call, |meta| IntentionForm::LegacyUpdate { id: id.clone(), meta })?;
     authorize::write(&call, write.destination.as_str())?;
     authorize_stored(&call, &id)?;
     check_size(&call, &write)?;
@@ -123,7 +123,12 @@ fn lookup_failed(text: &str) -> ApiError {
 
 impl IntentionRequest {
     /// Converts the request to an intention to store. `form` gets its metadata.
-    fn into_write(self, form: impl FnOnce(Meta) -> IntentionForm) -> Result<IntentionWrite, ApiError> {
+    fn into_write(mut self, call: &Call, form: impl FnOnce(Meta) -> IntentionForm) -> Result<IntentionWrite, ApiError> {
+        for (own, name) in
+            [(&self.source_ns, &mut self.source_name), (&self.destination_ns, &mut self.destination_name)]
+        {
+            *name = namespace::qualify(if own.is_empty() { call.scope.name() } else { own }, name);
+        }
         let action = match self.action.as_str() {
             "allow" => Some(Action::Allow),
             "deny" => Some(Action::Deny),
@@ -150,13 +155,13 @@ impl IntentionRequest {
         for (field, name) in [("SourceName", &self.source_name), ("DestinationName", &self.destination_name)] {
             if name.is_empty() {
                 faults.push(format!("{field} must be set"));
-            } else if name != WILDCARD && name.contains('*') {
+            } else if !namespace::is_wildcard(name) && name.contains('*') {
                 faults.push(format!("{field}: wildcard character '*' cannot be used with partial values"));
             }
         }
         for (field, namespace) in [("SourceNS", &self.source_ns), ("DestinationNS", &self.destination_ns)] {
-            if !matches!(namespace.as_str(), "" | "default") {
-                faults.push(format!("{field}: only \"default\" is supported, not {namespace:?}: Namespaces is a Consul Enterprise feature"));
+            if let (Err(why), false) = (namespace::check(namespace), namespace == WILDCARD) {
+                faults.push(format!("{field}: {why}"));
             }
         }
         if action.is_none() {

@@ -6,7 +6,6 @@ use weft_model::catalog::Meta;
 use weft_model::command::{IntentionForm, IntentionKey, IntentionWrite};
 use weft_model::config_entry::{ConfigEntry, ServiceIntentions, Source};
 use weft_model::intention::{Action, Permission};
-use weft_model::names::WILDCARD;
 use weft_model::{Command, Faults, ServiceName};
 use weft_state::StateView;
 
@@ -52,14 +51,14 @@ struct ExactRequest {
 fn pair(call: &Call) -> Result<(ServiceName, ServiceName), ApiError> {
     let source = required(call, "source")?;
     let destination = required(call, "destination")?;
-    Ok((service("source", source)?, service("destination", destination)?))
+    Ok((service(call, "source", source)?, service(call, "destination", destination)?))
 }
 
 /// Returns an intention.
 pub(crate) fn get(call: &Call, view: &StateView<'_>) -> Outcome {
     let (source, destination) = (required(call, "source")?, required(call, "destination")?);
     let (peer, source) = source.strip_prefix("peer:").and_then(|rest| rest.split_once('/')).unwrap_or(("", source));
-    let (source, destination) = (service("source", source)?, service("destination", destination)?);
+    let (source, destination) = (service(call, "source", source)?, service(call, "destination", destination)?);
     // The permission for a service of this cluster says nothing about a peer's service of the same name.
     let readable = if peer.is_empty() { &source } else { &destination };
     authorize::read(call, view, [readable.as_str(), destination.as_str()])?;
@@ -100,7 +99,7 @@ pub(super) fn check_size(call: &Call, write: &IntentionWrite) -> Result<(), ApiE
     let sources = stored.map_or(&[][..], |entry| &entry.sources);
     // The permissions of the wildcard repeat each other source.
     let is_repeated = write.action == Some(Action::Allow)
-        && sources.iter().any(|source| source.name == WILDCARD && !source.permissions.is_empty())
+        && sources.iter().any(|source| source.name.is_wildcard() && !source.permissions.is_empty())
         && sources.iter().all(|source| source.name != write.source);
     if write.permissions.is_empty() && !is_repeated {
         return Ok(());

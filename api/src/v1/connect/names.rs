@@ -1,6 +1,7 @@
 //! Parses service names in query parameters, and decides whether a call is allowed.
 
 use weft_model::ServiceName;
+use weft_model::names::{WILDCARD, namespace};
 use weft_state::StateView;
 
 use crate::call::Call;
@@ -14,8 +15,8 @@ pub(crate) fn required<'a>(call: &'a Call, name: &str) -> Result<&'a str, ApiErr
     }
 }
 
-/// Parses `name`, `namespace/name` or `partition/namespace/name`. The only namespace and partition is `default`.
-pub(crate) fn service(parameter: &str, text: &str) -> Result<ServiceName, ApiError> {
+/// Parses `name`, `namespace/name` or `partition/namespace/name`. The only partition is `default`.
+pub(crate) fn service(call: &Call, parameter: &str, text: &str) -> Result<ServiceName, ApiError> {
     let refuse = |reason: &str| ApiError::failed(format!("{parameter} {text:?} is invalid: {reason}"));
     if text.starts_with("peer:") {
         return Err(refuse("cannot specify a peer here"));
@@ -25,13 +26,19 @@ pub(crate) fn service(parameter: &str, text: &str) -> Result<ServiceName, ApiErr
         [outer @ .., name] if outer.len() <= 2 => (outer, *name),
         _ => return Err(refuse("input can contain at most two '/'")),
     };
-    if let Some(unknown) = outer.iter().find(|part| **part != "default") {
+    if let [unknown, _] = outer
+        && *unknown != weft_names::PARTITION
+    {
         return Err(refuse(&format!("{unknown:?} is not known here, only \"default\"")));
     }
     if name.is_empty() {
         return Err(refuse("the name is empty"));
     }
-    Ok(name.into())
+    let own = outer.last().copied().unwrap_or(call.scope.name());
+    if (own, name) != (WILDCARD, WILDCARD) {
+        namespace::check(own).map_err(|why| refuse(&format!("for the namespace, {why}")))?;
+    }
+    Ok(ServiceName::new(own, name))
 }
 
 /// Whether `source` may call `destination`, as enforced by the proxies.

@@ -42,7 +42,7 @@ pub(crate) fn intentions(call: &Call, view: &StateView<'_>) -> Outcome {
     call.require(view.state(), &access::service(name, AccessLevel::Read))?;
     let mut found = Vec::<Intention>::new();
     for (service, _) in gateway::ports_behind(view, name) {
-        for intention in view.intentions_to(&ServiceName::from(service.as_str())) {
+        for intention in view.stored_intentions_to(&ServiceName::from(service.as_str())) {
             if !found.contains(&intention) {
                 found.push(intention);
             }

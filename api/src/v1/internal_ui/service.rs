@@ -19,7 +19,7 @@ use crate::wire::ui::Summary;
 /// Summarizes all services. The filter applies to their instances.
 pub(crate) fn services(call: &Call, view: &StateView<'_>) -> Outcome {
     let catalog = Catalog::of(call, view);
-    let names = catalog.services(|_| true).into_keys();
+    let names = catalog.services(|_| true).into_keys().filter(|name| call.scope.lists(view.state(), name.as_str()));
     if !catalog.is_imported() {
         return Ok(Answer::json(summaries(call, view, names.collect())?));
     }

@@ -14,7 +14,6 @@ use weft_model::catalog::{DestinationType, Proxy, ServiceKind};
 use weft_model::config_entry::{IngressGateway, Kind, ServiceIntentions};
 use weft_model::discovery_chain::{CompiledChain, protocol};
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
-use weft_model::names::WILDCARD;
 use weft_state::{Instance, StateView};
 
 use super::summary::{EXTERNAL_SOURCE, summary_with};
@@ -184,7 +183,7 @@ impl TopologyContext<'_> {
             allowed: intention.rule == Rule::Action(Action::Allow),
             has_permissions: matches!(intention.rule, Rule::Permissions(_)),
             external_source: self.written_by(&intention),
-            has_exact: intention.source != WILDCARD && intention.destination != WILDCARD,
+            has_exact: !intention.source.is_wildcard() && !intention.destination.is_wildcard(),
         }
     }
 

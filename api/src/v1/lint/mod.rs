@@ -6,6 +6,7 @@ use serde_json::Value;
 use weft_mesh::lint::{self, Catalog, Code, Finding, OtherCatalogs};
 use weft_mesh::restrictions;
 use weft_model::acl::{AccessLevel, NamedResource, Permission};
+use weft_model::config_entry::namespaces;
 use weft_model::config_entry::{ConfigEntry, Kind};
 use weft_model::{ApplyError, Command, ConfigOp, Envelope, RequestId, TxnOp};
 use weft_state::{State, StateView, apply};
@@ -64,8 +65,7 @@ pub(crate) async fn lint_entries(call: Call) -> Outcome {
         found.retain(|finding| given.contains(&(finding.kind, finding.name.as_str())) || !known.contains(finding));
         // The reason can name any service. A writer of the entry would get it too.
         let acl_filter = call.acl_filter(&before)?;
-        let reads_all =
-            acl_filter.allows(&Permission::Prefix(NamedResource::Service, String::new(), AccessLevel::Read));
+        let reads_all = acl_filter.allows(&before.to_read_all_services());
         found.extend(refused.into_iter().filter_map(|(entry, error)| {
             let writes =
                 entry.kind().permission(entry.name(), AccessLevel::Write).is_none_or(|need| acl_filter.allows(&need));
@@ -112,7 +112,8 @@ fn decode(call: &Call) -> Result<Vec<ConfigEntry>, ApiError> {
     if documents.len() > ENTRIES_MAX {
         return Err(ApiError::bad_request(format!("Too many config entries: expected at most {ENTRIES_MAX}")));
     }
-    let decoded = documents.into_iter().enumerate().map(|(position, document)| {
+    let decoded = documents.into_iter().enumerate().map(|(position, mut document)| {
+        namespaces::set_default(&mut document, call.scope.name());
         let invalid = |reason: String| ApiError::bad_request(format!("Config entry {position} is invalid: {reason}"));
         let entry = ConfigEntry::decode(document).map_err(|error| invalid(error.to_string()))?;
         restrictions::check_size(&entry)

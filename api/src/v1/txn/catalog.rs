@@ -80,7 +80,8 @@ impl NodeRequest {
 impl ServiceRequest {
     /// Converts the request to an operation of a transaction. Reads and deletions of a service need only its ID or
     /// name.
-    pub(super) fn into_op(self) -> Result<Op, ApiError> {
+    pub(super) fn into_op(mut self, call: &Call) -> Result<Op, ApiError> {
+        self.service.namespace = call.scope.or_field(&self.service.namespace)?;
         if self.verb != "get" && self.service.service.is_empty() && !self.service.id.is_empty() {
             return Ok(Op::unfit("Must provide service name with ID", true));
         }
@@ -99,7 +100,8 @@ impl ServiceRequest {
 }
 
 impl CheckRequest {
-    pub(super) fn into_op(self) -> Result<Op, ApiError> {
+    pub(super) fn into_op(mut self, call: &Call) -> Result<Op, ApiError> {
+        self.check.namespace = call.scope.or_field(&self.check.namespace)?;
         let Some(verb) = verb(&self.verb, self.check.modify_index) else {
             return Ok(Op::fails(format!("unknown Check verb {:?}", self.verb), true));
         };

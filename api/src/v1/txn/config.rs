@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use weft_model::config_entry::InlineCertificate;
+use weft_model::names::namespace;
 use weft_model::{ConfigOp, TxnOp};
 
 use super::request::Op;
@@ -18,8 +19,8 @@ impl ConfigRequest {
         match self.verb.as_str() {
             "set" => set(call, self.entry, None),
             "cas" => set(call, self.entry, Some(self.index)),
-            "delete" => delete(&self.entry, None),
-            "delete-cas" => delete(&self.entry, Some(self.index)),
+            "delete" => delete(call, &self.entry, None),
+            "delete-cas" => delete(call, &self.entry, Some(self.index)),
             verb => Err(format!("unknown Config verb {verb:?}: expected set, cas, delete or delete-cas")),
         }
     }
@@ -31,11 +32,14 @@ fn set(call: &Call, document: Value, cas: Option<u64>) -> Result<ConfigOp, Strin
     Ok(ConfigOp::Set { entry: Box::new(entry), cas })
 }
 
-fn delete(document: &Value, cas: Option<u64>) -> Result<ConfigOp, String> {
+fn delete(call: &Call, document: &Value, cas: Option<u64>) -> Result<ConfigOp, String> {
     let text = |wanted: &str| {
         let mut fields = document.as_object().into_iter().flatten();
         let value = fields.find(|(key, _)| key.eq_ignore_ascii_case(wanted)).and_then(|(_, value)| value.as_str());
         value.filter(|text| !text.is_empty()).ok_or_else(|| format!("Entry.{wanted} is required to delete an entry"))
     };
-    Ok(ConfigOp::Delete { kind: config_entry::kind(text("Kind")?)?, name: text("Name")?.to_owned(), cas })
+    let (kind, name) = (config_entry::kind(text("Kind")?)?, text("Name")?);
+    let own = text("Namespace").unwrap_or(call.scope.name());
+    let is_relative = kind.has_namespaces() && !namespace::is_default(own);
+    Ok(ConfigOp::Delete { kind, name: if is_relative { namespace::qualify(own, name) } else { name.to_owned() }, cas })
 }

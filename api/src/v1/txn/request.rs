@@ -85,11 +85,14 @@ pub(super) fn ops(call: &Call) -> Result<Vec<Op>, ApiError> {
             }
             ops_max = OPS_MAX;
         }
+        if request.kv.is_some() && !call.scope.name().is_empty() {
+            return Err(refused("keys have no namespaces: send the operations on keys without one"));
+        }
         ops.extend(request.config.map(|config| config.into_op(call)));
         ops.extend(request.kv.map(|kv| kv.into_op(call.host.agent.limits.value_max_bytes)).transpose()?);
         ops.extend(request.node.map(|node| node.into_op(call)).transpose()?);
-        ops.extend(request.service.map(catalog::ServiceRequest::into_op).transpose()?);
-        ops.extend(request.check.map(catalog::CheckRequest::into_op).transpose()?);
+        ops.extend(request.service.map(|service| service.into_op(call)).transpose()?);
+        ops.extend(request.check.map(|check| check.into_op(call)).transpose()?);
     }
     if ops.len() > ops_max {
         let text = format!("Transaction contains too many operations ({} > {ops_max})", ops.len());

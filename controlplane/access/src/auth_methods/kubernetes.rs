@@ -27,7 +27,7 @@ impl KubernetesConfig {
         let config = MethodConfig::new(config, &KNOWN)?;
         if config.is_on("MapNamespaces") {
             // Service accounts with the same name in different namespaces would get the same identity.
-            return Err("Config.MapNamespaces cannot be enforced, because there is only the namespace \"default\": \
+            return Err("Config.MapNamespaces cannot be enforced, because tokens have no namespaces: \
                         remove it, and use serviceaccount.namespace in the binding rules"
                 .to_owned());
         }

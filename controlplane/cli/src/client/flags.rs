@@ -31,8 +31,8 @@ pub(crate) struct HttpFlags {
     /// Allow any server to answer, not only the leader: faster, but the data may be slightly out of date
     #[arg(long)]
     stale: bool,
-    /// Accepted for compatibility with Consul: "default" is the only namespace
-    #[arg(long, value_name = "NAME", hide = true)]
+    /// Namespace of the services that are named without one [env: WEFT_NAMESPACE, CONSUL_NAMESPACE]
+    #[arg(long, value_name = "NAME")]
     namespace: Option<String>,
     /// Accepted for compatibility with Consul: "default" is the only partition
     #[arg(long, value_name = "NAME", hide = true)]
@@ -46,9 +46,8 @@ impl HttpFlags {
     /// Builds the HTTP client for requests to an agent from flags and environment variables; flags win.
     ///
     /// # Errors
-    /// The address is invalid, a file cannot be read, or a namespace other than "default" was given.
+    /// The address is invalid, a file cannot be read, or a partition other than "default" was given.
     pub(crate) fn client(&self, env: &Env) -> Result<Client, Failure> {
-        only_default("namespace", &self.namespace, env)?;
         only_default("partition", &self.partition, env)?;
         let security = if env.switch("HTTP_SSL")? == Some(true) { Security::Tls } else { Security::Plain };
         let text = non_empty(&self.http_addr).or_else(|| env.get("HTTP_ADDR")).unwrap_or(DEFAULT_HOST);
@@ -70,8 +69,15 @@ impl HttpFlags {
             notices: Notices::default(),
             changes: std::sync::Arc::default(),
             datacenter: non_empty(&self.datacenter).map(str::to_owned),
+            namespace: self.namespace(env).to_owned(),
             stale: self.stale,
         })
+    }
+
+    /// The namespace that the user has chosen; empty for `default`.
+    pub(crate) fn namespace<'a>(&'a self, env: &'a Env) -> &'a str {
+        let given = non_empty(&self.namespace).or_else(|| env.get("NAMESPACE"));
+        given.filter(|name| !name.eq_ignore_ascii_case("default")).unwrap_or_default()
     }
 
     /// Returns the TLS settings for connections to the agent.
@@ -83,7 +89,7 @@ impl HttpFlags {
     }
 }
 
-/// Refuses Consul Enterprise's namespaces and partitions, except "default".
+/// Refuses Consul Enterprise's partitions, except "default".
 fn only_default(what: &str, flag: &Option<String>, env: &Env) -> Result<(), Failure> {
     let variable = what.to_uppercase();
     let wanted = non_empty(flag).map(|name| (format!("--{what}"), name)).or_else(|| env.named(&variable));
@@ -129,10 +135,10 @@ mod tests {
     }
 
     #[test]
-    fn only_the_default_namespace_and_partition_are_accepted() {
+    fn only_the_default_partition_is_accepted() {
         let one = Env::from([("CONSUL_NAMESPACE", "default"), ("CONSUL_PARTITION", "Default")]);
         HttpFlags::default().client(&one).unwrap();
-        for name in ["CONSUL_NAMESPACE", "WEFT_PARTITION"] {
+        for name in ["CONSUL_PARTITION", "WEFT_PARTITION"] {
             let refused = HttpFlags::default().client(&Env::from([(name, "team")])).unwrap_err();
             assert!(refused.message.contains(name), "{refused}");
         }

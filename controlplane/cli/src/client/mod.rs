@@ -81,6 +81,8 @@ pub(crate) struct Client {
     notices: Notices,
     changes: Arc<Mutex<Changes>>,
     datacenter: Option<String>,
+    /// Empty for `default`.
+    namespace: String,
     stale: bool,
 }
 
@@ -131,6 +133,16 @@ impl Client {
         &self.address
     }
 
+    /// The namespace of the names that have none; empty for `default`.
+    pub(crate) fn namespace(&self) -> &str {
+        &self.namespace
+    }
+
+    /// The full name or ID for one in the client's namespace.
+    pub(crate) fn full_name(&self, local: &str) -> String {
+        weft_names::namespace::join(&self.namespace, local)
+    }
+
     /// The indexes of the changes of policy that this client has made.
     pub(crate) fn changes(&self) -> Changes {
         self.changes.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -162,7 +174,8 @@ impl Client {
         let (target, body) = (format!("{}{path}", self.path_prefix), Body::Empty);
         let is_write = method != http::Method::GET;
         let request = Request { client: self, method, target, body, timeout: REQUEST_TIMEOUT };
-        let request = request.param_if("dc", self.datacenter.as_deref());
+        let namespace = Some(self.namespace()).filter(|name| !name.is_empty());
+        let request = request.param_if("dc", self.datacenter.as_deref()).param_if("ns", namespace);
         self.write_params.iter().filter(|_| is_write).fold(request, |request, (name, value)| request.param(name, value))
     }
 }

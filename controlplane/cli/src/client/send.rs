@@ -10,6 +10,7 @@ use http_body_util::BodyExt;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
+use weft_api::wire::FULL_NAMES;
 use weft_net::http_client::{self, ResponseBody};
 
 use super::body::HyperBody;
@@ -142,6 +143,7 @@ where
 fn build_request(request: &Request<'_>) -> Result<http::Request<HyperBody>, ClientError> {
     let host = request.client.address.authority();
     let mut builder = http::Request::builder().method(&request.method).uri(&request.target).header(header::HOST, host);
+    builder = builder.header(FULL_NAMES.0, FULL_NAMES.1);
     if let Some(token) = request.client.token() {
         builder = builder.header("X-Consul-Token", token.reveal());
     }

@@ -44,7 +44,7 @@ impl Client {
     /// The client with the token of this service, if it uses the agent's tokens.
     pub(crate) fn for_service(&self, service: &str) -> Result<Self, Failure> {
         let Some(dir) = &self.token_dir else { return Ok(self.clone()) };
-        let known = services(dir)?;
+        let (known, service) = (services(dir)?, &*self.full_name(service));
         let mut names = [service].into_iter().chain(service.strip_suffix("-sidecar-proxy"));
         let Some(name) = names.find(|name| known.iter().any(|known| known == name)) else {
             return Err(Failure::new(format!(
@@ -52,7 +52,7 @@ impl Client {
                  restart the agent with a new token from `weft machine token --replace`"
             )));
         };
-        let file = dir.join(name).with_added_extension(SERVICE_TOKEN_EXTENSION);
+        let file = dir.join(name.replace('/', ".")).with_added_extension(SERVICE_TOKEN_EXTENSION);
         let token_source = credentials::from_file(file.to_str(), "service_token_dir")?.unwrap_or_default();
         Ok(Self { token_source, ..self.clone() })
     }
@@ -69,5 +69,5 @@ fn services(dir: &Path) -> Result<Vec<String>, Failure> {
     })?;
     let files = entries.flatten().map(|entry| entry.path());
     let tokens = files.filter(|file| file.extension().is_some_and(|found| found == SERVICE_TOKEN_EXTENSION));
-    Ok(tokens.filter_map(|file| Some(file.file_stem()?.to_str()?.to_owned())).collect())
+    Ok(tokens.filter_map(|file| Some(file.file_stem()?.to_str()?.replace('.', "/"))).collect())
 }

@@ -18,6 +18,7 @@ use std::path::PathBuf;
 use serde_json::{Map, Value, json};
 use weft_model::envoy::LISTENER_FORM;
 use weft_model::secret::Secret;
+use weft_names::namespace;
 
 use crate::client::Address;
 use crate::env::Env;
@@ -116,12 +117,20 @@ pub(crate) fn build(proxy: &Proxy, settings: &EnvoySettings, env: &Env) -> Resul
     Ok(bootstrap)
 }
 
+impl Proxy {
+    /// The namespace of the proxy's registration.
+    pub(crate) fn namespace(&self) -> &str {
+        let (of_service, _) = namespace::split(&self.service);
+        if namespace::split(&self.id).0 == of_service { of_service } else { namespace::DEFAULT }
+    }
+}
+
 fn node(proxy: &Proxy) -> Value {
     json!({
         "id": proxy.id,
         "cluster": proxy.service,
         "metadata": {
-            "namespace": weft_names::NAMESPACE,
+            "namespace": proxy.namespace(),
             "partition": weft_names::PARTITION,
             "node_name": proxy.node,
             LISTENER_FORM: 3,

@@ -2,7 +2,7 @@
 //! service instead of by cluster name.
 
 use serde_json::{Value, json};
-use weft_names::{NAMESPACE, PARTITION, stats};
+use weft_names::{PARTITION, namespace, stats};
 
 use super::options::Options;
 use super::{Proxy, essential_stats};
@@ -20,10 +20,11 @@ pub(super) fn config(proxy: &Proxy, options: &Options) -> Value {
     let extracted = stats::cluster_tags().chain(stats::upstream_tags(filters));
     let extracted =
         extracted.map(|(label, regex)| (label.replacen('_', ".", 2), regex)).filter(|(tag, _)| is_kept(tag));
+    let (namespace, service) = namespace::split(&proxy.service);
     let source = [
         ("local_cluster", proxy.service.as_str()),
-        ("consul.source.service", &proxy.service),
-        ("consul.source.namespace", NAMESPACE),
+        ("consul.source.service", service),
+        ("consul.source.namespace", namespace),
         ("consul.source.partition", PARTITION),
         ("consul.source.datacenter", &proxy.datacenter),
     ];

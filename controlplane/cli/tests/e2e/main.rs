@@ -24,6 +24,7 @@ mod intentions_http;
 mod intentions_tcp;
 mod mixed_load;
 mod mtls;
+mod namespaces;
 mod on_demand;
 mod outside_ca;
 mod own_proxy;

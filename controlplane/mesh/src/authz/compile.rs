@@ -21,6 +21,16 @@ const FLAT_EXCLUSIONS_MAX: usize = 256;
 /// Compiles the intentions of one destination into authorization rules. `intentions` must be sorted by precedence.
 #[must_use]
 pub fn compile(intentions: &[Intention], terms: Terms, trust_domain: &str) -> Authorization {
+    compile_for(&WILDCARD.into(), intentions, terms, trust_domain)
+}
+
+/// Like [`compile`], with a default policy for the callers of the wildcard `any`, and not only for those of `default`.
+pub(super) fn compile_for(
+    any: &ServiceName,
+    intentions: &[Intention],
+    terms: Terms,
+    trust_domain: &str,
+) -> Authorization {
     let terms = match intentions {
         [] if active(Mutant::AllowWithoutIntentions) => Terms { default: DefaultPolicy::Allow, ..terms },
         _ => terms,
@@ -36,46 +46,47 @@ pub fn compile(intentions: &[Intention], terms: Terms, trust_domain: &str) -> Au
         denials: Vec::new(),
         trust_domain: trust_domain.to_owned(),
         peer_domains: Vec::new(),
+        any_caller: any.clone(),
         admitted: Vec::new(),
         refuse_underscores: refuse_underscores(intentions),
         audit: None,
         trial: None,
         notices: Vec::new(),
     };
-    let (mut decided, mut refused) = (BTreeSet::new(), Vec::new());
-    let mut others = terms.default == DefaultPolicy::Allow;
-    for intention in intentions {
-        if decided.contains(&intention.source) {
+    let (mut decided, mut refused, mut wildcards) = (BTreeSet::new(), BTreeSet::new(), Vec::<&ServiceName>::new());
+    for intention in intentions.iter().filter(|one| !one.is_implied() || any.covers(&one.source)) {
+        let source = &intention.source;
+        if decided.contains(source) || wildcards.iter().any(|wildcard| wildcard.covers(source)) {
             continue;
         }
         let admits = match &intention.rule {
             Rule::Action(action) => *action == Action::Allow && (intention.jwt.is_none() || terms.protocol.is_http()),
             Rule::Permissions(_) => terms.protocol.is_http(),
         };
-        if intention.source == WILDCARD {
-            others = admits;
-            compiled.add(all_except(decided.iter().cloned()), intention, terms);
-            break;
-        }
-        let principal = Principal::Service(intention.source.clone());
         if admits {
-            compiled.admitted.push(principal.clone());
+            compiled.admit(source, &refused);
         } else {
-            refused.push(intention.source.clone());
+            refused.insert(source.clone());
         }
-        compiled.add(principal, intention, terms);
-        decided.insert(intention.source.clone());
+        compiled.add(principal(source, &decided), intention, terms);
+        decided.insert(source.clone());
+        wildcards.extend(source.is_wildcard().then_some(source));
     }
-    if others {
-        compiled.admitted = vec![all_except(refused.into_iter())];
+    if terms.default == DefaultPolicy::Allow && !wildcards.iter().any(|wildcard| wildcard.covers(any)) {
+        compiled.admit(any, &refused);
     }
     compiled
 }
 
-fn all_except(names: impl Iterator<Item = ServiceName>) -> Principal {
-    let mut names: Vec<_> = names.collect();
-    names.sort();
-    Principal::AnyBut(names)
+/// The callers that a source stands for, except `others`.
+fn principal(source: &ServiceName, others: &BTreeSet<ServiceName>) -> Principal {
+    if !source.is_wildcard() {
+        return Principal::Service(source.clone());
+    }
+    let others = others.iter().filter(|name| source.covers(name));
+    let wildcards = Vec::from_iter(others.clone().filter(|name| name.is_wildcard()));
+    let needed = others.filter(|name| name.is_wildcard() || !wildcards.iter().any(|it| it.covers(name)));
+    Principal::AnyBut(source.clone(), needed.cloned().collect())
 }
 
 /// Whether proxies can reject requests with underscores in header names: some permissions of the intentions match
@@ -96,6 +107,18 @@ pub(super) fn header_names(intentions: &[Intention]) -> impl Iterator<Item = &St
 }
 
 impl Authorization {
+    /// Lets callers connect, except the refused ones among them.
+    fn admit(&mut self, callers: &ServiceName, refused: &BTreeSet<ServiceName>) {
+        if callers.is_wildcard() {
+            let excluded = Vec::from_iter(refused.iter().filter(|name| name.is_wildcard()));
+            let includes = |name: &ServiceName| callers.covers(name) && !excluded.iter().any(|it| it.covers(name));
+            self.admitted.retain(
+                |known| !matches!(known, Principal::Service(name) | Principal::AnyBut(name, _) if includes(name)),
+            );
+        }
+        self.admitted.push(principal(callers, refused));
+    }
+
     fn add(&mut self, principal: Principal, intention: &Intention, terms: Terms) {
         self.denials.extend(denial::of(intention, &principal, terms));
         let token = intention.jwt.as_ref().map(condition::token);

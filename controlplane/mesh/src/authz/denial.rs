@@ -95,7 +95,11 @@ fn label(position: usize, count: usize) -> String {
 
 fn name(intention: &Intention, permission: Option<usize>) -> String {
     let peer = if intention.source_peer.is_empty() { String::new() } else { escaped(&intention.source_peer) + "/" };
-    let (source, destination) = (escaped(intention.source.as_str()), escaped(intention.destination.as_str()));
+    // With its namespace, the source of a peer is `PEER/NAMESPACE/NAME`.
+    let [source, destination] = [&intention.source, &intention.destination].map(|name| match name.is_in_default() {
+        true => escaped(name.as_str()),
+        false => format!("{}/{}", name.namespace(), escaped(name.local())),
+    });
     let count = if let Rule::Permissions(all) = &intention.rule { all.len() } else { 0 };
     let permission = permission.map(|position| label(position, count)).unwrap_or_default();
     format!("{peer}{source}~{destination}{permission}@{}", intention.modify_index)
@@ -124,7 +128,9 @@ impl Principal {
     fn includes(&self, own_domain: &str, trust_domain: &str, caller: &ServiceName) -> bool {
         match self {
             Self::Service(name) => own_domain == trust_domain && name == caller,
-            Self::AnyBut(others) => own_domain == trust_domain && !others.contains(caller),
+            Self::AnyBut(wildcard, others) => {
+                own_domain == trust_domain && wildcard.covers(caller) && !others.iter().any(|name| name.covers(caller))
+            }
             Self::OfPeer(domain, callers) => callers.includes(domain, trust_domain, caller),
         }
     }

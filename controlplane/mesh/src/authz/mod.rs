@@ -30,7 +30,6 @@ use std::fmt;
 use weft_model::ServiceName;
 use weft_model::config_entry::{EnvoyExtension, ExtensionSettings, Protocol};
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
-use weft_model::names::WILDCARD;
 use weft_names::patterns;
 use weft_state::StateView;
 
@@ -92,6 +91,8 @@ pub struct Authorization {
     pub trust_domain: String,
     /// The trust domains of the cluster peers to which the service is exported.
     pub peer_domains: Vec<String>,
+    /// The wildcard for the callers that pass the TLS handshake of an HTTP service.
+    pub any_caller: ServiceName,
     /// Callers with at least one allowed request. Proxies can reject the connections of all others.
     pub admitted: Vec<Principal>,
     /// Whether proxies can reject requests with underscores in header names: some permissions of the intentions match
@@ -109,8 +110,8 @@ pub struct Authorization {
 pub enum Principal {
     /// Callers that belong to one service, in any datacenter.
     Service(ServiceName),
-    /// Callers that belong to any service except these, which have their own intentions.
-    AnyBut(Vec<ServiceName>),
+    /// The services of a wildcard except these, which may be narrower wildcards.
+    AnyBut(ServiceName, Vec<ServiceName>),
     /// Callers at the cluster peer with this trust domain.
     OfPeer(String, Box<Self>),
 }
@@ -128,13 +129,14 @@ pub struct Layer7 {
 pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trust_domain: &str) -> Authorization {
     let intentions = view.intentions_to(destination);
     let enforced: Vec<_> = intentions.iter().filter(|intention| intention.is_enforced()).cloned().collect();
+    let any = &view.any_caller();
     let importers = trust::importers(view, destination, trust_domain);
-    let mut compiled = peers::compile_all(&enforced, terms, trust_domain, &importers);
+    let mut compiled = peers::compile_all(&enforced, terms, (any, trust_domain), &importers);
     compiled.refuse_underscores |= has_own_headers(view, destination, &enforced);
     if intentions.iter().any(Intention::has_audit) {
         if terms.protocol.is_http() {
             let all: Vec<_> = intentions.into_iter().map(Intention::without_audit).collect();
-            compiled.audit = Some(Box::new(peers::compile_all(&all, terms, trust_domain, &importers)));
+            compiled.audit = Some(Box::new(peers::compile_all(&all, terms, (any, trust_domain), &importers)));
         } else {
             let reason = "Audit counts no calls: it needs an HTTP protocol";
             compiled.notices.push(Notice::new(format!("intentions of {destination}"), reason));
@@ -143,7 +145,7 @@ pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trus
     if let Some(trial) = view.trial().filter(|_| terms.protocol.is_http())
         && let Some(tried) = trial.value.services.get(destination)
     {
-        compiled.audit = Some(Box::new(peers::compile_all(&tried.intentions, terms, trust_domain, &importers)));
+        compiled.audit = Some(Box::new(peers::compile_all(&tried.intentions, terms, (any, trust_domain), &importers)));
         compiled.trial = Some(trial.create_index);
     }
     compiled
@@ -203,7 +205,7 @@ pub fn check(view: &StateView<'_>, source: &ServiceName, destination: &ServiceNa
 /// sorted by precedence.
 #[must_use]
 pub fn deciding<'a>(intentions: &'a [Intention], source: &ServiceName) -> Option<&'a Intention> {
-    intentions.iter().find(|intention| intention.source == *source || intention.source == WILDCARD)
+    intentions.iter().find(|intention| intention.source.covers(source))
 }
 
 impl RuleId {
@@ -238,9 +240,9 @@ impl Principal {
     pub fn patterns(&self, trust_domain: &str) -> (String, Vec<String>) {
         match self {
             Self::Service(name) => (patterns::service(name.as_str(), trust_domain), Vec::new()),
-            Self::AnyBut(others) => {
+            Self::AnyBut(wildcard, others) => {
                 let others = others.iter().map(|name| patterns::service(name.as_str(), trust_domain));
-                (patterns::any_service(trust_domain), others.collect())
+                (patterns::service(wildcard.as_str(), trust_domain), others.collect())
             }
             Self::OfPeer(domain, callers) => callers.patterns(domain),
         }
@@ -251,7 +253,7 @@ impl Principal {
     pub fn single_pattern(&self, trust_domain: &str) -> String {
         match self {
             Self::Service(name) => patterns::service(name.as_str(), trust_domain),
-            Self::AnyBut(others) => patterns::any_service_but(others, trust_domain),
+            Self::AnyBut(wildcard, others) => patterns::services_but(wildcard.as_str(), others, trust_domain),
             Self::OfPeer(domain, callers) => callers.single_pattern(domain),
         }
     }
@@ -268,7 +270,7 @@ impl Authorization {
     #[must_use]
     pub fn callers(&self, protocol: Protocol) -> Vec<String> {
         if protocol.is_http() {
-            return self.trust_domains().map(patterns::any_service).collect();
+            return self.trust_domains().map(|domain| patterns::service(self.any_caller.as_str(), domain)).collect();
         }
         if self.admitted.is_empty() {
             // Envoy accepts every caller if the list of patterns is empty, so return a pattern that matches none.

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use weft_model::ServiceName;
 use weft_model::intention::{Action, Intention, Rule};
-use weft_model::names::WILDCARD;
 
-use super::compile::{compile, refuse_underscores};
+use super::compile::{compile_for, refuse_underscores};
 use super::{Authorization, Denial, Layer7, Principal, Terms};
 use crate::trust::Trust;
 
@@ -14,8 +14,8 @@ use crate::trust::Trust;
 /// The source `*` without a peer allows nothing to peers. But if it restricts the services of this mesh, it denies those of
 /// peers, which would otherwise get more from the default policy `allow`.
 pub(crate) fn intentions_of_peer(intentions: &[Intention], peer: &str) -> Vec<Intention> {
-    let mut for_all = intentions.iter().filter(|found| found.source_peer.is_empty() && found.source == WILDCARD);
-    let restricting = for_all.find(|found| found.rule != Rule::Action(Action::Allow) || found.jwt.is_some());
+    let for_all = intentions.iter().filter(|found| found.source_peer.is_empty() && found.source.is_wildcard());
+    let restricting = for_all.filter(|found| found.rule != Rule::Action(Action::Allow) || found.jwt.is_some());
     let denial = restricting.map(|found| Intention {
         source_peer: peer.to_owned(),
         rule: Rule::Action(Action::Deny),
@@ -29,13 +29,13 @@ pub(crate) fn intentions_of_peer(intentions: &[Intention], peer: &str) -> Vec<In
 pub(super) fn compile_all(
     intentions: &[Intention],
     terms: Terms,
-    trust_domain: &str,
+    (any, trust_domain): (&ServiceName, &str),
     importers: &BTreeMap<String, Trust>,
 ) -> Authorization {
     let own: Vec<_> = intentions.iter().filter(|found| found.source_peer.is_empty()).cloned().collect();
-    let mut all = compile(&own, terms, trust_domain);
+    let mut all = compile_for(any, &own, terms, trust_domain);
     for (peer, Trust { domain, .. }) in importers {
-        let compiled = compile(&intentions_of_peer(intentions, peer), terms, domain);
+        let compiled = compile_for(any, &intentions_of_peer(intentions, peer), terms, domain);
         let at_peer = |callers| Principal::OfPeer(domain.clone(), Box::new(callers));
         all.layer4.extend(compiled.layer4.into_iter().map(at_peer));
         let layer7 = compiled.layer7.into_iter();

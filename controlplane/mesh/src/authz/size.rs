@@ -4,7 +4,6 @@
 use serde::Serialize;
 use weft_model::config_entry::ServiceIntentions;
 use weft_model::intention::{Action, Permission};
-use weft_model::names::WILDCARD;
 
 use super::{compile, condition, denial};
 
@@ -27,7 +26,7 @@ pub(crate) fn compiled_bytes(entry: &ServiceIntentions) -> usize {
         let [allowing, denying] = [Action::Allow, Action::Deny].map(of_both);
         let name = destination + denial::escaped(source.name.as_str()).len() + denial::escaped(&source.peer).len();
         // Each denial of the wildcard lists the callers to which it does not apply.
-        let callers = if source.name == WILDCARD { all_callers } else { source.name.as_str().len() + IDENTITY_BYTES };
+        let callers = if source.name.is_wildcard() { all_callers } else { source.name.as_str().len() + IDENTITY_BYTES };
         for (position, excluded) in denial::exclusions(&permissions, entry.jwt.is_some()) {
             total +=
                 name + callers + sizes[position] + excluded.into_iter().map(|earlier| sizes[earlier]).sum::<usize>();

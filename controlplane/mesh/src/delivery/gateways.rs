@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use weft_model::ServiceName;
 use weft_model::config_entry::{ApiGateway, HttpRoute, HttpRouteMatch, HttpRouteRule, IngressGateway, Kind};
-use weft_model::names::WILDCARD;
 
 use super::{GATEWAY_KINDS, GatewayRule, Listener, Router, Table};
 use crate::defaults::Defaults;
@@ -35,8 +34,7 @@ fn of_ingress(router: &Router<'_>, gateway: &IngressGateway) -> Vec<Table> {
     for listener in &gateway.listeners {
         let is_http = listener.protocol != "tcp";
         for (name, ingress) in router.view.ingress_services(listener) {
-            let named = |wanted: &str| listener.services.iter().find(|service| service.name == wanted);
-            let Some(service) = named(name.as_str()).or_else(|| named(WILDCARD)) else { continue };
+            let Some(service) = listener.service(name.as_str()) else { continue };
             let Some(mut table) = of_service(router, listener.port, &name, is_http) else { continue };
             let edits = http_route::header_edits(service.request_headers.as_slice(), &mut Vec::new());
             for route in &mut Arc::make_mut(&mut table.routing).routes {

@@ -334,7 +334,7 @@ impl Table {
 
 /// Whether some requests of a caller can take a route.
 fn applies(route: &Route, from: &ServiceName) -> bool {
-    route.criteria.share > 0 && (route.callers.is_empty() || route.callers.contains(from))
+    route.criteria.share > 0 && route.is_for(from)
 }
 
 impl<'a> Delivery<'a> {

@@ -4,7 +4,7 @@ use weft_model::config_entry::{
     ApiGateway, ApiGatewayListener, ConfigEntry, IngressGateway, Kind, ResourceReference, TerminatingGateway,
 };
 use weft_model::intention::JwtRequirement;
-use weft_model::names::WILDCARD;
+use weft_model::names::namespace;
 use weft_state::StateView;
 
 use super::binding::{self, BoundListener};
@@ -57,7 +57,7 @@ pub(crate) fn notices(mesh: &Mesh, view: &StateView<'_>, entry: &ConfigEntry) ->
     let faults = conditions(mesh, view, entry).into_iter().filter(Condition::is_fault);
     let mut reasons: Vec<String> = faults.map(|condition| condition.message).collect();
     for listener in entry.document::<IngressGateway>().into_iter().flat_map(|gateway| &gateway.listeners) {
-        for service in listener.services.iter().filter(|service| service.name != WILDCARD) {
+        for service in listener.services.iter().filter(|service| !namespace::is_wildcard(&service.name)) {
             let protocol = binding::check_protocol(view, &service.name.as_str().into(), listener.protocol != "tcp");
             let hosts = service.hosts.iter().flatten().filter_map(|host| hosts::parse(host).err());
             reasons.extend(

@@ -8,7 +8,7 @@ use weft_model::acl::{AccessLevel, Permission};
 use weft_model::config_entry::{Kind, PROXY_DEFAULTS_NAME, Protocol};
 use weft_model::discovery_chain::protocol;
 use weft_model::intention::{Action, DefaultPolicy, Rule};
-use weft_model::names::WILDCARD;
+use weft_model::names::{ALL, WILDCARD};
 
 use super::{Code, Context, Finding};
 use crate::delivery::{CHAIN_KINDS, GATEWAY_KINDS, Router};
@@ -85,7 +85,8 @@ fn on_tcp_ports(context: &Context<'_>, shows: &dyn Fn(&ServiceName) -> bool) -> 
 /// Whether the intentions of a service may refuse a call.
 fn is_guarded(context: &Context<'_>, service: &ServiceName) -> bool {
     let intentions = context.view.enforced_intentions_to(service);
-    let has_default = intentions.iter().all(|intention| intention.source != WILDCARD);
+    let others = if context.view.state().uses_namespaces() { ALL } else { WILDCARD }.into();
+    let has_default = intentions.iter().all(|intention| !intention.source.covers(&others));
     (has_default && context.mesh.default_policy(context.view) == DefaultPolicy::Deny)
         || intentions.iter().any(|intention| intention.rule != Rule::Action(Action::Allow) || intention.jwt.is_some())
 }

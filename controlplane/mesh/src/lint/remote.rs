@@ -7,7 +7,6 @@ use weft_model::acl::{AccessLevel::Read, GlobalResource, NamedResource, Permissi
 use weft_model::catalog::{Meta, Service, ServiceKind};
 use weft_model::config_entry::{ConfigEntry, ExportedServices, ServiceIntentions};
 use weft_model::intention::{Action, Rule};
-use weft_model::names::WILDCARD;
 use weft_model::{Datacenter, NodeName, ServiceName};
 use weft_state::StateView;
 
@@ -39,7 +38,7 @@ impl Catalog {
         Self {
             in_mesh: registered.iter().filter(|name| view.is_in_mesh(name)).cloned().collect(),
             registered,
-            complete: allows(&Permission::Prefix(NamedResource::Service, String::new(), Read)),
+            complete: allows(&view.state().to_read_all_services()),
         }
     }
 }
@@ -111,7 +110,7 @@ pub(super) fn of_entry(context: &Context<'_>, entry: &ConfigEntry) -> Vec<(Code,
     for intention in intentions.filter(|one| !one.source_peer.is_empty() && context.reads_peerings()) {
         let (peer, service) = (intention.source_peer, &intention.destination);
         let is_idle = intention.rule != Rule::Action(Action::Deny)
-            && *service != WILDCARD
+            && !service.is_wildcard()
             && view.peer(&peer).is_some()
             && !peers::consumers(view, service).contains(&peer);
         let message = format!("{peer}/{} may call {service}, which is not exported to {peer}", intention.source);

@@ -5,7 +5,6 @@ use weft_model::config_entry::{
     ConfigEntry, ExportedServices, IngressGateway, Invariant, Kind, ServiceIntentions, TerminatingGateway,
 };
 use weft_model::discovery_chain::Target;
-use weft_model::names::WILDCARD;
 
 use super::{Code, Context};
 use crate::delivery::CHAIN_KINDS;
@@ -48,7 +47,7 @@ fn named(entry: &ConfigEntry) -> Vec<(&'static str, ServiceName)> {
 /// The findings about the service that an upstream in this datacenter calls. If config entries route its calls, the
 /// findings belong to these entries.
 pub(super) fn of_upstream(context: &Context<'_>, service: &ServiceName) -> Option<(Code, String)> {
-    if *service == WILDCARD || is_virtual(context, service) {
+    if service.is_wildcard() || is_virtual(context, service) {
         return None;
     }
     let datacenter = context.mesh.scope().datacenter.clone();
@@ -94,7 +93,7 @@ pub(super) fn of_target(context: &Context<'_>, role: &str, target: &Target) -> O
 fn is_unknown(context: &Context<'_>, service: &ServiceName) -> bool {
     let is_known =
         context.registered.contains(service) || is_virtual(context, service) || is_external(context, service);
-    *service != WILDCARD && !is_known && !context.may_run_elsewhere(service) && context.may_see(service)
+    !service.is_wildcard() && !is_known && !context.may_run_elsewhere(service) && context.may_see(service)
 }
 
 /// Whether config entries route the calls to this name, so that it needs no instances of its own.

@@ -160,7 +160,7 @@ fn certificate_keys(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
 
 /// Proofs tell about any service, so only a reader of all services gets these findings.
 fn assertions(context: &Context<'_>, entry: &ConfigEntry) -> Vec<String> {
-    let reads_all = || (context.allows)(&Permission::Prefix(NamedResource::Service, String::new(), AccessLevel::Read));
+    let reads_all = || (context.allows)(&context.view.state().to_read_all_services());
     let mut all = entry.document::<Invariant>().filter(|_| reads_all()).into_iter().flat_map(Invariant::assertions);
     let default = context.mesh.default_policy(context.view);
     let is_concerned = all.any(|one| !matches!(prove_with_sidecars(context.view, default, one), Proof::Holds { .. }));

@@ -67,7 +67,7 @@ impl Routes {
             return Err(format!("they have more than {TARGETS_MAX} targets"));
         }
         let is_valid = |to: &RoutedTarget| {
-            hosts::is_name(to.service.as_str()) && (to.subset.is_empty() || hosts::is_name(&to.subset))
+            hosts::is_name(to.service.local()) && (to.subset.is_empty() || hosts::is_name(&to.subset))
         };
         if !targets.iter().all(is_valid) {
             return Err("the name of a target is not valid in a TLS server name".to_owned());

@@ -208,7 +208,7 @@ fn keeps_header_case(view: &StateView<'_>, service: &ServiceName) -> bool {
 /// A notice if the SPIFFE ID of the service is not valid by the SPIFFE specification. Most such IDs work within the
 /// mesh, because weft controls both ends of each connection.
 pub(crate) fn identity(service: &ServiceName, mesh: &Mesh) -> Option<Notice> {
-    let names = [("service", service.as_str()), ("datacenter", mesh.scope().datacenter.as_str())];
+    let names = [("service", service.local()), ("datacenter", mesh.scope().datacenter.as_str())];
     let (what, name) = names.into_iter().find(|(_, name)| !spiffe::is_standard_segment(name))?;
     let effect = match spiffe::check_segment(name) {
         Ok(()) => "SPIFFE implementations other than weft may refuse the certificates",

@@ -89,7 +89,7 @@ pub(super) fn services_at(mesh: &Mesh, view: &StateView<'_>, addresses: &Asked) 
         for (origin, name) in mesh.owners(view.state()).value.get(address).into_iter().flatten() {
             match origin {
                 None => drop(local.insert(name.clone())),
-                Some(Origin::Peer(_)) if !hosts::is_name(name.as_str()) => {}
+                Some(Origin::Peer(_)) if !hosts::is_name(name.local()) => {}
                 Some(origin) => found.imported.push((origin.clone(), name.clone(), *address)),
             }
         }

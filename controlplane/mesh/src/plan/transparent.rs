@@ -202,7 +202,7 @@ fn all_services(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>) -> Services 
     for peer in view.peers().into_keys() {
         let origin = Origin::Peer(peer.clone());
         // A name that a proxy rejects would cost it the whole listener.
-        let mut services = view.imported_ips(&origin).filter(|(name, _)| hosts::is_name(name.as_str()));
+        let mut services = view.imported_ips(&origin).filter(|(name, _)| hosts::is_name(name.local()));
         let first = services.by_ref().take(PEER_SERVICES_MAX);
         found.extend(first.map(|(name, ip)| (origin.clone(), name.clone(), IpAddr::V4(ip))));
         if let Some((name, _)) = services.next() {

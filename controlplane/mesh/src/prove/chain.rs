@@ -3,13 +3,13 @@
 //! Each write of policy repeats this search, which can cover the whole mesh. So it reads the stored entries in place, and
 //! searches for requests only where an intention has conditions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::{once, successors};
 
 use weft_model::ServiceName;
 use weft_model::config_entry::{Calls, ServiceDefaults, ServiceIntentions, Source};
-use weft_model::intention::{Action, DefaultPolicy};
-use weft_model::names::WILDCARD;
+use weft_model::intention::{Action, DefaultPolicy, Rule};
+use weft_model::names::{ALL, WILDCARD};
 
 use super::{Caller, Counterexample, Prover};
 use crate::authz::space::Unknown;
@@ -50,7 +50,13 @@ impl<'a> Prover<'a> {
             closed: once(&caller.service).chain(&self.assertion.calls.except).map(|name| (name.clone(), ())).collect(),
             ..Search::default()
         };
+        let mut names =
+            search.entries.values().flat_map(|entry| entry.names()).chain([&caller.service, &self.assertion.calls.to]);
+        let has_namespaces = !names.all(ServiceName::is_in_default);
         search.closed.reserve(search.entries.len());
+        if has_namespaces {
+            return self.across_namespaces(caller, search);
+        }
         self.add_last_links(&mut search)?;
         let (for_all, mut position, mut rules) = (search.entries.get(&any).copied(), 0, Vec::<Stored<'a>>::new());
         self.links.clear();
@@ -75,6 +81,70 @@ impl<'a> Prover<'a> {
             position += 1;
         }
         Ok(None)
+    }
+
+    /// The same search where wildcards stand for several sets of services. Each wildcard is a link for those of its services
+    /// that no intention names.
+    fn across_namespaces(
+        &mut self,
+        caller: &Caller,
+        mut search: Search<'a>,
+    ) -> Result<Option<Counterexample>, Unknown> {
+        // The services of a wildcard can call one another.
+        search.closed.retain(|name, ()| !name.is_wildcard());
+        let mut open = BTreeMap::<String, BTreeSet<ServiceName>>::new();
+        for name in self.known_services().into_iter().chain([ALL.into()]) {
+            open.entry(name.namespace().to_owned()).or_default().insert(name);
+        }
+        self.links.clear();
+        let (mut to, mut next) = (self.assertion.calls.to.clone(), None::<usize>);
+        loop {
+            if let Some(position) = next
+                && self.is_link(&caller.service, &to, false)?
+            {
+                return self.example(caller, &search, position);
+            }
+            let own = Vec::from_iter(
+                self.state.destination(&to).callers().filter(|it| it.peer.is_empty()).map(|it| it.service),
+            );
+            let mut candidates = BTreeSet::new();
+            for name in own.into_iter().chain([ALL.into()]) {
+                if !name.is_wildcard() {
+                    candidates.insert(name);
+                } else if self.is_link(&name, &to, next.is_none())? {
+                    for (_, names) in
+                        open.iter_mut().filter(|(namespace, _)| name == ALL || *namespace == name.namespace())
+                    {
+                        names.retain(|name| !search.closed.contains_key(name));
+                        candidates.extend(names.iter().cloned());
+                    }
+                }
+            }
+            for from in candidates {
+                if !search.closed.contains_key(&from) && self.is_link(&from, &to, next.is_none())? {
+                    search.reach(from, next);
+                }
+            }
+            let position = next.map_or(0, |position| position + 1);
+            let Some((link, _)) = search.links.get(position) else { return Ok(None) };
+            self.links.push(link.clone());
+            (to, next) = (link.clone(), Some(position));
+        }
+    }
+
+    /// Whether a service may make any call to another one, or as the last link one of the assertion's calls.
+    fn is_link(&mut self, from: &ServiceName, to: &ServiceName, is_last: bool) -> Result<bool, Unknown> {
+        let (caller, destination) = (Caller::own(from), self.state.destination(to));
+        let is_allowed = match destination.intention(&caller).map(|one| (&one.rule, &one.jwt)) {
+            _ if is_last => self.at_sidecars(&caller)?.is_some(),
+            None => destination.default == DefaultPolicy::Allow,
+            Some((Rule::Action(action), None)) => *action == Action::Allow,
+            Some(_) => destination.find_allowed(&caller, &Calls::default(), &mut self.budget)?.is_some(),
+        };
+        if !is_allowed {
+            self.rests_on.extend(destination.deciders(&caller));
+        }
+        Ok(is_allowed)
     }
 
     /// Begins a search with the services that may make one of the assertion's calls.

@@ -72,7 +72,7 @@ pub fn access_changes(
     let mut comparison = Comparison::new(&views, default, &shows);
     let kinds = [Kind::ServiceIntentions, Kind::ServiceDefaults];
     let is_guarded = |name: &ServiceName| {
-        *name == WILDCARD
+        name.is_wildcard()
             || views.iter().any(|view| kinds.iter().any(|kind| view.config_entry(*kind, name.as_str()).is_some()))
     };
     let (routed, affected) = (comparison.routed_names(), Affected::by(before, after));

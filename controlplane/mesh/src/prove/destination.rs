@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use weft_model::ServiceName;
 use weft_model::config_entry::{Calls, Protocol};
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
-use weft_model::names::WILDCARD;
+use weft_model::names::{ALL, WILDCARD};
 use weft_state::StateView;
 
 use super::{Caller, Counterexample};
@@ -51,8 +51,12 @@ impl Destination {
     pub(super) fn callers(&self) -> impl Iterator<Item = Caller> {
         self.intentions.iter().flat_map(|(peer, intentions)| {
             let sources = intentions.iter().map(|intention| intention.source.clone());
-            let named: BTreeSet<_> = sources.filter(|source| *source != WILDCARD).collect();
-            named.into_iter().chain([WILDCARD.into()]).map(move |service| Caller { peer: peer.clone(), service })
+            let named: BTreeSet<_> = sources.filter(|source| *source != WILDCARD && *source != ALL).collect();
+            // Rules without namespaces allow other namespaces nothing that they deny `*`.
+            let has_namespaces =
+                !self.name.is_in_default() || intentions.iter().any(|one| one.names_namespace() && !one.is_implied());
+            let others = std::iter::once(WILDCARD).chain(has_namespaces.then_some(ALL)).map(ServiceName::from);
+            named.into_iter().chain(others).map(move |service| Caller { peer: peer.clone(), service })
         })
     }
 

@@ -47,7 +47,7 @@ pub(crate) fn refused_routes(
                 calls.insert(caller.calling(&to, String::new()));
             }
         }
-        for call in calls.iter().filter(|call| call.from == WILDCARD || shows(&call.from)) {
+        for call in calls.iter().filter(|call| call.from.is_wildcard() || shows(&call.from)) {
             let texts = refusals(&state, call, shows, &mut budget).into_iter();
             found.extend(texts.map(|text| RefusedRoute { from: call.from.clone(), to: to.clone(), text }));
         }

@@ -23,7 +23,7 @@ use std::rc::Rc;
 use weft_model::ServiceName;
 use weft_model::config_entry::{Assertion, AssertionMode, Calls};
 use weft_model::intention::{Action, DefaultPolicy};
-use weft_model::names::WILDCARD;
+use weft_model::names::{ALL, WILDCARD};
 use weft_state::StateView;
 
 use crate::Notice;
@@ -114,7 +114,7 @@ pub fn unknown_names(view: &StateView<'_>, calls: &Calls, may_see: &dyn Fn(&Serv
     let is_known = |name: &ServiceName| {
         !view.instances(name).is_empty() || !view.connect_instances(name).is_empty() || router.has_chain(name)
     };
-    let unknown = [&calls.from, &calls.to].into_iter().filter(|name| **name != WILDCARD && !is_known(name));
+    let unknown = [&calls.from, &calls.to].into_iter().filter(|name| !name.is_wildcard() && !is_known(name));
     let notice = |name| Notice::new(format!("service {name}"), "is not registered in this datacenter");
     unknown.filter(|name| may_see(name)).map(notice).collect()
 }
@@ -183,15 +183,24 @@ impl<'a> Prover<'a> {
     /// they count only for `never`.
     fn callers(&self) -> Vec<Caller> {
         let Assertion { mode, calls } = self.assertion;
-        if calls.from != WILDCARD {
+        if !calls.from.is_wildcard() {
             return vec![Caller::own(&calls.from)];
         }
+        // Like an intention that denies, `Never` with `*` is about the other namespaces too.
+        let is_about_all = mode != AssertionMode::Always && (calls.from == WILDCARD || calls.from == ALL);
         let counts = |caller: &Caller| match caller.peer.is_empty() {
-            true => !calls.except.contains(&caller.service),
-            false => mode != AssertionMode::Always,
+            true => (is_about_all || calls.from.covers(&caller.service)) && !calls.except.contains(&caller.service),
+            false => is_about_all,
         };
         let of_sidecars: Vec<_> = self.destination.callers().collect();
-        let of_routes = &self.inputs.all_callers() - &of_sidecars.iter().cloned().collect();
+        let mut others = self.inputs.all_callers();
+        others.insert(Caller::own(&calls.from));
+        if self.follows_chains() {
+            // Any intention may give one service of the namespace a first link.
+            let named = self.state.view.intentions_where(|source| calls.from.covers(&source.name));
+            others.extend(named.iter().map(|intention| Caller::own(&intention.source)));
+        }
+        let of_routes = &others - &of_sidecars.iter().cloned().collect();
         of_sidecars.into_iter().chain(of_routes).filter(counts).collect()
     }
 
@@ -210,7 +219,9 @@ impl<'a> Prover<'a> {
 
     /// With `*` as the caller, the last link of any chain is a caller itself.
     fn follows_chains(&self) -> bool {
-        self.assertion.mode == AssertionMode::NeverThrough && self.assertion.calls.from != WILDCARD
+        self.assertion.mode == AssertionMode::NeverThrough
+            && self.assertion.calls.from != WILDCARD
+            && self.assertion.calls.from != ALL
     }
 
     /// A call that the caller makes itself. `always` is about the calls that follow the routes. `never` is about those too,
@@ -265,7 +276,7 @@ impl<'a> Prover<'a> {
             }
             // A gateway is among all callers only with the routes that it has.
             let lacking = || format!("no route of the gateway {caller} takes these calls to {}", calls.to);
-            doubts.extend((calls.from != WILDCARD).then(lacking));
+            doubts.extend((!calls.from.is_wildcard()).then(lacking));
         }
         if doubts.is_empty() {
             return Ok(None);

@@ -65,7 +65,7 @@ impl<'a> Routed<'a> {
 
     /// The inputs for the calls of one service; with `*`, for those of all.
     pub(super) fn inputs(&self, from: &ServiceName, to: &ServiceName) -> Inputs {
-        let callers = if *from == WILDCARD { self.router.routing_callers(to) } else { BTreeSet::from([from.clone()]) };
+        let callers = if from.is_wildcard() { self.router.routing_callers(to) } else { BTreeSet::from([from.clone()]) };
         let own = self.destination(to);
         let calls = callers.iter().flat_map(|from| own.ports.names().map(move |port| (from, port)));
         let tables = calls.map(|(from, port)| ((from.clone(), port.clone()), self.router.tables(from, to, port)));
@@ -80,7 +80,7 @@ impl<'a> Routed<'a> {
             let deliveries = callers.collect::<BTreeSet<_>>().into_iter().flat_map(|from| table.deliveries(from, to));
             services.extend(deliveries.filter_map(|delivery| delivery.service()));
         }
-        let peers = self.view.consumers_of(to).into_iter().filter(|_| *from == WILDCARD);
+        let peers = self.view.consumers_of(to).into_iter().filter(|_| from.is_wildcard());
         let of_peers: BTreeMap<_, _> = peers.map(|peer| (peer.clone(), self.router.of_peer(&peer, to))).collect();
         let deliveries = of_peers.values().flatten().flat_map(|table| table.deliveries(from, to));
         services.extend(deliveries.filter_map(|delivery| delivery.service()));

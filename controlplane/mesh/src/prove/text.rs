@@ -4,7 +4,7 @@ use std::fmt;
 
 use weft_model::ServiceName;
 use weft_model::config_entry::{Assertion, AssertionMode};
-use weft_model::names::WILDCARD;
+use weft_model::names::{ALL, WILDCARD};
 
 use super::{Caller, Counterexample};
 use crate::authz;
@@ -24,8 +24,13 @@ pub fn statement(Assertion { mode, calls }: Assertion<'_>) -> String {
     format!("{}{limits}", text.trim_end())
 }
 
-pub(super) fn service(name: &ServiceName) -> &str {
-    if *name == WILDCARD { "any other service" } else { name.as_str() }
+pub(super) fn service(name: &ServiceName) -> String {
+    match name.as_str() {
+        WILDCARD => "any other service".to_owned(),
+        ALL => "any service of another namespace".to_owned(),
+        _ if name.is_wildcard() => format!("any other service of {}", name.namespace()),
+        name => name.to_owned(),
+    }
 }
 
 /// A call as text: `POST /charge, header x-tenant: blue`.
@@ -40,7 +45,7 @@ pub(super) fn call(request: Option<&Request>) -> String {
 
 impl fmt::Display for Caller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(service(&self.service))?;
+        f.write_str(&service(&self.service))?;
         if self.peer.is_empty() { Ok(()) } else { write!(f, " of peer {}", self.peer) }
     }
 }

@@ -85,6 +85,13 @@ pub struct TargetPolicy {
     pub is_local_first: bool,
 }
 
+impl Route {
+    /// Whether the route takes requests of this caller.
+    pub(crate) fn is_for(&self, caller: &ServiceName) -> bool {
+        self.callers.is_empty() || self.callers.iter().any(|named| named.covers(caller))
+    }
+}
+
 impl Routing {
     /// The targets of the routes and their failover targets, possibly with duplicates.
     pub fn all_targets(&self) -> impl Iterator<Item = &Target> {
@@ -153,7 +160,7 @@ impl Routing {
     /// The routing for the proxies of one calling service. `None` if it is the same.
     #[must_use]
     pub(crate) fn for_caller(&self, caller: &ServiceName) -> Option<Self> {
-        let is_own = |route: &&Route| route.callers.is_empty() || route.callers.contains(caller);
+        let is_own = |route: &&Route| route.is_for(caller);
         if self.routes.iter().all(|route| route.callers.is_empty()) {
             return None;
         }

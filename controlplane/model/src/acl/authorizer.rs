@@ -4,6 +4,7 @@ use super::access_level::{AccessLevel, RulePolicy};
 use super::permission::Permission;
 use super::resource::{GlobalResource, NamedResource};
 use super::rules::{Rule, Rules};
+use crate::names::namespace;
 
 /// The access decision if no ACL rule matches: Consul's `acl.default_policy`, or ACLs disabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,12 +37,17 @@ impl Authorizer {
         }
         match need {
             Permission::Global(resource, wanted) => self.allows_global(*resource, *wanted),
+            Permission::Named(NamedResource::Service, name, wanted) => {
+                self.decide(self.of_service(namespace::split(name)).map(|rule| rule.policy), *wanted)
+            }
+            Permission::LiteralService(name, wanted) => {
+                self.decide(self.of_service((namespace::DEFAULT, name)).map(|rule| rule.policy), *wanted)
+            }
+            Permission::AllServices(wanted) => self.allows_namespace("*", *wanted, |rule| rule.policy),
             Permission::Named(resource, name, wanted) => {
                 self.decide(self.rules.of(*resource, name).map(|rule| rule.policy), *wanted)
             }
-            Permission::Prefix(resource, prefix, wanted) => {
-                self.allows_prefix(*resource, prefix, *wanted, |rule| rule.policy)
-            }
+            Permission::Prefix(resource, prefix, wanted) => self.allows_prefix(*resource, prefix, *wanted),
             Permission::Any(resource, wanted) => {
                 self.fallback == Fallback::Allow || self.rules.all(*resource).any(|rule| rule.policy.allows(*wanted))
             }
@@ -76,29 +82,54 @@ impl Authorizer {
 
     /// Whether the ACL rules grant access to all names with a prefix. The rule for the prefix itself must grant it (the
     /// default policy if there is none), and also every rule for a longer name or prefix.
-    fn allows_prefix(
-        &self,
-        resource: NamedResource,
-        prefix: &str,
-        wanted: AccessLevel,
-        policy_of: impl Fn(&Rule) -> RulePolicy,
-    ) -> bool {
-        let at = self.rules.of_prefix(resource, prefix).map(|rule| policy_of(&rule));
-        self.decide(at, wanted) && self.rules.below(resource, prefix).all(|rule| policy_of(rule).allows(wanted))
+    fn allows_prefix(&self, resource: NamedResource, prefix: &str, wanted: AccessLevel) -> bool {
+        let at = self.rules.of_prefix(resource, prefix).map(|rule| rule.policy);
+        self.decide(at, wanted) && self.rules.below(resource, prefix).all(|rule| rule.policy.allows(wanted))
     }
 
     fn allows_intention(&self, service: &str, wanted: AccessLevel) -> bool {
-        match (service, wanted) {
-            // As in Consul, read access to any intention includes the intentions for `*`.
-            ("*", AccessLevel::Read | AccessLevel::List) => {
-                self.fallback == Fallback::Allow
-                    || self.rules.all(NamedResource::Service).any(|rule| intention_policy(rule).allows(wanted))
+        let (namespace, name) = namespace::split(service);
+        let allows = |rule: &Rule| intention_policy(rule).allows(wanted);
+        match (name, wanted) {
+            // As in Consul, read access to any intention includes the intentions for the wildcards that apply with it.
+            ("*", AccessLevel::Read | AccessLevel::List) if self.fallback == Fallback::Allow => true,
+            ("*", AccessLevel::Read | AccessLevel::List) if matches!(namespace, "*" | namespace::DEFAULT) => {
+                self.rules.all(NamedResource::Service).any(allows)
             }
-            ("*", AccessLevel::Write) => self.allows_prefix(NamedResource::Service, "", wanted, intention_policy),
-            (name, wanted) => {
-                self.decide(self.rules.of(NamedResource::Service, name).as_ref().map(intention_policy), wanted)
+            ("*", AccessLevel::Read | AccessLevel::List) => {
+                self.rules.blocks(namespace).any(|block| block.all(NamedResource::Service).any(allows))
+            }
+            ("*", AccessLevel::Write) => self.allows_namespace(namespace, wanted, intention_policy),
+            _ => self.decide(self.of_service((namespace, name)).as_ref().map(intention_policy), wanted),
+        }
+    }
+
+    /// The rule for a service, from the most specific block that has one.
+    fn of_service(&self, (namespace, name): (&str, &str)) -> Option<Rule> {
+        let own = self.rules.blocks(namespace).find_map(|block| block.of(NamedResource::Service, name));
+        own.or_else(|| self.inherited())
+    }
+
+    /// If the default policy allows, a rule can only restrict. The one for all services then applies to each namespace.
+    fn inherited(&self) -> Option<Rule> {
+        (self.fallback == Fallback::Allow).then(|| self.rules.of_prefix(NamedResource::Service, "")).flatten()
+    }
+
+    /// Whether access is allowed to every service of a namespace, or with `*` of all namespaces.
+    fn allows_namespace(&self, namespace: &str, wanted: AccessLevel, policy_of: fn(&Rule) -> RulePolicy) -> bool {
+        let allows = |rule: &Rule| policy_of(rule).allows(wanted);
+        if namespace == "*" && !self.rules.all(NamedResource::Service).all(allows) {
+            return false;
+        }
+        for block in self.rules.blocks(namespace) {
+            if !block.below(NamedResource::Service, "").all(allows) {
+                return false;
+            }
+            if block.of_prefix(NamedResource::Service, "").is_some() {
+                return true;
             }
         }
+        self.decide(self.inherited().as_ref().map(policy_of), wanted)
     }
 }
 

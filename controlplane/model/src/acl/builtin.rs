@@ -3,6 +3,7 @@
 use super::access_level::RulePolicy::{self, Read, Write};
 use super::resource::{GlobalResource, NamedResource};
 use super::rules::{Rule, Rules};
+use crate::names::namespace;
 
 /// Consul's templated policies. Some need the name of a service or node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -80,9 +81,8 @@ impl Template {
                 prefixes(&[(NamedResource::Agent, Read), (NamedResource::Node, Read), (NamedResource::Service, Write)])
             }
             Self::ApiGateway => {
-                let mut rules = prefixes(&[(NamedResource::Node, Read), (NamedResource::Service, Read)]);
+                let mut rules = of_service(name, &[""]);
                 rules.set_plain(GlobalResource::Mesh, Read);
-                rules.set(NamedResource::Service, name, false, rule(Write));
                 rules
             }
         }
@@ -93,9 +93,17 @@ impl Template {
 /// and nodes.
 #[must_use]
 pub fn service_identity(service: &str) -> Rules {
-    let mut rules = prefixes(&[(NamedResource::Service, Read), (NamedResource::Node, Read)]);
-    rules.set(NamedResource::Service, service, false, rule(Write));
-    rules.set(NamedResource::Service, &format!("{service}-sidecar-proxy"), false, rule(Write));
+    of_service(service, &["", "-sidecar-proxy"])
+}
+
+/// The rules to write a service with each of these suffixes, and to read the nodes and the services of its namespace.
+fn of_service(service: &str, suffixes: &[&str]) -> Rules {
+    let (mut rules, (namespace, name)) = (prefixes(&[(NamedResource::Node, Read)]), namespace::split(service));
+    let block = rules.within(namespace);
+    block.set(NamedResource::Service, "", true, rule(Read));
+    suffixes
+        .iter()
+        .for_each(|suffix| block.set(NamedResource::Service, &format!("{name}{suffix}"), false, rule(Write)));
     rules
 }
 
@@ -124,7 +132,9 @@ fn everything(policy: RulePolicy) -> Rules {
     for resource in GlobalResource::ALL {
         rules.set_plain(resource, policy);
     }
-    rules.set(NamedResource::Service, "", true, Rule { policy, intentions: Some(policy) });
+    let all = Rule { policy, intentions: Some(policy) };
+    rules.set(NamedResource::Service, "", true, all);
+    rules.namespace_prefixes.entry(String::new()).or_default().set(NamedResource::Service, "", true, all);
     rules
 }
 

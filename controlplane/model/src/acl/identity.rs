@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::builtin::{Template, node_identity, service_identity};
 use super::rules::Rules;
+use crate::names::namespace;
 
 /// Grants the ACL rules that a service and its sidecar proxy need.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -42,6 +43,13 @@ pub struct Identities {
 }
 
 impl Identities {
+    /// Whether an identity is that of a service outside the namespace `default`.
+    pub(super) fn has_namespaces(&self) -> bool {
+        let named = self.templates.iter().filter(|it| Template::parse(&it.template).is_some_and(Template::needs_name));
+        let mut names = self.services.iter().map(|it| &it.service).chain(named.map(|it| &it.name));
+        names.any(|name| name.contains('/') && is_service_identity(name))
+    }
+
     /// Checks the service identities, node identities and templated policies. `owner` names their owner in error texts,
     /// such as "token". Identities of a `local` token cannot select datacenters.
     ///
@@ -110,7 +118,7 @@ impl ServiceIdentity {
             let name = &self.service;
             return Err(format!("Service identity {name:?} cannot specify a list of datacenters on a local {owner}"));
         }
-        if is_identity_name(&self.service) {
+        if is_service_identity(&self.service) {
             return Ok(());
         }
         let name = &self.service;
@@ -143,9 +151,10 @@ impl TemplatedPolicy {
         let Some(template) = Template::parse(&self.template) else {
             return Err(format!("no such ACL templated policy with Name {:?}", self.template));
         };
+        let is_valid = if template == Template::Node { is_identity_name } else { is_service_identity };
         match (template.needs_name(), self.name.is_empty()) {
             (true, true) => Err(format!("validation error for templated policy {:?}: name is required", self.template)),
-            (true, false) if !is_identity_name(&self.name) => Err(format!(
+            (true, false) if !is_valid(&self.name) => Err(format!(
                 "validation error for templated policy {:?}: the name {:?} is invalid: only lowercase alphanumeric \
                  characters, '-' and '_' are allowed",
                 self.template, self.name
@@ -166,6 +175,12 @@ fn merge(known: &mut Vec<String>, others: Vec<String>) {
             known.push(other);
         }
     }
+}
+
+/// Whether a full name is valid in a service identity.
+#[must_use]
+pub fn is_service_identity(name: &str) -> bool {
+    is_identity_name(namespace::split(name).1)
 }
 
 /// Whether a name is valid in service identities, node identities and templated policies. The rules are Consul's.

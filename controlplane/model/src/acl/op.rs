@@ -7,6 +7,7 @@ use super::auth_method::{AuthMethod, BindingRule};
 use super::machine::MachineOp;
 use super::policy::Policy;
 use super::role::Role;
+use super::rules::Rules;
 use super::token::{Token, TokenForm};
 
 /// A write to the ACL tables. The proposer sets ids and times, and replaces token secrets by their hashes.
@@ -61,6 +62,14 @@ pub enum AclOp {
 }
 
 impl AclOp {
+    /// Whether the write has rules or identities for a namespace.
+    #[must_use]
+    pub fn has_namespaces(&self) -> bool {
+        matches!(self, Self::TokenSet { token, .. } if token.identities.has_namespaces())
+            || matches!(self, Self::RoleSet { role, .. } if role.identities.has_namespaces())
+            || matches!(self, Self::PolicySet { policy, .. } if Rules::parse(&policy.rules).is_ok_and(|it| it.has_namespaces()))
+    }
+
     /// Whether the operation writes the sealed secret of a token.
     pub(crate) fn has_sealed_token(&self) -> bool {
         matches!(self, Self::Bootstrap { token, .. } | Self::TokenSet { token, .. } if !token.sealed_secret.is_empty())

@@ -11,6 +11,10 @@ pub enum Permission {
     Global(GlobalResource, AccessLevel),
     /// Access to the resource with this name.
     Named(NamedResource, String, AccessLevel),
+    /// Access to a service of `default` whose name begins like that of another namespace.
+    LiteralService(String, AccessLevel),
+    /// Access to all services of all namespaces.
+    AllServices(AccessLevel),
     /// Access to every resource whose name has this prefix.
     Prefix(NamedResource, String, AccessLevel),
     /// Access to at least one resource of this kind, whatever its name (Consul's `ServiceWriteAny`).
@@ -27,6 +31,8 @@ impl fmt::Display for Permission {
         match self {
             Self::Global(resource, wanted) => write!(f, "'{}:{}'", resource.as_str(), wanted.as_str()),
             Self::Named(resource, name, wanted) => write!(f, "'{}:{}' on {name:?}", resource.as_str(), wanted.as_str()),
+            Self::LiteralService(name, wanted) => write!(f, "'service:{}' on {name:?}", wanted.as_str()),
+            Self::AllServices(wanted) => write!(f, "'service:{}' on all names of all namespaces", wanted.as_str()),
             Self::Prefix(resource, prefix, wanted) => {
                 write!(f, "'{}:{}' on all names with prefix {prefix:?}", resource.as_str(), wanted.as_str())
             }

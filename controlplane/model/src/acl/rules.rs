@@ -29,6 +29,12 @@ pub struct Rules {
     pub(crate) exact: BTreeMap<(NamedResource, String), Rule>,
     #[serde(with = "pairs")]
     pub(crate) prefix: BTreeMap<(NamedResource, String), Rule>,
+    /// The rules for services in the blocks `namespace`, by label. The other fields cover the services of `default`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) namespaces: BTreeMap<String, Self>,
+    /// Likewise for the blocks `namespace_prefix`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) namespace_prefixes: BTreeMap<String, Self>,
 }
 
 impl Rules {
@@ -81,7 +87,7 @@ impl Rules {
                 Ok(_) | Err(_) => None,
             },
         };
-        let is_small = |key: &String| !key.contains(|c: char| c.is_ascii_uppercase());
+        let is_small = |key: &String| !key.contains(|c: char| c.is_ascii_uppercase()) && !key.starts_with("namespace");
         document.is_some_and(|document: Map<String, Value>| {
             let (mut faults, mut blocks) = (Faults::default(), Vec::new());
             Self::default().read(&document, &mut faults);
@@ -95,7 +101,7 @@ impl Rules {
         })
     }
 
-    fn read(&mut self, document: &Map<String, Value>, faults: &mut Faults) {
+    pub(super) fn read(&mut self, document: &Map<String, Value>, faults: &mut Faults) {
         for (written, value) in document {
             // The keywords of ACL rules, such as `service_prefix`, are case-insensitive, as in Consul.
             let key = written.to_ascii_lowercase();
@@ -115,6 +121,8 @@ impl Rules {
                         Err(fault) => faults.say_at(place, format!("{key}: {label:?}: {fault}")),
                     }
                 }
+            } else if matches!(key.as_str(), "namespace" | "namespace_prefix") {
+                self.read_namespaces(written, value, faults);
             } else {
                 faults.say_at(written, format!("{key}: {}", unknown(&key)));
             }
@@ -137,6 +145,11 @@ impl Rules {
 
     /// Adds the rules of another ACL policy.
     pub fn merge(&mut self, other: &Self) {
+        let blocks =
+            [(&mut self.namespaces, &other.namespaces), (&mut self.namespace_prefixes, &other.namespace_prefixes)];
+        for (own, others) in blocks {
+            others.iter().for_each(|(label, rules)| own.entry(label.clone()).or_default().merge(rules));
+        }
         for (resource, policy) in &other.plain {
             self.set_plain(*resource, *policy);
         }
@@ -184,7 +197,8 @@ impl Rules {
 
     /// All ACL rules for a kind of resource.
     pub(crate) fn all(&self, resource: NamedResource) -> impl Iterator<Item = &Rule> {
-        self.below(resource, "")
+        let blocks = self.namespaces.values().chain(self.namespace_prefixes.values());
+        blocks.chain([self]).flat_map(move |rules| rules.below(resource, ""))
     }
 }
 
@@ -207,7 +221,11 @@ fn parse_named_resource(key: &str) -> Option<(NamedResource, bool)> {
 
 /// Collects the labels of ACL rules with their paths and blocks. Labelled blocks are decoded as an object, or as a list
 /// of objects if they are repeated.
-fn labels<'a>(place: &str, value: &'a Value, found: &mut Vec<(String, &'a str, &'a Value)>) -> Result<(), String> {
+pub(super) fn labels<'a>(
+    place: &str,
+    value: &'a Value,
+    found: &mut Vec<(String, &'a str, &'a Value)>,
+) -> Result<(), String> {
     match value {
         Value::Array(blocks) => {
             let mut blocks = blocks.iter().enumerate();

@@ -17,6 +17,13 @@ impl fmt::Display for Rules {
         for ((resource, label), rule) in &self.prefix {
             write_rule(f, &format!("{}_prefix", resource.as_str()), label, rule)?;
         }
+        for (keyword, blocks) in [("namespace", &self.namespaces), ("namespace_prefix", &self.namespace_prefixes)] {
+            for (label, rules) in blocks {
+                writeln!(f, "{keyword} {label:?} {{")?;
+                rules.to_string().lines().try_for_each(|line| writeln!(f, "  {line}"))?;
+                writeln!(f, "}}")?;
+            }
+        }
         Ok(())
     }
 }

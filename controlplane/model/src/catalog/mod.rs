@@ -134,6 +134,9 @@ pub struct Service {
     pub id: ServiceId,
     #[serde(rename = "Service")]
     pub name: ServiceName,
+    /// The namespace with which `name` and `id` begin. It is empty for `default`, where both may have a slash too.
+    #[serde(skip_serializing_if = "is_default")]
+    pub namespace: String,
     #[serde(skip_serializing_if = "is_default")]
     pub tags: Vec<String>,
     #[serde(skip_serializing_if = "is_default")]

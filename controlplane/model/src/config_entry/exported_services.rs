@@ -4,7 +4,6 @@
 use serde::{Deserialize, Serialize};
 
 use super::Entry;
-use super::shared::validate_tenancy;
 use crate::catalog::Meta;
 use crate::faults::Faults;
 
@@ -55,7 +54,6 @@ impl Entry for ExportedServices {
             if service.name == "consul" {
                 faults.say(format!("{place}: exporting the \"consul\" service is not allowed"));
             }
-            validate_tenancy(&place, &service.namespace, "", faults);
             for (at, consumer) in service.consumers.iter().enumerate() {
                 consumer.validate(&format!("{place}.Consumers[{at}]"), faults);
             }

@@ -81,10 +81,8 @@ impl ExtensionTarget {
         } else if let (false, Err(reason)) = (uri.is_empty(), uri.parse::<CollectorAddress>()) {
             faults.add(format!("{place}.Target.URI"), format!("is invalid: {reason}"));
         }
-        for (field, name) in [("Namespace", &service.namespace), ("Partition", &service.partition)] {
-            if !["", "default"].contains(&name.as_str()) {
-                faults.add(format!("{place}.Target.Service.{field}"), "must be \"default\"");
-            }
+        if !["", "default"].contains(&service.partition.as_str()) {
+            faults.add(format!("{place}.Target.Service.Partition"), "must be \"default\"");
         }
     }
 

@@ -9,6 +9,7 @@ use super::shared::{is_default, validate_name, validate_tls_versions};
 use super::upstream_config::PassiveHealthCheck;
 use crate::catalog::Meta;
 use crate::faults::Faults;
+use crate::names::namespace;
 
 /// The `ingress-gateway` config entry. Its name is the service name of the gateway.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -148,6 +149,12 @@ impl GatewayTls {
 }
 
 impl IngressListener {
+    /// The item of `Services` that applies to a service: its own, or a wildcard.
+    #[must_use]
+    pub fn service(&self, name: &str) -> Option<&IngressService> {
+        namespace::closest(&self.services, |service| &service.name, name)
+    }
+
     fn validate(&self, tls: bool, faults: &mut Faults) {
         let (port, protocol) = (self.port, self.protocol.as_str());
         if !PROTOCOLS.contains(&protocol) {
@@ -187,10 +194,10 @@ impl IngressService {
         if self.name.is_empty() {
             faults.say(format!("Service name cannot be blank {on}"));
         }
-        if self.name == "*" && listener.protocol != "http" {
+        if namespace::is_wildcard(&self.name) && listener.protocol != "http" {
             faults.say(format!("Wildcard service name is only valid for protocol = 'http' {on}"));
         }
-        if self.name == "*" && !hosts.is_empty() {
+        if namespace::is_wildcard(&self.name) && !hosts.is_empty() {
             faults.say(format!("Associating hosts to a wildcard service is not supported {on}"));
         }
         if listener.protocol == "tcp" && !hosts.is_empty() {

@@ -7,7 +7,7 @@ use crate::catalog::Meta;
 use crate::faults::Faults;
 use crate::feature::REVISIONS;
 use crate::intention::{HeaderPermission, HttpPermission, JwtRequirement};
-use crate::names::{ServiceName, WILDCARD};
+use crate::names::ServiceName;
 use crate::re2;
 
 /// The largest number of items in `Never` and `Always` together. Each write of policy may have to prove them all.
@@ -95,7 +95,7 @@ impl Assertion<'_> {
     pub fn validate(&self, place: &str, faults: &mut Faults) {
         let Calls { from, except, to, .. } = self.calls;
         let is_name = |name: &ServiceName| !name.is_empty() && !name.as_str().contains('*');
-        if !is_name(from) && *from != WILDCARD {
+        if !is_name(from) && !from.is_wildcard() {
             faults.add(format!("{place}.From"), "must be the name of a service, or '*'");
         }
         if !is_name(to) {
@@ -104,7 +104,7 @@ impl Assertion<'_> {
         if let Some(position) = except.iter().position(|name| !is_name(name) || name == from) {
             faults.add(format!("{place}.Except[{position}]"), "must be the name of one service other than From");
         }
-        if !except.is_empty() && *from != WILDCARD && self.mode != AssertionMode::NeverThrough {
+        if !except.is_empty() && !from.is_wildcard() && self.mode != AssertionMode::NeverThrough {
             faults.add(format!("{place}.Except"), "has no effect unless From is '*', or Through is set for Never");
         }
         let http = self.calls.http();

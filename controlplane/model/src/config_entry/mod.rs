@@ -17,6 +17,7 @@ mod kind;
 mod load_balancer;
 mod mesh;
 mod meta_fields;
+pub mod namespaces;
 mod otel_access_log;
 mod property_override;
 mod protocol;
@@ -130,6 +131,7 @@ impl ConfigEntry {
             .ok_or_else(|| DecodeError::new(unknown_kind(&text_of(&kind))))?;
         drop_read_only(&mut document);
         meta_fields::apply(&mut document)?;
+        namespaces::to_full_names(row.kind, &mut document).map_err(DecodeError::new)?;
         let mut entry = (row.decode)(document)?;
         entry.inner_mut().normalize();
         Ok(entry)

@@ -10,7 +10,7 @@ use super::{Entry, ExternalAuthorization, RateLimits, UpstreamConfig, envoy_exte
 use crate::catalog::{Expose, MeshGateway, Meta, ProxyMode, TransparentProxy};
 use crate::faults::Faults;
 use crate::feature::{ENTRY_ADDITIONS, SEVERAL_PORTS};
-use crate::names::WILDCARD;
+use crate::names::namespace;
 use crate::time::GoDuration;
 
 /// The `service-defaults` config entry.
@@ -128,7 +128,7 @@ impl Entry for ServiceDefaults {
         if self.name.is_empty() {
             faults.say("Name is required");
         }
-        if self.name == WILDCARD {
+        if namespace::is_wildcard(&self.name) {
             faults.say("Wildcard name (\"*\") is not supported for service-defaults");
         }
         shared::validate_mutual_tls_mode(&self.mutual_tls_mode, faults);

@@ -61,6 +61,11 @@ pub struct Source {
 }
 
 impl ServiceIntentions {
+    /// The destination and the sources.
+    pub fn names(&self) -> impl Iterator<Item = &ServiceName> {
+        std::iter::once(&self.name).chain(self.sources.iter().map(|source| &source.name))
+    }
+
     /// Fills in defaults, computes the precedences of the intentions, and sorts the sources by them.
     pub fn normalize(&mut self) {
         for source in &mut self.sources {
@@ -123,7 +128,7 @@ impl Source {
         if self.name.is_empty() {
             faults.add(format!("{place}.Name"), "is required");
         }
-        if self.name != WILDCARD && self.name.as_str().contains('*') {
+        if self.name.has_partial_wildcard() {
             faults.add(format!("{place}.Name"), "wildcard character '*' cannot be used with partial values");
         }
         if self.source_type != "consul" {
@@ -137,9 +142,7 @@ impl Source {
             WILDCARD => faults.add(format!("{place}.Peer"), "cannot use wildcard '*' in peer"),
             peer => peering::check_name(peer).unwrap_or_else(|why| faults.add(format!("{place}.Peer"), why)),
         }
-        for (field, value) in
-            [("SamenessGroup", &self.sameness_group), ("Partition", &self.partition), ("Namespace", &self.namespace)]
-        {
+        for (field, value) in [("SamenessGroup", &self.sameness_group), ("Partition", &self.partition)] {
             if !matches!(value.as_str(), "" | "default") {
                 faults.add(format!("{place}.{field}"), format!("{value:?} is not supported"));
             }
@@ -148,7 +151,7 @@ impl Source {
             (None, true) => faults.add(format!("{place}.Action"), "must be set to 'allow' or 'deny'"),
             (Some(_), false) => faults.add(format!("{place}.Action"), "must be omitted if Permissions are specified"),
             (Some(_), true) => {}
-            (None, false) if *destination == WILDCARD => faults
+            (None, false) if destination.is_wildcard() => faults
                 .add(format!("{place}.Permissions"), "cannot be specified on intentions with wildcarded destinations"),
             (None, false) => {}
         }
@@ -186,7 +189,7 @@ impl Entry for ServiceIntentions {
         if self.name.is_empty() {
             faults.say("Name is required");
         }
-        if self.name != WILDCARD && self.name.as_str().contains('*') {
+        if self.name.has_partial_wildcard() {
             faults.add("Name", "wildcard character '*' cannot be used with partial values");
         }
         if self.sources.is_empty() {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Entry;
 use super::load_balancer::LoadBalancer;
-use super::shared::{is_default, validate_name, validate_tenancy};
+use super::shared::{is_default, validate_name, validate_partition};
 use crate::catalog::Meta;
 use crate::faults::Faults;
 use crate::filter;
@@ -189,7 +189,7 @@ impl ServiceResolver {
         if !self.failover.is_empty() {
             faults.say("Redirect and Failover cannot both be set");
         }
-        validate_tenancy("Redirect", &redirect.namespace, &redirect.partition, faults);
+        validate_partition("Redirect", &redirect.partition, faults);
         if redirect.service.is_empty() {
             for (field, value) in [
                 ("ServiceSubset", &redirect.service_subset),
@@ -238,7 +238,7 @@ impl ResolverFailover {
             faults.say(format!("{place}.Datacenters: found empty datacenter"));
         }
         for (position, target) in self.targets.iter().enumerate() {
-            validate_tenancy(&format!("{place}.Targets[{position}]"), &target.namespace, &target.partition, faults);
+            validate_partition(&format!("{place}.Targets[{position}]"), &target.partition, faults);
             let elsewhere = !target.service_subset.is_empty() || !target.datacenter.is_empty();
             if !target.peer.is_empty() && elsewhere {
                 faults.say(format!("{place}.Targets[{position}].Peer cannot be set with ServiceSubset or Datacenter"));

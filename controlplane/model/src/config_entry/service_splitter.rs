@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::Entry;
-use super::shared::{is_default, validate_name, validate_tenancy};
+use super::shared::{is_default, validate_name, validate_partition};
 use super::{HeaderModifiers, header_fault};
 use crate::catalog::Meta;
 use crate::faults::Faults;
@@ -112,7 +112,7 @@ impl Entry for ServiceSplitter {
             if !(0.0..=100.0).contains(&split.weight) {
                 faults.add(format!("{place}.Weight"), format!("must be between 0 and 100, not {}", split.weight));
             }
-            validate_tenancy(&place, &split.namespace, &split.partition, faults);
+            validate_partition(&place, &split.partition, faults);
             for (field, headers) in
                 [("RequestHeaders", &split.request_headers), ("ResponseHeaders", &split.response_headers)]
             {

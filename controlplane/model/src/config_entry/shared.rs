@@ -131,12 +131,10 @@ pub(super) fn validate_name(name: &str, faults: &mut Faults) {
     }
 }
 
-/// Checks the namespace and partition in a config entry. Weft supports only `default`.
-pub(super) fn validate_tenancy(place: &str, namespace: &str, partition: &str, faults: &mut Faults) {
-    for (field, value) in [("Namespace", namespace), ("Partition", partition)] {
-        if !matches!(value, "" | "default") {
-            faults.add(format!("{place}.{field}"), format!("{value:?} is not supported, only \"default\""));
-        }
+/// Checks the partition in a config entry. Weft supports only `default`.
+pub(super) fn validate_partition(place: &str, partition: &str, faults: &mut Faults) {
+    if !matches!(partition, "" | "default") {
+        faults.add(format!("{place}.Partition"), format!("{partition:?} is not supported, only \"default\""));
     }
 }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use weft_names::{NAMESPACE, PARTITION, qualified};
+use weft_names::{PARTITION, namespace, qualified};
 
 use super::{
     CompiledChain, CompiledRoute, CompiledSplit, CompiledTarget, Entries, Node, NodeKind, Request, STEPS_MAX, Target,
@@ -70,8 +70,8 @@ impl<'a> Compiler<'a> {
             resolver.filter(|resolver| resolver.default).and_then(|resolver| self.targets.get(&resolver.target));
         Ok(CompiledChain {
             default: target.is_some_and(|target| target.service.as_str() == service),
+            namespace: namespace::split(&service).0.to_owned(),
             service_name: service,
-            namespace: NAMESPACE,
             partition: PARTITION,
             datacenter: self.request.datacenter.clone(),
             customization_hash: hash(&mut self.customized),
@@ -212,7 +212,7 @@ fn default_route(service: &str) -> Route {
         criteria: Some(RouteMatch { http: Some(http) }),
         destination: Some(RouteDestination {
             service: service.to_owned(),
-            namespace: NAMESPACE.to_owned(),
+            namespace: namespace::split(service).0.to_owned(),
             partition: PARTITION.to_owned(),
             ..RouteDestination::default()
         }),

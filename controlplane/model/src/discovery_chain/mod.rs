@@ -74,7 +74,7 @@ pub struct Overrides {
 #[serde(rename_all = "PascalCase")]
 pub struct CompiledChain {
     pub service_name: String,
-    pub namespace: &'static str,
+    pub namespace: String,
     pub partition: &'static str,
     pub datacenter: Datacenter,
     /// A hash of the upstream settings that changed the discovery chain. Empty if none did.

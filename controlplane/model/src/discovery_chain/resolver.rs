@@ -1,6 +1,6 @@
 //! Compiles resolvers into nodes of a discovery chain: redirects, subsets, failover, and services outside the mesh.
 
-use weft_names::{NAMESPACE, PARTITION};
+use weft_names::PARTITION;
 
 use super::compiler::Compiler;
 use super::target::Change;
@@ -122,7 +122,7 @@ impl Compiler<'_> {
             id: target.id(),
             service: target.service.clone(),
             service_subset: target.subset.clone(),
-            namespace: NAMESPACE,
+            namespace: target.service.namespace().to_owned(),
             partition: PARTITION,
             datacenter: if target.peer.is_empty() { target.datacenter.clone() } else { "".into() },
             peer: target.peer.clone(),

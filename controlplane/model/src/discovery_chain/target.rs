@@ -3,7 +3,7 @@
 use serde::Serialize;
 use weft_names::cluster_name::has_prefix;
 use weft_names::server_name::ESCAPE;
-use weft_names::{ClusterName, Labels, Place, ServerName, qualified};
+use weft_names::{ClusterName, Labels, PARTITION, Place, ServerName, namespace};
 
 use super::Entries;
 use crate::catalog::MeshGateway;
@@ -20,7 +20,7 @@ pub struct CompiledTarget {
     pub service: ServiceName,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub service_subset: String,
-    pub namespace: &'static str,
+    pub namespace: String,
     pub partition: &'static str,
     /// The target's datacenter. Empty for a target of a cluster peer.
     #[serde(skip_serializing_if = "Datacenter::is_empty")]
@@ -106,7 +106,7 @@ impl Target {
     /// The target's id in Consul: `[<subset>.]<service>.<namespace>.<partition>.<datacenter>`.
     #[must_use]
     pub fn id(&self) -> String {
-        let service = qualified(Labels { port: String::new(), ..self.labels() });
+        let service = format!("{}.{PARTITION}", Labels { port: String::new(), ..self.labels() });
         match self.peer.as_str() {
             "" => format!("{service}.{}", self.datacenter),
             peer => format!("{service}.external.{peer}"),
@@ -158,9 +158,10 @@ impl Target {
 /// with one of the prefixes that proxies put before the names of clusters.
 #[must_use]
 pub fn is_ambiguous(entries: &dyn Entries, service: &str) -> bool {
+    let (namespace, service) = namespace::split(service);
     // Gateways compare server names in lower case.
     let is_subset = |(subset, parent): (&str, &str)| {
-        let entry = entries.entry(Kind::ServiceResolver, parent);
+        let entry = entries.entry(Kind::ServiceResolver, &namespace::join(namespace, parent));
         let resolver = entry.as_ref().and_then(|entry| entry.document::<ServiceResolver>());
         resolver.is_some_and(|resolver| resolver.subsets.keys().any(|name| name.eq_ignore_ascii_case(subset)))
     };

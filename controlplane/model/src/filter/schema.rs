@@ -99,6 +99,7 @@ const SERVICE_FIELDS: Schema = Fields(&[
     ("Kind", Text),
     ("ID", Text),
     ("Service", Text),
+    ("Namespace", Text),
     ("Tags", TEXTS),
     ("Address", Text),
     ("TaggedAddresses", ADDRESSES),
@@ -123,6 +124,7 @@ const CHECK_FIELDS: Schema = Fields(&[
     ("Output", Text),
     ("ServiceID", Text),
     ("ServiceName", Text),
+    ("Namespace", Text),
     ("ServiceTags", TEXTS),
     ("Type", Text),
 ]);
@@ -142,6 +144,7 @@ pub static CATALOG_ROW: Schema = Fields(&[
     ("ServiceKind", Text),
     ("ServiceID", Text),
     ("ServiceName", Text),
+    ("Namespace", Text),
     ("ServiceTags", TEXTS),
     ("ServiceAddress", Text),
     ("ServiceTaggedAddresses", ADDRESSES),

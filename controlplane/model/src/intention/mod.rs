@@ -8,7 +8,7 @@ mod token;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::Meta;
-use crate::names::ServiceName;
+use crate::names::{ALL, ServiceName, WILDCARD};
 use crate::time::Timestamp;
 
 pub use permission::{HeaderPermission, HttpPermission, Permission};
@@ -66,6 +66,39 @@ pub struct Intention {
 }
 
 impl Intention {
+    /// The denial that a restricting intention of `default` implies for the other namespaces: it has [`ALL`] in place of
+    /// each `*`. Without it, a new namespace would be a way around the intention.
+    #[must_use]
+    pub fn implied(&self) -> Option<Self> {
+        let has_wildcard = self.source == WILDCARD || self.destination == WILDCARD;
+        let restricts = self.rule != Rule::Action(Action::Allow) || self.jwt.is_some();
+        let widened = |name: &ServiceName| if *name == WILDCARD { ALL.into() } else { name.clone() };
+        (has_wildcard && restricts && !self.names_namespace()).then(|| Self {
+            source: widened(&self.source),
+            source_peer: self.source_peer.clone(),
+            destination: widened(&self.destination),
+            rule: Rule::Action(Action::Deny),
+            jwt: None,
+            is_audit: !self.is_enforced(),
+            description: format!("implied by the intention {} => {}", self.source, self.destination),
+            legacy: None,
+            ..*self
+        })
+    }
+
+    /// Whether this intention is [implied](Self::implied), and not stored. It has the `precedence` of the stored one then.
+    #[must_use]
+    pub fn is_implied(&self) -> bool {
+        (self.source == ALL || self.destination == ALL)
+            && self.precedence != precedence(&self.source, &self.destination)
+    }
+
+    /// Whether the source or the destination is outside the namespace `default`.
+    #[must_use]
+    pub fn names_namespace(&self) -> bool {
+        !self.source.is_in_default() || !self.destination.is_in_default()
+    }
+
     /// Whether the intention has an effect. Of its permissions, only those that are not in audit mode have one.
     #[must_use]
     pub fn is_enforced(&self) -> bool {

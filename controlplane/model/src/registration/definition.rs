@@ -11,7 +11,7 @@ use crate::catalog::{
 };
 use crate::faults::Faults;
 use crate::health::Check;
-use crate::names::{NodeName, ServiceId, ServiceName};
+use crate::names::{NodeName, ServiceId, ServiceName, namespace};
 use crate::secret::Secret;
 
 /// A service definition in a request body or a configuration file.
@@ -56,6 +56,10 @@ impl ServiceDefinition {
     /// The id of the service instance: the given one, else the service name.
     #[must_use]
     pub fn service_id(&self) -> ServiceId {
+        namespace::join(self.own_namespace(), self.local_id().as_str()).into()
+    }
+
+    pub(super) fn local_id(&self) -> ServiceId {
         if self.id.is_empty() { self.name.as_str().into() } else { (&self.id).into() }
     }
 
@@ -76,13 +80,17 @@ impl ServiceDefinition {
             faults.say_at("name", "Missing service name");
             return Err(faults);
         }
+        let namespace = self.take_namespace(&mut faults);
         settle_ports(&mut self.port, &mut self.ports, true, &mut faults);
         let sidecar = sidecar::take(&mut self, &mut faults);
         let ports_of_application = self.ports.clone();
         let mut registration =
             Registration { node: node.clone(), skip_node_update: true, keep_status: true, ..Registration::default() };
-        for (definition, parent) in std::iter::once((self, None)).chain(sidecar.map(|(s, parent)| (s, Some(parent)))) {
+        for (mut definition, parent) in
+            std::iter::once((self, None)).chain(sidecar.map(|(s, parent)| (s, Some(parent))))
+        {
             let mut found = Faults::default();
+            definition.proxy.iter_mut().for_each(|proxy| proxy.move_to(&namespace, &mut found));
             definition.validate(parent.is_some(), &mut found);
             let has_all_ports = definition.port != 0 && definition.ports.iter().all(|port| port.port != 0);
             let port_range = (parent.is_some() && !has_all_ports).then_some(ports);
@@ -90,6 +98,7 @@ impl ServiceDefinition {
             faults.extend_from(if parent.is_some() { "connect.sidecar_service" } else { "" }, found);
             let mut service = definition.into_service();
             service.sidecar_of = parent;
+            service.move_to(&namespace, &mut faults);
             // Consul has no check for address conflicts. Report them only if there are no other faults, so that those
             // keep exactly Consul's text.
             if let Some(clash) = listeners::clash(&service, &ports_of_application).filter(|_| faults.0.is_empty()) {
@@ -98,6 +107,7 @@ impl ServiceDefinition {
             registration.services.push(ServiceRegistration { service, replace_checks, port_range });
         }
         faults.into_result()?;
+        registration.checks.iter_mut().for_each(|check| check.move_to(&namespace));
         Ok(registration)
     }
 
@@ -105,7 +115,7 @@ impl ServiceDefinition {
         let one = self.check.iter().map(|body| ("check".to_owned(), body));
         let several = self.checks.iter().enumerate().map(|(position, body)| (format!("checks[{position}]"), body));
         let bodies: Vec<_> = one.chain(several).filter(|(_, body)| **body != CheckBody::default()).collect();
-        let id = self.service_id();
+        let id = self.local_id();
         let mut checks = Vec::with_capacity(bodies.len());
         for (position, (place, body)) in bodies.iter().enumerate() {
             let fallback = match bodies.len() {
@@ -122,7 +132,7 @@ impl ServiceDefinition {
     }
 
     fn into_service(self) -> Service {
-        let id = self.service_id();
+        let id = self.local_id();
         let mut tagged_addresses = self.tagged_addresses;
         if let Ok(ip) = self.address.parse::<IpAddr>() {
             let family = if ip.is_ipv4() { "ipv4" } else { "ipv6" };
@@ -145,6 +155,7 @@ impl ServiceDefinition {
             kind: self.kind,
             id,
             name: self.name,
+            namespace: String::new(),
             tags: self.tags,
             meta,
             port: self.port,

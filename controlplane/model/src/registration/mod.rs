@@ -5,6 +5,7 @@
 mod check;
 mod definition;
 pub mod listeners;
+mod namespace;
 mod sidecar;
 mod validate;
 

@@ -25,7 +25,7 @@ pub(super) fn take(parent: &mut ServiceDefinition, faults: &mut Faults) -> Optio
     if sidecar.connect.as_ref().is_some_and(|connect| connect.sidecar_service.is_some()) {
         faults.list("A SidecarService cannot have a nested SidecarService");
     }
-    let parent_id = parent.service_id();
+    let parent_id = parent.local_id();
     sidecar.id = sidecar_id(&parent_id).as_str().to_owned();
     sidecar.kind = ServiceKind::ConnectProxy;
     if sidecar.name.is_empty() {

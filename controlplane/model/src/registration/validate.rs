@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::ServiceDefinition;
 use crate::catalog::{EXPOSES_SERVERS_META, Meta, Proxy, ServiceKind, Upstream, Weights, setting};
 use crate::faults::Faults;
-use crate::names::{Datacenter, ServiceName, WILDCARD};
+use crate::names::{Datacenter, ServiceName};
 
 impl ServiceDefinition {
     /// Checks the service definition, and adds its errors to `faults`. A sidecar proxy needs no port, because it gets
@@ -20,10 +20,8 @@ impl ServiceDefinition {
         if let Some(weights) = self.weights {
             validate_weights(weights, faults);
         }
-        for (field, value) in [("Namespace", &self.namespace), ("Partition", &self.partition)] {
-            if !matches!(value.as_str(), "" | "default") {
-                faults.say(format!("Invalid {field}: only \"default\" is supported, not {value:?}"));
-            }
+        if !matches!(self.partition.as_str(), "" | "default") {
+            faults.say(format!("Invalid Partition: only \"default\" is supported, not {:?}", self.partition));
         }
         validate_meta(&self.meta, self.kind, faults);
         if self.kind == ServiceKind::ConnectProxy {
@@ -45,7 +43,7 @@ impl ServiceDefinition {
         if proxy.destination_service_name.is_empty() {
             faults.list_at("proxy", "Proxy.DestinationServiceName must be non-empty for Connect proxy services");
         }
-        if proxy.destination_service_name == WILDCARD {
+        if proxy.destination_service_name.is_wildcard() {
             faults.list_at(
                 "proxy.destination_service_name",
                 "Proxy.DestinationServiceName must not be a wildcard for Connect proxy services",
@@ -83,7 +81,7 @@ fn validate_upstream(upstream: &Upstream, proxy: &Proxy, faults: &mut Faults) {
     if upstream.destination_name.is_empty() {
         faults.list_at("destination_name", "upstream destination name cannot be empty");
     }
-    if upstream.destination_name == WILDCARD {
+    if upstream.destination_name.is_wildcard() {
         faults.list_at("destination_name", "upstream destination name cannot be a wildcard");
     }
     if upstream.local_bind_port == 0 && upstream.local_bind_socket_path.is_empty() && !proxy.is_transparent() {

@@ -10,7 +10,6 @@ use weft_mesh::ProxyId;
 use weft_mesh::plan::ListenerForm;
 use weft_model::catalog::{Indexed, Service};
 use weft_model::config_entry::{Kind, PROXY_DEFAULTS_NAME};
-use weft_model::names::WILDCARD;
 use weft_model::{NodeName, ServiceName, Topic};
 use weft_state::history::{Revision, Subject};
 use weft_state::{State, StateView};
@@ -68,7 +67,7 @@ pub(crate) fn services(state: &State, change: Change) -> Option<BTreeSet<Service
     let mut services: BTreeSet<ServiceName> =
         change.revision(state)?.subjects().map(destination).collect::<Option<_>>()?;
     services.extend(state.sources_changed_since(change.since)?.cloned());
-    (!services.contains(WILDCARD)).then_some(services)
+    (!services.iter().any(ServiceName::is_wildcard)).then_some(services)
 }
 
 /// Returns a function that says whether a change may have touched a topic of policy.
@@ -101,7 +100,8 @@ fn topics(subject: &Subject) -> Vec<Topic> {
         topics.push(Topic::ConfigKind(*kind));
         topics.extend((*kind == Kind::ProxyDefaults).then_some(Topic::ListenerDefaults));
         if *kind == Kind::ServiceIntentions {
-            topics.extend([Topic::Intentions(name.as_str().into()), Topic::AllIntentions]);
+            let name = ServiceName::from(name);
+            topics.extend([Topic::Intentions(name.watched_as()), Topic::Intentions(name), Topic::AllIntentions]);
         }
     }
     topics

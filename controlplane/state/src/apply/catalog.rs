@@ -27,6 +27,7 @@ impl Txn {
         let mut ports = Vec::new();
         for instance in &registration.services {
             let service = self.with_port(name, instance)?;
+            self.state.check_namespace(&service).map_err(ApplyError::Refused)?;
             ports.push((service.id.clone(), service.port));
             if instance.replace_checks {
                 self.remove_unlisted_checks(name, &service.id, registration);

@@ -165,6 +165,7 @@ impl Txn {
         self.touch(Topic::ConfigKind(kind));
         if kind == Kind::ServiceIntentions {
             self.touch(Topic::Intentions(name.into()));
+            self.touch(Topic::Intentions(weft_model::ServiceName::from(name).watched_as()));
             self.touch(Topic::AllIntentions);
         }
     }

@@ -8,7 +8,7 @@ impl Txn {
     pub(super) fn connections_cut(&mut self, services: &[ServiceName]) -> Reply {
         for service in services {
             self.state.cuts.insert(service.clone(), self.index);
-            self.touch(Topic::Cut(service.clone()));
+            self.touch(Topic::Cut(service.watched_as()));
         }
         Reply::Done
     }

@@ -4,6 +4,7 @@ use weft_model::command::{IntentionForm, IntentionKey, IntentionWrite};
 use weft_model::config_entry::{Kind, ServiceIntentions, Source};
 use weft_model::feature::CONSUL_FORMS;
 use weft_model::intention::Legacy;
+use weft_model::names::namespace::explicit;
 use weft_model::{ApplyError, Reply, ServiceName};
 
 use super::Txn;
@@ -120,7 +121,9 @@ fn duplicate(known: &Source, destination: &ServiceName) -> String {
     let action = known.action.map_or("", weft_model::intention::Action::as_str).to_uppercase();
     let id = known.legacy.as_ref().map_or("", |legacy| legacy.id.as_str());
     format!(
-        "duplicate intention found: {action} default/{} => default/{destination} (ID: {id}, Precedence: {})",
-        known.name, known.precedence
+        "duplicate intention found: {action} {} => {} (ID: {id}, Precedence: {})",
+        explicit(known.name.as_str()),
+        explicit(destination.as_str()),
+        known.precedence
     )
 }

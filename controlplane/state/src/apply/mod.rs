@@ -60,6 +60,10 @@ pub fn apply(state: &State, index: u64, envelope: &Envelope) -> Applied {
     if reply.is_ok() && state.lacks_proof(envelope, &txn.state, &txn.touched) {
         reply = Err(ApplyError::Unproven);
     }
+    if txn.touched.iter().any(|topic| txn.state.begins_namespaces(topic)) {
+        txn.state.uses_namespaces = true;
+        txn.touch(Topic::Intentions(WILDCARD.into()));
+    }
     txn.update_virtual_ips(state.level);
     if txn.touched.contains(&Topic::Everything) || txn.state.has_other_destinations(state) {
         txn.state.destinations_changed_at.0 = index;

@@ -1,5 +1,5 @@
 //! Records the writes after which a caller may no longer connect to a service. Envoy cannot authorize open TCP connections
-//! again, so it has to close them after these writes, and only after these. The row `*` is for all services without a row.
+//! again, so it has to close them after these writes, and only after these. The row of a wildcard is for its services without a row.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use weft_model::ServiceName;
 use weft_model::config_entry::Kind;
 use weft_model::feature::REVOCATIONS;
 use weft_model::intention::{Action, DefaultPolicy, Rule};
-use weft_model::names::WILDCARD;
+use weft_model::names::{ALL, WILDCARD};
 
 use crate::StateView;
 use crate::diff::differences;
@@ -24,16 +24,16 @@ impl State {
             |(kind, name): &(Kind, String)| (*kind == Kind::ServiceIntentions).then(|| ServiceName::from(name));
         let mut names: BTreeSet<_> =
             differences(&before.config, &self.config).filter_map(|(key, ..)| destination(key)).collect();
-        let all = ServiceName::from(WILDCARD);
-        if has_other_default || names.contains(&all) {
+        let any = StateView::untracked(before).any_caller();
+        if has_other_default || names.iter().any(ServiceName::is_wildcard) {
             names.extend(self.config.keys().filter_map(destination).chain(self.revocations.keys().cloned()));
-            names.insert(all.clone());
+            names.extend([WILDCARD.into(), any.clone()]);
         }
-        let (revoked, kept): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| revokes(before, self, name));
-        if revoked.contains(&all) {
-            let former = self.revocations.get(&all).copied().unwrap_or(0);
+        let (revoked, kept): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| revokes(before, self, &any, name));
+        if revoked.iter().any(ServiceName::is_wildcard) {
             for name in kept {
-                self.revocations.entry(name).or_insert(former);
+                let former = StateView::untracked(before).last_revocation(&name);
+                self.revocations.entry(name).or_insert(former.unwrap_or(0));
             }
         }
         for name in revoked {
@@ -43,11 +43,12 @@ impl State {
 }
 
 /// Whether a caller that may have been allowed to connect may be denied now.
-fn revokes(before: &State, after: &State, destination: &ServiceName) -> bool {
+fn revokes(before: &State, after: &State, any: &ServiceName, destination: &ServiceName) -> bool {
     let (old, new) = (Callers::of(before, destination), Callers::of(after, destination));
     let loses = |was: Option<bool>, is: Option<bool>| was != is && was != Some(false) && is != Some(true);
-    loses(old.others, new.others)
-        || old.named.keys().chain(new.named.keys()).any(|name| loses(old.admits(name), new.admits(name)))
+    let others = [WILDCARD.into(), any.clone()];
+    let named = old.named.keys().chain(new.named.keys()).filter(|name| **name != ALL);
+    named.chain(&others).any(|name| loses(old.admits(name), new.admits(name)))
 }
 
 /// Whether the services of this mesh may open TCP connections to one destination.
@@ -59,18 +60,18 @@ struct Callers {
 
 impl Callers {
     fn of(state: &State, destination: &ServiceName) -> Self {
-        let (view, mut named) = (StateView::new(state), BTreeMap::new());
+        let (view, mut callers) = (StateView::new(state), Self { named: BTreeMap::new(), others: None });
         for intention in view.enforced_intentions_to(destination) {
             let allows = intention.rule == Rule::Action(Action::Allow) && intention.jwt.is_none();
-            if intention.source == WILDCARD {
-                return Self { named, others: Some(allows) };
+            if callers.admits(&intention.source).is_none() {
+                callers.named.insert(intention.source, allows);
             }
-            named.entry(intention.source).or_insert(allows);
         }
-        Self { named, others: view.default_policy().map(|policy| policy == DefaultPolicy::Allow) }
+        Self { others: view.default_policy().map(|policy| policy == DefaultPolicy::Allow), ..callers }
     }
 
     fn admits(&self, caller: &ServiceName) -> Option<bool> {
-        self.named.get(caller).copied().or(self.others)
+        let mut rules = caller.with_wildcards().filter(|name| name.covers(caller));
+        rules.find_map(|name| self.named.get(&name).copied()).or(self.others)
     }
 }

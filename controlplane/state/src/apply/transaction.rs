@@ -122,6 +122,7 @@ impl Txn {
                 if !self.state.nodes.contains_key(node) {
                     return Err("Missing node registration".into());
                 }
+                self.state.check_namespace(&service)?;
                 self.put_service(node, service);
             }
             CatalogVerb::Delete | CatalogVerb::DeleteCas { .. } => {

@@ -8,7 +8,7 @@ use weft_model::config_entry::{
     IngressGateway, IngressListener, Kind, LinkedService, ServiceDefaults, TerminatingGateway,
 };
 use weft_model::discovery_chain::protocol;
-use weft_model::names::{SERVERS, WILDCARD};
+use weft_model::names::{SERVERS, namespace};
 
 use super::{Instance, StateView};
 
@@ -29,6 +29,14 @@ impl StateView<'_> {
         typical.map(|service| &service.name).collect::<BTreeSet<_>>().into_iter().cloned().collect()
     }
 
+    /// The [ordinary services](Self::ordinary_services) that a wildcard stands for.
+    pub fn ordinary_services_of(&self, wildcard: &str) -> impl Iterator<Item = ServiceName> {
+        self.ordinary_services().into_iter().filter(move |name| match self.state.is_literal(name.as_str()) {
+            true => namespace::covers(wildcard, "*"),
+            false => namespace::covers(wildcard, name.as_str()),
+        })
+    }
+
     fn is_ordinary(&self, service: &ServiceName) -> bool {
         let is_typical = |found: &Instance| found.service.value.kind == ServiceKind::Typical;
         *service != SERVERS && self.instances(service).iter().any(is_typical)
@@ -40,8 +48,9 @@ impl StateView<'_> {
     pub fn ingress_services(&self, listener: &IngressListener) -> BTreeMap<ServiceName, IngressRoute> {
         let mut found = BTreeMap::new();
         for service in &listener.services {
-            if service.name == WILDCARD {
-                for name in self.ordinary_services().into_iter().filter(|name| self.has_protocol_of(name, listener)) {
+            if namespace::is_wildcard(&service.name) {
+                for name in self.ordinary_services_of(&service.name).filter(|name| self.has_protocol_of(name, listener))
+                {
                     found.entry(name).or_insert(IngressRoute { hosts: Vec::new(), from_wildcard: true });
                 }
             } else {
@@ -65,15 +74,17 @@ impl StateView<'_> {
     /// ordinary services, and those with a `Destination`, that have neither a sidecar nor a Connect-native instance.
     #[must_use]
     pub fn linked_services<'e>(&self, gateway: &'e TerminatingGateway) -> BTreeMap<ServiceName, &'e LinkedService> {
-        let (all, named): (Vec<_>, Vec<_>) = gateway.services.iter().partition(|linked| linked.name == WILDCARD);
+        let (all, named): (Vec<_>, Vec<_>) =
+            gateway.services.iter().partition(|linked| namespace::is_wildcard(&linked.name));
         let mut found = BTreeMap::new();
-        for linked in all {
+        if !all.is_empty() {
             let outside = self.ordinary_services().into_iter().filter(|name| self.own_mesh_instances(name).is_empty());
             let defaults = self.config_entries(Kind::ServiceDefaults);
             let defaults = defaults.iter().filter_map(|entry| entry.value.document::<ServiceDefaults>());
             let destinations = defaults.filter(|it| it.destination.is_some()).map(|it| ServiceName::from(&it.name));
             let destinations = destinations.filter(|name| self.own_mesh_instances(name).is_empty());
-            found.extend(outside.chain(destinations).map(|name| (name, linked)));
+            let link = |name: &ServiceName| namespace::closest(&all, |linked| &linked.name, name.as_str()).copied();
+            found.extend(outside.chain(destinations).filter_map(|name| link(&name).map(|linked| (name, linked))));
         }
         found.extend(named.into_iter().map(|linked| (ServiceName::from(&linked.name), linked)));
         found
@@ -95,9 +106,9 @@ impl StateView<'_> {
     fn links_to(&self, service: &ServiceName, is_in_mesh: bool) -> Vec<ServiceName> {
         let is_destination = || self.service_defaults(service.as_str()).is_some_and(|it| it.destination.is_some());
         let links = |gateway: &&TerminatingGateway| {
-            let names = |name: &str| gateway.services.iter().any(|linked| linked.name == name);
-            names(service.as_str())
-                || (!is_in_mesh && names(WILDCARD) && (self.is_ordinary(service) || is_destination()))
+            namespace::closest(&gateway.services, |linked| &linked.name, service.as_str()).is_some_and(|linked| {
+                *service == *linked.name || (!is_in_mesh && (self.is_ordinary(service) || is_destination()))
+            })
         };
         let entries = self.config_entries(Kind::TerminatingGateway);
         let gateways = entries.iter().filter_map(|entry| entry.value.document::<TerminatingGateway>()).filter(links);
@@ -105,9 +116,9 @@ impl StateView<'_> {
     }
 
     fn exposes(&self, listener: &IngressListener, service: &ServiceName) -> bool {
-        let names = |name: &str| listener.services.iter().any(|behind| behind.name == name);
-        names(service.as_str())
-            || (names(WILDCARD) && self.is_ordinary(service) && self.has_protocol_of(service, listener))
+        listener.service(service.as_str()).is_some_and(|behind| {
+            *service == *behind.name || (self.is_ordinary(service) && self.has_protocol_of(service, listener))
+        })
     }
 
     fn has_protocol_of(&self, service: &ServiceName, listener: &IngressListener) -> bool {

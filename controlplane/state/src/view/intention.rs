@@ -3,7 +3,7 @@
 
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::{ConfigEntry, Kind, ServiceIntentions, Source};
-use weft_model::intention::{DefaultPolicy, Intention};
+use weft_model::intention::{DefaultPolicy, Intention, precedence};
 use weft_model::names::WILDCARD;
 use weft_model::trial::Trial;
 use weft_model::{ServiceName, Topic};
@@ -21,15 +21,19 @@ impl StateView<'_> {
     /// The intentions that apply to requests to `destination`, including wildcard intentions.
     #[must_use]
     pub fn intentions_to(&self, destination: &ServiceName) -> Vec<Intention> {
+        self.note(Topic::Intentions(destination.clone()));
+        self.note(Topic::Intentions(WILDCARD.into()));
         let mut found = Vec::new();
-        for name in [destination.as_str(), WILDCARD] {
-            self.note(Topic::Intentions(name.into()));
-            found.extend(self.entry_intentions(name));
-            if destination == WILDCARD {
-                break;
-            }
-        }
+        destination.with_wildcards().for_each(|name| found.extend(self.entry_intentions(name.as_str())));
+        found.extend(Vec::from_iter(found.iter().filter_map(Intention::implied)));
+        found.retain(|intention| intention.destination.covers(destination));
         sorted(found)
+    }
+
+    /// [`Self::intentions_to`] without the [implied](Intention::implied) ones.
+    #[must_use]
+    pub fn stored_intentions_to(&self, destination: &ServiceName) -> Vec<Intention> {
+        self.intentions_to(destination).into_iter().filter(|intention| !intention.is_implied()).collect()
     }
 
     /// The intentions that decide about requests of this mesh's services to `destination`: those that have an effect.
@@ -42,7 +46,7 @@ impl StateView<'_> {
     /// The intentions that apply to requests from `source`, including wildcard intentions.
     #[must_use]
     pub fn intentions_from(&self, source: &ServiceName) -> Vec<Intention> {
-        self.intentions_where(|one| one.peer.is_empty() && (one.name == *source || one.name == WILDCARD))
+        self.intentions_where(|one| one.peer.is_empty() && one.name.covers(source))
     }
 
     /// The intentions whose sources `keep` selects.
@@ -95,11 +99,12 @@ impl StateView<'_> {
         self.note(Topic::DefaultPolicy);
         let of = |name: ServiceName| {
             let index = self.state.revocations.get(&name).copied();
-            self.note(Topic::Intentions(name));
+            self.note(Topic::Intentions(name.watched_as()));
             index
         };
-        (self.state.level >= weft_model::feature::REVOCATIONS)
-            .then(|| of(service.clone()).or(of(WILDCARD.into())).unwrap_or(0))
+        (self.state.level >= weft_model::feature::REVOCATIONS).then(|| {
+            service.with_wildcards().filter(|name| name.covers(service)).map(of).fold(None, Option::or).unwrap_or(0)
+        })
     }
 
     /// The log index of the last cut of the connections to a service; 0 if there was none.
@@ -107,10 +112,10 @@ impl StateView<'_> {
     pub fn last_cut(&self, service: &ServiceName) -> u64 {
         let of = |name: ServiceName| {
             let index = self.state.cuts.get(&name).copied().unwrap_or(0);
-            self.note(Topic::Cut(name));
+            self.note(Topic::Cut(name.watched_as()));
             index
         };
-        of(service.clone()).max(of(WILDCARD.into()))
+        service.with_wildcards().map(of).max().unwrap_or(0)
     }
 
     pub(crate) fn entry_intentions(&self, destination: &str) -> impl Iterator<Item = Intention> {
@@ -126,9 +131,14 @@ fn listed(stored: &Indexed<ConfigEntry>) -> impl Iterator<Item = Intention> {
 }
 
 fn sorted(mut intentions: Vec<Intention>) -> Vec<Intention> {
+    // An implied intention follows the stored ones with its source and destination.
+    let rank = |one: &Intention| match one.is_implied() {
+        true => (precedence(&one.source, &one.destination), false),
+        false => (one.precedence, true),
+    };
     intentions.sort_by(|a, b| {
-        b.precedence
-            .cmp(&a.precedence)
+        rank(b)
+            .cmp(&rank(a))
             .then_with(|| (&a.destination, &a.source_peer, &a.source).cmp(&(&b.destination, &b.source_peer, &b.source)))
     });
     intentions

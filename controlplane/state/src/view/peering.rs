@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::{ExportedServices, Kind};
-use weft_model::names::{SERVERS, WILDCARD};
+use weft_model::names::{SERVERS, namespace};
 use weft_model::peering::{PeerCluster, Peering};
 use weft_model::replication::{Listing, Origin};
 use weft_model::{ServiceName, Topic};
@@ -55,10 +55,13 @@ impl StateView<'_> {
     #[must_use]
     pub fn exported_to(&self, peer: &str) -> BTreeSet<ServiceName> {
         let exports = self.exports(|_, consumer| consumer == peer);
-        let mut names: BTreeSet<ServiceName> = exports.into_iter().map(|(service, _)| service.into()).collect();
-        if names.remove(&ServiceName::from(WILDCARD)) {
-            names.extend(self.ordinary_services());
-            names.extend(self.peering(peer).iter().flat_map(|peering| peering.value.routes.keys().cloned()));
+        let (wildcards, mut names): (BTreeSet<_>, BTreeSet<_>) =
+            exports.into_iter().map(|(service, _)| service.into()).partition(ServiceName::is_wildcard);
+        for wildcard in &wildcards {
+            names.extend(self.ordinary_services_of(wildcard.as_str()));
+            let peering = self.peering(peer);
+            let routed = peering.iter().flat_map(|peering| peering.value.routes.keys());
+            names.extend(routed.filter(|name| wildcard.covers(name)).cloned());
         }
         names
     }
@@ -72,7 +75,8 @@ impl StateView<'_> {
     /// The names of the peers to which `exported-services` exports a service, whether or not these peers exist.
     #[must_use]
     pub fn consumers_of(&self, service: &ServiceName) -> Vec<String> {
-        let exports = self.exports(|name, _| *service == name || (name == WILDCARD && *service != SERVERS));
+        let exports = self
+            .exports(|name, _| *service == name || (namespace::covers(name, service.as_str()) && *service != SERVERS));
         exports.into_iter().map(|(_, peer)| peer).collect()
     }
 

@@ -78,7 +78,9 @@ impl StateView<'_> {
             }
             TxnOp::Node { verb: Delete | DeleteCas { .. }, node } => self.to_deregister(&node.name, None),
             TxnOp::Service { verb: Delete | DeleteCas { .. }, node, service } => {
-                let own = self.instance_permission(node, &service.id).unwrap_or_else(|| service_write(&service.name));
+                let own = self
+                    .instance_permission(node, &service.id)
+                    .unwrap_or_else(|| service.permission(AccessLevel::Write));
                 self.to_deregister(node, Some(own))
             }
             TxnOp::Check { verb: Delete | DeleteCas { .. }, check } => {
@@ -124,7 +126,7 @@ impl StateView<'_> {
     }
 
     fn to_set_service(&self, node: &NodeName, service: &Service) -> Vec<Permission> {
-        let mut required = vec![service_write(&service.name)];
+        let mut required = vec![service.permission(AccessLevel::Write)];
         required.extend(self.instance_permission(node, &service.id));
         match service.kind {
             // Callers of a service connect to every sidecar that names it.
@@ -177,7 +179,7 @@ impl StateView<'_> {
 
     /// The ACL permission to write a registered service instance; `None` if it does not exist.
     fn instance_permission(&self, node: &NodeName, id: &ServiceId) -> Option<Permission> {
-        Some(service_write(&self.own_service(node, id)?.value.name))
+        Some(self.own_service(node, id)?.value.permission(AccessLevel::Write))
     }
 
     /// The ACL permission to write a health check of a service, or of the node if the service is not registered.

@@ -2,7 +2,9 @@
 
 use tonic::Status;
 use weft_model::envoy::EnvoyVersion;
+use weft_names::namespace;
 use weft_proto::envoy::core::{Node, node::UserAgentVersionType};
+use weft_proto::google::protobuf::value::Kind;
 
 /// Returns the xDS node of a stream's first request if it has an ID and a supported Envoy version.
 pub(super) fn check_first(node: Option<Node>, envoy_min: EnvoyVersion) -> Result<Node, Status> {
@@ -15,17 +17,24 @@ pub(super) fn check_first(node: Option<Node>, envoy_min: EnvoyVersion) -> Result
         Some(version) if version < envoy_min => Err(Status::failed_precondition(format!(
             "Envoy {version} is not supported: upgrade to Envoy {envoy_min} or newer"
         ))),
-        Some(_) | None => Ok(node),
+        Some(_) | None => Ok(Node { id: full_id(&node), ..node }),
+    }
+}
+
+/// The ID of the proxy's registration. The bootstraps of Consul and Nomad have its namespace only in the metadata.
+fn full_id(node: &Node) -> String {
+    match node.metadata.as_ref().and_then(|metadata| metadata.fields.get("namespace")?.kind.as_ref()) {
+        Some(Kind::StringValue(given)) if namespace::is_valid(given) => namespace::join(given, &node.id),
+        Some(_) | None => node.id.clone(),
     }
 }
 
 /// Checks that the xDS node of a later request, if it has one, has the same ID as that of the first request.
 pub(super) fn check_unchanged(node: Option<&Node>, id: &str) -> Result<(), Status> {
     match node {
-        Some(node) if !node.id.is_empty() && node.id != id => Err(Status::invalid_argument(format!(
-            "the node ID changed from {id:?} to {:?}: open a new stream for another node",
-            node.id
-        ))),
+        Some(node) if !node.id.is_empty() && node.id != id && full_id(node) != id => Err(Status::invalid_argument(
+            format!("the node ID changed from {id:?} to {:?}: open a new stream for another node", node.id),
+        )),
         Some(_) | None => Ok(()),
     }
 }

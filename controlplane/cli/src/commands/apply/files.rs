@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
+use weft_model::config_entry::namespaces;
 use weft_model::txn::MARK;
 
 use crate::commands::config::decode;
@@ -29,7 +30,7 @@ struct Found {
 
 /// Reads and validates all entries. The error lists the faults of all files. With `prunes`, a missing entry is deleted, so
 /// no link may be broken.
-pub(super) fn load(paths: &[String], mark: Option<&str>, prunes: bool) -> Result<Entries, Failure> {
+pub(super) fn load(paths: &[String], namespace: &str, mark: Option<&str>, prunes: bool) -> Result<Entries, Failure> {
     let (mut files, mut entries, mut faults) = (Vec::new(), Entries::new(), Vec::new());
     for path in paths {
         if !Path::new(path).is_dir() {
@@ -53,7 +54,7 @@ pub(super) fn load(paths: &[String], mark: Option<&str>, prunes: bool) -> Result
         }
     }
     for file in files {
-        match entry(&file, mark) {
+        match entry(&file, namespace, mark) {
             Ok((name, document)) => {
                 let other = entries.insert(name.clone(), (file.clone(), document));
                 faults.extend(other.map(|(other, _)| format!("{other} and {file} both define {name}")));
@@ -93,8 +94,9 @@ fn find(folder: &Path, found: &mut Found) -> Result<(), Failure> {
 }
 
 /// The `kind/name` and the document of the entry in a file.
-fn entry(file: &str, mark: Option<&str>) -> Result<(String, Value), Failure> {
-    let document = document::load(file)?;
+fn entry(file: &str, namespace: &str, mark: Option<&str>) -> Result<(String, Value), Failure> {
+    let mut document = document::load(file)?;
+    namespaces::set_default(&mut document.value, namespace);
     let entry = decode(&document.value).map_err(|faults| document.refuse(&faults))?;
     let mut value = document.value;
     if let (Some(mark), Some(fields)) = (mark, value.as_object_mut()) {

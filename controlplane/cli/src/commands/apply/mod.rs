@@ -195,7 +195,7 @@ impl Apply {
 
     /// Writes all entries of the files, and deletes those that `--prune` finds.
     async fn steps(&self, client: &Client) -> Result<Vec<Step>, Failure> {
-        let entries = files::load(&self.file, self.mark.as_deref(), self.prune)?;
+        let entries = files::load(&self.file, client.namespace(), self.mark.as_deref(), self.prune)?;
         let pruned = match self.mark.as_deref().filter(|_| self.prune) {
             Some(mark) => pruned(client, mark, &entries).await?,
             None => Vec::new(),

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use weft_model::Faults;
-use weft_model::config_entry::ConfigEntry;
+use weft_model::config_entry::{ConfigEntry, namespaces};
 
 use super::CasFlags;
 use crate::document;
@@ -49,7 +49,8 @@ pub(crate) fn decode(entry: &Value) -> Result<ConfigEntry, Faults> {
 
 impl Write {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let entry = document::load(&self.file)?;
+        let (mut entry, client) = (document::load(&self.file)?, self.write.client(env)?);
+        namespaces::set_default(&mut entry.value, client.namespace());
         let kind = document::text(&entry.value, "Kind").ok_or_else(|| {
             Failure::new(
                 "Failed to decode config entry input: Payload does not contain a kind/Kind key at the top level",
@@ -58,8 +59,7 @@ impl Write {
         // Kinds with only one entry need no name.
         let decoded = ConfigEntry::decode(entry.value.clone()).ok();
         let name = document::text(&entry.value, "Name").filter(|name| !name.is_empty());
-        let title = format!("{kind}/{}", name.or(decoded.as_ref().map(ConfigEntry::name)).unwrap_or_default());
-        let client = self.write.client(env)?;
+        let title = format!("{kind}/{}", decoded.as_ref().map(ConfigEntry::name).or(name).unwrap_or_default());
         let request = client.put("/v1/config").param_if("cas", self.cas.index().as_deref()).json(entry.value.clone());
         let answer = request.send().await.map_err(|error| entry.explain(&error, validate));
         let answer = answer.context(format!("Error writing config entry {title}"))?;

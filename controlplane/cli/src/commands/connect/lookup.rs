@@ -20,7 +20,7 @@ pub(super) type Services = BTreeMap<String, AgentService<'static>>;
 pub(super) async fn sidecar_of(client: &Client, service: &str) -> Result<String, Failure> {
     let doing = format!("Failed looking up sidecar proxy info for {service}");
     let services = client.get("/v1/agent/services").read().await.context(doing)?;
-    match sidecars(&services, service).as_slice() {
+    match sidecars(&services, &client.full_name(service)).as_slice() {
         [one] => Ok(one.clone()),
         [] => Err(Failure::new(format!(
             "No sidecar proxy registered for {service}\n    \
@@ -45,7 +45,9 @@ fn sidecars(services: &Services, service: &str) -> Vec<String> {
 
 /// Finds the ID of the agent's only gateway of this kind, or of the only one with the service name `name`.
 pub(super) async fn gateway(client: &Client, kind: ServiceKind, name: Option<&str>) -> Result<String, Failure> {
-    let fits = |one: &AgentService<'_>| one.kind.is(kind) && name.is_none_or(|name| one.service.as_str() == name);
+    let fits = |one: &AgentService<'_>| {
+        one.kind.is(kind) && name.is_none_or(|name| one.service.as_str() == client.full_name(name))
+    };
     let kind = kind.as_str();
     let services: Services =
         client.get("/v1/agent/services").read().await.context(format!("Failed looking up the {kind}"))?;
@@ -84,6 +86,7 @@ pub(super) async fn proxy(
     agent: &XdsAnswer,
     central: bool,
 ) -> Result<(ServiceKind, Proxy), Failure> {
+    let id = &*client.full_name(id);
     let found = match node {
         Some(node) => on_node(client, node, id).await?,
         None => {

@@ -99,10 +99,10 @@ impl Proxy {
                 let why = "--supervise needs a state directory for hot restarts: leave out one of the flags";
                 return Err(Failure::new(format!("--state-dir \"\": {why}")));
             }
-            return supervisor::run(Sidecars::One(self.sidecar.requested_id(env)?.to_owned()), env).await;
+            return supervisor::run(Sidecars::One(self.sidecar.requested_id(env)?), env).await;
         }
         let admin = admin_address(self.admin_bind.as_deref().unwrap_or(ADMIN))?;
-        let requested_id = self.sidecar.requested_id(env)?;
+        let requested_id = &*self.sidecar.requested_id(env)?;
         let path = self.state_dir.as_ref().map_or_else(|| default_dir(env, requested_id), PathBuf::from);
         // With --hot-restart, the process that uses the state directory releases the directory to this process.
         let predecessor = self.hot_restart.then(|| ask_predecessor(&path)).flatten();
@@ -134,7 +134,7 @@ impl Proxy {
 impl Proxy {
     /// Queries the agent for the proxy's registration. While the agent is unavailable, the saved registration is used.
     async fn resolve(&self, env: &Env, state: Option<&StateDir>) -> Result<ResolvedProxy, Failure> {
-        let requested_id = self.sidecar.requested_id(env)?;
+        let requested_id = &*self.sidecar.requested_id(env)?;
         let saved = state.map(|state| SavedConfig::read(state, requested_id)).transpose().unwrap_or_else(|why| {
             tracing::warn!("cannot read the proxy's saved registration from the state directory: {why}");
             None
@@ -193,7 +193,7 @@ fn open_state(path: &Path) -> Option<StateDir> {
 fn node(proxy: &envoy_bootstrap::Proxy) -> Node {
     let text = |value: &str| Value { kind: Some(Kind::StringValue(value.to_owned())) };
     let metadata = [
-        ("namespace", weft_names::NAMESPACE),
+        ("namespace", proxy.namespace()),
         ("partition", weft_names::PARTITION),
         ("node_name", &proxy.node),
         // The proxy uses its datacenter as a label of its statistics.

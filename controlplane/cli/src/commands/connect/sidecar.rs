@@ -75,8 +75,9 @@ impl SidecarFlags {
     }
 
     /// The ID that selects the proxy: its own, or that of its service instance.
-    pub(super) fn requested_id<'a>(&'a self, env: &'a Env) -> Result<&'a str, Failure> {
-        self.selector(env).map(|(ProxySelector::Proxy(id) | ProxySelector::SidecarOf(id))| id)
+    pub(super) fn requested_id(&self, env: &Env) -> Result<String, Failure> {
+        let (ProxySelector::Proxy(id) | ProxySelector::SidecarOf(id)) = self.selector(env)?;
+        Ok(weft_names::namespace::join(self.http.namespace(env), id))
     }
 
     fn node_name<'a>(&'a self, env: &'a Env) -> Option<&'a str> {

@@ -7,7 +7,7 @@ use weft_api::wire::config_entry::EntryRow;
 use weft_api::wire::plan::Plan;
 use weft_api::wire::txn::{ConfigRequest, ResultRow};
 use weft_model::config_entry::{KINDS, Kind};
-use weft_model::names::WILDCARD;
+use weft_model::names::namespace;
 
 use crate::client::{Client, Json, encode_segment};
 use crate::commands::apply::transaction::{self, Step, refused};
@@ -124,7 +124,7 @@ fn name(entry: &Entry) -> &str {
 }
 
 fn is_global(entry: &Entry) -> bool {
-    name(entry) == WILDCARD || GLOBAL_KINDS.iter().any(|kind| entry.typed.kind == kind.as_str())
+    namespace::is_wildcard(name(entry)) || GLOBAL_KINDS.iter().any(|kind| entry.typed.kind == kind.as_str())
 }
 
 /// A config entry without the fields that servers set, which a write would refuse.

@@ -59,8 +59,12 @@ impl Create {
         if self.allow && self.deny {
             return Err(Failure::new("Only one of -allow or -deny may be specified."));
         }
-        let intentions = if self.file { from_files(&self.words)? } else { vec![(String::new(), self.described()?)] };
         let client = self.write.client(env)?;
+        let intentions = if self.file {
+            from_files(&self.words)?
+        } else {
+            vec![(String::new(), self.described(client.namespace())?)]
+        };
         for (origin, intention) in intentions {
             let line = show::line(&shown(&intention));
             let created = create(&client, intention, self.replace).await;
@@ -71,13 +75,13 @@ impl Create {
     }
 
     /// Builds the intention from the command's arguments and flags.
-    fn described(&self) -> Result<Value, Failure> {
+    fn described(&self, namespace: &str) -> Result<Value, Failure> {
         let [source, destination] = self.words.as_slice() else {
             return Err(Failure::new("Error: Must specify two arguments: source and destination"));
         };
         let mut intention = Map::from_iter([
-            ("SourceName".to_owned(), json!(service(source)?)),
-            ("DestinationName".to_owned(), json!(service(destination)?)),
+            ("SourceName".to_owned(), json!(service(namespace, source)?)),
+            ("DestinationName".to_owned(), json!(service(namespace, destination)?)),
             ("Action".to_owned(), json!(if self.deny { "deny" } else { "allow" })),
         ]);
         if !self.meta.is_empty() {
@@ -110,13 +114,19 @@ fn intentions(document: Value) -> Vec<Value> {
 
 /// Renames fields of an intention such as `source_name` to their names in the API, such as `SourceName`.
 fn canonical(intention: Value) -> Value {
-    const READ: [&str; 4] = ["SourceName", "DestinationName", "Action", "Permissions"];
+    const READ: [&str; 6] = ["SourceNS", "DestinationNS", "SourceName", "DestinationName", "Action", "Permissions"];
     let Value::Object(fields) = intention else { return intention };
     let spelled = |key: String| {
         let plain = key.replace('_', "");
         READ.iter().find(|known| known.eq_ignore_ascii_case(&plain)).map_or(key, |known| (*known).to_owned())
     };
-    Value::Object(fields.into_iter().map(|(key, value)| (spelled(key), value)).collect())
+    let mut intention = Value::Object(fields.into_iter().map(|(key, value)| (spelled(key), value)).collect());
+    for (namespace, name) in [("SourceNS", "SourceName"), ("DestinationNS", "DestinationName")] {
+        if let Some((namespace, local)) = intention[namespace].as_str().zip(intention[name].as_str()) {
+            intention[name] = weft_names::namespace::qualify(namespace, local).into();
+        }
+    }
+    intention
 }
 
 /// The fields of a user's intention that the command prints. Only the agent refuses a value of a wrong type.

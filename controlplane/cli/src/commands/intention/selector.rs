@@ -1,5 +1,7 @@
 //! Selects an intention by its two services or by its ID.
 
+use weft_names::{PARTITION, namespace};
+
 use super::show::Intention;
 use crate::client::{Client, ClientError, Json, Request, encode_segment};
 use crate::failure::Failure;
@@ -16,15 +18,21 @@ pub(super) fn with_services<'a>(request: Request<'a>, source: &str, destination:
     request.param("source", source).param("destination", destination)
 }
 
-/// Parses a service name as the API does: `name`, `namespace/name` or `partition/namespace/name`.
-pub(super) fn service(word: &str) -> Result<&str, Failure> {
-    let (outer, name) = word.rsplit_once('/').unwrap_or(("default", word));
-    let known = outer.split('/').count() <= 2 && outer.split('/').all(|part| part == "default");
-    if !known || name.trim().is_empty() {
-        let why = "expected NAME or default/NAME, because \"default\" is the only namespace";
-        return Err(Failure::new(format!("Error: {word:?} is not a service name: {why}")));
+/// Parses a service name as the API does: `name`, `namespace/name` or `partition/namespace/name`. `chosen` is the
+/// namespace of the command.
+pub(super) fn service(chosen: &str, word: &str) -> Result<String, Failure> {
+    let (own, name) = match Vec::from_iter(word.trim().split('/'))[..] {
+        [name] => (chosen, name),
+        [own, name] | [PARTITION, own, name] if namespace::is_valid(own) || (own, name) == ("*", "*") => (own, name),
+        _ => ("", ""),
+    };
+    match namespace::join(own, name.trim()) {
+        full if full.is_empty() => {
+            Err(Failure::new(format!("Error: {word:?} is not a service name: expected NAME or NAMESPACE/NAME")))
+        }
+        full if chosen.is_empty() => Ok(full),
+        full => Ok(namespace::explicit(&full)),
     }
-    Ok(name.trim())
 }
 
 impl IntentionSelector {
@@ -75,10 +83,10 @@ mod tests {
     #[test]
     fn a_service_may_have_the_default_namespace() {
         for word in ["web", "default/web", "default/default/web", " web "] {
-            assert_eq!(service(word).unwrap(), "web", "{word:?}");
+            assert_eq!(service("", word).unwrap(), "web", "{word:?}");
         }
-        for word in ["", "team/web", "default/", "default/default/default/web"] {
-            assert!(service(word).unwrap_err().message.contains("is not a service name"), "{word:?}");
+        for word in ["", "Team/web", "default/", "default/default/default/web"] {
+            assert!(service("", word).unwrap_err().message.contains("is not a service name"), "{word:?}");
         }
     }
 }

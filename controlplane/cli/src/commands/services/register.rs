@@ -70,7 +70,7 @@ impl Register {
             (Some(service), []) => vec![service],
             (None, files) => definitions::load(files, definitions::is_valid)?
                 .into_iter()
-                .map(|definition| (definition.service.name.to_string(), definition.written))
+                .map(|it| (weft_names::namespace::join(&it.service.namespace, it.service.name.as_str()), it.written))
                 .collect(),
         };
         let client = self.http.client(env)?.with_service_tokens().await?;

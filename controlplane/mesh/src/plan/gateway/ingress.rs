@@ -7,7 +7,7 @@ use weft_model::ServiceName;
 use weft_model::config_entry::{
     GatewaySds, GatewayTls, IngressGateway, IngressLimits, IngressListener, IngressService, TlsDirection,
 };
-use weft_model::names::WILDCARD;
+use weft_model::names::{WILDCARD, namespace};
 use weft_state::StateView;
 
 use super::edge::{self, Edge};
@@ -79,8 +79,7 @@ impl Listener<'_> {
             if !has_protocol(edge, &name, true) {
                 continue;
             }
-            let named = |wanted: &str| spec.services.iter().find(|service| service.name == wanted);
-            let Some(service) = named(name.as_str()).or_else(|| named(WILDCARD)) else { continue };
+            let Some(service) = spec.service(name.as_str()) else { continue };
             match self.own_tls(edge, service).and_then(|tls| Ok((self.host(edge, &name, service, tls.is_some())?, tls)))
             {
                 Ok((host, None)) => hosts.push(host),
@@ -118,12 +117,12 @@ impl Listener<'_> {
         if has_own_tls && (written.is_empty() || domains.iter().any(|domain| domain == hosts::ANY)) {
             return Err("a service with its own TLS.SDS needs Hosts other than \"*\"".to_owned());
         }
-        let is_alone = self.spec.services.len() == 1 && service.name != WILDCARD;
+        let is_alone = self.spec.services.len() == 1 && !namespace::is_wildcard(&service.name);
         if written.is_empty() && is_alone && !Defaults::of(edge.view).are_consuls() {
             // There is nothing to choose from, so clients need no particular Host header.
             domains.push(hosts::ANY.to_owned());
-        } else if written.is_empty() && hosts::is_name(name.as_str()) {
-            domains.push(format!("{}.ingress.*", name.as_str().to_ascii_lowercase()));
+        } else if written.is_empty() && hosts::is_name(name.local()) {
+            domains.push(format!("{}.*", dns_labels(&name.local().to_ascii_lowercase(), name.as_str())));
         }
         domains.retain(|domain| self.taken.insert(domain.clone()));
         let request_headers = header_edits(service.request_headers.as_slice(), &mut ignored);
@@ -146,8 +145,11 @@ impl Listener<'_> {
     /// The route for unknown hosts. It lists what the entry says, and not the services that the wildcard stands for.
     fn not_found(&self) -> Route {
         let of_service = |service: &IngressService| match service.hosts.as_deref().unwrap_or_default() {
-            [] if service.name == WILDCARD => vec!["<service>.ingress.*".to_owned()],
-            [] => hosts::parse(&service.name).map(|name| format!("{name}.ingress.*")).into_iter().collect(),
+            [] if namespace::is_wildcard(&service.name) => vec![dns_labels("<service>", &service.name) + ".*"],
+            [] => hosts::parse(namespace::split(&service.name).1)
+                .map(|name| dns_labels(&name, &service.name) + ".*")
+                .into_iter()
+                .collect(),
             written => written.iter().filter_map(|host| hosts::parse(host).ok()).collect(),
         };
         let known: Vec<String> = self.spec.services.iter().flat_map(of_service).take(HOSTS_SHOWN).collect();
@@ -171,9 +173,13 @@ impl Listener<'_> {
             None if self.blocks().any(|tls| tls.enabled) => {
                 let datacenter = edge.mesh.scope().datacenter.as_str();
                 let domains = edge.mesh.scope().dns_domains.iter().map(String::as_str).chain(["consul"]);
-                let of_dns: Vec<_> = domains
-                    .flat_map(|domain| [format!("*.ingress.{domain}"), format!("*.ingress.{datacenter}.{domain}")])
-                    .collect();
+                let services = edge.view.ingress_services(self.spec).into_keys().filter(|name| !name.is_in_default());
+                let of_namespaces: BTreeSet<_> = services.map(|name| dns_labels(WILDCARD, name.as_str())).collect();
+                let mut of_dns = Vec::new();
+                for domain in domains {
+                    of_dns.extend([format!("*.ingress.{domain}"), format!("*.ingress.{datacenter}.{domain}")]);
+                    of_dns.extend(of_namespaces.iter().map(|labels| format!("{labels}.{domain}")));
+                }
                 let written = self.spec.services.iter().flat_map(|service| service.hosts.iter().flatten());
                 edge.builtin_certificate(of_dns.iter().chain(written).filter_map(|host| hosts::parse(host).ok()))
             }
@@ -210,10 +216,7 @@ impl Listener<'_> {
             self.entry.defaults.clone().unwrap_or_default();
         let alike =
             self.entry.listeners.iter().filter(|other| (other.protocol == "tcp") == (self.spec.protocol == "tcp"));
-        let items = alike.filter_map(|listener| {
-            let named = |wanted: &str| listener.services.iter().find(|service| service.name == wanted);
-            named(name).or_else(|| named(WILDCARD))
-        });
+        let items = alike.filter_map(|listener| listener.service(name));
         let lowest = |own: fn(&IngressService) -> u32, default: u32| {
             items.clone().map(|item| if own(item) > 0 { own(item) } else { default }).filter(|max| *max > 0).min()
         };
@@ -227,5 +230,13 @@ impl Listener<'_> {
         let check = service.passive_health_check.clone().or(passive_health_check);
         let limits = (!limits.is_empty()).then(|| ("limits".to_owned(), Value::Object(limits)));
         limits.into_iter().chain(check.map(|check| ("passive_health_check".to_owned(), json!(check)))).collect()
+    }
+}
+
+/// The beginning of the DNS name of a service's gateways, with `first` in place of the service's local name.
+fn dns_labels(first: &str, service: &str) -> String {
+    match namespace::split(service).0 {
+        namespace::DEFAULT => format!("{first}.ingress"),
+        namespace => format!("{first}.ingress.{namespace}.ns"),
     }
 }

@@ -190,7 +190,7 @@ impl Planner<'_> {
 
     /// Checks the names that TLS handshakes for the service carry.
     fn check(&mut self, service: &ServiceName, linked: &LinkedService) -> Result<(), String> {
-        if !hosts::is_name(service.as_str()) {
+        if !hosts::is_name(service.local()) {
             return Err("the name is not valid in a TLS server name".to_owned());
         }
         if !linked.ca_file.is_empty() && (linked.sni.len() > 255 || linked.sni.contains(char::is_control)) {

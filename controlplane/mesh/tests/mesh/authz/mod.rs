@@ -1,5 +1,6 @@
 //! Compiled intentions allow and deny the same requests as the intentions themselves.
 
+mod namespaces;
 mod prove;
 mod routes;
 mod space;

@@ -179,7 +179,7 @@ fn older_servers_get_no_command_that_names_an_invariant() {
 }
 
 /// The result for the first assertion of an invariant, as text. Also checks that apply watches all that the proof reads.
-fn proven(state: &State, default: DefaultPolicy, document: Value) -> String {
+pub(super) fn proven(state: &State, default: DefaultPolicy, document: Value) -> String {
     let (entry, view) = (decoded(named(document)), StateView::new(state));
     let proof = prove(&view, default, entry.document::<Invariant>().unwrap().assertions().next().unwrap());
     for topic in view.reads().topics {
@@ -221,7 +221,7 @@ fn shop() -> State {
     commands.into_iter().fold(State::default(), |state, command| after(&state, command))
 }
 
-fn intentions(destination: &str, sources: &Value) -> Command {
+pub(super) fn intentions(destination: &str, sources: &Value) -> Command {
     entry(json!({"Kind": "service-intentions", "Name": destination, "Sources": sources}))
 }
 
@@ -245,7 +245,7 @@ fn decoded(document: Value) -> ConfigEntry {
 }
 
 /// The state after a command that overrides all invariants.
-fn after(state: &State, command: Command) -> State {
+pub(super) fn after(state: &State, command: Command) -> State {
     let Applied { state, reply, .. } = applied(state, command, Some(state.index()));
     reply.unwrap();
     state

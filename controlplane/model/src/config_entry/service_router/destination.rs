@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::config_entry::HeaderModifiers;
 use crate::config_entry::shared::{
-    is_default, validate_methods, validate_no_controls, validate_percent, validate_proxy_regex, validate_retry_on,
-    validate_tenancy,
+    is_default, validate_methods, validate_no_controls, validate_partition, validate_percent, validate_proxy_regex,
+    validate_retry_on,
 };
 use crate::faults::Faults;
 use crate::time::{GoDuration, Timeout};
@@ -146,7 +146,7 @@ impl RouteDestination {
             faults.add(place, "cannot make use of PrefixRewrite without configuring either PathExact or PathPrefix");
         }
         validate_no_controls(&format!("{place}.PrefixRewrite"), &self.prefix_rewrite, faults);
-        validate_tenancy(place, &self.namespace, &self.partition, faults);
+        validate_partition(place, &self.partition, faults);
         validate_retry_on(place, &self.retry_on, faults);
         for code in self.retry_on_status_codes.iter().filter(|code| !(100..600).contains(*code)) {
             faults.add(format!("{place}.RetryOnStatusCodes"), format!("{code} is not an HTTP status code"));

@@ -24,7 +24,7 @@ fn write_tokens(dir: &Path, tokens: &BTreeMap<String, Secret>) -> std::io::Resul
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     // Files get the group of such a directory, with which an operator admits the user of the sidecars.
     let is_shared = fs::metadata(dir)?.permissions().mode() & SETGID != 0;
-    let file = |service: &String| dir.join(service).with_added_extension(SERVICE_TOKEN_EXTENSION);
+    let file = |service: &String| dir.join(service.replace('/', ".")).with_added_extension(SERVICE_TOKEN_EXTENSION);
     let wanted: BTreeMap<_, _> = tokens.iter().map(|(service, token)| (file(service), token.reveal())).collect();
     for entry in fs::read_dir(dir)? {
         let file = entry?.path();

@@ -17,7 +17,7 @@ use weft_agent_link::connection::Servers;
 use weft_agent_link::message::{HeldTokens, RENEW, Renewal};
 use weft_api::access::AgentToken;
 use weft_membership::agent_tls::MachineTls;
-use weft_model::acl::is_identity_name;
+use weft_model::acl::is_service_identity;
 use weft_model::secret::Secret;
 use weft_settings::Config;
 use weft_settings::machine::{CREDENTIALS_FILE, Credentials, MachineConfig};
@@ -105,7 +105,7 @@ impl Machine {
             Some(servers.known()).filter(|known| !known.is_empty()).unwrap_or(new.membership.servers);
         new.service_tokens.retain(|service, _| services.contains_key(service));
         // The names become those of files.
-        for (service, issued) in services.into_iter().filter(|(service, _)| is_identity_name(service)) {
+        for (service, issued) in services.into_iter().filter(|(service, _)| is_service_identity(service)) {
             if issued.and_then(|token| new.service_tokens.insert(service.clone(), token)).is_some() {
                 tracing::warn!(service, "the service's token was deleted, and it has a new one: restart its proxy");
             }

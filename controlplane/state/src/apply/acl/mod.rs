@@ -10,6 +10,7 @@ mod token;
 use imbl::OrdMap;
 use weft_model::acl::{AclOp, AclTable, Link, Policy};
 use weft_model::catalog::Indexed;
+use weft_model::feature::NAMESPACES;
 use weft_model::{ApplyError, Reply, Topic};
 
 use super::Txn;
@@ -20,6 +21,10 @@ type Changed = Result<(), String>;
 impl Txn {
     pub(super) fn acl(&mut self, op: &AclOp) -> Result<Reply, ApplyError> {
         let refused = ApplyError::Refused;
+        // Older versions have refused such identities only here, so a log may contain them.
+        if self.state.level < NAMESPACES && !matches!(op, AclOp::PolicySet { .. }) && op.has_namespaces() {
+            return Err(refused("an identity in a namespace needs a higher feature level".to_owned()));
+        }
         match op {
             AclOp::Establish { anonymous, initial } => self.establish(anonymous, initial.as_deref()),
             AclOp::Bootstrap { token, reset } => self.bootstrap(token, *reset).map_err(refused)?,

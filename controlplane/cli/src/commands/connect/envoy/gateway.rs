@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use serde_json::{Map, Value, json};
 use weft_model::catalog::ServiceKind;
+use weft_names::namespace;
 use weft_settings::expand_addresses;
 
 use crate::client::{Client, is_local, non_empty};
@@ -95,8 +96,12 @@ impl GatewayFlags {
             };
         }
         let name = non_empty(&self.service).unwrap_or(kind.as_str());
-        let id = id.unwrap_or(name);
-        let registration = self.registration(kind, name, id, is_local)?;
+        let (own, _) = namespace::split(name);
+        let id = &*namespace::join(own, id.unwrap_or(name));
+        let mut registration = self.registration(kind, name, id, is_local)?;
+        if own != namespace::DEFAULT {
+            registration["Namespace"] = own.into();
+        }
         let client = client.for_service(name)?;
         let request = client.put("/v1/agent/service/register").json(registration);
         request.send().await.context(format!("Error registering service {name:?}"))?;

@@ -1,0 +1,97 @@
+//! Services with equal names in two namespaces.
+
+use serde_json::{Value, json};
+use weft_testkit::{Agent, Backend, Http1, OwnProxy, SECOND, Scratch, caller, free_port, until_ok};
+
+async fn answers(port: u16, wanted: &str) {
+    until_ok(wanted, SECOND, async || {
+        let reply = Http1::to(port).get("/").await?;
+        let found = reply.header("x-weft-rule").map_or_else(|| reply.text(), str::to_owned);
+        if found.starts_with(wanted) { Ok(()) } else { Err(format!("{reply:?}")) }
+    })
+    .await;
+}
+
+async fn namespaces_are_apart(own: OwnProxy) {
+    let scratch = Scratch::new();
+    let agent = Agent::dev(&scratch).await;
+    agent
+        .write_config(&json!({"Kind": "proxy-defaults", "Config": {"protocol": "http", "report_interval_ms": 1000}}))
+        .await;
+    let (mut running, ports) = (Vec::new(), [free_port(), free_port()]);
+    for namespace in ["team-a", "team-b"] {
+        let backend = Backend::http(namespace).await;
+        let service =
+            json!({"Name": "orders", "Port": backend.port, "Connect": {"SidecarService": {"Port": free_port()}}});
+        agent.put(&format!("/v1/agent/service/register?ns={namespace}"), &service).await;
+        running.push((backend, own.sidecar_for(&scratch, &agent, &format!("{namespace}/orders")).await));
+    }
+    let upstreams = json!([
+        {"DestinationName": "orders", "LocalBindPort": ports[0]},
+        {"DestinationName": "orders", "DestinationNamespace": "team-b", "LocalBindPort": ports[1]},
+    ]);
+    agent.put("/v1/agent/service/register?ns=team-a", &caller("web", free_port(), &upstreams)).await;
+    let _web = own.sidecar_for(&scratch, &agent, "team-a/web").await;
+    answers(ports[0], "team-a GET").await;
+    answers(ports[1], "team-b GET").await;
+
+    let of_b =
+        |sources| json!({"Kind": "service-intentions", "Namespace": "team-b", "Name": "orders", "Sources": sources});
+    let sources = json!([{"Name": "web", "Action": "allow"}, {"Name": "*", "Namespace": "team-a", "Action": "deny"}]);
+    agent.put("/v1/config?enforced=30s", &of_b(sources)).await;
+    answers(ports[1], "team-a/*~team-b/orders@").await;
+    answers(ports[0], "team-a GET").await;
+    agent.intend("*", "*", "deny").await;
+    answers(ports[0], "*/*~*/*@").await;
+    agent.intend("team-a/*", "team-a/*", "allow").await;
+    answers(ports[0], "team-a GET").await;
+    until_ok("each namespace has its figures", 10 * SECOND, async || {
+        let edges = agent.get("/v1/weft/edges?ns=team-a&from=web").await;
+        let called: Value = edges["Edges"].as_array().unwrap().iter().map(|edge| edge["To"].clone()).collect();
+        if called == json!(["team-a/orders", "team-b/orders"]) { Ok(()) } else { Err(edges.to_string()) }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn envoy_keeps_namespaces_apart() {
+    namespaces_are_apart(OwnProxy::Neither).await;
+}
+
+#[tokio::test]
+async fn wefts_proxy_keeps_namespaces_apart() {
+    namespaces_are_apart(OwnProxy::Both).await;
+}
+
+#[tokio::test]
+async fn consuls_clients_read_back_what_they_wrote() {
+    let scratch = Scratch::new();
+    let agent = Agent::dev(&scratch).await;
+    for (name, namespace) in [("orders", "a"), ("orders", ""), ("old/name", "")] {
+        agent.register(&json!({"Name": name, "Namespace": namespace, "Check": {"TTL": "1m"}})).await;
+    }
+    agent.put("/v1/agent/check/pass/service:orders?ns=a", &Value::Null).await;
+    assert_eq!(agent.get("/v1/health/service/orders?passing").await, json!([]));
+    let found = &agent.get("/v1/health/service/orders?passing&ns=a&filter=Service.ID==orders").await[0]["Service"];
+    assert_eq!([&found["ID"], &found["Service"], &found["Namespace"]], ["orders", "orders", "a"]);
+    assert_eq!(agent.get("/v1/catalog/services?ns=a").await, json!({"orders": []}));
+    assert_eq!(agent.get("/v1/catalog/services").await, json!({"consul": [], "orders": [], "old/name": []}));
+    for clashing in
+        [json!({"Name": "a/other"}), json!({"Name": "web", "Namespace": "old"}), json!({"Name": "x", "Namespace": "A"})]
+    {
+        let refusal = agent.send("PUT", "/v1/agent/service/register", clashing.to_string()).await;
+        assert!(refusal.text().contains("Namespace"), "{refusal:?}");
+    }
+
+    let targets = json!([{"Service": "spare"}, {"Namespace": "default"}, {"Service": "b/orders"}]);
+    let resolver = json!({"Kind": "service-resolver", "Name": "orders", "Failover": {"*": {"Targets": targets}}});
+    agent.put("/v1/config?ns=a", &resolver).await;
+    let targets = [("spare", "a"), ("orders", "default"), ("orders", "b")]
+        .map(|(name, of)| json!({"Service": name, "Namespace": of}));
+    for _ in 0..2 {
+        let read = agent.get("/v1/config/service-resolver/orders?ns=a").await;
+        assert_eq!(read["Failover"]["*"]["Targets"], json!(targets));
+        agent.write_config(&read).await;
+    }
+    assert_eq!(agent.get("/v1/config/service-resolver").await, json!([]));
+}

@@ -1,0 +1,248 @@
+//! Namespaces in the documents of config entries. A stored entry has full names, and Consul's form has the field
+//! `Namespace` beside each name.
+
+use serde_json::{Map, Value};
+
+use super::Kind;
+use crate::catalog::is_same_setting;
+use crate::names::{WILDCARD, namespace};
+
+const NAMESPACE: &str = "Namespace";
+
+type Object = Map<String, Value>;
+
+/// A field that names services or entries: the path of its object, in which `*` is any key of a map, and its own key.
+struct Reference(&'static str, &'static str, Form);
+
+#[derive(Clone, Copy, PartialEq)]
+enum Form {
+    /// A service, with a field `Namespace` in Consul.
+    Service,
+    /// Another config entry, with a field `Namespace` in Consul. In `default`, its name may have a slash.
+    Entry,
+    /// One service or a list of services, without a field `Namespace` in Consul.
+    Plain,
+    /// Like `Plain`, but `*` stands for each caller of any namespace.
+    Caller,
+}
+
+use Form::{Caller, Entry, Plain, Service};
+
+/// The references in an item of `EnvoyExtensions`.
+const OF_EXTENSIONS: &[Reference] = &[
+    Reference("Arguments", "Service", Plain),
+    Reference("Arguments.Config.GrpcService.Target.Service", "Name", Service),
+    Reference("Arguments.Config.HttpService.Target.Service", "Name", Service),
+    Reference("Arguments.Patches.ResourceFilter.Services", "Name", Service),
+];
+
+const fn references(kind: Kind) -> &'static [Reference] {
+    match kind {
+        Kind::ServiceDefaults => &[
+            Reference("UpstreamConfig.Overrides", "Name", Service),
+            Reference("ExtAuthz", "Service", Plain),
+            Reference("RateLimits.Callers", "Name", Caller),
+        ],
+        Kind::ServiceIntentions => &[Reference("Sources", "Name", Service)],
+        Kind::ServiceRouter => &[
+            Reference("Routes.Destination", "Service", Service),
+            Reference("Routes.Destination.Mirror", "Service", Plain),
+            Reference("Routes.Match.HTTP", "Callers", Plain),
+        ],
+        Kind::ServiceSplitter => &[Reference("Splits", "Service", Service)],
+        Kind::ServiceResolver => &[
+            Reference("Redirect", "Service", Service),
+            Reference("Failover.*", "Service", Service),
+            Reference("Failover.*.Targets", "Service", Service),
+        ],
+        Kind::IngressGateway => &[Reference("Listeners.Services", "Name", Service)],
+        Kind::TerminatingGateway | Kind::ExportedServices => &[Reference("Services", "Name", Service)],
+        Kind::ApiGateway => &[Reference("Listeners.TLS.Certificates", "Name", Entry)],
+        Kind::HttpRoute => &[Reference("Parents", "Name", Service), Reference("Rules.Services", "Name", Service)],
+        Kind::TcpRoute => &[Reference("Parents", "Name", Service), Reference("Services", "Name", Service)],
+        Kind::Invariant => &[
+            Reference("Never", "From", Plain),
+            Reference("Never", "Except", Plain),
+            Reference("Never", "To", Plain),
+            Reference("Always", "From", Plain),
+            Reference("Always", "Except", Plain),
+            Reference("Always", "To", Plain),
+        ],
+        Kind::ProxyDefaults
+        | Kind::Mesh
+        | Kind::InlineCertificate
+        | Kind::FileSystemCertificate
+        | Kind::JwtProvider => &[],
+    }
+}
+
+impl Kind {
+    /// Whether an entry of this kind belongs to a namespace, and not to the whole mesh.
+    #[must_use]
+    pub const fn has_namespaces(self) -> bool {
+        !matches!(self, Self::ProxyDefaults | Self::Mesh | Self::ExportedServices | Self::JwtProvider | Self::Invariant)
+    }
+
+    /// Whether an entry of this kind has the name of a service or gateway.
+    #[must_use]
+    pub const fn is_of_service(self) -> bool {
+        self.has_namespaces()
+            && !matches!(self, Self::HttpRoute | Self::TcpRoute | Self::InlineCertificate | Self::FileSystemCertificate)
+    }
+}
+
+/// Gives a document the namespace of its request or command, unless it has one or its kind has none.
+pub fn set_default(document: &mut Value, namespace: &str) {
+    let Some(object) = document.as_object_mut().filter(|_| !namespace::is_default(namespace)) else { return };
+    if Kind::parse(&text(object, "Kind")).is_some_and(Kind::has_namespaces) && text(object, NAMESPACE).is_empty() {
+        set(object, NAMESPACE, namespace);
+    }
+}
+
+/// Replaces the name of a document and its references by full names.
+///
+/// # Errors
+/// A namespace is invalid, or does not fit the kind or the name.
+pub fn to_full_names(kind: Kind, document: &mut Value) -> Result<(), String> {
+    let Some(object) = document.as_object_mut() else { return Ok(()) };
+    let own = text(object, NAMESPACE);
+    if !kind.has_namespaces() && !namespace::is_default(&own) {
+        return Err(format!("Namespace: {} applies to all namespaces, and cannot be in {own:?}", kind.as_str()));
+    }
+    let form = if kind.is_of_service() { Service } else { Entry };
+    qualify(object, &Reference("", "Name", form), ("", ""))?;
+    let name = text(object, "Name");
+    let entry = (own.as_str(), namespace::split(&name).1);
+    each(kind, document, &mut |object, reference| qualify(object, reference, entry))
+}
+
+/// Replaces the names of services in an item of `EnvoyExtensions` by full names.
+pub(crate) fn qualify_extension(extension: &mut Value, namespace: &str) -> Result<(), String> {
+    OF_EXTENSIONS
+        .iter()
+        .try_for_each(|one| visit(extension, one.0, &mut |object| qualify(object, one, (namespace, ""))))
+}
+
+/// Replaces the full names in a stored document by Consul's form. The document's own name stays unless `splits_name`.
+pub fn to_consul_form(document: &mut Value, splits_name: bool) {
+    let Some(object) = document.as_object_mut() else { return };
+    let (Some(kind), name) = (Kind::parse(&text(object, "Kind")), text(object, "Name")) else { return };
+    let mut own = namespace::DEFAULT;
+    if splits_name && kind.has_namespaces() {
+        own = namespace::split(&name).0;
+        separate(object, &Reference("", "Name", Service), own);
+    }
+    drop(each(kind, document, &mut |object, reference| {
+        separate(object, reference, own);
+        Ok(())
+    }));
+}
+
+fn qualify(object: &mut Object, Reference(path, key, form): &Reference, entry: (&str, &str)) -> Result<(), String> {
+    let (given, name) = (text(object, NAMESPACE), text(object, key));
+    let fault = |reason: String| format!("{}: {reason}", [path, NAMESPACE].join(".").trim_start_matches('.'));
+    if given != WILDCARD || name != WILDCARD {
+        namespace::check(&given).map_err(fault)?;
+    }
+    let within = if given.is_empty() { entry.0 } else { &given };
+    if namespace::is_default(&given)
+        && namespace::is_default(entry.0)
+        && (*form == Entry || name.is_empty() && *form == Service)
+    {
+        return Ok(());
+    }
+    if !namespace::is_default(&given) && name.split_once('/').is_some_and(|(first, _)| first != given) {
+        return Err(fault(format!("is {given:?}, but {key} is {name:?}")));
+    }
+    // A target with only a namespace is the entry's own service there.
+    if name.is_empty() && !given.is_empty() && *key == "Service" {
+        set(object, key, entry.1);
+    }
+    for value in names(object, key).filter(|value| *form != Caller || **value != WILDCARD) {
+        let written = scalar(value);
+        let full = namespace::qualify(within, &written);
+        if full != written {
+            *value = full.into();
+        }
+    }
+    if !namespace::is_default(&given) || !namespace::is_default(entry.0) {
+        object.retain(|key, _| !is_same_setting(key, NAMESPACE));
+    }
+    Ok(())
+}
+
+fn separate(object: &mut Object, Reference(_, key, form): &Reference, own: &str) {
+    let (name, is_default) = (text(object, key), own == namespace::DEFAULT);
+    let (theirs, local) = namespace::split(&name);
+    match form {
+        Plain | Caller | Entry if is_default => {}
+        Service | Entry if name.is_empty() || (is_default && theirs == own) => {}
+        Service | Entry => {
+            set(object, key, local);
+            set(object, NAMESPACE, theirs);
+        }
+        Plain | Caller => {
+            for value in names(object, key).filter(|value| **value != "" && (*form != Caller || **value != WILDCARD)) {
+                let full = scalar(value);
+                let (theirs, local) = namespace::split(&full);
+                *value = if theirs == own { local.into() } else { namespace::explicit(&full).into() };
+            }
+        }
+    }
+}
+
+type Visited = Result<(), String>;
+
+/// Calls `act` for each object of a document that can have a reference.
+fn each(kind: Kind, document: &mut Value, act: &mut dyn FnMut(&mut Object, &Reference) -> Visited) -> Visited {
+    references(kind).iter().try_for_each(|one| visit(document, one.0, &mut |object| act(object, one)))?;
+    let Some(extensions) = document.as_object_mut().and_then(|object| field(object, "EnvoyExtensions")) else {
+        return Ok(());
+    };
+    OF_EXTENSIONS.iter().try_for_each(|one| visit(extensions, one.0, &mut |object| act(object, one)))
+}
+
+/// Calls `act` for each object at a path. Lists add no step to a path, and HCL makes one of each block.
+fn visit(value: &mut Value, path: &str, act: &mut dyn FnMut(&mut Object) -> Visited) -> Visited {
+    let (step, rest) = path.split_once('.').unwrap_or((path, ""));
+    match value {
+        Value::Array(items) => items.iter_mut().try_for_each(|item| visit(item, path, act)),
+        Value::Object(object) if path.is_empty() => act(object),
+        Value::Object(object) => {
+            let mut inner = object.iter_mut().filter(|(key, _)| step == "*" || is_same_setting(key, step));
+            inner.try_for_each(|(_, inner)| visit(inner, rest, act))
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => Ok(()),
+    }
+}
+
+/// The value that the decoder takes for a key: of several spellings, the last one.
+fn field<'a>(object: &'a mut Object, wanted: &str) -> Option<&'a mut Value> {
+    object.iter_mut().rev().find(|(key, _)| is_same_setting(key, wanted)).map(|(_, value)| value)
+}
+
+fn names<'a>(object: &'a mut Object, key: &str) -> impl Iterator<Item = &'a mut Value> {
+    let items =
+        |value: &'a mut Value| if let Value::Array(items) = value { items } else { std::slice::from_mut(value) };
+    field(object, key).into_iter().flat_map(items)
+}
+
+fn text(object: &mut Object, key: &str) -> String {
+    field(object, key).map(|value| scalar(value)).unwrap_or_default()
+}
+
+/// A value as the decoder reads it for a name.
+fn scalar(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.trim().to_owned(),
+        Value::Number(number) if !number.is_f64() => number.to_string(),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => String::new(),
+    }
+}
+
+fn set(object: &mut Object, key: &str, text: &str) {
+    match field(object, key) {
+        Some(value) => *value = text.into(),
+        None => drop(object.insert(key.to_owned(), text.into())),
+    }
+}
