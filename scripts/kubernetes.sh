@@ -21,7 +21,8 @@ tools=$WEFT_CACHE/kubernetes-$(echo "${conda_packages[*]} $gateway_api ${debian_
 if [ ! -d "$tools" ]; then
     echo "fetching Kubernetes into $tools" >&2
     [ "$(uname -m)" = x86_64 ] || { echo "the Kubernetes test cluster needs an x86-64 machine" >&2; exit 1; }
-    scripts/setup.sh libseccomp2 openssl unzip
+    scripts/packages.sh bind9-dnsutils bzip2 ca-certificates curl iproute2 libseccomp2 mount nftables openssl python3 unzip zstd
+    mkdir -p "$WEFT_CACHE"
     work=$(mktemp -d "$WEFT_CACHE/kubernetes.XXXXXX")
     trap 'rm -rf "$work"' EXIT
     scripts/conda.sh "$work/unpacked" "${conda_packages[@]}"

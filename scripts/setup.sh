@@ -11,31 +11,6 @@ source scripts/env.sh
 packages=(bind9-dnsutils build-essential bzip2 ca-certificates curl e2fsprogs git iproute2 libclang-dev libsnappy-dev
     libzstd-dev mount nftables pkg-config python3-venv unzip zlib1g-dev zstd "$@")
 
-missing_packages() {
-    for package in "${packages[@]}"; do
-        dpkg-query -W -f '${Status}\n' "$package" 2>/dev/null | grep -q '^install ok installed$' || echo "$package"
-    done
-}
-
-as_root() {
-    if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi
-}
-
-install_packages() {
-    command -v dpkg-query >/dev/null || {
-        echo "not a Debian system: if the build fails, install the equivalents of ${packages[*]}" >&2
-        return 0
-    }
-    local missing
-    mapfile -t missing < <(missing_packages)
-    [ ${#missing[@]} -gt 0 ] || return 0
-    echo "installing ${missing[*]}" >&2
-    # Stages of CI overlap, and apt refuses a second process.
-    flock 9
-    as_root apt-get update -qq
-    as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >&2
-}
-
 install_rust() {
     if ! command -v cargo >/dev/null; then
         echo "installing Rust through rustup" >&2
@@ -56,6 +31,6 @@ install_rocksdb() {
     fi
 }
 
-install_packages 9<scripts/setup.sh
+scripts/packages.sh "${packages[@]}"
 install_rust
 install_rocksdb 9<scripts/rocksdb-download.sh
