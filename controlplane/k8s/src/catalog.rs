@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::http::{Error, encode};
 use crate::kubernetes::{Key, Labels, text};
 use crate::names::{self, CLUSTER_META, DIGEST_META, EXTERNAL_SOURCE, SOURCE_META};
-use crate::servers::Servers;
+use crate::servers::{Refusal, Servers};
 
 /// The pause between two comparisons with the catalog, and their number in which each node has its turn.
 pub(crate) const AUDIT_PAUSE: Duration = Duration::from_secs(5);
@@ -147,7 +147,15 @@ impl Catalog {
             count += 1;
         }
         let texts: Vec<_> = operations.iter().map(|(text, _)| text.as_str()).collect();
-        let outcome = if texts.is_empty() { Ok(IgnoredAny) } else { self.servers.transact(&texts, "").await? };
+        let outcome = match if texts.is_empty() { Ok(Ok(IgnoredAny)) } else { self.servers.transact(&texts, "").await }
+        {
+            // The servers do not say which instance they refuse, so each one is tried alone.
+            Err(error) if Servers::have_refused(&error) => match count {
+                1 => Err(vec![Refusal { op_index: 0, what: error.to_string() }]),
+                _ => return self.write_each(slots.drain(..count).collect()).await,
+            },
+            outcome => outcome?,
+        };
         let Err(refusals) = outcome else {
             for slot in slots.drain(..count) {
                 let Some(state) = self.target(&slot) else {
@@ -171,6 +179,15 @@ impl Catalog {
             let Some(slot) = slots.remove(position) else { continue };
             let is_first = self.refused.insert(slot.clone(), why).is_none();
             slots.extend((is_first && self.stored.contains_key(&slot)).then_some(slot));
+        }
+        Ok(())
+    }
+
+    async fn write_each(&mut self, slots: Vec<Slot>) -> Result<(), Error> {
+        for mut alone in slots.into_iter().map(|slot| VecDeque::from([slot])) {
+            while !alone.is_empty() {
+                Box::pin(self.write_batch(&mut alone)).await?;
+            }
         }
         Ok(())
     }

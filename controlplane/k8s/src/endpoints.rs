@@ -18,6 +18,7 @@ use crate::kubernetes::watch::{changes, in_namespace};
 use crate::pod::registration::{Group, Registration, register};
 use crate::pod::selection::{ServiceIndex, selects};
 use crate::report::Problem;
+use crate::servers::Servers;
 use crate::settings::Settings;
 use crate::webhook::login::token_description;
 
@@ -196,7 +197,13 @@ async fn delete_tokens(context: &Context, pods: &mut Pods, next_sweep: &mut Inst
     }
     for _ in 0..DELETIONS_MAX {
         let Some(uid) = pods.gone.first() else { break };
-        context.servers.delete_token(uid).await?;
+        match context.servers.delete_token(uid).await {
+            // The next sweep finds the token again.
+            Err(error) if Servers::have_refused(&error) => {
+                tracing::warn!("cannot delete a token: {error}")
+            }
+            outcome => outcome?,
+        }
         pods.gone.pop_first();
     }
     Ok(())

@@ -59,7 +59,7 @@ impl Servers {
 
     /// Deletes an ACL token if it exists.
     pub(crate) async fn delete_token(&self, accessor: &str) -> Result<(), Error> {
-        match self.send::<IgnoredAny>(&Method::DELETE, &format!("/v1/acl/token/{}", encode(accessor)), b"").await {
+        match self.write::<IgnoredAny>(&Method::DELETE, &format!("/v1/acl/token/{}", encode(accessor)), b"").await {
             Err(Error::Status { status: StatusCode::NOT_FOUND, .. }) | Ok(_) => Ok(()),
             Err(error) => Err(error),
         }
@@ -77,7 +77,7 @@ impl Servers {
             errors: Vec<Refusal>,
         }
         let (path, body) = (format!("/v1/txn?note={}", encode(note)), format!("[{}]", operations.join(",")));
-        match self.send(&Method::PUT, &path, body.as_bytes()).await {
+        match self.write(&Method::PUT, &path, body.as_bytes()).await {
             Ok(results) => Ok(Ok(results)),
             Err(error) => match &error {
                 Error::Status { status: StatusCode::CONFLICT, text, .. } => {
@@ -86,6 +86,29 @@ impl Servers {
                 Error::Status { .. } | Error::Unreachable(_) | Error::Invalid(_) => Err(error),
             },
         }
+    }
+
+    /// Whether the error of a transaction or a deletion is due to its content, so that other writes may succeed.
+    pub(crate) fn have_refused(error: &Error) -> bool {
+        // Status 403 means that the servers do not know the token.
+        error.is(StatusCode::INTERNAL_SERVER_ERROR) || (error.is_refusal() && !error.is(StatusCode::FORBIDDEN))
+    }
+
+    /// Sends a write that may be repeated. Like Consul, the servers answer with status 500 both when they are unavailable
+    /// and when they refuse some writes. This function returns that status only if servers that work have repeated it.
+    async fn write<T: DeserializeOwned>(&self, method: &Method, path: &str, body: &[u8]) -> Result<T, Error> {
+        let first = match self.send(method, path, body).await {
+            Err(error) if error.is(StatusCode::INTERNAL_SERVER_ERROR) => error.to_string(),
+            outcome => return outcome,
+        };
+        if first.contains("timed out") || self.get::<IgnoredAny>("/v1/catalog/service/consul?consistent").await.is_err()
+        {
+            return Err(Error::Unreachable(first));
+        }
+        self.send(method, path, body).await.map_err(|error| match error.is(StatusCode::INTERNAL_SERVER_ERROR) {
+            true if error.to_string() != first => Error::Unreachable(error.to_string()),
+            _ => error,
+        })
     }
 
     async fn send<T: DeserializeOwned>(&self, method: &Method, path: &str, body: &[u8]) -> Result<T, Error> {

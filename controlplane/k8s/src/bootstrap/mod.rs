@@ -183,6 +183,12 @@ pub(crate) async fn maintain(context: Context) {
 }
 
 async fn maintain_once(context: &Context) -> Result<(), Error> {
+    let (webhooks, tokens, certificates) =
+        tokio::join!(maintain_webhooks(context), maintain_tokens(context), maintain_certificates(context));
+    webhooks.and(tokens).and(certificates)
+}
+
+async fn maintain_webhooks(context: &Context) -> Result<(), Error> {
     let Context { settings, kubernetes, .. } = context;
     let (key, bundle) = (Key::new("", &settings.name), STANDARD.encode(&context.authority.certificate));
     for resource in [MUTATING_WEBHOOKS, VALIDATING_WEBHOOKS].iter().filter(|_| settings.inject.enabled) {
@@ -195,12 +201,21 @@ async fn maintain_once(context: &Context) -> Result<(), Error> {
             kubernetes.merge_by_name(resource, &key, json!({"webhooks": patches})).await?;
         }
     }
+    Ok(())
+}
+
+async fn maintain_tokens(context: &Context) -> Result<(), Error> {
     // Servers that have lost their data, or got an older snapshot, do not know the tokens.
-    if settings.bootstrap_token.is_some()
+    if context.settings.bootstrap_token.is_some()
         && context.servers.get::<Value>("/v1/acl/token/self").await.is_err_and(|error| error.is(StatusCode::FORBIDDEN))
     {
         set_up_servers(context).await?;
     }
+    Ok(())
+}
+
+async fn maintain_certificates(context: &Context) -> Result<(), Error> {
+    let Context { settings, kubernetes, .. } = context;
     if let Some(tls) = &settings.tls {
         let secrets = Secrets { kubernetes, settings };
         // Certificates from another CA would cut off this process and all proxies.

@@ -8,6 +8,7 @@ pub(crate) mod conditions;
 pub(crate) mod destinations;
 pub(crate) mod entries;
 pub(crate) mod kinds;
+mod objects;
 pub(crate) mod resources;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -18,8 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::StatusCode;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -27,6 +27,7 @@ use conditions::Fault;
 use destinations::{Addresses, Destinations};
 use entries::Entries;
 use kinds::CUSTOM_KINDS;
+use objects::Objects;
 use virtual_ips::VirtualIps;
 use writer::Writer;
 
@@ -34,11 +35,11 @@ use crate::cluster::Cluster;
 use crate::controller::Context;
 use crate::endpoints::Groups;
 use crate::gateway_api::{self, Certificates, Deployed};
-use crate::http::{Error, unless};
+use crate::http::Error;
 use crate::kubernetes::resource::{
     GATEWAY, GATEWAY_CLASS, GRPC_ROUTE, HTTP_ROUTE, NAMESPACE, REFERENCE_GRANT, SERVICE,
 };
-use crate::kubernetes::{Kubernetes, Object, Resource};
+use crate::kubernetes::{Object, Resource};
 use crate::report::Problem;
 use crate::settings::Settings;
 
@@ -114,6 +115,7 @@ pub(crate) async fn run(
     }
     let mut writer = Writer::new(context.servers.clone(), context.settings.owner());
     let mut virtual_ips = VirtualIps::new(context.servers.clone(), &context.settings.cluster);
+    let mut objects = Objects::default();
     let mut retries = context.retries("writing of config entries");
     let inputs = [NAMESPACE, SERVICE, GATEWAY_CLASS, GATEWAY, HTTP_ROUTE, GRPC_ROUTE, REFERENCE_GRANT];
     let inputs: Vec<_> = inputs.into_iter().chain(CUSTOM_KINDS.iter().map(|kind| kind.resource)).collect();
@@ -128,7 +130,7 @@ pub(crate) async fn run(
         }
         let (seen, current) =
             (cluster.borrow_and_update().clone(), groups.borrow_and_update().clone().unwrap_or_default());
-        if let Err(error) = round(&context, (&seen, &current), &mut writer, &mut virtual_ips).await {
+        if let Err(error) = round(&context, (&seen, &current), &mut writer, &mut virtual_ips, &mut objects).await {
             retries.failed(error).await;
             continue;
         }
@@ -136,7 +138,7 @@ pub(crate) async fn run(
         tokio::select! {
             has_ended = async { cluster.wait_for(|now| now.differs(&seen, &inputs)).await.is_err() } => if has_ended { return },
             Ok(()) = groups.changed() => {}
-            () = sleep_until(next_audit) => {}
+            () = sleep_until(objects.next_round(next_audit)) => {}
         }
         sleep(GATHERING).await;
     }
@@ -147,6 +149,7 @@ async fn round(
     (cluster, groups): (&Cluster, &Groups),
     writer: &mut Writer,
     virtual_ips: &mut VirtualIps,
+    objects: &mut Objects,
 ) -> Result<(), Error> {
     let Context { settings, kubernetes, reporter, .. } = context;
     let certificates = gateway_api::read_certificates(kubernetes, settings, cluster).await?;
@@ -165,37 +168,12 @@ async fn round(
         let dropped = first.iter().filter(|(source, _)| entries::is_protocol(source) && !wanted.contains(source));
         refused.extend(dropped.map(|(source, why)| (source.clone(), why.clone())));
     }
-    let mut written = virtual_ips.write(&plan.addresses).await;
-    let deployed = plan.gateway_api.deploy(kubernetes, settings).await?;
-    let now = format!("{:.0}", jiff::Timestamp::now());
-    let mut problems = plan.problems.clone();
-    for update in plan.updates(&Outcome { refused: &refused, deployed: &deployed, now: &now }) {
-        problems.extend(update.faults.iter().map(|fault| Problem::of(update.resource, &update.object, &fault.message)));
-        // After a conflict, the watch brings the newer object, and the loop runs again.
-        let outcome = unless(StatusCode::CONFLICT, write_update(kubernetes, &update).await);
-        written = written.and(unless(StatusCode::NOT_FOUND, outcome).map(drop));
-    }
+    let written = virtual_ips.write(&plan.addresses).await;
+    let problems = [plan.problems.clone(), objects.write(context, &plan, &refused).await].concat();
     let unreported = refused.iter().filter(|(_, why)| problems.iter().all(|problem| problem.message != **why));
     let own = cluster.namespace(&settings.namespace);
     let unreported: Vec<_> =
         unreported.filter_map(|(source, why)| Some(Problem::of(NAMESPACE, own?, format!("{source}: {why}")))).collect();
     reporter.set("config entries", plan.entries.wanted.len(), [problems, unreported].concat());
     written
-}
-
-async fn write_update(kubernetes: &Kubernetes, update: &Update) -> Result<(), Error> {
-    let mut object = Arc::clone(&update.object);
-    let stored = object.metadata.finalizers.as_deref().unwrap_or_default();
-    if let Some(finalizers) = update.finalizers.as_deref().filter(|finalizers| *finalizers != stored) {
-        object =
-            kubernetes.merge(&update.resource, &object, json!({"metadata": {"finalizers": finalizers}})).await?.into();
-    }
-    let is_empty = |value: &Value| value.as_array().map_or(value.is_null(), Vec::is_empty);
-    let differs = |(field, value): (&String, &Value)| {
-        object.status[field] != *value && !(is_empty(value) && is_empty(&object.status[field]))
-    };
-    if update.status.as_object().into_iter().flatten().any(differs) {
-        kubernetes.merge_status(&update.resource, &object, update.status.clone()).await?;
-    }
-    Ok(())
 }

@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use http::StatusCode;
 use serde_json::{Value, json};
 use weft_model::config_entry::{KINDS, Kind};
 
@@ -62,12 +61,16 @@ impl Writer {
     ) -> Result<BTreeMap<String, String>, Error> {
         self.written.retain(|key, _| entries.wanted.contains_key(key));
         let (changes, mut refused) = (self.changes(entries, stored), BTreeMap::new());
+        let mut outcome = Ok(());
         for related in related(&changes, stored) {
             let mut left = BTreeMap::<&str, Vec<&Change>>::new();
             related.iter().for_each(|change| left.entry(&change.source).or_default().push(change));
-            refused.extend(self.write_most(left).await?);
+            match self.write_most(left).await {
+                Err(error @ Error::Invalid(_)) => outcome = Err(error),
+                reasons => refused.extend(reasons?),
+            }
         }
-        Ok(refused)
+        outcome.map(|()| refused)
     }
 
     /// Writes the changes of as many sources as possible: of all together, of each alone, and of all but one. Returns the
@@ -150,11 +153,8 @@ impl Writer {
             Ok(Err(refusals)) => {
                 return Ok(Some(refusals.into_iter().map(|it| it.what).collect::<Vec<_>>().join("; ")));
             }
-            // An invariant refuses a write with status 500, and a write that is too large gets 413.
-            Err(Error::Status { status, text, .. })
-                if status == StatusCode::PAYLOAD_TOO_LARGE || text.contains("invariant") =>
-            {
-                return Ok(Some(text));
+            Err(ref error @ Error::Status { ref text, .. }) if Servers::have_refused(error) => {
+                return Ok(Some(text.clone()));
             }
             Err(error) => return Err(error),
         };

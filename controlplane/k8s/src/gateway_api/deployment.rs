@@ -2,6 +2,7 @@
 //! it. The webhook makes the pods run Envoy.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde_json::{Value, json};
 
@@ -25,32 +26,35 @@ pub(super) fn belongs_to(object: &Object, gateway: &Object) -> bool {
 }
 
 impl Planned {
-    /// Writes the objects of the accepted Gateways.
-    pub(crate) async fn deploy(&self, kubernetes: &Kubernetes, settings: &Settings) -> Result<Deployed, Error> {
-        let mut faults = Deployed::new();
-        for gateway in self.gateways.iter().filter(|gateway| gateway.refusal.is_none()) {
-            let fault = match deploy(kubernetes, settings, gateway).await {
-                Ok(fault) => fault,
-                // A quota or a policy of the namespace concerns only this Gateway.
-                Err(error) if error.is_refusal() => Some(Fault::new("NoResources", error.to_string())),
-                Err(error) => return Err(error),
-            };
-            faults.extend(fault.map(|fault| (gateway.key(), fault)));
-        }
-        Ok(faults)
+    /// The work that writes the objects of each accepted Gateway.
+    pub(crate) fn deployments(
+        &self,
+        kubernetes: &Kubernetes,
+        settings: &Settings,
+    ) -> Vec<(Key, impl Future<Output = Result<Option<Fault>, Error>> + use<>)> {
+        let work = |gateway: &PlannedGateway| {
+            deploy(
+                kubernetes.clone(),
+                Arc::clone(&gateway.object),
+                objects(settings, gateway),
+                settings.gateways.replicas,
+            )
+        };
+        self.gateways.iter().filter(|it| it.refusal.is_none()).map(|gateway| (gateway.key(), work(gateway))).collect()
     }
 }
 
 async fn deploy(
-    kubernetes: &Kubernetes,
-    settings: &Settings,
-    gateway: &PlannedGateway,
+    kubernetes: Kubernetes,
+    gateway: Arc<Object>,
+    objects: [(Resource, Value); 3],
+    replicas: u32,
 ) -> Result<Option<Fault>, Error> {
     let key = gateway.key();
-    for (resource, mut object) in objects(settings, gateway) {
+    for (resource, mut object) in objects {
         let digest = names::digest(&object.to_string(), 16);
         let stored = kubernetes.get(&resource, &key).await?;
-        if stored.as_ref().is_some_and(|stored| !belongs_to(stored, &gateway.object)) {
+        if stored.as_ref().is_some_and(|stored| !belongs_to(stored, &gateway)) {
             let why = format!(
                 "the {} {key} exists and does not belong to the Gateway: give the Gateway another name",
                 resource.kind
@@ -61,8 +65,7 @@ async fn deploy(
             object["metadata"]["annotations"][DIGEST] = json!(digest);
             if resource == DEPLOYMENT {
                 // After its creation, the number of pods is left to the user and to autoscalers.
-                object["spec"]["replicas"] =
-                    stored.map_or(json!(settings.gateways.replicas), |it| it.spec["replicas"].clone());
+                object["spec"]["replicas"] = stored.map_or(json!(replicas), |it| it.spec["replicas"].clone());
             }
             kubernetes.apply(&resource, &key, object).await?;
         }

@@ -6,6 +6,7 @@ mod object;
 pub(crate) mod resource;
 pub(crate) mod rights;
 pub(crate) mod watch;
+pub(crate) mod writes;
 
 use std::time::Duration;
 

@@ -13,7 +13,8 @@ use crate::controller::Context;
 use crate::http::{Error, encode, unless};
 use crate::kubernetes::resource::{NAMESPACE, SERVICE};
 use crate::kubernetes::watch::in_namespace;
-use crate::kubernetes::{Key, Object};
+use crate::kubernetes::writes::Writes;
+use crate::kubernetes::{Key, Kubernetes, Object};
 use crate::names::{CLUSTER_META, SYNCED_LABEL, is_label};
 use crate::pod::annotations;
 use crate::report::Problem;
@@ -56,17 +57,25 @@ fn is_current(stored: &Object, wanted: &Value) -> bool {
 
 /// Copies the services. With the sync turned off, the loop removes the copies that it has made before. Never returns.
 pub(crate) async fn run(context: Context, cluster: watch::Receiver<Cluster>) {
+    let (mut retries, mut writes) = (context.retries("sync to Kubernetes"), Writes::default());
     loop {
         let start = Instant::now();
-        context.retries("sync to Kubernetes").until_done(|| round(&context, &cluster)).await;
-        if !context.settings.sync.to_kubernetes {
+        while let Err(error) = round(&context, &cluster, &mut writes).await {
+            retries.failed(error).await;
+        }
+        retries.succeeded();
+        if !context.settings.sync.to_kubernetes && writes.next_round().is_none() {
             return std::future::pending().await;
         }
         tokio::time::sleep((start.elapsed() * PAUSE_PER_ROUND).clamp(PAUSE, PAUSE_MAX)).await;
     }
 }
 
-async fn round(context: &Context, cluster: &watch::Receiver<Cluster>) -> Result<(), Error> {
+async fn round(
+    context: &Context,
+    cluster: &watch::Receiver<Cluster>,
+    writes: &mut Writes<Key, ()>,
+) -> Result<(), Error> {
     let Context { settings, kubernetes, .. } = context;
     let mut summaries = Vec::<Summary>::new();
     if settings.sync.to_kubernetes {
@@ -90,24 +99,39 @@ async fn round(context: &Context, cluster: &watch::Receiver<Cluster>) -> Result<
         }
     }
     let (count, services) = (wanted.len(), cluster.table(&SERVICE));
-    // A conflict means that the watch has not shown a change yet. The next round sees it.
+    let mut changes = Vec::new();
     for (key, stored) in
         in_namespace(&services, namespace).filter(|(_, it)| it.label(SYNCED_LABEL) == Some(&settings.owner()))
     {
-        if wanted.get(key).is_some_and(|wanted| is_current(stored, wanted)) {
-            wanted.remove(key);
-        } else {
-            unless(StatusCode::CONFLICT, kubernetes.delete(&SERVICE, stored).await)?;
+        let wanted = wanted.remove(key);
+        if wanted.as_ref().is_none_or(|wanted| !is_current(stored, wanted)) {
+            changes.push((key.clone(), replace(kubernetes.clone(), key.clone(), Some(stored.clone()), wanted)));
         }
     }
-    let mut outcome = Ok(());
-    for (key, mut service) in wanted {
-        service["metadata"]["name"] = json!(key.name);
-        outcome =
-            outcome.and(unless(StatusCode::CONFLICT, kubernetes.create(&SERVICE, namespace, service).await).map(drop));
+    changes
+        .extend(wanted.into_iter().map(|(key, new)| (key.clone(), replace(kubernetes.clone(), key, None, Some(new)))));
+    writes.run(changes).await;
+    let mut failed = writes.outcomes().filter_map(|(key, outcome)| Some((key, outcome?.as_ref().err()?)));
+    if !settings.sync.to_kubernetes {
+        return failed.next().map_or(Ok(()), |(_, error)| Err(error.clone()));
     }
-    if settings.sync.to_kubernetes {
-        context.reporter.set("services copied to Kubernetes", count, problems);
+    problems.extend(failed.filter_map(|(key, error)| {
+        Some(Problem::of(
+            NAMESPACE,
+            cluster.namespace(namespace)?,
+            format!("the Service {key} is not written: {error}"),
+        ))
+    }));
+    context.reporter.set("services copied to Kubernetes", count, problems);
+    Ok(())
+}
+
+/// A conflict means that the watch has not shown a change yet. The next round sees it.
+async fn replace(kubernetes: Kubernetes, key: Key, stored: Option<Object>, wanted: Option<Value>) -> Result<(), Error> {
+    if let Some(stored) = stored {
+        unless(StatusCode::CONFLICT, kubernetes.delete(&SERVICE, &stored).await)?;
     }
-    outcome
+    let Some(mut service) = wanted else { return Ok(()) };
+    service["metadata"]["name"] = json!(key.name);
+    unless(StatusCode::CONFLICT, kubernetes.create(&SERVICE, &key.namespace, service).await).map(drop)
 }

@@ -4,6 +4,7 @@ mod chart;
 mod faults;
 mod gateway_api;
 mod owners;
+mod obstacles;
 mod pods;
 pub(crate) mod resources;
 mod scale;

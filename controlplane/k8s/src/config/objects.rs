@@ -1,0 +1,109 @@
+//! Writes what a plan means for Kubernetes: the pods of Gateways, and the status and the finalizers of each object.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use http::StatusCode;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::conditions::Fault;
+use super::{Outcome, Plan, Update};
+use crate::controller::Context;
+use crate::gateway_api::Deployed;
+use crate::http::{Error, unless};
+use crate::kubernetes::resource::GATEWAY;
+use crate::kubernetes::writes::Writes;
+use crate::kubernetes::{Key, Kubernetes, Resource};
+use crate::report::Problem;
+
+#[derive(Default)]
+pub(super) struct Objects {
+    deployments: Writes<Key, Option<Fault>>,
+    updates: Writes<(Resource, Key), ()>,
+}
+
+impl Objects {
+    /// Returns the problems of the objects. `refused` has the sources whose entries the servers have refused.
+    pub(super) async fn write(
+        &mut self,
+        context: &Context,
+        plan: &Plan<'_>,
+        refused: &BTreeMap<String, String>,
+    ) -> Vec<Problem> {
+        self.deployments.run(plan.gateway_api.deployments(&context.kubernetes, &context.settings)).await;
+        let (deployed, unknown) = self.deployed();
+        let now = format!("{:.0}", jiff::Timestamp::now());
+        let (mut problems, mut changed, mut writes) = (Vec::new(), Vec::new(), Vec::new());
+        for update in plan.updates(&Outcome { refused, deployed: &deployed, now: &now }) {
+            let (resource, key) = (update.resource, update.object.key());
+            problems.extend(update.faults.iter().map(|fault| Problem::of(resource, &update.object, &fault.message)));
+            if resource == GATEWAY && unknown.contains(&key) {
+                problems.extend(self.deployments.error(&key).map(|error| Problem::of(resource, &update.object, error)));
+            } else if update.new_finalizers().is_some() || update.has_new_status() {
+                changed.push((resource, update.object.clone()));
+                writes.push(((resource, key), update.write(context.kubernetes.clone())));
+            }
+        }
+        self.updates.run(writes).await;
+        for (resource, object) in changed {
+            problems
+                .extend(self.updates.error(&(resource, object.key())).map(|why| Problem::of(resource, &object, why)));
+        }
+        problems
+    }
+
+    /// The faults of Gateways, and the Gateways that keep their status, because the API server has not answered.
+    fn deployed(&self) -> (Deployed, BTreeSet<Key>) {
+        let (mut faults, mut unknown) = (Deployed::new(), BTreeSet::new());
+        for (key, outcome) in self.deployments.outcomes() {
+            match outcome {
+                Some(Ok(fault)) => faults.extend(fault.clone().map(|fault| (key.clone(), fault))),
+                // The status is 500 if a webhook does not answer.
+                Some(Err(error)) if error.is_refusal() || error.is(StatusCode::INTERNAL_SERVER_ERROR) => {
+                    faults.insert(key.clone(), Fault::new("NoResources", error.to_string()));
+                }
+                Some(Err(_)) | None => drop(unknown.insert(key.clone())),
+            }
+        }
+        (faults, unknown)
+    }
+
+    /// When writes that have failed or still run need another round, but at the `latest`.
+    pub(super) fn next_round(&self, latest: Instant) -> Instant {
+        self.deployments.next_round().into_iter().chain(self.updates.next_round()).fold(latest, Instant::min)
+    }
+}
+
+impl Update {
+    fn new_finalizers(&self) -> Option<&[String]> {
+        self.finalizers
+            .as_deref()
+            .filter(|wanted| *wanted != self.object.metadata.finalizers.as_deref().unwrap_or_default())
+    }
+
+    fn has_new_status(&self) -> bool {
+        let is_empty = |value: &Value| value.as_array().map_or(value.is_null(), Vec::is_empty);
+        self.status.as_object().into_iter().flatten().any(|(field, wanted)| {
+            let stored = &self.object.status[field];
+            stored != wanted && !(is_empty(wanted) && is_empty(stored))
+        })
+    }
+
+    async fn write(self, kubernetes: Kubernetes) -> Result<(), Error> {
+        let write = async {
+            let mut object = self.object.clone();
+            if let Some(finalizers) = self.new_finalizers() {
+                object = kubernetes
+                    .merge(&self.resource, &object, json!({"metadata": {"finalizers": finalizers}}))
+                    .await?
+                    .into();
+            }
+            if self.has_new_status() {
+                kubernetes.merge_status(&self.resource, &object, self.status.clone()).await?;
+            }
+            Ok(())
+        };
+        // After a conflict, the watch brings the newer object, and the loop runs again.
+        unless(StatusCode::NOT_FOUND, unless(StatusCode::CONFLICT, write.await)).map(drop)
+    }
+}
