@@ -2,9 +2,14 @@
 
 use serde_json::{Value, json};
 use tokio::sync::{OnceCell, watch};
+use weft_proto::Name as _;
+use weft_proto::envoy::cluster::Cluster;
+use weft_proto::envoy::core::Node;
+use weft_proto::envoy::listener::Listener;
+use weft_proto::google::protobuf;
 
 use super::{Fault, apply, bash, faults, sh};
-use crate::{Agent, Api, Process, SECOND, Scratch, free_port, until_ok};
+use crate::{AdsClient, Agent, Api, Process, SECOND, Scratch, Xds, free_port, grpc_channel, until_ok};
 
 const MANAGEMENT: &str = "6f1c2d3e-4a5b-4c6d-8e7f-9a0b1c2d3e4f";
 
@@ -49,7 +54,8 @@ impl Installation {
             "for namespace in {name} {namespace}; do kubectl create namespace $namespace; kubectl -n $namespace create sa default; done
              kubectl label namespace {namespace} weft.internal/inject=enabled
              kubectl -n {name} create secret generic management --from-literal token={MANAGEMENT}
-             helm install {name} deploy/helm/weft --namespace {name} --set global.name={name},global.image=test/weft:1 \
+             weft k8s install --write-chart {dir}/chart
+             helm install {name} {dir}/chart --namespace {name} --set global.name={name},global.image=test/weft:1 \
                --set server.enabled=false,global.tls.enabled=false,global.acls.bootstrapToken.secretName=management \
                --set externalServers.enabled=true,externalServers.httpsPort={http},externalServers.grpcPort={grpc} \
                --set 'externalServers.hosts={{127.0.0.2,127.0.0.1}},connectInject.k8sAllowNamespaces={{{namespace},{name}-other}}' \
@@ -123,6 +129,16 @@ impl Installation {
         let reply =
             self.weft.try_send(method, &path, if body.is_null() { String::new() } else { body.to_string() }).await?;
         if reply.status == 200 { Ok(reply.json()) } else { Err(format!("{} {}", reply.status, reply.text())) }
+    }
+
+    /// Opens the xDS stream of a pod's proxy, which asks for clusters and listeners.
+    pub async fn connect_proxy(&self, node: &str, pod: &str) -> AdsClient {
+        let name = protobuf::Value { kind: Some(protobuf::value::Kind::StringValue(format!("k8s-node-{node}"))) };
+        let metadata = Some(protobuf::Struct { fields: [("node_name".to_owned(), name)].into() });
+        let node = Node { id: format!("{}.{pod}_proxy", self.namespace), metadata, ..Node::default() };
+        let first = [Cluster::type_url(), Listener::type_url()].map(|kind| AdsClient::subscription(&kind, &[]));
+        let channel = grpc_channel(format!("127.0.0.1:{}", self.weft.grpc_port)).await;
+        AdsClient::open(channel, Xds::Delta, Some(node), Some(MANAGEMENT), first.into()).await
     }
 
     /// A command of weft with the address of the agent.

@@ -1,9 +1,12 @@
-//! The cost of many pods for the controller.
+//! The cost of many pods for the controller, while proxies are connected to its server.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
 use serde_json::{Value, json};
+use tokio::task::JoinSet;
 use weft_testkit::kubernetes::Installation;
 use weft_testkit::{SECOND, print_times, until_ok};
 
@@ -11,6 +14,9 @@ const PODS: usize = 5000;
 const SERVICES: usize = 500;
 const NODES: usize = 50;
 const CHANGES: usize = 200;
+const PROXIES: usize = 200;
+/// The number of services that may call each service.
+const CALLERS: usize = 3;
 
 fn address(number: usize) -> String {
     format!("10.1.{}.{}", number / 250, number % 250 + 1)
@@ -43,6 +49,32 @@ async fn until_registered(weft: &Installation, pods: usize) {
     .await;
 }
 
+/// Connects the xDS streams of pods that do not change, but call those that do. Each stream gets all its destinations, as
+/// in an upgraded installation, and counts its responses.
+async fn connect_proxies(weft: &Installation, responses: &Arc<AtomicUsize>) -> JoinSet<()> {
+    for number in 0..SERVICES {
+        let source = |offset| json!({"Name": format!("app-{}", (number + offset) % SERVICES), "Action": "allow"});
+        let sources: Value = (1..=CALLERS).map(source).collect();
+        let entry = json!({"Kind": "service-intentions", "Name": format!("app-{number}"), "Sources": sources});
+        weft.weft("PUT", "/v1/config", &entry).await.unwrap();
+    }
+    let (start, mut streams) = (Instant::now(), JoinSet::new());
+    for number in (0..PROXIES).map(|number| number * 23 + 1) {
+        let mut proxy =
+            weft.connect_proxy(&format!("node-{}", number / (PODS / NODES)), &format!("pod-{number}")).await;
+        let configured = async { while !proxy.follow().await.unwrap().type_url.ends_with("ClusterLoadAssignment") {} };
+        tokio::time::timeout(60 * SECOND, configured).await.unwrap();
+        let responses = Arc::clone(responses);
+        streams.spawn(async move {
+            while proxy.follow().await.is_ok() {
+                responses.fetch_add(1, Ordering::Relaxed);
+            }
+        });
+    }
+    eprintln!("{PROXIES} proxies: configured in {:?}", start.elapsed());
+    streams
+}
+
 #[tokio::test]
 #[ignore = "needs a cluster, and takes minutes: make nightly"]
 async fn the_change_of_one_pod_among_thousands_costs_one_instance() {
@@ -70,6 +102,8 @@ async fn the_change_of_one_pod_among_thousands_costs_one_instance() {
     let at_start = peak_memory(&weft, until_registered(&weft, PODS)).await;
     eprintln!("{PODS} pods of {SERVICES} services: registered in {:?}, with at most {at_start} MiB", start.elapsed());
 
+    let responses = Arc::default();
+    let mut proxies = connect_proxies(&weft, &responses).await;
     let controller = weft.controller.as_ref().unwrap().id();
     // A write that changes nothing would keep the former index.
     let index = async |mark: String| {
@@ -90,6 +124,7 @@ async fn the_change_of_one_pod_among_thousands_costs_one_instance() {
     for (change, entries) in [("readiness", 1), ("deletion", 2), ("creation", 1)] {
         let (first, before, mut times) =
             (index(format!("before {change}")).await, processor_time(controller), Vec::new());
+        responses.store(0, Ordering::Relaxed);
         let memory = peak_memory(&weft, async {
             for number in (0..CHANGES).map(|number| number * 23 % PODS) {
                 match change {
@@ -124,6 +159,12 @@ async fn the_change_of_one_pod_among_thousands_costs_one_instance() {
             "{change} of a pod: {each:?} of processor time, {written} log entries for {CHANGES} changes, at most {memory} MiB"
         );
         print_times(change, times);
+        let sent = responses.load(Ordering::Relaxed);
+        eprintln!("{change} of a pod: {sent} responses to proxies");
+        // A change concerns the callers of one service.
+        assert!(
+            proxies.try_join_next().is_none() && sent < CHANGES * PROXIES / 10 && (sent > 0 || change == "deletion")
+        );
         // The leader writes a few entries of its own, with which the servers compare their states.
         assert!(written <= entries * CHANGES as u64 + 6, "{written} log entries");
         // The aim is 10 ms. A test of a time has ten times that, because the time depends on the machine.
