@@ -19,6 +19,7 @@ pub(crate) const FILES: &[(&str, &str)] = files![
     "templates/_settings.tpl",
     "templates/admission.yaml",
     "templates/clients.yaml",
+    "templates/cni.yaml",
     "templates/controller.yaml",
     "templates/crds.yaml",
     "templates/mesh-gateway.yaml",

@@ -94,6 +94,8 @@ pub(crate) struct InjectSettings {
     /// The default values of the annotations of pods.
     pub(crate) defaults: std::collections::BTreeMap<String, String>,
     pub(crate) init_resources: Value,
+    /// The namespace of the CNI plugin's agents. `None` if an init container writes the rules of a pod.
+    pub(crate) cni_namespace: Option<String>,
 }
 
 #[derive(Clone, Debug, Deserialize)]

@@ -146,6 +146,21 @@ connectInject:
   transparentProxy:
     defaultEnabled: true
     defaultOverwriteProbes: true
+  # A CNI plugin redirects the connections of new pods, which then need no privileges.
+  cni:
+    enabled: false
+    # The namespace of the DaemonSet, which needs the Pod Security level "privileged". By default that of weft.
+    namespace: null
+    # The directories of a node with the plugins, the network configuration, and the network namespaces of pods.
+    cniBinDir: /opt/cni/bin
+    cniNetDir: /etc/cni/net.d
+    cniNetnsDir: /run/netns
+    # YAML.
+    resources:
+      requests: {cpu: 10m, memory: 32Mi}
+    tolerations: [{operator: Exists}]
+    nodeSelector: "kubernetes.io/os: linux"
+    priorityClassName: ""
   metrics:
     defaultEnabled: false
     defaultPrometheusScrapePort: 20200

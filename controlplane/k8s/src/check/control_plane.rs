@@ -25,9 +25,17 @@ pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
         |component: &str| format!("kubectl -n {namespace} describe pods -l app.kubernetes.io/component={component}");
     let logs = format!("kubectl -n {namespace} logs -l app.kubernetes.io/component=controller");
     lines.section = "Controller";
-    lines.require("its pods are ready", installation.unready(&DEPLOYMENT, "controller").await, &describe("controller"));
+    let pods = installation.read(&DEPLOYMENT, "controller").await.map(|deployment| super::replicas(&deployment));
+    let unless_stopped = |remedy: String| match pods {
+        Ok((_, 0)) => format!("kubectl -n {namespace} scale deployment {name}-controller --replicas 2"),
+        Ok((0, _)) => describe("controller"),
+        Ok(_) | Err(_) => remedy,
+    };
+    let remedy = unless_stopped(describe("controller"));
+    lines.require("its pods are ready", installation.unready(&DEPLOYMENT, "controller").await, &remedy);
     lines.require("its service account has its rights", installation.missing_rights().await, upgrade);
-    let has_leader = lines.require("one of its pods leads", installation.without_leader().await, &logs);
+    let has_leader =
+        lines.require("one of its pods leads", installation.without_leader().await, &unless_stopped(logs.clone()));
     if settings.inject.enabled
         && lines.require(
             "weft's kinds of resources are installed",
@@ -35,9 +43,9 @@ pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
             "set connectInject.installCRDs",
         )
     {
-        let remedy = format!(
+        let remedy = unless_stopped(format!(
             "let the API server reach the port 8443 of the pods behind the Service {name}-controller: check firewalls and network policies"
-        );
+        ));
         lines.require("the API server reaches its webhooks", installation.webhook_fault().await, &remedy);
     }
     let remedy = "replace the Secret, or delete it if the controller has made it, and then restart the controller and all pods with a proxy";

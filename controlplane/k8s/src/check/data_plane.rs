@@ -61,11 +61,7 @@ pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
     let part = |part: fn(Findings) -> Vec<String>| found.clone().map(part);
     let restart = "kubectl -n NAMESPACE rollout restart deployment,statefulset,daemonset";
     lines.advise("all pods of these namespaces have a proxy", part(|it| it.without_proxy), restart);
-    lines.advise(
-        "all proxies are ready",
-        part(|it| it.unready),
-        "kubectl -n NAMESPACE logs POD --container weft-login, and --container weft-proxy",
-    );
+    lines.advise("all proxies are ready", part(|it| it.unready), "kubectl -n NAMESPACE logs POD --container CONTAINER");
     lines.advise("all proxies have the image of the installation", part(|it| it.outdated), restart);
     let shared = part(|it| {
         let shared = it.namespaces.into_iter().filter(|(_, namespaces)| namespaces.len() > 1);

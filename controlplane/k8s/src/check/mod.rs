@@ -2,6 +2,7 @@
 //! only the API server, because the controller reports on the servers.
 
 mod cluster;
+mod cni;
 mod control_plane;
 mod data_plane;
 
@@ -95,6 +96,7 @@ pub async fn installation(kubernetes: &Kubernetes, namespace: Option<&str>) -> V
     lines.require("weft is installed", found.as_ref().map(|_| Vec::new()).map_err(Clone::clone), remedy);
     if let Ok(installation) = found {
         control_plane::check(&installation, &mut lines).await;
+        cni::check(&installation, &mut lines).await;
         data_plane::check(&installation, &mut lines).await;
     }
     lines.all

@@ -30,6 +30,7 @@ pub(crate) const POD: Resource = v1("", "Pod", "pods");
 pub(crate) const SECRET: Resource = v1("", "Secret", "secrets");
 pub(crate) const SERVICE: Resource = v1("", "Service", "services");
 pub(crate) const SERVICE_ACCOUNT: Resource = v1("", "ServiceAccount", "serviceaccounts");
+pub(crate) const DAEMON_SET: Resource = v1("apps", "DaemonSet", "daemonsets");
 pub(crate) const DEPLOYMENT: Resource = v1("apps", "Deployment", "deployments");
 pub(crate) const STATEFUL_SET: Resource = v1("apps", "StatefulSet", "statefulsets");
 pub(crate) const ENDPOINT_SLICE: Resource = v1("discovery.k8s.io", "EndpointSlice", "endpointslices");

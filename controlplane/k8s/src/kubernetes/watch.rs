@@ -37,8 +37,20 @@ impl<T: PartialEq> Watch<T> {
     /// Calls `publish` with the table when it is complete, and after each change. A kind that is not installed has an empty
     /// table. Never returns.
     pub(crate) async fn run(self, kubernetes: Kubernetes, reporter: Reporter, publish: impl Fn(Table<T>)) {
+        self.run_with_fields("", kubernetes, reporter, publish).await;
+    }
+
+    /// Like [`Self::run`], for the objects that a field selector selects.
+    pub(crate) async fn run_with_fields(
+        self,
+        fields: &str,
+        kubernetes: Kubernetes,
+        reporter: Reporter,
+        publish: impl Fn(Table<T>),
+    ) {
         let api = Api::<Object>::all_with(kubernetes.0.client, &self.resource);
-        let config = watcher::Config::default().labels(self.labels).page_size(PAGE).timeout(WATCH_SECONDS);
+        let config =
+            watcher::Config::default().labels(self.labels).fields(fields).page_size(PAGE).timeout(WATCH_SECONDS);
         let mut events = watcher::watcher(api.clone(), config.clone()).boxed();
         let mut retries = Retries::new(reporter, format!("watch of {}", self.resource.plural));
         let (mut table, mut listed) = (Table::new(), Table::new());

@@ -10,10 +10,12 @@ use std::num::NonZero;
 use serde_json::{Value, json};
 
 use super::annotations::{self, Annotations, expected};
-use super::{ADMIN_PORT, LOGIN_CONTAINER, PROXY_CONTAINER, READY_PORT, Workload};
-use crate::names;
+use super::{ADMIN_PORT, LOGIN_CONTAINER, PROXY_CONTAINER, READY_PORT, REDIRECT_CONTAINER, Workload};
+use crate::kubernetes::items;
+use crate::prober::{self, Probe};
 use crate::settings::Settings;
 use crate::webhook::login::{AUDIENCE, BOOTSTRAP_FILE, CA_FILE, TOKEN_FILE};
+use crate::{cni, names};
 
 /// The user of the proxy, whose connections are not redirected. It is Consul's.
 pub(super) const PROXY_USER: u32 = 5995;
@@ -65,12 +67,12 @@ impl Containers<'_> {
         container
     }
 
-    /// The only container with privileges. It has no token, and connects to nothing.
+    /// The only container with privileges, unless it merely waits for the CNI plugin. It has no token.
     pub(super) fn redirect(&self, workload: &Workload, excluded_inbound: &[u16]) -> Result<Value, String> {
-        let mut line = format!(
-            "connect redirect-traffic --refuse-ipv6 --proxy-uid {PROXY_USER} --proxy-inbound-port {}",
-            super::PUBLIC_PORT
-        );
+        let has_plugin = self.settings.inject.cni_namespace.is_some();
+        let command = if has_plugin { &cni::WAIT_COMMAND.join(" ") } else { "connect redirect-traffic" };
+        let mut line =
+            format!("{command} --refuse-ipv6 --proxy-uid {PROXY_USER} --proxy-inbound-port {}", super::PUBLIC_PORT);
         let mut add = |flag: &str, value: String| line += &format!(" --{flag} {value}");
         for ((_, port), public) in workload.ports.iter().zip(workload.public_ports()).skip(1) {
             add("inbound-port", format!("{port}:{public}"));
@@ -96,16 +98,38 @@ impl Containers<'_> {
                 user.parse::<u32>().map_err(|_| expected(annotations::EXCLUDE_UIDS, "the number of a user", user))?;
             add("exclude-uid", number.to_string());
         }
-        let mut container = self.container("weft-redirect", &self.settings.image, "weft", &words(&line));
+        let mut container = self.container(REDIRECT_CONTAINER, &self.settings.image, "weft", &words(&line));
         container["resources"] = self.settings.inject.init_resources.clone();
+        if has_plugin {
+            container["env"] = json!([field("POD_UID", "metadata.uid")]);
+            return Ok(container);
+        }
         let security = &mut container["securityContext"];
         (security["runAsUser"], security["runAsGroup"], security["runAsNonRoot"]) = (json!(0), json!(0), json!(false));
         security["capabilities"]["add"] = json!(["NET_ADMIN"]);
         Ok(container)
     }
 
+    /// The containers that run beside the application. weft's own proxy is also the prober.
+    pub(super) fn sidecars(&self, probes: &[Probe]) -> Result<Vec<Value>, String> {
+        let mut sidecar = self.sidecar()?;
+        if probes.is_empty() {
+            return Ok(vec![sidecar]);
+        }
+        // Kubernetes expands `$(NAME)` in the value of a variable.
+        let probes = [variable(prober::VARIABLE, &json!(probes).to_string().replace('$', "\\u0024"))];
+        if self.program == Program::Weft {
+            sidecar["env"] = json!([items(&sidecar["env"]), &probes].concat());
+            return Ok(vec![sidecar]);
+        }
+        let mut prober = self.container("weft-prober", &self.settings.image, "weft", &words("k8s prober"));
+        (prober["env"], prober["restartPolicy"]) = (json!(probes), json!("Always"));
+        prober["resources"] = self.settings.inject.init_resources.clone();
+        Ok(vec![prober, sidecar])
+    }
+
     /// The sidecar. Kubernetes starts the application when the sidecar is ready, and stops the sidecar last.
-    pub(super) fn sidecar(&self) -> Result<Value, String> {
+    fn sidecar(&self) -> Result<Value, String> {
         let mut container = self.proxy()?;
         let probe = |seconds: u32, failures: u32| {
             let request = json!({"path": "/ready", "port": READY_PORT});
@@ -160,7 +184,6 @@ impl Containers<'_> {
     /// The variables that tell `weft connect` the servers and the proxy's registration.
     fn environment(&self) -> Vec<Value> {
         let settings = self.settings;
-        let field = |name: &str, path: &str| json!({"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}});
         let mut all = vec![
             field("POD_NAME", "metadata.name"),
             field("POD_NAMESPACE", "metadata.namespace"),
@@ -212,6 +235,10 @@ pub(super) fn ports(annotations: Annotations<'_>, key: &str, workload: &Workload
 
 pub(super) fn variable(name: &str, value: &str) -> Value {
     json!({"name": name, "value": value})
+}
+
+fn field(name: &str, path: &str) -> Value {
+    json!({"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}})
 }
 
 fn mount(volume: &str, path: &str) -> Value {

@@ -8,6 +8,7 @@ use super::workload::{Gateway, running_containers};
 use super::{CONTAINERS_MAX, LOGIN_CONTAINER, PROXY_CONTAINER, Workload, probes};
 use crate::kubernetes::{Labels, Object, items, text};
 use crate::names::{GATEWAY_LABEL, INJECT_LABEL, INJECTED_LABEL};
+use crate::prober::Probe;
 use crate::settings::Settings;
 
 /// The containers of the sidecars of other meshes, which redirect the same connections.
@@ -70,7 +71,7 @@ pub(crate) fn inject(mut pod: Object, around: Surroundings<'_>) -> Result<Inject
     if pod.spec["hostNetwork"] == true {
         return skipped("it uses the network of its node".to_owned());
     }
-    let mut warnings = Annotations(pod.annotations()).warnings();
+    let warnings = Annotations(pod.annotations()).warnings();
     // The pod keeps the values that apply now, whatever happens to the defaults later.
     let mut annotations = with_defaults(pod.annotations(), namespace.annotations(), &settings.inject.defaults);
     annotations.remove(annotations::EXPOSED_PATHS);
@@ -88,11 +89,12 @@ pub(crate) fn inject(mut pod: Object, around: Surroundings<'_>) -> Result<Inject
             allow_low_ports(&mut pod.spec);
         }
         None => {
+            let mut probes = Vec::new();
             if workload.is_transparent {
-                added.push(redirect(&mut pod.spec, &containers, &mut workload, &mut warnings)?);
+                added.push(redirect(&mut pod.spec, &containers, &mut workload, &mut probes)?);
             }
-            workload.check_ports()?;
-            added.push(containers.sidecar()?);
+            workload.check_ports(probes.iter().map(|probe| probe.listener_port).collect())?;
+            added.extend(containers.sidecars(&probes)?);
             name_upstreams(&mut pod.spec, &workload);
             pod.metadata.annotations.get_or_insert_default().extend(recorded(&workload, given));
         }
@@ -149,7 +151,7 @@ fn redirect(
     spec: &mut Value,
     containers: &Containers<'_>,
     workload: &mut Workload,
-    warnings: &mut Vec<String>,
+    probes: &mut Vec<Probe>,
 ) -> Result<Value, String> {
     let user = |container: &Value| {
         container["securityContext"]["runAsUser"].as_u64().or(spec["securityContext"]["runAsUser"].as_u64())
@@ -160,11 +162,11 @@ fn redirect(
             "the container {name} runs as user {PROXY_USER}, whose connections bypass the proxy: choose another user"
         ));
     }
-    let excluded = containers::ports(containers.annotations, annotations::EXCLUDE_INBOUND_PORTS, workload)?;
+    let mut excluded = containers::ports(containers.annotations, annotations::EXCLUDE_INBOUND_PORTS, workload)?;
     if containers.annotations.switch(annotations::OVERWRITE_PROBES)?.unwrap_or(true) {
-        let rewritten = probes::rewrite(all_containers(spec), &excluded)?;
-        workload.probes = rewritten.paths;
-        warnings.extend(rewritten.warnings);
+        let rewritten = probes::rewrite(all_containers(spec), &excluded);
+        (workload.probes, *probes) = (rewritten.paths, rewritten.probes);
+        excluded.extend(probes.iter().map(|probe| probe.listener_port));
     }
     containers.redirect(workload, &excluded)
 }

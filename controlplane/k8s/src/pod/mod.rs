@@ -29,6 +29,8 @@ pub(crate) const ADMIN_PORT: u16 = 19000;
 pub(crate) const PROXY_CONTAINER: &str = "weft-proxy";
 /// The name of the first container that the webhook adds.
 pub(crate) const LOGIN_CONTAINER: &str = "weft-login";
+/// The name of the container that writes the rules of a transparent proxy, or waits for them.
+pub(crate) const REDIRECT_CONTAINER: &str = "weft-redirect";
 /// The most containers of a pod: the sidecar has a port for each probe of each.
 const CONTAINERS_MAX: u16 = 100;
 

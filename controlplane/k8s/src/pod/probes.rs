@@ -1,66 +1,83 @@
-//! The probes of a pod with a transparent proxy. The kubelet has no certificate of the mesh, so the sidecar exposes the
-//! path of each probe at a port of its own.
+//! The probes and lifecycle hooks of a pod with a transparent proxy. The kubelet has no certificate of the mesh, so it
+//! calls the prober instead of the application, and for gRPC a path that the sidecar exposes.
 
 use serde_json::{Value, json};
 use weft_model::catalog::ExposePath;
 
 use super::CONTAINERS_MAX;
-use super::annotations::EXCLUDE_INBOUND_PORTS;
 use super::workload::ContainerPorts;
-use crate::kubernetes::text;
+use crate::kubernetes::{items, text};
+use crate::prober::{Probe, Scheme};
 
 /// The probes, each with the port for the first container, as in Consul.
 const PROBES: [(&str, u16); 3] = [("livenessProbe", 20300), ("readinessProbe", 20400), ("startupProbe", 20500)];
+const HOOKS: [&str; 2] = ["/lifecycle/postStart/httpGet", "/lifecycle/preStop/httpGet"];
+const HOOKS_PORT: u16 = 20299;
 
 /// The result of rewriting probes.
 #[derive(Default)]
 pub(super) struct Rewritten {
     pub(super) paths: Vec<ExposePath>,
-    pub(super) warnings: Vec<String>,
+    pub(super) probes: Vec<Probe>,
 }
 
-/// Points the probes of the containers to the sidecar, except those of the ports that are not redirected.
-pub(super) fn rewrite<'a>(
-    containers: impl Iterator<Item = &'a mut Value>,
-    excluded: &[u16],
-) -> Result<Rewritten, String> {
+/// Points the probes and hooks of the containers to the sidecar, except those of the ports that are not redirected.
+pub(super) fn rewrite<'a>(containers: impl Iterator<Item = &'a mut Value>, excluded: &[u16]) -> Rewritten {
     let mut rewritten = Rewritten::default();
     for (position, container) in (0..CONTAINERS_MAX).zip(containers) {
-        let (name, ports) = (text(&container["name"]).to_owned(), ContainerPorts::of([&*container]));
+        let ports = ContainerPorts::of([&*container]);
+        let redirected = |handler: &Value| {
+            ports.resolve(&handler["port"]).filter(|port| !excluded.contains(port) && text(&handler["host"]).is_empty())
+        };
         for (field, first_port) in PROBES {
-            let handlers = container.get_mut(field).and_then(Value::as_object_mut).into_iter().flatten();
-            for (kind, handler) in handlers.filter(|(_, handler)| text(&handler["host"]).is_empty()) {
-                let Some(port) = ports.resolve(&handler["port"]).filter(|port| !excluded.contains(port)) else {
-                    continue;
-                };
-                let about = format!("the {field} of the container {name}");
-                let remedy = format!(
-                    "use httpGet without TLS, grpc or exec, or add {port} to the annotation {EXCLUDE_INBOUND_PORTS}"
-                );
-                let (path, protocol) = match (kind.as_str(), text(&handler["scheme"])) {
-                    ("httpGet", "HTTPS") => {
-                        return Err(format!("{about} cannot pass the sidecar with HTTPS: {remedy}"));
-                    }
-                    ("httpGet", _) => (text(&handler["path"]).split('?').next().unwrap_or_default(), "http"),
-                    ("grpc", _) => ("/grpc.health.v1.Health/Check", "http2"),
-                    _ => {
-                        rewritten.warnings.push(format!(
-                            "{about} always passes, because the sidecar accepts its connection: {remedy}"
-                        ));
-                        continue;
-                    }
-                };
-                let listener_port = first_port + position;
-                rewritten.paths.push(ExposePath {
-                    listener_port,
-                    path: format!("/{}", path.strip_prefix('/').unwrap_or(path)),
-                    local_path_port: port,
-                    protocol: protocol.to_owned(),
-                    parsed_from_check: false,
-                });
-                handler["port"] = json!(listener_port);
+            let (Some(probe), listener_port) = (container.get_mut(field), first_port + position) else { continue };
+            if let Some(port) = redirected(&probe["grpc"]) {
+                probe["grpc"]["port"] = json!(listener_port);
+                rewritten.paths.push(grpc(listener_port, port));
+            } else if let Some(port) = redirected(&probe["httpGet"]) {
+                probe["httpGet"] = rewritten.add(http(&probe["httpGet"], listener_port, port));
+            } else if let Some(port) = redirected(&probe["tcpSocket"]) {
+                // The sidecar would accept the connection, whatever the state of the application.
+                probe.as_object_mut().map(|fields| fields.shift_remove("tcpSocket"));
+                let path = "/".to_owned();
+                probe["httpGet"] =
+                    rewritten.add(Probe { listener_port, scheme: Scheme::Tcp, port, path, ..Probe::default() });
+            }
+        }
+        for pointer in HOOKS {
+            let Some(hook) = container.pointer_mut(pointer) else { continue };
+            if let Some(port) = redirected(hook) {
+                let hook_path = Some(format!("/{:032x}", rand::random::<u128>()));
+                *hook = rewritten.add(Probe { hook_path, ..http(hook, HOOKS_PORT, port) });
             }
         }
     }
-    Ok(rewritten)
+    rewritten
+}
+
+impl Rewritten {
+    /// Returns the `httpGet` by which the kubelet runs the probe.
+    fn add(&mut self, probe: Probe) -> Value {
+        let handler = json!({"path": probe.hook_path.as_ref().unwrap_or(&probe.path), "port": probe.listener_port});
+        self.probes.push(probe);
+        handler
+    }
+}
+
+fn http(handler: &Value, listener_port: u16, port: u16) -> Probe {
+    let header = |header: &Value| (text(&header["name"]).to_owned(), text(&header["value"]).to_owned());
+    let path = text(&handler["path"]);
+    Probe {
+        listener_port,
+        hook_path: None,
+        scheme: if handler["scheme"] == "HTTPS" { Scheme::Https } else { Scheme::Http },
+        port,
+        path: format!("/{}", path.strip_prefix('/').unwrap_or(path)),
+        headers: items(&handler["httpHeaders"]).iter().map(header).collect(),
+    }
+}
+
+fn grpc(listener_port: u16, local_path_port: u16) -> ExposePath {
+    let (path, protocol) = ("/grpc.health.v1.Health/Check".to_owned(), "http2".to_owned());
+    ExposePath { listener_port, path, local_path_port, protocol, parsed_from_check: false }
 }

@@ -92,7 +92,7 @@ fn a_bad_annotation_is_refused_with_its_name() {
 }
 
 #[test]
-fn a_pod_that_would_bypass_its_proxy_or_never_be_ready_is_refused() {
+fn a_pod_that_would_bypass_its_proxy_is_refused() {
     let with = |field: &str, value: Value| {
         let mut pod = annotated(&json!({}));
         pod.spec["containers"][0][field] = value;
@@ -102,10 +102,6 @@ fn a_pod_that_would_bypass_its_proxy_or_never_be_ready_is_refused() {
         object("{metadata: {labels: {weft.internal/gateway: mesh}}, spec: {serviceAccountName: a, containers: []}}");
     assert_eq!(admit(gateway, &with_gateways()).unwrap_err(), "expected a pod with containers");
     assert!(with("securityContext", json!({"runAsUser": 5995})).contains("bypass the proxy"));
-    assert!(
-        with("readinessProbe", json!({"httpGet": {"port": 8443, "scheme": "HTTPS"}}))
-            .contains("add 8443 to the annotation")
-    );
 }
 
 #[test]

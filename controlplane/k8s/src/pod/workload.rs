@@ -218,9 +218,10 @@ impl Workload {
     }
 
     /// Checks that the application, its upstreams and the sidecar use different ports.
-    pub(super) fn check_ports(&self) -> Result<(), String> {
+    pub(super) fn check_ports(&self, of_prober: BTreeSet<u16>) -> Result<(), String> {
         let exposed = self.exposed_paths().into_iter().map(|path| path.listener_port);
-        let of_sidecar = self.public_ports().chain(exposed).chain([ADMIN_PORT, TransparentProxy::PORT]);
+        let of_sidecar =
+            self.public_ports().chain(exposed).chain(of_prober).chain([ADMIN_PORT, TransparentProxy::PORT]);
         let of_upstreams =
             self.upstreams.iter().map(|it| (it.local_bind_port, format!("the upstream {}", it.destination_name)));
         let of_application = self.ports.iter().map(|(_, port)| (*port, "the application".to_owned()));

@@ -3,7 +3,6 @@ warnings:
 - >-
   weft ignores the annotation consul.hashicorp.com/service-tag (did you mean
   consul.hashicorp.com/service-tags?)
-- "the livenessProbe of the container app always passes, because the sidecar accepts its connection: use httpGet without TLS, grpc or exec, or add 8080 to the annotation consul.hashicorp.com/transparent-proxy-exclude-inbound-ports"
 metadata:
   annotations:
     config.linkerd.io/skip-outbound-ports: "25"
@@ -26,7 +25,7 @@ metadata:
     prometheus.io/path: /stats/prometheus
     prometheus.io/port: "20200"
     prometheus.io/scrape: "true"
-    weft.internal/exposed-paths: "[{\"ListenerPort\":20401,\"Path\":\"/ready\",\"LocalPathPort\":8080,\"Protocol\":\"http\",\"ParsedFromCheck\":false},{\"ListenerPort\":20302,\"Path\":\"/grpc.health.v1.Health/Check\",\"LocalPathPort\":9000,\"Protocol\":\"http2\",\"ParsedFromCheck\":false}]"
+    weft.internal/exposed-paths: "[{\"ListenerPort\":20302,\"Path\":\"/grpc.health.v1.Health/Check\",\"LocalPathPort\":9000,\"Protocol\":\"http2\",\"ParsedFromCheck\":false}]"
     weft.internal/proxy: weft
   labels:
     weft.internal/injected: "true"
@@ -117,11 +116,13 @@ spec:
     - --exclude-inbound-port
     - "20200"
     - --exclude-inbound-port
-    - "20401"
-    - --exclude-inbound-port
     - "20302"
     - --exclude-inbound-port
     - "6060"
+    - --exclude-inbound-port
+    - "20301"
+    - --exclude-inbound-port
+    - "20401"
     - --exclude-outbound-cidr
     - 10.0.0.0/8
     terminationMessagePolicy: FallbackToLogsOnError
@@ -196,6 +197,8 @@ spec:
       value: /weft/ca.pem
     - name: WEFT_TLS_SERVER_NAME
       value: server.dc1.consul
+    - name: WEFT_PROBES
+      value: "[{\"listenerPort\":20301,\"scheme\":\"tcp\",\"port\":8080,\"path\":\"/\"},{\"listenerPort\":20401,\"scheme\":\"http\",\"port\":8080,\"path\":\"/ready?\\u0024(full)\"}]"
     volumeMounts:
     - name: weft
       mountPath: /weft
@@ -244,11 +247,12 @@ spec:
     - containerPort: 53
       protocol: UDP
     livenessProbe:
-      tcpSocket:
-        port: http
+      httpGet:
+        path: /
+        port: 20301
     readinessProbe:
       httpGet:
-        path: /ready?full
+        path: /ready?$(full)
         port: 20401
     startupProbe:
       httpGet:
@@ -331,7 +335,7 @@ instances:
     pod-uid: ""
     version: v1
     external-source: kubernetes
-    weft-k8s-digest: 3d3b317bdc207853
+    weft-k8s-digest: 18585a68608ad64c
   Ports:
   - Name: http
     Port: 20000
@@ -374,11 +378,6 @@ instances:
       - ListenerPort: 20200
         Path: /stats/prometheus
         LocalPathPort: 19000
-        Protocol: http
-        ParsedFromCheck: false
-      - ListenerPort: 20401
-        Path: /ready
-        LocalPathPort: 8080
         Protocol: http
         ParsedFromCheck: false
       - ListenerPort: 20302

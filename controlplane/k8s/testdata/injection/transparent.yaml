@@ -16,7 +16,7 @@ spec:
     - name: app
       ports: [{name: http, containerPort: 8080}, {name: debug, containerPort: 6060}, {containerPort: 53, protocol: UDP}]
       livenessProbe: {tcpSocket: {port: http}}
-      readinessProbe: {httpGet: {path: "/ready?full", port: http}}
+      readinessProbe: {httpGet: {path: "/ready?$(full)", port: http}}
       startupProbe: {httpGet: {port: debug, scheme: HTTPS}}
     - name: worker
       livenessProbe: {grpc: {port: 9000}}

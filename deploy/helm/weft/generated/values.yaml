@@ -90,6 +90,16 @@ connectInject:
   transparentProxy:
     defaultEnabled: switch
     defaultOverwriteProbes: switch
+  cni:
+    enabled: switch
+    namespace: any
+    cniBinDir: any
+    cniNetDir: any
+    cniNetnsDir: any
+    resources: any
+    tolerations: any
+    nodeSelector: any
+    priorityClassName: any
   metrics:
     defaultEnabled: switch
     defaultPrometheusScrapePort: any

@@ -94,6 +94,7 @@ and the controller decides them: see controlplane/k8s/src/bootstrap/defaults.rs.
   "namespaces" (dict "allow" $inject.k8sAllowNamespaces "deny" (concat $inject.k8sDenyNamespaces (list "kube-system" "kube-public")))
   "defaults" $defaults
   "initResources" (include "weft.json" (list . $inject.initContainer.resources) | fromJson)) -}}
+{{- if and $inject.enabled $inject.cni.enabled }}{{ $_ = set $settings.inject "cniNamespace" ($inject.cni.namespace | default $namespace) }}{{ end -}}
 
 {{- $class := $inject.apiGateway.managedGatewayClass -}}
 {{- $_ = set $settings "gateways" (dict

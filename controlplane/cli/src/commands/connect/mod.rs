@@ -6,7 +6,7 @@ mod envoy;
 mod expose;
 mod lookup;
 mod proxy;
-mod redirect_traffic;
+pub(super) mod redirect_traffic;
 mod rotation;
 mod saved_config;
 mod sidecar;
@@ -35,7 +35,11 @@ impl Connect {
             Self::Envoy(envoy) => envoy.run(env).await,
             Self::Ca(ca) => ca.run(env).await,
             Self::Expose(expose) => expose.run(env).await,
-            Self::Proxy(proxy) => proxy.run(env).await,
+            Self::Proxy(proxy) => {
+                #[cfg(feature = "k8s")]
+                let _prober = super::k8s::prober::Prober::start(env).await?;
+                proxy.run(env).await
+            }
             Self::RedirectTraffic(redirect) => redirect.run(env).await,
         }
     }

@@ -1,11 +1,18 @@
 //! `weft k8s`: weft on Kubernetes.
 
 mod check;
+mod cni;
 mod controller;
 mod install;
 mod login;
+pub(super) mod prober;
+
+use std::io::IsTerminal as _;
 
 use clap::Subcommand;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
 use weft_k8s::Kubernetes;
 
 use crate::cli::run_async;
@@ -17,9 +24,12 @@ use crate::failure::{CommandResult, Failure};
 #[derive(Debug, Subcommand)]
 pub(crate) enum K8s {
     Check(check::Check),
+    #[command(subcommand)]
+    Cni(cni::Cni),
     Controller(controller::Controller),
     Install(install::Install),
     Login(login::Login),
+    Prober(prober::Prober),
     Status(check::Status),
 }
 
@@ -27,9 +37,11 @@ impl K8s {
     pub(crate) fn run(&self, env: &Env) -> CommandResult {
         match self {
             Self::Check(check) => run_async(check.run()),
+            Self::Cni(cni) => run_async(cni.run(env)),
             Self::Controller(controller) => controller.run(env),
             Self::Install(install) => run_async(install.run()),
             Self::Login(login) => run_async(login.run(env)),
+            Self::Prober(_) => run_async(prober::Prober::run(env)),
             Self::Status(status) => run_async(status.run()),
         }
     }
@@ -46,5 +58,24 @@ struct ContextFlag {
 impl ContextFlag {
     async fn connect(&self) -> Result<Kubernetes, Failure> {
         Kubernetes::connect(non_empty(&self.context)).await.map_err(Failure::new)
+    }
+}
+
+/// The flag of the commands that write a log.
+#[derive(Debug, clap::Args)]
+struct LogFlag {
+    /// Level of the log on standard error: error, warn, info, debug or trace
+    #[arg(long, value_name = "LEVEL", default_value = "info")]
+    log_level: tracing::Level,
+}
+
+impl LogFlag {
+    fn start(&self) {
+        // The libraries would log each failed request, and with the level trace the tokens in its headers.
+        let filter = Targets::new().with_target("weft_k8s", self.log_level);
+        let log =
+            tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(std::io::stderr().is_terminal());
+        // This fails only if another tracing subscriber is already installed, which then gets the log.
+        let _ = tracing_subscriber::registry().with(filter).with(log).try_init();
     }
 }

@@ -1,10 +1,11 @@
 """Writes the container images of the test cluster as archives for containerd: images.py WEFT ENVOY BUSYBOX DIRECTORY
 
 test/weft:1 has the content and the settings of weft's image, test/envoy:1 has Envoy, test/pause:1 has BusyBox, and
-test/app:1 has BusyBox and curl.
+test/app:1 has BusyBox and curl. test/released:1 is the image of the binary WEFT_RELEASED, if that variable is set.
 """
 import hashlib
 import io
+import os
 import pathlib
 import shutil
 import sys
@@ -18,6 +19,8 @@ def main(weft, envoy, busybox, directory):
     directory = pathlib.Path(directory)
     directory.mkdir(parents=True, exist_ok=True)
     write(directory, "weft", image.files(weft))
+    if released := os.environ.get("WEFT_RELEASED"):
+        write(directory, "released", image.files(released))
     write(directory, "envoy", programs(envoy, "usr/local/bin/envoy"), {"Env": ["PATH=/usr/local/bin"]})
     shell = programs(busybox, "bin/busybox")
     application = {"Entrypoint": ["/bin/busybox", "sh", "-c"], "Env": ["PATH=/bin"], "User": "1000"}

@@ -40,7 +40,8 @@ remove_control_groups() {
 trap remove_control_groups EXIT
 trap 'exit 1' INT TERM
 
-mkdir $work/cni
+mkdir $work/cni $work/cni-bin
+ln -s "$KUBERNETES_TOOLS"/{bridge,host-local,loopback} $work/cni-bin
 cat >$work/cni/pods.conflist <<'JSON'
 {"cniVersion": "1.0.0", "name": "pods", "plugins": [
   {"type": "bridge", "bridge": "pods", "isDefaultGateway": true, "hairpinMode": true,
@@ -52,7 +53,7 @@ version = 2
 sandbox_image = "test/pause:1"
 disable_apparmor = true
 restrict_oom_score_adj = true
-cni = { bin_dir = "$KUBERNETES_TOOLS", conf_dir = "$work/cni" }
+cni = { bin_dir = "$work/cni-bin", conf_dir = "$work/cni" }
 [plugins."io.containerd.internal.v1.opt"]
 path = "$work/opt"
 TOML

@@ -3,8 +3,8 @@
 mod chart;
 mod faults;
 mod gateway_api;
-mod owners;
 mod obstacles;
+mod owners;
 mod pods;
 pub(crate) mod resources;
 mod scale;

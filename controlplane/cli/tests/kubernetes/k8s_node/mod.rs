@@ -2,6 +2,9 @@
 
 mod calls;
 mod federation;
+mod probes;
+mod restricted;
+mod upgrade;
 
 use weft_testkit::kubernetes::{sh, until_prints};
 

@@ -1,5 +1,7 @@
 //! `weft connect redirect-traffic`: lets the kernel redirect the connections of applications to a transparent proxy.
 
+#[cfg(feature = "k8s")]
+mod pod;
 mod rules;
 
 use std::collections::BTreeMap;
@@ -99,13 +101,18 @@ impl RedirectTraffic {
     }
 
     async fn rules(&self, env: &Env) -> Result<Rules, Failure> {
+        self.with_flags(match &self.proxy_id {
+            Some(id) => Some(registered(&self.http.client(env)?, id).await?),
+            None => None,
+        })
+    }
+
+    fn with_flags(&self, registered: Option<Rules>) -> Result<Rules, Failure> {
         if let Some(wrong) = self.exclude_outbound_cidr.iter().find(|network| !is_network(network)) {
             return Err(Failure::new(format!("--exclude-outbound-cidr: {wrong:?} is not an IPv4 network")));
         }
-        let registered = match &self.proxy_id {
-            Some(id) => registered(&self.http.client(env)?, id).await?,
-            None => Rules { outbound_port: TransparentProxy::PORT, ..Rules::default() },
-        };
+        let registered =
+            registered.unwrap_or_else(|| Rules { outbound_port: TransparentProxy::PORT, ..Rules::default() });
         let dns = match (self.consul_dns_ip, self.consul_dns_port) {
             (None, None) => None,
             (ip, port) => Some(SocketAddr::new(ip.unwrap_or([127, 0, 0, 1].into()), port.unwrap_or(8600))),

@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use crate::output::joined;
 
 /// The name of the table, and the mark and the routing table of connections that reach the proxy by TPROXY.
-const TABLE: &str = "weft";
+pub(super) const TABLE: &str = "weft";
 pub(super) const MARK: &str = "0x77656674";
 pub(super) const ROUTES: &str = "30566";
 

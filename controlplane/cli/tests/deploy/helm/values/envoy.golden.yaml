@@ -35,6 +35,10 @@ spec:
 ---
 apiVersion: v1
 kind: ServiceAccount
+metadata: {"labels":{"app.kubernetes.io/component":"cni","app.kubernetes.io/instance":"weft","app.kubernetes.io/name":"weft"},"name":"weft-cni","namespace":"kube-system"}
+---
+apiVersion: v1
+kind: ServiceAccount
 metadata:
   name: weft-controller
   namespace: "weft"
@@ -79,6 +83,7 @@ data:
       },
       "image": "registry.example/weft:0.1.0",
       "inject": {
+        "cniNamespace": "kube-system",
         "defaults": {
           "consul.hashicorp.com/connect-inject": "false",
           "consul.hashicorp.com/consul-envoy-proxy-concurrency": "2",
@@ -226,8 +231,21 @@ data:
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
+metadata: {"labels":{"app.kubernetes.io/component":"cni","app.kubernetes.io/instance":"weft","app.kubernetes.io/name":"weft"},"name":"weft-cni"}
+rules:
+  - {apiGroups: [""], resources: [pods], verbs: [list, watch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
 metadata: {"labels":{"app.kubernetes.io/component":"controller","app.kubernetes.io/instance":"weft","app.kubernetes.io/name":"weft"},"name":"weft-controller"}
 rules:
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {"labels":{"app.kubernetes.io/component":"cni","app.kubernetes.io/instance":"weft","app.kubernetes.io/name":"weft"},"name":"weft-cni"}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: weft-cni}
+subjects:
+  - {kind: ServiceAccount, name: weft-cni, namespace: "kube-system"}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -356,6 +374,63 @@ spec:
     - {name: https, port: 443, targetPort: http}
 ---
 apiVersion: apps/v1
+kind: DaemonSet
+metadata: {"labels":{"app.kubernetes.io/component":"cni","app.kubernetes.io/instance":"weft","app.kubernetes.io/name":"weft"},"name":"weft-cni","namespace":"kube-system"}
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: weft
+      app.kubernetes.io/instance: "weft"
+      app.kubernetes.io/component: cni
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: weft
+        app.kubernetes.io/instance: "weft"
+        app.kubernetes.io/component: cni
+        weft.internal/inject: disabled
+    spec:
+      serviceAccountName: weft-cni
+      # The agent starts whatever the state of the node's plugins is.
+      hostNetwork: true
+      enableServiceLinks: false
+      tolerations: [{"operator":"Exists"}]
+      nodeSelector: {"kubernetes.io/os":"linux"}
+      containers:
+        - name: agent
+          image: registry.example/weft:0.1.0
+          resources:
+            requests:
+              cpu: 10m
+              memory: 32Mi
+          terminationMessagePolicy: FallbackToLogsOnError
+          command: [weft, k8s, cni, agent, --name=weft-cni, "--node=$(NODE_NAME)", --log-level=info]
+          args: [--bin-dir=/host/bin, --net-dir=/host/net, --netns-dir=/host/netns]
+          env:
+            - name: NODE_NAME
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+          securityContext:
+            runAsUser: 0
+            runAsGroup: 0
+            readOnlyRootFilesystem: true
+            # To write directories of other owners, to write rules, and to enter network namespaces.
+            capabilities: {drop: [ALL], add: [DAC_OVERRIDE, NET_ADMIN, SYS_ADMIN]}
+            seccompProfile: {type: RuntimeDefault}
+            appArmorProfile: {type: Unconfined}
+            seLinuxOptions: {type: spc_t}
+          volumeMounts:
+            - {name: bin, mountPath: /host/bin}
+            - {name: net, mountPath: /host/net}
+            - {name: netns, mountPath: /host/netns, mountPropagation: HostToContainer}
+            - {name: shell, mountPath: /host/sh, readOnly: true}
+      volumes:
+        - {name: bin, hostPath: {path: "/opt/cni/bin", type: Directory}}
+        - {name: net, hostPath: {path: "/etc/cni/net.d", type: Directory}}
+        - {name: netns, hostPath: {path: "/run/netns", type: DirectoryOrCreate}}
+        # A script starts the plugin. On a node without a shell it would stop all pods, so the agent does not start there.
+        - {name: shell, hostPath: {path: /bin/sh, type: File}}
+---
+apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: weft-controller
@@ -378,7 +453,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: controller
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"c278fc9aa3962fcbaeea63c481b59352334f24efa34f5b5613eb03d21ecf0651"}
+      annotations: {"weft.internal/digest":"1386309704ebe1fd7accd50fa5a6cd7e28b72a6ac3ce853d096d2996eef1939d"}
     spec:
       serviceAccountName: weft-controller
       enableServiceLinks: false

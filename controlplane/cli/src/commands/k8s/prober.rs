@@ -1,0 +1,32 @@
+//! `weft k8s prober`.
+
+use tokio::task::JoinSet;
+use weft_k8s::prober::{self, VARIABLE};
+
+use crate::env::Env;
+use crate::failure::{CommandResult, Context, DONE, Failure};
+use crate::process::stop_signal;
+
+/// Run the probes and lifecycle hooks of this pod for the kubelet; an injected container runs this command beside Envoy
+///
+/// The variable WEFT_PROBES has the probes. With this variable, "weft connect proxy" runs them too.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  weft k8s prober")]
+pub(crate) struct Prober;
+
+impl Prober {
+    pub(super) async fn run(env: &Env) -> CommandResult {
+        let _tasks =
+            Self::start(env).await?.ok_or_else(|| Failure::new(format!("the variable {VARIABLE} is not set")))?;
+        stop_signal()?.await;
+        Ok(DONE)
+    }
+
+    /// Serves the probes of the environment, if it has any, until the result is dropped.
+    pub(crate) async fn start(env: &Env) -> Result<Option<JoinSet<()>>, Failure> {
+        let Some(probes) = env.plain(VARIABLE) else { return Ok(None) };
+        prober::start(probes).await.map(Some).context(VARIABLE)
+    }
+}

@@ -1,0 +1,188 @@
+//! The process of the DaemonSet: it keeps the plugin installed while it runs, and writes the rules of the node's pods.
+
+use std::convert::Infallible;
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use tokio::io::AsyncReadExt as _;
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::{oneshot, watch};
+use tokio::time::{sleep, timeout};
+
+use super::plugin::{NewPod, TIMEOUT};
+use super::{SOCKET, WAIT_COMMAND, wait};
+use crate::kubernetes::resource::POD;
+use crate::kubernetes::watch::{Table, Watch};
+use crate::kubernetes::{Key, Kubernetes, Object, items, text};
+use crate::names::INJECTED_LABEL;
+use crate::pod::REDIRECT_CONTAINER;
+use crate::report::{Reporter, Retries};
+
+/// The pause between two looks at the network configuration, and between two searches for waiting pods.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The time in which the runtime reads a changed configuration, and ends the operations that use the former one.
+const RELOAD_TIME: Duration = Duration::from_secs(3);
+const MESSAGE_BYTES_MAX: u64 = 8192;
+
+/// Writes the rules for these flags of `weft connect redirect-traffic` in the network namespace of the calling thread,
+/// unless it has rules. The author of a pod chooses the flags.
+pub type Redirect = fn(&[String]) -> Result<(), String>;
+
+/// The settings of the agent.
+pub struct Agent {
+    /// The name of the plugin.
+    pub name: String,
+    /// The name of the node.
+    pub node: String,
+    /// The node's directory of plugins.
+    pub bin_dir: PathBuf,
+    /// The node's directory of network configurations.
+    pub net_dir: PathBuf,
+    /// The node's directory of network namespaces.
+    pub netns_dir: PathBuf,
+    /// Writes the rules.
+    pub redirect: Redirect,
+}
+
+/// What the agent keeps of a pod that needs rules.
+#[derive(PartialEq)]
+struct Pod {
+    key: Key,
+    uid: String,
+    /// They come from the init container, which, unlike an annotation, cannot change.
+    flags: Vec<String>,
+    is_waiting: bool,
+}
+
+type Pods = watch::Receiver<Table<Option<Arc<Pod>>>>;
+
+impl Pod {
+    fn read(pod: &Object) -> Option<Self> {
+        let [container, status] = [&pod.spec["initContainers"], &pod.status["initContainerStatuses"]]
+            .map(|list| items(list).iter().find(|container| container["name"] == REDIRECT_CONTAINER));
+        let arguments: Vec<_> = items(&container?["args"]).iter().map(text).collect();
+        let flags = arguments.strip_prefix(&WAIT_COMMAND)?.iter().map(|flag| (*flag).to_owned()).collect();
+        let is_waiting = status.is_some_and(|status| status["state"]["running"].is_object());
+        (pod.spec["hostNetwork"] != true).then(|| Self { key: pod.key(), uid: pod.uid().to_owned(), flags, is_waiting })
+    }
+}
+
+impl Agent {
+    /// Runs until `stop` completes, and then removes the plugin from the node.
+    ///
+    /// # Errors
+    /// The directories of the node cannot be written.
+    pub async fn run(&self, kubernetes: Kubernetes, stop: impl Future<Output = ()>) -> io::Result<()> {
+        // An agent that was killed has left the files of its version.
+        self.uninstall().await?;
+        let outcome = tokio::select! { outcome = self.serve(kubernetes) => outcome, () = stop => Ok(()) };
+        outcome.and(self.uninstall().await)
+    }
+
+    async fn uninstall(&self) -> io::Result<()> {
+        if self.remove_from_configs()? {
+            sleep(RELOAD_TIME).await;
+        }
+        self.remove_files()
+    }
+
+    async fn serve(&self, kubernetes: Kubernetes) -> io::Result<()> {
+        self.copy_files()?;
+        let listener = UnixListener::bind(self.own_dir().join(SOCKET))?;
+        let (sender, pods) = watch::channel(Table::new());
+        let watch = Watch { resource: POD, labels: INJECTED_LABEL, read: |pod| Pod::read(&pod).map(Arc::new) };
+        let (fields, publish) = (format!("spec.nodeName={}", self.node), |table| drop(sender.send_replace(table)));
+        tokio::select! {
+            () = watch.run_with_fields(&fields, kubernetes, Reporter::default(), publish) => Ok(()),
+            never = self.keep_in_config() => match never {},
+            outcome = self.answer_plugins(&listener, &pods) => outcome,
+            outcome = self.repair(&pods) => outcome,
+        }
+    }
+
+    /// The product that owns the configuration may write it later than this agent starts, and again at any time.
+    async fn keep_in_config(&self) -> Infallible {
+        let mut retries = Retries::new(Reporter::default(), "chaining of the plugin");
+        loop {
+            match self.add_to_config() {
+                Ok(()) => retries.succeeded(),
+                Err(error) => retries.failed(error).await,
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn answer_plugins(&self, listener: &UnixListener, pods: &Pods) -> io::Result<()> {
+        loop {
+            let (mut plugin, _) = listener.accept().await?;
+            let Some(new) = read_message(&mut plugin).await else { continue };
+            let pod = pods.borrow().get(&Key::new(&new.namespace, &new.name)).and_then(|pod| Option::clone(pod));
+            let pod = pod.filter(|pod| new.uid.as_ref() == Some(&pod.uid));
+            if let Some((pod, name)) = pod.zip(new.netns.file_name()) {
+                self.redirect_in(&self.netns_dir.join(name), "new", move || Some(pod)).await;
+            }
+        }
+    }
+
+    /// Writes the rules of the pods whose networks were set up without the plugin, or before the watch had shown them.
+    async fn repair(&self, pods: &Pods) -> io::Result<()> {
+        loop {
+            sleep(PAUSE).await;
+            let waiting: Vec<_> =
+                pods.borrow().values().filter_map(|pod| Option::clone(pod)).filter(|pod| pod.is_waiting).collect();
+            if waiting.is_empty() {
+                continue;
+            }
+            for netns in fs::read_dir(&self.netns_dir)?.flatten() {
+                let mut waiting = waiting.clone().into_iter();
+                self.redirect_in(&netns.path(), "waiting", move || waiting.find(|pod| wait::is_waiting_here(&pod.uid)))
+                    .await;
+            }
+        }
+    }
+
+    /// Enters a network namespace on a thread of its own, and writes the rules of the pod that `find` returns there.
+    async fn redirect_in(
+        &self,
+        netns: &Path,
+        kind: &'static str,
+        find: impl FnOnce() -> Option<Arc<Pod>> + Send + 'static,
+    ) {
+        let (path, redirect, (done, ended)) = (netns.to_owned(), self.redirect, oneshot::channel::<()>());
+        std::thread::spawn(move || {
+            let _done = done;
+            match enter(&path).map(|has_entered| has_entered.then(find).flatten()) {
+                Ok(Some(pod)) => match redirect(&pod.flags) {
+                    Ok(()) => tracing::info!("redirected the {kind} pod {}", pod.key),
+                    Err(why) => tracing::warn!("cannot redirect the {kind} pod {}: {why}", pod.key),
+                },
+                Ok(None) => {}
+                Err(error) => tracing::warn!("cannot enter the network namespace {}: {error}", path.display()),
+            }
+        });
+        // The thread ends the wait by dropping the sender.
+        let _ = ended.await;
+    }
+}
+
+async fn read_message(plugin: &mut UnixStream) -> Option<NewPod> {
+    let mut message = Vec::new();
+    timeout(TIMEOUT, plugin.take(MESSAGE_BYTES_MAX).read_to_end(&mut message)).await.ok()?.ok()?;
+    serde_json::from_slice(&message).ok()
+}
+
+/// Moves this thread into a network namespace. Returns false for that of the node, in which the agent runs.
+fn enter(netns: &Path) -> io::Result<bool> {
+    let file = File::open(netns)?;
+    if file.metadata()?.ino() == fs::metadata("/proc/self/ns/net")?.ino() {
+        return Ok(false);
+    }
+    move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))?;
+    Ok(true)
+}

@@ -1,0 +1,27 @@
+//! The redirection of pods without privileges in their namespaces.
+//!
+//! ```text
+//! container runtime ─runs─> plugin ─socket─> agent ─enters the pod's network namespace─> rules of nftables
+//! init container of a pod without rules ─waits, and is found by─┘
+//! ```
+//!
+//! The plugin never fails, so that no other pod depends on weft. The init container keeps an unprotected pod from starting.
+
+mod agent;
+mod installation;
+mod network_config;
+mod plugin;
+mod wait;
+
+pub use agent::{Agent, Redirect};
+pub use plugin::{Invocation, plugin};
+pub use wait::{TEST_ADDRESS, wait};
+
+/// The arguments of the init container that come before the flags of `weft connect redirect-traffic`.
+pub(crate) const WAIT_COMMAND: [&str; 4] = ["k8s", "cni", "wait", "--"];
+
+/// The versions of the CNI specification in which plugins can be chained.
+const VERSIONS: [&str; 5] = ["0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"];
+
+/// The agent's socket, in the working directory of the plugin.
+const SOCKET: &str = "agent.sock";

@@ -1,0 +1,183 @@
+//! Runs the probes and lifecycle hooks of a pod for the kubelet, which has no certificate of the mesh.
+//!
+//! ```text
+//! kubelet ─> prober ─the request of the pod's spec, and its redirects─> application
+//! ```
+//!
+//! Anybody can call the prober. So a caller chooses nothing of the request but `User-Agent`, and gets only the status.
+
+mod request;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{Method, Request, Response, StatusCode, header};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use serde::{Deserialize, Serialize};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+
+/// The environment variable with the probes, in JSON.
+pub const VARIABLE: &str = "WEFT_PROBES";
+
+/// The limits of one port.
+const CONNECTIONS_MAX: usize = 256;
+const CLIENT_CONNECTIONS_MAX: usize = 16;
+const HEAD_BYTES_MAX: usize = 16 << 10;
+const HEAD_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A probe or a hook.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Probe {
+    /// The port that the kubelet calls.
+    pub(crate) listener_port: u16,
+    /// The path that the kubelet calls for a hook. A hook has effects, so the path is random.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) hook_path: Option<String>,
+    pub(crate) scheme: Scheme,
+    pub(crate) port: u16,
+    /// The path with its query.
+    pub(crate) path: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) headers: Vec<(String, String)>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Scheme {
+    #[default]
+    Http,
+    Https,
+    Tcp,
+}
+
+/// Opens the ports of the probes in the value of [`VARIABLE`], and serves them until the result is dropped.
+///
+/// # Errors
+/// The value is invalid, or a port cannot be opened.
+pub async fn start(probes: &str) -> io::Result<JoinSet<()>> {
+    let (probes, mut tasks) = (serde_json::from_str::<Vec<Probe>>(probes)?, JoinSet::new());
+    for port in probes.iter().map(|probe| probe.listener_port).collect::<BTreeSet<_>>() {
+        let own = probes.iter().filter(|probe| probe.listener_port == port).cloned().collect();
+        tasks.spawn(serve(TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await?, own));
+    }
+    Ok(tasks)
+}
+
+async fn serve(listener: TcpListener, probes: Arc<[Probe]>) {
+    // Each connection holds a reference to the value of its client.
+    let (mut connections, mut clients) = (JoinSet::new(), BTreeMap::<IpAddr, Arc<()>>::new());
+    loop {
+        let Ok((stream, address)) = listener.accept().await else {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            continue;
+        };
+        while connections.try_join_next().is_some() {}
+        clients.retain(|_, client| Arc::strong_count(client) > 1);
+        let client = clients.entry(address.ip()).or_default();
+        if connections.len() < CONNECTIONS_MAX && Arc::strong_count(client) <= CLIENT_CONNECTIONS_MAX {
+            connections.spawn(connection(stream, Arc::clone(&probes), Arc::clone(client)));
+        }
+    }
+}
+
+/// The kubelet has the timeouts: when it closes the connection, the request to the application ends too.
+async fn connection(stream: TcpStream, probes: Arc<[Probe]>, _client: Arc<()>) {
+    let Ok(pod) = stream.local_addr() else { return };
+    let mut server = http1::Builder::new();
+    server.keep_alive(false).max_buf_size(HEAD_BYTES_MAX).timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
+    // The errors of a connection are those of its client.
+    let _ =
+        server.serve_connection(TokioIo::new(stream), service_fn(|request| answer(&probes, pod.ip(), request))).await;
+}
+
+async fn answer(probes: &[Probe], pod: IpAddr, request: Request<Incoming>) -> Result<Response<String>, String> {
+    let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+    let mut response = Response::default();
+    *response.status_mut() = match probes.iter().find(|probe| is_read && probe.is_at(request.uri().path())) {
+        None => StatusCode::NOT_FOUND,
+        Some(probe) => match request::run(probe, pod, request.headers().get(header::USER_AGENT)).await {
+            Ok(status) => status,
+            // For the kubelet, a hook fails only if it gets no response.
+            Err(why) if probe.hook_path.is_some() => return Err(why),
+            Err(_) => StatusCode::SERVICE_UNAVAILABLE,
+        },
+    };
+    Ok(response)
+}
+
+impl Probe {
+    fn is_at(&self, path: &str) -> bool {
+        let own = self.hook_path.as_deref().or_else(|| self.path.split(['?', '#']).next()).unwrap_or_default();
+        // The time of the comparison must not tell the path of a hook.
+        let digest = |path| crate::names::digest(&percent_encoding::percent_decode_str(path).decode_utf8_lossy(), 64);
+        digest(own) == digest(path)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_caller_gets_the_status_that_the_kubelet_would_see_and_nothing_else() {
+        let port = application().await;
+        let probe = |path: &str| Probe { port, path: path.to_owned(), ..Probe::default() };
+        let hook = |probe| Probe { hook_path: Some("/random".to_owned()), ..probe };
+        let closed = || Probe { port: 0, ..probe("/") };
+        for (probe, path, status) in [
+            (probe("/to?/ok"), "/to?/broken", "200"),
+            (probe("/to?/ok"), "/ok", "404"),
+            (probe("/to?a/../broken"), "/to", "500"),
+            (probe(&format!("/to?http://127.0.0.1:{port}/broken")), "/to", "500"),
+            (probe(&format!("/to?http://127.0.0.2:{port}/broken")), "/to", "200"),
+            (probe("/loop"), "/loop", "503"),
+            (Probe { headers: vec![("Host".to_owned(), "shop".to_owned())], ..probe("/to?/host") }, "/to", "200"),
+            (probe("/host"), "/host", "500"),
+            (Probe { scheme: Scheme::Tcp, ..probe("/") }, "/", "200"),
+            (Probe { scheme: Scheme::Tcp, ..closed() }, "/", "503"),
+            (hook(probe("/ok")), "/random", "200"),
+            (hook(probe("/ok")), "/ok", "404"),
+            (hook(closed()), "/random", ""),
+        ] {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let (mut client, mut response) =
+                (TcpStream::connect(listener.local_addr().unwrap()).await.unwrap(), String::new());
+            client.write_all(format!("GET {path} HTTP/1.1\r\nhost: pod\r\n\r\n").as_bytes()).await.unwrap();
+            tokio::spawn(serve(listener, [probe.clone()].into()));
+            client.read_to_string(&mut response).await.unwrap();
+            assert_eq!(response.split(' ').nth(1).unwrap_or_default(), status, "{probe:?} at {path}");
+            assert!(!response.contains("private") && !response.contains("location"), "{response}");
+        }
+    }
+
+    async fn application() -> u16 {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let answer = |request: Request<Incoming>| async move {
+            let status = match request.uri().path() {
+                "/to" | "/loop" => 302,
+                "/ok" => 200,
+                "/host" if request.headers()["host"] == "shop" => 200,
+                _ => 500,
+            };
+            let location = request.uri().query().unwrap_or("/loop");
+            Response::builder().status(status).header("location", location).body("private".to_owned())
+        };
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service_fn(answer)));
+            }
+        });
+        port
+    }
+}

@@ -1,0 +1,82 @@
+//! Calls the application as the kubelet would.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use http::{HeaderName, HeaderValue, Request, Response, StatusCode, header};
+use http_body_util::{BodyExt as _, Limited};
+use tokio::net::TcpStream;
+use url::{Position, Url};
+
+use super::{Probe, Scheme};
+use crate::http::Http;
+
+/// The kubelet's limits.
+const REQUESTS_MAX: usize = 10;
+const BODY_BYTES_MAX: usize = 10 << 10;
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+/// The status of the last response. `pod` is the address that the kubelet has called.
+pub(super) async fn run(probe: &Probe, pod: IpAddr, user_agent: Option<&HeaderValue>) -> Result<StatusCode, String> {
+    let address = SocketAddr::new(pod, probe.port);
+    let get = |scheme: &str| follow(probe, format!("{scheme}://{address}{}", probe.path), user_agent);
+    let outcome = match probe.scheme {
+        Scheme::Http => get("http").await,
+        Scheme::Https => match get("https").await {
+            // The kubelet also runs such a hook if the application speaks plain HTTP.
+            Err(_) if probe.hook_path.is_some() => get("http").await,
+            outcome => outcome,
+        },
+        Scheme::Tcp => {
+            let addresses = [(Ipv4Addr::LOCALHOST, probe.port).into(), address];
+            TcpStream::connect(&addresses[..]).await.map(|_| StatusCode::OK).map_err(Failure::from)
+        }
+    };
+    outcome.map_err(|error| error.to_string())
+}
+
+/// Follows the redirects to the pod's own address. A redirect to another host counts as a success.
+async fn follow(probe: &Probe, url: String, user_agent: Option<&HeaderValue>) -> Result<StatusCode, Failure> {
+    let mut url = Url::parse(&url)?;
+    for _ in 0..REQUESTS_MAX {
+        let response = get(probe, &url, user_agent).await?;
+        let status = response.status();
+        let location =
+            response.headers().get(header::LOCATION).filter(|_| matches!(status.as_u16(), 301..=303 | 307 | 308));
+        let next = location.map(|location| url.join(&String::from_utf8_lossy(location.as_bytes()))).transpose()?;
+        match next.filter(|next| next.host() == url.host()) {
+            Some(next) => url = next,
+            None => return Ok(if status.is_redirection() { StatusCode::OK } else { status }),
+        }
+    }
+    Err("too many redirects".into())
+}
+
+async fn get(probe: &Probe, url: &Url, user_agent: Option<&HeaderValue>) -> Result<Response<()>, Failure> {
+    let port = url.port_or_known_default().unwrap_or_default();
+    let mut config = kube::Config::new(format!("{}://127.0.0.1:{port}", url.scheme()).parse()?);
+    // The kubelet verifies no certificate either.
+    (config.accept_invalid_certs, config.root_cert) = (true, Some(Vec::new()));
+    (config.default_retry, config.read_timeout) = (false, None);
+    let mut request =
+        Request::get(&url[Position::BeforePath..Position::AfterQuery]).body(kube::client::Body::empty())?;
+    let headers = request.headers_mut();
+    for (name, value) in &probe.headers {
+        headers.append(HeaderName::try_from(name)?, value.parse()?);
+    }
+    headers.entry(header::HOST).or_insert(url[Position::BeforeHost..Position::AfterPort].parse()?);
+    headers.entry(header::CONNECTION).or_insert(HeaderValue::from_static("close"));
+    for (name, default) in [(header::ACCEPT, Some(&HeaderValue::from_static("*/*"))), (header::USER_AGENT, user_agent)]
+    {
+        // An empty value turns the default off.
+        if default.is_some_and(|default| headers.entry(&name).or_insert_with(|| default.clone()).is_empty()) {
+            headers.remove(name);
+        }
+    }
+    let (head, body) = Http::new(config)?.client.send(request).await?.into_parts();
+    // A hook may send its head at once, and end its body when its work is done.
+    match Limited::new(body, BODY_BYTES_MAX).collect().await {
+        Err(error) if !error.is::<http_body_util::LengthLimitError>() => Err(error),
+        Ok(_) | Err(_) => Ok(Response::from_parts(head, ())),
+    }
+}

@@ -1,0 +1,66 @@
+{{- $cni := .Values.connectInject.cni }}
+{{- with $namespace := (include "weft.settings" . | fromJson).inject.cniNamespace }}
+{{- $name := printf "%s-cni" (include "weft.name" $) }}
+{{- $metadata := dict "name" $name "labels" (include "weft.selector" (list $ "cni") | fromYaml) }}
+apiVersion: v1
+kind: ServiceAccount
+metadata: {{ merge (dict "namespace" $namespace) $metadata | toJson }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {{ toJson $metadata }}
+rules:
+  - {apiGroups: [""], resources: [pods], verbs: [list, watch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {{ toJson $metadata }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name }}}
+subjects:
+  - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote $namespace }}}
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {{ merge (dict "namespace" $namespace) $metadata | toJson }}
+spec:
+  selector:
+    matchLabels:
+      {{- include "weft.selector" (list $ "cni") | nindent 6 }}
+  template:
+    metadata:
+      {{- include "weft.labels" (list $ "cni") | nindent 6 }}
+        weft.internal/inject: disabled
+    spec:
+      serviceAccountName: {{ $name }}
+      # The agent starts whatever the state of the node's plugins is.
+      hostNetwork: true
+      {{- include "weft.placement" (list $ $cni) | nindent 6 }}
+      containers:
+        - name: agent
+          {{- omit (include "weft.container" (list $ $cni) | fromYaml) "securityContext" | toYaml | nindent 10 }}
+          command: [weft, k8s, cni, agent, --name={{ $name }}, "--node=$(NODE_NAME)", --log-level={{ $.Values.global.logLevel }}]
+          args: [--bin-dir=/host/bin, --net-dir=/host/net, --netns-dir=/host/netns]
+          env:
+            - name: NODE_NAME
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+          securityContext:
+            runAsUser: 0
+            runAsGroup: 0
+            readOnlyRootFilesystem: true
+            # To write directories of other owners, to write rules, and to enter network namespaces.
+            capabilities: {drop: [ALL], add: [DAC_OVERRIDE, NET_ADMIN, SYS_ADMIN]}
+            seccompProfile: {type: RuntimeDefault}
+            appArmorProfile: {type: Unconfined}
+            seLinuxOptions: {type: spc_t}
+          volumeMounts:
+            - {name: bin, mountPath: /host/bin}
+            - {name: net, mountPath: /host/net}
+            - {name: netns, mountPath: /host/netns, mountPropagation: HostToContainer}
+            - {name: shell, mountPath: /host/sh, readOnly: true}
+      volumes:
+        - {name: bin, hostPath: {path: {{ quote $cni.cniBinDir }}, type: Directory}}
+        - {name: net, hostPath: {path: {{ quote $cni.cniNetDir }}, type: Directory}}
+        - {name: netns, hostPath: {path: {{ quote $cni.cniNetnsDir }}, type: DirectoryOrCreate}}
+        # A script starts the plugin. On a node without a shell it would stop all pods, so the agent does not start there.
+        - {name: shell, hostPath: {path: /bin/sh, type: File}}
+{{- end }}
