@@ -9,7 +9,7 @@ use weft_model::Command;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::{
-    ConfigEntry, ENTERPRISE_KINDS, InlineCertificate, Kind, MESH_NAME, ServiceDefaults, ServiceIntentions, namespaces,
+    ConfigEntry, ENTERPRISE_KINDS, InlineCertificate, Kind, MESH_NAME, ServiceDefaults, ServiceIntentions, ServiceResolver, namespaces,
 };
 use weft_model::decode::DecodeError;
 use weft_state::StateView;
@@ -66,8 +66,11 @@ pub(super) fn decode(
 }
 
 /// A new `Destination` takes over the calls of all transparent proxies to its addresses, so it needs the permission for
-/// settings of the whole mesh.
+/// settings of the whole mesh. So do the backends of a resolver, which can lead callers to any address.
 pub(super) fn check_destination(call: &Call, entry: &ConfigEntry) -> Result<(), ApiError> {
+    if entry.document().is_some_and(ServiceResolver::has_backends) {
+        return Kind::Mesh.permission(MESH_NAME, AccessLevel::Write).map_or(Ok(()), |need| call.require_now(&need));
+    }
     let Some(sent) = entry.document::<ServiceDefaults>().filter(|it| it.destination.is_some()) else { return Ok(()) };
     let stored = StateView::new(&call.host.store.current()).service_defaults(&sent.name).unwrap_or_default();
     let is_new = stored.destination != sent.destination || stored.protocol != sent.protocol;

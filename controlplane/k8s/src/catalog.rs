@@ -26,7 +26,7 @@ type Slot = (String, String);
 /// An instance that should be in the catalog.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Instance {
-    slot: Slot,
+    pub(crate) slot: Slot,
     node_address: String,
     /// The definition in JSON, which takes a fraction of the memory of its value.
     pub(crate) service: String,

@@ -20,12 +20,14 @@ use crate::owners::uses::Subject;
 use crate::pod::Pod;
 use crate::report::Reporter;
 use crate::settings::{Settings, may_use};
+use crate::slices::Slice;
 
 /// The objects of the cluster. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct Cluster {
     /// The pods that have a proxy.
     pub(crate) pods: Table<Pod>,
+    pub(crate) slices: Table<Slice>,
     /// The other objects, by the plural of their kind.
     pub(crate) objects: BTreeMap<&'static str, Table<Object>>,
     pub(crate) owners: Arc<Owners>,
@@ -93,6 +95,14 @@ pub(crate) async fn watch(
         let routing = [GATEWAY_CLASS, GATEWAY, HTTP_ROUTE, GRPC_ROUTE, REFERENCE_GRANT];
         let whole = routing.into_iter().chain(CUSTOM_KINDS.iter().map(|kind| kind.resource));
         watches.extend(whole.map(|resource| reduced(resource, |object| object)));
+        let (of_slices, slices) =
+            (sender.clone(), Watch { resource: ENDPOINT_SLICE, labels: "", read: |slice| Slice::read(&slice) });
+        tasks.spawn(slices.run(kubernetes.clone(), reporter.clone(), move |table| {
+            of_slices.send_modify(|cluster| {
+                cluster.slices = table;
+                cluster.objects.entry("slices").or_default();
+            });
+        }));
         let (sender, pods) =
             (sender.clone(), Watch { resource: POD, labels: INJECTED_LABEL, read: |pod| Pod::read(&pod) });
         tasks.spawn(pods.run(kubernetes.clone(), reporter.clone(), move |table| {
@@ -102,7 +112,7 @@ pub(crate) async fn watch(
             });
         }));
     }
-    let kinds = watches.len() + usize::from(settings.inject.enabled);
+    let kinds = watches.len() + 2 * usize::from(settings.inject.enabled);
     for watch in watches {
         let (sender, plural) = (sender.clone(), watch.resource.plural);
         tasks.spawn(watch.run(kubernetes.clone(), reporter.clone(), move |table| {

@@ -12,18 +12,41 @@ use crate::catalog::{AUDIT_PAUSE, Catalog};
 use crate::cluster::Cluster;
 use crate::controller::Context;
 use crate::http::Error;
-use crate::kubernetes::Key;
 use crate::kubernetes::resource::{NAMESPACE, POD, SERVICE, SERVICE_ACCOUNT};
-use crate::kubernetes::watch::{changes, in_namespace};
+use crate::kubernetes::watch::{Table, changes, in_namespace};
+use crate::kubernetes::{Key, Object};
 use crate::pod::registration::{Group, Registration, register};
 use crate::pod::selection::{ServiceIndex, selects};
 use crate::report::Problem;
 use crate::servers::Servers;
 use crate::settings::Settings;
+use crate::slices::{Listed, Meshed, Slices};
 use crate::webhook::login::token_description;
 
-/// The groups that have pods, each with a number that is new whenever the group gets its first pod.
-pub(crate) type Groups = BTreeMap<Arc<Group>, u64>;
+/// The endpoints of all Services at one moment. Cheap to clone.
+#[derive(Clone, Default)]
+pub(crate) struct Groups {
+    /// The groups that have pods, each with a number that is new whenever the group gets its first pod.
+    pub(crate) pods: Arc<BTreeMap<Arc<Group>, u64>>,
+    pub(crate) listed: Table<Listed>,
+}
+
+impl Groups {
+    /// Whether the groups differ from those of an earlier value, or the listed endpoints in a namespace that `counts`.
+    pub(crate) fn differs(&self, earlier: &Self, counts: impl Fn(&str) -> bool) -> bool {
+        !Arc::ptr_eq(&self.pods, &earlier.pods)
+            || changes(&earlier.listed, &self.listed).any(|(key, ..)| counts(&key.namespace))
+    }
+}
+
+/// What has left the cluster in the time between two audits.
+#[derive(Default)]
+struct Departed {
+    /// The former versions of Services.
+    services: Vec<Arc<Object>>,
+    /// The UIDs of pods.
+    pods: BTreeSet<String>,
+}
 
 /// The pause between two searches for tokens whose pods were deleted while no controller ran.
 const SWEEP_PAUSE: Duration = Duration::from_secs(300);
@@ -35,6 +58,13 @@ const DELETIONS_MAX: usize = 10;
 pub(crate) struct Pods {
     cluster: Cluster,
     index: ServiceIndex,
+    slices: Slices,
+    /// Since the last audit, and in the time before it.
+    departed: [Departed; 2],
+    /// The Services that have departed.
+    former: ServiceIndex,
+    /// The former Services whose ports the pods lose with the next update.
+    expired: Vec<Arc<Object>>,
     members: BTreeMap<Key, Arc<Group>>,
     /// The number of pods in each group.
     sizes: BTreeMap<Arc<Group>, usize>,
@@ -54,17 +84,29 @@ impl Pods {
         cluster: Cluster,
         mut changed: impl FnMut(&Key, Registration),
     ) {
-        for key in self.affected(&cluster) {
-            let registration = cluster.pods.get(&key).map(|pod| register(settings, &cluster, &self.index, &key, pod));
-            self.invalid.remove(&key);
+        let affected = self.affected(&cluster);
+        for key in &affected {
+            let registration =
+                cluster.pods.get(key).map(|pod| register(settings, &cluster, [&self.index, &self.former], key, pod));
+            self.invalid.remove(key);
             let mut registration = registration.transpose().unwrap_or_else(|why| {
                 self.invalid.insert(key.clone(), why);
                 None
             });
-            self.join(&key, registration.as_mut().and_then(|registration| registration.group.take()));
-            changed(&key, registration.unwrap_or_default());
+            self.join(key, registration.as_mut().and_then(|registration| registration.group.take()));
+            changed(key, registration.unwrap_or_default());
         }
+        let has_left = |uid: &str| self.departed.iter().any(|departed| departed.pods.contains(uid));
+        let meshed = Meshed { groups: &self.members, has_left: &has_left };
+        self.slices.update(settings, (&self.cluster, &cluster), &affected, meshed);
+        self.groups.listed = self.slices.listed.clone();
         self.cluster = cluster;
+    }
+
+    /// Forgets what had departed before the last call.
+    pub(crate) fn expire(&mut self) {
+        self.departed.swap(0, 1);
+        self.expired.extend(std::mem::take(&mut self.departed[0]).services);
     }
 
     fn affected(&mut self, cluster: &Cluster) -> BTreeSet<Key> {
@@ -74,6 +116,8 @@ impl Pods {
                 old.filter(|old| !old.has_ended && new.is_none_or(|new| new.uid != old.uid || new.has_ended))
                     .map(|old| old.uid.clone()),
             );
+            let left = old.filter(|old| new.is_none_or(|new| new.uid != old.uid));
+            self.departed[0].pods.extend(left.map(|old| old.uid.clone()));
             keys.insert(key.clone());
         }
         if cluster.has_other_owners(&self.cluster) {
@@ -83,7 +127,8 @@ impl Pods {
             let (before, after) = (self.cluster.table(&kind), cluster.table(&kind));
             let changed: Vec<_> = changes(&before, &after).collect();
             if kind == SERVICE && !changed.is_empty() {
-                self.index = ServiceIndex::of(&after);
+                self.index = ServiceIndex::of(after.values());
+                self.departed[0].services.extend(changed.iter().filter_map(|(key, ..)| before.get(*key).cloned()));
             }
             // At the start, all pods are new anyway.
             for (key, old, new) in changed.into_iter().filter(|_| !self.cluster.pods.is_empty()) {
@@ -96,6 +141,11 @@ impl Pods {
                 keys.extend(concerned.map(|(key, _)| key.clone()));
             }
         }
+        for service in std::mem::take(&mut self.expired) {
+            let pods = in_namespace(&cluster.pods, service.namespace());
+            keys.extend(pods.filter(|(_, pod)| selects(&service, &pod.labels)).map(|(key, _)| key.clone()));
+        }
+        self.former = ServiceIndex::of(self.departed.iter().flat_map(|departed| departed.services.iter().rev()));
         keys
     }
 
@@ -109,7 +159,7 @@ impl Pods {
             *size += 1;
             if *size == 1 {
                 self.generation += 1;
-                self.groups.insert(Arc::clone(&group), self.generation);
+                Arc::make_mut(&mut self.groups.pods).insert(Arc::clone(&group), self.generation);
             }
             self.members.insert(key.clone(), group);
         }
@@ -118,7 +168,7 @@ impl Pods {
             self.sizes.insert(former, size - 1);
         } else {
             self.generation += 1;
-            self.groups.remove(&former);
+            Arc::make_mut(&mut self.groups.pods).remove(&former);
         }
     }
 
@@ -139,17 +189,18 @@ pub(crate) async fn run(
 ) {
     let mut catalog = Catalog::new(context.servers.clone(), &context.settings.cluster, "pods");
     let mut retries = context.retries("registration of pods");
-    let (mut pods, mut published) = (Pods::default(), None);
+    let mut pods = Pods::default();
     let (mut next_audit, mut next_sweep) = (Instant::now() + AUDIT_PAUSE, Instant::now());
     loop {
         let current = cluster.borrow_and_update().clone();
         pods.update(&context.settings, current, |key, registration| catalog.set(key, registration.instances));
         let round = async {
             catalog.write().await?;
-            if published.replace(pods.generation) != Some(pods.generation) {
+            if groups.borrow().as_ref().is_none_or(|published| pods.groups.differs(published, |_| true)) {
                 groups.send_replace(Some(Arc::new(pods.groups.clone())));
             }
             if next_audit <= Instant::now() {
+                pods.expire();
                 catalog.audit().await?;
                 catalog.write().await?;
                 next_audit = Instant::now() + AUDIT_PAUSE;
@@ -162,7 +213,7 @@ pub(crate) async fn run(
         }
         retries.succeeded();
         context.reporter.set("pods", catalog.owners(), pods.problems(&catalog));
-        if pods.gone.is_empty() {
+        if pods.gone.is_empty() && pods.expired.is_empty() {
             tokio::select! {
                 changed = cluster.changed() => if changed.is_err() { return },
                 () = sleep_until(next_audit) => {}

@@ -33,6 +33,7 @@ pub mod prober;
 mod report;
 mod servers;
 mod settings;
+mod slices;
 mod sync;
 #[cfg(test)]
 mod testing;

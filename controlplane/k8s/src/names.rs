@@ -51,6 +51,22 @@ pub(crate) fn selected_by(cluster: &str, namespace: &str, service: &str) -> Stri
     format!("{cluster}_{namespace}_{service}")
 }
 
+/// The tag of the sidecars whose pods have a label. Backends choose pods by these tags, so that a new selector changes no
+/// instance that it depends on.
+pub(crate) fn label_tag((cluster, namespace): (&str, &str), key: &str, value: &str) -> String {
+    format!("{cluster}__{}", digest(&format!("{namespace} {key} {value}"), 20))
+}
+
+/// The tag of the sidecars whose pods have a port with this name and number.
+pub(crate) fn port_tag(place: (&str, &str), name: &str, number: u16) -> String {
+    label_tag(place, &format!(":{name}"), &number.to_string())
+}
+
+/// Whether a tag has the form of [`selected_by`] or [`label_tag`], so that it could attract the calls of a Service.
+pub(crate) fn is_selection_tag(cluster: &str, tag: &str) -> bool {
+    tag.strip_prefix(cluster).and_then(|rest| rest.strip_prefix('_')).is_some_and(|rest| rest.contains('_'))
+}
+
 /// The first `length` hexadecimal digits of a text's digest.
 pub(crate) fn digest(text: &str, length: usize) -> String {
     Sha256::digest(text).iter().take(length / 2).map(|byte| format!("{byte:02x}")).collect()

@@ -43,6 +43,7 @@ pub struct Settings {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct Switches {
+    pub(crate) standard_app_protocol: Option<bool>,
     pub(crate) enforce_name_owners: Option<bool>,
 }
 

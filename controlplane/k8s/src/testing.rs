@@ -75,6 +75,9 @@ pub(crate) fn cluster_of(documents: Vec<Value>) -> Cluster {
         document["metadata"]["creationTimestamp"] = json!(jiff::Timestamp::from_second(second).unwrap());
         let kind = text(&document["kind"]).to_owned();
         let object: Object = serde_json::from_value(document).unwrap();
+        if kind == ENDPOINT_SLICE.kind {
+            cluster.slices.insert(object.key(), Arc::new(crate::slices::Slice::read(&object)));
+        }
         match kinds.iter().find(|resource| resource.kind == kind) {
             Some(resource) => {
                 drop(cluster.objects.entry(resource.plural).or_default().insert(object.key(), Arc::new(object)))

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use weft_model::config_entry::{Protocol, ServiceResolver};
 use weft_model::discovery_chain::{CompiledChain, Overrides, Request, Target, compile};
 use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
@@ -9,7 +10,7 @@ use weft_state::StateView;
 use crate::defaults::Defaults;
 use crate::delivery::CHAIN_KINDS;
 use crate::routing::{self, Routing};
-use crate::{Notice, no_effect};
+use crate::{Notice, backends, no_effect};
 
 /// A compiled discovery chain, with the routing that proxies get from it.
 #[derive(Clone, Debug, PartialEq)]
@@ -54,16 +55,31 @@ pub(crate) fn chain(view: &StateView<'_>, service: &ServiceName, datacenter: &Da
     let defaults = Defaults::of(view);
     let entries = CHAIN_KINDS.into_iter().filter_map(|kind| view.config_entry(kind, service.as_str()));
     let mut notices: Vec<Notice> = entries.flat_map(|entry| no_effect::entry(&entry.value)).collect();
-    let requests =
-        compiled.as_ref().map(|chain| Arc::new(routing::compile(chain, defaults, &mut notices))).map_err(Clone::clone);
+    let routing = |chain: &CompiledChain, is_http, notices: &mut Vec<Notice>| {
+        backends::expanded(view, routing::compile(chain, defaults, notices), is_http).map(Arc::new)
+    };
+    let requests = compiled.as_ref().map_err(Clone::clone).and_then(|chain| routing(chain, true, &mut notices));
+    let has_backends = requests.iter().flat_map(|all| all.targets.keys()).any(|target| target.selection.is_some());
     let connections = match &compiled {
         // The chain has a router or splitter. With protocol `tcp` it has neither.
-        Ok(chain) if chain.start_target().is_none() => {
+        Ok(chain) if chain.start_target().is_none() || has_backends => {
             let tcp = Overrides { protocol: "tcp".into(), ..Overrides::default() };
-            self::compiled(view, service, datacenter, tcp)
-                .map(|chain| Arc::new(routing::compile(&chain, defaults, &mut Vec::new())))
+            self::compiled(view, service, datacenter, tcp).and_then(|chain| routing(&chain, false, &mut Vec::new()))
         }
         Ok(_) | Err(_) => requests.clone(),
     };
     Chain { compiled, requests, connections, notices }
 }
+
+/// The chain of a port at the assigned virtual IPs of a service, for callers with this protocol.
+pub(crate) fn of_port(view: &StateView<'_>, (service, port, protocol): &PortKey, datacenter: &Datacenter) -> Chain {
+    let resolver = view.document::<ServiceResolver>(service.as_str());
+    let found = resolver.and_then(|resolver| Some((resolver, resolver.ports.iter().find(|it| it.port == *port)?)));
+    let found = found.ok_or_else(|| format!("{service} has no port {port}"));
+    let requests = found.and_then(|found| backends::of_port(view, datacenter, found, *protocol)).map(Arc::new);
+    let compiled = Err("a port has the discovery chains of its backends".to_owned());
+    Chain { compiled, connections: requests.clone(), requests, notices: Vec::new() }
+}
+
+/// A service, one of its virtual ports, and the protocol of the caller.
+pub(crate) type PortKey = (ServiceName, u16, Protocol);

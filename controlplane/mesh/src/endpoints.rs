@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use weft_model::Datacenter;
-use weft_model::catalog::{Locality, Node, Service, ServiceKind};
+use weft_model::catalog::{Locality, Node, Service, ServiceKind, ServicePort};
 use weft_model::config_entry::{Kind, ServiceResolver};
-use weft_model::discovery_chain::Target;
+use weft_model::discovery_chain::{Selection, Target};
 use weft_model::filter::{Filter, HEALTH_ROW};
 use weft_model::health::{self, CheckStatus};
 use weft_model::peering::ADDRESS_CHECK;
@@ -128,6 +128,9 @@ fn refused_address(instance: &Instance) -> Option<Notice> {
 /// Counts the instances of `target` for callers in the datacenter `local`.
 #[must_use]
 pub fn count(view: &StateView<'_>, local: &Datacenter, target: &Target) -> InstanceCount {
+    if let Some(Endpoints { list, .. }) = plain(local, target) {
+        return InstanceCount { healthy: list.len(), all: list.len() };
+    }
     let origin = origin(target, local);
     let (instances, network) = (instances(view, origin.as_ref(), target), Network::to(origin.as_ref()));
     let is_called = |(instance, weight): &&(Instance, Option<u32>)| {
@@ -181,13 +184,21 @@ fn is_terminating_gateway(instance: &Instance) -> bool {
 /// not arrive, so that proxies use the next failover target.
 pub(crate) fn endpoints(mesh: &Mesh, view: &StateView<'_>, target: &Target, mode: GatewayMode) -> Endpoints {
     let local = &mesh.scope().datacenter;
+    if let Some(endpoints) = plain(local, target) {
+        return endpoints;
+    }
     let origin = origin(target, local);
     let instances = instances(view, origin.as_ref(), target);
-    let lacks_port = instances.is_empty() && !target.port.is_empty();
+    let lacks_port = instances.is_empty() && !target.port.is_empty() && target.selection.is_none();
     let mut direct = Endpoints::of(instances, &target.port, Network::to(origin.as_ref()));
     direct.notices.extend(lacks_port.then(|| unknown_port(view, origin.as_ref(), target)).flatten());
     if mode == GatewayMode::None || origin.is_none() || direct.is_empty() {
         return direct;
+    }
+    if target.selection.as_ref().is_some_and(|selection| !selection.backend.is_known_to_gateways()) {
+        let reason = "mesh gateways cannot choose the instances of a backend without a ServiceSubset";
+        let notices = vec![Notice::new(format!("calls to {}", described(target)), reason)];
+        return Endpoints { notices, ..Endpoints::default() };
     }
     if let Some(datacenter) = lacks_gateway(mesh, view, target, mode) {
         let about = format!("calls to {}", described(target));
@@ -257,13 +268,69 @@ pub(crate) fn locality(service: &Service, node: &Node) -> Option<Locality> {
 /// The mesh instances of a discovery chain target, each with its load balancing weight; `None` if proxies must not call
 /// it. A subset that the service's resolver does not define, or whose filter is invalid, has no instances.
 fn instances(view: &StateView<'_>, origin: Option<&Origin>, target: &Target) -> Vec<(Instance, Option<u32>)> {
-    let mut found = select(view, target, connect_instances(view, origin, target));
+    let (mut target, mut all) = (target.clone(), connect_instances(view, origin, target));
+    if let Some(selection) = target.selection.take() {
+        all.retain_mut(|instance| admit(view, &selection, (origin, &target.port), instance));
+        // The subset only repeats the selection, and may change at another moment.
+        if target.subset == selection.backend.service_subset && !selection.backend.tags.is_empty() {
+            target.subset.clear();
+        }
+    }
+    let target = &target;
+    let mut found = select(view, target, all);
     // Beside sidecars, a terminating gateway gets calls only if the target has instances behind it.
     let gateways = found.iter().filter(|(instance, _)| is_terminating_gateway(instance)).count();
     if origin.is_none() && (1..found.len()).contains(&gateways) && applications(view, target).1.is_empty() {
         found.retain(|(instance, _)| !is_terminating_gateway(instance));
     }
     found
+}
+
+/// The endpoints of a backend without sidecars; `None` for other targets.
+fn plain(local: &Datacenter, target: &Target) -> Option<Endpoints> {
+    let selection @ Selection { backend, .. } = target.selection.as_deref().filter(|_| target.is_plain())?;
+    let is_reachable = backend.port != 0 && (backend.datacenter.is_empty() || backend.datacenter == local.as_str());
+    let called = backend.endpoints.iter().filter(|endpoint| is_reachable && is_near(selection, &endpoint.node));
+    let addresses: BTreeSet<IpAddr> = called.filter_map(|endpoint| endpoint.address.parse().ok()).collect();
+    let list = addresses.into_iter().map(|ip| Endpoint { ip, port: backend.port, weight: 1, locality: None }).collect();
+    Some(Endpoints { list, ..Endpoints::default() })
+}
+
+fn is_near(selection: &Selection, node: &str) -> bool {
+    !selection.backend.node_local || selection.client.as_ref().is_none_or(|client| client.node.as_str() == node)
+}
+
+/// Whether an instance belongs to a backend. If so, its port with the name `port` becomes that of the backend: instances
+/// may have different names for one number.
+fn admit(
+    view: &StateView<'_>,
+    selection @ Selection { backend, .. }: &Selection,
+    (origin, port): (Option<&Origin>, &str),
+    instance: &mut Instance,
+) -> bool {
+    let (service, node) = (&instance.service.value, &instance.node.value);
+    if !is_near(selection, node.name.as_str()) {
+        return false;
+    }
+    if !backend.scope_tag.is_empty() && !service.tags.contains(&backend.scope_tag) {
+        return true;
+    }
+    let address = if service.address.is_empty() { &node.address } else { &service.address };
+    let is_listed = backend.endpoints.is_empty() || backend.endpoints.iter().any(|it| it.address == *address);
+    if !is_listed || !backend.tags.iter().all(|tag| service.tags.contains(tag)) {
+        return false;
+    }
+    if backend.port != 0 && origin.is_none() {
+        let Some(public) = view.sidecar_ports(&node.name, service).get(&backend.port).copied() else { return false };
+        if service.port_named(port) != Some(public) {
+            let ports = vec![ServicePort { name: port.to_owned(), port: public, default: true }];
+            instance.service.value = Service { port: public, ports, ..Service::clone(service) }.into();
+        }
+    }
+    if backend.include_unhealthy {
+        instance.checks.clear();
+    }
+    true
 }
 
 /// Those of the instances `found` that belong to the target, with their weights.

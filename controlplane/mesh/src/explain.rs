@@ -436,8 +436,8 @@ struct Explainer<'a> {
     /// The number of instances of all targets.
     counts: BTreeMap<Target, InstanceCount>,
     remote: BTreeMap<Target, Reach>,
-    /// The intentions and the other filters of the targets' services.
-    guards: BTreeMap<ServiceName, (Guard, Filters)>,
+    /// The intentions and the other filters of the targets' services and ports.
+    guards: BTreeMap<(ServiceName, String), (Guard, Filters)>,
     /// The instances behind those targets of this datacenter whose endpoints are terminating gateways.
     terminated: BTreeMap<Target, InstanceCount>,
     is_from_peer: bool,
@@ -453,16 +453,16 @@ impl<'a> Explainer<'a> {
         let Question { from, peer, to, request, arrivals, .. } = question;
         let local = &mesh.scope().datacenter;
         let targets: BTreeSet<&Target> = table.routing.all_targets().collect();
-        let services: BTreeSet<&ServiceName> = targets.iter().map(|target| &target.service).collect();
+        let services: BTreeSet<_> = targets.iter().map(|target| (&target.service, &target.port)).collect();
         // A gateway has the routes of many services, of which only those for the called one are explained.
         let deliveries = table.listener.as_ref().map(|_| table.deliveries(from, to));
-        let is_called = |service: &&ServiceName| {
+        let is_called = |(service, _): &(&ServiceName, &String)| {
             deliveries.as_ref().is_none_or(|all| all.iter().any(|delivery| delivery.service() == Some(*service)))
         };
-        let guarded = |service: &ServiceName| {
-            let guard = Guard::at_port(mesh, view, service, &call.port).for_peer(view, peer);
-            let filters = Filters::of(mesh, view, service, &call.port, guard.terms);
-            (service.clone(), (guard, filters))
+        let guarded = |(service, port): (&ServiceName, &String)| {
+            let guard = Guard::at_port(mesh, view, service, port).for_peer(view, peer);
+            let filters = Filters::of(mesh, view, service, port, guard.terms);
+            ((service.clone(), port.clone()), (guard, filters))
         };
         let guards = services.into_iter().filter(is_called).map(guarded).collect();
         let reach = |target: &Target| {
@@ -625,10 +625,14 @@ impl<'a> Explainer<'a> {
             let text = format!("{service} is a service of the peer {peer}, whose intentions are not known here");
             return Arrival { obstacle: Some(Obstacle { service: None, text, is_certain: false }), ..own };
         }
+        if target.is_plain() {
+            let text = format!("the endpoints of {service} have no sidecar, so no intention applies");
+            return Arrival { obstacle: Some(Obstacle::possible(service, text)), ..own };
+        }
         // Between the sidecars of one datacenter, the rules are explained also before the service runs.
         let is_judged = if is_remote { count.all > 0 } else { self.is_from_peer || terminated.is_some() };
         own.outage = own.outage.filter(|_| is_judged);
-        if let Some((guard, filters)) = self.guards.get(service) {
+        if let Some((guard, filters)) = self.guards.get(&(service.clone(), target.port.clone())) {
             let received = call.request.clone().map(|request| filters.normalized(request));
             (own.decision, own.obstacle) =
                 (guard.decision(self.from, received.as_ref()), filters.obstacle(received.as_ref()));

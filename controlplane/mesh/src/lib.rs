@@ -12,6 +12,7 @@
 pub mod address;
 pub mod affected;
 pub mod authz;
+mod backends;
 pub mod calls;
 pub mod chain;
 mod defaults;

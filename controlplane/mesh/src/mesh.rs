@@ -59,6 +59,7 @@ pub struct Mesh {
     networks: Memo<(), BTreeSet<u8>>,
     outside: Memo<(), Vec<(ServiceName, Destination)>>,
     chains: Memo<(ServiceName, Datacenter), Chain>,
+    port_chains: Memo<chain::PortKey, Chain>,
     endpoints: Memo<(Target, GatewayMode), Endpoints>,
     imported_routes: Memo<(String, ServiceName), Option<Result<ImportedRoutes, String>>>,
     gateways: Memo<Option<Origin>, Endpoints>,
@@ -80,6 +81,7 @@ impl Mesh {
             networks: Memo::with_room(ROOM),
             outside: Memo::with_room(ROOM),
             chains: Memo::with_room(ROOM),
+            port_chains: Memo::with_room(ROOM),
             endpoints: Memo::with_room(ROOM),
             imported_routes: Memo::with_room(ROOM),
             gateways: Memo::with_room(ROOM),
@@ -165,6 +167,18 @@ impl Mesh {
         datacenter: &Datacenter,
     ) -> Arc<Derived<Chain>> {
         self.chains.read(view, &(service.clone(), datacenter.clone()), |view| chain::chain(view, service, datacenter))
+    }
+
+    /// The routing of a port at the assigned virtual IPs of a service, for callers with this protocol.
+    pub fn port_chain(
+        &self,
+        view: &StateView<'_>,
+        service: &ServiceName,
+        port: u16,
+        protocol: Protocol,
+    ) -> Arc<Derived<Chain>> {
+        let key = (service.clone(), port, protocol);
+        self.port_chains.read(view, &key, |view| chain::of_port(view, &key, &self.scope.datacenter))
     }
 
     /// The routes that a peer has sent for one of its services.

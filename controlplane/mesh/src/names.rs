@@ -1,6 +1,7 @@
 //! The names of listeners, upstreams and local clusters in proxies. `weft-names` has the names of the mesh's services.
 
 use weft_model::catalog::{DestinationType, Upstream};
+use weft_model::discovery_chain::digest;
 use weft_names::cluster_name::{ClusterName, Prefix};
 
 use crate::address::Bind;
@@ -37,6 +38,10 @@ pub fn passthrough(to: &Passthrough, trust_domain: &str) -> String {
         Passthrough::Anywhere => "original-destination".to_owned(),
         Passthrough::Instance(target) => {
             ClusterName { prefixes: vec![Prefix::Passthrough], ..target.cluster_name(trust_domain) }.to_string()
+        }
+        Passthrough::Sidecar(target, address) => {
+            let prefixes = vec![Prefix::Passthrough, Prefix::Customized(digest(&address.to_string()))];
+            ClusterName { prefixes, ..target.cluster_name(trust_domain) }.to_string()
         }
         Passthrough::Nowhere => "no-destination".to_owned(),
     }

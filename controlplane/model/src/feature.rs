@@ -7,7 +7,7 @@
 
 use crate::acl::AclOp;
 use crate::catalog::{Proxy, Service};
-use crate::config_entry::{ConfigEntry, InlineCertificate, Kind, ServiceIntentions};
+use crate::config_entry::{ConfigEntry, InlineCertificate, Kind, ServiceIntentions, ServiceResolver};
 use crate::datacenter::FederationOp;
 use crate::intention::Permission;
 use crate::peering::PeeringOp;
@@ -78,6 +78,9 @@ pub const RECOVERY: u32 = 10;
 
 /// The feature level from which services may be in other namespaces than `default`.
 pub const NAMESPACES: u32 = 10;
+
+/// The feature level from which resolvers may have backends and ports.
+pub const BACKENDS: u32 = 10;
 
 /// The feature level from which client agents may join with a token.
 pub const MACHINES: u32 = 10;
@@ -180,6 +183,7 @@ pub const FEATURES: &[Feature] = &[
     },
     Feature { level: NAMESPACES, name: "namespaces", is_written_by: uses_namespaces },
     Feature { level: RECOVERY, name: "rebuilt datacenters and revived objects", is_written_by: recovers },
+    Feature { level: BACKENDS, name: "backends and ports of resolvers", is_written_by: writes_backends },
     Feature {
         level: MACHINES,
         name: "join tokens of machines",
@@ -229,6 +233,13 @@ fn uses_namespaces(command: &Command) -> bool {
         || matches!(command, Command::Acl(op) if op.has_namespaces())
         || writes_entry(command, has_new)
         || copies(command, |row| matches!(row, Row::Entry(entry) if has_new(&entry.value)))
+}
+
+fn writes_backends(command: &Command) -> bool {
+    fn fits(entry: &ConfigEntry) -> bool {
+        entry.document().is_some_and(ServiceResolver::has_backends)
+    }
+    writes_entry(command, fits) || copies(command, |row| matches!(row, Row::Entry(entry) if fits(&entry.value)))
 }
 
 /// Whether a command writes the sealed key of an inline certificate, or seals the token of a prepared query.

@@ -45,7 +45,7 @@ pub use apply::{Applied, apply};
 pub use codec::DecodeError;
 pub use diff::CheckChange;
 pub use lock_delay::LockDelay;
-pub use mesh_destinations::{MeshDestination, Sidecar};
+pub use mesh_destinations::{MeshDestination, Redirection, Sidecar};
 pub use messages::{Frame, change_size, decode_command, encode_command, row_size};
 pub use narrow_topics::ListenerDefaults;
 pub use proof::{PROOF_TOPICS, ROUTE_TOPICS};

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
-use weft_model::catalog::{Node, Service};
+use weft_model::catalog::{EXCLUDED_PORTS_META, Node, REDIRECTED_PORTS_META, Service};
 use weft_model::{NodeName, ServiceId, ServiceName, Topic, TransparentTopic};
 
 use crate::diff::differences;
@@ -33,16 +33,38 @@ pub struct MeshDestination {
 /// A sidecar of a service, by the address of its application.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sidecar {
-    pub application: (IpAddr, u16),
+    pub address: IpAddr,
+    /// The port of the sidecar for each port of the application.
+    pub ports: BTreeMap<u16, u16>,
     /// Whether its registration lets transparent proxies call this instance by its own address.
     pub is_dialed_directly: bool,
+    /// `None` unless the address belongs to this instance alone, as that of a pod does.
+    pub redirection: Option<Redirection>,
+}
+
+/// What the kernel does with connections to the address of an instance, by the metadata of its sidecar.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Redirection {
+    /// The ports of the application that lead to their own listeners.
+    pub redirected: BTreeSet<u16>,
+    /// The ports that accept calls without mutual TLS.
+    pub excluded: BTreeSet<u16>,
 }
 
 impl Sidecar {
-    pub(crate) fn of(node: &Node, service: &Service) -> Option<Self> {
-        let address = if service.address.is_empty() { &node.address } else { &service.address };
-        let application = (address.parse().ok()?, service.proxy.as_ref()?.local_service_port);
-        Some(Self { application, is_dialed_directly: is_dialed_directly(service) })
+    pub(crate) fn address(node: &Node, service: &Service) -> Option<IpAddr> {
+        if service.address.is_empty() { &node.address } else { &service.address }.parse().ok()
+    }
+
+    fn of(view: &StateView<'_>, node: &Node, service: &Service) -> Option<Self> {
+        let exposed = service.proxy.as_ref()?.expose.paths.iter().map(|path| path.listener_port);
+        let listed = |key: &str| Some(service.meta.get(key)?.split(',').filter_map(|port| port.parse().ok()));
+        let redirection = listed(REDIRECTED_PORTS_META).map(|redirected| Redirection {
+            redirected: redirected.collect(),
+            excluded: listed(EXCLUDED_PORTS_META).into_iter().flatten().chain(exposed).collect(),
+        });
+        let (address, ports) = (Self::address(node, service)?, view.sidecar_ports(&node.name, service));
+        Some(Self { address, ports, is_dialed_directly: is_dialed_directly(service), redirection })
     }
 }
 
@@ -193,10 +215,28 @@ impl StateView<'_> {
         let hosted = hosts.flat_map(|(_, node)| self.state.services_on(node).map(move |service| (node, service)));
         let all = own.chain(hosted.filter(|(_, service)| service.value.address.is_empty()));
         let mut found = Vec::from_iter(all.filter_map(|(node, service)| {
-            Some((service.value.mesh_destination()?.clone(), Sidecar::of(&nodes.get(node)?.value, &service.value)?))
+            Some((
+                service.value.mesh_destination()?.clone(),
+                Sidecar::of(self, &nodes.get(node)?.value, &service.value)?,
+            ))
         }));
         found.sort_by(|one, other| one.0.cmp(&other.0));
         found
+    }
+
+    /// The port of a sidecar for each port of its application.
+    #[must_use]
+    pub fn sidecar_ports(&self, node: &NodeName, sidecar: &Service) -> BTreeMap<u16, u16> {
+        let Some(proxy) = &sidecar.proxy else { return BTreeMap::new() };
+        let mut ports = BTreeMap::from([(proxy.local_service_port, sidecar.port)]);
+        if sidecar.ports.len() > 1 {
+            self.note(Topic::Service(proxy.destination_service_name.clone()));
+            let application = self.state.services.get(&(node.clone(), proxy.destination_service_id.clone()));
+            let application = application.filter(|it| it.value.name == proxy.destination_service_name);
+            let named = sidecar.ports.iter().filter(|port| !port.default);
+            ports.extend(named.filter_map(|port| Some((application?.value.port_named(&port.name)?, port.port))));
+        }
+        ports
     }
 
     /// The sidecars of a service whose applications have an IP address.
@@ -204,6 +244,6 @@ impl StateView<'_> {
     pub fn sidecars_of(&self, service: &ServiceName) -> Vec<Sidecar> {
         self.note(Topic::Connect(service.clone()));
         let sidecars = self.state.instances_in(&self.state.derived.by_destination, service);
-        sidecars.filter_map(|(node, sidecar)| Sidecar::of(node, sidecar)).collect()
+        sidecars.filter_map(|(node, sidecar)| Sidecar::of(self, node, sidecar)).collect()
     }
 }

@@ -143,7 +143,7 @@ impl State {
 
     fn sidecar_address(&self, key: &(NodeName, ServiceId)) -> Option<IpAddr> {
         let service = self.services.get(key).filter(|service| service.value.proxy.is_some())?;
-        Some(Sidecar::of(&self.nodes.get(&key.0)?.value, &service.value)?.application.0)
+        Sidecar::address(&self.nodes.get(&key.0)?.value, &service.value)
     }
 
     /// The virtual IPs that lead to another service than before, or to other ports.

@@ -136,6 +136,9 @@ connectInject:
   k8sDenyNamespaces: []
   # Whether the pods of these namespaces get a sidecar without the annotation connect-inject.
   default: true
+  # Whether the appProtocol of each port of a Service counts, and brings no request timeout. null means true in a new
+  # installation, and false in one that began with a version without this value.
+  standardAppProtocol: null
   # Whether a namespace is refused the service names of others, and settings of the whole mesh. null means true in a new
   # installation, and false in one that began with a version without this value.
   enforceNameOwners: null

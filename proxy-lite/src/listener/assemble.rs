@@ -54,6 +54,24 @@ pub(crate) struct ActiveListener {
 }
 
 impl ActiveListener {
+    pub(crate) const fn is_http(&self) -> bool {
+        matches!(self.service, Service::Http(_))
+    }
+
+    /// Whether the listener lets a client pass whatever it sends.
+    pub(super) fn allows_all(&self, caller: Option<&crate::tls::Peer>) -> bool {
+        let (rules, is_unfiltered) = match &self.service {
+            Service::Tcp(tcp) => {
+                (tcp.rules.as_ref().map(|all| caller.map(|it| all.of(&it.id))), tcp.proxy.authorizers.is_empty())
+            }
+            Service::Http(http) => (
+                http.routes.rules.as_ref().map(|all| caller.map(|it| all.of(&it.id))),
+                http.filters.is_empty() && (http.routes.rules.is_some() || !http.settings.has_rbac),
+            ),
+        };
+        is_unfiltered && rules.is_none_or(|verdict| verdict == Some(crate::filter::Verdict::Allowed))
+    }
+
     /// Whether this listener is one of those that are drained or closed.
     pub(crate) const fn is_among(&self, listeners: Listeners) -> bool {
         match listeners {
@@ -365,6 +383,15 @@ impl Assembler<'_> {
             return check(known.speaks()).map(|()| Some(Arc::clone(known)));
         }
         let Some(cluster) = self.resources.clusters.get(name) else { return Ok(None) };
+        // When a service stops speaking HTTP, the cluster of its application changes before its listener does.
+        if is_http
+            && is_local
+            && cluster.protocol == Protocol::Tcp
+            && let Some(former) = self.before.targets.get(name).filter(|former| former.speaks() != Protocol::Tcp)
+        {
+            self.targets.insert(name.to_owned(), Arc::clone(former));
+            return Ok(Some(Arc::clone(former)));
+        }
         let mut members = Vec::new();
         let endpoints = match &cluster.discovery {
             Discovery::Inline(endpoints) => Arc::clone(endpoints),

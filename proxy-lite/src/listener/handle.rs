@@ -7,10 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::assemble::ActiveListener;
 use crate::clock;
+use crate::tls::Peer;
+
+/// How long calls may still begin on a connection after its listener has got another protocol.
+const PROTOCOL_GRACE: Duration = Duration::from_secs(2);
 
 /// Gives a connection the newest configuration of its listener. Clones refer to the same listener.
 #[derive(Clone)]
@@ -20,11 +24,15 @@ pub(crate) struct ListenerHandle {
     until: Option<Instant>,
     /// How often the listener had been drained when the connection began.
     drains: u32,
+    /// Whether the connection speaks HTTP; `None` for a handle that follows a change of the listener's protocol.
+    is_http: Option<bool>,
 }
 
 struct Inner {
     /// The newest configuration of the listener; `None`: the listener was removed.
     live: RefCell<Option<Arc<ActiveListener>>>,
+    /// The last configuration with the other protocol, for the connections from that time.
+    former: RefCell<Option<Arc<ActiveListener>>>,
     /// The process shuts down: clients are still served, and asked to disconnect.
     is_closing: Cell<bool>,
     /// How often the listener was drained. Each drain asks the clients to disconnect that are connected at that time.
@@ -36,15 +44,42 @@ impl ListenerHandle {
     pub(crate) fn new(live: Arc<ActiveListener>) -> Self {
         let inner = Inner {
             live: RefCell::new(Some(live)),
+            former: RefCell::new(None),
             is_closing: Cell::new(false),
             drains: Cell::new(0),
             changed: Notify::new(),
         };
-        Self { inner: Rc::new(inner), until: None, drains: 0 }
+        Self { inner: Rc::new(inner), until: None, drains: 0, is_http: None }
     }
 
     pub(crate) fn get(&self) -> Option<Arc<ActiveListener>> {
-        self.inner.live.borrow().clone()
+        if self.is_outdated() { &self.inner.former } else { &self.inner.live }.borrow().clone()
+    }
+
+    /// A handle for a connection that keeps the protocol of `live`.
+    pub(crate) fn speaking(&self, live: &ActiveListener) -> Self {
+        Self { is_http: Some(live.is_http()), ..self.clone() }
+    }
+
+    /// Whether the listener now has another protocol than the connection.
+    fn is_outdated(&self) -> bool {
+        self.inner.live.borrow().as_ref().is_some_and(|live| self.is_http == Some(!live.is_http()))
+    }
+
+    /// Waits until the listener has another protocol than the connection, and rules that the former one cannot enforce for
+    /// this caller. A TCP connection of the application ends anyway, so that its next requests follow the routes.
+    pub(crate) async fn until_unfit(&self, caller: Option<&Peer>) {
+        loop {
+            if self.is_outdated() {
+                if !self.inner.live.borrow().as_ref().is_some_and(|live| live.allows_all(caller)) {
+                    return;
+                }
+                if caller.is_none() && self.is_http == Some(false) {
+                    return Box::pin(sleep(PROTOCOL_GRACE)).await;
+                }
+            }
+            self.changed().await;
+        }
     }
 
     pub(crate) fn set(&self, live: Option<Arc<ActiveListener>>) {
@@ -52,7 +87,11 @@ impl ListenerHandle {
         if is_same {
             return;
         }
-        *self.inner.live.borrow_mut() = live;
+        let is_http = live.as_ref().map(|live| live.is_http());
+        if let Some(former) = self.inner.live.replace(live).filter(|former| is_http == Some(!former.is_http())) {
+            self.inner.former.replace(Some(former));
+            self.drain();
+        }
         self.inner.changed.notify_waiters();
     }
 
@@ -65,7 +104,7 @@ impl ListenerHandle {
 
     /// A handle of the listener for a client connection that begins now.
     pub(crate) fn begun(&self) -> Self {
-        Self { inner: Rc::clone(&self.inner), until: self.until, drains: self.inner.drains.get() }
+        Self { drains: self.inner.drains.get(), ..self.clone() }
     }
 
     /// Asks the clients of the listener to disconnect that are connected now.
@@ -102,10 +141,14 @@ impl ListenerHandle {
         }
     }
 
-    /// Waits until the listener is removed, the process shuts down, or the connection has reached its time limit.
+    /// Waits until the listener is removed or has another protocol, the process shuts down, or the connection has reached
+    /// its time limit.
     pub(crate) async fn until_gone(&self) {
         let taken = async {
             while self.get().is_some() && !self.inner.is_closing.get() {
+                if self.is_outdated() {
+                    return Box::pin(sleep(PROTOCOL_GRACE)).await;
+                }
                 self.changed().await;
             }
         };

@@ -87,6 +87,8 @@ async fn establish(target: &Target, address: &NetAddr, want: Want) -> Result<Con
             Ok(match agreed.as_deref() {
                 Some(TUNNELS) => Connected::Shared(conn, true),
                 Some(HTTP_2) if target.speaks() != Protocol::Tcp => Connected::Shared(conn, false),
+                // The TCP listener of a sidecar passes the frames on to its application.
+                None if target.speaks() == Protocol::Http2 => Connected::Shared(conn, false),
                 _ if target.speaks() == Protocol::Http2 => return Err("the endpoint does not speak HTTP/2".to_owned()),
                 _ => Connected::Single(conn),
             })

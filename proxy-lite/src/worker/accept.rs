@@ -22,7 +22,7 @@ use crate::address::NetAddr;
 use crate::config::{self, ConnectionSource};
 use crate::conn::{Conn, IDLE_MAX, Stream, is_preface};
 use crate::demand::InUse;
-use crate::listener::{ActiveListener, ListenerHandle, Service};
+use crate::listener::{ActiveListener, ListenerHandle};
 use crate::request::{self, Caller};
 use crate::stats::DownstreamEvent;
 use crate::tcp_proxy;
@@ -240,7 +240,7 @@ async fn serve_tcp(
     let mut suite = None;
     let (conn, peer) = match &live.secured {
         None => (Conn::of_client(Stream::Tcp(stream), ends, called), None),
-        Some((wanted, identity)) => match identity.accept(stream, wanted, is_http(&live)).await {
+        Some((wanted, identity)) => match identity.accept(stream, wanted, live.is_http()).await {
             Ok((stream, peer)) => {
                 live.stats.happened(DownstreamEvent::TlsHandshake);
                 suite = stream.session.suite;
@@ -272,12 +272,13 @@ async fn serve_tcp(
         },
     };
     let Some(((_, identity), peer)) = live.secured.as_ref().zip(peer) else {
+        let current = current.speaking(&live);
         drop(live);
         return serve(conn, None, current, pools).await;
     };
     let (identity, known) = (Arc::clone(identity), Rc::clone(&peer));
     let (lasts, chain) = (identity.lasts(&peer), Arc::clone(&live.chain));
-    let lasting = current.lasting(age_max(&live).map_or(lasts, |most| lasts.min(most)));
+    let lasting = current.speaking(&live).lasting(age_max(&live).map_or(lasts, |most| lasts.min(most)));
     drop(live);
     tokio::select! {
         () = serve(conn, Some(peer), lasting, pools) => {}
@@ -330,9 +331,17 @@ async fn until_distrusted(current: &ListenerHandle, mut identity: Arc<Identity>,
     }
 }
 
-async fn serve(mut conn: Conn, peer: Option<Rc<Peer>>, current: ListenerHandle, pools: Rc<Pools>) {
+async fn serve(conn: Conn, peer: Option<Rc<Peer>>, current: ListenerHandle, pools: Rc<Pools>) {
+    tokio::select! {
+        biased;
+        () = current.until_unfit(peer.as_deref()) => {}
+        () = serve_protocol(conn, peer.clone(), current.clone(), pools) => {}
+    }
+}
+
+async fn serve_protocol(mut conn: Conn, peer: Option<Rc<Peer>>, current: ListenerHandle, pools: Rc<Pools>) {
     let Some(live) = current.get() else { return };
-    let (speaks_http, _open) = (is_http(&live), live.stats.connection());
+    let (speaks_http, _open) = (live.is_http(), live.stats.connection());
     drop(live);
     if !speaks_http {
         return match conn.agreed_on(TUNNELS) {
@@ -363,8 +372,4 @@ async fn has_preface(conn: &mut Conn, current: &ListenerHandle) -> bool {
             return false;
         }
     }
-}
-
-fn is_http(live: &ActiveListener) -> bool {
-    matches!(live.service, Service::Http(_))
 }

@@ -19,6 +19,7 @@ pub(crate) struct StoredEntry {
     pub(crate) source: Option<String>,
     /// The protocol that a `service-defaults` or the `proxy-defaults` set; empty if they set none.
     protocol: String,
+    port_protocols: Value,
     allows_permissive: bool,
     pub(crate) mentions: BTreeSet<String>,
 }
@@ -31,6 +32,7 @@ impl StoredEntry {
             modify_index: document["ModifyIndex"].as_u64().unwrap_or_default(),
             source: (meta[CLUSTER_META] == owner).then(|| text(&meta[SOURCE_META]).to_owned()),
             protocol: protocol(document).to_owned(),
+            port_protocols: document["PortProtocols"].clone(),
             allows_permissive: allows_permissive(document),
             mentions: mentions(document),
         }
@@ -140,35 +142,25 @@ impl<'a> Entries<'a> {
         wanted.or_else(|| Some(&self.fixed(&key)?.protocol)).filter(|it| !it.is_empty()).map(str::to_lowercase)
     }
 
-    /// The protocol of a service that has to speak some kind of HTTP. A service without a protocol gets `default` for its
-    /// default port, and its `other_ports` stay `tcp`.
-    pub(crate) fn require_http(
-        &mut self,
-        service: &str,
-        default: &str,
-        other_ports: &[String],
-    ) -> Result<String, String> {
-        if let Some(protocol) = self.protocol(service).filter(|protocol| protocol != "tcp") {
-            return Ok(protocol);
-        }
-        let remedy =
-            |why| format!("the service {service} has the protocol tcp, and {why}: set its protocol to {default}");
-        if self.protocol_of(Kind::ServiceDefaults, service).is_some() {
-            return Err(remedy("its service-defaults say so".to_owned()));
-        }
+    /// The protocol that the entries give a port of a service. `tcp` for all services is none.
+    pub(crate) fn port_protocol(&self, service: &str, port: Option<&str>) -> Option<String> {
+        let key = (Kind::ServiceDefaults, service.to_owned());
+        let wanted = self.wanted.get(&key).map(|wanted| &wanted.fields["PortProtocols"]);
+        let ports = wanted.or_else(|| Some(&self.fixed(&key)?.port_protocols));
+        port.and_then(|port| ports?[port].as_str())
+            .map(str::to_lowercase)
+            .or_else(|| self.protocol_of(Kind::ServiceDefaults, service))
+            .or_else(|| self.protocol(service).filter(|protocol| protocol != "tcp"))
+    }
+
+    /// Adds the `service-defaults` in which a service gets protocols.
+    pub(crate) fn claim_protocol(&mut self, service: &str) -> Result<(), String> {
         // Routes that need a protocol which the service cannot get must not keep other routes from being written.
         let is_new = !self.stored.contains_key(&(Kind::ServiceDefaults, service.to_owned()));
-        if let Some(why) = self.refused.get(&shared_source(Kind::ServiceDefaults, service)).filter(|_| is_new) {
-            return Err(remedy(format!("the servers refuse another one ({why})")));
+        match self.refused.get(&shared_source(Kind::ServiceDefaults, service)).filter(|_| is_new) {
+            Some(why) => Err(format!("the servers refuse another one ({why})")),
+            None => self.shared(Kind::ServiceDefaults, service).map(drop),
         }
-        let fields = self.shared(Kind::ServiceDefaults, service).map_err(remedy)?;
-        fields["Protocol"] = json!(default);
-        for port in other_ports {
-            if fields["PortProtocols"][port].is_null() {
-                fields["PortProtocols"][port] = json!("tcp");
-            }
-        }
-        Ok(default.to_owned())
     }
 
     /// Adds the entry of a service that has no instances, and whose name only the controller uses.

@@ -49,6 +49,11 @@ impl CustomKind {
             document
                 .insert("name".to_owned(), name.ok_or("spec.destination.name: expected the name of a service, or *")?);
         }
+        if self.entry == Kind::ServiceResolver
+            && ["backends", "ports"].iter().any(|field| document.contains_key(*field))
+        {
+            return Err("spec: backends and ports come from Services: write a Service instead".to_owned());
+        }
         document.entry("name").or_insert_with(|| json!(resource.name()));
         checked(self.entry, document).map_err(|faults| format!("spec: {faults}"))
     }

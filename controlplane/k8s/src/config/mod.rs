@@ -9,7 +9,10 @@ pub(crate) mod destinations;
 pub(crate) mod entries;
 pub(crate) mod kinds;
 mod objects;
+mod protocols;
 pub(crate) mod resources;
+#[cfg(test)]
+mod service_tests;
 #[cfg(test)]
 pub(crate) mod tests;
 mod virtual_ips;
@@ -39,6 +42,7 @@ use crate::http::Error;
 use crate::kubernetes::resource::{
     GATEWAY, GATEWAY_CLASS, GRPC_ROUTE, HTTP_ROUTE, NAMESPACE, REFERENCE_GRANT, SERVICE,
 };
+use crate::kubernetes::watch::in_namespace;
 use crate::kubernetes::{Object, Resource};
 use crate::report::Problem;
 use crate::settings::Settings;
@@ -135,9 +139,15 @@ pub(crate) async fn run(
             continue;
         }
         retries.succeeded();
+        // Outside the mesh, only a route or a grant makes a Service a backend.
+        let counts = |namespace: &str| {
+            let has = |kind: &Resource| *kind != SERVICE && in_namespace(&seen.table(kind), namespace).next().is_some();
+            seen.mesh_namespace(&context.settings, namespace).is_some() || inputs.iter().any(has)
+        };
+        let has_changed = |now: &Option<Arc<Groups>>| now.as_ref().is_some_and(|now| now.differs(&current, counts));
         tokio::select! {
             has_ended = async { cluster.wait_for(|now| now.differs(&seen, &inputs)).await.is_err() } => if has_ended { return },
-            Ok(()) = groups.changed() => {}
+            true = async { groups.wait_for(has_changed).await.is_ok() } => {}
             () = sleep_until(objects.next_round(next_audit)) => {}
         }
         sleep(GATHERING).await;

@@ -6,8 +6,11 @@ use serde_json::{Value, json};
 use weft_mesh::request::Request;
 use weft_mesh::routing::{Action, MILLION, Outcome as Decided, RedirectPath, Rewrite, Route, Routing, decide};
 use weft_mesh::{Mesh, Scope};
-use weft_model::config_entry::{ConfigEntry, Kind};
+use weft_model::catalog::{Node, Service, settle_ports};
+use weft_model::config_entry::{ConfigEntry, Kind, Protocol};
+use weft_model::discovery_chain::Client;
 use weft_model::intention::DefaultPolicy;
+use weft_model::txn::CatalogVerb;
 use weft_model::{ConfigOp, Timestamp, TxnOp};
 use weft_state::{State, StateView};
 
@@ -40,11 +43,37 @@ pub(crate) fn namespace(name: &str) -> Value {
     json!({"kind": "Namespace", "metadata": {"name": name, "labels": {"weft.internal/inject": "enabled", "name": name}}})
 }
 
+fn registered(instance: &crate::catalog::Instance, is_ready: bool) -> [TxnOp; 3] {
+    let (verb, (node, id)) = (CatalogVerb::Set, &instance.slot);
+    let mut service: Box<Service> = serde_json::from_str(&instance.service).unwrap();
+    settle_ports(&mut service.port, &mut service.ports, true, &mut weft_model::Faults::default());
+    let status = if is_ready { "passing" } else { "critical" };
+    let check = json!({"node": node, "id": id, "name": id, "status": status, "service_id": id, "service_name": "",
+        "kind": "", "definition_public": false});
+    [
+        TxnOp::Node { verb, node: Node { name: node.into(), address: "10.0.0.1".into(), ..Node::default() }.into() },
+        TxnOp::Service { verb, node: node.into(), service },
+        TxnOp::Check { verb, check: serde_json::from_value(check).unwrap() },
+    ]
+}
+
+fn mesh() -> Mesh {
+    Mesh::new(Scope {
+        datacenter: "dc1".into(),
+        default_policy: DefaultPolicy::Deny,
+        unsealer: None,
+        dns_domains: Vec::new(),
+    })
+}
+
 impl Planned {
     /// `foreign` are entries that somebody else has written.
     pub(crate) fn of(objects: Vec<Value>, foreign: &[Value], certificates: &Certificates) -> Self {
         let (settings, cluster, mut pods) = (settings(), cluster_of(objects), Pods::default());
-        pods.update(&settings, cluster.clone(), |_, _| {});
+        let mut catalog = Vec::new();
+        pods.update(&settings, cluster.clone(), |key, own| {
+            catalog.extend(own.instances.iter().flat_map(|instance| registered(instance, cluster.pods[key].is_ready)));
+        });
         let key = |entry: &Value| (Kind::parse(text(&entry["Kind"])).unwrap(), text(&entry["Name"]).to_owned());
         let stored: Stored =
             foreign.iter().map(|entry| (key(entry), StoredEntry::read(entry, &settings.owner()))).collect();
@@ -61,7 +90,7 @@ impl Planned {
             entry.validate().unwrap_or_else(|error| panic!("{error}: {document}"));
             TxnOp::Config(ConfigOp::Set { entry: entry.into(), cas: None })
         };
-        let operations: Vec<_> = foreign.iter().cloned().chain(own).map(set).collect();
+        let operations: Vec<_> = foreign.iter().cloned().chain(own).map(set).chain(catalog).collect();
         let addresses = plan
             .addresses
             .iter()
@@ -77,21 +106,29 @@ impl Planned {
 
     /// The routes of a service.
     pub(crate) fn routes(&self, service: &str) -> Vec<Route> {
-        let mesh = Mesh::new(Scope {
-            datacenter: "dc1".into(),
-            default_policy: DefaultPolicy::Deny,
-            unsealer: None,
-            dns_domains: Vec::new(),
-        });
-        mesh.chain(&StateView::new(&self.state), &service.into()).value.requests.as_ref().unwrap().routes.clone()
+        mesh().chain(&StateView::new(&self.state), &service.into()).value.requests.as_ref().unwrap().routes.clone()
     }
 
     /// The routes that a caller has for the cluster IP of a Service; `None` if its calls leave the mesh.
     pub(crate) fn routes_to(&self, service: &Key, caller: &str) -> Option<Vec<Route>> {
         let ip = text(&self.cluster.get(&SERVICE, service).unwrap().spec["clusterIP"]);
-        let mut routes = self.routes(self.services.get(ip)?);
+        let name = self.services.get(ip)?;
+        let of_port = mesh().port_chain(&StateView::new(&self.state), &name.into(), 80, Protocol::Http);
+        let mut routes = of_port.value.requests.as_ref().map_or_else(|_| self.routes(name), |it| it.routes.clone());
         routes.retain(|route| route.callers.is_empty() || route.callers.contains(&caller.into()));
         Some(routes)
+    }
+
+    /// The endpoints that a sidecar on the node `n1` calls for a port of a Service in `shop`.
+    pub(super) fn endpoints(&self, service: &str, port: u16) -> String {
+        let (mesh, view, mut found) = (mesh(), StateView::new(&self.state), std::collections::BTreeSet::new());
+        let chain = mesh.port_chain(&view, &format!("k8s_dc1_shop_{service}").into(), port, Protocol::Tcp);
+        for mut target in chain.value.connections.as_ref().unwrap().all_targets().cloned() {
+            let client = Client { node: "k8s-node-n1".into(), address: "".into() };
+            std::sync::Arc::make_mut(target.selection.as_mut().unwrap()).client = Some(client);
+            found.extend(mesh.endpoints(&view, &target).value.list.iter().map(|it| format!("{}:{}", it.ip, it.port)));
+        }
+        Vec::from_iter(found).join(" ")
     }
 
     fn call(&self, name: &str) -> String {
@@ -176,11 +213,8 @@ fn a_service_leads_to_the_pods_that_it_selects() {
     let planned = shop("", &[]);
     assert_eq!(
         ["all", "stable", "db", "cart"].map(|name| planned.call(name)),
-        ["api", "api/stable", "outside", "outside"]
+        ["api", "api/stable", "k8s_dc1_shop_db", "cart-a 50%, cart-b 50%"]
     );
-    assert!(planned.problems[0].starts_with(
-        "shop/cart: sidecars cannot call the Service: it selects the pods of several services (cart-a, cart-b)"
-    ));
     let planned = shop("", &[json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}})]);
     assert_eq!((planned.call("cart").as_str(), planned.problems.len()), ("cart-a 50%, cart-b 50%", 0));
 }
@@ -195,13 +229,7 @@ fn subsets_are_added_to_a_resource_but_not_to_the_entry_of_somebody_else() {
     let resolver = StateView::new(&planned.state).config_entry(Kind::ServiceResolver, "api").unwrap().value;
     assert_eq!(resolver.document::<weft_model::config_entry::ServiceResolver>().unwrap().subsets.len(), 2);
     let planned = shop("", &[json!({"Kind": "service-resolver", "Name": "api"})]);
-    assert_eq!(planned.call("stable"), "outside");
-    assert!(
-        planned
-            .problems
-            .iter()
-            .any(|problem| problem.ends_with("the service-resolver api was not written by this cluster"))
-    );
+    assert_eq!((planned.call("stable").as_str(), planned.problems.len()), ("api", 0));
 }
 
 #[test]
@@ -249,23 +277,11 @@ fn a_service_without_a_selector_can_name_a_service_of_the_mesh() {
     // The servers keep eight addresses for a service.
     let service = |number| {
         format!(
-            "{{kind: Service, metadata: {{namespace: shop, name: pay-{number}, annotations: {annotations}}}, spec: {{clusterIP: x{number}}}}}"
+            "{{kind: Service, metadata: {{namespace: shop, name: pay-{number}, annotations: {annotations}}}, spec: {{clusterIP: x{number}, ports: [{{port: 80}}]}}}}"
         )
     };
     let planned = shop(&(0..10).map(service).collect::<Vec<_>>().join("\n---\n"), &[]);
     assert!((0..10).all(|number| planned.call(&format!("pay-{number}")) == "billing"));
-}
-
-#[test]
-fn a_port_that_does_not_reach_its_target_is_a_problem() {
-    let spec =
-        "{clusterIP: x, selector: {app: api}, ports: [{port: 80, targetPort: 8080}, {port: 81, targetPort: 9090}]}";
-    let planned = shop(&format!("{{kind: Service, metadata: {{namespace: shop, name: api}}, spec: {spec}}}"), &[]);
-    assert!(
-        planned.problems.iter().any(|problem| problem.starts_with("shop/api: calls to the port 81 do not reach")),
-        "{:?}",
-        planned.problems
-    );
 }
 
 #[test]
@@ -300,8 +316,7 @@ fn a_namespace_configures_only_its_own_names() {
 #[test]
 fn the_weights_of_a_splitter_add_up() {
     for weights in [&[1.0, 1.0, 1.0][..], &[0.0, 7.0], &[1.0, 1e6, 3.0, 999.0], &[1.0; 16]] {
-        let target =
-            |number: usize| super::destinations::Target { service: format!("s{number}"), subset: String::new() };
+        let target = |number: usize| format!("s{number}");
         let mut fields = super::destinations::splitter(
             weights.iter().enumerate().map(|(number, weight)| (target(number), *weight, json!({}))),
         );

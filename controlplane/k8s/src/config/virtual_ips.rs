@@ -62,7 +62,9 @@ impl VirtualIps {
         for service in due.chain(own.keys().filter(|service| !unwanted(service).is_empty())).collect::<BTreeSet<_>>() {
             let addresses = wanted.get(service).unwrap_or(&none);
             match self.assign(service, &addresses.ips, &unwanted(service)).await {
-                Ok(true) => drop(self.confirmed.insert(service.clone(), addresses.clone())),
+                Ok(true) => {
+                    drop(self.confirmed.insert(service.clone(), Addresses { is_new: false, ..addresses.clone() }))
+                }
                 Ok(false) => {}
                 // A name that the servers refuse concerns only its own Services.
                 Err(Error::Status { status, text, .. })

@@ -143,7 +143,9 @@ impl Writer {
     async fn transact(&mut self, changes: &[&Change]) -> Result<Option<String>, Error> {
         let sources: BTreeSet<_> = changes.iter().map(|change| change.source.as_str()).collect();
         let note = sources.into_iter().take(4).collect::<Vec<_>>().join(", ");
-        let operations: Vec<_> = changes.iter().map(|change| change.operation.as_str()).collect();
+        // Deletions come last: a name without any entry loses its virtual IPs at once.
+        let (writes, deletions): (Vec<&Change>, Vec<_>) = changes.iter().partition(|change| change.digest.is_some());
+        let operations: Vec<_> = writes.iter().chain(&deletions).map(|change| change.operation.as_str()).collect();
         let answer: Value = match self.servers.transact(&operations, &note).await {
             Ok(Ok(answer)) => answer,
             // Somebody has changed an entry since it was read, so the next round may succeed.
@@ -195,5 +197,9 @@ fn related<'a>(changes: &'a [Change], stored: &'a Stored) -> Vec<Vec<&'a Change>
         }
         sets.push(joined);
     }
-    sets.into_iter().map(|(_, changes)| changes).filter(|changes| !changes.is_empty()).collect()
+    // The resolvers of many Services share a transaction.
+    let is_service = |set: &Vec<&Change>| matches!(set[..], [one] if one.source.starts_with("Service "));
+    let sets = sets.into_iter().map(|(_, changes)| changes).filter(|changes| !changes.is_empty());
+    let (services, others): (Vec<_>, Vec<_>) = sets.partition(is_service);
+    others.into_iter().chain(services.chunks(4 * SOURCES_MAX).map(<[_]>::concat)).collect()
 }

@@ -7,10 +7,11 @@ use super::route::{Attachment, Route};
 use super::rule::{self, Filters, Match, Precedence};
 use super::{Planner, Reference, may_refer};
 use crate::config::conditions::Fault;
-use crate::config::destinations::{Target, splitter};
+use crate::config::destinations::splitter;
 use crate::kubernetes::resource::SERVICE;
 use crate::kubernetes::{Object, items};
 use crate::names;
+use crate::pod::port_number;
 use crate::pod::selection::tcp_ports;
 
 /// The parent for which a route is compiled.
@@ -152,13 +153,14 @@ impl Compiler<'_, '_, '_, '_> {
         for backend in items(&route.object.spec["rules"][position]["backendRefs"]) {
             let (weight, fields) =
                 (backend["weight"].as_f64().unwrap_or(1.0), split_fields(backend).unwrap_or_default());
-            let Some(targets) = self.resolve(backend, protocol).filter(|targets| !targets.is_empty()) else {
+            let Some(target) = self.resolve(backend, protocol) else {
                 invalid += weight;
                 continue;
             };
-            if shares.iter().any(|(target, _, other): &(Target, f64, Value)| {
-                targets.contains(target) && other.as_object() != Some(&fields)
-            }) {
+            if shares
+                .iter()
+                .any(|(known, _, other): &(String, f64, Value)| *known == target && other.as_object() != Some(&fields))
+            {
                 self.noted::<()>(Err(Fault::new(
                     "UnsupportedValue",
                     "two backends of a rule have the same instances, and different filters",
@@ -166,8 +168,7 @@ impl Compiler<'_, '_, '_, '_> {
                 invalid += weight;
                 continue;
             }
-            let each = weight / f64::from(u32::try_from(targets.len()).unwrap_or(u32::MAX));
-            shares.extend(targets.into_iter().map(|target| (target, each, Value::from(fields.clone()))));
+            shares.push((target, weight, fields.into()));
         }
         let valid: f64 = shares.iter().map(|share| share.1).sum();
         let target = match &shares[..] {
@@ -175,7 +176,15 @@ impl Compiler<'_, '_, '_, '_> {
             [(target, _, fields)] if *fields == json!({}) => target.clone(),
             _ => {
                 let object = &route.object;
-                let digest = names::digest(&format!("{} {}", route.resource.kind, self.parent.source), 6);
+                let digest = names::digest(
+                    &format!(
+                        "{} {}{}",
+                        route.resource.kind,
+                        self.parent.source,
+                        self.parent.protocol.unwrap_or_default()
+                    ),
+                    6,
+                );
                 let name = format!(
                     "{}_{}_{}_{position}_{digest}",
                     self.planner.settings.owner(),
@@ -183,16 +192,20 @@ impl Compiler<'_, '_, '_, '_> {
                     object.name()
                 );
                 let entry = (Kind::ServiceSplitter, splitter(shares.into_iter()));
-                let added = self.planner.entries.add_virtual(entry, &name, protocol.as_deref()?, self.parent.source);
-                self.noted(added.map_err(Fault::with("UnsupportedValue")))?;
-                Target { service: name, subset: String::new() }
+                // The ports of a Service share the splitter.
+                if !self.planner.entries.wanted.contains_key(&(Kind::ServiceSplitter, name.clone())) {
+                    let added =
+                        self.planner.entries.add_virtual(entry, &name, protocol.as_deref()?, self.parent.source);
+                    self.noted(added.map_err(Fault::with("UnsupportedValue")))?;
+                }
+                name
             }
         };
         Some((fields(&target), (invalid / (valid + invalid) * 10_000.0).round() / 100.0))
     }
 
     fn mirror(&mut self, mirror: &Value, protocol: &mut Option<String>) -> Option<Value> {
-        let mut fields = fields(self.resolve(&mirror["backendRef"], protocol)?.first()?);
+        let mut fields = fields(&self.resolve(&mirror["backendRef"], protocol)?);
         let fraction = &mirror["fraction"];
         let of_fraction =
             || Some(fraction["numerator"].as_f64()? / fraction["denominator"].as_f64().unwrap_or(100.0) * 100.0);
@@ -203,34 +216,35 @@ impl Compiler<'_, '_, '_, '_> {
         Some(fields.into())
     }
 
-    /// The targets of a backend. All backends of a rule need one protocol, which the first one sets if the parent has none.
-    fn resolve(&mut self, backend: &Value, protocol: &mut Option<String>) -> Option<Vec<Target>> {
+    /// The name of a backend. All backends of a rule need one protocol, which the first one sets if the parent has none.
+    fn resolve(&mut self, backend: &Value, protocol: &mut Option<String>) -> Option<String> {
         let service = service(self.planner, self.route, self.parent, backend);
-        let targets = service.and_then(|service| {
+        let name = service.and_then(|(service, port)| {
             let from = (self.route.resource.kind, self.route.object.namespace());
             let may_change = may_refer(self.planner.cluster, from, (SERVICE.kind, &service.key()));
             let Planner { destinations, entries, .. } = &mut *self.planner;
-            let targets = destinations.targets(entries, service).map_err(Fault::with("UnsupportedValue"))?;
-            for Target { service: name, .. } in &targets {
-                let wanted = protocol.as_deref().unwrap_or(if self.route.is_grpc() { "grpc" } else { "http" });
-                let found = destinations
-                    .require_http(entries, name, service, may_change.then_some(wanted))
-                    .map_err(Fault::with("UnsupportedProtocol"))?;
-                let needed = if self.route.is_grpc() && found == "http" {
-                    "grpc"
-                } else {
-                    protocol.get_or_insert_with(|| found.clone())
-                };
-                if found != needed {
-                    return Err(Fault::new(
-                        "UnsupportedProtocol",
-                        format!("the service {name} has the protocol {found}, and the route needs {needed}"),
-                    ));
-                }
+            let wanted = protocol.as_deref().unwrap_or(if self.route.is_grpc() { "grpc" } else { "http" });
+            let found = destinations
+                .require_http(entries, (service, port), may_change.then_some(wanted))
+                .map_err(Fault::with("UnsupportedProtocol"))?;
+            let needed = if self.route.is_grpc() && found == "http" {
+                "grpc"
+            } else {
+                protocol.get_or_insert_with(|| found.clone())
+            };
+            // gRPC is HTTP/2.
+            if (found == "http") != (needed == "http") {
+                let key = service.key();
+                return Err(Fault::new(
+                    "UnsupportedProtocol",
+                    format!(
+                        "the port {port} of the Service {key} has the protocol {found}, and the route needs {needed}"
+                    ),
+                ));
             }
-            Ok(targets)
+            destinations.backend(entries, service, port, needed).map_err(Fault::with("UnsupportedValue"))
         });
-        self.noted(targets)
+        self.noted(name)
     }
 
     fn noted<T>(&mut self, outcome: Result<T, Fault>) -> Option<T> {
@@ -238,13 +252,13 @@ impl Compiler<'_, '_, '_, '_> {
     }
 }
 
-/// The Service that a backend names, if the route may use it.
-fn service<'a>(
+/// The Service and the port that a backend names, if the route may use it.
+pub(super) fn service<'a>(
     planner: &Planner<'a, '_, '_>,
     route: &Route,
     parent: Parent<'_>,
     backend: &Value,
-) -> Result<&'a Object, Fault> {
+) -> Result<(&'a Object, u16), Fault> {
     let (cluster, reference) = (planner.cluster, Reference::read(backend, &route.object, ("", SERVICE.kind)));
     let key = &reference.key;
     if !reference.is(&SERVICE) {
@@ -265,7 +279,8 @@ fn service<'a>(
     let service = cluster
         .get(&SERVICE, key)
         .ok_or_else(|| Fault::new("BackendNotFound", format!("the Service {key} does not exist")))?;
-    if key.namespace != planner.settings.sync.write_namespace
+    if parent.protocol.is_some()
+        && key.namespace != planner.settings.sync.write_namespace
         && cluster.mesh_namespace(planner.settings, &key.namespace).is_none()
     {
         return Err(Fault::new(
@@ -273,16 +288,15 @@ fn service<'a>(
             format!("the namespace of the Service {key} is not in the mesh: label it"),
         ));
     }
-    let Some(port) = backend["port"].as_u64() else { return Ok(service) };
-    let found = tcp_ports(service).find(|(number, _)| u64::from(*number) == port);
-    let (port, _) =
-        found.ok_or_else(|| Fault::new("BackendNotFound", format!("the Service {key} has no port {port}")))?;
-    planner.destinations.check_port(service, port).map_err(Fault::with("UnsupportedValue")).map(|()| service)
+    let port = match port_number(&backend["port"]) {
+        Some(port) => tcp_ports(service).any(|(number, _)| number == port).then_some(port),
+        None => planner.destinations.default_ports(service).first().copied(),
+    };
+    planner.destinations.check_backend(service, port.unwrap_or_default()).map_err(Fault::with("UnsupportedValue"))?;
+    let missing = || Fault::new("BackendNotFound", format!("the Service {key} has no port {}", backend["port"]));
+    Ok((service, port.ok_or_else(missing)?))
 }
 
-fn fields(target: &Target) -> Map<String, Value> {
-    [("Service", &target.service), ("ServiceSubset", &target.subset)]
-        .into_iter()
-        .map(|(key, value)| (key.to_owned(), json!(value)))
-        .collect()
+fn fields(service: &str) -> Map<String, Value> {
+    Map::from_iter([("Service".to_owned(), json!(service))])
 }

@@ -1,6 +1,7 @@
 //! Routes whose parent is a Service (GAMMA). They become the `service-router` that gets the calls to the Service.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use serde_json::{Value, json};
 use weft_model::config_entry::Kind;
@@ -10,7 +11,7 @@ use super::backends::{Compiled, Parent, Rules, compile};
 use super::route::{Attachment, Route};
 use super::rule::respond;
 use crate::config::conditions::Fault;
-use crate::config::destinations::splitter;
+use crate::config::destinations::app_protocol;
 use crate::config::resources::source;
 use crate::kubernetes::resource::SERVICE;
 use crate::kubernetes::{Key, Object};
@@ -21,7 +22,7 @@ type Position = (usize, usize);
 
 pub(super) fn plan(planner: &mut Planner<'_, '_, '_>, routes: &mut [Route]) {
     let mut attachments = Vec::new();
-    let mut by_service = BTreeMap::<Key, Vec<(Position, Rules)>>::new();
+    let mut by_port = BTreeMap::<(Key, u16), Vec<(Position, Rc<Rules>)>>::new();
     for (index, route) in routes.iter().enumerate() {
         for (position, parent, fields) in route.parent_references() {
             // The Services of other namespaces may belong to another mesh.
@@ -29,23 +30,35 @@ pub(super) fn plan(planner: &mut Planner<'_, '_, '_>, routes: &mut [Route]) {
             {
                 continue;
             }
-            match check_parent(planner, route, &parent.key, fields).and_then(|()| Rules::read(route)) {
-                Ok(rules) => by_service.entry(parent.key).or_default().push(((index, position), rules)),
+            match parent_ports(planner, route, &parent.key, fields).and_then(|ports| Ok((ports, Rules::read(route)?))) {
+                Ok((ports, rules)) => {
+                    let rules = Rc::new(rules);
+                    for port in ports {
+                        by_port
+                            .entry((parent.key.clone(), port))
+                            .or_default()
+                            .push(((index, position), Rc::clone(&rules)));
+                    }
+                }
                 Err(fault) => attachments.push(((index, position), refused(fault))),
             }
         }
     }
     let cluster = planner.cluster;
-    let mut services: Vec<_> =
-        by_service.iter().filter_map(|(key, attached)| Some((cluster.get(&SERVICE, key)?, attached))).collect();
+    let mut services: Vec<_> = by_port
+        .iter()
+        .filter_map(|((key, port), attached)| Some(((cluster.get(&SERVICE, key)?, *port), attached)))
+        .collect();
     // Of several Services for one service of the mesh, the one with its name gets its router.
-    services.sort_by_cached_key(|(service, _)| (!planner.destinations.has_pods(service.name()), service.age()));
+    services.sort_by_cached_key(|((service, _), _)| (!planner.destinations.has_pods(service.name()), service.age()));
     for (service, attached) in services {
         match add_router(planner, routes, service, attached) {
             Ok(added) => attachments.extend(added),
             Err(fault) => attachments.extend(attached.iter().map(|(position, _)| (*position, refused(fault.clone())))),
         }
     }
+    // A route is accepted if one port of its parent takes it.
+    attachments.sort_by_key(|(_, attachment)| (attachment.refusal.is_none(), attachment.unresolved.is_some()));
     for ((index, position), attachment) in attachments {
         routes[index].parents.insert(position, attachment);
     }
@@ -55,7 +68,9 @@ fn refused(fault: Fault) -> Attachment {
     Attachment { refusal: Some(fault), ..Attachment::default() }
 }
 
-fn check_parent(planner: &Planner<'_, '_, '_>, route: &Route, key: &Key, fields: &Value) -> Result<(), Fault> {
+/// The ports of a Service to which a route applies. Without a port in the reference, these are the ones that declare the
+/// route's protocol and the default ones: other ports may not speak HTTP.
+fn parent_ports(planner: &Planner<'_, '_, '_>, route: &Route, key: &Key, fields: &Value) -> Result<Vec<u16>, Fault> {
     let namespace = route.object.namespace();
     if planner.cluster.mesh_namespace(planner.settings, namespace).is_none() {
         return Err(Fault::new(
@@ -70,35 +85,35 @@ fn check_parent(planner: &Planner<'_, '_, '_>, route: &Route, key: &Key, fields:
         return Err(missing(format!("the Service {key} has no cluster IP, by which proxies recognize its calls")));
     }
     if fields["port"].is_null() && fields["sectionName"].is_null() {
-        return Ok(());
+        let declares = |port: &u16| app_protocol(service, *port).is_some_and(|it| (it != "http") == route.is_grpc());
+        let mut ports: Vec<_> = tcp_ports(service).map(|(port, _)| port).filter(declares).collect();
+        let mut default = planner.destinations.default_ports(service);
+        default.retain(|port| !ports.contains(port) && (ports.is_empty() || app_protocol(service, *port).is_none()));
+        ports.extend(default);
+        return if ports.is_empty() { Err(missing(format!("the Service {key} has no TCP port"))) } else { Ok(ports) };
     }
     let fits = |wanted: &Value, found: &Value| wanted.is_null() || wanted == found;
     let port = tcp_ports(service)
         .find(|(_, port)| fits(&fields["port"], &port["port"]) && fits(&fields["sectionName"], &port["name"]));
     let (port, _) = port.ok_or_else(|| missing(format!("the Service {key} has no such port")))?;
-    planner.destinations.check_port(service, port).map_err(Fault::with("UnsupportedValue"))
+    Ok(vec![port])
 }
 
-/// Adds the router of a Service, and returns the status of each of its routes.
+/// Adds the router of a Service's port, and returns the status of each of its routes.
 fn add_router(
     planner: &mut Planner<'_, '_, '_>,
     routes: &[Route],
-    service: &Object,
-    attached: &[(Position, Rules)],
+    (service, port): (&Object, u16),
+    attached: &[(Position, Rc<Rules>)],
 ) -> Result<Vec<(Position, Attachment)>, Fault> {
     let is_producer = |route: &Route| route.object.namespace() == service.namespace();
     let of_producer = || attached.iter().map(|((index, _), _)| &routes[*index]).filter(|route| is_producer(route));
-    let (name, is_virtual) = planner.destinations.router_of(service).map_err(Fault::with("NotAllowedByListeners"))?;
-    planner.entries.check_free(&(Kind::ServiceRouter, name.clone())).map_err(Fault::with("Conflicted"))?;
     let (is_grpc, has_producer) = (of_producer().any(Route::is_grpc), of_producer().next().is_some());
-    let protocol = planner.destinations.protocol(planner.entries, service);
-    let mut protocol = protocol.unwrap_or_else(|| if is_grpc { "grpc" } else { "http" }.to_owned());
-    if !is_virtual {
-        protocol = planner
-            .destinations
-            .require_http(planner.entries, &name, service, has_producer.then_some(&protocol))
-            .map_err(Fault::with("UnsupportedValue"))?;
-    }
+    let default = has_producer.then_some(if is_grpc { "grpc" } else { "http" });
+    let protocol = planner.destinations.require_http(planner.entries, (service, port), default);
+    let protocol = protocol.map_err(Fault::with("UnsupportedValue"))?;
+    let (name, is_virtual) = planner.destinations.router_of(planner.entries, (service, port), &protocol);
+    planner.entries.check_free(&(Kind::ServiceRouter, name.clone())).map_err(Fault::with("Conflicted"))?;
     let source = source(&SERVICE, service);
     // The routes of another namespace apply only to the callers in that namespace, and come first.
     let mut by_callers = BTreeMap::<(bool, &str), Vec<Compiled>>::new();
@@ -131,8 +146,10 @@ fn add_router(
             route
         }));
     }
-    if !has_producer {
-        all.extend(fallback(planner, service, (&name, &protocol), &source).map_err(Fault::with("UnsupportedValue"))?);
+    // The route to the Service itself also lets its callers get the answers of routes without a backend.
+    if !has_producer || is_virtual {
+        let own = planner.destinations.backend(planner.entries, service, port, &protocol);
+        all.push(json!({"Destination": {"Service": own.map_err(Fault::with("UnsupportedValue"))?}}));
     }
     let fields = json!({"Routes": all});
     let added = match is_virtual {
@@ -140,36 +157,6 @@ fn add_router(
         false => planner.entries.add(Kind::ServiceRouter, &name, &source, fields),
     };
     added.map_err(Fault::with("Conflicted"))?;
-    planner.destinations.set_router(service, name);
+    planner.destinations.set_router((service, port), name, protocol);
     Ok(attachments)
-}
-
-/// The route of the callers that have none of their own, to the pods of the Service. `None` if these are the instances of the
-/// router's own service.
-fn fallback(
-    planner: &mut Planner<'_, '_, '_>,
-    service: &Object,
-    (router, protocol): (&str, &str),
-    source: &str,
-) -> Result<Option<Value>, String> {
-    let targets = planner.destinations.targets(planner.entries, service)?;
-    if let Some(other) =
-        targets.iter().find(|target| planner.entries.protocol(&target.service).as_deref() != Some(protocol))
-    {
-        return Err(format!(
-            "the service {} does not have the protocol {protocol}: set appProtocol in its Service",
-            other.service
-        ));
-    }
-    match &targets[..] {
-        [] => Ok(None),
-        [one] => Ok((one.service != router || !one.subset.is_empty())
-            .then(|| json!({"Destination": {"Service": one.service, "ServiceSubset": one.subset}}))),
-        _ => {
-            let name = format!("{}_all", planner.destinations.alias(service));
-            let entry = (Kind::ServiceSplitter, splitter(targets.into_iter().map(|target| (target, 1.0, json!({})))));
-            planner.entries.add_virtual(entry, &name, protocol, source)?;
-            Ok(Some(json!({"Destination": {"Service": name}})))
-        }
-    }
 }

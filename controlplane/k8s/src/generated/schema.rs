@@ -17,6 +17,9 @@ pub(super) fn of(kind: Kind) -> Value {
         let name = fields.shift_remove("name").unwrap();
         fields.shift_insert(0, "destination".to_owned(), json!({"type": "object", "properties": {"name": name}}));
     }
+    if kind == Kind::ServiceResolver {
+        schema["properties"].as_object_mut().unwrap().retain(|field, _| field != "backends" && field != "ports");
+    }
     schema
 }
 

@@ -72,6 +72,7 @@ pub(crate) fn rights() -> Vec<Right> {
         right(Inject, OwnObject, MUTATING_WEBHOOKS, &["get", "patch"]),
         right(Inject, OwnObject, VALIDATING_WEBHOOKS, &["get", "patch"]),
         right(Inject, Cluster, POD, READ),
+        right(Inject, Cluster, ENDPOINT_SLICE, WATCH),
         right(Inject, Cluster, SERVICE_ACCOUNT, READ),
         right(Inject, Cluster, TOKEN_REVIEW, &["create"]),
         right(Inject, Cluster, REFERENCE_GRANT, WATCH),

@@ -46,6 +46,8 @@ annotations! {
 
 /// The paths that the sidecar exposes for the probes of the pod, as JSON. The webhook writes this annotation.
 pub(crate) const EXPOSED_PATHS: &str = "weft.internal/exposed-paths";
+/// Whether the unused public ports of the sidecar are not redirected. The webhook writes this annotation.
+pub(crate) const SPARE_PORTS: &str = "weft.internal/spare-ports";
 /// The annotation of a service account, or of a Service that is copied to the catalog, with the name of its service.
 pub(crate) const SERVICE_NAME: &str = "consul.hashicorp.com/service-name";
 
@@ -124,7 +126,7 @@ impl<'a> Annotations<'a> {
 }
 
 fn is_known(key: &str) -> bool {
-    KNOWN.contains(&key) || key.starts_with(META_PREFIX)
+    KNOWN.contains(&key) || key == SPARE_PORTS || key.starts_with(META_PREFIX)
 }
 
 /// The annotations of a pod, completed by those of its namespace, and then by the defaults of the installation.

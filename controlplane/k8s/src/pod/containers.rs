@@ -79,6 +79,9 @@ impl Containers<'_> {
         }
         let exposed = workload.exposed_paths().into_iter().map(|path| path.listener_port);
         exposed.chain(excluded_inbound.iter().copied()).for_each(|port| add("exclude-inbound-port", port.to_string()));
+        if !workload.spare_ports().is_empty() {
+            add("exclude-inbound-port", listed(workload.spare_ports()));
+        }
         for port in ports(self.annotations, annotations::EXCLUDE_OUTBOUND_PORTS, workload)? {
             add("exclude-outbound-port", port.to_string());
         }
@@ -231,6 +234,11 @@ pub(super) fn ports(annotations: Annotations<'_>, key: &str, workload: &Workload
     let port =
         |text| workload.declared_ports.number(text).ok_or_else(|| expected(key, "ports, separated by commas", text));
     annotations.list(key).map(port).collect()
+}
+
+/// Ports with commas between them.
+pub(super) fn listed(ports: impl IntoIterator<Item = u16>) -> String {
+    ports.into_iter().map(|port| port.to_string()).collect::<Vec<_>>().join(",")
 }
 
 pub(super) fn variable(name: &str, value: &str) -> Value {

@@ -75,6 +75,7 @@ pub(crate) fn inject(mut pod: Object, around: Surroundings<'_>) -> Result<Inject
     // The pod keeps the values that apply now, whatever happens to the defaults later.
     let mut annotations = with_defaults(pod.annotations(), namespace.annotations(), &settings.inject.defaults);
     annotations.remove(annotations::EXPOSED_PATHS);
+    annotations.insert(annotations::SPARE_PORTS.to_owned(), "true".to_owned());
     pod.metadata.annotations = Some(annotations.clone());
     let mut workload = Workload::read(&pod)?;
     // A later change of the account must not rename a pod, whose token has the former name.

@@ -7,6 +7,7 @@
 pub(crate) mod annotations;
 mod containers;
 pub(crate) mod injection;
+pub(crate) mod ports;
 mod probes;
 pub(crate) mod registration;
 pub(crate) mod selection;
@@ -15,7 +16,7 @@ mod tests;
 mod upstreams;
 mod workload;
 
-pub(crate) use workload::Workload;
+pub(crate) use workload::{Workload, port_number};
 
 use crate::kubernetes::{Labels, Object, items, text};
 

@@ -2,8 +2,11 @@
 
 use serde_json::{Value, json};
 use weft_mesh::endpoints::OUTBOUND_ONLY;
+use weft_model::catalog::{EXCLUDED_PORTS_META, REDIRECTED_PORTS_META, STABLE_PORTS_META};
 
-use super::selection::{Ports, Selection, ServiceIndex, cluster_ip, load_balancer};
+use super::containers::listed;
+use super::ports::{Port, Ports};
+use super::selection::{Selection, ServiceIndex, cluster_ip, load_balancer};
 use super::workload::{Gateway, WanAddress};
 use super::{PUBLIC_PORT, Place, Pod, Workload};
 use crate::catalog::Instance;
@@ -20,8 +23,7 @@ pub(crate) struct Group {
     pub(crate) namespace: String,
     /// The name of the service in the mesh.
     pub(crate) service: String,
-    /// The names of the ports besides the default one.
-    pub(crate) other_ports: Vec<String>,
+    pub(crate) ports: Ports,
     pub(crate) selections: Vec<Selection>,
     /// Whether the pods get calls. Others, such as those of a Job, only use the identity of the service.
     pub(crate) has_port: bool,
@@ -36,14 +38,14 @@ pub(crate) struct Registration {
     pub(crate) group: Option<Group>,
 }
 
-/// The registration of a pod.
+/// The registration of a pod. It keeps its ports for the `former` versions of Services, which callers may still have.
 ///
 /// # Errors
 /// The pod must not be registered. Anybody can give a pod the label of the webhook, so its checks are repeated.
 pub(crate) fn register(
     settings: &Settings,
     cluster: &Cluster,
-    index: &ServiceIndex,
+    [index, former]: [&ServiceIndex; 2],
     key: &Key,
     pod: &Pod,
 ) -> Result<Registration, String> {
@@ -72,11 +74,21 @@ pub(crate) fn register(
         let instances = vec![instance(proxy_id, self::gateway(common, gateway, place, &services))];
         return Ok(Registration { instances, group: None });
     }
-    let ports = Ports::of(workload, &name, &services);
+    let mut with_former = [services.clone(), former.selecting(&key.namespace, &pod.labels)].concat();
+    with_former.sort_by_key(|service| service.age());
+    let ports = Ports::of(workload, &name, &with_former);
     let id = names::instance(&key.namespace, &key.name);
-    let mut sidecar = with_ports(common.clone(), &ports, workload.public_ports());
-    let selected = services.iter().map(|service| names::selected_by(&settings.cluster, &key.namespace, service.name()));
-    sidecar["Tags"] = workload.tags.iter().cloned().chain(selected).collect();
+    let mut sidecar = with_ports(common.clone(), &ports, |port| port.public, PUBLIC_PORT);
+    sidecar["Tags"] = tags(settings, (key, pod), workload, &services);
+    if workload.is_transparent {
+        sidecar["Meta"][REDIRECTED_PORTS_META] = json!(listed(ports.redirected(workload)));
+    }
+    if !workload.excluded_ports.is_empty() {
+        sidecar["Meta"][EXCLUDED_PORTS_META] = json!(listed(workload.excluded_ports.iter().copied()));
+    }
+    if workload.has_spare_ports && ports.all.len() > 1 {
+        sidecar["Meta"][STABLE_PORTS_META] = json!("true");
+    }
     let has_port = ports.default != 0;
     if !has_port {
         sidecar["Meta"][OUTBOUND_ONLY] = json!("true");
@@ -84,29 +96,34 @@ pub(crate) fn register(
     sidecar["Kind"] = json!("connect-proxy");
     sidecar["Service"] = json!(format!("{name}-sidecar-proxy"));
     sidecar["Proxy"] = proxy(workload, (&name, &id), &ports, &services);
-    let application = with_ports(common, &ports, ports.all.iter().map(|(_, number)| *number));
-    let selections = services.iter().map(|service| Selection::of(service, workload, &ports)).collect();
+    let application = with_ports(common, &ports, |port| port.number, 0);
+    let selections =
+        services.iter().map(|service| Selection::of(&settings.cluster, service, workload, &ports)).collect();
     Ok(Registration {
         instances: vec![instance(id, application), instance(proxy_id, sidecar)],
-        group: Some(Group {
-            namespace: key.namespace.clone(),
-            service: name,
-            other_ports: ports.others(),
-            selections,
-            has_port,
-        }),
+        group: Some(Group { namespace: key.namespace.clone(), service: name, ports, selections, has_port }),
     })
 }
 
-/// Gives an instance one of `numbers` for each port.
-fn with_ports(mut service: Value, ports: &Ports, mut numbers: impl Iterator<Item = u16>) -> Value {
+/// Gives an instance the number that `number` chooses for each port, or else `none`.
+fn with_ports(mut service: Value, ports: &Ports, number: fn(&Port) -> u16, none: u16) -> Value {
     if ports.all.len() <= 1 {
-        service["Port"] = json!(numbers.next().unwrap_or_default());
+        service["Port"] = json!(ports.all.first().map_or(none, number));
     } else {
-        let port = |((name, own), number): (&(String, u16), u16)| json!({"Name": name, "Port": number, "Default": *own == ports.default});
-        service["Ports"] = ports.all.iter().zip(numbers).map(port).collect();
+        let port = |it: &Port| json!({"Name": it.name, "Port": number(it), "Default": it.number == ports.default});
+        service["Ports"] = ports.all.iter().map(port).collect();
     }
     service
+}
+
+/// The tags of a sidecar: its own, and those by which Services choose it.
+fn tags(settings: &Settings, (key, pod): (&Key, &Pod), workload: &Workload, services: &[&Object]) -> Value {
+    let place @ (cluster, namespace) = (settings.cluster.as_str(), key.namespace.as_str());
+    let own = workload.tags.iter().filter(|tag| !names::is_selection_tag(cluster, tag)).cloned();
+    let selected = services.iter().map(|service| names::selected_by(cluster, namespace, service.name()));
+    let labels = pod.labels.iter().map(|(key, value)| names::label_tag(place, key, value));
+    let ports = workload.declared_ports.named().map(|(name, number)| names::port_tag(place, name, *number));
+    own.chain(selected).chain([settings.owner()]).chain(labels).chain(ports).collect()
 }
 
 fn proxy(workload: &Workload, (name, id): (&str, &str), ports: &Ports, services: &[&Object]) -> Value {

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::Workload;
+use super::ports::Ports;
 use super::workload::port_number;
-use crate::kubernetes::watch::Table;
 use crate::kubernetes::{Labels, Object, items, text};
+use crate::names;
 
 /// The Services by their namespace and the first pair of their selector, so that the Services of a pod are found
 /// without a look at all.
@@ -16,9 +17,9 @@ use crate::kubernetes::{Labels, Object, items, text};
 pub(crate) struct ServiceIndex(BTreeMap<[String; 3], Vec<Arc<Object>>>);
 
 impl ServiceIndex {
-    pub(crate) fn of(services: &Table<Object>) -> Self {
+    pub(crate) fn of<'a>(services: impl Iterator<Item = &'a Arc<Object>>) -> Self {
         let mut index = Self::default();
-        for service in services.values() {
+        for service in services {
             if let Some((key, value)) = selector(service).next() {
                 index
                     .0
@@ -70,38 +71,7 @@ pub(crate) fn load_balancer(service: &Object) -> impl Iterator<Item = &str> {
     ingress.filter_map(|ingress| ingress["ip"].as_str().or_else(|| ingress["hostname"].as_str()))
 }
 
-/// The ports of a pod's instance.
-pub(crate) struct Ports {
-    /// Names and numbers, in the order of the sidecar's ports. Empty for a pod that only calls others.
-    pub(crate) all: Vec<(String, u16)>,
-    /// The port that callers reach unless they ask for another one; 0 if there is none.
-    pub(crate) default: u16,
-}
-
-impl Ports {
-    /// The default port is the one that the annotation has chosen, else the first target of the Service with the name
-    /// of the pod's service or of the oldest one, else the first port of the containers.
-    pub(crate) fn of(workload: &Workload, name: &str, services: &[&Object]) -> Self {
-        let service = services.iter().find(|service| service.name() == name).or(services.first());
-        let first = service.and_then(|service| tcp_ports(service).next()).filter(|_| !workload.has_chosen_ports);
-        let target = first.and_then(|(number, port)| target(workload, number, port));
-        let all = match target {
-            // Containers need not declare the ports that they listen on.
-            Some(target) if workload.ports.len() <= 1 => vec![(target.to_string(), target)],
-            Some(_) | None => workload.ports.clone(),
-        };
-        let numbers = || all.iter().map(|(_, number)| *number);
-        let default = numbers().find(|number| Some(*number) == target).or_else(|| numbers().next()).unwrap_or_default();
-        Self { all, default }
-    }
-
-    /// The names of the ports besides the default one.
-    pub(crate) fn others(&self) -> Vec<String> {
-        self.all.iter().filter(|(_, number)| *number != self.default).map(|(name, _)| name.clone()).collect()
-    }
-}
-
-fn target(workload: &Workload, number: u16, port: &Value) -> Option<u16> {
+pub(super) fn target(workload: &Workload, number: u16, port: &Value) -> Option<u16> {
     if port["targetPort"].is_null() { Some(number) } else { workload.declared_ports.resolve(&port["targetPort"]) }
 }
 
@@ -110,25 +80,25 @@ fn target(workload: &Workload, number: u16, port: &Value) -> Option<u16> {
 pub(crate) struct Selection {
     /// The name of the Service.
     pub(crate) service: String,
-    /// The Service's ports whose target is the pod's default port.
-    pub(crate) default_ports: Vec<u16>,
-    /// The Service's ports that do not lead to their targets. A proxy sends a call to the pod's port with the called number,
-    /// or else to its default port.
-    pub(crate) misdirected_ports: Vec<u16>,
+    /// For each port of the Service, its target and the tags of all sidecars that have this target.
+    pub(crate) targets: BTreeMap<u16, (u16, Vec<String>)>,
+    /// The Service's ports for whose targets the sidecar has no listener.
+    pub(crate) closed_ports: Vec<u16>,
 }
 
 impl Selection {
-    pub(crate) fn of(service: &Object, workload: &Workload, ports: &Ports) -> Self {
+    pub(crate) fn of(cluster: &str, service: &Object, workload: &Workload, ports: &Ports) -> Self {
         let mut selection =
-            Self { service: service.name().to_owned(), default_ports: Vec::new(), misdirected_ports: Vec::new() };
+            Self { service: service.name().to_owned(), targets: BTreeMap::new(), closed_ports: Vec::new() };
+        let place = (cluster, service.namespace());
         for (number, port) in tcp_ports(service) {
             let Some(target) = target(workload, number, port) else { continue };
-            let reached = if ports.all.iter().any(|port| port.1 == number) { number } else { ports.default };
-            if target == ports.default {
-                selection.default_ports.push(number);
-            }
-            if target != reached && cluster_ip(service).is_some() {
-                selection.misdirected_ports.push(number);
+            if ports.has(target) {
+                let of_name = port["targetPort"].as_str().map(|name| names::port_tag(place, name, target));
+                let tags = selector(service).map(|(key, value)| names::label_tag(place, key, value)).chain(of_name);
+                selection.targets.insert(number, (target, tags.collect()));
+            } else if !workload.accepts_plain_text(target) {
+                selection.closed_ports.push(number);
             }
         }
         selection

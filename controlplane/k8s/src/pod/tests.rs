@@ -184,9 +184,12 @@ fn the_result_does_not_depend_on_the_way_to_a_cluster() {
         } else {
             objects.insert(key, object)
         };
-        follow(&mut pods, &mut instances, &objects);
+        for _ in 0..3 {
+            follow(&mut pods, &mut instances, &objects);
+            pods.expire();
+        }
         let (mut fresh, mut expected) = (Pods::default(), BTreeMap::new());
         follow(&mut fresh, &mut expected, &objects);
-        assert!(instances == expected && pods.groups.keys().eq(fresh.groups.keys()), "WEFT_SEED={seed}");
+        assert!(instances == expected && pods.groups.pods.keys().eq(fresh.groups.pods.keys()), "WEFT_SEED={seed}");
     }
 }

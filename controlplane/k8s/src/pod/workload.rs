@@ -32,6 +32,10 @@ pub(crate) struct Workload {
     pub(crate) ports: Vec<(String, u16)>,
     /// Whether the annotation `connect-service-port` has chosen the ports.
     pub(crate) has_chosen_ports: bool,
+    /// Whether the sidecar can get listeners for ports that no container declares.
+    pub(super) has_spare_ports: bool,
+    /// The ports whose connections bypass the sidecar.
+    pub(super) excluded_ports: Vec<u16>,
     pub(crate) upstreams: Vec<Upstream>,
     pub(crate) tags: Vec<String>,
     pub(crate) meta: Labels,
@@ -81,6 +85,11 @@ impl ContainerPorts {
     /// The port that a field such as `targetPort` gives by its number or by its name.
     pub(crate) fn resolve(&self, port: &Value) -> Option<u16> {
         port_number(port).or_else(|| self.number(port.as_str()?))
+    }
+
+    /// The ports that have names.
+    pub(super) fn named(&self) -> impl Iterator<Item = &(String, u16)> {
+        self.0.iter().filter(|(name, number)| self.number(name) == Some(*number))
     }
 
     /// The name of a port in the catalog.
@@ -135,6 +144,11 @@ impl Workload {
             requested_name: annotations.text(annotations::SERVICE).map(str::to_owned),
             fallback_name: fallback_name.unwrap_or_else(|| text(&pod.spec["containers"][0]["name"])).to_owned(),
             upstreams: upstreams::read(annotations, &declared_ports)?,
+            has_spare_ports: annotations.switch(annotations::SPARE_PORTS)?.unwrap_or_default(),
+            excluded_ports: annotations
+                .list(annotations::EXCLUDE_INBOUND_PORTS)
+                .filter_map(|port| declared_ports.number(port))
+                .collect(),
             declared_ports,
             ports,
             has_chosen_ports: !chosen.is_empty(),
@@ -202,6 +216,29 @@ impl Workload {
     /// The ports of the sidecar for the ports of the application, in their order. There is at least one.
     pub(crate) fn public_ports(&self) -> impl Iterator<Item = u16> + use<> {
         (PUBLIC_PORT..).take(self.ports.len().max(1))
+    }
+
+    /// The ports of the sidecar for the targets of Services that no container declares.
+    pub(super) fn spare_ports(&self) -> BTreeSet<u16> {
+        let is_used =
+            |port: &u16| self.declared_ports.0.iter().any(|(_, number)| number == port) || self.is_of_sidecar(*port);
+        let all = (PUBLIC_PORT..).take(PORTS_MAX).filter(|_| self.has_spare_ports && !self.has_chosen_ports);
+        all.filter(|port| !is_used(port)).collect()
+    }
+
+    /// Whether the sidecar listens on a port. No Service may open its admin interface or its upstreams.
+    pub(super) fn is_of_sidecar(&self, port: u16) -> bool {
+        let mut own = self.public_ports().chain([ADMIN_PORT, TransparentProxy::PORT]);
+        own.any(|it| it == port) || self.is_exposed(port) || self.upstreams.iter().any(|it| it.local_bind_port == port)
+    }
+
+    fn is_exposed(&self, port: u16) -> bool {
+        port == READY_PORT || self.metrics_port == Some(port) || self.probes.iter().any(|it| it.listener_port == port)
+    }
+
+    /// Whether a port is meant for calls without mutual TLS.
+    pub(crate) fn accepts_plain_text(&self, port: u16) -> bool {
+        self.gateway.is_some() || self.excluded_ports.contains(&port) || self.is_exposed(port)
     }
 
     /// The paths that the sidecar serves without mutual TLS.

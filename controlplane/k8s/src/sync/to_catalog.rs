@@ -228,6 +228,7 @@ pub(crate) async fn run(
         let meshed = std::mem::take(&mut has_new_groups).then(|| {
             let groups = groups.borrow_and_update().clone().unwrap_or_default();
             groups
+                .pods
                 .keys()
                 .flat_map(|group| group.selections.iter().map(|it| Key::new(&group.namespace, &it.service)))
                 .collect()

@@ -345,8 +345,16 @@ impl<'a> Delivery<'a> {
     /// The service of this mesh that gets the calls.
     pub(crate) fn service(&self) -> Option<&'a ServiceName> {
         match self.end {
-            End::Target { target, .. } => target.peer.is_empty().then_some(&target.service),
+            End::Target { target, .. } => (target.peer.is_empty() && !target.is_plain()).then_some(&target.service),
             End::Answer(_) => None,
+        }
+    }
+
+    /// The name of the port that gets the calls for the port `called`.
+    pub(crate) fn port(&self, called: &'a str) -> &'a str {
+        match self.end {
+            End::Target { target, .. } if called.is_empty() => &target.port,
+            End::Target { .. } | End::Answer(_) => called,
         }
     }
 

@@ -2,7 +2,8 @@
 
 use weft_model::ServiceName;
 use weft_model::config_entry::{
-    ConfigEntry, ExportedServices, IngressGateway, Invariant, Kind, ServiceIntentions, TerminatingGateway,
+    ConfigEntry, ExportedServices, IngressGateway, Invariant, Kind, ServiceIntentions, ServiceResolver,
+    TerminatingGateway,
 };
 use weft_model::discovery_chain::Target;
 
@@ -56,9 +57,12 @@ pub(super) fn of_upstream(context: &Context<'_>, service: &ServiceName) -> Optio
 
 fn of_chain(context: &Context<'_>, service: &ServiceName) -> Vec<(Code, String)> {
     let local = &context.mesh.scope().datacenter;
+    if context.view.document::<ServiceResolver>(service.as_str()).is_some_and(|resolver| !resolver.ports.is_empty()) {
+        return Vec::new();
+    }
     let Ok(routing) = chain::chain(context.view, service, local).requests else { return Vec::new() };
     let is_checked = |target: &&Target| target.datacenter != *local || !context.may_run_elsewhere(&target.service);
-    let own = routing.all_targets().filter(|target| target.peer.is_empty()).filter(is_checked);
+    let own = routing.all_targets().filter(|target| target.peer.is_empty() && !target.is_plain()).filter(is_checked);
     own.filter_map(|target| of_target(context, "target", target)).collect()
 }
 

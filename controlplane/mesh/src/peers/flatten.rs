@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use weft_model::config_entry::{HeaderModifiers, Kind, Route, RouteMirror, Split};
+use weft_model::config_entry::{HeaderModifiers, Kind, Route, RouteMirror, ServiceResolver, Split};
 use weft_model::discovery_chain::{CompiledChain, CompiledRoute, NodeKind, Overrides};
 use weft_model::peering::RoutedTarget;
 use weft_model::{Datacenter, ServiceName};
@@ -120,13 +120,19 @@ impl Flattener<'_> {
     fn target(&mut self, chain: &CompiledChain, node: &str) -> Option<RoutedTarget> {
         let resolver = chain.nodes.get(node).and_then(|node| node.resolver.as_ref())?;
         let (target, peer) = (chain.targets.get(&resolver.target)?, self.peer);
-        let name = &target.service;
+        let resolver = self.view.document::<ServiceResolver>(target.service.as_str());
+        let backends = resolver.map_or(&[][..], |resolver| &resolver.backends);
+        let backend = backends.iter().find(|backend| backend.is_known_to_gateways() && backend.port_name.is_empty());
+        let name = &backend.map_or_else(|| target.service.clone(), |backend| (&backend.service).into());
+        let subset = backend.map_or(&target.service_subset, |backend| &backend.service_subset);
         let why = if !target.peer.is_empty() || !(self.local.is_empty() || target.datacenter == *self.local) {
             "peers reach only the services of this datacenter".to_owned()
+        } else if backend.is_none() && !backends.is_empty() {
+            "peers reach only backends that are the default port of a service or subset".to_owned()
         } else if !is_open(self.view, peer, name) {
             format!("export {name} too, or give it an intention that allows a source with Peer = {peer:?}")
         } else {
-            return Some(RoutedTarget { service: name.clone(), subset: target.service_subset.clone() });
+            return Some(RoutedTarget { service: name.clone(), subset: subset.clone() });
         };
         self.omitted.insert(format!("they stay with {} and do not go to {name}: {why}", self.service));
         None

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use weft_model::catalog::Locality;
 use weft_model::config_entry::{KEEPALIVE_PROBES_MAX, KEEPALIVE_SECONDS_MAX, Protocol};
-use weft_model::discovery_chain::{Target, digest};
+use weft_model::discovery_chain::{Selection, Target, digest};
 use weft_names::cluster_name::Prefix;
 use weft_state::StateView;
 
@@ -167,6 +167,10 @@ impl ClusterId {
             true => Some(self.customization.clone()).filter(|digest| !digest.is_empty()),
             false => Some(digest(&format!("{} {}", self.customization, self.target.subset))),
         };
+        let of_backend = self.target.selection.as_deref().map(|Selection { pool, backend, .. }| {
+            digest(&format!("{} {pool} {} {}", self.customization, backend.port, backend.tags.join(" ")))
+        });
+        let customization = of_backend.or(customization);
         let port = Some(std::mem::take(&mut name.labels.port)).filter(|port| !port.is_empty());
         name.prefixes.extend(self.is_member.then_some(Prefix::FailoverTarget));
         name.prefixes.extend(customization.map(Prefix::Customized).into_iter().chain(port.map(Prefix::Port)));
@@ -218,11 +222,15 @@ impl UpstreamPolicy {
             target: target.clone(),
             customization: customization.to_owned(),
             is_member,
-            source: self.source.clone(),
+            source: self.source.clone().or_else(|| {
+                let selection = target.selection.as_ref().filter(|it| it.backend.client_affinity)?;
+                Some(Arc::clone(&selection.client.as_ref()?.address))
+            }),
             near: locality.filter(|_| policy.is_local_first).cloned(),
             gateway: self.remote.get(target).map(|remote| remote.gateway).unwrap_or_default(),
         };
-        let is_upgraded = self.uses_http2 && self.protocol == Protocol::Http;
+        let is_upgraded =
+            self.uses_http2 && self.protocol == Protocol::Http && !routing.all_targets().any(Target::is_plain);
         let protocol = if is_upgraded { Protocol::Http2 } else { self.protocol };
         let mut clusters = BTreeMap::new();
         let mut add = |id: ClusterId, policy: &TargetPolicy, has_failover: bool| {

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use weft_model::ServiceName;
-use weft_model::catalog::{Indexed, Proxy, Service};
+use weft_model::catalog::{Indexed, Proxy, STABLE_PORTS_META, Service};
 use weft_model::config_entry::Protocol;
 use weft_state::StateView;
 
@@ -138,6 +138,7 @@ fn add_listener(
     let parts = listens.map(|(bind, local)| {
         let (inbound, app) = parts((plan.service.clone(), keeps_case), bind, local, &config, &mut notices);
         let protocol = own_protocol.unwrap_or(inbound.protocol);
+        let port = cluster_port(service, port, default);
         (Inbound { port: port.to_owned(), protocol, ..inbound }, LocalApp { port: port.to_owned(), protocol, ..app })
     });
     let filters = &listeners.extensions.inbound;
@@ -176,6 +177,17 @@ fn add_listener(
             plan.parts.insert(extensions::replaced(Part::LocalApp(Arc::new(app)), cluster));
         }
         Err(reason) => plan.notice(&about, format!("{reason}; the proxy accepts no connections")),
+    }
+}
+
+/// The name of a port in the name of its cluster. With stable ports, the first port has none instead of the default one:
+/// otherwise a new default would send calls to the wrong port until the listeners have followed the clusters.
+fn cluster_port<'a>(service: &Service, port: &'a str, default: &'a str) -> &'a str {
+    let name = if port.is_empty() { default } else { port };
+    match service.ports.first().filter(|_| service.meta.contains_key(STABLE_PORTS_META)) {
+        None => port,
+        Some(first) if first.name == name => "",
+        Some(_) => name,
     }
 }
 

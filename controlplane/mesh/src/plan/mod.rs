@@ -15,6 +15,7 @@ mod filters;
 mod gateway;
 mod health_check;
 mod inbound;
+mod instances;
 mod jwt;
 mod listener_form;
 mod on_demand;
@@ -29,6 +30,7 @@ mod telemetry;
 mod template;
 mod transparent;
 mod upstreams;
+mod virtual_ports;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use weft_model::catalog::{DestinationType, Service, ServiceKind, Upstream};
 use weft_model::config_entry::Protocol;
-use weft_model::discovery_chain::Target;
+use weft_model::discovery_chain::{Client, Selection, Target};
 use weft_model::{Datacenter, ServiceName};
 use weft_names::stats;
 use weft_state::StateView;
@@ -40,6 +40,8 @@ pub struct Outbound {
     pub stat_prefix: String,
     /// The cluster of all connections; `None`: the route table selects a cluster for each request.
     pub cluster: Option<ClusterId>,
+    /// If not empty, the clusters of the connections with their weights, in place of `cluster`.
+    pub split: Vec<(ClusterId, u32)>,
     pub keeps_header_case: bool,
     pub raised: RaisedLimits,
     /// Whether a route may inject delays or errors.
@@ -135,9 +137,28 @@ fn datacenter<'a>(mesh: &'a Mesh, upstream: &'a Upstream) -> &'a Datacenter {
 }
 
 /// The address of a sidecar's machine or pod.
-fn own_address(view: &StateView<'_>, proxy: &ProxyId) -> String {
+pub(super) fn own_address(view: &StateView<'_>, proxy: &ProxyId) -> String {
     let own = view.own_service(&proxy.node, &proxy.id).map(|it| it.value.address.clone()).filter(|it| !it.is_empty());
     own.or_else(|| view.node(&proxy.node).map(|node| node.value.address.clone())).unwrap_or_default()
+}
+
+/// The routing with the endpoints of backends that one sidecar calls.
+fn for_sidecar(mut routing: Arc<Routing>, view: &StateView<'_>, proxy: &ProxyId) -> Arc<Routing> {
+    let is_closed = || view.mesh().is_some_and(|mesh| mesh.transparent_proxy.mesh_destinations_only);
+    if routing.all_targets().any(Target::is_plain) && is_closed() {
+        routing = Arc::new(routing.with_selections(|Selection { backend, .. }| {
+            if backend.service.is_empty() {
+                backend.endpoints.clear();
+            }
+        }));
+    }
+    let needs_client = |it: &Selection| it.backend.client_affinity || it.backend.node_local;
+    if !routing.all_targets().filter_map(|target| target.selection.as_deref()).any(needs_client) {
+        return routing;
+    }
+    let client = Client { node: proxy.node.clone(), address: own_address(view, proxy).into() };
+    let own = routing.with_selections(|it| it.client = needs_client(it).then(|| client.clone()));
+    Arc::new(own.with_affinity(&client.address))
 }
 
 /// Like [`prepare`], for an upstream with this name and discovery chain.
@@ -194,6 +215,9 @@ pub(super) fn prepare_chain(
     let (mut routing, filters) = (routing?, &listeners.extensions.outbound);
     limits::UPSTREAM.check(&upstream.config, policy.protocol)?;
     filters.check(policy.protocol)?;
+    if listeners.is_sidecar {
+        routing = for_sidecar(routing, view, &plan.proxy);
+    }
     let has_source_ip = routing.has_source_ip();
     if has_source_ip && listeners.is_sidecar {
         let address = own_address(view, &plan.proxy);
@@ -209,6 +233,8 @@ pub(super) fn prepare_chain(
     let is_for_own_proxy = listeners.form == ListenerForm::OwnProxy;
     let table = RouteTable { name: name.clone(), protocol: policy.protocol, is_for_own_proxy, routing, customization };
     let cluster = (!policy.protocol.is_http()).then(|| table.routing.targets.keys().next()).flatten();
+    let has_backends = cluster.is_some() && table.routing.targets.keys().any(|target| target.selection.is_some());
+    let split = table.routing.connection_legs().iter().filter(|_| has_backends);
     let of_pool = RaisedLimits { tcp_idle_ms: policy.pool.idle_ms, ..RaisedLimits::default() };
     // The routes do not count, because a change of them must not replace the listener.
     let of_service = RaisedLimits::of(&effective::central_config(view, service.as_str(), &RaisedLimits::KEYS));
@@ -223,6 +249,7 @@ pub(super) fn prepare_chain(
             peer => stats::upstream_prefix(upstream.destination_name.as_str(), peer),
         },
         cluster: cluster.map(|target| table.cluster(target)),
+        split: split.map(|leg| (table.cluster(&leg.target), leg.share)).collect(),
         keeps_header_case: policy.keeps_header_case,
         has_faults: policy.protocol.is_http() && (listeners.form.is_uniform() || table.routing.has_faults()),
         extensions: if policy.protocol.is_http() { filters.http.clone() } else { Vec::new() },

@@ -5,12 +5,12 @@
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use weft_model::catalog::{DestinationType, Proxy, Service, Upstream};
-use weft_model::config_entry::{Kind, Protocol};
-use weft_model::discovery_chain::{Target, protocol};
+use weft_model::config_entry::{Kind, ServiceResolver};
+use weft_model::discovery_chain::Target;
 use weft_model::intention::{Action, DefaultPolicy, Rule};
 use weft_model::names::WILDCARD;
 use weft_model::replication::Origin;
@@ -18,6 +18,7 @@ use weft_model::{ServiceName, Topic, TransparentTopic};
 use weft_names::on_demand::ADDRESSES_MAX;
 use weft_state::{MeshDestination, Sidecar, StateView};
 
+use super::instances::is_dialed_directly;
 use super::on_demand::{self, Asked, Coverage, OnDemandSettings};
 use super::{CalledHosts, ListenerForm, Listeners, Outbound, Part, Plan, destinations, outbound};
 use crate::address::Bind;
@@ -31,7 +32,7 @@ use crate::{Mesh, authz, effective, names};
 const PEER_SERVICES_MAX: usize = 1000;
 
 /// The name of the filter chain that closes connections.
-const REFUSED: &str = "refused";
+pub(super) const REFUSED: &str = "refused";
 
 /// The listener to which the connections of the application are redirected.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -65,6 +66,8 @@ pub enum Passthrough {
     Anywhere,
     /// To the called instance of this service.
     Instance(Target),
+    /// To this listener of an instance of this service.
+    Sidecar(Target, SocketAddr),
     /// The connections are closed.
     Nowhere,
 }
@@ -170,11 +173,13 @@ pub(crate) fn may_call(view: &StateView<'_>, default: DefaultPolicy, from: &Serv
 fn leads_to(mesh: &Mesh, view: &StateView<'_>, name: &ServiceName, is_allowed: impl Fn(&ServiceName) -> bool) -> bool {
     let chain = mesh.chain(view, name);
     let mut targets = chain.value.requests.iter().flat_map(|routing| routing.targets.keys());
-    targets.any(|target| !target.peer.is_empty() || (target.service != *name && is_allowed(&target.service)))
+    targets.any(|target| {
+        target.is_plain() || !target.peer.is_empty() || (target.service != *name && is_allowed(&target.service))
+    })
 }
 
 /// The effective configuration of an upstream: that of the registration, if it has this one.
-fn upstream(view: &StateView<'_>, sidecar: &Service, proxy: &Proxy, called: Upstream) -> Upstream {
+pub(super) fn upstream(view: &StateView<'_>, sidecar: &Service, proxy: &Proxy, called: Upstream) -> Upstream {
     let is_it = |upstream: &&Upstream| {
         upstream.destination_type == DestinationType::Service
             && upstream.destination_name == called.destination_name
@@ -184,12 +189,6 @@ fn upstream(view: &StateView<'_>, sidecar: &Service, proxy: &Proxy, called: Upst
     };
     let registered = proxy.upstreams.iter().find(is_it).cloned();
     registered.unwrap_or_else(|| effective::completed(view, sidecar, called))
-}
-
-/// Whether config entries let transparent proxies call all instances of a service by their own addresses.
-fn is_dialed_directly(view: &StateView<'_>, service: &ServiceName) -> bool {
-    let own = view.service_defaults(service.as_str()).and_then(|defaults| defaults.transparent_proxy);
-    own.into_iter().chain(view.proxy_defaults().and_then(|all| all.transparent_proxy)).any(|it| it.dialed_directly)
 }
 
 /// All services of this cluster, of other datacenters and of peers.
@@ -226,17 +225,26 @@ fn all_services(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>) -> Services 
 }
 
 /// Decides which services the application may call, and notes as few topics as that needs.
-struct Access<'a> {
-    mesh: &'a Mesh,
-    view: &'a StateView<'a>,
+pub(super) struct Access<'a> {
+    pub(super) mesh: &'a Mesh,
+    pub(super) view: &'a StateView<'a>,
     caller: ServiceName,
     /// Whether all services are judged. One topic then stands for a kind of entry: otherwise each proxy would subscribe
     /// to five for each service.
     is_for_all: bool,
 }
 
-impl Access<'_> {
-    fn is_allowed(&self, service: &ServiceName) -> bool {
+impl<'a> Access<'a> {
+    fn resolver_with_ports(&self, destination: &MeshDestination) -> Option<&'a ServiceResolver> {
+        let (kind, name) = (Kind::ServiceResolver, destination.name.as_str());
+        let resolver = StateView::new(self.view.state()).document::<ServiceResolver>(name);
+        if resolver.is_some() || !destination.chosen_ips.is_empty() {
+            self.view.note(Topic::ConfigEntry(kind, name.to_owned()));
+        }
+        resolver.filter(|resolver| !resolver.ports.is_empty())
+    }
+
+    pub(super) fn is_allowed(&self, service: &ServiceName) -> bool {
         let any = ServiceName::from(WILDCARD);
         for (from, to) in [(&self.caller, service), (&self.caller, &any), (&any, service), (&any, &any)] {
             let to = (!self.is_for_all).then(|| to.clone());
@@ -246,7 +254,7 @@ impl Access<'_> {
     }
 
     /// Whether calls to a service are allowed there, or at one of its targets.
-    fn reaches(&self, service: &ServiceName) -> bool {
+    pub(super) fn reaches(&self, service: &ServiceName) -> bool {
         // A plan depends on each chain that it reads, and most services have no such entry.
         let has_entry = |kind| {
             self.view.note(Topic::ConfigKind(kind));
@@ -285,6 +293,16 @@ impl TransparentListener {
         }
         for destination in &services.local {
             let name = &destination.name;
+            let rest;
+            let mut destination = destination;
+            if let Some(resolver) = access.resolver_with_ports(destination) {
+                self.add_ports(plan, &access, (sidecar, proxy, listeners), (destination, resolver));
+                if resolver.redirect.is_none() && resolver.backends.is_empty() && !view.is_in_mesh(name) {
+                    continue;
+                }
+                rest = MeshDestination { chosen_ips: Vec::new(), ..destination.clone() };
+                destination = &rest;
+            }
             if !access.reaches(name) {
                 self.refuse(destination);
                 continue;
@@ -296,11 +314,11 @@ impl TransparentListener {
                 self.add_upstream(plan, mesh, view, listeners, &upstream, (destination, number));
             }
             if services.are_all && (destination.is_dialed_directly || is_dialed_directly(view, name)) {
-                self.add_instances(&access, listeners, name, &view.sidecars_of(name));
+                self.add_instances((plan, &access, listeners), name, &view.sidecars_of(name));
             }
         }
         for (service, instance) in &services.instances {
-            self.add_instances(&access, listeners, service, std::slice::from_ref(instance));
+            self.add_instances((plan, &access, listeners), service, std::slice::from_ref(instance));
         }
         for (origin, name, address) in &services.imported {
             let called = match origin {
@@ -347,28 +365,9 @@ impl TransparentListener {
         self.chains.insert(outbound.name.clone(), TransparentChain::Upstream(Arc::new(outbound)));
     }
 
-    /// Adds the addresses of those instances of a service that can be called directly.
-    fn add_instances(&mut self, access: &Access<'_>, listeners: &Listeners, service: &ServiceName, all: &[Sidecar]) {
-        let (view, is_direct) = (access.view, is_dialed_directly(access.view, service));
-        let mut direct = all.iter().filter(|sidecar| is_direct || sidecar.is_dialed_directly).peekable();
-        if direct.peek().is_none() || !access.reaches(service) {
-            return;
-        }
-        let datacenter = access.mesh.scope().datacenter.clone();
-        let target = Target { service: service.clone(), datacenter, ..Target::default() }.named_in(view);
-        // Direct calls would bypass the filters of the upstream.
-        let to = match listeners.extensions.outbound.may_be_bypassed(Protocol::parse(&protocol(view, service.as_str())))
-        {
-            true => Passthrough::Instance(target),
-            false => Passthrough::Nowhere,
-        };
-        let name = format!("instances of {service}");
-        direct.for_each(|sidecar| self.forward(sidecar.application, &name, to.clone()));
-    }
-
     /// Closes the connections to the assigned addresses of a service that the application cannot call. Such an address,
     /// for example the cluster IP of a Service of Kubernetes, would otherwise lead to the service without mutual TLS.
-    fn refuse(&mut self, destination: &MeshDestination) {
+    pub(super) fn refuse(&mut self, destination: &MeshDestination) {
         if self.others == Passthrough::Nowhere {
             return;
         }

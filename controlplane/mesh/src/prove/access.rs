@@ -113,6 +113,9 @@ impl Routed<'_> {
         if !target.peer.is_empty() {
             return vec![part(way, String::new(), Access::AtPeer(target.peer.clone()))];
         }
+        if target.is_plain() {
+            return vec![part(way, String::new(), Access::Everything)];
+        }
         let (caller, destination) = (Caller::of(call), self.destination(&target.service));
         let of_protocol = |protocol| match Access::of(destination.policy(&caller, protocol), budget) {
             Access::Some(text, rule) => {
@@ -125,7 +128,7 @@ impl Routed<'_> {
                 part(way.clone(), String::new(), other)
             }
         };
-        destination.ports.protocols(&call.port).into_iter().map(of_protocol).collect()
+        destination.ports.protocols(delivery.port(&call.port)).into_iter().map(of_protocol).collect()
     }
 }
 

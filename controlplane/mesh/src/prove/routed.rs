@@ -118,6 +118,12 @@ impl<'a> Routed<'a> {
             End::Target { target, .. } if !target.peer.is_empty() => {
                 return doubt(format!("can end at the peer {}, whose intentions are not known", target.peer));
             }
+            End::Target { target, .. } if target.is_plain() => {
+                if action == Action::Deny || target.selection.iter().all(|it| it.backend.endpoints.is_empty()) {
+                    return Ok(Found::NoExample);
+                }
+                return doubt(format!("can end at endpoints of {} that have no sidecar", target.service));
+            }
             // Proxies skip a failover target in an unknown datacenter.
             End::Target { target, leg, .. }
                 if action == Action::Deny
@@ -132,7 +138,7 @@ impl<'a> Routed<'a> {
         let edited = Edited::by(delivery);
         let matters = edited.matters_to(destination.intention(caller));
         let within = if matters { edited.received(delivery, &within, calls) } else { within };
-        for protocol in destination.ports.protocols(&call.port) {
+        for protocol in destination.ports.protocols(delivery.port(&call.port)) {
             let Some(mut example) = destination.find_within(caller, protocol, action, &within, budget)? else {
                 continue;
             };
@@ -169,9 +175,11 @@ impl<'a> Routed<'a> {
             actions.extend(
                 matches!(delivery.end, End::Answer(status) if delivery::is_error(status)).then_some(Action::Deny),
             );
+            let is_plain = matches!(delivery.end, End::Target { target, .. } if target.is_plain());
+            actions.extend(is_plain.then_some(Action::Allow));
             let Some(destination) = delivery.service().map(|service| self.destination(service)) else { continue };
             let received = request.map(|request| delivery.received(request));
-            for protocol in destination.ports.protocols(&call.port) {
+            for protocol in destination.ports.protocols(delivery.port(&call.port)) {
                 let Policy { intentions, terms, source } = destination.policy(&caller, protocol);
                 actions.push(authz::decide(intentions, terms, source, received.as_ref()));
             }

@@ -29,6 +29,8 @@ const LEVELS: &[(&str, &str, u32, &str)] = &[
     ("api-gateway", "Listeners.MaxRequestHeadersKB", 8, r#"{"Listeners": [{"MaxRequestHeadersKB": 96}]}"#),
     ("service-resolver", "a negative timeout", 8, r#"{"RequestTimeout": "-1s"}"#),
     ("service-router", "a negative timeout", 8, r#"{"Routes": [{"Destination": {"IdleTimeout": "-1s"}}]}"#),
+    ("service-resolver", "Backends", 10, r#"{"Backends": [{}]}"#),
+    ("service-resolver", "Ports", 10, r#"{"Ports": [{"Port": 80}]}"#),
     ("mesh", "ConsulDefaults", 8, r#"{"ConsulDefaults": true}"#),
     ("http-route", "a rule without matches", 8, r#"{"Rules": [{}]}"#),
 ];
@@ -36,7 +38,8 @@ const LEVELS: &[(&str, &str, u32, &str)] = &[
 #[test]
 fn every_field_is_known_to_all_servers_or_has_a_new_level() {
     for kind in KINDS.iter().map(|row| row.name) {
-        let is_new = |path: &str| LEVELS.iter().any(|row| (row.0, row.1) == (kind, path) && row.2 > KNOWN_LEVEL);
+        let covers = |block: &str, path: &str| format!("{path}.").starts_with(&format!("{block}."));
+        let is_new = |path: &str| LEVELS.iter().any(|row| row.0 == kind && covers(row.1, path) && row.2 > KNOWN_LEVEL);
         let mut paths: Vec<_> =
             TABLE[kind].iter().map(|(path, _)| path.as_str()).filter(|path| !is_new(path)).collect();
         paths.sort_unstable();

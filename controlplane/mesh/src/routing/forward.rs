@@ -207,7 +207,7 @@ impl Rewrite {
 impl Timeouts {
     /// The timeouts of the route. `of_target` is the request timeout of the target's resolver, which applies if the route
     /// sets none.
-    pub(super) fn of(to: Option<&RouteDestination>, of_target: Timeout) -> Self {
+    pub(crate) fn of(to: Option<&RouteDestination>, of_target: Timeout) -> Self {
         let set = |timeout: Timeout| if timeout.is_off() { Some(0) } else { timeout.limit().map(millis) };
         let unlimited = to.filter(|to| to.no_timeout).map(|_| 0);
         let request = unlimited.or_else(|| to.and_then(|to| set(to.request_timeout)));

@@ -107,7 +107,8 @@ impl Routing {
     /// The routing of the calls to the port with this name: of the same targets, whose other ports are not called.
     #[must_use]
     pub(crate) fn at_port(&self, port: &str) -> Self {
-        self.with_targets(|target| Target { port: port.to_owned(), ..target.clone() })
+        let by_name = self.with_selections(|it| it.backend.port = if port.is_empty() { it.backend.port } else { 0 });
+        by_name.with_targets(|target| Target { port: port.to_owned(), ..target.clone() })
     }
 
     /// The routing with another target in the place of each one.

@@ -18,7 +18,9 @@ use crate::is_default;
 use crate::names::{Datacenter, NodeName, ServiceId, ServiceName};
 
 pub use locality::{LOCALITY_META, Locality};
-pub use ports::{ServicePort, find_port, settle as settle_ports};
+pub use ports::{
+    EXCLUDED_PORTS_META, REDIRECTED_PORTS_META, STABLE_PORTS_META, ServicePort, find_port, settle as settle_ports,
+};
 pub use proxy::{DestinationType, Expose, ExposePath, MeshGateway, Proxy, ProxyMode, TransparentProxy, Upstream};
 pub use settings::{as_whole_number, is_same_setting, setting};
 

@@ -7,6 +7,14 @@ use crate::faults::Faults;
 /// The most ports of a service instance.
 const MOST: usize = 32;
 
+/// The key in the metadata of a sidecar with the ports of its application that the kernel redirects to their own
+/// listeners, separated by commas.
+pub const REDIRECTED_PORTS_META: &str = "weft-redirected-ports";
+/// The same for the ports that the kernel does not redirect.
+pub const EXCLUDED_PORTS_META: &str = "weft-excluded-ports";
+/// The key in the metadata of a sidecar whose listeners stay the same when another port becomes the default one.
+pub const STABLE_PORTS_META: &str = "weft-stable-ports";
+
 /// A port of a service with several ports. A sidecar has a public listener for each port of its service, with the same
 /// name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

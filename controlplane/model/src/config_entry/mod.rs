@@ -1,6 +1,7 @@
 //! Config entries, which configure services and the mesh. Each kind has a file in this folder and a row in `kind.rs`.
 
 mod api_gateway;
+mod backends;
 mod envoy_extension;
 mod exported_services;
 mod ext_authz;
@@ -42,6 +43,7 @@ use crate::faults::Faults;
 use crate::feature::{CONSUL_FORMS, ENTRY_ADDITIONS};
 
 pub use api_gateway::{ApiGateway, ApiGatewayListener, ApiGatewayPolicy, ApiGatewayTls, BUILTIN_CA, ResourceReference};
+pub use backends::{BACKENDS_MAX, Backend, BackendEndpoint, VirtualPort};
 pub use envoy_extension::{EnvoyExtension, ExtensionSettings, ExternalProcessor, WasmPlugin};
 pub use exported_services::{Consumer, ExportedService, ExportedServices};
 pub use ext_authz::{ExtAuthzArguments, ExtAuthzConfig, NameMatch, RequestBody};
@@ -151,7 +153,7 @@ impl ConfigEntry {
 
     /// The [feature level](crate::feature) that this config entry needs.
     pub(crate) fn level(&self) -> u32 {
-        if self.inner().has_consul_forms() { CONSUL_FORMS } else { self.inner().level() }
+        self.inner().level().max(if self.inner().has_consul_forms() { CONSUL_FORMS } else { 0 })
     }
 
     /// The entry as a cluster of this feature level stores it. Below [`CONSUL_FORMS`], each rule of an `http-route` has a match.

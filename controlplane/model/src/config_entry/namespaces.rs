@@ -51,6 +51,8 @@ const fn references(kind: Kind) -> &'static [Reference] {
         ],
         Kind::ServiceSplitter => &[Reference("Splits", "Service", Service)],
         Kind::ServiceResolver => &[
+            Reference("Backends", "Service", Plain),
+            Reference("Ports.Backends", "Service", Plain),
             Reference("Redirect", "Service", Service),
             Reference("Failover.*", "Service", Service),
             Reference("Failover.*.Targets", "Service", Service),

@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Entry;
+use super::backends::{self, Backend, VirtualPort};
 use super::load_balancer::LoadBalancer;
 use super::shared::{is_default, validate_name, validate_partition};
 use crate::catalog::Meta;
 use crate::faults::Faults;
+use crate::feature::{BACKENDS, ENTRY_ADDITIONS};
 use crate::filter;
 use crate::time::{GoDuration, Timeout};
 
@@ -35,6 +37,12 @@ pub struct ServiceResolver {
     /// Whether proxies prefer the nearest instances. Part of Consul Enterprise.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prioritize_by_locality: Option<PrioritizeByLocality>,
+    /// The endpoints that get the calls in place of the service's own instances.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub backends: Vec<Backend>,
+    /// If not empty, the only open ports at the assigned virtual IPs of the service.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ports: Vec<VirtualPort>,
     #[serde(skip_serializing_if = "Meta::is_empty")]
     pub meta: Meta,
 }
@@ -147,6 +155,21 @@ impl Entry for ServiceResolver {
         if let Some(by_locality) = &self.prioritize_by_locality {
             by_locality.validate(faults);
         }
+        backends::validate("Backends", &self.backends, faults);
+        backends::validate_ports(&self.ports, faults);
+        if !self.backends.is_empty()
+            && (self.redirect.is_some() || !self.failover.is_empty() || !self.subsets.is_empty())
+        {
+            faults.add("Backends", "cannot be set with Redirect, Failover or Subsets");
+        }
+        if self.backends.iter().any(|backend| backend.start_at == Backend::ROUTER) {
+            faults.add("Backends", "StartAt can be router only in Ports");
+        }
+    }
+
+    fn level(&self) -> u32 {
+        let levels = [(self.has_backends(), BACKENDS), (self.has_additions(), ENTRY_ADDITIONS)];
+        levels.into_iter().find_map(|(applies, level)| applies.then_some(level)).unwrap_or(0)
     }
 
     fn has_additions(&self) -> bool {
@@ -163,7 +186,8 @@ impl Entry for ServiceResolver {
             let targets = failover.targets.iter().map(|target| target.service.as_str());
             targets.chain([failover.service.as_str()])
         });
-        redirect.chain(failover).collect()
+        let backends = self.backends.iter().chain(self.ports.iter().flat_map(|port| &port.backends));
+        redirect.chain(failover).chain(backends.map(|backend| backend.service.as_str())).collect()
     }
 }
 
@@ -177,6 +201,12 @@ impl PrioritizeByLocality {
 }
 
 impl ServiceResolver {
+    /// Whether the resolver has `Backends` or `Ports`, which can send calls to any address without mutual TLS.
+    #[must_use]
+    pub fn has_backends(&self) -> bool {
+        !self.backends.is_empty() || !self.ports.is_empty()
+    }
+
     /// Whether the service has this subset. An empty name means all instances and always exists.
     fn knows(&self, subset: &str) -> bool {
         subset.is_empty() || self.subsets.contains_key(subset)

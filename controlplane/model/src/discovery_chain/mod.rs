@@ -26,7 +26,7 @@ use serde::Serialize;
 pub use affected::{affected, leading_to};
 pub use compiler::digest;
 pub use protocol::{protocol, set_protocol};
-pub use target::{CompiledTarget, Target, is_ambiguous};
+pub use target::{Client, CompiledTarget, Selection, Target, is_ambiguous};
 
 use crate::Datacenter;
 use crate::config_entry::{ConfigEntry, Kind, LoadBalancer, Route, Split, Sticky, percent};

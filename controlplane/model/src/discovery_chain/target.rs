@@ -1,5 +1,7 @@
 //! Targets of discovery chains: sets of service instances that requests are sent to.
 
+use std::sync::Arc;
+
 use serde::Serialize;
 use weft_names::cluster_name::has_prefix;
 use weft_names::server_name::ESCAPE;
@@ -7,9 +9,9 @@ use weft_names::{ClusterName, Labels, PARTITION, Place, ServerName, namespace};
 
 use super::Entries;
 use crate::catalog::MeshGateway;
-use crate::config_entry::{Kind, ServiceResolver, Subset};
+use crate::config_entry::{Backend, Kind, ServiceResolver, Subset};
 use crate::time::GoDuration;
-use crate::{Datacenter, ServiceName};
+use crate::{Datacenter, NodeName, ServiceName};
 
 /// A target in a compiled discovery chain, with the settings from its service's config entries.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -56,6 +58,7 @@ impl CompiledTarget {
             port: String::new(),
             query: String::new(),
             is_escaped: self.is_escaped,
+            selection: None,
         }
     }
 }
@@ -75,6 +78,24 @@ pub struct Target {
     pub query: String,
     /// Whether [`ESCAPE`] precedes the name of the service in the id and the server name. [`Target::named_in`] decides.
     pub is_escaped: bool,
+    pub selection: Option<Arc<Selection>>,
+}
+
+/// The backend of a resolver to which a target is limited.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Selection {
+    /// Names the list that has the backend.
+    pub pool: String,
+    pub backend: Backend,
+    /// The calling sidecar, if the endpoints depend on it.
+    pub client: Option<Client>,
+}
+
+/// The place of a calling sidecar.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Client {
+    pub node: NodeName,
+    pub address: Arc<str>,
 }
 
 /// The fields that a redirect or failover replaces in a discovery chain's target; empty fields keep their value.
@@ -96,6 +117,12 @@ impl Target {
         let is_escaped = self.subset.is_empty()
             && if self.peer.is_empty() { is_ambiguous(entries, service) } else { has_prefix(service) };
         Self { is_escaped, ..self }
+    }
+
+    /// Whether the endpoints have no sidecar, so that neither mutual TLS nor intentions apply.
+    #[must_use]
+    pub fn is_plain(&self) -> bool {
+        self.selection.as_ref().is_some_and(|selection| selection.backend.service.is_empty())
     }
 
     fn labels(&self) -> Labels {

@@ -219,16 +219,20 @@ pub(super) fn passthrough(to: &Passthrough, rules: &TlsRules, trust_domain: &str
     };
     let target = match to {
         Passthrough::Anywhere => None,
-        Passthrough::Instance(target) => Some(target),
+        Passthrough::Instance(target) | Passthrough::Sidecar(target, _) => Some(target),
         // A cluster without endpoints closes its connections.
         Passthrough::Nowhere => {
             let assignment = ClusterLoadAssignment { cluster_name: name, ..ClusterLoadAssignment::default() };
             return Resource::of(&Cluster { load_assignment: Some(assignment), ..cluster });
         }
     };
+    let cluster = if let Passthrough::Sidecar(_, address) = to {
+        Cluster { load_assignment: Some(endpoint::single(&name, *address)), ..cluster }
+    } else {
+        let cluster_discovery_type = Some(ClusterDiscoveryType::Type(DiscoveryType::OriginalDst.into()));
+        Cluster { cluster_discovery_type, lb_policy: LbPolicy::ClusterProvided.into(), ..cluster }
+    };
     Resource::of(&Cluster {
-        cluster_discovery_type: Some(ClusterDiscoveryType::Type(DiscoveryType::OriginalDst.into())),
-        lb_policy: LbPolicy::ClusterProvided.into(),
         transport_socket: target.map(|target| {
             let identity = spiffe::service_id(target.service.as_str(), target.datacenter.as_str(), trust_domain);
             tls::upstream(rules, Protocol::Tcp, &target.sni(trust_domain), &identity)
@@ -312,7 +316,7 @@ fn verified(spec: &Spec, rules: &TlsRules, trust_domain: &str) -> Cluster {
             spec.pings,
         ),
         metadata: spec.pings.filter(|_| matches!(spec.protocol, Protocol::Tcp | Protocol::Http)).map(own_proxy_pings),
-        transport_socket: Some(match &spec.peer {
+        transport_socket: (!target.is_plain()).then(|| match &spec.peer {
             Some(service) => tls::to_peer(rules, spec.protocol, &target.peer, service),
             None => tls::upstream(rules, spec.protocol, &target.sni(trust_domain), &identity),
         }),

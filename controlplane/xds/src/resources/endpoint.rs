@@ -1,6 +1,7 @@
 //! Builds the endpoints of clusters for EDS.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use weft_mesh::endpoints::{Endpoint, Endpoints};
 use weft_mesh::plan::ClusterId;
@@ -31,6 +32,11 @@ pub(super) fn with_names(cluster: &ClusterId, name: &str, endpoints: &Endpoints)
 /// The endpoints of a cluster without priorities, including those with a host name.
 pub(super) fn unordered(name: &str, endpoints: &Endpoints) -> ClusterLoadAssignment {
     load_assignment(None, name, all_hosts(endpoints))
+}
+
+/// The only endpoint of a cluster.
+pub(super) fn single(name: &str, address: SocketAddr) -> ClusterLoadAssignment {
+    load_assignment(None, name, [(None, lb_endpoint(ip_address(address.ip(), address.port()), 1))].into_iter())
 }
 
 fn all_hosts(endpoints: &Endpoints) -> impl Iterator<Item = (Option<&Locality>, LbEndpoint)> {

@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use weft_mesh::plan::{Asked, Coverage, Limits, RetryBudget, TransparentListener};
+use weft_mesh::plan::{Asked, Coverage, Limits, ListenerForm, RetryBudget, TransparentChain, TransparentListener};
 use weft_mesh::settings::Settings;
 use weft_names::on_demand::{self, ANSWER_FILTER, FILTER, IDLE_TIMEOUT_MS, NETWORKS, WAIT_MS};
 use weft_proto::any;
@@ -45,7 +45,7 @@ use weft_proto::xds::r#type::matcher::v3::{Matcher, StringMatcher};
 
 use super::cluster::circuit_breakers;
 use super::common::{ads, millis};
-use super::filter::network;
+use super::filter::{network, separate};
 use super::transparent::{self, extension, select};
 use crate::set::Resource;
 
@@ -60,6 +60,12 @@ const STATS: &str = "on-demand";
 /// The listener of a transparent proxy, with all that it needs to ask.
 pub(super) fn resources(spec: &TransparentListener, trust_domain: &str, settings: &Settings) -> Vec<Resource> {
     let (mut listener, mut found) = (transparent::listener(spec, trust_domain, settings), Vec::new());
+    for (chain, planned) in listener.filter_chains.iter_mut().zip(spec.chains.values()) {
+        let has_backends = matches!(planned, TransparentChain::Upstream(to) if !to.split.is_empty());
+        if has_backends && spec.form != ListenerForm::OwnProxy {
+            found.extend(separate(chain, format!("tcp_proxy:{}", chain.name)));
+        }
+    }
     match &spec.coverage {
         Coverage::All => {}
         Coverage::Outside { networks, idle_timeout_ms } => {

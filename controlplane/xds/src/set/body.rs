@@ -145,6 +145,9 @@ impl Body for TypedExtensionConfig {
     fn references(&self) -> Vec<Ref> {
         let Some(config) = &self.typed_config else { return Vec::new() };
         let value = config.value.as_slice();
+        if config.type_url == TcpProxy::type_url() {
+            return TcpProxy::decode(value).map_or_else(|_| Vec::new(), |tcp| tcp_clusters(&tcp));
+        }
         let cluster = if config.type_url == ExtAuthz::type_url() {
             ExtAuthz::decode(value).ok().and_then(|filter| authorization_cluster(filter.services?))
         } else if config.type_url == ExternalProcessor::type_url() {

@@ -11,6 +11,7 @@
 - {"when":"inject","scope":"ownObject","group":"admissionregistration.k8s.io","resource":"mutatingwebhookconfigurations","verbs":["get","patch"]}
 - {"when":"inject","scope":"ownObject","group":"admissionregistration.k8s.io","resource":"validatingwebhookconfigurations","verbs":["get","patch"]}
 - {"when":"inject","scope":"cluster","group":"","resource":"pods","verbs":["get","list","watch"]}
+- {"when":"inject","scope":"cluster","group":"discovery.k8s.io","resource":"endpointslices","verbs":["list","watch"]}
 - {"when":"inject","scope":"cluster","group":"","resource":"serviceaccounts","verbs":["get","list","watch"]}
 - {"when":"inject","scope":"cluster","group":"authentication.k8s.io","resource":"tokenreviews","verbs":["create"]}
 - {"when":"inject","scope":"cluster","group":"gateway.networking.k8s.io","resource":"referencegrants","verbs":["list","watch"]}

@@ -84,6 +84,7 @@ connectInject:
   k8sAllowNamespaces: any
   k8sDenyNamespaces: any
   default: switch
+  standardAppProtocol: any
   enforceNameOwners: any
   failurePolicy: any
   installCRDs: switch

@@ -12,6 +12,7 @@ and the controller decides them: see controlplane/k8s/src/bootstrap/defaults.rs.
 {{- $inject := .Values.connectInject -}}
 {{- $switches := dict -}}
 {{- range $key, $value := dict
+  "standardAppProtocol" $inject.standardAppProtocol
   "enforceNameOwners" $inject.enforceNameOwners
 -}}
 {{- if kindIs "bool" $value }}{{ $_ := set $switches $key $value }}

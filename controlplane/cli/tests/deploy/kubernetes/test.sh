@@ -25,6 +25,7 @@ run api k8s_api --skip scale
 run node k8s_node::calls --nocapture
 if [ "${1:-}" = full ]; then
     run api k8s_api::scale --nocapture
+    run node k8s_node::services --nocapture
     run node k8s_node::federation --nocapture
     run node k8s_node::restricted --nocapture
     released=$(WEFT_RELEASED='' scripts/released.sh f6b08cca)

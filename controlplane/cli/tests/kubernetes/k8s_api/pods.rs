@@ -17,7 +17,7 @@ async fn a_pod_is_an_instance_while_it_exists() {
     weft.until_instances("api-sidecar-proxy", &["10.1.0.1:20000 passing"]).await;
     let cluster_ip = sh(&weft.get("service api", "{.spec.clusterIP}")).await;
     let has_virtual_ip = async |weft: &Installation| {
-        let chain = weft.weft("GET", "/v1/discovery-chain/api", &Value::Null).await?;
+        let chain = weft.weft("GET", "/v1/discovery-chain/k8s_dc1_pods-apps_api", &Value::Null).await?;
         if chain["Chain"]["ManualVirtualIPs"] == json!([cluster_ip]) { Ok(()) } else { Err(chain.to_string()) }
     };
     until_ok("the cluster IP leads to the service", SECOND, async || has_virtual_ip(&weft).await).await;
@@ -42,8 +42,7 @@ async fn a_pod_is_an_instance_while_it_exists() {
     // The figure is 30 ms, and an instance that only the audit removed would stay for seconds.
     assert!(times.iter().any(|time| *time < SECOND), "{times:?}");
     print_times("the deletion of a pod", times);
-    // The servers have dropped the address with the last instance.
-    until_ok("the cluster IP leads to the service again", SECOND, async || has_virtual_ip(&weft).await).await;
+    until_ok("the cluster IP still leads to the service", SECOND, async || has_virtual_ip(&weft).await).await;
 
     // Changes while no controller runs, and changes of others.
     weft.run_pod(&Installation::pod("api", "b"), "10.1.0.2").await;

@@ -5,6 +5,7 @@ mod federation;
 mod probes;
 mod restricted;
 mod upgrade;
+mod services;
 
 use weft_testkit::kubernetes::{sh, until_prints};
 

@@ -21,11 +21,12 @@ use weft_mesh::plan::{EdgeHttp, ExposedPath, ExtensionFilterRef, Inbound, Outbou
 use weft_mesh::settings::Settings;
 use weft_model::config_entry::Protocol;
 use weft_proto::Any;
-use weft_proto::envoy::core::ExtensionConfigSource;
+use weft_proto::envoy::core::{ExtensionConfigSource, TypedExtensionConfig};
 use weft_proto::envoy::filter::network::http_connection_manager::{HttpFilter, http_filter};
-use weft_proto::envoy::listener::{Filter, filter};
+use weft_proto::envoy::listener::{Filter, FilterChain, filter};
 
 use super::common::ads;
+use crate::set::Resource;
 
 /// A listener with the values from which its HTTP filters are configured.
 #[derive(Clone, Copy)]
@@ -135,6 +136,17 @@ pub(super) fn outbound(spec: &Outbound, trust_domain: &str, settings: &Settings)
         let proxy = network(tcp_proxy::NAME, tcp_proxy::outbound(spec, trust_domain, settings));
         connection::before(&spec.connection_filters, proxy)
     }
+}
+
+/// Moves the settings of a chain's last filter into a resource with this name, so that Envoy closes no connection when
+/// they change.
+pub(super) fn separate(chain: &mut FilterChain, name: String) -> Option<Resource> {
+    let last = chain.filters.last_mut()?;
+    let Some(filter::ConfigType::TypedConfig(config)) = last.config_type.clone() else { return None };
+    let type_urls = vec![config.type_url.clone()];
+    let source = ExtensionConfigSource { config_source: Some(ads()), type_urls, ..ExtensionConfigSource::default() };
+    *last = Filter { name: name.clone(), config_type: Some(filter::ConfigType::ConfigDiscovery(source)) };
+    Some(Resource::of(&TypedExtensionConfig { name, typed_config: Some(config) }))
 }
 
 /// The network filter of a transparent proxy's listener that forwards connections to the address which the application has

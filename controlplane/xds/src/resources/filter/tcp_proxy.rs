@@ -3,7 +3,7 @@
 use weft_mesh::plan::{ConnectionFilter, Inbound, ListenerForm, Outbound};
 use weft_mesh::routing::Hashed;
 use weft_mesh::settings::Settings;
-use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::ClusterSpecifier;
+use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::{ClusterSpecifier, WeightedCluster, weighted_cluster};
 use weft_proto::envoy::filter::network::tcp_proxy::{TcpProxy, UpstreamConnectMode};
 use weft_proto::envoy::kind::{HashPolicy, hash_policy};
 use weft_proto::{Any, any};
@@ -29,14 +29,24 @@ pub(super) fn inbound(spec: &Inbound, filters: &[ConnectionFilter], settings: &S
     })
 }
 
-/// The filter of an upstream. Connections are not matched, so that all go to one cluster.
+/// The filter of an upstream.
 pub(super) fn outbound(spec: &Outbound, trust_domain: &str, settings: &Settings) -> Any {
     let cluster = spec.cluster.as_ref().map(|cluster| cluster.name(trust_domain)).unwrap_or_default();
+    let mut proxy = proxy(spec.stat_prefix.clone(), cluster, settings);
+    if !spec.split.is_empty() {
+        let clusters = spec.split.iter().map(|(cluster, weight)| weighted_cluster::ClusterWeight {
+            name: cluster.name(trust_domain),
+            weight: *weight,
+            ..Default::default()
+        });
+        let split = WeightedCluster { clusters: clusters.collect() };
+        proxy.cluster_specifier = Some(ClusterSpecifier::WeightedClusters(split));
+    }
     let idle_timeout = spec.raised.tcp_idle_ms.map(millis);
     any(&TcpProxy {
         idle_timeout,
         hash_policy: spec.hashes_source.then(source_ip).into_iter().collect(),
-        ..after(&spec.connection_filters, proxy(spec.stat_prefix.clone(), cluster, settings))
+        ..after(&spec.connection_filters, proxy)
     })
 }
 

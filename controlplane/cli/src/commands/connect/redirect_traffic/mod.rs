@@ -48,7 +48,7 @@ pub(crate) struct RedirectTraffic {
     #[arg(long, value_name = "PORT")]
     proxy_outbound_port: Option<u16>,
     /// Port whose inbound connections are not redirected; may be given several times
-    #[arg(long, value_name = "PORT")]
+    #[arg(long, value_name = "PORT", value_delimiter = ',')]
     exclude_inbound_port: Vec<u16>,
     /// Port to which outbound connections are not redirected; may be given several times
     #[arg(long, value_name = "PORT")]

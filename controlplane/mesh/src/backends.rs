@@ -1,0 +1,252 @@
+//! Compiles the `Backends` of a resolver into a routing. Each backend becomes a target of its own service, so that its
+//! identity, intentions and statistics stay those of the service.
+//!
+//! The targets share the calls by their numbers of healthy endpoints. They also fail over to each other, because a proxy
+//! learns that a target has lost its last endpoint before it gets the new shares.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use weft_model::config_entry::{Backend, ConfigEntry, Kind, Protocol, ServiceResolver, VirtualPort};
+use weft_model::discovery_chain::{Entries, Overrides, Request, Selection, Target, compile};
+use weft_model::{Datacenter, ServiceName};
+use weft_state::StateView;
+
+use crate::defaults::Defaults;
+use crate::endpoints;
+use crate::routing::{self, Action, Destination, Forward, Leg, Routing, Timeouts};
+
+/// The routing of a port at the assigned virtual IPs of a service.
+pub(crate) fn of_port(
+    view: &StateView<'_>,
+    datacenter: &Datacenter,
+    (resolver, port): (&ServiceResolver, &VirtualPort),
+    protocol: Protocol,
+) -> Result<Routing, String> {
+    // Clusters of another protocol get other names, so that the former ones serve until the listener has changed.
+    let (pool, is_http) = (format!("{}:{} {}", resolver.name, port.port, port.protocol), protocol.is_http());
+    let routing = Pool { view, datacenter, resolver, name: pool, backends: &port.backends, is_http }.routing()?;
+    let mut routing = expanded(view, routing, is_http)?;
+    for forward in routing.forwards() {
+        forward.timeouts.request_ms =
+            forward.timeouts.request_ms.or(Timeouts::of(None, resolver.request_timeout).request_ms);
+    }
+    Ok(routing)
+}
+
+/// Replaces the targets whose resolvers have backends. The backends of backends do not count.
+pub(crate) fn expanded(view: &StateView<'_>, routing: Routing, is_http: bool) -> Result<Routing, String> {
+    let mut replacements = BTreeMap::new();
+    for target in routing.all_targets().filter(|target| target.peer.is_empty() && target.selection.is_none()) {
+        let resolver = view.document::<ServiceResolver>(target.service.as_str());
+        let Some(resolver) = resolver.filter(|resolver| !resolver.backends.is_empty()) else { continue };
+        let (datacenter, name, backends) = (&target.datacenter, resolver.name.clone(), &resolver.backends[..]);
+        let mut own = Pool { view, datacenter, resolver, name, backends, is_http }.routing()?;
+        let Some(forward) = own.forwards().last().cloned() else { continue };
+        let legs = forward.legs.clone();
+        replacements.insert(target.clone(), Replacement { legs, targets: own.targets, settings: Some(forward) });
+    }
+    Ok(replaced(routing, &replacements))
+}
+
+/// The targets that take the place of one target.
+struct Replacement {
+    legs: Vec<Leg>,
+    targets: BTreeMap<Target, Destination>,
+    /// The timeout and the hash for routes without their own.
+    settings: Option<Forward>,
+}
+
+fn replaced(mut routing: Routing, replacements: &BTreeMap<Target, Replacement>) -> Routing {
+    if replacements.is_empty() {
+        return routing;
+    }
+    for forward in routing.forwards() {
+        let (mut legs, mut weights) = (Vec::new(), Vec::new());
+        for outer in std::mem::take(&mut forward.legs) {
+            let (replacement, same) = (replacements.get(&outer.target), [leg(outer.target.clone(), routing::SHARES)]);
+            for inner in replacement.map_or(&same[..], |replacement| &replacement.legs) {
+                weights.push(f64::from(outer.share) * f64::from(inner.share));
+                let request_headers = outer.request_headers.with(&inner.request_headers);
+                let response_headers = outer.response_headers.with(&inner.response_headers);
+                legs.push(Leg { request_headers, response_headers, ..inner.clone() });
+            }
+            if let Some(settings) = replacement.and_then(|replacement| replacement.settings.as_ref()) {
+                forward.timeouts.request_ms = forward.timeouts.request_ms.or(settings.timeouts.request_ms);
+                if forward.hash.is_empty() {
+                    (forward.hash, forward.is_sticky) = (settings.hash.clone(), settings.is_sticky);
+                }
+            }
+        }
+        let shared = legs.into_iter().zip(routing::shares(&weights)).filter(|(_, share)| *share > 0);
+        forward.legs = shared.map(|(leg, share)| Leg { share, ..leg }).collect();
+        for mirror in &mut forward.mirrors {
+            let legs = replacements.get(&mirror.target).into_iter().flat_map(|replacement| &replacement.legs);
+            if let Some(largest) = legs.max_by_key(|leg| leg.share) {
+                mirror.target = largest.target.clone();
+            }
+        }
+    }
+    for (target, mut destination) in std::mem::take(&mut routing.targets) {
+        if let Some(replacement) = replacements.get(&target) {
+            routing.targets.extend(replacement.targets.clone());
+            continue;
+        }
+        for (standby, policy) in std::mem::take(&mut destination.failover) {
+            let others = replacements.get(&standby).map(|it| it.targets.keys().cloned().collect());
+            destination.failover.extend(others.unwrap_or(vec![standby]).into_iter().map(|it| (it, policy.clone())));
+        }
+        routing.targets.insert(target, destination);
+    }
+    routing
+}
+
+fn leg(target: Target, share: u32) -> Leg {
+    Leg { target, share, request_headers: Default::default(), response_headers: Default::default() }
+}
+
+/// One list of backends.
+struct Pool<'a> {
+    view: &'a StateView<'a>,
+    datacenter: &'a Datacenter,
+    resolver: &'a ServiceResolver,
+    name: String,
+    backends: &'a [Backend],
+    is_http: bool,
+}
+
+impl Pool<'_> {
+    /// The routes are those of the first backend. Where they lead to its instances, they lead to all backends.
+    fn routing(&self) -> Result<Routing, String> {
+        let none = Backend::default();
+        let (first, others) = self.backends.split_first().unwrap_or((&none, &[]));
+        let (routing, mut replacements) = (self.compile(first, "", self.is_http)?, BTreeMap::new());
+        let is_own = |target: &Target| target.selection.as_ref().is_some_and(|it| it.backend == *first);
+        for (target, destination) in routing.targets.iter().filter(|(target, _)| !others.is_empty() && is_own(target)) {
+            let mut members = BTreeMap::from([(target.clone(), destination.clone())]);
+            for other in others {
+                members.extend(self.compile(other, &target.subset, false)?.targets);
+            }
+            replacements.insert(target.clone(), self.balanced(&members));
+        }
+        Ok(replaced(routing, &replacements))
+    }
+
+    fn balanced(&self, members: &BTreeMap<Target, Destination>) -> Replacement {
+        let healthy = |target| u32::try_from(endpoints::count(self.view, self.datacenter, target).healthy);
+        let mut weights: Vec<_> = members.keys().map(|target| f64::from(healthy(target).unwrap_or(u32::MAX))).collect();
+        if weights.iter().sum::<f64>() < 1.0 {
+            weights.fill(1.0);
+        }
+        let mut targets = members.clone();
+        for (target, destination) in &mut targets {
+            let others = members.iter().filter(|(other, _)| *other != target);
+            destination.failover.retain(|(standby, _)| !members.contains_key(standby));
+            destination.failover.splice(..0, others.map(|(other, to)| (other.clone(), to.policy.clone())));
+        }
+        let legs = members.keys().zip(routing::shares(&weights)).map(|(target, share)| leg(target.clone(), share));
+        Replacement { legs: legs.collect(), targets, settings: None }
+    }
+
+    /// The routing of one backend. `subset` replaces the default subset of a service that has it.
+    fn compile(&self, backend: &Backend, subset: &str, is_http: bool) -> Result<Routing, String> {
+        let service = self.service(backend);
+        let protocol = if is_http && !backend.start_at.is_empty() { "" } else { "tcp" };
+        let request = Request {
+            service: service.to_string(),
+            datacenter: self.datacenter.clone(),
+            trust_domain: String::new(),
+            overrides: Overrides { protocol: protocol.to_owned(), ..Overrides::default() },
+        };
+        let chain = compile(&BackendEntries { view: self.view, service: service.as_str(), backend, subset }, &request)?;
+        let routing = routing::compile(&chain, Defaults::of(self.view), &mut Vec::new());
+        Ok(routing.with_targets(|target| {
+            let is_here = target.peer.is_empty() && target.datacenter == *self.datacenter;
+            let own = std::iter::once(backend).chain(self.backends).find(|it| self.service(it) == target.service);
+            let own = own.filter(|_| is_here);
+            let selection = own.map(|own| Selection { pool: self.name.clone(), backend: own.clone(), client: None });
+            let port = own.unwrap_or(backend).port_name.clone();
+            Target { port, selection: selection.map(Arc::new), ..target.clone() }
+        }))
+    }
+
+    /// Endpoints without a sidecar have the name of the resolver.
+    fn service(&self, backend: &Backend) -> ServiceName {
+        if backend.service.is_empty() { &self.resolver.name } else { &backend.service }.into()
+    }
+}
+
+/// The config entries as they apply to a backend.
+struct BackendEntries<'a> {
+    view: &'a StateView<'a>,
+    service: &'a str,
+    backend: &'a Backend,
+    subset: &'a str,
+}
+
+impl Entries for BackendEntries<'_> {
+    fn entry(&self, kind: Kind, name: &str) -> Option<Arc<ConfigEntry>> {
+        let Backend { start_at, service, service_subset, .. } = self.backend;
+        if kind == Kind::ServiceRouter && start_at != Backend::ROUTER {
+            return None;
+        }
+        let entry = self.view.entry(kind, name)?;
+        let Some(mut resolver) = entry.document::<ServiceResolver>().filter(|_| name == self.service).cloned() else {
+            return Some(entry);
+        };
+        resolver.redirect.take_if(|_| service.is_empty());
+        if start_at.is_empty() {
+            resolver.default_subset.clear();
+        }
+        if let Some(subset) = [service_subset, self.subset].into_iter().find(|it| resolver.subsets.contains_key(*it)) {
+            subset.clone_into(&mut resolver.default_subset);
+        }
+        Some(Arc::new(resolver.into()))
+    }
+}
+
+impl Routing {
+    fn forwards(&mut self) -> impl Iterator<Item = &mut Forward> {
+        let actions = self.routes.iter_mut().map(|route| &mut route.action);
+        actions.filter_map(|action| if let Action::Forward(forward) = action { Some(&mut **forward) } else { None })
+    }
+
+    /// The routing with changed selections.
+    pub(crate) fn with_selections(&self, change: impl Fn(&mut Selection)) -> Self {
+        self.with_targets(|target| {
+            let mut target = target.clone();
+            target.selection.iter_mut().for_each(|selection| change(Arc::make_mut(selection)));
+            target
+        })
+    }
+
+    /// Gives all calls for a pool with client affinity to one of its backends, which a hash of `address` chooses.
+    pub(crate) fn with_affinity(mut self, address: &str) -> Self {
+        let pool =
+            |leg: &Leg| leg.target.selection.as_ref().filter(|it| it.backend.client_affinity).map(|it| it.pool.clone());
+        let rank = |leg: &&Leg| weft_model::discovery_chain::digest(&format!("{} {address}", leg.target.service));
+        for forward in self.forwards() {
+            let all = std::mem::take(&mut forward.legs);
+            for leg in &all {
+                let alike = all.iter().filter(|other| pool(leg).is_some() && pool(other) == pool(leg));
+                match alike.clone().max_by_key(rank) {
+                    None => forward.legs.push(leg.clone()),
+                    Some(chosen) if std::ptr::eq(chosen, leg) => {
+                        forward.legs.push(Leg { share: alike.map(|it| it.share).sum(), ..leg.clone() });
+                    }
+                    Some(_) => {}
+                }
+            }
+        }
+        self
+    }
+
+    /// The targets of TCP connections with their shares.
+    pub(crate) fn connection_legs(&self) -> &[Leg] {
+        if let Some(Action::Forward(forward)) = self.routes.last().map(|route| &route.action) {
+            &forward.legs
+        } else {
+            &[]
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! The filter chains for the `Ports` of a resolver. A chain belongs to one port of one name, whatever its backends are, so
+//! that open connections survive a change of the backends, and their requests follow it.
+
+use std::sync::Arc;
+
+use weft_model::catalog::{Proxy, Service, Upstream};
+use weft_model::config_entry::ServiceResolver;
+use weft_model::discovery_chain::Target;
+use weft_names::stats;
+use weft_state::MeshDestination;
+
+use super::transparent::{Access, upstream};
+use super::{Listeners, Outbound, Plan, TransparentChain, TransparentListener, outbound};
+use crate::explain::protocol_in;
+
+impl TransparentListener {
+    /// Adds the ports at the assigned addresses of a destination, and closes its other ports.
+    pub(super) fn add_ports(
+        &mut self,
+        plan: &mut Plan,
+        access: &Access<'_>,
+        (sidecar, proxy, listeners): (&Service, &Proxy, &Listeners),
+        (destination, resolver): (&MeshDestination, &ServiceResolver),
+    ) {
+        let Access { mesh, view, .. } = *access;
+        self.refuse(destination);
+        for port in resolver.ports.iter().filter(|_| !destination.chosen_ips.is_empty()) {
+            // The caller's settings for the first backend apply.
+            let first = port.backends.first().filter(|backend| !backend.service.is_empty());
+            let called = Upstream {
+                destination_name: first.map_or(&resolver.name, |backend| &backend.service).into(),
+                destination_port: first.map(|backend| backend.port_name.clone()).unwrap_or_default(),
+                ..Upstream::default()
+            };
+            let usual = protocol_in(&upstream(view, &Service::default(), &Proxy::default(), called.clone()).config);
+            let mut upstream = Upstream { destination_port: String::new(), ..upstream(view, sidecar, proxy, called) };
+            if protocol_in(&upstream.config) == usual {
+                upstream.config.insert("protocol".to_owned(), port.protocol.as_str().into());
+            }
+            let protocol = protocol_in(&upstream.config);
+            let chain = mesh.port_chain(view, &destination.name, port.port, protocol);
+            let is_open = |to: &Target| to.is_plain() || !to.peer.is_empty() || access.is_allowed(&to.service);
+            if chain.value.requests.as_ref().is_ok_and(|routing| !routing.targets.keys().any(is_open)) {
+                continue;
+            }
+            let name = format!("{}:{}", destination.name, port.port);
+            let about = format!("calls of {} to {name}", plan.proxy.id);
+            let called = (&upstream, name.clone(), &chain.value);
+            match outbound::prepare_chain(plan, mesh, view, &about, listeners, called, self.bind.clone()) {
+                Ok((outbound, parts)) => {
+                    plan.parts.extend(parts);
+                    for address in &destination.chosen_ips {
+                        self.addresses.entry(*address).or_default().by_port.insert(port.port, name.clone());
+                    }
+                    let stat_prefix = stats::upstream_prefix(&resolver.name, mesh.scope().datacenter.as_str());
+                    let outbound = Outbound { stat_prefix, ..outbound };
+                    self.chains.insert(name, TransparentChain::Upstream(Arc::new(outbound)));
+                }
+                Err(reason) => plan.notice(about, format!("{reason}; the port is closed")),
+            }
+        }
+    }
+}
